@@ -34,7 +34,8 @@ class UnmanagedWorkerReply(msgspec.Struct, frozen=True, kw_only=True):
     not registered. ``failures`` counts its failed tasks by exception class; ``discarded`` of them
     are messages that it could not run. ``problems`` has all that is wrong, in sentences. It
     runs ``busy`` tasks, and ``running`` has the oldest eight. ``is_watched`` is true under
-    ``cyme watch``. ``load`` has the load averages of its machine.
+    ``cyme watch``. ``load`` has the load averages of its machine. An attached worker has
+    ``additions``, and its ``CYME_APP`` as ``announced_app``.
     """
 
     node: str
@@ -56,6 +57,8 @@ class UnmanagedWorkerReply(msgspec.Struct, frozen=True, kw_only=True):
     busy: int | None
     running: Sequence[UnmanagedTaskReply]
     load: Sequence[float]
+    announced_app: str
+    additions: Sequence[str]
 
 
 class TakenTaskReply(UnmanagedTaskReply, frozen=True, kw_only=True):

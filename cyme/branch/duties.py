@@ -173,6 +173,7 @@ def start_duties(
     _start_following_workers(base, service)
     _start_following_tasks(base, service)
     _start_checking_reach(base, service)
+    run(service.mirroring)
     run(service.adoptions.watch)
     run(service.builder)
     run(service.release_driver)

@@ -31,6 +31,7 @@ from cyme.branch.watched import watched_parameters
 from cyme.brokers.keys import NamespaceOf
 from cyme.brokers.queues.browser import KombuBrowser
 from cyme.brokers.queues.namespaces import identify_namespaces
+from cyme.brokers.queues.stored_rules import open_rules
 from cyme.features.adoption.file import AdoptionFile
 from cyme.features.adoption.foreign_workers import LocalForeignWorkers
 from cyme.features.alerts.targets import AlertTargets
@@ -135,6 +136,7 @@ def service_parts(
         surveys=AnySurveys(access_to),
         browser=KombuBrowser(base.branch_id),
         limit_reader=AnyLimitReader(access_to),
+        open_rules=partial(open_rules, base.branch_id),
         load_probe_of=broker_parts.load_probe_of,
         # What the features keep.
         token_store=base.tokens,

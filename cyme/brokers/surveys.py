@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence, Set
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence, Set
 from contextlib import AbstractContextManager
 from typing import Protocol
 
@@ -10,6 +10,7 @@ from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
 from cyme.models.unmanaged_workers import MailboxName, RollCall, WorkerProfile
+from cyme.worker_protocol.stored_rules.store import RuleStore
 
 
 class WorkerSurveys(Protocol):
@@ -112,6 +113,11 @@ class QueueBrowser(Protocol):
         Raises:
             BrokerUnavailable: The broker cannot be reached.
         """
+
+
+#: Connects to the stored rules of a broker, for a block of at most so many seconds. It raises like
+#: a ``LimitReader``.
+OpenRules = Callable[[Broker, float], AbstractContextManager[RuleStore]]
 
 
 class LimitReader(Protocol):

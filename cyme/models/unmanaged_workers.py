@@ -74,6 +74,7 @@ class UnmanagedWorker:
         lasting_queues: Its queues that outlive it, so neither broadcasts nor its direct queue.
         load: The load averages of its machine over 1, 5 and 15 minutes, from its heartbeat.
         is_unasked: Whether the application that has to serialize the question is still loading.
+        announced_app: Its ``CYME_APP``; ``additions`` are those that it announces.
     """
 
     node: str
@@ -96,6 +97,8 @@ class UnmanagedWorker:
     lasting_queues: tuple[str, ...] = ()
     load: tuple[float, ...] = ()
     is_unasked: bool = False
+    announced_app: str = ""
+    additions: tuple[str, ...] = ()
 
     @property
     def answers(self) -> bool:

@@ -29,7 +29,7 @@ from cyme.models.inspection import Holding
 from cyme.models.records import Broker
 from cyme.models.records.tombstones import is_old
 from cyme.models.task_events import TaskEventKind
-from cyme.models.unmanaged_workers import Presence, UnmanagedWorker, WorkerProfile
+from cyme.models.unmanaged_workers import Announcement, Presence, UnmanagedWorker, WorkerProfile
 from cyme.monitoring.heard_workers import WORKERS_MAX, HeardWorker
 from cyme.monitoring.queues import brokers_and_queues
 from cyme.monitoring.roster import Roster, WorkerPast
@@ -139,6 +139,11 @@ class UnmanagedWorkers(UseCases):
     def known_here(self, broker: Broker) -> tuple[UnmanagedWorker, ...]:
         """Return the unmanaged workers from the latest survey and events, without waiting."""
         return self._known([plan for plan in self._plans() if plan.is_of(broker)])
+
+    def announcements(self, broker: Broker) -> Mapping[str, Announcement]:
+        """Return the last announcement of each unmanaged worker on a broker, without waiting."""
+        pasts = (it for plan in self._plans() if plan.is_of(broker) for it in self._pasts(plan))
+        return {it.node: it.profile.announcement for it in pasts if it.profile and not it.has_ended}
 
     def is_watched(self, broker: Broker) -> bool:
         """Return whether the unmanaged workers on a broker count as ordinary ones."""
@@ -381,6 +386,8 @@ class UnmanagedWorkers(UseCases):
             lasting_queues=profile.lasting_queues if is_watched else (),
             load=heard.load if heard is not None and heard.is_up else (),
             is_unasked=self._roster(plan).awaits_load,
+            announced_app=profile.announcement.app,
+            additions=tuple(sorted(profile.announcement.additions)),
         )
 
     def _is_of_watched(self, plan: BrokerPlan) -> bool:

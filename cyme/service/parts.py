@@ -10,7 +10,7 @@ from cyme.application.known import KnownApplications
 from cyme.brokers.interfaces import Inspections, LoadProbe
 from cyme.brokers.keys import NamespaceOf
 from cyme.brokers.monitor import Brokers
-from cyme.brokers.surveys import LimitReader, QueueBrowser, WorkerSurveys
+from cyme.brokers.surveys import LimitReader, OpenRules, QueueBrowser, WorkerSurveys
 from cyme.brokers.task_interfaces import ListenerOf, TaskGateway
 from cyme.controller.interfaces import Supervision
 from cyme.events.log import Journal
@@ -107,6 +107,7 @@ class Parts:
     surveys: WorkerSurveys
     browser: QueueBrowser
     limit_reader: LimitReader
+    open_rules: OpenRules
     load_probe_of: Callable[[Broker], LoadProbe]
 
     token_store: TokenKeeping

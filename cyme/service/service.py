@@ -50,6 +50,7 @@ from cyme.features.joining.cluster_address import ClusterAddress
 from cyme.features.joining.use_cases import Joining
 from cyme.features.limits.per_worker import TaskLimits
 from cyme.features.limits.use_cases import AppLimits
+from cyme.features.mirroring.duty import Mirroring
 from cyme.features.mutes.use_cases import Mutes
 from cyme.features.planning.facts import OtherApps
 from cyme.features.planning.use_cases import Plans
@@ -276,7 +277,8 @@ class Service:
         gateway, cancelled, unmanaged = parts.gateway, parts.cancelled, self.unmanaged_workers
         self.tasks = Tasks(context, applications, reports, telemetry, gateway)
         self.task_sending = TaskSending(context, applications, telemetry, gateway, unmanaged)
-        self.limits = AppLimits(context, parts.limit_reader)
+        self.mirroring = Mirroring(context, unmanaged, cancelled, parts.open_rules)
+        self.limits = AppLimits(context, parts.limit_reader, self.mirroring.merge)
         self.task_limits = TaskLimits(context, applications, parts.brokers, unmanaged)
         new_run = partial(
             CancelRun,
@@ -292,9 +294,16 @@ class Service:
             parts.limit_reader,
         )
         self.task_cancelling = TaskCancelling(
-            context, applications, reports, parts.brokers, parts.surveys, cancelled, new_run
+            context,
+            applications,
+            reports,
+            parts.brokers,
+            parts.surveys,
+            cancelled,
+            new_run,
+            self.mirroring.store,
         )
-        retry_facts = RetryFacts(context, reports, telemetry, cancelled, parts.watched_app)
+        retry_facts = RetryFacts(context, reports, telemetry, cancelled, unmanaged)
         self._workflow_facts = facts = WorkflowFacts(context, reports, telemetry)
         self._chords = Chords(context, facts, applications, gateway)
         self.task_retries = TaskRetries(context, self._chords, retry_facts, telemetry, gateway)

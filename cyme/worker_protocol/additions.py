@@ -16,6 +16,8 @@ DISABLED_KEY = "cyme_disabled_additions"
 KEEPS_KEY = "cyme_keeps_messages"
 #: The additions that make it do so, each on its broker.
 KEEPING_ADDITIONS = frozenset({"reliable-fetch", "sqs-visibility"})
+#: The addition with which an attached worker reads limits and cancelled ids at its broker.
+RULES_ADDITION = "rules"
 #: The reason for an addition that the variable names.
 DISABLED = "disabled_additions names it"
 
@@ -41,6 +43,7 @@ ADDITIONS = {
     "release": "the worker does not report the commit of its code",
     "reliable-fetch": "on Redis, the visibility timeout alone decides when a task returns",
     "revokes": "the id of an expired task stays revoked after a restart",
+    "rules": "an attached worker ignores limits, and the cancels from before its start",
     "scheduled-runs": "a run of a schedule that is delivered again runs again",
     "shortcuts": "a task costs more processor time",
     "slots": "the pool may stay below max_concurrency",

@@ -10,7 +10,7 @@ from cyme.cli.exits import Exit
 from cyme.features.watching.duty import ENABLE_EVENTS_PERIOD_S
 from cyme.models.inspection import HeldTask, WorkerAnswer
 from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
-from cyme.models.unmanaged_workers import WorkerProfile
+from cyme.models.unmanaged_workers import Announcement, WorkerProfile
 from cyme.service.service import Service
 
 PLAIN = WorkerProfile(
@@ -202,6 +202,25 @@ def test_a_pause_and_a_limit_name_the_workers_that_they_do_not_reach(branch, url
     assert "celery@box keeps consuming from orders" in cli("pause orders -a shop").err
     assert "celery@box ignores the limit" in cli("limit shop.pay -a shop --at-once 1").err
     assert cli("get workers --queue orders -o name").lines == ["worker/w1", "worker/celery@box"]
+
+
+@pytest.mark.parametrize(
+    ("app", "additions", "warning"),
+    [
+        ("shop", {"limits", "rules"}, ""),
+        ("", {"limits", "rules"}, "CYME_APP is not set there. Set it to shop."),
+        ("mail", {"limits", "rules"}, "CYME_APP is mail there."),
+        ("shop", {"limits"}, "See the worker's log."),
+    ],
+)
+def test_a_limit_goes_by_what_a_worker_announces(branch, url, cli, app, additions, warning):
+    announcement = Announcement(app, additions=frozenset(additions))
+    branch.surveys.workers = {"pod@a": WorkerProfile(queues=("orders",), announcement=announcement)}
+    cli("create app shop")
+    cli("create queue orders -a shop")
+    text = " ".join(cli("limit shop.pay -a shop --at-once 1").err.split())
+    assert warning in text
+    assert ("ignores" in text) == bool(warning)
 
 
 def test_the_status_names_plain_workers_beside_instances(watching, url, cli):

@@ -219,6 +219,7 @@ def _served(
         inspections=unsupported("asks workers"),
         surveys=unsupported("asks workers"),
         browser=unsupported("reads the tasks in queues"),
+        open_rules=unsupported("stores the rules for attached workers"),
         limit_reader=unsupported("reads the figures of limits"),
         load_probe_of=unsupported("measures the load of an app"),
         token_store=own_tokens,

@@ -103,6 +103,11 @@ class CancelledTasks:
     def count(self) -> int:
         return len(self._moments)
 
+    @property
+    def moments(self) -> Mapping[str, float]:
+        """The time of each cancel, by id. A later change leaves this mapping as it is."""
+        return self._moments
+
     def has_since(self, moment: float) -> bool:
         """Return whether a task was cancelled at a moment or later."""
         return any(at >= moment for at in self._moments.values())

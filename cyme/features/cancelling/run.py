@@ -41,6 +41,7 @@ from cyme.reports.broker_plans import BrokerPlan
 from cyme.reports.tasks import TaskReports
 from cyme.reports.unmanaged_workers import UnmanagedWorkers
 from cyme.text.words import counted
+from cyme.worker_protocol.additions import RULES_ADDITION
 from cyme.worker_protocol.commands import KILL_AFTER_S
 
 T = TypeVar("T")
@@ -89,6 +90,8 @@ class CancelRun(UseCases):
         self._reports: list[Cancelled] = []
         #: The workers that are expected to answer, and the answers of those that did.
         self._nodes: dict[str, Broker] = {}
+        self._plain: set[str] = set()  # those that lack Cyme's commands for a cancel
+        self._forgetful: set[str] = set()  # those that read no stored ids when they start
         self._holdings: Mapping[str, Holdings] = {}
         self._waiting = WaitingTasks(
             request=self._request,
@@ -197,6 +200,10 @@ class CancelRun(UseCases):
             may_be_on_queues = not worker.answers or self._includes_any(worker.queues)
             if may_be_on_queues or worker.node in with_matches:
                 self._nodes[worker.node] = plan.broker
+                if "cancel" not in worker.additions:
+                    self._plain.add(worker.node)
+                if not {"cancel", RULES_ADDITION}.issubset(worker.additions):
+                    self._forgetful.add(worker.node)
 
     def _includes_any(self, queues: Sequence[str]) -> bool:
         return any(map(self._waiting.includes, queues))
@@ -209,11 +216,10 @@ class CancelRun(UseCases):
             self._reports.append(shortfall(warning))
 
     def _ask_workers(self, search: CancelSearch) -> None:
-        plain = {node for node in self._nodes if not self._unmanaged_workers.is_managed(node)}
         self._holdings = self._ask(
             list(self._nodes),
             lambda broker, nodes: self._surveys.holdings(
-                broker, nodes, plain=plain, timeout_s=CANCEL_REPLY_TIMEOUT_S
+                broker, nodes, plain=self._plain, timeout_s=CANCEL_REPLY_TIMEOUT_S
             ),
         )
         for node, holdings in self._holdings.items():
@@ -374,17 +380,19 @@ class CancelRun(UseCases):
 
     def _of_workers(self) -> Iterator[Cancelled]:
         for node in sorted(self._nodes):
-            is_managed = node in self._plan.instances
             yield from caveats(
                 self._request,
                 node,
                 self._holdings.get(node),
-                prefetch=self._prefetch(node) if is_managed else None,
+                prefetch=self._prefetch(node),
+                reads_stored_ids=node not in self._forgetful,
                 broker_shows_taken=self._waiting.shows_taken,
             )
 
     def _prefetch(self, node: str) -> float:
-        """Return the most messages that a worker reserves; infinite if it has no limit."""
+        """Return the most messages that a worker reserves; infinite if no limit is known."""
+        if node not in self._plan.instances:
+            return math.inf
         instance, records = self._plan.instances[node], self._records
         application = self._find_application(instance, records.app(instance.app))
         multiplier = application.prefetch_multiplier if application is not None else None

@@ -91,23 +91,23 @@ def caveats(
     node: str,
     holdings: Holdings | None,
     *,
-    prefetch: float | None,
+    prefetch: float,
+    reads_stored_ids: bool,
     broker_shows_taken: bool,
 ) -> Iterator[Cancelled]:
     """Yield warnings about the matching tasks that a worker may still run.
 
     Args:
         holdings: The worker's answer; None if it gave none.
-        prefetch: The most messages that it reserves, which may be infinite; None if Cyme does not
-            manage it.
+        prefetch: The most messages that it reserves, which may be infinite.
+        reads_stored_ids: Whether it learns of a cancel without a command, also after a restart.
         broker_shows_taken: Whether its reserved messages were read at the broker.
     """
-    is_managed = prefetch is not None
     # With a lasting id, a worker also recognizes the tasks that it has not listed.
     needs_list = request.lasting_id is None and request.includes_queues
-    if not is_managed and holdings is None:
+    if not reads_stored_ids and holdings is None:
         yield shortfall(f"The unmanaged worker {node} does not answer, and may run the tasks.")
-    elif not is_managed:
+    elif not reads_stored_ids:
         yield remark(f"The unmanaged worker {node} discards cancelled tasks until it is restarted.")
     if holdings is not None and holdings.why_not_current:
         yield remark(f"In the worker {node}, {described('cancel', holdings.why_not_current)}.")
@@ -120,7 +120,7 @@ def caveats(
             )
         elif waiting and request.wanted.group is not None and not broker_shows_taken:
             yield shortfall(f"{may_run}: it does not report their groups.", waiting)
-    elif is_managed and needs_list:
+    elif reads_stored_ids and needs_list:
         unlisted = prefetch if holdings is None else holdings.unlisted
         if unlisted and not broker_shows_taken:
             yield _too_busy(node, unlisted)
@@ -130,6 +130,6 @@ def _too_busy(node: str, unlisted: float) -> Cancelled:
     too_busy = f"The worker {node} is too busy to list its reserved tasks."
     if math.isinf(unlisted):
         return shortfall(
-            f"{too_busy} It has no prefetch limit, so any number of them may match and run."
+            f"{too_busy} It has no known prefetch limit, so any number of them may match and run."
         )
     return shortfall(f"{too_busy} Up to {unlisted} of them may match and run.", int(unlisted))

@@ -2,6 +2,7 @@
 
 The event leader of each broker finds the tasks (``run``). It sends their ids to all workers
 that listen (``revoke``) and to every branch, whose workers read them before they begin a task.
+It also stores them at the broker, for attached workers.
 """
 
 from __future__ import annotations
@@ -67,6 +68,7 @@ class TaskCancelling(UseCases):
     _surveys: WorkerSurveys
     _cancelled: CancelledTasks
     _new_run: Callable[..., CancelRun]  # takes the plan, the request and ``publish``
+    _store_at: Callable[[Broker], str]  # for attached workers; returns a warning
 
     def cancel(
         self, uuid: str, *, terminate: bool = False, caller: Caller, timeout_s: float
@@ -228,6 +230,8 @@ class TaskCancelling(UseCases):
         ways = {each.options.accepts: each for each in plan.variants}.values()
         reached = [self._revoke(broker, uuids, terminate) for broker in ways]
         if all(reached):
+            if warning := self._store_at(plan.broker):
+                return combined([kept, remark(warning)])
             return kept
         url = plan.broker.masked_url
         warning = f"The broker {url} does not answer. Only Cyme's own workers know of the cancel."

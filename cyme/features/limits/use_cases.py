@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
 from functools import partial
 from math import inf
 from typing import Any, Final
@@ -19,7 +19,7 @@ from cyme.greenlets.gather import Results, for_all
 from cyme.models.access import Caller, Role, require
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.policies import policy_name, value_of
-from cyme.models.records import Policy
+from cyme.models.records import App, Broker, Policy
 from cyme.peers.remote import remote
 
 logger = logging.getLogger(__name__)
@@ -37,6 +37,9 @@ PERMISSION_CHECK_TIMEOUT_S: Final = 3.0
 #: worker whose branch is away can add a task later. In seconds.
 SETTLED_AFTER_S: Final = 120.0
 SETTLED_FRESH_S: Final = 300.0
+
+#: Two changes of a limit differ by this many seconds, so also when rounded to milliseconds.
+CHANGES_APART_S: Final = 0.002
 
 APPS_AT_A_TIME: Final = 8
 
@@ -59,6 +62,7 @@ class _Reading:
 
 class AppLimits(UseCases):
     _limit_reader: LimitReader
+    _merge_stored: Callable[[Broker, float], object]  # with the rules for attached workers
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -104,7 +108,7 @@ class AppLimits(UseCases):
             limit = self.proposal(app, task, changes)
             if before is not None and value_of(before, TaskLimit) == limit:
                 return Written(before, created=False, changed=False)
-            policy = self._writes.policy_with(record, policy_name(KIND, task), limit)
+            policy = self._policy_with(record, limit)
             self._writes.commit([policy], deadline)
         kind = "limit.created" if before is None else "limit.changed"
         self._writes.record(kind, caller, f"{task} limited to {limit}", app=app, task=task)
@@ -130,6 +134,7 @@ class AppLimits(UseCases):
     def check_limit_here(self, app: str, task: str, *, timeout_s: float) -> None:
         broker = self._find.broker_of(self._find.app(app))
         self._limit_reader.check(broker, app, TaskLimit(task=task), timeout_s=timeout_s)
+        self._merge_stored(broker, timeout_s)  # an unrelated branch may have changed the limit
 
     def delete(
         self, app: str, task: str, *, caller: Caller, if_match: int | None = None, timeout_s: float
@@ -139,8 +144,7 @@ class AppLimits(UseCases):
         deadline = self._deadlines.after(timeout_s)
         with self._writes.holding(KIND, app, task, deadline):
             check_match(KIND, self.get(app, task), if_match)
-            name = policy_name(KIND, task)
-            removed = self._writes.policy_with(self._find.app(app), name, TaskLimit(task=task))
+            removed = self._policy_with(self._find.app(app), TaskLimit(task=task))
             self._writes.commit([removed, *self._oldest_removed(app)], deadline)
         action = f"the limit of {task} deleted"
         self._writes.record("limit.deleted", caller, action, app=app, task=task)
@@ -209,6 +213,14 @@ class AppLimits(UseCases):
     def _policy(self, app: str, task: str) -> Policy | None:
         policy = self._records.policy(app, policy_name(KIND, task))
         return None if policy is None or _is_removed(policy) else policy
+
+    def _policy_with(self, app: App, limit: TaskLimit) -> Policy:
+        """At a broker the later change wins, so it must be later even if this clock is behind."""
+        name = policy_name(KIND, limit.task)
+        before = self._records.policy(app.name, name)
+        policy = self._writes.policy_with(app, name, limit)
+        earliest = before.updated_at + CHANGES_APART_S if before else 0.0
+        return replace(policy, updated_at=max(policy.updated_at, earliest))
 
     def _oldest_removed(self, app: str) -> list[Policy]:
         """Return tombstones for the removed limits beyond the number that an app keeps."""

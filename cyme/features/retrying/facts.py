@@ -19,11 +19,12 @@ from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.vitals import TaskSighting
 from cyme.reports.broker_plans import BrokerPlan, broker_plans
 from cyme.reports.tasks import SELECTED_MAX, TaskReports
+from cyme.reports.unmanaged_workers import UnmanagedWorkers
 from cyme.worker_protocol.workflows import UNLOCK_TASK
 
-_NOT_KEPT_BY_WATCHED: Final = (
-    "A worker that Cyme did not start keeps the messages of failed tasks only if the application's "
-    "settings have the line 'import cyme.inside.keep_failed_tasks'."
+_NOT_KEPT_BY_PLAIN: Final = (
+    "A plain worker keeps the messages of failed tasks only if the application has the line "
+    "'import cyme_worker.attach', or 'import cyme.inside.keep_failed_tasks'."
 )
 
 
@@ -39,7 +40,7 @@ class RetryFacts(UseCases):
     _task_reports: TaskReports
     _telemetry: TaskMonitor
     _cancelled: CancelledTasks
-    _watched_app: str | None = None
+    _workers: UnmanagedWorkers
 
     # --- tasks -----------------------------------------------------------------------------------
 
@@ -106,8 +107,10 @@ class RetryFacts(UseCases):
     def why_not_kept(self, task_filter: TaskFilter) -> str:
         """Return why the workers of the filter's apps keep no messages; empty if they do."""
         apps = task_filter.apps or [each.name for each in self._records.apps()]
-        if self._watched_app in apps:
-            return _NOT_KEPT_BY_WATCHED
+        if any(map(self._workers.is_watched_app, apps)):
+            announced = self._workers.announcements(self._workers.watched_broker).values()
+            if not announced or any("failed-tasks" not in each.additions for each in announced):
+                return _NOT_KEPT_BY_PLAIN
         return self._find.missing_addition("failed-tasks", apps)
 
     # --- brokers ---------------------------------------------------------------------------------

@@ -41,6 +41,7 @@ from cyme.inside.worker import (
     slots,
     sqs_visibility,
     stacks,
+    stored_rules,
     task_logs,
     task_usage,
 )
@@ -113,6 +114,8 @@ ALL = (
             {"kombu.transport.virtual.base": "_deliver"},
         ),
     ),
+    # It comes before the two additions that apply its rules.
+    Addition("rules", stored_rules.install, ({_REDIS: "async_pool"},)),
     Addition(
         "cancel",
         cancelled_tasks.install,
@@ -243,7 +246,7 @@ SUPERVISED_ONLY = frozenset(
     }
 )
 #: A branch does the work of these for its own workers.
-ATTACHED_ONLY = frozenset({"probes"})
+ATTACHED_ONLY = frozenset({"probes", "rules"})
 
 #: Earlier versions of Celery lack these names, and the additions work there without them.
 _SINCE = {"_maximum_prefetch_restored": (5, 3)}
@@ -279,7 +282,14 @@ def _install_all(sender: Any, additions: Sequence[Addition]) -> None:
             missing[addition.name] = reason
     report = Hooks(sender, points)
     installed = [each.name for each in additions if each.name not in missing]
-    report.add_step("worker", Announcement, installed=installed, missing=missing, disabled=disabled)
+    report.add_step(
+        "worker",
+        Announcement,
+        installed=installed,
+        missing=missing,
+        disabled=disabled,
+        faults=points.faults,
+    )
     report.apply()
 
 
@@ -331,6 +341,7 @@ class Announcement(bootsteps.StartStopStep):  # type: ignore[misc]
     installed: list[str]
     missing: Mapping[str, str]
     disabled: list[str]
+    faults: Mapping[str, str]
 
     def start(self, _worker: Any) -> None:
         for name, reason in self.missing.items():
@@ -339,9 +350,10 @@ class Announcement(bootsteps.StartStopStep):  # type: ignore[misc]
 
     def info(self, _worker: Any) -> dict[str, object]:
         disabled = [name for name in self.missing if name in self.disabled]
+        missing = {**self.missing, **self.faults}
         announcement = {
             "app": os.environ.get(APP_VARIABLE, ""),
             "release": state.SOFTWARE_INFO.get("release", ""),
-            "additions": self.installed,
+            "additions": [name for name in self.installed if name not in missing],
         }
-        return {ANNOUNCEMENT_KEY: announcement, MISSING_KEY: self.missing, DISABLED_KEY: disabled}
+        return {ANNOUNCEMENT_KEY: announcement, MISSING_KEY: missing, DISABLED_KEY: disabled}

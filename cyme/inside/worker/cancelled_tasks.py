@@ -2,6 +2,7 @@
 
 Celery's ``revoke`` reaches only the workers that listen at that moment. So a branch also keeps the
 ids in a file, one line ``<seconds since 1970> <id>`` each. An id is that of a task or of a group.
+An attached worker has them from its broker instead (``stored_rules``).
 
 Laws:
 
@@ -20,7 +21,7 @@ import os
 import threading
 import time
 from collections import deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from functools import cached_property, partial
 from typing import Any
 
@@ -33,6 +34,7 @@ from cyme.inside.worker.deliveries import fields_of, groups_of, queue_of, workfl
 from cyme.inside.worker.gate import Gate
 from cyme.inside.worker.held_tasks import HeldRequests, take_from_pool
 from cyme.inside.worker.hooks import Hooks
+from cyme.inside.worker.stored_rules import StoredRules, rules_of
 from cyme.inside.worker.termination import Terminations
 from cyme.worker_protocol.commands import FROM_BRANCH, OUTCOME_COMMAND
 
@@ -59,7 +61,8 @@ DISCARD_PAUSE_S = 0.01
 
 
 def install(hooks: Hooks) -> None:
-    cancellations = Cancellations(hooks.worker, CancelledIds(os.environ.get(VARIABLE)))
+    ids = CancelledIds(os.environ.get(VARIABLE), rules_of(hooks.worker))
+    cancellations = Cancellations(hooks.worker, ids)
     cancellations.held.install(hooks)
     hooks.on_message(cancellations.on_message)
     hooks.before_start(cancellations)
@@ -72,12 +75,12 @@ def install(hooks: Hooks) -> None:
 
 
 class CancelledIds:
-    """The ids in the branch's file, and those that a branch has sent to the worker."""
+    """The ids in the branch's file or at the broker, and those that a branch has sent."""
 
-    def __init__(self, path: str | None) -> None:
-        self._path = path
+    def __init__(self, path: str | None, rules: StoredRules | None = None) -> None:
+        self._path, self._rules = path, rules
         self._version: object = None
-        self._ids: frozenset[str] = frozenset()
+        self._ids: Collection[str] = frozenset()
         self.sent = LimitedSet(maxlen=SENT_MAX, expires=CANCELLED_RETENTION_S)
 
     def __bool__(self) -> bool:
@@ -90,6 +93,9 @@ class CancelledIds:
 
     def refresh(self) -> None:
         """Read the file if it has changed; a fault is logged once, and the last ids stay."""
+        if self._rules is not None:
+            self._ids = self._rules.cancelled
+            return
         # Most branches have cancelled no task, and an exception costs more than the system call.
         if not self._path or (self._version is None and not os.access(self._path, os.F_OK)):
             return

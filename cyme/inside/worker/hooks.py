@@ -41,6 +41,8 @@ class Points:
         self.gates: list[Gate] = []
         self.events: dict[str, list[Callable[[Any, dict[str, Any]], bool | None]]] = {}
         self.failures: list[Callable[[Any, Any], None]] = []
+        #: The installed additions that do not work at the moment, each with the reason.
+        self.faults: dict[str, str] = {}
 
 
 class Hooks:

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import json
 import logging
+import threading
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import lru_cache
 from hashlib import blake2b
@@ -163,7 +164,28 @@ def takes_argument(function: Callable[..., Any], name: str) -> bool:
     return name in parameters or any(each.kind is each.VAR_KEYWORD for each in parameters.values())
 
 
-class LimitsFile:
+class Limits:
+    """The limits that a worker applies."""
+
+    def __init__(self) -> None:
+        self._limits: Mapping[str, Limit] = {}
+        self._changing = threading.Lock()
+
+    def read(self) -> Mapping[str, Limit]:
+        """Return the limits by task name."""
+        return self._limits
+
+    def replace(self, limits: Iterable[Limit]) -> None:
+        with self._changing:
+            self._limits = {each.task: each for each in limits}
+
+    def retire(self, limit: Limit) -> None:
+        """Leave a removed limit out until the limits change."""
+        with self._changing:
+            self._limits = {name: each for name, each in self._limits.items() if each != limit}
+
+
+class LimitsFile(Limits):
     """The file that the branch writes. If it is missing or damaged, the last limits stay.
 
     Args:
@@ -171,14 +193,13 @@ class LimitsFile:
     """
 
     def __init__(self, path: str, fresh_s: float = 0.0) -> None:
+        super().__init__()
         self._fresh_s = fresh_s
         self._path = Path(path)
         self._version: object = None
         self._fresh_until = 0.0
-        self._limits: Mapping[str, Limit] = {}
 
     def read(self) -> Mapping[str, Limit]:
-        """Return the limits by task name."""
         now = time.monotonic()
         if now < self._fresh_until:
             return self._limits
@@ -194,14 +215,10 @@ class LimitsFile:
         version = (file_stat.st_ino, file_stat.st_mtime_ns, file_stat.st_size)
         if version != self._version:
             try:
-                self._limits = {
-                    each["task"]: Limit(**{name: each[name] for name in Limit._fields})
+                self.replace(
+                    Limit(**{name: each[name] for name in Limit._fields})
                     for each in json.loads(self._path.read_bytes())
-                }
+                )
             except (OSError, ValueError, LookupError, TypeError):
                 logger.exception("The file of limits cannot be read")
             self._version = version
-
-    def retire(self, limit: Limit) -> None:
-        """Leave a removed limit out until the file changes."""
-        self._limits = {name: each for name, each in self._limits.items() if each != limit}

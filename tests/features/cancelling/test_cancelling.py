@@ -158,7 +158,7 @@ def test_a_silent_worker_without_a_prefetch_limit_may_have_any_number_of_tasks(t
     leader.browser.must_take = True
     done = cancel(town)
     assert not done.is_complete
-    assert "no prefetch limit, so any number of them may match" in " ".join(done.warnings)
+    assert "no known prefetch limit, so any number of them may match" in " ".join(done.warnings)
 
 
 def test_workers_without_cymes_commands_are_named(town):

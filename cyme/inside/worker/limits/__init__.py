@@ -1,7 +1,8 @@
 """Limits over all workers: so many tasks at a time, and so many starts in a period.
 
 The workers apply a limit themselves, and the broker does the counting. A branch only writes the
-limits into a file, so the death of any branch, or of all, changes nothing.
+limits into a file, or stores them at the broker for attached workers (``stored_rules``). So the
+death of any branch, or of all, changes nothing.
 
 A worker has one *session* at the broker (``cyme.worker_protocol.limits``). When the pool is about
 to start a task (``limiter``), the worker asks for a *permit* (``permits``). Without one, it *parks*

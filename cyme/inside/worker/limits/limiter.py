@@ -20,9 +20,11 @@ from cyme.inside.worker.limits.lines import ROOM_POLL_S, Lines
 from cyme.inside.worker.limits.permits import NoSession, Permits, key_of_request
 from cyme.inside.worker.limits.rounds import Rounds, new_alarm
 from cyme.inside.worker.slots import FullPrefetch, in_pool
+from cyme.inside.worker.stored_rules import rules_of
 from cyme.worker_protocol.limits.definitions import (
     VARIABLE,
     Limit,
+    Limits,
     LimitsFile,
     key_of,
     takes_argument,
@@ -57,10 +59,12 @@ RETIRE_S = 5 * SESSION_TIMEOUT_S
 
 def install(hooks: Hooks) -> None:
     note_queues(hooks)
-    path = os.environ.get(VARIABLE)
-    if not path:
+    if rules := rules_of(hooks.worker):
+        limiter = Limiter(hooks.app, rules.limits)
+    elif path := os.environ.get(VARIABLE):
+        limiter = Limiter(hooks.app, LimitsFile(path, FILE_S))
+    else:
         return
-    limiter = Limiter(hooks.app, LimitsFile(path, FILE_S))
     hooks.on_message(limiter.on_message)
     hooks.connect(signals.task_revoked, limiter.on_revoked)
     hooks.before_start(limiter)
@@ -84,9 +88,9 @@ class ApplyLimits(bootsteps.StartStopStep):  # type: ignore[misc]
 class Limiter(Gate):
     """The worker's gate for limits, and the owner of the rounds in which it serves the lines."""
 
-    def __init__(self, app: Any, file: LimitsFile) -> None:
-        self._app, self._file = app, file
-        self._permits = Permits(app, file)
+    def __init__(self, app: Any, limits: Limits) -> None:
+        self._app, self._limits = app, limits
+        self._permits = Permits(app, limits)
         self._lines = Lines(self._permits)
         self._alarm: tuple[int, int] | None = None
         self._consumer: Any = None
@@ -101,7 +105,7 @@ class Limiter(Gate):
 
     def start(self, consumer: Any) -> None:
         self._sessions = session_class(consumer.connection)
-        if self._consumer is None and not all(it.is_removed for it in self._file.read().values()):
+        if self._consumer is None and not all(it.is_removed for it in self._limits.read().values()):
             # Otherwise the first tasks would pass through a line, although the limit has room.
             self._permits.start()
             self._permits.await_grants()
@@ -130,7 +134,7 @@ class Limiter(Gate):
         if self._sessions.lacks_deliveries(message):
             message.requeue()  # only the queue itself can raise its count
             return True
-        call, limits = self._sessions.restore(message), self._file.read()
+        call, limits = self._sessions.restore(message), self._limits.read()
         try:
             fields = fields_of(message) if limits else {}
             limit = limits.get(fields.get("task", ""))
@@ -179,11 +183,11 @@ class Limiter(Gate):
 
     def needs_free_process(self, request: Any) -> bool:
         # A rate counts the start at the gate.
-        limit = self._file.read().get(request.task.name)
+        limit = self._limits.read().get(request.task.name)
         return limit is not None and not limit.is_removed
 
     def admit(self, request: Any) -> bool:
-        limit = self._file.read().get(request.task.name) if self._consumer else None
+        limit = self._limits.read().get(request.task.name) if self._consumer else None
         waiter = None
         # Celery has acknowledged a task that was cancelled while it waited, and discards it next.
         if limit is not None and not limit.is_removed and not request.acknowledged:
@@ -202,7 +206,7 @@ class Limiter(Gate):
         return is_admitted
 
     def on_ended(self, request: Any) -> None:
-        limit = self._file.read().get(request.task.name)
+        limit = self._limits.read().get(request.task.name)
         has_waiting = limit is not None and self._lines.has_waiting(limit)
         stands_back = limit is not None and self._lines.ends_turn(limit)
         self._permits.release(request, may_keep=not (has_waiting or stands_back))
@@ -247,7 +251,7 @@ class Limiter(Gate):
         return ROOM_POLL_S if self._lines.is_busy else IDLE_PERIOD_S
 
     def _limits_by_name(self) -> dict[str, Limit]:
-        return {limit.name: limit for limit in self._file.read().values()}
+        return {limit.name: limit for limit in self._limits.read().values()}
 
     def _park(self, *round_s: float) -> bool:
         channel = getattr(self._consumer.task_consumer, "channel", None)
@@ -273,7 +277,7 @@ class Limiter(Gate):
         self._quiet_since = {each: self._quiet_since.get(each, now) for each in quiet}
         for limit, since in self._quiet_since.items():
             if now - since > RETIRE_S:
-                self._file.retire(limit)
+                self._limits.retire(limit)
 
     def _room(self) -> int:
         """Return how many tasks to call.

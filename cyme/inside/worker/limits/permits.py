@@ -17,9 +17,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Any, NamedTuple
 
-from cyme.worker_protocol.limits.definitions import Limit, LimitsFile, key_of
+from cyme.inside.worker.limits.connection import CONNECT_TIMEOUT_S, connect, drop, new_connection
+from cyme.worker_protocol.limits.definitions import Limit, Limits, key_of
 from cyme.worker_protocol.limits.session import (
-    ANSWER_S,
     SESSION_TIMEOUT_S,
     NotParked,
     Session,
@@ -32,7 +32,6 @@ logger = logging.getLogger(__name__)
 SESSION_CHECK_PERIOD_S = 0.25
 #: A new session grants no permit for this long, in seconds.
 NEW_SESSION_DELAY_S = 2.0
-CONNECT_TIMEOUT_S = 2.0
 #: A permit serves further tasks for this long after the broker has granted it, in seconds.
 REUSE_S = 0.25
 
@@ -51,7 +50,7 @@ class _Permit(NamedTuple):
 class Permits:
     """Safe to use from any thread."""
 
-    def __init__(self, app: Any, limits: LimitsFile) -> None:
+    def __init__(self, app: Any, limits: Limits) -> None:
         self._app = app
         self._limits = limits
         self._lock = threading.RLock()
@@ -162,14 +161,12 @@ class Permits:
             self._release_spares(session)
             self._count_running(session)
             return
-        connection = self._new_connection()
+        connection = new_connection(self._app, SESSION_TIMEOUT_S // 2)
         try:
-            connection.ensure_connection(
-                max_retries=len(connection.alt), interval_start=0, interval_step=0
-            )
+            connect(connection)
             session = session_on(connection)
         except BaseException:
-            _drop(connection)
+            drop(connection)
             raise
         self._replace(connection, session)
 
@@ -183,7 +180,7 @@ class Permits:
                 self._count_running(new)
                 self._is_fault_logged = False
         if old is not None:
-            _drop(old)
+            drop(old)
 
     def _count_running(self, session: Session) -> None:
         """Make the permits match the running tasks, under the limits as they are now."""
@@ -200,14 +197,6 @@ class Permits:
                 if before is not None:
                     session.release(before.handle)
 
-    def _new_connection(self) -> Any:
-        timeouts = {"socket_timeout": ANSWER_S, "socket_connect_timeout": CONNECT_TIMEOUT_S}
-        return self._app.connection_for_read(
-            connect_timeout=CONNECT_TIMEOUT_S,
-            heartbeat=SESSION_TIMEOUT_S // 2,
-            transport_options=timeouts,
-        )
-
     def _log_fault(self, exc: BaseException) -> None:
         if not self._is_fault_logged:
             self._is_fault_logged = True
@@ -223,13 +212,3 @@ def key_of_request(limit: Limit, request: Any) -> str:
 
 def _names(limit: Limit, key: str) -> list[str]:
     return [each.name for each in limit.counters(key)]
-
-
-def _drop(connection: Any) -> None:
-    """Close a connection without waiting for the broker."""
-    with suppress(Exception):
-        pool = getattr(connection._default_channel, "_pool", None)  # noqa: SLF001 - Redis has one
-        if pool is not None:
-            pool.disconnect()
-    with suppress(Exception):
-        connection.collect()

@@ -1,0 +1,1 @@
+"""Mirrors limits and cancelled ids at the brokers of attached workers."""

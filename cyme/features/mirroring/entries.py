@@ -1,0 +1,50 @@
+"""Converts between a branch's limits and cancelled ids, and the entries of the documents."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from typing import Any, Final
+
+from cyme.errors import InvalidRequest
+from cyme.features.limits.rules import changed_limit
+from cyme.models.limits import TaskLimit
+from cyme.models.policies import value_of
+from cyme.models.records import Policy
+from cyme.worker_protocol.stored_rules.documents import merged_ids, packed
+
+#: Ids differ in how well they compress, so an estimate of how many fit aims at this part.
+_FILLED_PART: Final = 0.98
+
+
+def milliseconds(moment: float) -> int:
+    return round(moment * 1000)
+
+
+def entries_of(policies: Iterable[Policy]) -> dict[str, dict[str, Any]]:
+    """Return the entry of each limit by its task, also of a removed one."""
+    entries = {}
+    for policy in policies:
+        if limit := value_of(policy, TaskLimit):
+            with suppress(InvalidRequest):  # a later Cyme may know other rates
+                change = {"rate": limit.rate, "at": milliseconds(policy.updated_at)}
+                entries[limit.task] = limit.for_workers(policy.app) | change
+    return entries
+
+
+def task_limit_of(task: str, entry: Mapping[str, Any]) -> TaskLimit | None:
+    """Return the limit of an entry; None if this branch would refuse it or write it otherwise."""
+    fields = {name: entry.get(name) for name in ("at_once", "rate", "per", "total")}
+    limit = TaskLimit(task=task)
+    try:
+        limit = changed_limit(limit, fields) if any(fields.values()) else limit
+    except InvalidRequest:
+        return None
+    return limit if limit.for_workers(entry.get("app", "")).items() <= entry.items() else None
+
+
+def fitting(ids: dict[str, int], room_bytes: int) -> tuple[dict[str, int], bytes]:
+    """Return the latest ids that fit into a snapshot of some size, and that snapshot."""
+    while len(snapshot := packed(ids)) > room_bytes and ids:
+        ids = merged_ids([ids], int(_FILLED_PART * len(ids) * room_bytes / len(snapshot)))
+    return ids, snapshot

@@ -1,0 +1,170 @@
+"""Gives an attached worker the limits and the cancelled ids that are stored at its broker.
+
+``cyme.worker_protocol.stored_rules`` explains why that is safe. A thread follows the documents,
+because the event loop stands still while a solo pool runs a task, and while a stopping worker
+finishes tasks that a new limit must count.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import threading
+import time
+from collections.abc import Mapping
+from itertools import chain
+from math import inf
+from typing import Any
+
+from celery.worker import state
+
+from cyme.inside.worker.hooks import Hooks
+from cyme.inside.worker.limits.connection import connect, drop, new_connection
+from cyme.worker_protocol.additions import APP_VARIABLE, RULES_ADDITION
+from cyme.worker_protocol.limits.definitions import Limits
+from cyme.worker_protocol.limits.session import BROKER_KINDS
+from cyme.worker_protocol.stored_rules.documents import (
+    CANCELLED_DOCUMENT,
+    DEFAULT_APP,
+    limit_of,
+    limits_document,
+    merged_ids,
+    merged_limits,
+    packed,
+    unpacked,
+)
+from cyme.worker_protocol.stored_rules.store import READER_HEARTBEAT_S, RuleStore, store_on
+
+logger = logging.getLogger(__name__)
+
+#: The pause between two checks of the versions, and after a refusal, in seconds.
+RULES_POLL_S = 1.0
+REFUSED_PAUSE_S = 15.0
+#: The worker reads a document this often although its version is the same, in seconds.
+REREAD_PERIOD_S = 600.0
+
+#: A new worker waits this many seconds for the rules. RabbitMQ ends a silent reader sooner.
+FIRST_READ_TIMEOUT_S = 75.0
+#: After a reconnect, it waits this many seconds for the cancels that it may have missed.
+CATCH_UP_TIMEOUT_S = 5.0
+_WAIT_STEP_S = 0.005
+
+
+def install(hooks: Hooks) -> None:
+    with hooks.app.connection_for_read() as connection:  # it is not opened
+        if connection.get_transport_cls().driver_type not in BROKER_KINDS:
+            return
+    rules = StoredRules(hooks.app, os.environ.get(APP_VARIABLE) or DEFAULT_APP, hooks.points.faults)
+    hooks.extend_consumer(_AwaitingRules, rules=rules)
+    hooks.after(lambda: vars(hooks.worker).update(cyme_rules=rules))
+
+
+def rules_of(worker: Any) -> StoredRules | None:
+    """Return the rules of a worker that has this addition."""
+    return getattr(worker, "cyme_rules", None)
+
+
+class _AwaitingRules:
+    """A mixin for Celery's ``Consumer``."""
+
+    rules: StoredRules
+
+    def connect(self) -> Any:
+        connection = super().connect()  # type: ignore[misc]
+        self.rules.await_current()
+        return connection
+
+
+class StoredRules:
+    """A worker's copy of the rules. It owns one thread, which ends with the process."""
+
+    def __init__(self, celery_app: Any, app: str, faults: dict[str, str]) -> None:
+        self.limits = Limits()
+        self.cancelled: Mapping[str, int] = {}
+        self._celery_app, self._app, self._faults = celery_app, app, faults
+        self._entries: Mapping[str, Any] = {}  # the limits in their stored form
+        self._versions: dict[str, tuple[object, float]] = {}  # each with the time of its read
+        self._checked_at = -inf  # the start of the last check that the broker has answered
+        self._is_fault_logged = False
+        self._wanted = threading.Event()
+        self._thread: threading.Thread | None = None
+
+    def await_current(self) -> None:
+        """Wait until the copy is as new as this call, or the broker has refused the read."""
+        asked_at = time.monotonic()
+        timeout_s = FIRST_READ_TIMEOUT_S if self._checked_at == -inf else CATCH_UP_TIMEOUT_S
+        self._wanted.set()
+        if self._thread is None:
+            self._thread = threading.Thread(target=self._run, name="cyme-rules", daemon=True)
+            self._thread.start()
+        while self._checked_at < asked_at and time.monotonic() < asked_at + timeout_s:
+            state.maybe_shutdown()
+            time.sleep(_WAIT_STEP_S)
+        if not self._versions and RULES_ADDITION in self._faults:
+            logger.warning("Cyme: the worker consumes without the stored limits and cancels.")
+
+    def _run(self) -> None:
+        while True:
+            self._wanted.wait(self._follow())
+
+    def _follow(self) -> float:
+        """Follow the documents until the connection fails; return the pause before the next."""
+        connection = store = None
+        self._wanted.clear()
+        self._versions = {}
+        try:
+            connection = new_connection(self._celery_app, READER_HEARTBEAT_S)
+            connect(connection)
+            store = store_on(connection)
+            while True:
+                self._check(store)
+                self._is_fault_logged = False
+                self._wanted.wait(RULES_POLL_S)
+                self._wanted.clear()
+        except Exception as exc:  # noqa: BLE001 - the top of a thread; it tries again
+            is_refused = store is not None and store.is_refusal(exc)
+            self._note_fault(exc, is_refused=is_refused)
+            return REFUSED_PAUSE_S if is_refused else RULES_POLL_S
+        finally:
+            drop(connection)
+
+    def _check(self, store: RuleStore) -> None:
+        began_at, document = time.monotonic(), limits_document(self._app)
+        if limits := self._read_if_changed(store, document):
+            self._apply(merged_limits([self._entries, *unpacked(limits)]))
+        if cancelled := self._read_if_changed(store, CANCELLED_DOCUMENT):
+            self.cancelled = merged_ids(chain([self.cancelled], unpacked(cancelled)))
+        self._faults.pop(RULES_ADDITION, None)
+        self._checked_at = began_at
+        # The writes come last, because a full broker must not keep a worker from emptying it.
+        if limits is not None and merged_limits(unpacked(limits)) != self._entries:
+            store.replace(document, limits, packed(self._entries))
+            logger.warning("Cyme: the broker had lost limits. The worker has stored them again.")
+        if cancelled is not None and not cancelled:
+            store.replace(CANCELLED_DOCUMENT, (), packed({}))
+
+    def _read_if_changed(self, store: RuleStore, document: str) -> Mapping[str, bytes] | None:
+        version, now = store.version(document), time.monotonic()
+        known, read_at = self._versions.get(document, (None, -inf))
+        if version in {known, None} and now - read_at < REREAD_PERIOD_S:
+            return None
+        snapshots = store.read(document)
+        self._versions[document] = version, now
+        return snapshots
+
+    def _apply(self, entries: Mapping[str, Any]) -> None:
+        if entries != self._entries:
+            limits = [limit_of(self._app, *each) for each in entries.items()]
+            self._entries = entries
+            self.limits.replace(limits)
+            tasks = ", ".join(sorted(each.task for each in limits if not each.is_removed))
+            logger.info("Cyme: the app %s limits %s.", self._app, tasks or "no task")
+
+    def _note_fault(self, exc: Exception, *, is_refused: bool) -> None:
+        if CANCELLED_DOCUMENT not in self._versions:  # this connection has not read both
+            self._faults[RULES_ADDITION] = f"reading cyme.rules.* raised {type(exc).__name__}"
+        if not self._is_fault_logged:
+            self._is_fault_logged = True
+            logger.warning("Cyme: the worker cannot use cyme.rules.* at its broker: %r", exc)
+        if is_refused:
+            self._checked_at = time.monotonic()

@@ -1,0 +1,94 @@
+"""The format and the merge of the two documents.
+
+A snapshot is a compressed JSON object. A reader skips what it cannot use, and keeps the unknown
+fields of a limit. Times are milliseconds since 1970.
+"""
+
+from __future__ import annotations
+
+import json
+import zlib
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any
+
+from cyme.worker_protocol.limits.definitions import Limit
+
+CANCELLED_DOCUMENT = "cyme.rules.cancelled"
+
+#: The app of a worker that names none. ``cyme watch`` has the same default.
+DEFAULT_APP = "watched"
+
+STORED_IDS_MAX = 50_000
+#: An app has up to 100 limits and as many removed ones, and two branches may have different ones.
+STORED_LIMITS_MAX = 400
+UNPACKED_BYTES_MAX = 32 * 1024 * 1024
+
+_NAME_CHARS_MAX = 255
+_NUMBER_MAX = 2**43  # as a time, in the year 2248
+
+
+def limits_document(app: str) -> str:
+    return f"cyme.rules.limits.{app}"
+
+
+def packed(entries: Mapping[str, Any]) -> bytes:
+    return zlib.compress(json.dumps({"entries": entries}, separators=(",", ":")).encode(), 1)
+
+
+def unpacked(snapshots: Mapping[str, bytes]) -> Iterator[Mapping[str, Any]]:
+    """Yield the entries of each snapshot that is not damaged."""
+    for snapshot in snapshots.values():
+        try:
+            text = zlib.decompressobj().decompress(snapshot, UNPACKED_BYTES_MAX)
+            entries = json.loads(text)["entries"]
+        except (zlib.error, ValueError, LookupError, TypeError, RecursionError):
+            continue
+        if isinstance(entries, dict):
+            yield entries
+
+
+def merged_ids(parts: Iterable[Mapping[str, Any]], most: int = STORED_IDS_MAX) -> dict[str, int]:
+    """Return the latest cancelled ids, each with the time of its last cancel."""
+    ids: dict[str, int] = {}
+    for part in parts:
+        for task_id, at in part.items():
+            if _is_number(at) and at > ids.get(task_id, 0) and _is_name(task_id):
+                ids[task_id] = at
+        if len(ids) > most:
+            ids = dict(sorted(ids.items(), key=lambda each: (-each[1], each[0]))[:most])
+    return ids
+
+
+def merged_limits(parts: Iterable[Mapping[str, Any]]) -> dict[str, dict[str, Any]]:
+    """Return the last change of each task's limit. Beyond the bound, removed limits go first."""
+    valid = [each for part in parts for each in part.items() if _is_limit(*each)]
+    valid.sort(key=lambda each: (each[1]["at"], json.dumps(each, sort_keys=True)))
+    by_need = sorted(
+        dict(valid).items(),
+        key=lambda each: (limit_of("", *each).is_removed, -each[1]["at"], each[0]),
+    )
+    return dict(by_need[:STORED_LIMITS_MAX])
+
+
+def limit_of(app: str, task: str, entry: Mapping[str, Any]) -> Limit:
+    fields = {name: entry[name] for name in Limit._fields if name in entry}
+    return Limit(**{**fields, "app": app, "task": task})
+
+
+def _is_limit(task: str, entry: object) -> bool:
+    if not (_is_name(task) and isinstance(entry, dict) and _is_number(entry.get("at"))):
+        return False
+    limit = limit_of("", task, entry)
+    return (
+        all(each is None or _is_number(each) for each in (limit.at_once, limit.starts, limit.total))
+        and all(each is None or _is_name(each) for each in (limit.per, entry.get("rate")))
+        and (limit.period_s == 0 if limit.starts is None else _is_number(limit.period_s))
+    )
+
+
+def _is_number(value: object) -> bool:
+    return type(value) is int and 0 < value < _NUMBER_MAX
+
+
+def _is_name(value: object) -> bool:
+    return isinstance(value, str) and 0 < len(value) <= _NAME_CHARS_MAX and value.isprintable()

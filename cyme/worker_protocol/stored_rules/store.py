@@ -1,0 +1,52 @@
+"""What a worker or a branch needs of a broker for the documents."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from typing import Any, Protocol
+
+SNAPSHOT_BYTES_MAX = 4 * 1024 * 1024
+#: A reader takes at most this many. There are several only after writes at the same moment.
+SNAPSHOTS_MAX = 1_000
+
+#: A document that nobody uses may expire after this many seconds, as a cancelled id does.
+DOCUMENT_RETENTION_S = 30 * 24 * 3600
+
+#: RabbitMQ ends the connection of a silent reader after two or three times this many seconds.
+READER_HEARTBEAT_S = 20
+
+
+class RuleStore(Protocol):
+    """One connection to the broker, for one caller at a time. Any error ends it."""
+
+    def exists(self, document: str) -> bool:
+        """Return whether the broker has a document. Only this call is sure to create nothing."""
+
+    def version(self, document: str) -> object:
+        """Return a cheap value that changes with a document; None if it is unknown just now.
+
+        A value may come again after a loss, so a caller also reads from time to time.
+        """
+
+    def read(self, document: str) -> Mapping[str, bytes]:
+        """Return all snapshots of a document, by their ids."""
+
+    def replace(self, document: str, ids: Collection[str], snapshot: bytes) -> None:
+        """Add a snapshot, and then remove those that it includes."""
+
+    def room_bytes(self, own_bytes: int) -> int:
+        """Return how large a document may become that now has ``own_bytes``."""
+
+    def is_refusal(self, error: BaseException) -> bool:
+        """Return whether an error is an answer of the broker that waiting will not change."""
+
+
+def store_on(connection: Any) -> RuleStore:
+    """Return the store on a connected Kombu connection. A worker may lack the other library."""
+    if connection.transport.driver_type == "amqp":
+        from cyme.worker_protocol.stored_rules.amqp import AmqpRules  # noqa: PLC0415 - see above
+
+        return AmqpRules(connection)
+    from cyme.worker_protocol.stored_rules.redis import RedisRules  # noqa: PLC0415 - see above
+
+    return RedisRules(connection)

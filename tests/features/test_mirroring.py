@@ -1,0 +1,177 @@
+"""Unrelated branches merge their limits and cancelled ids through one broker."""
+
+from contextlib import nullcontext
+from itertools import count
+from uuid import uuid4
+
+import pytest
+
+from cyme.errors import BrokerRefused
+from cyme.models.limits import TaskLimit
+from cyme.models.names import WATCHED_APP as APP
+from cyme.models.unmanaged_workers import Announcement, WorkerProfile
+from cyme.worker_protocol.stored_rules.documents import (
+    CANCELLED_DOCUMENT,
+    DEFAULT_APP,
+    limits_document,
+    merged_ids,
+    merged_limits,
+    packed,
+    unpacked,
+)
+from tests.controller.house import BROKER, OPERATOR, House
+from tests.features.limits.test_limits import Reader
+
+CALL = {"caller": OPERATOR, "timeout_s": 5.0}
+
+
+class Store:
+    """A ``RuleStore`` in memory, at a broker that has seen an attached worker."""
+
+    def __init__(self):
+        self.documents = {CANCELLED_DOCUMENT: {"mark": packed({})}}
+        self.ids, self.room, self.connections, self.error = count(), 2**22, 0, None
+
+    def open(self, _broker, _timeout_s):
+        self.connections += 1
+        if self.error:
+            raise self.error
+        return nullcontext(self)
+
+    def exists(self, document):
+        return document in self.documents
+
+    def version(self, document):
+        return set(self.read(document))
+
+    def read(self, document):
+        return self.documents.get(document, {})
+
+    def replace(self, document, ids, snapshot):
+        kept = {name: each for name, each in self.read(document).items() if name not in ids}
+        self.documents[document] = kept | {next(self.ids): snapshot}
+
+    def room_bytes(self, _own_bytes):
+        return self.room
+
+
+@pytest.fixture
+def store():
+    return Store()
+
+
+@pytest.fixture
+def new_branch(store):
+    houses = []
+
+    def new(watched_app=APP):
+        houses.append(House(open_rules=store.open, limit_reader=Reader(), watched_app=watched_app))
+        houses[-1].admin.apps.put(APP, {})
+        return houses[-1]
+
+    yield new
+    for each in houses:
+        each.stop()
+
+
+def settle(store, *branches):
+    """Merge on all branches, and check that they then stop writing."""
+    for is_last in (False, True):
+        before = dict(store.documents)
+        for each in branches * 2:
+            each.clock.advance(61)
+            each.service.mirroring.step()
+        assert not is_last or store.documents == before
+
+
+def limit(branch, task="pay", **changes):
+    branch.service.limits.put(APP, task, changes, **CALL)
+
+
+def cancel(branch, number):
+    branch.clock.advance(1)
+    ids = {str(uuid4()) for _ in range(number)}
+    branch.cancelled.add(dict.fromkeys(ids, branch.clock.wall()))
+    return ids
+
+
+def stored_ids(store):
+    return set(merged_ids(unpacked(store.read(CANCELLED_DOCUMENT))))
+
+
+def test_a_worker_without_a_name_belongs_to_the_watched_app():
+    assert DEFAULT_APP == APP
+
+
+def test_a_branch_with_an_empty_disk_takes_the_rules_over_and_restores_them(store, new_branch):
+    old, new = new_branch(), new_branch()
+    limit(old, at_once=2, rate="5/10s", per="tenant")
+    ids = cancel(old, 3)
+    settle(store, old, new)
+    assert new.service.limits.all(APP) == old.service.limits.all(APP) != []
+    store.documents.clear()
+    settle(store, new)
+    assert stored_ids(store) == ids
+    assert merged_limits(unpacked(store.read(limits_document(APP))))["pay"]["starts"] == 5
+
+
+def test_a_change_builds_on_the_stored_limit_and_wins_with_a_slow_clock(store, new_branch):
+    old, new = new_branch(), new_branch()
+    old.clock.advance(86_400)
+    limit(old, at_once=2)
+    settle(store, old)
+    limit(new, rate="1/m")
+    settle(store, old, new)
+    assert old.service.limits.all(APP) == [TaskLimit(task="pay", at_once=2, rate="1/m")]
+    new.service.limits.delete(APP, "pay", **CALL)
+    settle(store, old, new)
+    assert old.service.limits.all(APP) == new.service.limits.all(APP) == []
+
+
+def test_the_fields_of_a_later_version_stay(store, new_branch):
+    entry = TaskLimit(task="pay", at_once=1).for_workers(APP) | {"rate": None, "at": 5, "zone": 1}
+    store.replace(limits_document(APP), (), packed({"pay": entry}))
+    branch = new_branch()
+    limit(branch, "other", at_once=1)
+    settle(store, branch)
+    assert merged_limits(unpacked(store.read(limits_document(APP))))["pay"] == entry
+    assert branch.service.limits.get(APP, "pay").version == 1
+
+
+def test_a_small_broker_gets_the_latest_ids_and_the_caller_a_warning(store, new_branch):
+    store.room, one, other = 10_000, new_branch(), new_branch()
+    cancel(one, 1_000)
+    latest = cancel(one, 10)
+    settle(store, one, other)
+    assert latest < stored_ids(store)
+    assert sum(map(len, store.read(CANCELLED_DOCUMENT).values())) <= store.room
+    left_out = 1_010 - len(stored_ids(store))
+    assert f"no room for {left_out} cancelled ids" in one.service.mirroring.store(BROKER)
+
+
+def test_a_broker_of_instances_gets_only_the_limits_and_only_once(store, new_branch):
+    store.documents.clear()
+    limit(branch := new_branch(watched_app=None), at_once=1)
+    cancel(branch, 1)
+    branch.service.mirroring.store(BROKER)
+    before = store.connections
+    settle(store, branch)
+    assert (list(store.documents), store.connections) == ([limits_document(APP)], before)
+
+
+def test_a_branch_takes_over_no_ids_from_a_broker_that_it_does_not_watch(store, new_branch):
+    watch, other = new_branch(), new_branch(watched_app=None)
+    limit(other, at_once=1)
+    theirs, own = cancel(watch, 1), cancel(other, 1)
+    settle(store, watch, other)
+    assert (stored_ids(store), set(other.cancelled.moments)) == (theirs | own, own)
+
+
+def test_a_refusal_matters_only_with_attached_workers(store, new_branch):
+    store.error = BrokerRefused("No.")
+    limit(branch := new_branch(), at_once=1)
+    announcement = Announcement(additions=frozenset({"rules"}))
+    branch.surveys.workers = {"pod@a": WorkerProfile(announcement=announcement)}
+    branch.service.unmanaged_workers.list()
+    with pytest.raises(BrokerRefused):
+        limit(branch, at_once=2)
