@@ -17,11 +17,11 @@ from cyme.text.words import listed
 
 #: These create nothing, except that any method queues a URL.
 _HARMLESS = frozenset({"GET", "HEAD", "DELETE"})
-_CHANGEABLE = frozenset({"", "queues", "schedules", "tasks"})
+_CHANGEABLE = frozenset({"", "limits", "queues", "schedules", "tasks"})
 
 
 class WatchedAppGuard:
-    """Middleware that lets a caller change only the watched app, its queues and its tasks."""
+    """Middleware that lets a caller change only what the watched app can have."""
 
     def __init__(self, watching: Watching) -> None:
         self._watching = watching
@@ -41,9 +41,11 @@ class WatchedAppGuard:
                 f"{listed(self._watching.nodes(queue)) or 'workers'}, which Cyme only watches. "
                 f"'cyme control WORKER cancel_consumer queue={queue}' does, until add_consumer."
             )
+        if noun == "limits" and req.method not in _HARMLESS:
+            self._watching.check_can_limit()
         if noun == "queue" or not (req.method in _HARMLESS or noun in _CHANGEABLE):
             raise Conflict(
                 f"Cyme only watches {listed(self._watching.nodes()) or 'the workers'}. So the app "
-                f"{app!r} cannot run instances, schedules or shared limits. "
+                f"{app!r} cannot run instances or queued URLs. "
                 "Create an app with celery_app for that, or use 'cyme adopt'."
             )

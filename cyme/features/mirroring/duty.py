@@ -3,7 +3,7 @@
 ``cyme.worker_protocol.stored_rules`` explains why that is safe. Laws:
 
 * A broker without attached workers gets no cancelled ids, and no periodic call. It gets the limits
-  of an app, for the first such worker, unless the branch watches plain workers there.
+  of an app, for the first such worker.
 * A branch takes over the stored limits of the watched app, and of apps that workers announce.
 * It takes over cancelled ids only from the watched broker, because they apply to all its apps.
 """
@@ -137,7 +137,7 @@ class Mirroring(UseCases):
                     mirror.has_attached or announced or store.exists(CANCELLED_DOCUMENT)
                 )
                 for app in apps:
-                    if app in announced or self._is_stored(store, mirror, app, app in changed):
+                    if app in announced or self._is_stored(store, mirror, app):
                         takes_over = app in announced or self._workers.is_watched_app(app)
                         self._merge_limits(store, mirror, app, takes_over=takes_over)
                 if mirror.has_attached:
@@ -181,12 +181,12 @@ class Mirroring(UseCases):
             for app in apps
         )
 
-    def _is_stored(self, store: RuleStore, mirror: _Mirror, app: str, is_changed: bool) -> bool:
-        """Return whether the broker gets the limits of an app that no worker announces."""
-        if not self._workers.is_watched_app(app):
-            return bool(self._records.policies_of(app, KIND))
-        is_before_workers = is_changed and not self._workers.watched_profiles()
-        return mirror.has_attached or is_before_workers or store.exists(limits_document(app))
+    def _is_stored(self, store: RuleStore, mirror: _Mirror, app: str) -> bool:
+        """Return whether the branch or the broker may have limits of an app."""
+        return bool(self._records.policies_of(app, KIND)) or (
+            self._workers.is_watched_app(app)
+            and (mirror.has_attached or store.exists(limits_document(app)))
+        )
 
     # --- limits ----------------------------------------------------------------------------------
 

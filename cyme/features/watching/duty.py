@@ -17,11 +17,13 @@ from cyme.brokers.monitor import Brokers
 from cyme.controller.apps import Apps
 from cyme.controller.queues import Queues
 from cyme.controller.use_cases import UseCases
-from cyme.errors import BrokerUnavailable, CymeError, InvalidRequest
+from cyme.errors import BrokerUnavailable, Conflict, CymeError, InvalidRequest
 from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.models.access import Caller, Role
 from cyme.models.changes import spec_with
+from cyme.models.unmanaged_workers import Presence
 from cyme.reports.unmanaged_workers import UnmanagedWorkers
+from cyme.text.words import listed
 from cyme.timers import timer_s
 
 logger = logging.getLogger(__name__)
@@ -91,6 +93,20 @@ class Watching(UseCases):
         """Return the known workers of a queue, or of any, without waiting."""
         workers = self._unmanaged_workers.watched_profiles().items()
         return [node for node, each in workers if each.queues and queue in {None, *each.queues}]
+
+    def check_can_limit(self) -> None:
+        """Raise if workers run, and none of them would apply a limit."""
+        known = self._unmanaged_workers.watched_profiles().values()
+        if any("limits" in each.announcement.additions for each in known):
+            return
+        surveyed = self._unmanaged_workers.list()
+        workers = [each for each in surveyed if each.is_watched and each.state is not Presence.GONE]
+        if workers and not any("limits" in each.additions for each in workers):
+            raise Conflict(
+                f"Cyme only watches {listed([each.node for each in workers])}, and no worker "
+                "announces the addition for limits. Add 'import cyme_worker.attach' to the "
+                "application, or use 'cyme adopt'."
+            )
 
     def _declare_queues(self, app: str) -> None:
         workers = self._unmanaged_workers.watched_profiles().values()

@@ -85,7 +85,7 @@ def test_a_watch_of_plain_workers_stores_no_rule(start_branch, room, empty_broke
     watch = Watch(start_branch, empty_broker_url, "one")
     with attached_worker(empty_broker_url, room, code=""), open_store(empty_broker_url) as store:
         eventually(lambda: watch.rows("queues"), 60)
-        assert "ignores the limit" in watch.cyme("limit", "wait", "-a", "watched", "--rate=1").err
+        assert "attach" in watch.cyme("limit", "wait", "-a", "watched", "--rate=1", code=5).err
         assert "until it is restarted" in watch.cyme("cancel", "unwanted").err
         assert not store.exists("cyme.rules.cancelled")
         assert not store.exists("cyme.rules.limits.watched")
