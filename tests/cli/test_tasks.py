@@ -50,6 +50,12 @@ def test_runs_failed_tasks_again(cli, failed, monkeypatch):
     cli("retry --stop")
 
 
+def test_a_dry_run_stops_no_retry(cli, failed, monkeypatch):
+    monkeypatch.delattr("cyme.client.Client.stop_task_retries")
+    cli("retry --all --rate 1000 --yes")
+    assert json.loads(cli("retry --stop --dry-run -o json").out) == []
+
+
 def test_a_retry_that_can_send_nothing_fails(cli, branch, failed):
     branch.tasks.failed[branch.service.find.app("foo").spec.broker.url] = FakeFailedTasks()
     assert "None of 2 failed tasks was sent again." in cli("retry --all --yes", code=1).err

@@ -230,8 +230,11 @@ def retry(
     **filters: Any,
 ) -> int:
     if stop:
-        warn_of_ignored("dry_run", "rate", *filters)
-        return _print_retries(session, session.patient_client.stop_task_retries())
+        warn_of_ignored("rate", *filters)
+        client = session.patient_client
+        if dry_run:
+            return _print_retries(session, [it for it in client.task_retries() if not it.ended_at])
+        return _print_retries(session, client.stop_task_retries())
     chosen = _chosen(session, uuids, filters, dry_run=dry_run)
 
     def again(uuid: str) -> None:

@@ -190,6 +190,16 @@ def test_watch(desk):
     desk.play("watch", meanwhile=fail_twice)
 
 
+def test_attach(desk):
+    """The tests have the large wheel. ``tests/inside/attached`` builds and runs the small one."""
+    start_redis(desk)
+    desk.variables |= {"CELERY_BROKER_URL": REDIS, "CYME_PROBE_DIR": str(desk.directory)}
+    worker, probe = examples("attach")[0]
+    desk.serve(f"cd /srv/shop; {worker.line.replace('cyme_worker', 'cyme')}", ready="[queues]")
+    command = probe.line.replace("cyme-probe", f"{sys.executable} -m cyme.probe")
+    desk.ask_until(command, probe.shown, 0)
+
+
 def test_run_workers(desk):
     desk.play("run-workers")
 
