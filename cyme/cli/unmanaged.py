@@ -8,9 +8,8 @@ from typing import TYPE_CHECKING
 from cyme.cli.rows import as_rows
 from cyme.cli.text.tables import Row
 from cyme.client.errors import ClientError, NotFound, NotSupported
-from cyme.models.names import WATCHED_APP
+from cyme.models.unmanaged_workers import Announcement, ignoring_limits
 from cyme.text.words import does
-from cyme.worker_protocol.additions import RULES_ADDITION
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
@@ -34,28 +33,17 @@ def warn_of_pause(session: Session, app: str, queue: str) -> None:
         )
 
 
-def warn_of_limit(session: Session, app: str) -> None:
-    nodes_by_reason: dict[str, list[str]] = {}
-    for row in _of_app(session, app):
-        if reason := _why_unlimited(row, app):
-            nodes_by_reason.setdefault(reason, []).append(row["node"])
-    for reason, nodes in nodes_by_reason.items():
-        session.warn(f"{does(nodes, 'ignore')} the limit, because {reason}")
-
-
-def _why_unlimited(row: Row, app: str) -> str:
-    """Return why a worker ignores the limits of an app; empty if it applies them."""
-    lacking = {"limits", RULES_ADDITION}.difference(row.get("additions", ()))
-    if "limits" in lacking:
-        return (
-            "it needs Cyme's addition for limits. 'import cyme_worker.attach' gives that to a "
-            "worker, and 'cyme adopt' replaces a worker with an instance."
+def warn_of_limit(session: Session, app: str, shown: str) -> None:
+    """Name the workers that ignore a limit, unless the branch's warning has ``shown`` them."""
+    workers = {
+        row["node"]: Announcement(
+            row.get("announced_app", ""), additions=frozenset(row.get("additions", ()))
         )
-    if lacking:
-        return "the addition that reads it at the broker does not work. See the worker's log."
-    if (row["announced_app"] or WATCHED_APP) != app:
-        return f"CYME_APP is {row['announced_app'] or 'not set'} there. Set it to {app}."
-    return ""
+        for row in _of_app(session, app)
+    }
+    for sentence in ignoring_limits(app, workers):
+        if sentence not in shown:
+            session.warn(sentence)
 
 
 def _of_app(session: Session, app: str) -> list[Row]:

@@ -9,8 +9,10 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from cyme.models.inspection import HeldTask
+from cyme.models.names import WATCHED_APP
 from cyme.models.task_events import REFUSALS
-from cyme.text.words import counted, first_few
+from cyme.text.words import counted, does, first_few
+from cyme.worker_protocol.additions import RULES_ADDITION
 
 #: A sentence names at most this many tasks or queues.
 NAMED_MAX: Final = 5
@@ -150,3 +152,28 @@ class MailboxName(NamedTuple):
 
     key_prefix: str
     exchange: str
+
+
+def ignoring_limits(app: str, workers: Mapping[str, Announcement]) -> list[str]:
+    """Return sentences that name the workers which ignore the limits of an app."""
+    nodes_by_reason: dict[str, list[str]] = {}
+    for node in sorted(workers):
+        if reason := _why_unlimited(app, workers[node]):
+            nodes_by_reason.setdefault(reason, []).append(node)
+    return [
+        f"{does(nodes, 'ignore')} the limit, because {reason}"
+        for reason, nodes in nodes_by_reason.items()
+    ]
+
+
+def _why_unlimited(app: str, worker: Announcement) -> str:
+    if "limits" not in worker.additions:
+        return (
+            "it needs Cyme's addition for limits. 'import cyme_worker.attach' gives that to a "
+            "worker, and 'cyme adopt' replaces a worker with an instance."
+        )
+    if RULES_ADDITION not in worker.additions:
+        return "the addition that reads it at the broker does not work. See the worker's log."
+    if (worker.app or WATCHED_APP) != app:
+        return f"CYME_APP is {worker.app or 'not set'} there. Set it to {app}."
+    return ""

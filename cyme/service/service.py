@@ -278,7 +278,7 @@ class Service:
         self.tasks = Tasks(context, applications, reports, telemetry, gateway)
         self.task_sending = TaskSending(context, applications, telemetry, gateway, unmanaged)
         self.mirroring = Mirroring(context, unmanaged, cancelled, parts.open_rules)
-        self.limits = AppLimits(context, parts.limit_reader, self.mirroring.merge)
+        self.limits = AppLimits(context, parts.limit_reader, unmanaged, self.mirroring.merge)
         self.task_limits = TaskLimits(context, applications, parts.brokers, unmanaged)
         new_run = partial(
             CancelRun,

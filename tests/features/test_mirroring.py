@@ -175,3 +175,10 @@ def test_a_refusal_matters_only_with_attached_workers(store, new_branch):
     branch.service.unmanaged_workers.list()
     with pytest.raises(BrokerRefused):
         limit(branch, at_once=2)
+
+
+def test_the_warning_of_a_limit_names_the_workers_that_would_run_its_task(new_branch):
+    branch = new_branch()
+    branch.surveys.workers = {"old@a": WorkerProfile(registered=("pay",)), "b@b": WorkerProfile()}
+    branch.service.unmanaged_workers.list()
+    assert branch.service.limits.warning(APP, "pay").startswith("old@a ignores the limit")

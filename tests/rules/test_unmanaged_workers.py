@@ -1,6 +1,6 @@
 """The problems of a worker that Cyme does not manage are put into sentences."""
 
-from cyme.models.unmanaged_workers import Presence, UnmanagedWorker
+from cyme.models.unmanaged_workers import Announcement, Presence, UnmanagedWorker, ignoring_limits
 
 
 def worker(state=Presence.RUNNING, **fields):
@@ -32,3 +32,17 @@ def test_the_limits_of_the_survey_are_named():
     assert "does not answer" in worker(Presence.SILENT).problems[0]
     assert "still loading" in worker(Presence.SILENT, is_unasked=True).problems[0]
     assert "no task events" in worker(shared_queues=("a",), sends_events=False).problems[0]
+
+
+def test_workers_that_ignore_a_limit_are_named_by_reason():
+    both = frozenset({"limits", "rules"})
+    workers = {
+        "a": Announcement(),
+        "b": Announcement("shop", additions=both - {"rules"}),
+        "c": Announcement(additions=both),
+        "d": Announcement("shop", additions=both),
+        "e": Announcement(),
+    }
+    named = [each.partition(" ignore")[0] for each in ignoring_limits("shop", workers)]
+    assert named == ["a and e", "b", "c"]
+    assert ignoring_limits("watched", {"c": workers["c"]}) == []

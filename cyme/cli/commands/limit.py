@@ -51,7 +51,7 @@ def limit(session: Session, task: str, **options: str | None) -> None:
     session.info(f"{task} is limited to {_in_words(row)}, over all workers of {app}.")
     if row["warning"]:
         session.warn(row["warning"])
-    unmanaged.warn_of_limit(session, app)
+    unmanaged.warn_of_limit(session, app, row["warning"] or "")
 
 
 def _in_words(row: Row) -> str:

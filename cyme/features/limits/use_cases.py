@@ -20,7 +20,9 @@ from cyme.models.access import Caller, Role, require
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.policies import policy_name, value_of
 from cyme.models.records import App, Broker, Policy
+from cyme.models.unmanaged_workers import ignoring_limits
 from cyme.peers.remote import remote
+from cyme.reports.unmanaged_workers import UnmanagedWorkers
 
 logger = logging.getLogger(__name__)
 
@@ -62,6 +64,7 @@ class _Reading:
 
 class AppLimits(UseCases):
     _limit_reader: LimitReader
+    _workers: UnmanagedWorkers
     _merge_stored: Callable[[Broker, float], object]  # with the rules for attached workers
 
     def __post_init__(self) -> None:
@@ -159,6 +162,10 @@ class AppLimits(UseCases):
                 f"{task} has its own Strategy. The limit applies only if that passes the messages "
                 "on to Celery's default strategy, which celery-batches does not."
             )
+        if self._workers.is_watched_app(app):
+            profiles = self._workers.watched_profiles().items()
+            with_task = {node: it.announcement for node, it in profiles if task in it.registered}
+            return " ".join(ignoring_limits(app, with_task))
         return self._find.missing_addition("limits", [app])
 
     def cost_warning(self, app: str, limit: TaskLimit) -> str:
