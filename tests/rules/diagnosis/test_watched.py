@@ -5,25 +5,28 @@ from dataclasses import replace
 
 import pytest
 
+from cyme.features.diagnosis.rules.additions import additions_missing
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.findings import Cause
-from cyme.features.diagnosis.rules.inputs import QueueProgress
+from cyme.features.diagnosis.rules.inputs import DoubledSchedule, QueueProgress, WorkerFacts
 from cyme.features.diagnosis.rules.seen import stranded
 from cyme.features.diagnosis.rules.watched import (
     leaving,
     left_behind,
     most_doubtful_first,
     watched_workers,
+    without_returning,
 )
 from cyme.models.broker import REDIS
 from cyme.models.inspection import DeliveredTask, Inspection, WorkerAnswer
 from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
-from cyme.models.unmanaged_workers import WorkerProfile
+from cyme.models.unmanaged_workers import Announcement, WorkerProfile
 from cyme.monitoring import roster
 from cyme.monitoring.missing_periods import Span
 from cyme.monitoring.roster import Roster
 from cyme.monitoring.seen_workers import workers_seen
 from cyme.monitoring.task_stats import TaskLedger
+from cyme.worker_protocol.additions import ADDITIONS
 from tests.rules.diagnosis.builders import NOW, facts, unrun
 from tests.rules.diagnosis.test_diagnosis import STUCK
 
@@ -31,9 +34,10 @@ from tests.rules.diagnosis.test_diagnosis import STUCK
 class Watch:
     """Plain workers of the queue ``orders``, which are surveyed every five seconds."""
 
-    def __init__(self, *, beats=True, pool="prefork"):
+    def __init__(self, *, beats=True, pool="prefork", additions=()):
         self.ledger, self.roster, self.now = TaskLedger(), Roster(), NOW
         self.beats, self.pool = beats, pool
+        self.announcement = Announcement(additions=frozenset(additions))
         self.started, self.silent = {}, set()
 
     def event(self, node, **fields):
@@ -66,7 +70,9 @@ class Watch:
             for node in self.answering():
                 self.event(node)
             up = {
-                it: replace(profile, uptime_s=self.now - self.started[it])
+                it: replace(
+                    profile, uptime_s=self.now - self.started[it], announcement=self.announcement
+                )
                 for it in self.answering()
             }
             self.roster.note_answers(self.heard(), up, self.now, self.now)
@@ -190,13 +196,15 @@ def test_the_roster_asks_for_a_survey_when_a_worker_comes_or_goes():
     assert watch.roster.pasts({})[1].deaths == ()
 
 
-_NEEDS_INSTANCE = re.compile(r"cyme (restart|start|scale|logs|stack|limit|take-over|describe inst)")
+_NEEDS_INSTANCE = re.compile(
+    r"cyme (restart|start|scale|logs|stack|limit|take-over|describe inst)(?!' works if)"
+)
 
 
 @pytest.mark.parametrize("name", [name for name in STUCK if not STUCK[name][0].limits])
 def test_no_advice_needs_an_instance(name):
     known = STUCK[name][0]
-    workers = tuple(replace(each, is_watched=True) for each in known.workers)
+    workers = tuple(replace(each, is_watched=True, lacks=set(ADDITIONS)) for each in known.workers)
     for found in diagnose(replace(known, workers=workers, watched_app="shop")).findings:
         assert not _NEEDS_INSTANCE.search(f"{found.command} {found.advice}")
 
@@ -236,8 +244,8 @@ def test_one_death_is_named_and_fails_nothing():
     assert verdict(watch).startswith("Nothing is stuck, but 1 worker ended without a shutdown")
 
 
-def with_task():
-    watch = Watch().start("c@a").start("c@b").wait(10)
+def with_task(**options):
+    watch = Watch(**options).start("c@a").start("c@b").wait(10)
     for kind, uuid in (("succeeded", "t0"), ("started", "t1")):
         watch.ledger.take(TaskEvent(TaskEventKind(kind), uuid, "c@a", watch.now, "mail"), watch.now)
     return watch.wait(5)
@@ -246,12 +254,13 @@ def with_task():
 def account(watch, *, acks_late=True, task="", **longest_s):
     pasts, tasks, now = watch.roster.pasts(watch.heard()), watch.ledger.recents, watch.now
     kept = (DeliveredTask(uuid="t1", name="mail", queue="orders", delivered_at=NOW),) * acks_late
-    left = tuple(left_behind(pasts, tasks, Inspection(unacknowledged=kept), now))
+    answer = WorkerAnswer(keeps_messages=bool(watch.announcement.additions))
+    found = Inspection(unacknowledged=kept, workers=dict.fromkeys(watch.answering(), answer))
+    left = tuple(left_behind(pasts, tasks, found, now))
     waits = stranded(kept, tasks, now, str, {each.uuid for each in left})
-    may_return = any(leaving(pasts, workers_seen(tasks, now), now, longest_s))
-    return watch.why(
-        left=left, stranded=() if may_return else waits, longest_s=longest_s, task=task
-    )
+    nodes = set(leaving(pasts, workers_seen(tasks, now), now, longest_s))
+    waits = tuple(without_returning(waits, left, nodes))
+    return watch.why(left=left, stranded=waits, longest_s=longest_s, task=task)
 
 
 def test_the_task_of_a_worker_that_has_shut_down_is_accounted_for():
@@ -271,6 +280,45 @@ def test_the_task_of_a_killed_worker_is_stranded_or_noted(successor):
     (found,) = account(watch).findings
     assert (found.cause, found.is_certain) == (Cause.TASKS_STRANDED, True)
     assert account(watch, acks_late=False).notes[0].startswith("c@a ended 70 s ago")
+
+
+@pytest.mark.parametrize(("is_killed", "seconds"), [(True, 40), (False, 400)])
+def test_the_task_of_an_attached_worker_is_not_stranded(is_killed, seconds):
+    plain, attached = (
+        account(with_task(additions=each).end("c@a", is_killed=is_killed).wait(seconds))
+        for each in ((), ADDITIONS)
+    )
+    assert "cyme_worker.attach" in plain.findings[0].advice
+    assert is_well(attached)
+
+
+def test_an_attached_worker_drops_no_message_unseen():
+    watch = Watch(additions=ADDITIONS).start("c@a").wait(30)
+    assert watch.why().verdict(has_muted=False).startswith("All is well")
+
+
+@pytest.mark.parametrize("name", STUCK)
+def test_an_attached_worker_gets_the_remedies_that_need_no_supervisor(name):
+    known = STUCK[name][0]
+    workers = tuple(replace(each, is_watched=True) for each in known.workers)
+    attached = diagnose(replace(known, workers=workers, watched_app="shop")).findings
+    text = " ".join(f"{each.command} {each.advice}" for each in attached)
+    assert not re.search(r"cyme (restart|start|scale|logs|rollback|set)|cyme_worker", text)
+    for each in diagnose(known).findings:
+        assert each.command in text or not re.match("cyme (limit|stack t)", each.command)
+
+
+def test_a_missing_addition_is_confirmed_in_the_environment():
+    answer = WorkerAnswer(queues=("orders",), slots=1, missing_additions={"limits": "too new"})
+    worker = WorkerFacts(instance="c@a", app="shop", is_watched=True, answer=answer)
+    (found,) = additions_missing(facts(worker, watched_app="shop"))
+    assert (found.command, "CYME_DISABLED_ADDITIONS=limits" in found.advice) == ("", True)
+
+
+def test_another_cluster_is_not_called_a_beat():
+    doubled = DoubledSchedule(app="shop", name="s", task="mail", period_s=3, is_by_cluster=True)
+    (found,) = Watch().start("c@a").wait(30).why(doubled=(doubled,)).findings
+    assert "another cluster sends mail" in found.reason
 
 
 def test_a_shutdown_that_the_ledger_has_forgotten_does_not_become_a_death():

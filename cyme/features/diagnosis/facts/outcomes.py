@@ -12,15 +12,15 @@ from typing import Final
 from cyme.controller.use_cases import UseCases
 from cyme.features.diagnosis.facts.question import Asked
 from cyme.features.diagnosis.rules.case import MINUTE_S
-from cyme.features.diagnosis.rules.doubled_runs import beats_behind
+from cyme.features.diagnosis.rules.doubled_runs import BEATS_MAX, RUN_VERSION, beats_behind
 from cyme.features.diagnosis.rules.inputs import DoubledSchedule, NameFacts, RunsOnWorker, UnrunTask
 from cyme.features.diagnosis.rules.seen import self_sent, unrun
 from cyme.features.limits.use_cases import AppLimits
 from cyme.features.schedules.application_runs import ApplicationRuns
-from cyme.features.schedules.rules.timetable import recurrence
+from cyme.features.schedules.rules.timetable import last_due, recurrence, run_id
 from cyme.models import releases
 from cyme.models.application import Application
-from cyme.models.records import Release
+from cyme.models.records import Release, Schedule
 from cyme.monitoring.errors.comparison import Sides
 from cyme.monitoring.errors.turns import fails_now_and_then
 from cyme.monitoring.outcomes import Outcomes
@@ -156,9 +156,14 @@ class OutcomeFactFinder(UseCases):
             if not (first and second):
                 continue  # it has no period
             period_s = second - first
-            if beats_behind(by_name[each.task], period_s, now):
+            is_by_cluster = self._is_sent_elsewhere(each, by_name[each.task], period_s)
+            if is_by_cluster or beats_behind(by_name[each.task], period_s, now):
                 yield DoubledSchedule(
-                    app=each.app, name=each.name, task=each.task, period_s=period_s
+                    app=each.app,
+                    name=each.name,
+                    task=each.task,
+                    period_s=period_s,
+                    is_by_cluster=is_by_cluster,
                 )
         locate = cache(self._telemetry.locate)
         for (app, name), period_s in self._beat_periods(apps, single=True).items():
@@ -166,6 +171,22 @@ class OutcomeFactFinder(UseCases):
             of_app = (each for each in by_name.get(name, ()) if locate(each.worker).app == app)
             if (beats := beats_behind(of_app, period_s, now)) > 1:
                 yield DoubledSchedule(app=app, task=name, period_s=period_s, beats=beats)
+
+    def _is_sent_elsewhere(
+        self, schedule: Schedule, tasks: Sequence[SeenTask], period_s: float
+    ) -> bool:
+        """Return whether the app's workers get runs of a schedule that this cluster lacks."""
+        now = self._clock.wall()
+        if not beats_behind(tasks, period_s, now, RUN_VERSION):
+            return False
+        # A replica in another cluster sends runs with the ids of this one.
+        alike = [it for it in self._records.schedules_of(schedule.app) if it.task == schedule.task]
+        if len(alike) > BEATS_MAX:
+            return False  # any period can be found among so many
+        own = {run_id(it, at) for it in alike for at in last_due(it, now, 3 * BEATS_MAX)}
+        others = [each for each in tasks if each.uuid not in own]
+        is_of_app = any(self._telemetry.locate(it.worker).app == schedule.app for it in others)
+        return is_of_app and beats_behind(others, period_s, now, RUN_VERSION) > 0
 
     def _masked(self, text: str, instance: str) -> str:
         record = self._records.instance(instance)

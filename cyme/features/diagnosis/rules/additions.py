@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import Facts
 from cyme.text.words import does, listed
-from cyme.worker_protocol.additions import described
+from cyme.worker_protocol.additions import DISABLED_VARIABLE, described
 
 #: An app, the additions that its workers lack with the reasons, and those that are disabled.
 _Lack = tuple[str, tuple[tuple[str, str], ...], frozenset[str]]
@@ -20,14 +20,18 @@ def additions_missing(facts: Facts) -> Iterator[Finding]:
         if not lacking:
             continue
         every = ",".join(name for name, _ in missing)
+        command = f"cyme set app {app} disabled_additions={every}"
+        confirms = "The command"
+        if app and app == facts.watched_app:
+            command, confirms = "", f"{DISABLED_VARIABLE}={every} in their environment"
         yield Finding(
             cause=Cause.ADDITION_MISSING,
             app=app,
             reason=f"{does(names, 'run')} tasks without Cyme's addition {listed(lacking)}.",
             evidence=tuple(Evidence(described(*each)) for each in missing),
-            command=f"cyme set app {app} disabled_additions={every}",
+            command=command,
             advice=(
-                "Upgrade Cyme, or use an earlier Celery. The command only confirms that the "
+                f"Upgrade Cyme, or use an earlier Celery. {confirms} only confirms that the "
                 "workers run without the addition."
             ),
             instances=tuple(names),

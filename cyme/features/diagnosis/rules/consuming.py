@@ -248,7 +248,7 @@ def _no_watched_worker(case: Case) -> Finding | None:
         reason=f"No worker consumes from {name}.",
         evidence=case.evidence(*seen),
         command=f"celery -A APP worker -Q {quote(name)}",
-        advice="Cyme only watches these workers. Start one in the way that you usually do.",
+        advice="Start a worker on your platform; Cyme only watches these workers.",
         instances=names(case.workers),
         is_certain=case.queue.consumers == 0 or bool(case.workers),
     )

@@ -36,14 +36,15 @@ BEATS_MAX: Final = 8
 
 #: The position of the version in a UUID. Celery uses version 4, and Cyme's runs have version 5.
 _VERSION: Final = slice(14, 15)
+RUN_VERSION: Final = "5"
 
 
-def beats_behind(tasks: Iterable[SeenTask], period_s: float, now: float) -> int:
-    """Return how many senders other than Cyme have sent the latest tasks periodically."""
+def beats_behind(tasks: Iterable[SeenTask], period_s: float, now: float, version: str = "4") -> int:
+    """Return how many other senders have sent the latest tasks periodically, with such ids."""
     moments = sorted(
         moment
         for task in tasks
-        if task.uuid[_VERSION] == "4"
+        if task.uuid[_VERSION] == version
         and not (task.app or task.parent or task.retries)
         and (moment := task.sent_at or task.received_at)
     )
@@ -60,7 +61,21 @@ def beats_behind(tasks: Iterable[SeenTask], period_s: float, now: float) -> int:
 
 
 def doubled_schedules(facts: Facts) -> Iterator[Finding]:
-    return (_doubled(facts, each) for each in facts.doubled)
+    return (_by_cluster(it) if it.is_by_cluster else _doubled(facts, it) for it in facts.doubled)
+
+
+def _by_cluster(schedule: DoubledSchedule) -> Finding:
+    task, every = schedule.task, duration(schedule.period_s)
+    return Finding(
+        cause=Cause.BEAT_DOUBLED,
+        app=schedule.app,
+        name=schedule.name,
+        reason=f"The schedule {schedule.name} runs twice: another cluster sends {task} too.",
+        evidence=(Evidence(f"{task} arrives every {every} with the ids of another schedule"),),
+        advice="Delete the schedule in one of the clusters. Or give both the same CYME_CLUSTER, an "
+        "equal schedule and Cyme 0.5 or later; they then send each run once.",
+        is_certain=False,
+    )
 
 
 def _doubled(facts: Facts, schedule: DoubledSchedule) -> Finding:

@@ -91,6 +91,7 @@ class WorkerFacts:
     Attributes:
         instance: The name of its instance, or its node name if it is watched.
         is_watched: Whether Cyme only watches it. Its past then takes the place of a supervisor.
+        lacks: The additions that a watched worker does not announce; all for a plain one.
         earlier: The names of the watched workers that it has replaced.
         deaths_s: How long ago it or they ended without a shutdown, in seconds; the latest first.
         vanished: By queue, when messages were found to have left it while no worker took a task.
@@ -145,6 +146,7 @@ class WorkerFacts:
     late_starts: int = 0
     refused: Mapping[str, str] = field(default_factory=dict)
     is_watched: bool = False
+    lacks: Set[str] = frozenset()
     earlier: frozenset[str] = frozenset()
     deaths_s: tuple[float, ...] = ()
     vanished: Mapping[str, tuple[float, ...]] = field(default_factory=dict)
@@ -247,10 +249,12 @@ class LeftTask(TroubledTask):
     Attributes:
         may_run: Whether that worker has announced its shutdown, and so may still finish it.
         is_unacknowledged: Whether the broker shows that it still has the message.
+        will_return: Whether a running worker returns that message soon after its worker's end.
     """
 
     may_run: bool = False
     is_unacknowledged: bool = False
+    will_return: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -321,6 +325,7 @@ class DoubledSchedule:
     task: str
     period_s: float
     beats: int = 1
+    is_by_cluster: bool = False  # whether the other sender is another cluster, and not a beat
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -27,7 +27,7 @@ from cyme.features.diagnosis.rules.findings import (
     Evidence,
     Finding,
 )
-from cyme.features.diagnosis.rules.inputs import Facts, NameFacts, TroubledTask
+from cyme.features.diagnosis.rules.inputs import Facts, NameFacts, TroubledTask, WorkerFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.features.diagnosis.rules.rule import Doubt, Question
 from cyme.models.inspection import HeldTask, Holding
@@ -64,7 +64,11 @@ def messages_dropped(case: Case) -> Verdict:
 def messages_vanish(case: Case) -> Verdict:
     """Messages arrive in a queue and leave it, while its workers are idle."""
     workers, name = case.consuming, case.queue.name
-    if not workers or case.queue.depth or any(each.tasks for each in workers):
+    if (
+        not any(map(_drops_silently, workers))
+        or case.queue.depth
+        or any(it.tasks for it in workers)
+    ):
         return None
     surveys = min((each.vanished.get(name, ()) for each in workers), key=len)
     ages = [case.facts.age(each) for each in surveys if case.facts.age(each) < LATELY_S]
@@ -114,7 +118,7 @@ def tasks_dropped(case: Case) -> Verdict:
 def _gone(case: Case) -> list[TroubledTask]:
     """Return the sent tasks that are neither in a queue nor at its workers, if one is recent."""
     workers, queue = case.consuming, case.queue
-    report = all(each.is_watched and each.is_heard and each.answer for each in workers)
+    report = all(_drops_silently(each) and each.is_heard and each.answer for each in workers)
     if not (workers and report) or queue.depth != 0 or (queue.consumers or 0) > len(workers):
         return []
     # A purge removes waiting tasks without an event, and a new worker sends none at first.
@@ -206,10 +210,14 @@ def unexplained_absences(facts: Facts) -> Iterator[Question]:
             )
 
 
+def _drops_silently(worker: WorkerFacts) -> bool:
+    return "refused-messages" in worker.lacks
+
+
 def hides_drops(case: Case) -> bool:
     """Return whether a worker could drop the messages of a queue, and leave no sign of it."""
-    name, watched = case.queue.name, (each for each in case.consuming if each.is_watched)
-    is_followed = all(name in each.unvisited and not each.vanished.get(name) for each in watched)
+    name, plain = case.queue.name, filter(_drops_silently, case.consuming)
+    is_followed = all(name in each.unvisited and not each.vanished.get(name) for each in plain)
     return not (is_followed or case.progress.is_announced)
 
 

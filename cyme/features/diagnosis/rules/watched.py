@@ -9,7 +9,8 @@ Laws:
 * a worker that has ended stays while it explains a queue without workers, has just died, or
   keeps dying;
 * a plain solo worker reports a task only when that has ended. While it is silent and connected, it
-  counts as busy with an unreported task.
+  counts as busy with an unreported task;
+* what a worker can do follows from the additions that it announces.
 """
 
 from __future__ import annotations
@@ -24,7 +25,13 @@ from typing import Final
 from cyme.features.diagnosis.rules.consuming import SETTLED_S
 from cyme.features.diagnosis.rules.findings import LATELY_S
 from cyme.features.diagnosis.rules.holding import LONGER_THAN_ALL
-from cyme.features.diagnosis.rules.inputs import UNREPORTED, Facts, LeftTask, WorkerFacts
+from cyme.features.diagnosis.rules.inputs import (
+    UNREPORTED,
+    Facts,
+    LeftTask,
+    TroubledTask,
+    WorkerFacts,
+)
 from cyme.features.diagnosis.rules.restarts import has_just_died, keeps_dying
 from cyme.features.diagnosis.rules.rule import Doubt, Note
 from cyme.features.diagnosis.rules.slots import UNKNOWN_S
@@ -38,6 +45,8 @@ from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.roster import Life, WorkerPast
 from cyme.monitoring.seen_workers import WorkerSeen
 from cyme.text.words import duration
+from cyme.worker_protocol.additions import ADDITIONS
+from cyme.worker_protocol.sessions.returns import DEATHS_MAX
 
 #: The successor of a worker may take this many seconds more than ``SETTLED_S`` to appear.
 SUCCESSOR_DELAY_S: Final = 10.0
@@ -120,7 +129,8 @@ def leaving(
 ) -> Iterator[str]:
     """Yield the workers whose shutdown may still last. They return their tasks at its end.
 
-    Such a worker is silent, so only the run times of its tasks show that it was killed.
+    Such a worker is silent, so only the run times of its tasks show that it was killed. With
+    reliable fetch that does not matter, because the next worker then returns its tasks.
     """
 
     def may_run(task: HeldTask) -> bool:
@@ -129,8 +139,13 @@ def leaving(
 
     for past in pasts:
         runs = any(map(may_run, by_node.get(past.node, WorkerSeen()).tasks))
-        if past.left_at is not None and (runs or now - past.seen_at < USUAL_SHUTDOWN_S_MAX):
+        may_last = runs or now - past.seen_at < USUAL_SHUTDOWN_S_MAX or _fetches_reliably(past)
+        if past.left_at is not None and may_last:
             yield past.node
+
+
+def _fetches_reliably(past: WorkerPast) -> bool:
+    return "reliable-fetch" in (past.profile or _NO_PROFILE).announcement.additions
 
 
 def left_behind(
@@ -139,6 +154,7 @@ def left_behind(
     """Yield the tasks that began in a process which is gone, and that have no outcome."""
     by_node = {each.node: each for each in pasts}
     unacknowledged = {each.uuid for each in inspection.unacknowledged}
+    is_returning = any(each.keeps_messages for each in inspection.workers.values())
     for task in tasks:
         past = by_node.get(task.worker)
         if past is None or task.kind not in {TaskEventKind.STARTED, TaskEventKind.LOST}:
@@ -156,7 +172,19 @@ def left_behind(
                 at_s=max(0.0, now - min(ends, default=past.seen_at)),
                 may_run=not (ends or past.is_lost),
                 is_unacknowledged=task.uuid in unacknowledged,
+                will_return=is_returning and _fetches_reliably(past),
             )
+
+
+def without_returning(
+    stranded: Iterable[TroubledTask], left: Iterable[LeftTask], leaving_nodes: Set[str]
+) -> Iterator[TroubledTask]:
+    """Leave out the tasks that will not wait for the visibility timeout."""
+    returning = {each.uuid for each in left if each.will_return}
+    for task in stranded:
+        will_return = task.uuid in returning or task.instance in leaving_nodes
+        if task.deaths >= DEATHS_MAX or not will_return:
+            yield task
 
 
 def tasks_left_behind(facts: Facts) -> Iterator[Doubt | Note]:
@@ -165,7 +193,7 @@ def tasks_left_behind(facts: Facts) -> Iterator[Doubt | Note]:
     for task in (it for it in facts.left if it.uuid not in stranded and it.at_s < LATELY_S):
         if task.may_run and task.at_s < USUAL_SHUTDOWN_S_MAX:
             continue
-        if task.is_unacknowledged and task.name not in facts.longest_s:
+        if task.is_unacknowledged and not task.will_return and task.name not in facts.longest_s:
             waits = "if the worker was killed, the task waits for the visibility_timeout"
             yield Doubt(f"whether {task.uuid} still runs ({last_seen(task)}; {waits})")
         else:
@@ -222,6 +250,8 @@ def _facts(
         instance=past.node,
         app=app,
         is_watched=True,
+        lacks=ADDITIONS.keys() - profile.announcement.additions,
+        keeps_messages=answer.keeps_messages if answer else _fetches_reliably(past),
         queues=watched_queues(past, answer),
         state_s=max(0.0, now - past.began_at),
         loading_s=SUCCESSOR_DELAY_S,
@@ -242,7 +272,10 @@ def _facts(
         return _ended(worker, past, now)
     if past.is_solo:
         task = HeldTask(uuid="", name=UNREPORTED, began_at=past.seen_at, is_acknowledged=True)
-        return replace(worker, is_silent=True, slots=1, seen=(task,))
+        is_reported = worker.active and "event-batches" not in worker.lacks
+        return replace(
+            worker, is_silent=True, slots=1, seen=worker.seen if is_reported else (task,)
+        )
     if past.profile is None and worker.state_s < SETTLED_S:
         return replace(worker, state=InstanceState.STARTING, reason="has not answered yet")
     return worker

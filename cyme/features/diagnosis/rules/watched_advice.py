@@ -1,28 +1,44 @@
 """Makes the remedy and the advice of a finding fit the workers of ``cyme watch``.
 
-Cyme cannot start such a worker, limit it, or read its log and its stack. The user gets a command
-that works on it, or the step to take on its machine.
+Logs, restarts, scaling and the rollback stay with the platform of such a worker. Any other remedy
+applies if the worker announces the addition for it. If it does not, the advice names attaching.
 """
 
 from __future__ import annotations
 
+from collections.abc import Set
 from dataclasses import replace
 from shlex import quote
 from typing import Final
 
 from cyme.features.diagnosis.rules.findings import Cause, Finding
 from cyme.features.diagnosis.rules.inputs import Facts
-from cyme.features.diagnosis.rules.remedies import RemedyAction
+from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.text.words import listed
 
-_RESTART: Final = "Restart {workers} in the way that you usually do; Cyme only watches."
+_RESTART: Final = "Restart {workers} on your platform; Cyme only watches."
 _STACK: Final = "'py-spy dump' on the machine of {workers} shows what a process waits for."
 _MORE: Final = "Start another worker for {queue}, or raise the concurrency."
-_RETRY: Final = (
-    "'cyme retry' can send the tasks again if the workers import cyme.inside.keep_failed_tasks."
-)
+_RETRY: Final = "failed-tasks", "'cyme retry' can send the tasks again"
+_LIMIT: Final = "limits", "'cyme limit' works"
 
-#: The step that takes the place of each action which needs an instance.
+#: The addition with which an action works, and what a worker gains by it.
+_NEEDS: Final[dict[str, tuple[str, str]]] = {
+    RemedyAction.STACK: ("stacks", "'cyme stack' works"),
+    RemedyAction.LIMIT_AT_ONCE: _LIMIT,
+    RemedyAction.LIMIT_RATE: _LIMIT,
+}
+
+#: The same for the causes against which an addition helps.
+_GAINS: Final = {
+    Cause.CONSUMER_STALLED: ("probes", "A liveness probe can detect this"),
+    Cause.MESSAGE_REFUSED: ("refused-messages", "A worker keeps and reports such messages"),
+    Cause.TASK_NOT_REGISTERED: _RETRY,
+    Cause.TASKS_FAILING: _RETRY,
+    Cause.TASKS_STRANDED: ("reliable-fetch", "Such tasks return after about a minute"),
+}
+
+#: The step that takes the place of an action that does not work.
 _STEPS: Final[dict[str, str]] = {
     RemedyAction.START: _RESTART,
     RemedyAction.RESTART: _RESTART,
@@ -31,7 +47,8 @@ _STEPS: Final[dict[str, str]] = {
     RemedyAction.SCALE: _MORE,
     RemedyAction.SCALE_MAX: _MORE,
     RemedyAction.STACK: _STACK,
-    RemedyAction.LOGS: "Read the log of {workers}, and that of the program that starts it.",
+    RemedyAction.LOGS: "Read the log of {workers} on your platform, and the platform's events.",
+    RemedyAction.ROLLBACK: "Roll the release back on your platform.",
     RemedyAction.LIMIT_AT_ONCE: "Route {name} to a queue that has its own workers.",
     RemedyAction.LIMIT_RATE: "Correct {name}, or the signal handler that sends it.",
     RemedyAction.TAKE_OVER: "Restart the beat.",
@@ -51,8 +68,9 @@ _ADVICE: Final = {
     Cause.TASK_LOOPS: "A task that raises Reject(requeue=True), or sends itself, needs an end: use "
     "retry() with max_retries.",
     Cause.TASK_NOT_REGISTERED: "If it still lacks the task, import the task's module in the "
-    f"application (include, autodiscover_tasks). {_RETRY}",
-    Cause.TASKS_FAILING: f"Correct the cause. {_RETRY}",
+    "application (include, autodiscover_tasks).",
+    Cause.TASKS_FAILING: "Correct the cause. If it is a new release, roll that back on your "
+    "platform.",
     Cause.TASKS_STOPPED: "Check the program that sends the task, and its connection to the broker.",
 }
 
@@ -61,13 +79,28 @@ def for_watched(facts: Facts, finding: Finding) -> Finding:
     """Return a finding that its reader can follow. One about instances stays as it is."""
     if not facts.watched_app or finding.app != facts.watched_app:
         return finding
-    advice, remedy = _ADVICE.get(finding.cause, finding.advice), finding.remedy
-    if remedy is None or remedy.action not in _STEPS:
-        return replace(finding, advice=advice)
-    nodes = remedy.instances or finding.instances
-    step = _STEPS[remedy.action].format(
-        workers=listed(nodes) or "the workers", queue=finding.queue, name=finding.name
-    )
-    answering = [it.instance for it in facts.workers if it.instance in nodes and it.answer]
-    command = f"cyme inspect {quote(answering[0])} active" if answering else ""
-    return replace(finding, remedy=None, command=command, advice=f"{step} {advice}".strip())
+    remedy = finding.remedy
+    nodes = (remedy.instances if remedy else ()) or finding.instances
+    workers = [each for each in facts.workers if each.is_watched]
+    named = [each for each in workers if not each.names.isdisjoint(nodes)]
+    lacks = set[str]().union(*(each.lacks for each in named or workers))
+    advice = _ADVICE.get(finding.cause, finding.advice)
+    needed, gain = _NEEDS.get(remedy.action if remedy else "", ("", ""))
+    if remedy and remedy.action in _STEPS and not _works(remedy, needed, lacks):
+        step = _STEPS[remedy.action].format(
+            workers=listed(nodes) or "the workers", queue=finding.queue, name=finding.name
+        )
+        answering = [each.instance for each in named if each.instance in nodes and each.answer]
+        command = f"cyme inspect {quote(answering[0])} active" if answering else ""
+        finding, advice = replace(finding, remedy=None, command=command), f"{step} {advice}"
+    needed, gain = _GAINS.get(finding.cause, (needed, gain))
+    if needed in lacks:
+        advice += f" {gain} if the application imports cyme_worker.attach."
+    elif needed == "failed-tasks":
+        advice += f" {gain}."
+    return replace(finding, advice=advice.strip())
+
+
+def _works(remedy: Remedy, needed: str, lacks: Set[str]) -> bool:
+    names_instance = remedy.action == RemedyAction.STACK and not remedy.task
+    return bool(needed) and needed not in lacks and not names_instance
