@@ -57,6 +57,24 @@ def test_a_missing_or_wrong_broker_is_refused(cli, started, words):
     assert ("broker" in error, "hidden" in error, started) == (True, False, [])
 
 
+def test_the_app_has_the_name_that_the_workers_have(cli, started, monkeypatch):
+    cli(f"watch redis://127.0.0.1:1/0 -a shop --apply {__file__}")
+    cli("watch redis://127.0.0.1:1/0")
+    monkeypatch.setenv("CYME_APP", "shop")
+    cli("watch redis://127.0.0.1:1/0")
+    (_, given), (_, unnamed), (_, inherited) = started
+    assert (given["CYME_APPLY"], inherited["CYME_WATCH_NAME"]) == (__file__, "shop")
+    assert given["CYME_CLUSTER"] == inherited["CYME_CLUSTER"] != unnamed["CYME_CLUSTER"]
+
+
+def test_without_the_application_a_schedule_needs_a_queue(watching, url, cli):
+    create = "-a watched create schedule s task=shop.pay every=60"
+    assert "queue" in cli(create, code=None).err
+    assert watching.records.schedule("watched", "s") is None
+    cli(f"{create} queue=orders")
+    assert "'cyme watch -A'" in cli("take-over watched", code=None).err
+
+
 def test_an_application_names_its_own_broker(cli, started, monkeypatch):
     monkeypatch.setenv("CYME_BROKER", "redis://127.0.0.1:1/0")
     cli("watch -A shop")
