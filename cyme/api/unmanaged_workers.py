@@ -35,7 +35,8 @@ class UnmanagedWorkerReply(msgspec.Struct, frozen=True, kw_only=True):
     are messages that it could not run. ``problems`` has all that is wrong, in sentences. It
     runs ``busy`` tasks, and ``running`` has the oldest eight. ``is_watched`` is true under
     ``cyme watch``. ``load`` has the load averages of its machine. An attached worker has
-    ``additions``, and its ``CYME_APP`` as ``announced_app``.
+    ``additions``, its ``CYME_APP`` as ``announced_app``, and an ``announced_release``.
+    ``missing_additions`` are those that it has not installed.
     """
 
     node: str
@@ -59,6 +60,9 @@ class UnmanagedWorkerReply(msgspec.Struct, frozen=True, kw_only=True):
     load: Sequence[float]
     announced_app: str
     additions: Sequence[str]
+    announced_release: str
+    missing_additions: Sequence[str]
+    is_attached: bool
 
 
 class TakenTaskReply(UnmanagedTaskReply, frozen=True, kw_only=True):

@@ -266,6 +266,8 @@ WORKERS = ResourceKind("workers", "worker", (), "name", (
     number("slots"),
     number("busy"),
     column("running", write=lambda tasks: ",".join(each["name"] for each in tasks), flexible=True),
+    column("is_attached", "ATTACHED"),
+    column("announced_release", "RELEASE", flexible=True),
     number("taken", wide=True),
     number("pid", wide=True),
     number("uptime_s", "UP", figures.age, wide=True),

@@ -58,6 +58,7 @@ class WorkerProfile:
     lasting_queues: tuple[str, ...] = ()
     pool: str = ""  # the module of its pool, such as "solo" or "thread"
     announcement: Announcement = Announcement()
+    missing_additions: tuple[str, ...] = ()  # those that it should have, and has not installed
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -77,6 +78,7 @@ class UnmanagedWorker:
         load: The load averages of its machine over 1, 5 and 15 minutes, from its heartbeat.
         is_unasked: Whether the application that has to serialize the question is still loading.
         announced_app: Its ``CYME_APP``; ``additions`` are those that it announces.
+        expected_app: The watched app, if the worker is attached to another one.
     """
 
     node: str
@@ -101,10 +103,18 @@ class UnmanagedWorker:
     is_unasked: bool = False
     announced_app: str = ""
     additions: tuple[str, ...] = ()
+    announced_release: str = ""
+    missing_additions: tuple[str, ...] = ()
+    expected_app: str = ""
 
     @property
     def answers(self) -> bool:
         return self.state is Presence.RUNNING
+
+    @property
+    def is_attached(self) -> bool:
+        """Whether it has more than the one addition of ``cyme.inside.keep_failed_tasks``."""
+        return bool({*self.additions, *self.missing_additions} - {"failed-tasks"})
 
     @property
     def discarded(self) -> int:
@@ -137,6 +147,9 @@ class UnmanagedWorker:
             and not self.is_watched
             and f"{counted(self.failed, 'task')} failed on it ({_named(errors)}).",
             self.state is Presence.SILENT and self._silence,
+            self.missing_additions and f"It lacks the addition {_named(self.missing_additions)}.",
+            bool(self.expected_app)
+            and f"Its CYME_APP is not {self.expected_app}, so it ignores the limits of that app.",
             self.shared_queues
             and self.sends_events is False
             and (

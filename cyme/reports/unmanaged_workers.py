@@ -26,6 +26,7 @@ from cyme.controller.use_cases import UseCases
 from cyme.errors import AWAIT_LOAD, CymeError
 from cyme.greenlets.gather import for_all
 from cyme.models.inspection import Holding
+from cyme.models.names import WATCHED_APP
 from cyme.models.records import Broker
 from cyme.models.records.tombstones import is_old
 from cyme.models.task_events import TaskEventKind
@@ -365,6 +366,8 @@ class UnmanagedWorkers(UseCases):
         ran_unreported = bool(profile.taken) and (profile.uptime_s or 0.0) < listened_s
         is_quiet = ran_unreported or (heard is not None and heard.is_up and not heard.is_heard)
         is_quiet &= not is_watched  # its events were off only until the branch switched them on
+        announced, app = profile.announcement, self._watched_app or ""
+        is_astray = "limits" in announced.additions and (announced.app or WATCHED_APP) != app
         return UnmanagedWorker(
             node=past.node,
             broker=plan.broker.masked_url,
@@ -386,8 +389,11 @@ class UnmanagedWorkers(UseCases):
             lasting_queues=profile.lasting_queues if is_watched else (),
             load=heard.load if heard is not None and heard.is_up else (),
             is_unasked=self._roster(plan).awaits_load,
-            announced_app=profile.announcement.app,
-            additions=tuple(sorted(profile.announcement.additions)),
+            announced_app=announced.app,
+            additions=tuple(sorted(announced.additions)),
+            announced_release=announced.release,
+            missing_additions=profile.missing_additions,
+            expected_app=app if is_watched and is_astray else "",
         )
 
     def _is_of_watched(self, plan: BrokerPlan) -> bool:

@@ -75,6 +75,15 @@ def test_without_the_application_a_schedule_needs_a_queue(watching, url, cli):
     assert "'cyme watch -A'" in cli("take-over watched", code=None).err
 
 
+def test_the_list_shows_what_a_worker_announces(watching, url, cli):
+    announced = Announcement("post", "v7", frozenset({"limits"}))
+    attached = replace(PLAIN, announcement=announced, missing_additions=("stacks",))
+    watching.surveys.workers["celery@pod"] = attached
+    _, plain, pod = cli("get workers").out.splitlines()
+    assert ("no" in plain.split(), {"post", "yes", "v7"} <= set(pod.split())) == (True, True)
+    assert "It lacks the addition stacks. Its CYME_APP is not watched" in pod
+
+
 def test_an_application_names_its_own_broker(cli, started, monkeypatch):
     monkeypatch.setenv("CYME_BROKER", "redis://127.0.0.1:1/0")
     cli("watch -A shop")

@@ -202,6 +202,7 @@ def _profile(queues: object, registered: object, stats: object, active: object) 
         lasting_queues=lasting_queue_names(queues),
         pool=pool_name(stats),
         announcement=announcement(stats),
+        missing_additions=tuple(sorted(missing_additions(stats))),
     )
 
 

@@ -104,6 +104,7 @@ class AmqpLease:
         self._came: deque[Any] = deque()
         self._requests: deque[Any] = deque(maxlen=REQUESTS_MAX)
         self._request_channel: Any = None
+        self._request_tag = ""
         self._is_held = False
         self._token: Any = None  # the last transaction's token, once it has arrived
         self._moments = Moments()
@@ -140,7 +141,8 @@ class AmqpLease:
     def release(self) -> None:
         with answering(self._broker, SEND_TIMEOUT_S, self._drop):
             self._channel.close()
-            self._request_channel.queue_delete(self._holder_queue)
+            # The broker deletes the holder's queue with its consumer.
+            self._request_channel.basic_cancel(self._request_tag)
             self._request_channel.close()
             self._channel, self._is_held = None, False
 
@@ -207,7 +209,7 @@ class AmqpLease:
             # A separate channel: the queue is deleted with its consumer, and a run can make the
             # broker close the main channel.
             self._request_channel = self._connection.channel()
-            self._request_channel.basic_consume(
+            self._request_tag = self._request_channel.basic_consume(
                 own, no_ack=True, callback=self._requests.append, on_cancel=self._on_cancel
             )
         except ResourceLocked:

@@ -83,11 +83,11 @@ def read_workers(session: Session, row_filter: RowFilter) -> list[Row]:
         {
             **row,
             "name": row["node"],
-            "app": ",".join(row["apps"]),
+            "app": row.get("announced_app") or ",".join(row["apps"]),
             "reason": " ".join(row["problems"]),
         }
         for row in unmanaged.present(session)
-        if session.app in {None, *row["apps"]}
+        if session.app in {None, row.get("announced_app"), *row["apps"]}
     ]
     if row_filter.names:
         rows = rows_named(rows, "name", row_filter.names, "There is no worker")

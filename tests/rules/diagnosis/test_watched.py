@@ -15,7 +15,6 @@ from cyme.features.diagnosis.rules.watched import (
     left_behind,
     most_doubtful_first,
     watched_workers,
-    without_returning,
 )
 from cyme.models.broker import REDIS
 from cyme.models.inspection import DeliveredTask, Inspection, WorkerAnswer
@@ -244,8 +243,8 @@ def test_one_death_is_named_and_fails_nothing():
     assert verdict(watch).startswith("Nothing is stuck, but 1 worker ended without a shutdown")
 
 
-def with_task(**options):
-    watch = Watch(**options).start("c@a").start("c@b").wait(10)
+def with_task():
+    watch = Watch().start("c@a").start("c@b").wait(10)
     for kind, uuid in (("succeeded", "t0"), ("started", "t1")):
         watch.ledger.take(TaskEvent(TaskEventKind(kind), uuid, "c@a", watch.now, "mail"), watch.now)
     return watch.wait(5)
@@ -254,13 +253,12 @@ def with_task(**options):
 def account(watch, *, acks_late=True, task="", **longest_s):
     pasts, tasks, now = watch.roster.pasts(watch.heard()), watch.ledger.recents, watch.now
     kept = (DeliveredTask(uuid="t1", name="mail", queue="orders", delivered_at=NOW),) * acks_late
-    answer = WorkerAnswer(keeps_messages=bool(watch.announcement.additions))
-    found = Inspection(unacknowledged=kept, workers=dict.fromkeys(watch.answering(), answer))
-    left = tuple(left_behind(pasts, tasks, found, now))
+    left = tuple(left_behind(pasts, tasks, Inspection(unacknowledged=kept), now))
     waits = stranded(kept, tasks, now, str, {each.uuid for each in left})
-    nodes = set(leaving(pasts, workers_seen(tasks, now), now, longest_s))
-    waits = tuple(without_returning(waits, left, nodes))
-    return watch.why(left=left, stranded=waits, longest_s=longest_s, task=task)
+    may_return = any(leaving(pasts, workers_seen(tasks, now), now, longest_s))
+    return watch.why(
+        left=left, stranded=() if may_return else waits, longest_s=longest_s, task=task
+    )
 
 
 def test_the_task_of_a_worker_that_has_shut_down_is_accounted_for():
@@ -282,14 +280,9 @@ def test_the_task_of_a_killed_worker_is_stranded_or_noted(successor):
     assert account(watch, acks_late=False).notes[0].startswith("c@a ended 70 s ago")
 
 
-@pytest.mark.parametrize(("is_killed", "seconds"), [(True, 40), (False, 400)])
-def test_the_task_of_an_attached_worker_is_not_stranded(is_killed, seconds):
-    plain, attached = (
-        account(with_task(additions=each).end("c@a", is_killed=is_killed).wait(seconds))
-        for each in ((), ADDITIONS)
-    )
-    assert "cyme_worker.attach" in plain.findings[0].advice
-    assert is_well(attached)
+def test_the_advice_for_a_stranded_task_names_attaching():
+    (found,) = account(with_task().end("c@a", is_killed=True).wait(70)).findings
+    assert "after about a minute if the application imports cyme_worker.attach" in found.advice
 
 
 def test_an_attached_worker_drops_no_message_unseen():

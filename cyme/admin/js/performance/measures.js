@@ -52,7 +52,7 @@ export function whyUnknown(
   if (measure === "run_s") return "No event has reported the start of a run.";
   if (measure === "wait_s") return "No event has reported when a run was due.";
   if (hasPeak) return "The first three runs of a task in each process warm it up, and do not count.";
-  if (!app || session.watches) return "Cyme measures this only in the workers that it starts.";
+  if (!app || (session.watches && !hasCpu)) return "Cyme measures this only in its own and in attached workers.";
   const pools = poolsOf(app, instance);
   if (hasCpu) {
     return pools.includes("threads")

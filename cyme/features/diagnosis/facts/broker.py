@@ -46,7 +46,6 @@ from cyme.features.diagnosis.rules.watched import (
     left_behind,
     most_doubtful_first,
     watched_workers,
-    without_returning,
 )
 from cyme.features.reachability.brokers import BrokerContacts
 from cyme.latest import Latest
@@ -260,7 +259,7 @@ class BrokerFactFinder(UseCases):
             workers=tuple(workers),
             tasks=self._not_cancelled(seen.troubled(tasks, now, name_of)),
             lost=tuple(seen.lost(tasks, now, name_of)),
-            stranded=self._not_cancelled(without_returning(stranded, left.values(), returning)),
+            stranded=self._not_cancelled(it for it in stranded if it.instance not in returning),
             left=tuple(each for each in left.values() if asked.concerns(each.instance)),
             doubled_tasks=tuple(succeeded_again(tasks, ledger.workers(now), now)),
             unreceived=tuple(

@@ -249,12 +249,10 @@ class LeftTask(TroubledTask):
     Attributes:
         may_run: Whether that worker has announced its shutdown, and so may still finish it.
         is_unacknowledged: Whether the broker shows that it still has the message.
-        will_return: Whether a running worker returns that message soon after its worker's end.
     """
 
     may_run: bool = False
     is_unacknowledged: bool = False
-    will_return: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -29,7 +29,6 @@ from cyme.features.diagnosis.rules.inputs import (
     UNREPORTED,
     Facts,
     LeftTask,
-    TroubledTask,
     WorkerFacts,
 )
 from cyme.features.diagnosis.rules.restarts import has_just_died, keeps_dying
@@ -46,7 +45,6 @@ from cyme.monitoring.roster import Life, WorkerPast
 from cyme.monitoring.seen_workers import WorkerSeen
 from cyme.text.words import duration
 from cyme.worker_protocol.additions import ADDITIONS
-from cyme.worker_protocol.sessions.returns import DEATHS_MAX
 
 #: The successor of a worker may take this many seconds more than ``SETTLED_S`` to appear.
 SUCCESSOR_DELAY_S: Final = 10.0
@@ -129,8 +127,7 @@ def leaving(
 ) -> Iterator[str]:
     """Yield the workers whose shutdown may still last. They return their tasks at its end.
 
-    Such a worker is silent, so only the run times of its tasks show that it was killed. With
-    reliable fetch that does not matter, because the next worker then returns its tasks.
+    Such a worker is silent, so only the run times of its tasks show that it was killed.
     """
 
     def may_run(task: HeldTask) -> bool:
@@ -139,13 +136,8 @@ def leaving(
 
     for past in pasts:
         runs = any(map(may_run, by_node.get(past.node, WorkerSeen()).tasks))
-        may_last = runs or now - past.seen_at < USUAL_SHUTDOWN_S_MAX or _fetches_reliably(past)
-        if past.left_at is not None and may_last:
+        if past.left_at is not None and (runs or now - past.seen_at < USUAL_SHUTDOWN_S_MAX):
             yield past.node
-
-
-def _fetches_reliably(past: WorkerPast) -> bool:
-    return "reliable-fetch" in (past.profile or _NO_PROFILE).announcement.additions
 
 
 def left_behind(
@@ -154,7 +146,6 @@ def left_behind(
     """Yield the tasks that began in a process which is gone, and that have no outcome."""
     by_node = {each.node: each for each in pasts}
     unacknowledged = {each.uuid for each in inspection.unacknowledged}
-    is_returning = any(each.keeps_messages for each in inspection.workers.values())
     for task in tasks:
         past = by_node.get(task.worker)
         if past is None or task.kind not in {TaskEventKind.STARTED, TaskEventKind.LOST}:
@@ -172,19 +163,7 @@ def left_behind(
                 at_s=max(0.0, now - min(ends, default=past.seen_at)),
                 may_run=not (ends or past.is_lost),
                 is_unacknowledged=task.uuid in unacknowledged,
-                will_return=is_returning and _fetches_reliably(past),
             )
-
-
-def without_returning(
-    stranded: Iterable[TroubledTask], left: Iterable[LeftTask], leaving_nodes: Set[str]
-) -> Iterator[TroubledTask]:
-    """Leave out the tasks that will not wait for the visibility timeout."""
-    returning = {each.uuid for each in left if each.will_return}
-    for task in stranded:
-        will_return = task.uuid in returning or task.instance in leaving_nodes
-        if task.deaths >= DEATHS_MAX or not will_return:
-            yield task
 
 
 def tasks_left_behind(facts: Facts) -> Iterator[Doubt | Note]:
@@ -193,7 +172,7 @@ def tasks_left_behind(facts: Facts) -> Iterator[Doubt | Note]:
     for task in (it for it in facts.left if it.uuid not in stranded and it.at_s < LATELY_S):
         if task.may_run and task.at_s < USUAL_SHUTDOWN_S_MAX:
             continue
-        if task.is_unacknowledged and not task.will_return and task.name not in facts.longest_s:
+        if task.is_unacknowledged and task.name not in facts.longest_s:
             waits = "if the worker was killed, the task waits for the visibility_timeout"
             yield Doubt(f"whether {task.uuid} still runs ({last_seen(task)}; {waits})")
         else:
@@ -246,12 +225,13 @@ def _facts(
     app: str, past: WorkerPast, answer: WorkerAnswer | None, events: WorkerSeen, now: float
 ) -> WorkerFacts:
     profile = past.profile or _NO_PROFILE
+    additions = profile.announcement.additions
     worker = WorkerFacts(
         instance=past.node,
         app=app,
         is_watched=True,
-        lacks=ADDITIONS.keys() - profile.announcement.additions,
-        keeps_messages=answer.keeps_messages if answer else _fetches_reliably(past),
+        lacks=ADDITIONS.keys() - additions,
+        keeps_messages=answer.keeps_messages if answer else "reliable-fetch" in additions,
         queues=watched_queues(past, answer),
         state_s=max(0.0, now - past.began_at),
         loading_s=SUCCESSOR_DELAY_S,

@@ -32,7 +32,7 @@ export function watchedWorkers(
   table.node.hidden = true;
   const none = h("p", { class: "table-none" }, "Looking for workers …");
   const node = panel(
-    { title: "Workers", note: "Cyme watches them, and does not manage them.", flush: true },
+    { title: "Workers", note: "Their platform restarts them, and has their logs.", flush: true },
     table.node,
     none,
   );
@@ -89,6 +89,8 @@ function columns(href) {
     row.slots === null ? NOTHING : `${count(row.busy)} / ${row.slots}`;
   const running = (/** @type {Schema.UnmanagedWorkerReply} */ row) =>
     row.running.flatMap((task, at) => [at > 0 && ", ", link(task.name, href("tasks", "-", task.uuid))]);
+  const attached = (/** @type {Schema.UnmanagedWorkerReply} */ row) =>
+    row.is_attached ? [row.announced_app || "yes", row.announced_release].filter(Boolean).join(", release ") : "no";
   return [
     { id: "name", label: "Name", head: true, value: (row) => row.node, render: name },
     {
@@ -102,6 +104,7 @@ function columns(href) {
         return [stateBadge(row.state), h("span", { class: "reason", title: problems }, problems)];
       },
     },
+    { id: "attached", label: "Attached", value: attached },
     { id: "queues", label: "Queues", class: "queues-cell", value: (row) => row.queues.join(", ") },
     figureColumn("slots", "Busy", (row) => row, slots),
     {
