@@ -104,7 +104,7 @@ def test_a_task_that_blocks_all_threads_fails_no_probe(redis_url, tmp_path, pool
 
 @pytest.mark.redis
 def test_a_frozen_and_a_killed_worker_fail_and_the_server_ends(redis_url, tmp_path):
-    with attached_worker(redis_url, tmp_path) as worker:
+    with attached_worker(redis_url, tmp_path, "-P", "threads") as worker:
         eventually(lambda: worker.passed() == BOTH, 30)
         worker.process.send_signal(signal.SIGSTOP)
         eventually(lambda: psutil.Process(worker.process.pid).status() == "stopped", 30)

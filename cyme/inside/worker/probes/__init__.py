@@ -1,7 +1,7 @@
 """Lets a platform probe an attached worker, without the broker and without the application.
 
 ``addition`` observes the worker, ``evidence`` decides, and ``health_file`` publishes the result.
-The command ``cyme-probe`` and ``server`` only read that file.
+The command ``cyme-probe`` and ``server`` only pass that result on.
 
 Laws:
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import atexit
 import logging
 import threading
 import time
@@ -24,7 +23,7 @@ from cyme.inside.worker.probes.evidence import (
     suspicion_of,
 )
 from cyme.inside.worker.probes.health_file import HealthFile
-from cyme.inside.worker.probes.server_process import start_server
+from cyme.inside.worker.probes.serving import Serving
 from cyme.worker_protocol import health
 
 logger = logging.getLogger(__name__)
@@ -35,11 +34,13 @@ BROKER_CHECK_PERIOD_S = 20.0
 
 
 def install(hooks: Hooks) -> None:
-    monitor = Monitor(hooks.worker, HealthFile())
+    file = HealthFile()
+    monitor = Monitor(hooks.worker, file)
+    serving = Serving(file, needs_process=hooks.do_tasks_share_process)
     hooks.extend_consumer(_Observed, monitor=monitor)
     hooks.add_step("worker", Probes, monitor=monitor)
     hooks.on_message(monitor.on_message)
-    hooks.connect(signals.celeryd_after_setup, monitor.serve)
+    hooks.connect(signals.celeryd_after_setup, serving.start)
     hooks.connect(signals.worker_shutting_down, monitor.note_stop)
     if hooks.do_tasks_share_process:
         hooks.before_start(monitor)
@@ -90,10 +91,6 @@ class Monitor(Gate):
         self._is_connected = self._is_stopping = False
         self._messages = 0
         self._evidence = Evidence()
-
-    def serve(self, **_: object) -> None:
-        atexit.register(self._file.remove)
-        self._server = start_server(self._file.path)
 
     def start(self) -> None:
         tasks = self._worker.app.tasks.values()

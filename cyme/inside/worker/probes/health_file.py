@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import atexit
 import os
 import threading
 from contextlib import suppress
@@ -19,12 +20,15 @@ class HealthFile:
         _remove_abandoned()
         self.path = Path(health.health_directory(), health.FILE_PREFIX + uuid4().hex).absolute()
         self.tasks = 0  # that run in this process
+        self.current = health.STARTING
         self._pid = os.getpid()
         self._lock = threading.Lock()
-        self._file = self._create(health.STARTING)
+        self._file = self._create(self.current)
+        atexit.register(self._remove)
 
     def report(self, current: Health) -> None:
         with self._lock, suppress(OSError):  # the next report tries again
+            self.current = current
             os.pwrite(self._file, current.code, health.HEALTH_OFFSET)
             if not self.path.exists():  # a task has emptied the directory
                 removed, self._file = self._file, self._create(current)
@@ -35,7 +39,7 @@ class HealthFile:
             self.tasks += change
             os.pwrite(self._file, self._task_flag(), health.TASK_OFFSET)
 
-    def remove(self) -> None:
+    def _remove(self) -> None:
         if os.getpid() == self._pid:  # a forked process inherits the exit handlers
             self.path.unlink(missing_ok=True)
 

@@ -1,9 +1,6 @@
-"""Answers ``GET /alive`` and ``GET /ready`` from a worker's health file.
+"""Answers ``GET /alive`` and ``GET /ready``.
 
-It is a process and not a thread, because a task in C code can block all threads of its worker. It
-runs beside each worker, and ``http.server`` would double its memory.
-
-The arguments are the path of the file, and the descriptor of the listening socket.
+It may run as a process beside each worker, whose memory ``http.server`` would double.
 """
 
 from __future__ import annotations
@@ -13,22 +10,23 @@ import select
 import signal
 import socket
 import sys
+import time
+from collections.abc import Callable
 from contextlib import suppress
 
-from cyme.worker_protocol.health import PROBES, health_in
+from cyme.worker_protocol.health import PROBES, Health, health_in
 
 #: Beyond this many connections without a whole request, the oldest is closed.
 CONNECTIONS_MAX = 64
 REQUEST_BYTES_MAX = 16 * 1024
-PARENT_CHECK_PERIOD_S = 1.0
+POLL_TIMEOUT_MS = 500
 
 
-def reply_to(request: bytes, path: str) -> bytes:
+def reply_to(request: bytes, health: Health) -> bytes:
     method, _, rest = request.decode("latin-1").partition(" ")
     probe = rest.partition(" ")[0].partition("?")[0].strip("/")
     status, body = "404 Not Found", "Use /alive or /ready.\n"
     if probe in PROBES:
-        health = health_in(path)
         status = "200 OK" if probe in health.passes else "503 Service Unavailable"
         body = f"{health.detail}\n"
     headers = f"Content-Type: text/plain\r\nContent-Length: {len(body)}\r\nConnection: close"
@@ -36,28 +34,29 @@ def reply_to(request: bytes, path: str) -> bytes:
 
 
 class Server:
-    def __init__(self, path: str, listener: socket.socket) -> None:
-        self._path = path
+    def __init__(self, listener: socket.socket, read_health: Callable[[], Health]) -> None:
+        listener.setblocking(False)
         self._listener = listener
+        self._read_health = read_health
         self._requests: dict[socket.socket, bytes] = {}
 
-    def serve(self) -> None:
-        """Serve until the worker ends, or closes the pipe by restarting itself after HUP."""
-        worker = os.getppid()
-        self._listener.setblocking(False)
-        while os.getppid() == worker:
-            files = [sys.stdin, self._listener, *self._requests]
-            readable, _, _ = select.select(files, (), (), PARENT_CHECK_PERIOD_S)
-            if sys.stdin in readable:
-                return
-            for connection in [each for each in self._requests if each in readable]:
+    def serve(self, is_wanted: Callable[[], bool] = lambda: True) -> None:
+        while is_wanted():
+            poll = select.poll()
+            for each in (self._listener, *self._requests):
+                poll.register(each, select.POLLIN)
+            readable = dict(poll.poll(POLL_TIMEOUT_MS))
+            for connection in [each for each in self._requests if each.fileno() in readable]:
                 self._read(connection)
-            if self._listener in readable:
+            if self._listener.fileno() in readable:
                 self._accept()
 
     def _accept(self) -> None:
-        with suppress(OSError):  # the client has gone
+        try:
             connection, _ = self._listener.accept()
+        except OSError:  # without a free descriptor, the listener stays readable
+            time.sleep(POLL_TIMEOUT_MS / 1000)
+        else:
             connection.setblocking(False)
             self._requests[connection] = b""
         if len(self._requests) > CONNECTIONS_MAX:
@@ -68,7 +67,7 @@ class Server:
             part = connection.recv(REQUEST_BYTES_MAX)
             request = self._requests[connection] = self._requests[connection] + part
             if b"\n\n" in request.replace(b"\r", b""):
-                connection.sendall(reply_to(request, self._path))
+                connection.sendall(reply_to(request, self._read_health()))
             elif part and len(request) < REQUEST_BYTES_MAX:
                 return
         self._close(connection)
@@ -79,7 +78,14 @@ class Server:
 
 
 def main(path: str, listener: str) -> None:
+    """Serve a health file on an inherited socket, as a child of the worker."""
     # Some platforms signal every process, and probe while the worker finishes its tasks.
     for each in (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT, signal.SIGHUP):
         signal.signal(each, signal.SIG_IGN)
-    Server(path, socket.socket(fileno=int(listener))).serve()
+    worker = os.getppid()
+
+    def has_worker() -> bool:
+        # A worker that restarts itself after HUP keeps its pid, but closes the pipe.
+        return os.getppid() == worker and not select.select([sys.stdin], (), (), 0)[0]
+
+    Server(socket.socket(fileno=int(listener)), lambda: health_in(path)).serve(has_worker)
