@@ -6,7 +6,7 @@ import os
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -156,11 +156,11 @@ class Run:
         process.communicate(timeout=TIMEOUT_S)
         self._started.remove(process)
 
-    def branches(self, *ids: str) -> list[Branch]:
+    def branches(self, *ids: str, options: Sequence[str] = ()) -> list[Branch]:
         """Start the branches of a cluster, and return them by id when they know each other."""
         state = self.directory / "state"
         for id_ in ids:
-            self._start_branch(id_)
+            self._start_branch(id_, *options)
         self.wait_until(lambda: len(running(state)) == len(ids), "the branches run")
         made = [
             Branch(Client(str(each.url), token=each.token), psutil.Process(each.pid))
@@ -190,9 +190,11 @@ class Run:
         )
         return {id_: Branch(clients[process.pid], process) for id_, process in processes.items()}
 
-    def _start_branch(self, id_: str) -> psutil.Popen:
+    def _start_branch(self, id_: str, *options: str) -> psutil.Popen:
         paths = ("-D", self.directory / id_, "--state-dir", self.directory / "state")
-        return self.start("-m", "cyme", "127.0.0.1:0", "-i", id_, *paths, "--cluster", CLUSTER)
+        return self.start(
+            "-m", "cyme", "127.0.0.1:0", "-i", id_, *paths, "--cluster", CLUSTER, *options
+        )
 
     def processes(self) -> list[psutil.Process]:
         """Return the started processes and their descendants, also those that have detached."""

@@ -80,6 +80,7 @@ _DIRECTORY = click.Path(file_okay=False, resolve_path=True, path_type=Path)
 @click.option("--seed", "seeds", type=numbers, default="0", help="Such as 7, or 0-99,120.")
 @click.option("--length", "length_s", default=SHORT_DAY_S, help="Seconds of traffic.")
 @click.option("--set", "overrides", type=override, multiple=True, help="Such as broker=valkey-9.")
+@click.option("--attached", is_flag=True, help="Attach plain workers, beside a watching branch.")
 @click.option("--without-faults", is_flag=True, help="Play only the traffic.")
 @click.option(
     "--idle",
@@ -136,6 +137,7 @@ def _verdicts(
     *,
     rounds: list[int],
     at_once: int,
+    attached: bool,
     checkout: Path,
     idle_s: float,
     keep: Path | None,
@@ -145,7 +147,7 @@ def _verdicts(
         del waiting[:at_once]
         with TemporaryDirectory(prefix="cyme-day-") as directory:
             places = {Path(directory, f"{v.day.seed}.{len(v.rounds) + 1}"): v.day for v in batch}
-            played = play(places, checkout, idle_s)
+            played = play(places, checkout, idle_s, attaches=attached)
             if keep:
                 shutil.copytree(directory, keep, ignore=_unwanted, dirs_exist_ok=True)
         for verdict, outcomes in zip(batch, played, strict=True):

@@ -38,10 +38,11 @@ class Outcome:
 
 
 class Side:
-    def __init__(self, run: Run, day: Day, *, is_managed: bool) -> None:
+    def __init__(self, run: Run, day: Day, *, is_managed: bool, attaches: bool = False) -> None:
         self._run, self._day, self._is_managed = run, day, is_managed
         self._broker = (RabbitMQ if day.setup.is_amqp else Redis)(run, day.setup)
-        self._workers = Workers(run, day.setup, day.setup.managed_workers if is_managed else 0)
+        managed = day.setup.managed_workers if is_managed else 0
+        self._workers = Workers(run, day.setup, managed, attaches=attaches)
         self._path, self._read_bytes = run.directory / "ledger", 0
 
     def prepare(self) -> None:

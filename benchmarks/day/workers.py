@@ -15,12 +15,13 @@ from cyme.testing.days import Fault, FaultKind, Setup
 
 
 class Workers:
-    """Cyme manages the first ``managed`` workers. The others restart as under systemd."""
+    """Cyme runs or attaches the first ``managed`` workers. Plain commands restart when they end."""
 
-    def __init__(self, run: Run, setup: Setup, managed: int) -> None:
+    def __init__(self, run: Run, setup: Setup, managed: int, *, attaches: bool = False) -> None:
         self._run, self._setup = run, setup
         self._names = [worker_name(number) for number in range(setup.workers)]
-        self._managed = self._names[:managed]
+        self._managed = [] if attaches else self._names[:managed]
+        self._attached = self._names[:managed] if attaches else []
         self._code = run.directory / "code"
         self._plain: dict[str, psutil.Popen] = {}
         self._used_s: dict[tuple[str, int], float] = {}
@@ -29,6 +30,9 @@ class Workers:
         self._python = python_with(self._setup.celery, self._run.python)
         self._code.mkdir()
         shutil.copy(shop.__file__, self._code)
+        if self._attached:
+            (self._code / "cyme").symlink_to(self._run.checkout / "cyme")
+            self._run.branches("one", options=["--watch"])
         for name in self._names[len(self._managed) :]:
             self._start_plain(name)
         if self._managed:
@@ -78,7 +82,9 @@ class Workers:
         return totals
 
     def _start_plain(self, name: str) -> None:
-        command = ("-m", "celery", "-A", "shop", "worker", "-P", self._setup.pool)
+        command = ["-m", "celery", "-A", "shop", "worker", "-P", self._setup.pool]
+        if name in self._attached:
+            command.append("--include=cyme.attach")
         self._plain[name] = self._run.spawn(
             name, self._python, *command, "-n", f"{name}@plain", cwd=self._code
         )

@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping
 
 from benchmarks.questions import (
     api,
+    attaching,
     branch,
     cluster,
     dev,
@@ -42,6 +43,7 @@ QUESTIONS: Mapping[Callable[[Run], None], Mapping[str, str]] = {
         "later with an import that sleeps, s": "median <= 3",
         "later with an import that computes, s": "median <= 3",
     },
+    attaching.attach: attaching.BARS,
     api.forward: {
         "what forwarding adds to a GET, ms": "median <= 2",
         "what forwarding adds to a PUT, ms": "median <= 2",
