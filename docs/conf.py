@@ -24,6 +24,7 @@ extensions = [
     "declared_parameters",
     "metrics_table",
     "pictures",
+    "redirects",
     "route_table",
     "settings_table",
 ]
@@ -31,6 +32,7 @@ exclude_patterns = ["_build"]
 nitpicky = True
 # The client's signatures name types of the standard library, whose manual a build does not fetch.
 nitpick_ignore_regex = [("py:.*", ".*")]
+autodoc_default_options = {"members": True, "undoc-members": True, "show-inheritance": True}
 autodoc_member_order = "bysource"
 add_module_names = False
 napoleon_use_ivar = True

@@ -1,10 +1,12 @@
 """The manual keeps its form: short guides that begin with an example, and names that last."""
 
 import re
+import runpy
 import shlex
 
 import pytest
 
+import cyme.client
 from tests.house.checkout import ROOT
 from tests.house.tutorial import PARTS, Command, examples, shows, steps
 from tests.system.interfaces import test_guides
@@ -51,11 +53,15 @@ def test_a_slow_test_plays_the_first_example_of_a_guide(guide):
 
 
 def test_every_released_page_still_leads_somewhere():
-    for name in RELEASED_PAGES:
-        text = (DOCS / f"{name}.rst").read_text()
-        if text.startswith(":orphan:"):
-            targets = re.findall(r":doc:`(.+)`", text)
-            assert any((DOCS / f"{target}.rst").exists() for target in targets), name
+    redirects = runpy.run_path(DOCS / "extensions/redirects.py")["REDIRECTS"]
+    assert not [name for name in redirects if (DOCS / f"{name}.rst").exists()]
+    targets = [redirects.get(name, name) for name in RELEASED_PAGES]
+    assert not [name for name in targets if not (DOCS / f"{name}.rst").exists()]
+
+
+def test_the_reference_has_each_name_of_the_client():
+    pages = "".join(each.read_text() for each in DOCS.glob("reference/client/*.rst"))
+    assert not [name for name in cyme.client.__all__ if f":: cyme.client.{name}\n" not in pages]
 
 
 def test_the_readme_is_short_and_starts_on_its_first_screen():
