@@ -133,7 +133,7 @@ def build_disk(cache, room):
         shutil.copy(ROOT / name, source)
     project = root / "opt/project"
     shutil.rmtree(project, ignore_errors=True)
-    shutil.copytree(ROOT / "docs/containers", project)
+    shutil.copytree(ROOT / "docs/containers/branch", project)
     _call(sys.executable, "-m", "build", "--wheel", "--no-isolation", "-o", project, source)
     (wheel,) = project.glob("*.whl")
     options = ("--no-index", "--no-deps", "--force-reinstall")

@@ -232,7 +232,7 @@ def test_containers(desk):
 
     ``test_the_container_lets_its_task_finish`` of ``cluster/test_guest.py`` runs the image.
     """
-    examples = ROOT / "docs/containers"
+    examples = ROOT / "docs/containers/branch"
     desk.save("/srv/shop/fleet.toml", (examples / "fleet.toml").read_text())
     command = re.findall(r"^CMD (.*)", (examples / "Dockerfile").read_text(), re.MULTILINE)[-1]
     start_redis(desk)
