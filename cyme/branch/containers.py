@@ -1,14 +1,43 @@
-"""Whether the workers can outlive their branch."""
+"""A branch in a container: whether its workers can outlive it, and when it is ready."""
 
 from __future__ import annotations
 
 import os
+from collections.abc import Callable, Iterable
 from pathlib import Path
 
+from cyme.models.status import InstanceState
 from cyme.settings import Settings
 
 #: Minimal init programs for containers, which only start one process and reap zombies.
 _SMALL_INITS = frozenset({"tini", "docker-init", "dumb-init", "catatonit", "podman-init"})
+
+
+class WorkersReadiness:
+    """Keeps a rolling update from replacing good pods with those whose workers cannot work.
+
+    After the workers have run, a restart or an outage of the broker does not count. The platform
+    would otherwise cut the page off when people need it.
+    """
+
+    def __init__(self, states: Callable[[], Iterable[InstanceState]]) -> None:
+        self._states = states
+        self._have_run = False
+
+    def obstacle(self) -> str:
+        """Return why the container is not ready, or an empty text. Anybody may read it."""
+        states = set(self._states()) - {InstanceState.STOPPED}
+        if not states:
+            return ""
+        self._have_run |= states == {InstanceState.RUNNING}
+        if states <= {InstanceState.BACKOFF, InstanceState.DISABLED}:
+            return "all workers of this container fail"
+        return "" if self._have_run else "a worker of this container does not run yet"
+
+
+def is_workers_container(settings: Settings) -> bool:
+    """Return whether a container exists to run the workers of a fleet file."""
+    return settings.fleet_file is not None and is_container_process()
 
 
 def stops_workers(settings: Settings) -> bool:

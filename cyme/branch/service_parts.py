@@ -16,6 +16,7 @@ from cyme.branch.base import Base
 from cyme.branch.broker_access import BrokerParts
 from cyme.branch.circles import OpenAlerts
 from cyme.branch.cluster_setup import ClusterSetup
+from cyme.branch.containers import WorkersReadiness, is_workers_container
 from cyme.branch.directory import (
     ADOPTIONS_FILE,
     ALERT_TARGETS_FILE,
@@ -94,6 +95,9 @@ def service_parts(
         default_broker=base.default.broker,
         inspections=inspections,
     )
+    readiness = WorkersReadiness(
+        lambda: (supervisor.status(each.name).state for each in base.records.instances_owned())
+    )
     return Parts(
         identify_namespaces=partial(identify_namespaces, base.branch_id),
         # The records and the cluster.
@@ -117,6 +121,7 @@ def service_parts(
         watched_parameters=watched_parameters(settings) if settings.watch else None,
         # This machine and its workers.
         supervisor=supervisor,
+        workers_not_ready=readiness.obstacle if is_workers_container(settings) else str,
         known_applications=applications,
         machine=LocalMachine(),
         interpreter=base.interpreter,

@@ -88,6 +88,7 @@ class Parts:
     watched_parameters: Mapping[str, object] | None = None
 
     supervisor: Supervision
+    workers_not_ready: Callable[[], str] = str  # why a container is not ready; else empty
     known_applications: KnownApplications
     machine: Machine
     interpreter: Interpreter

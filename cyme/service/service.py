@@ -636,4 +636,6 @@ class Service:
             reasons.append(f"the database cannot be written: {fault}")
         if refusal := self.parts.cluster_tokens.refusal():
             reasons.append(f"the branch refuses the tokens of the cluster: {refusal}")
+        if obstacle := self.parts.workers_not_ready():
+            reasons.append(obstacle)
         return reasons

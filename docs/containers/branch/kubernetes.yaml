@@ -1,45 +1,8 @@
-# Keep the part that you need: cyme-watch monitors your workers, and shop-workers runs them.
+# A branch runs the workers of fleet.toml. For replicas, attach the workers or form a cluster.
 #
 #   kubectl create secret generic broker --from-file=url=FILE_WITH_THE_URL
 #   kubectl apply -f kubernetes.yaml
-#   kubectl port-forward cyme-watch-0 8000
----
-apiVersion: apps/v1
-kind: StatefulSet
-metadata:
-  name: cyme-watch
-spec:
-  serviceName: cyme-watch
-  replicas: 1
-  selector:
-    matchLabels: { app: cyme-watch }
-  template:
-    metadata:
-      labels: { app: cyme-watch }
-    spec:
-      securityContext:
-        runAsNonRoot: true
-        fsGroup: 1000
-        fsGroupChangePolicy: OnRootMismatch # keeps the branch's files private
-      containers:
-        - name: cyme
-          image: cyme-watch # the Dockerfile's target 'watch'
-          env:
-            - name: CYME_BROKER
-              valueFrom:
-                secretKeyRef: { name: broker, key: url }
-          ports:
-            - { name: http, containerPort: 8000 }
-          readinessProbe:
-            httpGet: { path: /readyz, port: http }
-          volumeMounts:
-            - { name: data, mountPath: /var/lib/cyme }
-  volumeClaimTemplates:
-    - metadata: { name: data }
-      spec:
-        accessModes: [ReadWriteOnce]
-        resources:
-          requests: { storage: 2Gi }
+#   kubectl port-forward shop-workers-0 8000
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -69,7 +32,7 @@ spec:
                 secretKeyRef: { name: broker, key: url }
           ports:
             - { name: http, containerPort: 8000 }
-          readinessProbe:
+          readinessProbe: # it fails until the workers run
             httpGet: { path: /readyz, port: http }
           volumeMounts:
             - { name: data, mountPath: /var/lib/cyme }
