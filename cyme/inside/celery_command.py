@@ -58,8 +58,6 @@ def prepared_command() -> Any:
 
     maybe_patch_concurrency()  # before anything else is loaded
     run = load_command()
-    # It reads REMAP_SIGTERM as it is imported, and the application may set that from a file.
-    importlib.import_module("billiard.common")
     worker = sys.modules["celery.bin.worker"].worker
     _ignore_variables(worker, SUPERVISED)
     _defer_defaults(worker)
@@ -79,6 +77,7 @@ def load_command() -> Any:
     # Imports make little garbage, and the modules stay. So the collector never visits them.
     gc.disable()
     try:
+        _keep_term_graceful()
         from celery.bin.celery import celery
         from celery.bin.celery import main as run
     finally:
@@ -104,11 +103,21 @@ def prepare_variables() -> None:
         os.environ["VIRTUAL_ENV"] = sys.prefix
     if Path(sys.prefix, "conda-meta").is_dir():
         os.environ["CONDA_PREFIX"] = sys.prefix
-    # With it the TERM of a graceful restart would drop the running tasks.
-    os.environ.pop("REMAP_SIGTERM", None)
+    if os.environ.get("REMAP_SIGTERM") != "SIGQUIT":  # Celery supports no other value
+        os.environ.pop("REMAP_SIGTERM", None)
     if "CYME_SETS_BROKER" in os.environ:
         for name in {"CELERY_BROKER_READ_URL", "CELERY_BROKER_WRITE_URL"}.intersection(os.environ):
             os.environ[name] = os.environ["CELERY_BROKER_URL"]
+
+
+def _keep_term_graceful() -> None:
+    """Limit ``REMAP_SIGTERM`` to the pool's processes, which then survive a TERM to all processes.
+
+    In the main process, it would make a graceful restart drop the running tasks. Billiard sets the
+    pool's signals as it is imported, and Celery reads the value from billiard later.
+    """
+    vars(importlib.import_module("billiard.common"))["REMAP_SIGTERM"] = None
+    os.environ.pop("REMAP_SIGTERM", None)
 
 
 def _ignore_variables(command: Any, names: Collection[str]) -> None:

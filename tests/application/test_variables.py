@@ -48,6 +48,7 @@ def configure(options, **_):
 
 @signals.worker_init.connect
 def report(sender, **_):
+    from billiard.common import TERMSIGS_IGNORE
     from celery.apps import worker
     seen = {{
         "broker": app.conf.broker_read_url,
@@ -59,6 +60,7 @@ def report(sender, **_):
         "loglevel": sender.loglevel,
         "extra": "extra" in app.conf.include,
         "remapped": worker.REMAP_SIGTERM,
+        "pool_ignores": sorted(TERMSIGS_IGNORE),
         "python": shutil.which("python"),
     }}
     print(json.dumps(seen), flush=True)
@@ -74,6 +76,7 @@ USUAL = {
     "loglevel": 20,
     "extra": False,
     "remapped": None,
+    "pool_ignores": [],
     "python": str(Path(sys.executable).with_name("python")),
 }
 
@@ -133,6 +136,7 @@ def test_variables_win_over_the_settings(tmp_path, is_inherited):
         "pool": "thread",
         "loglevel": 40,
         "extra": True,
+        "pool_ignores": ["SIGTERM"],
     }
 
 

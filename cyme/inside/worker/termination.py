@@ -15,6 +15,7 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import Any
 
+from billiard.common import TERM_SIGNAL
 from celery.concurrency.base import BasePool
 from celery.worker import state
 
@@ -99,7 +100,7 @@ class _Termination:
         children = [] if own is None else self.started_by([own.pid])
         self._processes = [] if own is None else [own, *children]
         try:
-            self.request.terminate(self.pool, signal=signal.SIGTERM)
+            self.request.terminate(self.pool, signal=TERM_SIGNAL)  # QUIT with REMAP_SIGTERM
         finally:
             _send(children, signal.SIGTERM)
 
