@@ -1,0 +1,27 @@
+# Build this in your project's directory, with Cyme's two wheels beside it.
+
+# 'cyme watch' has its own image, so its requirements never meet yours.
+FROM python:3.12-slim AS watch
+COPY cyme-*.whl /tmp/
+RUN pip install --no-cache-dir /tmp/cyme-*.whl
+# A new volume gets the owner of the directory that it covers.
+RUN useradd --uid 1000 --create-home cyme && install -d -o cyme -g cyme /var/lib/cyme
+COPY fleet.toml /srv/
+USER 1000
+# Kubernetes gives a volume's root to the user root, so the branch uses a directory below it.
+ENV CYME_APP=shop CYME_INSTANCE_DIR=/var/lib/cyme/branch CYME_STATE_DIR=/tmp/cyme
+# A published port does not reach loopback. Requests then need a token, and travel without TLS.
+ENV CYME_ADDRESS=0.0.0.0:8000 CYME_INSECURE=true
+EXPOSE 8000
+CMD ["cyme", "watch", "--apply", "/srv/fleet.toml"]
+
+# Your own image needs only the small wheel, the two variables and '--include'.
+FROM python:3.12-slim AS workers
+COPY requirements.txt cyme_worker-*.whl /tmp/
+RUN pip install --no-cache-dir -r /tmp/requirements.txt /tmp/cyme_worker-*.whl && useradd --uid 1000 shop
+WORKDIR /srv/shop
+COPY . .
+USER 1000
+ARG RELEASE
+ENV CYME_APP=shop CYME_RELEASE=$RELEASE
+CMD ["celery", "-A", "shop", "worker", "-c", "2", "-l", "INFO", "--include", "cyme_worker.attach"]
