@@ -98,28 +98,51 @@ def build_systems(cache):
     ``root`` is the guest's file system, and ``base`` that of a container. Both have Cyme's
     dependencies, because compiling them takes too long in the guest.
     """
-    for name, packages in (("root", _PACKAGES), ("base", "python3-pip,passwd")):
-        if not (cache / name).exists():
-            options = ("--mode=root", "--variant=apt", f"--include={packages}")
-            _call("mmdebstrap", *options, _SUITE, cache / f"{name}.new")
-            (cache / f"{name}.new").rename(cache / name)
-    if (cache / "root/opt/base.tar").exists():
-        return
+    root = _bootstrap(cache / "root", _PACKAGES)
+    if not (root / "opt/base.tar").exists():
+        _inside(root, "python3", "-m", "venv", "/opt/cyme")
+        _install_dependencies(cache, root, "/opt/cyme/bin/pip")
+        (root / "opt/base.tar").hardlink_to(build_base(cache))
+
+
+def build_base(cache):
+    """Return the archive of an image that stands in for ``python:3.12-slim``."""
+    if not (cache / "base.tar").exists():
+        base = _bootstrap(cache / "base", "python3-pip,passwd")
+        (base / "etc/pip.conf").write_text("[global]\nbreak-system-packages=1\nno-index=1\n")
+        _install_dependencies(cache, base, "pip")
+        shutil.rmtree(base / "opt/wheels")
+        _call("tar", "-C", base, "--exclude=./usr/share/doc", "-cf", cache / "new.tar", ".")
+        (cache / "new.tar").rename(cache / "base.tar")
+    return cache / "base.tar"
+
+
+def _bootstrap(root, packages):
+    if not root.exists():
+        options = ("--mode=root", "--variant=apt", f"--include={packages}")
+        _call("mmdebstrap", *options, _SUITE, root.with_suffix(".new"))
+        root.with_suffix(".new").rename(root)
+    return root
+
+
+def _install_dependencies(cache, root, pip):
     wanted = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
     wanted.append("async-timeout")  # Debian's Python needs it; pip reads markers for this one
-    wheels = cache / "root/opt/wheels"
     _call(sys.executable, "-m", "venv", cache / "pip")
     target = (f"--python-version={_PYTHON}", "--only-binary=:all:")
-    _call(cache / "pip/bin/pip", "download", *target, "--dest", wheels, *wanted)
-    install = ("install", "--no-index", "--find-links=/opt/wheels", *wanted)
-    _inside(cache / "root", "python3", "-m", "venv", "/opt/cyme")
-    _inside(cache / "root", "/opt/cyme/bin/pip", *install)
-    shutil.copytree(wheels, cache / "base/opt/wheels", dirs_exist_ok=True)
-    (cache / "base/etc/pip.conf").write_text("[global]\nbreak-system-packages=1\nno-index=1\n")
-    _inside(cache / "base", "pip", *install)
-    shutil.rmtree(cache / "base/opt/wheels")
-    _call("tar", "-C", cache / "base", "--exclude=./usr/share/doc", "-cf", cache / "base.tar", ".")
-    (cache / "base.tar").rename(cache / "root/opt/base.tar")
+    _call(cache / "pip/bin/pip", "download", *target, "--dest", root / "opt/wheels", *wanted)
+    _inside(root, pip, "install", "--no-index", "--find-links=/opt/wheels", *wanted)
+
+
+def build_wheels(source, target):
+    """Build both wheels from a copy of this checkout in ``source``."""
+    generated = shutil.ignore_patterns("__pycache__", "build", "*.egg-info")
+    for name in ("cyme", "worker"):
+        shutil.copytree(ROOT / name, source / name, ignore=generated)
+    for name in ("pyproject.toml", "README.rst", "LICENSE"):
+        shutil.copy(ROOT / name, source)
+    for each in (source, source / "worker"):
+        _call(sys.executable, "-m", "build", "--wheel", "--no-isolation", "-o", target, each)
 
 
 def build_disk(cache, room):
@@ -127,15 +150,12 @@ def build_disk(cache, room):
 
     /opt/project has the wheel and the example files for containers.
     """
-    root, source = cache / "root", room / "source"
-    shutil.copytree(ROOT / "cyme", source / "cyme", ignore=shutil.ignore_patterns("__pycache__"))
-    for name in ("pyproject.toml", "README.rst", "LICENSE"):
-        shutil.copy(ROOT / name, source)
+    root = cache / "root"
     project = root / "opt/project"
     shutil.rmtree(project, ignore_errors=True)
     shutil.copytree(ROOT / "docs/containers/branch", project)
-    _call(sys.executable, "-m", "build", "--wheel", "--no-isolation", "-o", project, source)
-    (wheel,) = project.glob("*.whl")
+    build_wheels(room / "source", project)
+    (wheel,) = project.glob("cyme-*.whl")
     options = ("--no-index", "--no-deps", "--force-reinstall")
     _inside(root, "/opt/cyme/bin/pip", "install", *options, f"/opt/project/{wheel.name}")
     for name, text in _FILES.items():

@@ -1,0 +1,37 @@
+import os
+import shutil
+import subprocess
+import tempfile
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+from tests.own_servers import program
+from tests.system.guest import build_base, build_wheels
+from tests.system.hosts import network
+from tests.system.platforms.sites import Site
+
+
+@pytest.fixture(scope="session")
+def materials(tmp_path_factory):
+    """Yield the base image, the directory of the wheels, and one for Podman."""
+    for name in ("podman", "runc", "mmdebstrap", "nsenter"):
+        program(name)
+    if os.geteuid() != 0:
+        pytest.skip("only root can build the base image")
+    room = tmp_path_factory.mktemp("materials")
+    base = build_base(Path(os.environ.get("CYME_TEST_GUEST_CACHE", room)))
+    build_wheels(room / "source", room / "wheels")
+    storage = Path(tempfile.mkdtemp(prefix="podman-", dir="/var/tmp"))  # it needs a short path
+    yield base, room / "wheels", storage
+    subprocess.run(["umount", "-qR", storage / "images/overlay"], check=False)
+    shutil.rmtree(storage)
+
+
+@pytest.fixture
+def site(materials, tmp_path):
+    with network(tmp_path) as hosts, ExitStack() as stack:
+        made = Site(tmp_path, hosts, stack)
+        made.set_up(*materials)
+        yield made
