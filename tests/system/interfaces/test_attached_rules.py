@@ -5,7 +5,7 @@ from functools import partial
 import pytest
 
 from tests.brokers.stored_rules import lose_rules, open_store, stored_ids, stored_limits
-from tests.inside.attached.workers import attached_worker
+from tests.inside.attached.workers import APPLICATION, attached_worker
 from tests.system.command import Cyme
 from tests.waiting import eventually
 
@@ -89,3 +89,26 @@ def test_a_watch_of_plain_workers_stores_no_rule(start_branch, room, empty_broke
         assert "until it is restarted" in watch.cyme("cancel", "unwanted").err
         assert not store.exists("cyme.rules.cancelled")
         assert not store.exists("cyme.rules.limits.watched")
+
+
+def test_the_first_attached_worker_shares_a_limit_with_instances(start_branch, room, redis_url):
+    code = "app.conf.broker_transport_options = {'global_keyprefix': 'p:'}\nimport cyme.attach"
+    (room / "shop.py").write_text(APPLICATION + code)
+    branch = start_branch()
+    cyme = partial(Cyme(), "--url", branch.url, "-a", "shop")
+    branch.put("/shop/", celery_app="shop", workdir=str(room), broker=redis_url)
+    cyme("create", "instance", "w1")
+    branch.running("shop", "w1")
+    cyme("limit", "wait", "--at-once", "1")
+    cyme("send", "shop", "wait")
+    eventually(lambda: branch.member("/shop/limits/wait/", "in_use") == 1, 60)
+    branch.kill()
+    with attached_worker(redis_url, room, "-Q", "celery", code=code, CYME_APP="shop") as worker:
+        assert "the app shop limits wait" in worker.log
+        branch.start()
+        for _ in range(6):  # more than the instance reserves
+            cyme("send", "shop", "wait")
+        eventually(lambda: branch.member("/shop/limits/wait/", "waiting"), 60)
+        assert "waits" not in worker.log
+        cyme("limit", "wait", "--at-once", "2")
+        worker.await_line("waits")
