@@ -116,6 +116,13 @@ class UnmanagedWorker:
         """Whether it has more than the one addition of ``cyme.inside.keep_failed_tasks``."""
         return bool({*self.additions, *self.missing_additions} - {"failed-tasks"})
 
+    def may_serve_limits(self, app: str, queue: str) -> bool:
+        """Return whether it may take the tasks of a queue that wait for a limit of an app."""
+        if not self.queues:
+            return self.is_watched and self.state is Presence.SILENT  # it has never answered
+        announcement = Announcement(self.announced_app, additions=frozenset(self.additions))
+        return queue in self.queues and not _why_unlimited(app, announcement)
+
     @property
     def discarded(self) -> int:
         """How many messages it discarded because it could not run them."""

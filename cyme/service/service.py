@@ -491,7 +491,7 @@ class Service:
         outcomes = OutcomeFactFinder(
             context, self.application_runs, self.limits, reports, telemetry, self.error_reports
         )
-        limits = LimitFactFinder(context, self.limits, statuses, telemetry)
+        limits = LimitFactFinder(context, self.limits, statuses, telemetry, self.unmanaged_workers)
         self._backend_facts = BackendFactFinder(
             context, parts.inspections, parts.default_result_backend
         )

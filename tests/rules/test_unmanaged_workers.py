@@ -1,5 +1,7 @@
 """The problems of a worker that Cyme does not manage are put into sentences."""
 
+from dataclasses import replace
+
 from cyme.models.unmanaged_workers import Announcement, Presence, UnmanagedWorker, ignoring_limits
 
 
@@ -46,3 +48,12 @@ def test_workers_that_ignore_a_limit_are_named_by_reason():
     named = [each.partition(" ignore")[0] for each in ignoring_limits("shop", workers)]
     assert named == ["a and e", "b", "c"]
     assert ignoring_limits("watched", {"c": workers["c"]}) == []
+
+
+def test_a_worker_may_serve_the_limits_of_its_app_in_its_queues():
+    new = UnmanagedWorker(node="a", broker="", state=Presence.SILENT, seen_at=0, is_watched=True)
+    plain, gone = replace(new, queues=("q",)), replace(new, state=Presence.GONE)
+    own = replace(plain, announced_app="shop", additions=("limits", "rules"))
+    assert [it for it in (new, plain, gone, own) if it.may_serve_limits("shop", "q")] == [new, own]
+    assert not own.may_serve_limits("mail", "q")
+    assert not own.may_serve_limits("shop", "other")

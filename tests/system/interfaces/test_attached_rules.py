@@ -54,6 +54,7 @@ def test_rules_outlast_their_branch_and_a_loss_at_the_broker(start_branch, room,
             assert "ran a" not in second.log
             new = Watch(start_branch, url, "new")
             eventually(lambda: new.limits() == [(1, 1, 1)], 60)
+            assert "No worker" not in new.cyme("why", code=None).out
 
             lose_rules(url)
             eventually(lambda: "wait" in stored_limits(url) and "unwanted" in stored_ids(url), 90)

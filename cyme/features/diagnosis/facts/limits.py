@@ -17,8 +17,10 @@ from cyme.latest import Latest
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.names import direct_queue
 from cyme.models.status import InstanceState
+from cyme.models.unmanaged_workers import UnmanagedWorker
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.tasks import TaskMonitor
+from cyme.reports.unmanaged_workers import UnmanagedWorkers
 
 RISES_MAX: Final = 1_000
 
@@ -29,6 +31,7 @@ class LimitFactFinder(UseCases):
     _limits: AppLimits
     _statuses: InstanceStatuses
     _telemetry: TaskMonitor
+    _workers: UnmanagedWorkers
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -64,10 +67,16 @@ class LimitFactFinder(UseCases):
             paused = frozenset(app.paused_queues if app else ())
             if refusal:  # the usage is not known, but each limit gets the finding
                 of_app = [LimitUsage(task=each.task) for each in self._limits.all(name)]
+            consumed = self._consumed(name)
+            if app and (rest := {it for each in of_app for it in each.waiting} - consumed - paused):
+                known = self._workers.known_here(self._find.broker_of(app))
+                consumed |= _served(name, rest, known)
+                if not rest <= consumed:  # a worker may be new, or known only to the event leader
+                    consumed |= _served(name, rest, self._workers.list(timeout_s=timeout_s))
             for usage in of_app:
                 if usage.task not in limits:
                     continue
-                limit, consumed = limits[usage.task], self._consumed(name)
+                limit = limits[usage.task]
                 whole = LimitFacts(name, limit, usage, consumed, refusal, paused=paused)
                 if part := self._about(whole, subject, is_id=is_id):
                     facts.append(part)
@@ -96,10 +105,14 @@ class LimitFactFinder(UseCases):
         return facts if is_about else None
 
     def _consumed(self, app: str) -> frozenset[str]:
-        """Return the queues that have a worker, or will get one again automatically."""
+        """Return the queues that have an instance, or will get one again automatically."""
         return frozenset(
             queue
             for each in self._records.instances_of(app)
             if self._statuses.of(each).status.state not in _WITHOUT_WORKER
             for queue in (*self._find.queues_consumed(each), direct_queue(each.name))
         )
+
+
+def _served(app: str, queues: Iterable[str], workers: Collection[UnmanagedWorker]) -> set[str]:
+    return {queue for queue in queues if any(it.may_serve_limits(app, queue) for it in workers)}

@@ -173,5 +173,5 @@ def _unserved(facts: LimitFacts) -> Iterator[Finding]:
                 reason=f"No worker of {facts.app} consumes from {queue}, so the limit of "
                 f"{facts.limit.task} holds back {counted(count, 'task')} until one does.",
                 remedy=Remedy(RemedyAction.DESCRIBE_APP, app=facts.app),
-                advice="A worker that was started by hand takes no task that waits for a limit.",
+                advice="Only instances and attached workers of the app take such tasks.",
             )
