@@ -9,7 +9,7 @@ from functools import lru_cache
 from cyme.brokers.interfaces import Control
 from cyme.brokers.moments import moment_of
 from cyme.models.inspection import TASKS_MAX, HeldTask, Holding, WorkerAnswer
-from cyme.models.unmanaged_workers import Announcement
+from cyme.models.unmanaged_workers import Announcement, release_name
 from cyme.worker_protocol.additions import ANNOUNCEMENT_KEY, DISABLED_KEY, KEEPS_KEY, MISSING_KEY
 from cyme.worker_protocol.commands import REQUESTED_LIMITS_KEY, ROUTE_KEY, UNLISTED_KEY
 from cyme.worker_protocol.handles import HIDES_KEY
@@ -96,7 +96,7 @@ def limits(stats: object) -> tuple[int, int] | None:
 def announcement(stats: object) -> Announcement:
     match stats.get(ANNOUNCEMENT_KEY) if isinstance(stats, Mapping) else None:
         case {"app": str(app), "release": str(release), "additions": list(names)}:
-            return Announcement(app, release, frozenset(map(str, names)))
+            return Announcement(app, release_name(release), frozenset(map(str, names)))
     return Announcement()
 
 

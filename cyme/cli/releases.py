@@ -13,6 +13,7 @@ from cyme.cli.exits import CommandFailed, Exit
 from cyme.cli.options import COUNT_MAX
 from cyme.cli.rows import as_row, as_rows
 from cyme.client.errors import NotFound
+from cyme.models.releases import PLATFORM_ADVICE
 from cyme.models.status import ChangeState
 from cyme.text.words import counted, first_few
 
@@ -49,6 +50,14 @@ TASKS_SHOWN_MAX = 20
 #: All branches have read a change of an app after this many seconds.
 SEEN_S = 5.0
 
+_VERDICTS = {
+    "good": (Exit.OK, "Release {} is good"),
+    "failed": (Exit.FAILED, "Release {} has failed"),
+    "unknown": (Exit.PARTLY, "Cyme cannot tell whether release {} is good"),
+    "pending": (Exit.TIMED_OUT, "Release {} has no verdict yet"),
+    "absent": (Exit.NOT_FOUND, "Release {} has not appeared"),
+}
+
 
 def open_release(session: Session, app: str) -> Row | None:
     """Return the release of an app that is under way."""
@@ -72,6 +81,32 @@ def check_outcome(session: Session, release: Row) -> None:
     is_latest = history.all()[0].number == release["number"]
     if is_latest and release["state"] in {"reverting", "reverted", "failed"}:
         raise CommandFailed(f"The app {release['app']} runs as before: {release['reason']}")
+
+
+def await_verdict(session: Session, name: str, *, strict: bool, timeout_s: float) -> Exit:
+    """Wait for the verdict on a release of attached workers, and show it."""
+    history = session.client.apps.of(session.need_app()).releases
+    answer: Row = {}
+
+    def poll(is_last: bool) -> bool:
+        nonlocal answer
+        before, answer = answer, as_row(history.verdict(name, strict=strict))
+        if is_last or answer["verdict"] not in ("absent", "pending"):
+            return True
+        if answer["reason"] != before.get("reason"):
+            session.info(f"{answer['verdict']}: {answer['reason']}")
+        return False
+
+    # The rollout may restart the watch too.
+    waiting.until(session, timeout_s, poll, answered_at=time.monotonic())
+    _show_doubts(session, answer)
+    code, words = _VERDICTS.get(answer["verdict"], _VERDICTS["unknown"])
+    text = f"{words.format(name)}: {answer['reason']}."
+    if code is Exit.OK:
+        session.info(text)
+        return code
+    has_advice = code in (Exit.FAILED, Exit.NOT_FOUND)
+    raise CommandFailed(f"{text} {PLATFORM_ADVICE}" if has_advice else text, code)
 
 
 def start(session: Session, app: str, members: Mapping[str, Any]) -> Row:

@@ -14,6 +14,7 @@ from cyme.cli.kinds import (
     KINDS,
     POLICIES,
     QUEUES,
+    RELEASES,
     ResourceKind,
 )
 from cyme.text.words import did_you_mean
@@ -65,7 +66,7 @@ def split_types(
     names = [name] if name else []
     for word in words[1:]:
         other, slash, rest = word.partition("/")
-        if kind in {QUEUES, CONSUMERS} and not has_type(word):
+        if kind in {QUEUES, CONSUMERS, RELEASES} and not has_type(word):
             slash = ""
         if not slash and "/" in words[0]:
             raise BadUsage(f"{word!r} has no type, but {words[0]!r} has one.")

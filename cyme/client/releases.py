@@ -60,6 +60,7 @@ class Release(Model):
     kind = "Release"
 
     number: Field[int] = Field("Its number within its app.")
+    label: Field[str | None] = Field("Its name among attached workers, if it has one.")
     app: Field[str] = Field("The name of its app.")
     state: Field[str] = Field(
         "``checking``, ``first``, ``running``, ``done``, ``reverting``, ``reverted`` or ``failed``."
@@ -125,6 +126,25 @@ class Releases:
         return self._model(self._calls.info("GET", self._path("releases", str(number))))
 
     __getitem__ = get
+
+    def verdict(self, name: str, *, strict: bool = False, timeout_s: float = 0.0) -> Info:
+        """Wait for the verdict on a release of attached workers. Branches may restart meanwhile.
+
+        The answer has a ``reason``, and the ``verdict``: ``good``, ``failed`` or ``unknown``. After
+        the timeout it is ``pending`` or ``absent``. With ``strict``, a doubt fails the release.
+        """
+        deadline, query = time.monotonic() + timeout_s, {"release": name, "strict": strict}
+        while True:
+            is_last = time.monotonic() >= deadline
+            try:
+                answer = self._calls.info("GET", self._path("verdict"), query=query)
+            except (ConnectionFailed, Unavailable):
+                if is_last:
+                    raise
+            else:
+                if is_last or answer["verdict"] not in ("absent", "pending"):
+                    return answer
+            time.sleep(RELEASE_POLL_S)
 
     def add(
         self,

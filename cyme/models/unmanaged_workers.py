@@ -18,6 +18,14 @@ from cyme.worker_protocol.additions import RULES_ADDITION
 NAMED_MAX: Final = 5
 _named = partial(first_few, most=NAMED_MAX)
 
+RELEASE_CHARS_MAX: Final = 200
+
+
+def release_name(announced: str) -> str:
+    """Return the name of a worker's release as Cyme stores and shows it."""
+    name = announced[:RELEASE_CHARS_MAX]
+    return (name if name.isprintable() else "".join(filter(str.isprintable, name))).strip()
+
 
 class Presence(StrEnum):
     """Whether a worker answers, only sends events or keeps its connection, or has ended."""

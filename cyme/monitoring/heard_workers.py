@@ -53,6 +53,7 @@ class HeardWorker:
     began_at: float = 0.0
     left_at: float | None = None
     breaks: tuple[Break, ...] = ()
+    release: str = ""
 
     def changed_at(self, now: float) -> float:
         """Return when it last came, left or fell silent."""
@@ -101,7 +102,7 @@ class WorkerRecord:
         self.online, self.left_at = event.online, None if event.online else now
         self.period_s = event.period_s or self.period_s
         self.heartbeat_at, self.load = now, event.load
-        self.release = event.release or self.release
+        self.release = event.release if event.is_start else event.release or self.release
         if event.pid is not None:
             self.record_process(event.pid, now)
         if not event.online:
@@ -130,6 +131,7 @@ class WorkerRecord:
                 began_at=self.began_at,
                 left_at=self.left_at,
                 breaks=self.breaks,
+                release=self.release,
             )
         return last
 

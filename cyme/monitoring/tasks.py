@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Sequence, Set
 from contextlib import suppress
+from copy import copy
 from dataclasses import replace
+from functools import partial
 from heapq import nlargest, nsmallest
 from itertools import chain
 from operator import itemgetter
@@ -32,6 +34,7 @@ from cyme.monitoring.heard_workers import WORKERS_MAX
 from cyme.monitoring.history.copying import HistoryCopies
 from cyme.monitoring.history.history import TaskHistory
 from cyme.monitoring.history.writer import HistoryWriter
+from cyme.monitoring.performance.attached_runs import AttachedRuns, UnnumberedRun
 from cyme.monitoring.performance.runs import ENDS, FIRST_CODE, ended_run
 from cyme.monitoring.performance.worker_releases import release_of
 from cyme.monitoring.positions import first_position, position_of
@@ -139,7 +142,10 @@ class TaskMonitor:
         self.task_feed = TaskFeed(clock, self.locate, records.branch_id)
         self._followers: list[TaskFollower] = [self.task_feed.put]
         #: The app and the release of each worker, by its node name and its pid.
-        self._worker_releases: Latest[tuple[str, int | None], tuple[str, int]] = Latest(WORKERS_MAX)
+        self._worker_releases: Latest[tuple[str, int | None], tuple[str, int | None]] = Latest(
+            WORKERS_MAX
+        )
+        self.attached_runs = AttachedRuns()
         self.collecting: Collecting = Collecting(
             listener_of=listener_of,
             records=records,
@@ -194,15 +200,36 @@ class TaskMonitor:
             self._worker_releases[worker] = self._present_release(event.node)
         if event.kind in ENDINGS:
             app, release = self._worker_releases[worker]
-            if not is_biased:  # without the successes, all tasks would seem to fail
-                self.errors.take(ending_of_event(task, event, app, release), now)
-            if event.kind in ENDS and task.name:
-                self.history.note_run(ended_run(task, event, task.app or app, release), task)
+            if release is None:
+                release = self.attached_runs.number_of(event.node, task.release)
+            if release is None:
+                enter = partial(self._count, copy(task), event, app, is_biased=is_biased)
+                self.attached_runs.put_off(UnnumberedRun(event.node, task.release, now, enter))
+            else:
+                self._count(task, event, app, release, now, is_biased=is_biased)
 
-    def _present_release(self, node: str) -> tuple[str, int]:
+    def _count(
+        self,
+        task: SeenTask,
+        event: TaskEvent,
+        app: str,
+        release: int,
+        now: float,
+        *,
+        is_biased: bool,
+    ) -> None:
+        if not is_biased:  # without the successes, all tasks would seem to fail
+            self.errors.take(ending_of_event(task, event, app, release), now)
+        if event.kind in ENDS and task.name:
+            self.history.note_run(ended_run(task, event, task.app or app, release), task)
+
+    def _present_release(self, node: str) -> tuple[str, int | None]:
+        """Return the app and the release of a worker. A watched worker names its own release."""
         where = self.locate(node)
-        if where.app is None or where.instance is None:
-            return where.app or "", FIRST_CODE
+        if where.app is None:
+            return "", FIRST_CODE
+        if where.instance is None:
+            return where.app, None
         return where.app, release_of(where.instance, self._records.releases_of(where.app))
 
     def _shows_arguments(self, node: str) -> bool:

@@ -57,6 +57,9 @@ from cyme.features.planning.use_cases import Plans
 from cyme.features.reachability.brokers import BrokerContacts
 from cyme.features.reachability.lending import Lending
 from cyme.features.reachability.partitions import Partitions
+from cyme.features.releases.attached.duty import AttachedReleases
+from cyme.features.releases.attached.facts import AttachedFacts
+from cyme.features.releases.attached.use_cases import Verdicts
 from cyme.features.releases.checks import ReleaseChecks
 from cyme.features.releases.code_check import CodeChecker
 from cyme.features.releases.duty import ReleaseDriver
@@ -441,6 +444,12 @@ class Service:
         tasks = TrialTasks(
             context, facts, reports, brokers, self.error_reports, self.missing_periods
         )
+        watched = self.unmanaged_workers
+        attached = AttachedFacts(context, watched, tasks, reports, self.missing_periods, brokers)
+        self.attached_releases = AttachedReleases(
+            context, attached, writer, tasks, watched, self.telemetry
+        )
+        self.verdicts = Verdicts(context, attached, writer, watched)
         inquiries = Inquiries(context, self.diagnoses)
         self.release_driver = driver = ReleaseDriver(
             context,

@@ -40,8 +40,10 @@ from cyme.models.releases import (
     CodeState,
     History,
     RolloutOptions,
+    Verdict,
     read_part,
 )
+from cyme.models.unmanaged_workers import RELEASE_CHARS_MAX
 
 Part = Annotated[
     Annotated[int, Meta(ge=1)] | Annotated[str, Meta(max_length=16)],
@@ -50,6 +52,10 @@ Part = Annotated[
 TaskName = Annotated[str, Meta(min_length=1, max_length=255, description="the name of a task")]
 Command = Annotated[str, Meta(max_length=1024, description="a program with its arguments")]
 Commit = Annotated[str, Meta(pattern="^[0-9a-f]{7,64}$", description="the hash of a commit")]
+ReleaseName = Annotated[
+    str, Meta(min_length=1, max_length=RELEASE_CHARS_MAX, description="the name of a release")
+]
+VerdictWait = Annotated[float, Meta(ge=0, le=600, description="a number of seconds from 0 to 600")]
 
 LISTED_MAX = 500
 
@@ -95,6 +101,26 @@ class ClusterReleasesParameters(Struct, kw_only=True):
     since: Since | None = None
 
 
+class VerdictParameters(Struct, kw_only=True):
+    """The name of a release, and how long to wait. With ``strict``, a doubt fails it."""
+
+    release: ReleaseName
+    timeout: VerdictWait = 0.0
+    strict: Flag = False
+
+
+class VerdictReply(Struct, frozen=True, kw_only=True):
+    """The verdict on a release of attached workers. ``number`` is null while it is absent."""
+
+    app: str
+    release: str
+    verdict: Verdict
+    reason: str
+    number: int | None
+    doubts: Sequence[str]
+    unseen: Sequence[str]
+
+
 class ChangeReply(Struct, frozen=True):
     """One setting that a release changes. ``link`` is the target of a symbolic link."""
 
@@ -132,6 +158,8 @@ class ReleaseReply(Struct, frozen=True, kw_only=True):
     ``code_state`` is null unless it is done. ``can_restore`` is whether a rollback can return to
     it, and ``restores`` names the release that it has returned to. ``go_back_role`` and
     ``restore_role`` are the roles that those two rollbacks need; null if they are not possible.
+
+    ``label`` and ``verdict`` are null unless a platform rolls it out to attached workers.
     """
 
     number: int
@@ -166,6 +194,8 @@ class ReleaseReply(Struct, frozen=True, kw_only=True):
     can_restore: bool
     go_back_role: str | None
     restore_role: str | None
+    label: str | None
+    verdict: Verdict | None
 
 
 class ReleasesResource(Resource):
@@ -190,6 +220,13 @@ class ReleasesResource(Resource):
     @operation("Show a release", "GET /{app}/releases/{number}")
     def show_release(self, req: ApiRequest, app: str, number: str) -> ReleaseReply:
         return self._shown(req, app, [self._service.releases.get(app, number)])[0]
+
+    @operation("Wait for the verdict on a release", "GET /{app}/verdict", takes=VerdictParameters)
+    def await_verdict(self, req: ApiRequest, app: str) -> VerdictReply:
+        """Judge a release that a platform rolls out. Every verdict has the status 200."""
+        label, is_strict, wait_s = (req.given[each] for each in ("release", "strict", "timeout"))
+        judgement = self._service.verdicts.wait(app, label, is_strict=is_strict, wait_s=wait_s)
+        return reply(VerdictReply, judgement, app=app, release=label)
 
     @operation(
         "Deploy new settings or new code",
@@ -313,6 +350,7 @@ def _release_reply(
         ended_at=None if release.state in OPEN else release.updated_at,
         code_state=history.code_state(release),
         can_restore=can_restore,
+        verdict=releases.verdict_of(release) if release.label else None,
         go_back_role=_role_to_undo(release) if can_go_back else None,
         restore_role=_role_to_undo(history.since(release)) if can_restore else None,
     )

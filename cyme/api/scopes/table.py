@@ -59,7 +59,7 @@ _TABLE: Final = {
     },
     "QueuedUrls": {"queue_url": _BY_PATH},
     "Releases": {
-        "list_releases show_release": _BY_PATH,
+        "list_releases show_release await_verdict": _BY_PATH,
         "list_all_releases": _FILTERED,
         "deploy": Rule(checks.app_change),
         "roll_back": Rule(checks.rollback),

@@ -38,6 +38,7 @@ from cyme.models.task_events import (
     url_in,
     why_returned,
 )
+from cyme.models.unmanaged_workers import release_name
 from cyme.worker_protocol.commands import DESTINATION_EVENT, IGNORED_EVENT
 from cyme.worker_protocol.sessions.returns import RETURNED_EVENT
 
@@ -50,7 +51,6 @@ BATCH_MAX: Final = 1_000
 MESSAGE_BYTES_MAX: Final = 4 * 1024 * 1024
 
 RETRIES_MAX: Final = 1_000_000
-RELEASE_CHARS_MAX: Final = 200
 FOLLOWERS_MAX: Final = 50
 USAGE_MAX: Final = 2**50
 ETA_MAX: Final = 2**37  # in the year 6325, so that every reply can write it as a date
@@ -313,7 +313,7 @@ def _worker_event(raw: RawEvent, node: str, at: float) -> WorkerEvent | None:
     if online is None or not node:
         return None
     active = None if raw.active is None else min(max(0, raw.active), RETRIES_MAX)
-    release = (raw.release or "")[:RELEASE_CHARS_MAX]
+    release = release_name(raw.release or "")
     load = tuple(_positive(each) or 0.0 for each in (raw.loadavg or ())[:3])
     period_s, is_start = _positive(raw.freq), raw.type == "worker-online"
     return WorkerEvent(node, at, online, active, period_s, raw.pid, release, load, is_start)

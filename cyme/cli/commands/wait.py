@@ -15,7 +15,7 @@ from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.options import OUTPUT, WAIT_TIMEOUT, command, option
 from cyme.cli.reading import rows_of
 from cyme.cli.reading.row_filter import RowFilter
-from cyme.cli.releases import SEEN_S, check_outcome, open_release
+from cyme.cli.releases import SEEN_S, await_verdict, check_outcome, open_release
 from cyme.cli.rows import as_row, as_rows
 from cyme.cli.session import Session
 from cyme.cli.text.figures import parsed
@@ -24,26 +24,31 @@ from cyme.cli.type_names import split_types
 from cyme.client.errors import NotFound
 from cyme.text.words import counted
 
-_AWAITED = (kinds.INSTANCES, kinds.APPS, kinds.TASKS, kinds.QUEUES)
+_AWAITED = (kinds.INSTANCES, kinds.APPS, kinds.TASKS, kinds.QUEUES, kinds.RELEASES)
 _STATES = ("running", "stopped", "deleted", "pending", "starting", "unresponsive", "disabled")
 
 #: A broker that hides messages gives approximate counts, which a branch keeps for seven seconds. So
 #: its queue must stay empty for this many seconds.
 _STAYS_EMPTY_S = 8.0
 
+#: A platform has to start a worker first, and the trial may take five minutes.
+_VERDICT_TIMEOUT_S = 600.0
+
 
 @command(
     "wait",
-    "Wait until an instance is in a state, all enabled instances of an app run, a task is done or "
-    "a queue is empty. The exit code is then 0. It is 1 if that can never happen (the task "
-    "failed, the instance was disabled after failures, the release was rolled back), and 7 after "
-    "the timeout.",
+    "Wait until an instance is in a state, all enabled instances of an app run, a task is done, "
+    "a queue is empty or a release of attached workers is good. The exit code is then 0. It is 1 "
+    "if that can never happen (the task or the release failed, the instance was disabled after "
+    "failures), and 7 after the timeout. For a release it is 8 if Cyme cannot tell, and 3 if no "
+    "worker has announced it in time. The default timeout for a release is 10 minutes.",
     """
     cyme wait instance w1                       until it runs
     cyme wait instance w1 --for stopped --wait-timeout 30
     cyme wait app shop                          until its enabled instances run
     cyme wait task 0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa
     cyme wait queue orders -a shop              until it is empty
+    cyme wait release v42 -a shop               until Cyme has judged it
     """,
 )
 @typed_words(_AWAITED, "TYPE NAME...")
@@ -53,12 +58,21 @@ _STAYS_EMPTY_S = 8.0
     name="state",
     type=click.Choice(_STATES),
 )
+@option("--strict", "Let a doubt fail the release.")
 @WAIT_TIMEOUT
 @OUTPUT
-def wait(session: Session, words: Sequence[str], state: str | None) -> int:
+def wait(session: Session, words: Sequence[str], state: str | None, strict: bool) -> int:
     kind, names = split_types(words, _AWAITED)
     if not names:
         raise BadUsage(f"Which {kind.singular}?")
+    if kind is kinds.RELEASES:
+        if len(names) > 1 or state:
+            raise BadUsage("Name only one release, and no state.")
+        is_typed = "wait_timeout_s" in session.given.unread
+        timeout_s = session.given.wait_timeout_s if is_typed else _VERDICT_TIMEOUT_S
+        return await_verdict(session, names[0], strict=strict, timeout_s=timeout_s)
+    if strict:
+        raise BadUsage("--strict is only for a release.")
     if kind is kinds.TASKS:
         if len(names) > 1:
             raise BadUsage("Name only one task.")
@@ -66,7 +80,12 @@ def wait(session: Session, words: Sequence[str], state: str | None) -> int:
     if kind is kinds.QUEUES:
         _wait_for_queues(session, names)
         return Exit.OK
-    state = state or "running"
+    return _wait_for_instances(session, kind, names, state or "running")
+
+
+def _wait_for_instances(
+    session: Session, kind: kinds.ResourceKind, names: list[str], state: str
+) -> int:
     awaited: list[Row | None] = []
     if kind is kinds.APPS:
         apps = rows_of(session, kinds.APPS, RowFilter(names=names))

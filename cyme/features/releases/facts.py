@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from cyme.application.launch import pool_of
 from cyme.brokers.answers import active_tasks, tasks_begun
+from cyme.brokers.interfaces import Control
 from cyme.brokers.monitor import Brokers
 from cyme.controller.interfaces import Supervision
 from cyme.controller.use_cases import UseCases
@@ -17,6 +18,7 @@ from cyme.features.releases.groups import enabled
 from cyme.features.releases.rules.fleet import GateRun
 from cyme.features.releases.rules.task_comparison import TaskRun
 from cyme.models import releases
+from cyme.models.clock import Clock
 from cyme.models.records import (
     App,
     Instance,
@@ -170,21 +172,36 @@ class ReleaseFacts(UseCases):
         """Return whether a worker runs tasks of a name and has ended none; None if silent."""
         record = self._find.owned(instance)
         control = self._brokers.control(self._find.broker_of(record))
-        each_s = timeout_s / 3  # for two questions, and for the answer's way back
-        try:
-            stats = control.stats(record.node, timeout_s=each_s)
-        except DeadlineExceeded:
-            # Silence is the only sign that some pools give while a task runs.
-            return None if pool_of(self._find.effective(record)).answers_when_busy else True
-        counted_at = self._clock.wall()
-        active = active_tasks(control, [record.node], timeout_s=each_s).get(record.node)
-        if active is None:
-            return None
-        begun = tasks_begun(stats).get(task, 0)
-        # A task that began between the two answers is not in the first.
-        counted = [each for each in active if (each.began_at or inf) <= counted_at]
-        still_running = sum(each.name == task for each in counted)
-        return 0 < begun <= still_running
+        answers = pool_of(self._find.effective(record)).answers_when_busy
+        return tasks_hang(
+            control, record.node, task, self._clock, answers_when_busy=answers, timeout_s=timeout_s
+        )
+
+
+def tasks_hang(
+    control: Control,
+    node: str,
+    task: str,
+    clock: Clock,
+    *,
+    answers_when_busy: bool,
+    timeout_s: float,
+) -> bool | None:
+    each_s = timeout_s / 3  # for two questions, and for the answer's way back
+    try:
+        stats = control.stats(node, timeout_s=each_s)
+    except DeadlineExceeded:
+        # Silence is the only sign that some pools give while a task runs.
+        return None if answers_when_busy else True
+    counted_at = clock.wall()
+    active = active_tasks(control, [node], timeout_s=each_s).get(node)
+    if active is None:
+        return None
+    begun = tasks_begun(stats).get(task, 0)
+    # A task that began between the two answers is not in the first.
+    counted = [each for each in active if (each.began_at or inf) <= counted_at]
+    still_running = sum(each.name == task for each in counted)
+    return 0 < begun <= still_running
 
 
 def awaits_gate(release: Release, instance: str) -> bool:

@@ -119,11 +119,11 @@ def by_worker(
         elif report.broker_back_s is None:
             of_new.append(task)
         else:
-            of_new += _after_outage(task, now - report.broker_back_s)
+            of_new += after_outage(task, now - report.broker_back_s)
     return of_new, of_replaced
 
 
-def _after_outage(task: TaskSighting, back_at: float) -> list[TaskSighting]:
+def after_outage(task: TaskSighting, back_at: float) -> list[TaskSighting]:
     """Return a task as far as it counts, if its broker was down until some time."""
     since = back_at + RECONNECT_S
     if _began_at(task) >= since or task.state == TaskState.SUCCESS:

@@ -151,18 +151,24 @@ class TrialTasks(UseCases):
         return memory.comparison
 
     def _errors(self, release: Release, fleet: Fleet) -> errors.ErrorVerdict:
+        outages = (each.broker_back_s for each in fleet.reports.values())
+        back_s = min((each for each in outages if each is not None), default=inf)
+        return self.errors_of(release, back_s, expects_success=release.kind is ReleaseKind.DEPLOY)
+
+    def errors_of(
+        self, release: Release, broker_back_s: float, *, expects_success: bool
+    ) -> errors.ErrorVerdict:
         since = release.created_at - max(EPISODE_S.values())
         records = self._error_reports.of_app(release.app, since=since)
         if records is None:
             return errors.UNKNOWN
         now = self._clock.wall()
-        outages = (each.broker_back_s for each in fleet.reports.values())
-        broker_back_s = min((each for each in outages if each is not None), default=inf)
         sides = Sides(
             release=release.number,
             rejected=worker_releases.rejected(self._records.releases_of(release.app)),
             since=now - broker_back_s + RECONNECT_S,
-            expects_success=release.kind is ReleaseKind.DEPLOY,
+            expects_success=expects_success,
+            title=release.title,
         )
         return errors.judged([each for each in records if each.name != release.gate], sides, now)
 
@@ -244,8 +250,7 @@ class TrialTasks(UseCases):
             )
         if hangs is False:
             memory.known_to_end.add(tasks.hung_task)
-            tasks = replace(tasks, long_runs=(), is_undecided=True)
-        return tasks if hangs else replace(tasks, fault="", hung="", hung_task="")
+        return tasks.confirmed(hangs)
 
     def _compare(self, release: Release, fleet: Fleet, memory: _Memory) -> Comparison:
         new, old = _sides(release, fleet)
@@ -278,7 +283,7 @@ class TrialTasks(UseCases):
         runs = self._runs(release, of_new)
         if release.state is ReleaseState.FIRST and not any(each.has_ended for each in runs):
             runs = self._active(release, fleet) or runs
-        if slow := _slow_names(runs, memory.known_to_end):
+        if slow := slow_names(runs, memory.known_to_end):
             of_old = self._without_ended(fleet, of_old)
 
         rejected = RejectedCode(release, self._records.releases_of(release.app))
@@ -378,7 +383,7 @@ def _read_lists(
     return of_new, of_old, retried
 
 
-def _slow_names(runs: Sequence[TaskRun], known_to_end: set[str]) -> list[str]:
+def slow_names(runs: Sequence[TaskRun], known_to_end: set[str]) -> list[str]:
     """Return the names of which a task runs long, and none has ended."""
     ending = {each.name for each in runs if each.has_ended} | known_to_end
     return sorted({each.name for each in runs if each.runtime_s >= SLOW_S} - ending)

@@ -89,7 +89,7 @@ class ReleaseWriter(UseCases):
         self._writes.commit([*more, *map(self._writes.tombstone, too_old), *records], deadline)
         for record in records[:-1]:  # the last is the release itself
             self._record_step(record, release)
-        reason = f"release {release.number} by {release.by} {_purpose(release)}"
+        reason = f"release {release.title} by {release.by} {_purpose(release)}"
         self._record("release.started", reason, release)
         if release.state not in OPEN:
             self._record_step(release, release)
@@ -139,7 +139,7 @@ class ReleaseWriter(UseCases):
             count = sum(releases.is_admitted(record, each.name) for each in instances)
             reason = f"{count} of {len(instances)} instances have it now"
         if not reason.startswith("release "):
-            reason = f"release {record.number}: {reason}"
+            reason = f"release {record.title}: {reason}"
         self._record(f"release.{record.state}", reason, record)
 
     def _record(self, kind: str, reason: str, release: Release) -> None:

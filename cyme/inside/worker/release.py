@@ -1,7 +1,7 @@
 """Makes a worker report the release of its code in its heartbeats.
 
-The release is found as Sentry's client finds it, so that both name the same: in the environment, or
-as the commit that the working directory is at.
+``CYME_RELEASE`` names the release. Without it, the release is found as Sentry's client finds it, so
+that both name the same: in the environment, or as the commit that the working directory is at.
 """
 
 from __future__ import annotations
@@ -34,7 +34,8 @@ def release_of(directory: Path) -> str:
     """Return the release of the code in a directory; empty if it is unknown."""
     named = (os.environ.get(name) for name in PLATFORMS)
     return (
-        os.environ.get("SENTRY_RELEASE")
+        os.environ.get("CYME_RELEASE")
+        or os.environ.get("SENTRY_RELEASE")
         or _commit(directory)
         or next(filter(None, named), "")
         or ""

@@ -428,11 +428,17 @@ class Release:
     failed_once: tuple[str, ...] | None = None  # instances whose new worker has failed
     recovered: tuple[str, ...] | None = None  # those of them that have run well since
     restores: int | None = None  # the release that a rollback returns to, if its caller named one
+    label: str | None = None  # its name among attached workers, if a platform rolls it out
     unknown: UnknownFields | None = unknown_fields()
 
     @property
     def number(self) -> int:
         return int(self.name)
+
+    @property
+    def title(self) -> str:
+        """Its name in a sentence, after the word 'release'."""
+        return f"{self.name} ({self.label})" if self.label else self.name
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -33,6 +33,7 @@ branch that learns of an app's very first change before it learns of the release
 workers one at a time, without a first worker.
 """
 
+from cyme.models.releases.attached import PLATFORM, PLATFORM_ADVICE, Verdict, labelled, verdict_of
 from cyme.models.releases.meaning import (
     EVERYONE,
     FAILURE_SHOWN_S,
@@ -152,4 +153,9 @@ __all__ = [
     "rollback_purpose",
     "CodeState",
     "History",
+    "PLATFORM",
+    "PLATFORM_ADVICE",
+    "Verdict",
+    "labelled",
+    "verdict_of",
 ]

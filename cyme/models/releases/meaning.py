@@ -171,7 +171,8 @@ def is_overtaken(app: App, release: Release) -> bool:
 
 def needs_driver(app: App, release: Release) -> bool:
     """Return whether an app's latest release needs a branch to drive it."""
-    return release.state in OPEN or is_blocked(release) or is_overtaken(app, release)
+    has_steps = release.state in OPEN and not release.label
+    return has_steps or is_blocked(release) or is_overtaken(app, release)
 
 
 # --- the settings that belong to a release -------------------------------------------------------

@@ -15,6 +15,7 @@ from cyme.models.records import (
     Stamp,
     WorkerSpec,
 )
+from cyme.models.releases.attached import PLATFORM
 from cyme.models.releases.meaning import (
     OPEN,
     changed_alike,
@@ -121,7 +122,10 @@ def superseded(release: Release) -> Release:
         return replace(release, state=ReleaseState.REVERTED)
     if release.state not in OPEN:
         return release
-    reason = f"release {release.number} was replaced by a later release"
+    reason = f"release {release.title} was replaced by a later release"
+    if release.label:
+        ended = replace(release, state=ReleaseState.REVERTED, taken_back_by=PLATFORM)
+        return replace(ended, reason=reason, waits_for=None)
     return replace(release, state=ReleaseState.FAILED, reason=reason)
 
 

@@ -78,12 +78,14 @@ class Sides:
         rejected: The earlier releases that were taken back. They are not the earlier code.
         since: Errors before this time do not count, as while the broker was down.
         expects_success: Whether a task with little history is presumed to succeed.
+        title: The name of the release in a sentence, if that is more than its number.
     """
 
     release: int
     rejected: Collection[int] = ()
     since: float = -inf
     expects_success: bool = True
+    title: str = ""
 
     def new(self, record: NameRecord) -> list[Period]:
         own = (each for each in record.periods if each.release == self.release)
@@ -120,7 +122,7 @@ class Suspect:
     def errors(self) -> list[Sample]:
         return [each for each in self.new if each.errors]
 
-    def text(self, release: int) -> str:
+    def text(self, release: int | str) -> str:
         new, usual = total(self.new), self.usual
         before = f"{usual.errors} of {usual.runs}" if usual.runs else "none ran"
         return (

@@ -37,7 +37,9 @@ def judged(records: Sequence[NameRecord], sides: Sides, now: float) -> ErrorVerd
     suspects = compare(records, sides, now)
 
     def texts(least: Weight) -> tuple[str, ...]:
-        return tuple(each.text(sides.release) for each in suspects if each.weight >= least)
+        return tuple(
+            each.text(sides.title or sides.release) for each in suspects if each.weight >= least
+        )
 
     latest_first = sorted(records, key=lambda each: -each.last_at)
     return ErrorVerdict(

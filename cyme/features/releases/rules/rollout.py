@@ -42,7 +42,7 @@ from cyme.features.releases.rules.faults import Faults
 from cyme.features.releases.rules.fleet import Fleet, GateRun
 from cyme.features.releases.rules.report import NAMED_MAX, named
 from cyme.models.names import is_stand_in
-from cyme.models.records import Instance, Release, ReleaseKind, ReleaseState
+from cyme.models.records import BranchId, Instance, Release, ReleaseKind, ReleaseState
 from cyme.models.releases import (
     COMPARISON,
     EVERYONE,
@@ -83,7 +83,7 @@ UNSEEN_MAX = 100
 
 def next_step(release: Release, fleet: Fleet) -> Release:
     """Return the release after its next step, or unchanged if it has to wait."""
-    rollout = _Rollout(release, fleet)
+    rollout = Rollout(release, fleet)
     step = rollout.next_step()
     waits_for = None
     if step is release:  # it has to wait, so the record names the first reason
@@ -111,15 +111,13 @@ def stranded(release: Release, fleet: Fleet) -> list[Instance]:
     return [each for each in fleet.instances if each.name in tried and fleet.is_away(each.owner)]
 
 
-class _Rollout:
+class Rollout:
     """One decision. A method that returns ``self.release`` unchanged makes the release wait."""
 
     def __init__(self, release: Release, fleet: Fleet) -> None:
         self.release, self.fleet = release, fleet
         self.is_deploy = release.kind is ReleaseKind.DEPLOY
-        self.owners = {
-            str(each.name): each.owner for each in fleet.instances if affects(release, each.spec)
-        }
+        self.owners = self._owners()
         reported = {
             worker.instance: worker
             for branch, each in fleet.reports.items()
@@ -144,6 +142,10 @@ class _Rollout:
         self.may_strand = STRANDING in (release.waived or ())
         self.faults = Faults(release, fleet, self.workers, self.owners)
         self.waits_for = ""  # the sign of a fault that has kept it from its step
+
+    def _owners(self) -> dict[str, BranchId]:
+        affected = (each for each in self.fleet.instances if affects(self.release, each.spec))
+        return {each.name: each.owner for each in affected}
 
     def next_step(self) -> Release:
         match self.release.state:
@@ -256,7 +258,7 @@ class _Rollout:
         return replace(going_back(release, reason), doubts=doubts)
 
     def _back(self, fault: str) -> Release:
-        return going_back(self.release, f"release {self.release.number} {fault}")
+        return going_back(self.release, f"release {self.release.title} {fault}")
 
     @property
     def _open_sign(self) -> str:

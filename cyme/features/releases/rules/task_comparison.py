@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from cyme.features.releases.rules.errors import ErrorVerdict
@@ -89,6 +89,11 @@ class Comparison:
 
     def of(self, instance: str) -> Tally:
         return self.tallies.get(instance, Tally())
+
+    def confirmed(self, hangs: bool | None) -> Comparison:
+        """Apply the answer of the worker whose tasks seem to hang; None if it gave none."""
+        tasks = replace(self, long_runs=(), is_undecided=True) if hangs is False else self
+        return tasks if hangs else replace(tasks, fault="", hung="", hung_task="")
 
     @property
     def ended(self) -> int:

@@ -1,0 +1,1 @@
+"""Notices and judges the releases that a platform rolls out to attached workers."""
