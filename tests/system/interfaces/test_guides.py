@@ -227,21 +227,22 @@ def test_large_applications(desk):
     desk.run("cyme create instance w1 -a shop --wait")
 
 
-def test_containers(desk):
-    """Docker cannot run here, so the image's command runs without a container.
-
-    ``test_the_container_lets_its_task_finish`` of ``cluster/test_guest.py`` runs the image.
-    """
-    examples = ROOT / "docs/containers/branch"
-    desk.save("/srv/shop/fleet.toml", (examples / "fleet.toml").read_text())
-    command = re.findall(r"^CMD (.*)", (examples / "Dockerfile").read_text(), re.MULTILINE)[-1]
+@pytest.mark.parametrize(
+    ("number", "folder", "fleet", "service"),
+    [(0, "", "/srv/fleet.toml", "watch"), (1, "branch", "/srv/shop/fleet.toml", "workers")],
+)
+def test_containers(desk, number, folder, fleet, service):
+    """The image's command runs without a container. ``tests/system/platforms`` runs the images."""
+    files = ROOT / "docs/containers" / folder
+    desk.save(fleet, (files / "fleet.toml").read_text())
+    command = re.findall(r"^CMD (.*)", (files / "Dockerfile").read_text(), re.MULTILINE)[0]
     start_redis(desk)
-    desk.variables["CYME_BROKER"] = REDIS
+    desk.variables |= {"CYME_BROKER": REDIS} | ({"CYME_APP": "shop"} if service == "watch" else {})
     without_docker = {
-        "docker compose up --detach workers": shlex.join(json.loads(command)),
-        "docker compose exec workers ": "",
+        examples("containers")[number][0].line: shlex.join(json.loads(command)),
+        f"docker compose exec {service} ": "",
     }
-    desk.play("containers", replacing=without_docker)
+    desk.play("containers", number, replacing=without_docker)
 
 
 # --- run your application ------------------------------------------------------------------------
