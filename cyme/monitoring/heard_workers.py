@@ -40,6 +40,8 @@ class HeardWorker:
         beats: Whether it sends heartbeats. The next one is late at ``overdue_at``.
         began_at: When it last came online, or was first heard.
         left_at: When it announced its shutdown; it may finish tasks after that.
+        only_finishes: Whether its only events are the ends of tasks. So it has probably announced
+            its shutdown before this branch listened.
     """
 
     node: str
@@ -54,6 +56,7 @@ class HeardWorker:
     left_at: float | None = None
     breaks: tuple[Break, ...] = ()
     release: str = ""
+    only_finishes: bool = False
 
     def changed_at(self, now: float) -> float:
         """Return when it last came, left or fell silent."""
@@ -68,6 +71,7 @@ class WorkerRecord:
     left_at: float | None = None
     breaks: tuple[Break, ...] = ()
     online: bool = True
+    has_consumed: bool = False  # whether an event has shown that it takes messages
     active: int = 0
     period_s: float = PERIOD_S_DEFAULT
     heartbeat_at: float = 0.0
@@ -132,6 +136,7 @@ class WorkerRecord:
                 left_at=self.left_at,
                 breaks=self.breaks,
                 release=self.release,
+                only_finishes=not (self.heartbeat_at or self.has_consumed),
             )
         return last
 

@@ -22,6 +22,7 @@ from cyme.models.task_events import (
     CONCLUDED,
     FAILED,
     RECEIVED,
+    REFUSALS,
     SENT,
     STARTED,
     SUCCEEDED,
@@ -260,6 +261,9 @@ class TaskLedger:
         """Update a worker's count of active tasks, until its next heartbeat reports the count."""
         worker = self._worker(event.node, now)
         worker.online = worker.sends_events = True
+        if not worker.has_consumed:
+            is_refused = exception_class(event.exception) in REFUSALS
+            worker.has_consumed = is_refused or bool(task.received_at or task.started_at)
         task.release = worker.release
         if task.kind is STARTED and not task.active_on:
             task.active_on = event.node

@@ -400,11 +400,13 @@ class UnmanagedWorkers(UseCases):
         return self._watched_app is not None and plan.is_of(self.watched_broker)
 
     def _up(self, plan: BrokerPlan) -> set[str]:
-        workers = self._ledger(plan).workers(self._clock.wall())
-        return {each.node for each in workers if each.is_up and not self.is_managed(each.node)}
+        """Return the workers that should answer. One that finishes its last tasks does not."""
+        return {it.node for it in self._heard(plan).values() if it.is_up and it.left_at is None}
 
     def _heard(self, plan: BrokerPlan) -> Mapping[str, HeardWorker]:
         workers = self._ledger(plan).workers(self._clock.wall())
+        if self._is_of_watched(plan):
+            workers = [each for each in workers if not each.only_finishes]
         return {each.node: each for each in workers if not self.is_managed(each.node)}
 
     def _ledger(self, plan: BrokerPlan) -> TaskLedger:

@@ -150,6 +150,20 @@ def test_a_worker_that_does_not_answer_gets_few_commands_and_is_named(watching, 
     assert ("own@box" in output, "Nothing is stuck" in output) == (True, False)
 
 
+@pytest.mark.parametrize("has_heard_shutdown", [True, False])
+def test_a_pod_that_finishes_its_last_task_need_not_answer(watching, has_heard_shutdown):
+    service, now = watching.service, watching.clock.wall()
+    service.telemetry.collecting.judge()
+    events = [WorkerEvent("old@pod", now, online=False)] * has_heard_shutdown
+    for each in (*events, TaskEvent(TaskEventKind.SUCCEEDED, "t9", "old@pod", now)):
+        watching.listeners.deliver(service.parts.default_broker, each)
+    for _ in range(4):
+        watching.clock.advance(ENABLE_EVENTS_PERIOD_S)
+        service.watching.step()
+    assert service.unmanaged_workers.blind_spots() == []
+    assert [each.node for each in service.unmanaged_workers.list()] == ["celery@box"]
+
+
 def test_events_are_switched_on_and_a_queue_outlives_its_worker(watching):
     watching.surveys.workers.clear()
     watching.clock.advance(60.0)
