@@ -33,7 +33,7 @@ OF_AN_APP = table("""
     limit: shop.add --at-once 1 | mute: no-consumer | unmute: no-consumer | exec: -- true
     start: w1 | stop: w1 | restart: w1 | start-all | restart-all | shutdown-all | move: w1
     export | import: Procfile | adopt: w --dry-run | send: shop.add --queue orders
-    run: nightly
+    run: nightly | watch: redis://127.0.0.1:1
     take-over: --dry-run | retry: --dry-run | cancel: --dry-run | queue: orders http://127.0.0.1:1/
     pause: orders | resume: orders | peek: orders | purge: orders | invite: otto
     token create: new -r viewer | token list | context show | shell: -c print(app)
@@ -44,7 +44,7 @@ OF_AN_APP = table("""
 """)
 #: The commands that concern no app, or whose arguments name the object.
 OF_NO_APP = table("""
-    stack: w1 | watch: redis://127.0.0.1:1 | inspect: w@box | control: w@box shutdown
+    stack: w1 | inspect: w@box | control: w@box shutdown
     drain: branch1 --dry-run | undrain: branch1 | rebalance
     apply: -f fleet.toml --wait --wait-timeout 9 --yes
     diff: -f fleet.toml | continue: a --dry-run | login: :1 --token-stdin --no-check
@@ -108,6 +108,7 @@ def test_the_tables_have_every_command():
 def test_the_app_option_chooses_the_app(name, scene, cli, monkeypatch):
     requests, ask = [], Calls.ask
     monkeypatch.setattr(Calls, "ask", lambda *a, **k: requests.append((a, k)) or ask(*a, **k))
+    monkeypatch.setattr("os.execve", lambda *a: requests.append(a))
     other, own = (cli(f"{name} -a {app} {ARGUMENTS[name]}", code=None) for app in ("ghost", "shop"))
     assert "ghost" in repr(requests) or other != own
     assert "no effect" not in other.err + own.err
