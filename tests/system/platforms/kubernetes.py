@@ -61,7 +61,8 @@ class Kubernetes:
             *("apiserver", "kube-apiserver", "--etcd-servers=http://127.0.0.1:2379"),
             *(f"--advertise-address={site.node.address}", "--token-auth-file=tokens"),
             *(f"--tls-cert-file={self._certificate}", f"--tls-private-key-file={key}"),
-            *(f"--service-account-key-file={key}", f"--service-account-signing-key-file={key}"),
+            f"--service-account-key-file={self._certificate}",
+            f"--service-account-signing-key-file={key}",
             *("--service-account-issuer=test", "--disable-admission-plugins=ServiceAccount"),
         )
         server = f"--server=https://localhost:{_PORT}"
