@@ -18,10 +18,12 @@ CMD ["cyme", "watch", "--apply", "/srv/fleet.toml"]
 # Your own image needs only the small wheel, the two variables and '--include'.
 FROM python:3.12-slim AS workers
 COPY requirements.txt cyme_worker-*.whl /tmp/
-RUN pip install --no-cache-dir -r /tmp/requirements.txt /tmp/cyme_worker-*.whl && useradd --uid 1000 shop
+RUN pip install --no-cache-dir -r /tmp/requirements.txt /tmp/cyme_worker-*.whl
 WORKDIR /srv/shop
 COPY . .
-USER 1000
+# Podman's cache notices a new value only at a RUN.
 ARG RELEASE
+RUN useradd --uid 1000 shop
+USER 1000
 ENV CYME_APP=shop CYME_RELEASE=$RELEASE
 CMD ["celery", "-A", "shop", "worker", "-c", "2", "-l", "INFO", "--include", "cyme_worker.attach"]

@@ -123,7 +123,7 @@ class Day:
         self.cluster.set_image("failing")
         self._verdict("failing", 1)
         self._undo()
-        self.causes.append(("shop.work", began, time.time()))
+        self.causes += [(word, began, time.time()) for word in ("shop.work", "(failing)")]
 
     # --- the comparison -------------------------------------------------------------------------
 
