@@ -8,7 +8,10 @@ import gc
 import json
 import os
 import signal
+import subprocess
+import zlib
 from collections import Counter
+from functools import cache
 from pathlib import Path
 
 import gevent
@@ -41,6 +44,9 @@ PROCESSOR_TIME_S = 300
 #: With Python's 700, the garbage collector takes a twentieth of the time of the quick tests.
 ALLOCATIONS_PER_COLLECTION = 50_000
 
+#: Each commit runs one of this many parts of the tests that take turns.
+TURNS = 6
+
 CAUSE_CHARS_MAX = 300
 
 
@@ -66,11 +72,25 @@ def wants_gevent(options):
 
 
 def pytest_itemcollected(item):
-    """Give a test with real processes its marker and a wall-clock limit."""
+    """Give a test with real processes its marker and a wall-clock limit, and decide on its turn."""
+    if item.get_closest_marker("in_turn"):
+        item.add_marker("rare" if has_turn(item.nodeid, commit_number()) else "soak")
     if uses_processes(item):
         item.add_marker(pytest.mark.processes)
         if item.get_closest_marker("timeout") is None:
             item.add_marker(pytest.mark.timeout(WALL_CLOCK_S))
+
+
+def has_turn(test, commit):
+    return (zlib.crc32(test.encode()) + commit) % TURNS == 0
+
+
+@cache
+def commit_number():
+    try:
+        return int(subprocess.check_output(["git", "-C", TESTS, "rev-parse", "HEAD"]), 16)
+    except (OSError, subprocess.CalledProcessError):  # the tree is no checkout
+        return 0
 
 
 def is_patched():

@@ -10,6 +10,7 @@ from importlib.util import module_from_spec, spec_from_loader
 import pytest
 
 from tests.house.checkout import ROOT
+from tests.plugin import TURNS, has_turn
 
 pytestmark = pytest.mark.processes
 
@@ -187,3 +188,10 @@ def test_a_step_that_breaks_off_fails_the_run(runner, capsys):
     code, lines = summary(runner, capsys, runner.Step("broken", "exit 3"), runner.Step("a", ":"))
     assert code == 1
     assert lines[0].startswith("FAILED")
+
+
+def test_the_tests_that_take_turns_are_split_among_the_commits():
+    tests = [f"test_{number:02}" for number in range(60)]
+    parts = [[each for each in tests if has_turn(each, commit)] for commit in range(TURNS)]
+    assert all(parts)
+    assert sorted(each for part in parts for each in part) == tests

@@ -13,7 +13,7 @@ from tests.system.computers import token_after
 from tests.system.shipped import company as open_company
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.soak, pytest.mark.redis, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.rare, pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(1200)]
 
 BROKER = "redis://broker.example.com:6379/0"
 #: These change nothing, so a reader who was too quick types them again.

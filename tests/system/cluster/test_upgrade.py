@@ -16,7 +16,7 @@ from tests.system.computers import office as open_office
 from tests.system.computers import token_after
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.soak, pytest.mark.redis, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.rare, pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(900)]
 
 RELEASE_0_4 = "0de0cb1"
 
