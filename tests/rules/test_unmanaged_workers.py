@@ -57,3 +57,11 @@ def test_a_worker_may_serve_the_limits_of_its_app_in_its_queues():
     assert [it for it in (new, plain, gone, own) if it.may_serve_limits("shop", "q")] == [new, own]
     assert not own.may_serve_limits("mail", "q")
     assert not own.may_serve_limits("shop", "other")
+
+
+def test_a_worker_that_only_keeps_failed_tasks_is_not_attached():
+    keeping, attached = (
+        UnmanagedWorker(node="w", broker="", state=Presence.RUNNING, seen_at=0.0, additions=each)
+        for each in (("failed-tasks",), ("failed-tasks", "probes"))
+    )
+    assert (keeping.is_attached, attached.is_attached) == (False, True)
