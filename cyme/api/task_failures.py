@@ -14,8 +14,10 @@ from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import reply
 from cyme.api.tasks import TaskFilterParameters, wanted_tasks
 from cyme.models.access import Role
+from cyme.models.releases import is_baseline
 from cyme.models.tasks import TaskState
-from cyme.monitoring.failure_groups import grouped, release_behind
+from cyme.monitoring.errors.record import NameRecord
+from cyme.monitoring.failure_groups import FailureGroup, grouped, release_behind
 from cyme.reports.tasks import SELECTED_MAX
 
 #: A reply has at most this many groups.
@@ -34,6 +36,7 @@ class FailureGroupReply(msgspec.Struct, frozen=True, kw_only=True):
     ``example`` is the id of the latest task, and ``message`` is its exception. ``failure=<id>``
     selects the group's tasks in the task list and in a retry. ``new_in_release`` is the release
     that first raised the error; it is null unless earlier code is known to have run without it.
+    ``new_in_label`` is the name that attached workers give to that release.
     """
 
     id: str
@@ -47,6 +50,7 @@ class FailureGroupReply(msgspec.Struct, frozen=True, kw_only=True):
     example: str
     message: str
     new_in_release: int | None
+    new_in_label: str | None
 
 
 class FailuresReply(msgspec.Struct, frozen=True, kw_only=True):
@@ -68,11 +72,17 @@ class TaskFailuresResource(Resource):
         records = self._service.error_reports.totals({app for each in shown for app in each.apps})
         return FailuresReply(
             groups=[
-                reply(
-                    FailureGroupReply, each, new_in_release=release_behind(each, records), **hidden
-                )
+                reply(FailureGroupReply, each, **self._origin(each, records), **hidden)
                 for each in shown
             ],
             is_complete=len(groups) <= GROUPS_MAX
             and sum(each.count for each in groups) < task_filter.limit,
         )
+
+    def _origin(self, group: FailureGroup, records: Sequence[NameRecord]) -> dict[str, object]:
+        number = release_behind(group, records)
+        every = (it for app in group.apps for it in self._service.parts.records.releases_of(app))
+        release = next((each for each in every if each.number == number), None)
+        if release and is_baseline(release):
+            number = release = None
+        return {"new_in_release": number, "new_in_label": release.label if release else None}

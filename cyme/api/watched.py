@@ -13,6 +13,7 @@ import falcon
 from cyme.api.operations import SLASH_IN_NAME, ApiRequest
 from cyme.errors import Conflict
 from cyme.features.watching.duty import Watching
+from cyme.models.releases import PLATFORM_ADVICE
 from cyme.text.words import listed
 
 #: These create nothing, except that any method queues a URL.
@@ -40,6 +41,11 @@ class WatchedAppGuard:
                 f"The queue {queue!r} is not paused: a pause does not reach "
                 f"{listed(self._watching.nodes(queue)) or 'workers'}, which Cyme only watches. "
                 f"'cyme control WORKER cancel_consumer queue={queue}' does, until add_consumer."
+            )
+        if noun in {"releases", "rollback"} and req.method not in _HARMLESS:
+            raise Conflict(
+                f"Cyme only watches the workers of {app!r}. {PLATFORM_ADVICE} 'cyme wait release "
+                f"NAME -a {app}' judges a rollout of attached workers."
             )
         if noun == "limits" and req.method not in _HARMLESS:
             self._watching.check_can_limit()

@@ -132,7 +132,13 @@ def change_text(change: Row) -> str:
     return f"{change['parameter']}: {before} -> {after}"
 
 
+def first_release(failure: Row) -> str:
+    return text_of(failure.get("new_in_label") or failure.get("new_in_release"))
+
+
 def release_changes(release: Row) -> str:
+    if release.get("label"):  # only its platform knows them
+        return ""
     unchanged = "nothing" if release.get("shipment") else "new code in the same place"
     return "; ".join(map(change_text, release["changes"])) or unchanged
 

@@ -202,7 +202,7 @@ FAILURES = ResourceKind("failures", "failure", ("f",), "id", (
     column("apps", wide=True, flexible=True),
     age("first_at", "FIRST"),
     age("last_at", "LAST"),
-    column("new_in_release", "NEW-IN", wide=True),
+    Column("NEW-IN", cells.first_release, wide=True),
     column("example", wide=True),
     column("message", flexible=True),
 ))  # fmt: skip
@@ -219,7 +219,9 @@ WORKFLOWS = ResourceKind("workflows", "workflow", ("wf",), "uuid", (
 RELEASES = ResourceKind("releases", "release", ("rel", "r"), "number", (
     column("app", flexible=True),
     number("number"),
+    Column("NAME", lambda row: row.get("label") or "", flexible=True),
     state(),
+    Column("VERDICT", lambda row: row.get("verdict") or ""),
     column("by"),
     age("created_at"),
     Column("CODE", lambda row: row.get("code_state") or ""),

@@ -11,6 +11,7 @@ from cyme.cli import actions, kinds, waiting
 from cyme.cli.cells import change_text
 from cyme.cli.exits import CommandFailed, Exit
 from cyme.cli.options import COUNT_MAX
+from cyme.cli.printing import print_rows
 from cyme.cli.rows import as_row, as_rows
 from cyme.client.errors import NotFound
 from cyme.models.releases import PLATFORM_ADVICE
@@ -65,7 +66,7 @@ def open_release(session: Session, app: str) -> Row | None:
         latest = as_rows(session.client.apps.of(app).releases.all())[:1]
     except NotFound:  # an earlier branch
         return None
-    return latest[0] if latest and not latest[0]["ended_at"] else None
+    return latest[0] if latest and not (latest[0]["ended_at"] or latest[0].get("label")) else None
 
 
 def check_outcome(session: Session, release: Row) -> None:
@@ -100,6 +101,9 @@ def await_verdict(session: Session, name: str, *, strict: bool, timeout_s: float
     # The rollout may restart the watch too.
     waiting.until(session, timeout_s, poll, answered_at=time.monotonic())
     _show_doubts(session, answer)
+    if session.given.output is not None and answer["number"]:
+        release = {**as_row(history.get(answer["number"])), **answer}
+        print_rows(session, kinds.RELEASES, [release], single=True)
     code, words = _VERDICTS.get(answer["verdict"], _VERDICTS["unknown"])
     text = f"{words.format(name)}: {answer['reason']}."
     if code is Exit.OK:

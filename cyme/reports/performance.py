@@ -168,7 +168,12 @@ class PerformanceReports(UseCases):
         week = Selection(since=spans.kept_since(self._clock.wall()), name=name)
         before = self._totals(replace(week, releases=tuple(earlier.items())), missing)
         after = self._totals(replace(week, releases=tuple(present.items())), missing)
-        return regressions(before, after, present)
+        every = (it for each in present for it in self._records.releases_of(each))
+        titles = {
+            str(it.app): it.title for it in every if it.label and it.number == present[it.app]
+        }
+        found = regressions(before, after, present)
+        return [replace(each, title=titles.get(each.app, "")) for each in found]
 
     def _compared(self, week: Selection, missing: set[BranchId]) -> Mapping[int, Summary]:
         app = week.app or ""

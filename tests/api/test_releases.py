@@ -6,9 +6,12 @@ from itertools import count
 import pytest
 
 from cyme.features.releases.writer import KEPT_MAX
+from cyme.models.access import Caller, Role
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.text.urls import MASK
-from tests.api.branch import ADMIN, OPERATOR, VIEWER
+from tests.api.branch import ADMIN, OPERATOR, VIEWER, client_of
+from tests.api.routing import quick_app
+from tests.rules.releases.test_attached import GOOD
 
 SECRET = "correct-horse-battery"
 
@@ -280,3 +283,31 @@ def test_a_rollback_returns_to_the_release_that_it_names(shop):
     assert shop.get("/shop/")["workdir"] == "/srv/a"
     again = shop.ask("POST", "/shop/rollback", to=to)
     assert (again.status_code, again.json["code_state"]) == (200, "current")
+
+
+@pytest.fixture
+def attached(branch):
+    """An app whose platform has rolled out v2, which has passed with a doubt."""
+    branch.client.put("/shop/", headers=ADMIN)
+    app = branch.records.app("shop")
+    branch.service.context.owners.merge(
+        [replace(GOOD, app_created_at=app.created_at, doubts=("pay raised",))]
+    )
+    return branch
+
+
+def test_a_viewer_of_the_app_reads_each_verdict_with_200(attached):
+    callers = {"cyme_v_argo": Caller(Role.VIEWER, "argo", app="shop")}
+    client = client_of(quick_app(attached.service, authenticate=callers.get, open_access=False))
+    for query, expected in {
+        "release=v2&timeout=600": (200, "good"),
+        "release=v2&strict=true": (200, "failed"),
+        "release=v3": (200, "absent"),
+        "release=v2&timeout=601": (400, None),
+        "release=" + "v" * 201: (400, None),
+        "": (400, None),
+    }.items():
+        reply = client.get(
+            f"/shop/verdict/?{query}", headers={"Authorization": "Bearer cyme_v_argo"}
+        )
+        assert (reply.status_code, reply.json.get("verdict")) == expected

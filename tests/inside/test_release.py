@@ -9,7 +9,7 @@ COMMIT = "4b825dc642cb6eb9a060e54bf8d69288fbee4904"
 
 @pytest.fixture(autouse=True)
 def _nothing_told(monkeypatch):
-    for name in ("SENTRY_RELEASE", *PLATFORMS):
+    for name in ("CYME_RELEASE", "SENTRY_RELEASE", *PLATFORMS):
         monkeypatch.delenv(name, raising=False)
 
 
@@ -50,3 +50,5 @@ def test_what_the_environment_says_counts(tmp_path, monkeypatch):
     assert release_of(tmp_path) == "v7", "nothing is committed yet"
     monkeypatch.setenv("SENTRY_RELEASE", "shop@1.4")
     assert release_of(tmp_path) == "shop@1.4"
+    monkeypatch.setenv("CYME_RELEASE", "v42")
+    assert release_of(tmp_path) == "v42"

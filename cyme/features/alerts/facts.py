@@ -17,7 +17,7 @@ from cyme.features.alerts.rules.firing import AlertBook, Unseen
 from cyme.features.diagnosis.rules.catalogue import CATALOGUE
 from cyme.features.diagnosis.rules.cluster import ClusterFacts, silent_branches
 from cyme.features.diagnosis.rules.findings import Cause, Finding, subjects_of
-from cyme.features.diagnosis.rules.observations import observed
+from cyme.features.diagnosis.rules.observations import failed_release, observed
 from cyme.models.alerts import AlertKey, AlertKind
 from cyme.models.application import FindApplication
 from cyme.models.clock import Clock
@@ -169,9 +169,7 @@ class OwnFindings:
             # The first message can then report that the earlier code runs again.
             is_going_back = release.state in OPEN and now - release.updated_at < ROLLBACK_S
             if needs_attention(release, now) and not is_going_back and self._reports(release):
-                yield observed(
-                    Cause.RELEASE_FAILED, release.app, release.reason, since=release.updated_at
-                )
+                yield failed_release(release)
 
     def _reports(self, release: Release) -> bool:
         """Return whether this branch wrote a release last, or stands in for the one that did."""

@@ -33,7 +33,14 @@ branch that learns of an app's very first change before it learns of the release
 workers one at a time, without a first worker.
 """
 
-from cyme.models.releases.attached import PLATFORM, PLATFORM_ADVICE, Verdict, labelled, verdict_of
+from cyme.models.releases.attached import (
+    PLATFORM,
+    PLATFORM_ADVICE,
+    Verdict,
+    is_baseline,
+    labelled,
+    verdict_of,
+)
 from cyme.models.releases.meaning import (
     EVERYONE,
     FAILURE_SHOWN_S,
@@ -156,6 +163,7 @@ __all__ = [
     "PLATFORM",
     "PLATFORM_ADVICE",
     "Verdict",
+    "is_baseline",
     "labelled",
     "verdict_of",
 ]

@@ -45,6 +45,11 @@ def labelled(latest_first: Sequence[Release], label: str) -> Release | None:
     return next((each for each in latest_first if each.label == label), None)
 
 
+def is_baseline(release: Release) -> bool:
+    """Return whether the code of attached workers ran before this record, so it brought nothing."""
+    return bool(release.label) and not release.tried
+
+
 def verdict_of(release: Release) -> Verdict:
     if release.state is ReleaseState.FIRST:
         return Verdict.PENDING

@@ -31,7 +31,7 @@ class History:
     kept: Collection[str]
 
     def code_state(self, release: Release) -> CodeState | None:
-        if release.state is not ReleaseState.DONE:
+        if release.state is not ReleaseState.DONE or release.label:
             return None
         since, bundle = self.since(release), release.after.spec.bundle
         if ships_first_code(since) or (not bundle and self._is_overwritten(release, since.before)):

@@ -14,6 +14,7 @@ from cyme.models.records import (
     ReleaseState,
     Revision,
 )
+from cyme.models.releases.attached import PLATFORM_ADVICE
 from cyme.models.releases.meaning import OPEN, changed_alike, has_gone_wrong, is_blocked
 from cyme.models.releases.values import by_name
 
@@ -72,7 +73,7 @@ def can_go_back(release: Release) -> bool:
     if release.state is ReleaseState.DONE:
         has_changed = release.before.spec != release.after.spec or bool(moved_links(release))
         return has_changed and not ships_first_code(release)
-    return release.state is not ReleaseState.REVERTING
+    return release.state is not ReleaseState.REVERTING and not release.label
 
 
 def rolled_back(running: Revision, undone: Release, number: int) -> tuple[Revision, Revision]:
@@ -138,6 +139,8 @@ def _deployed_pairs(
 
 def way_back(release: Release) -> str:
     """Describe what a rollback of a release restores."""
+    if release.label:
+        return PLATFORM_ADVICE
     names = what_changed(release.before.spec, release.after.spec)
     sentences = [f"A rollback restores {', '.join(names)}."] if names else []
     sentences += [

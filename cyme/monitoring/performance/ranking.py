@@ -40,6 +40,7 @@ class Regression:
     name: str
     release: int | None
     changes: tuple[Change, ...]
+    title: str = ""  # of that release
 
     @property
     def weight(self) -> float:
@@ -48,7 +49,9 @@ class Regression:
     @property
     def summary(self) -> str:
         since = (
-            "Against the day before" if self.release is None else f"Since release {self.release}"
+            "Against the day before"
+            if self.release is None
+            else f"Since release {self.title or self.release}"
         )
         return f"{since}, {self.name} {described(self.changes)}."
 

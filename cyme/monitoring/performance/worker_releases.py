@@ -33,7 +33,8 @@ def release_at(moment: float, instance: str, releases: Sequence[Release]) -> int
 
 def withdrawn(releases: Sequence[Release]) -> frozenset[int]:
     """Return the releases that have gone back, or that a rollback has undone."""
-    reverted = {each.number for each in releases if each.state is ReleaseState.REVERTED}
+    own = (each for each in releases if not each.label)  # a platform's workers may run on
+    reverted = {each.number for each in own if each.state is ReleaseState.REVERTED}
     undone: set[int] = set()
     for each in reversed(completed(releases)):
         undone = undone.union(undone_by(each)) - {each.restores}
@@ -42,7 +43,10 @@ def withdrawn(releases: Sequence[Release]) -> frozenset[int]:
 
 def rejected(releases: Sequence[Release]) -> frozenset[int]:
     """Return the releases that do not count as earlier code."""
-    return withdrawn(releases) | {it.number for it in releases if it.state is not ReleaseState.DONE}
+    numbers = {each.number for each in releases if each.state is not ReleaseState.DONE}
+    if releases and releases[0].label:
+        numbers.add(FIRST_CODE)  # it has the runs of any worker whose release was not known yet
+    return withdrawn(releases) | numbers
 
 
 def _has_reached(release: Release, instance: str) -> bool:

@@ -64,3 +64,9 @@ def test_one_long_run_is_a_doubt_unless_it_blocks_its_worker_for_the_whole_watch
     assert kept.long_runs == (
         "shop.charge has not ended after 120 s on w1 (before: at most 0.2 s)",
     )
+
+
+def test_a_hang_stands_only_if_its_worker_confirms_it():
+    found = compare(running(26.0, 20.0), [], ran(0, 3))
+    answers = [found.confirmed(hangs) for hangs in (True, None, False)]
+    assert [(each.hung, len(each.long_runs)) for each in answers] == [("w1", 1), ("", 1), ("", 0)]

@@ -1,6 +1,8 @@
 """``cyme watch`` judges the releases that the test, as the platform, rolls out."""
 
+import os
 import random
+import signal
 import threading
 from contextlib import ExitStack, contextmanager
 
@@ -31,6 +33,8 @@ def pay():
         raise KeyError("currency")
     if FAULT == "hangs":
         time.sleep(600)
+    if FAULT == "crashes":
+        os.killpg(0, 9)
 """
 
 
@@ -107,6 +111,59 @@ def test_a_good_release_passes_and_a_broken_one_fails(platform):
     broken = platform.start("raises")
     assert platform.verdict("raises").startswith("failed: pay raised KeyError('currency')")
     assert "stay with the platform" in platform.wait("raises", code=1)
+    cyme = platform.watch.cyme
+    why = " ".join(cyme("why", "-a", "watched", code=1).out.split())
+    assert "release 3 (raises)" in why
+    assert "stay with the platform" in why
+    origins = {each["exception"]: each["new_in_label"] for each in platform.watch.rows("failures")}
+    assert origins == {"KeyError": "raises", "ValueError": None}
+    assert "shop/v2" in cyme("get", "releases").out
+    for command in ("deploy", "rollback"):
+        assert "stay with the platform" in cyme(command, "watched", code=5).err
     stop(broken)
     history = [("v1", "unknown"), ("shop/v2", "good"), ("raises", "failed"), ("shop/v2", "good")]
     eventually(lambda: platform.releases() == history, 60)
+
+
+@pytest.mark.soak
+def test_each_kind_of_fault_fails_its_release(platform):
+    worker = platform.start("renames")
+    assert "failed: pay raised NotRegistered" in platform.verdict("renames")
+    stop(worker)
+    worker = platform.start("hangs")
+    assert "(hangs) hangs in pay" in platform.verdict("hangs")
+    os.killpg(worker.process.pid, signal.SIGKILL)
+    for _ in range(3):
+        platform.start("crashes", "-n", "pod@test").process.wait(60)
+    assert "pod@test ended without a shutdown" in platform.verdict("crashes")
+    assert platform.releases()[-1] == ("crashes", "failed")
+
+
+@pytest.mark.soak
+def test_a_trial_outlasts_its_watch(platform, start_branch):
+    platform.start("v2")
+    eventually(lambda: not platform.verdict("v2", 0).startswith("absent"), 60)
+    platform.watch.branch.stop()
+    stop(platform.first)
+    platform.watch.branch.start()
+    assert platform.verdict("v2").startswith("good")
+    assert platform.releases() == [("v1", "unknown"), ("v2", "good")]
+
+    platform.watch.branch.stop()
+    platform.start("raises")
+    platform.watch = Watch(start_branch, platform.url, "empty")
+    assert platform.verdict("raises").startswith("failed")
+    assert platform.releases() == [("v2", "unknown"), ("raises", "failed")]
+
+
+@pytest.mark.soak
+def test_good_releases_pass_beside_a_task_that_fails_now_and_then(platform):
+    old = platform.first
+    for number in range(2, 10):
+        new = platform.start(f"v{number}")
+        if number % 2:  # otherwise it is a canary
+            stop(old)
+        assert platform.verdict(f"v{number}").startswith("good")
+        stop(old)
+        old = new
+    assert len(platform.releases()) == 9

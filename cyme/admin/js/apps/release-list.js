@@ -85,7 +85,7 @@ function releaseRow(/** @type {Context} */ { href }, /** @type {Schema.ReleaseRe
   return h(
     "li",
     {},
-    h("strong", {}, `Release ${release.number}`),
+    h("strong", {}, `Release ${release.number}`, release.label && ` (${release.label})`),
     badge(release.state, toneOf(release)),
     h(
       "span",
@@ -96,7 +96,7 @@ function releaseRow(/** @type {Context} */ { href }, /** @type {Schema.ReleaseRe
       release.code_state && ` · ${CODE_STATES[release.code_state]}`,
     ),
     goBack,
-    changeList(release),
+    !release.label && changeList(release),
     h("p", { class: "release-reason" }, progress, release.reason),
     release.doubts.length > 0 && doubtsOf(release, href),
     release.shipment && shipmentParts(release.shipment, Boolean(release.ended_at)),

@@ -23,7 +23,7 @@ from cyme.features.diagnosis.rules.compatibility import (
 from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding
 from cyme.features.diagnosis.rules.inputs import RecentMemory, WorkerFacts
 from cyme.features.diagnosis.rules.memory import MINUTES
-from cyme.features.diagnosis.rules.observations import observed
+from cyme.features.diagnosis.rules.observations import failed_release, observed
 from cyme.features.tokens.shared import SharedTokens
 from cyme.latest import Latest
 from cyme.models.branches import BranchState
@@ -134,7 +134,7 @@ class ClusterFactFinder(UseCases):
             yield observed(Cause.BRANCH_NOT_JOINED, here.id, reason, since=here.since)
         for each in self._records.latest_releases():
             if needs_attention(each, self._clock.wall()):
-                yield observed(Cause.RELEASE_FAILED, each.app, each.reason, since=each.updated_at)
+                yield failed_release(each)
 
     def worker(self, instance: Instance, fresh: FreshStatus) -> WorkerFacts:
         """Return the facts of a worker that come from its record and its supervisor."""

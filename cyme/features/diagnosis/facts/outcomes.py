@@ -198,9 +198,10 @@ def _deployed(latest_first: Sequence[Release]) -> Sides | None:
     release = releases.undoable(latest_first)
     if release is None or release not in releases.completed(latest_first)[:1]:
         return None
-    if release.undoes or not releases.can_go_back(release):
+    has_way_back = release.label or releases.can_go_back(release)
+    if release.undoes or releases.is_baseline(release) or not has_way_back:
         return None
-    return Sides(release=release.number, rejected=rejected(latest_first))
+    return Sides(release=release.number, title=release.title, rejected=rejected(latest_first))
 
 
 def _received_lately(asked: Asked, tasks: Iterable[SeenTask]) -> Counter[str]:

@@ -57,7 +57,7 @@ def doubts_about_releases(facts: Facts) -> Iterator[Fallback]:
             for each in compare([name.errors], sides, facts.now):
                 is_open = each.is_new and each.weight in {Weight.OPEN, Weight.PENDING}
                 if is_open and each.usual.runs and len(each.errors) > 1:
-                    yield unless_named(Note(each.text(sides.release)), name.name)
+                    yield unless_named(Note(each.text(sides.title or sides.release)), name.name)
 
 
 def _findings(facts: Facts, name: NameFacts) -> Iterator[Finding]:
@@ -103,7 +103,8 @@ def _finding(facts: Facts, name: NameFacts, turn: Turn) -> Finding:
     if any(it.exception == REJECTED and it.task == kind.task for it in name.errors.kinds.values()):
         remedy = Remedy(RemedyAction.DESCRIBE_TASK, name.app, task=kind.task)  # it is not listed
     if turn.release is not None:
-        how += f" since release {turn.release}"
+        title = name.deployed.title if name.deployed else ""
+        how += f" since release {title or turn.release}"
         remedy = Remedy(RemedyAction.ROLLBACK, app=name.app, size=turn.release)
     before = (
         f"{turn.usual.errors} of {turn.usual.runs} did" if turn.usual.runs else "none succeeded"

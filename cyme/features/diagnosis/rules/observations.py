@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final, Literal
 
 from cyme.features.diagnosis.rules.brokers import CUT_OFF_ADVICE
 from cyme.features.diagnosis.rules.findings import Cause, Finding
 from cyme.features.diagnosis.rules.memory import LEAK_ADVICE
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
+from cyme.models.records import Release
+from cyme.models.releases import PLATFORM_ADVICE
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,6 +91,11 @@ WORDS: Final = {
         RemedyAction.TEST_ALERTS,
     ),
 }  # fmt: skip
+
+
+def failed_release(release: Release) -> Finding:
+    finding = observed(Cause.RELEASE_FAILED, release.app, release.reason, since=release.updated_at)
+    return replace(finding, advice=PLATFORM_ADVICE) if release.label else finding
 
 
 def observed(

@@ -94,10 +94,11 @@ class AttachedFacts(UseCases):
             watch_s=release.watch_s,
         )
         # A watch that began during the rollout does not know how often the tasks usually fail.
+        has_past = bool(memory.earlier)
         errors = self._trial_tasks.errors_of(
-            release, self.broker_back_s(), expects_success=bool(memory.earlier)
+            release, self.broker_back_s(), expects_success=has_past
         )
-        tasks = replace(self._confirmed(tasks, of_new, new), errors=errors)
+        tasks = replace(self._confirmed(tasks, of_new, new), errors=errors, has_baseline=has_past)
         drops = self._missing_periods.recent_drops(release.app, since=release.created_at)
         return despite(tasks, within(drops, release.created_at, inf), self._clock.wall())
 

@@ -46,7 +46,7 @@ def next_step(
         driver=here,
         instances=(),
         reports={here: BranchReport(workers=tuple(progress[:TRIAL_MAX]))},
-        tasks=_with_lost_tasks(tasks, new, workers),
+        tasks=_with_missing_tasks(tasks, new, workers),
         groups={it.group: it.group for it in workers if it.runs and it.label and it.queues},
     )
     # The platform may reach the other groups later.
@@ -83,17 +83,22 @@ def _progress(
     )
 
 
-def _with_lost_tasks(
+def _with_missing_tasks(
     tasks: Comparison, new: Sequence[AttachedWorker], workers: Sequence[AttachedWorker]
 ) -> Comparison:
-    """Add a doubt about tasks that ran earlier, and that the new workers would discard."""
+    """Add doubts about earlier tasks that the new workers would discard, or have not run."""
     groups = {each.group for each in new if each.registered}
     known = {name for each in workers if each.group in groups for name in each.registered}
     lost = known.intersection(tasks.errors.unseen).difference(*(it.registered for it in new))
-    if not lost:
-        return tasks
-    doubt = f"the new workers have not registered {named(sorted(lost))}, which ran before"
-    return replace(tasks, errors=replace(tasks.errors, doubts=(*tasks.errors.doubts, doubt)))
+    awaited = {name for each in groups for name in tasks.of(each).awaited} - lost
+    doubts = list(tasks.errors.doubts)
+    if lost:
+        doubts.append(
+            f"the new workers have not registered {named(sorted(lost))}, which ran before"
+        )
+    if awaited:
+        doubts.append(f"the new workers have not run {named(sorted(awaited))}, which is frequent")
+    return replace(tasks, errors=replace(tasks.errors, doubts=tuple(doubts)))
 
 
 class _Trial(Rollout):
@@ -109,5 +114,9 @@ class _Trial(Rollout):
     def _next_part(self, release: Release) -> Release:
         """The platform restarts the other workers, so the release ends with its trial."""
         self.release = release
-        has_evidence = any(it.ended or it.unreported for it in self.fleet.tasks.tallies.values())
-        return replace(self._kept(), has_passed=has_evidence)
+        kept, tasks = self._kept(), self.fleet.tasks
+        if tasks.errors.is_open and not tasks.has_baseline:
+            reason = f"{kept.reason}; Cyme has seen too few earlier tasks to weigh that"
+            return replace(kept, has_passed=False, reason=reason)
+        has_evidence = any(each.ended or each.unreported for each in tasks.tallies.values())
+        return replace(kept, has_passed=has_evidence)

@@ -5,18 +5,19 @@ Laws:
 * A name without a record is a new release. More workers of a known name are none.
 * The first release that Cyme sees has no trial, because it may have run for months.
 * The platform has rolled back when workers of an earlier name have replaced all of the latest.
-* A name that has not completed its trial gets another one when it is rolled out again. A worker
+* A name that has failed or was taken back gets another trial when it is rolled out again. A worker
   that restarts after a crash is no such rollout.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
 from cyme.models.records import Release, ReleaseKind, ReleaseState
 from cyme.models.releases import OPEN, labelled
+from cyme.monitoring.performance.worker_releases import rejected
 from cyme.timers import timer_s
 
 #: A platform may replace a worker this many seconds after its shutdown, and after its crash.
@@ -61,8 +62,9 @@ def noticed(
     latest_first = [each for each in latest_first if each.label]
     if not latest_first:
         return next((_first(blank, each) for each in oldest_first if each.runs), None)
+    taken_back = rejected(latest_first)
     for worker in oldest_first:
-        if _needs_trial(worker, latest_first):
+        if _needs_trial(worker, latest_first, taken_back):
             return replace(
                 _of(blank, worker), state=ReleaseState.FIRST, reason=f"{worker.node} runs it first"
             )
@@ -78,11 +80,13 @@ def noticed(
     return None
 
 
-def _needs_trial(worker: AttachedWorker, latest_first: Sequence[Release]) -> bool:
+def _needs_trial(
+    worker: AttachedWorker, latest_first: Sequence[Release], taken_back: Container[int]
+) -> bool:
     known, latest = labelled(latest_first, worker.label), latest_first[0]
     if known is None:  # unless it is older than all that Cyme remembers
         return worker.began_at >= latest_first[-1].created_at
-    if known.state is ReleaseState.DONE or latest.state in OPEN:
+    if latest.state in OPEN or known.number not in taken_back:
         return False
     still_rolls_out = known is latest and known.state is ReleaseState.FAILED
     since = max(known.updated_at, latest.created_at - (REPLACED_S if latest.undoes else 0.0))
@@ -96,7 +100,7 @@ def _of(blank: Release, worker: AttachedWorker) -> Release:
 
 def _first(blank: Release, worker: AttachedWorker) -> Release:
     reason = "it is the first release that Cyme has seen, so there is none to compare it with"
-    return replace(_of(blank, worker), state=ReleaseState.DONE, reason=reason)
+    return replace(_of(blank, worker), state=ReleaseState.DONE, reason=reason, tried=())
 
 
 def _rollback(blank: Release, earlier: Release) -> Release:

@@ -21,9 +21,9 @@ export function failureGroups(
   let asking = new AbortController();
   let showsAll = false;
 
-  const origin = (/** @type {Schema.FailureGroupReply} */ { apps, new_in_release: number }) => {
+  const origin = (/** @type {Schema.FailureGroupReply} */ { apps, new_in_release: number, new_in_label: name }) => {
     if (!number) return null;
-    const label = badge(`new in release ${number}`, "warn");
+    const label = badge(`new in release ${name ?? number}`, "warn");
     return [" ", apps.length === 1 ? link(label, href("apps", apps[0])) : label];
   };
   const row = (/** @type {Schema.FailureGroupReply} */ group, isChosen) =>
