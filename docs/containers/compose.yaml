@@ -7,6 +7,7 @@ services:
       target: workers
       args: [RELEASE]
     deploy: { replicas: 3 }
+    init: true # as process 1, Celery would miss a TERM during its start
     environment:
       CELERY_BROKER_URL: ${CELERY_BROKER_URL:?name the broker of your application}
     healthcheck:

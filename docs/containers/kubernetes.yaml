@@ -18,6 +18,7 @@ spec:
       labels: { app: shop-workers }
     spec:
       terminationGracePeriodSeconds: 3600 # the time of your longest task
+      shareProcessNamespace: true # as process 1, Celery would miss a TERM during its start
       securityContext: { runAsNonRoot: true }
       containers:
         - name: worker

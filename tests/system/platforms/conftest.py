@@ -16,7 +16,7 @@ from tests.system.platforms.sites import Site
 @pytest.fixture(scope="session")
 def materials(tmp_path_factory):
     """Yield the base image, the directory of the wheels, and one for Podman."""
-    for name in ("podman", "runc", "mmdebstrap", "nsenter"):
+    for name in ("podman", "runc", "catatonit", "mmdebstrap", "nsenter"):
         program(name)
     if os.geteuid() != 0:
         pytest.skip("only root can build the base image")

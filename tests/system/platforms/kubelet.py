@@ -78,9 +78,9 @@ class Pod:
     def live(self):
         path = f"pods/{self.name}"
         binding = {"metadata": {"name": self.name}, "target": {"name": "node"}}
-        self._api("POST", f"{path}/binding", binding)
+        is_bound = self._api("POST", f"{path}/binding", binding)  # it may be gone already
         again_at = 0
-        while not self.is_deleted:
+        while is_bound and not self.is_deleted:
             if time.monotonic() >= again_at:
                 self._run_container()
                 again_at = time.monotonic() + _BACKOFF_S
@@ -124,6 +124,8 @@ class Pod:
         yield from ("--rm", "--pull=never", f"--name={self.name}", f"--hostname={self.name}")
         yield f"--network=ns:/run/netns/{self.host.namespace}"
         yield f"--add-host={self.name}:{self.host.address}"
+        if self._spec.get("shareProcessNamespace"):
+            yield "--init"  # in place of the pause container
         yield "--dns=127.0.0.1"
         yield f"--volume={self._site.ledger.volume}"
         for each in self._container["env"]:

@@ -84,6 +84,8 @@ class Kubernetes:
             path = f"/api/v1/namespaces/default/{path}"
             http.request(method, path, body and json.dumps(body), headers)
             reply = http.getresponse()
+            if reply.status == 404:
+                return None
             assert reply.status < 300, reply.read()
             return json.load(reply)
 

@@ -156,7 +156,8 @@ class Day:
         self.expect(most == 2, f"{most} tasks ran at once under a limit of 2")
         pods = [it for it in self.cluster.kubelet.pods.values() if it.name not in {WATCH, *harmed}]
         ends = {it.name: it.exit_codes for it in pods if not it.image.endswith("broken")}
-        crashed = {name: codes for name, codes in ends.items() if codes not in ([], [0])}
+        usual = ([], [0], [143])  # the last is a TERM during the imports
+        crashed = {name: codes for name, codes in ends.items() if codes not in usual}
         self.expect(not crashed, f"{len(crashed)} of {len(ends)} healthy pods crashed {crashed}")
 
     def compare_schedule(self):
