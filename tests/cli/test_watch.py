@@ -2,6 +2,7 @@
 
 import os
 from dataclasses import replace
+from pathlib import Path
 from urllib.parse import parse_qsl
 
 import pytest
@@ -65,6 +66,14 @@ def test_the_app_has_the_name_that_the_workers_have(cli, started, monkeypatch):
     (_, given), (_, unnamed), (_, inherited) = started
     assert (given["CYME_APPLY"], inherited["CYME_WATCH_NAME"]) == (__file__, "shop")
     assert given["CYME_CLUSTER"] == inherited["CYME_CLUSTER"] != unnamed["CYME_CLUSTER"]
+
+
+def test_a_default_app_hides_no_history(cli, started, monkeypatch, tmp_path):
+    cli(f"--state-dir {tmp_path} watch redis://127.0.0.1:1/0")
+    Path(started[0][1]["CYME_INSTANCE_DIR"]).mkdir(parents=True)
+    monkeypatch.setenv("CYME_APP", "shop")
+    assert "stays watched" in cli(f"--state-dir {tmp_path} watch redis://127.0.0.1:1/0").err
+    assert started[1][1] == started[0][1] | {"CYME_APP": "shop"}
 
 
 def test_without_the_application_a_schedule_needs_a_queue(watching, url, cli):

@@ -92,22 +92,23 @@ def watch(
     # Each broker gets its own cluster and directory. So the history survives a restart or a new
     # password, and this branch never takes over the instances of another one on the machine.
     identity = _identity(own)
-    app = session.given.app or environment.variable(_NAME) or environment.variable("CYME_APP")
+    state_dir = session.given.state_dir or environment.variable("CYME_STATE_DIR")
+    state = Path(state_dir) if state_dir else usual_state_dir(environment.whole())
+    app = _app_name(session, state and state / "watch" / _cluster_name(identity))
     if app:
         own[_NAME] = app
         identity += "" if app == WATCHED_APP else f" {app}"
     if apply is not None:
         own["CYME_APPLY"] = str(Path(apply).absolute())
-    name = f"watch-{hashlib.sha256(identity.encode()).hexdigest()[:8]}"
+    name = _cluster_name(identity)
     # A default broker from the environment must not override the application's.
     inherited = {key: value for key, value in environment.whole().items() if key != _BROKER}
     # These are variables, so that options after -- take precedence.
     variables = {"CYME_CLUSTER": name, **inherited, **own}
-    if state_dir := session.given.state_dir:
+    if state_dir:
         variables["CYME_STATE_DIR"] = state_dir
-    state = variables.get("CYME_STATE_DIR") or usual_state_dir(variables)
     if state is not None:
-        variables.setdefault("CYME_INSTANCE_DIR", str(Path(state) / "watch" / name))
+        variables.setdefault("CYME_INSTANCE_DIR", str(state / "watch" / name))
     if show_arguments:
         variables["CYME_WATCH_SHOW_ARGUMENTS"] = "1"
     if port is not None:
@@ -117,6 +118,21 @@ def watch(
     # the current directory, such as a project's celery.py, from shadowing a library.
     arguments = [sys.executable, "-P", "-m", "cyme.branch", "--watch", *words[len(given) :]]
     os.execve(sys.executable, arguments, variables)  # noqa: S606 - this interpreter
+
+
+def _cluster_name(identity: str) -> str:
+    return f"watch-{hashlib.sha256(identity.encode()).hexdigest()[:8]}"
+
+
+def _app_name(session: Session, unnamed_directory: Path | None) -> str | None:
+    """Return the name of the app. A shell's default app must not hide an existing history."""
+    if named := session.given.app or environment.variable(_NAME):
+        return named
+    default = environment.variable("CYME_APP")
+    if default not in {None, WATCHED_APP} and unnamed_directory and unnamed_directory.exists():
+        session.warn(f"The app stays {WATCHED_APP}, which has a history. -a {default} begins anew.")
+        return None
+    return default
 
 
 def _with_application(
