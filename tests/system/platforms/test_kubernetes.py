@@ -169,7 +169,7 @@ class Day:
     def compare_alerts(self):
         done = self.cluster.cyme("events", "--kind", "alert.firing", "-o", "json")
         assert done.returncode == 0, done.stderr
-        alerts = json.loads(done.stdout)
+        alerts = json.loads(done.stdout)["items"]
         show(f"{len(alerts)} alerts")
         for alert in alerts:
             at = datetime.fromisoformat(alert["at"]).timestamp()
