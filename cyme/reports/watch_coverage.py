@@ -17,6 +17,8 @@ from cyme.timers import timer_s
 #: The pause between surveys of workers that answer, and after a first missed answer, in seconds.
 WATCH_SURVEY_PERIOD_S: Final = timer_s(15.0)
 SURVEY_PERIOD_S: Final = timer_s(4.5)
+#: The pause while all workers send events, answer, and report the messages that they drop.
+ATTACHED_SURVEY_PERIOD_S: Final = timer_s(60.0)
 #: The first pause for a worker that does not answer. It doubles up to the maximum.
 BACKOFF_S: Final = timer_s(60.0)
 BACKOFF_S_MAX: Final = timer_s(600.0)
@@ -41,6 +43,7 @@ class WatchCoverage:
         self._counted_at = float("-inf")
         self._answered: set[str] = set()
         self._empty_surveys = 0
+        self._are_all_attached = False
         self._taken: dict[str, int] = {}
         self._unheard: set[str] = set()
         self._shared_since: dict[str, float] = {}
@@ -65,6 +68,10 @@ class WatchCoverage:
         working = {node for node in taken if taken[node] > self._taken.get(node, taken[node])}
         self._unheard = (working | self._unheard) & set(answered - heard)
         self._taken = taken
+        attached = {
+            node for node, it in profiles.items() if "refused-messages" in it.announcement.additions
+        }
+        self._are_all_attached = bool(attached) and attached == heard == answered
 
     def note_mailboxes(self, mailboxes: Sequence[MailboxName]) -> None:
         """Note where else on the server workers have listened."""
@@ -108,6 +115,8 @@ class WatchCoverage:
             return _doubled(BACKOFF_S, min(self.deaf.values()))
         if self.is_in_doubt:
             return SURVEY_PERIOD_S
+        if self._are_all_attached and not self._shared_since:
+            return ATTACHED_SURVEY_PERIOD_S
         return _doubled(WATCH_SURVEY_PERIOD_S, max(0, self._empty_surveys - 1))
 
     def blind_spots(self, *, has_application: bool, has_queues: bool) -> Iterator[str]:

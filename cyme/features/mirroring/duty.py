@@ -51,6 +51,8 @@ logger = logging.getLogger(__name__)
 #: The pause between two rounds, and the time for one broker, in seconds.
 MIRROR_PERIOD_S: Final = timer_s(5.0)
 MIRROR_TIMEOUT_S: Final = 10.0
+#: While its rules and its workers are the same, a branch connects only this often, in seconds.
+QUIET_MIRROR_PERIOD_S: Final = timer_s(30.0)
 #: The branch reads a document this often although nothing seems to have changed, in seconds.
 COMPARE_PERIOD_S: Final = 60.0
 #: The pause between equal warnings, in seconds.
@@ -68,6 +70,9 @@ class _Mirror:
     has_attached: bool | None = None  # None until the broker has answered
     #: For each document: its version and the branch's rules at the last merge, and the time.
     merged: dict[str, tuple[object, float]] = field(default_factory=dict)
+    #: What the last complete merge began with, and its time.
+    inputs: object = None
+    merged_at: float = -inf
     left_out: int = 0  # cancelled ids that have no room
     lock: BoundedSemaphore = field(default_factory=BoundedSemaphore)
 
@@ -131,6 +136,7 @@ class Mirroring(UseCases):
         apps = self._apps_by_broker().get(broker, [])
         changed = self._changed.intersection(apps)
         self._changed -= changed
+        inputs, mirror.inputs = self._inputs(broker, apps), None
         try:
             with self._open_rules(broker, timeout_s) as store, mirror.lock:
                 mirror.has_attached = bool(
@@ -142,6 +148,7 @@ class Mirroring(UseCases):
                         self._merge_limits(store, mirror, app, takes_over=takes_over)
                 if mirror.has_attached:
                     self._merge_ids(store, mirror, takes_over=self._workers.is_watched(broker))
+            mirror.inputs, mirror.merged_at = inputs, self._clock.monotonic()
         except CymeError as exc:
             if isinstance(exc, BrokerRefused):
                 mirror.has_attached = bool(mirror.has_attached)
@@ -172,11 +179,18 @@ class Mirroring(UseCases):
         announcements = self._workers.announcements(broker).values()
         return {it.app or DEFAULT_APP for it in announcements if RULES_ADDITION in it.additions}
 
+    def _inputs(self, broker: Broker, apps: Sequence[str]) -> object:
+        """Return what calls for a merge when it changes. A new worker may have met a loss."""
+        return apps, self._workers.announcements(broker), self._cancelled.moments, self._can_write()
+
     def _is_due(self, broker: Broker, apps: Sequence[str]) -> bool:
-        has_attached = self._mirrors[broker].has_attached
-        if has_attached or self._changed.intersection(apps) or self._announced(broker):
+        mirror = self._mirrors[broker]
+        if self._changed.intersection(apps):
             return True
-        return has_attached is None and any(
+        if mirror.has_attached or self._announced(broker):
+            is_old = self._clock.monotonic() - mirror.merged_at >= QUIET_MIRROR_PERIOD_S
+            return is_old or mirror.inputs != self._inputs(broker, apps)
+        return mirror.has_attached is None and any(
             self._workers.is_watched_app(app) or self._records.policies_of(app, KIND)
             for app in apps
         )

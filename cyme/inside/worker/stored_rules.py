@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import logging
 import os
+import random
 import threading
 import time
 from collections.abc import Mapping
@@ -37,8 +38,12 @@ from cyme.worker_protocol.stored_rules.store import READER_HEARTBEAT_S, RuleStor
 
 logger = logging.getLogger(__name__)
 
-#: The pause between two checks of the versions, and after a refusal, in seconds.
-RULES_POLL_S = 1.0
+#: Without a notification, the worker checks the versions this often, in seconds.
+RULES_POLL_S = 30.0
+#: A random pause of up to this many seconds follows each check, so that readers rarely meet again.
+CHECK_PAUSE_S_MAX = 0.5
+#: The pauses after a failure and after a refusal, in seconds.
+FAILED_PAUSE_S = 1.0
 REFUSED_PAUSE_S = 15.0
 #: The worker reads a document this often although its version is the same, in seconds.
 REREAD_PERIOD_S = 600.0
@@ -85,7 +90,8 @@ class StoredRules:
         self._entries: Mapping[str, Any] = {}  # the limits in their stored form
         self._versions: dict[str, tuple[object, float]] = {}  # each with the time of its read
         self._checked_at = -inf  # the start of the last check that the broker has answered
-        self._is_fault_logged = False
+        self._is_fault_logged = self._has_asked_others = False
+        self._is_unsure = False  # whether another reader has hidden a version from the last check
         self._wanted = threading.Event()
         self._thread: threading.Thread | None = None
 
@@ -108,7 +114,10 @@ class StoredRules:
             self._wanted.wait(self._follow())
 
     def _follow(self) -> float:
-        """Follow the documents until the connection fails; return the pause before the next."""
+        """Follow the documents on one connection, and return the pause before the next.
+
+        It ends when the consumer reconnects, because the same fault may have left it half open.
+        """
         connection = store = None
         self._wanted.clear()
         self._versions = {}
@@ -116,20 +125,24 @@ class StoredRules:
             connection = new_connection(self._celery_app, READER_HEARTBEAT_S)
             connect(connection)
             store = store_on(connection)
-            while True:
+            store.subscribe()
+            while not self._wanted.is_set():
                 self._check(store)
                 self._is_fault_logged = False
-                self._wanted.wait(RULES_POLL_S)
-                self._wanted.clear()
+                self._wanted.wait(random.uniform(0, CHECK_PAUSE_S_MAX))  # noqa: S311 - no secret
+                if not self._is_unsure:
+                    store.wait(RULES_POLL_S, self._wanted.is_set)
         except Exception as exc:  # noqa: BLE001 - the top of a thread; it tries again
             is_refused = store is not None and store.is_refusal(exc)
             self._note_fault(exc, is_refused=is_refused)
-            return REFUSED_PAUSE_S if is_refused else RULES_POLL_S
+            return REFUSED_PAUSE_S if is_refused else FAILED_PAUSE_S
         finally:
             drop(connection)
+        return 0.0
 
     def _check(self, store: RuleStore) -> None:
         began_at, document = time.monotonic(), limits_document(self._app)
+        self._is_unsure = False
         if limits := self._read_if_changed(store, document):
             self._apply(merged_limits([self._entries, *unpacked(limits)]))
         if cancelled := self._read_if_changed(store, CANCELLED_DOCUMENT):
@@ -142,9 +155,13 @@ class StoredRules:
             logger.warning("Cyme: the broker had lost limits. The worker has stored them again.")
         if cancelled is not None and not cancelled:
             store.replace(CANCELLED_DOCUMENT, (), packed({}))
+        if not (self._entries or self._has_asked_others):
+            self._has_asked_others = True
+            store.notify()  # running workers may have limits that the broker has lost
 
     def _read_if_changed(self, store: RuleStore, document: str) -> Mapping[str, bytes] | None:
         version, now = store.version(document), time.monotonic()
+        self._is_unsure |= version is None
         known, read_at = self._versions.get(document, (None, -inf))
         if version in {known, None} and now - read_at < REREAD_PERIOD_S:
             return None

@@ -18,12 +18,15 @@ Why a new worker exceeds no stored limit:
 1. It reads both documents before it consumes. A read returns all snapshots, or fails.
 2. From there on it runs the same code as under a branch, with the same counters at the broker.
 
+Why a change reaches a running worker at once: the worker subscribes before it reads, and a writer
+notifies after it writes. A rare check covers a writer that dies in between.
+
 A worker starts without the rules only if the broker refuses the read, or fails it for a long time.
 Plain Celery would work there. The worker logs that, and leaves ``rules`` out of its announcement.
 
 Why a loss at the broker ends no limit: a worker merges too, so it keeps its rules. It writes the
 limits back, and a branch writes both documents back. A worker that starts in between lacks them
-until then.
+until then. So a new worker that finds no limits notifies the others.
 
 A worker creates the document of cancelled ids, empty. That shows a branch that the broker has
 attached workers, also while none of them runs.

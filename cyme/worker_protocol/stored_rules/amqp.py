@@ -6,14 +6,16 @@ that consumer has them all. Otherwise the reader withdraws, and tries again.
 
 A writer publishes while it has no messages, because a broker that is short of memory blocks it.
 It also adds an empty message to ``<document>:changes``. The lengths of both queues are the version,
-so a worker takes messages only after a change.
+so a worker takes messages only after a change. Notifications pass a fanout exchange.
 """
 
 from __future__ import annotations
 
 import random
+import socket
 import time
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
 from typing import Any
 from uuid import uuid4
 
@@ -24,6 +26,8 @@ from cyme.worker_protocol.limits.session import ANSWER_S
 from cyme.worker_protocol.rabbitmq import is_absent
 from cyme.worker_protocol.stored_rules.store import (
     DOCUMENT_RETENTION_S,
+    INTERRUPT_CHECK_S,
+    NOTIFICATIONS,
     SNAPSHOT_BYTES_MAX,
     SNAPSHOTS_MAX,
 )
@@ -48,6 +52,7 @@ class AmqpRules:
         connection.connection.sock.settimeout(ANSWER_S)
         self._connection = connection
         self._channel = connection.channel()
+        self._is_notified = False
 
     def exists(self, document: str) -> bool:
         try:
@@ -76,12 +81,38 @@ class AmqpRules:
         self._publish(changes, b"")
         if ids:
             self._read(document, removed=ids)
+        self.notify()
+
+    def notify(self) -> None:
+        self._declare_exchange()
+        self._channel.basic_publish_confirm(Message(b""), NOTIFICATIONS, timeout=ANSWER_S)
+
+    def subscribe(self) -> None:
+        queue = f"{NOTIFICATIONS}.{uuid4().hex}"
+        self._declare_exchange()
+        self._channel.queue_declare(queue, exclusive=True, arguments=_ARGUMENTS)
+        self._channel.queue_bind(queue, NOTIFICATIONS)
+        self._channel.basic_consume(queue, no_ack=True, callback=self._on_notification)
+
+    def wait(self, timeout_s: float, is_interrupted: Callable[[], bool]) -> None:
+        deadline = time.monotonic() + timeout_s
+        while not (self._is_notified or is_interrupted()) and time.monotonic() < deadline:
+            with suppress(socket.timeout):
+                self._connection.drain_events(timeout=INTERRUPT_CHECK_S)
+            self._connection.heartbeat_check()
+        self._is_notified = False
 
     def room_bytes(self, own_bytes: int) -> int:  # noqa: ARG002 - the messages are on a disk
         return SNAPSHOT_BYTES_MAX
 
     def is_refusal(self, error: BaseException) -> bool:
         return isinstance(error, (AccessRefused, PreconditionFailed))
+
+    def _on_notification(self, _message: Any) -> None:
+        self._is_notified = True
+
+    def _declare_exchange(self) -> None:
+        self._channel.exchange_declare(NOTIFICATIONS, "fanout", durable=True, auto_delete=False)
 
     def _publish(self, queue: str, body: bytes) -> None:
         message = Message(body, message_id=uuid4().hex, delivery_mode=_PERSISTENT)

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import Any, Protocol
+
+#: The exchange or the stream that wakes the workers after a change of any document.
+NOTIFICATIONS = "cyme.rules.notifications"
 
 SNAPSHOT_BYTES_MAX = 4 * 1024 * 1024
 #: A reader takes at most this many. There are several only after writes at the same moment.
@@ -14,6 +17,8 @@ DOCUMENT_RETENTION_S = 30 * 24 * 3600
 
 #: RabbitMQ ends the connection of a silent reader after two or three times this many seconds.
 READER_HEARTBEAT_S = 20
+#: A waiting subscriber notices an interruption within this many seconds.
+INTERRUPT_CHECK_S = 0.25
 
 
 class RuleStore(Protocol):
@@ -32,7 +37,16 @@ class RuleStore(Protocol):
         """Return all snapshots of a document, by their ids."""
 
     def replace(self, document: str, ids: Collection[str], snapshot: bytes) -> None:
-        """Add a snapshot, and then remove those that it includes."""
+        """Add a snapshot, remove those that it includes, and notify."""
+
+    def notify(self) -> None:
+        """Ask all subscribers to check the versions."""
+
+    def subscribe(self) -> None:
+        """Collect the notifications from now on."""
+
+    def wait(self, timeout_s: float, is_interrupted: Callable[[], bool]) -> None:
+        """Return at the latest with a notification. An interruption ends the store."""
 
     def room_bytes(self, own_bytes: int) -> int:
         """Return how large a document may become that now has ``own_bytes``."""

@@ -28,6 +28,7 @@ from cyme.worker_protocol import health
 
 health.FAULT_S, evidence.SILENT_S, broker_checks.CHECK_TIMEOUT_S = 1, 3, 0.5
 addition.REPORT_PERIOD_S, addition.BROKER_CHECK_PERIOD_S = 0.05, 0.25
+addition.IDLE_CHECK_PERIOD_S = 0.75
 addition.suspicion_of = lambda seen: print("round") or evidence.suspicion_of(seen)
 
 @control_command()

@@ -31,6 +31,8 @@ logger = logging.getLogger(__name__)
 REPORT_PERIOD_S = 1.0
 #: A worker that makes no progress checks its broker this often, in seconds.
 BROKER_CHECK_PERIOD_S = 20.0
+#: An idle worker for which no task waits checks only this often.
+IDLE_CHECK_PERIOD_S = 60.0
 
 
 def install(hooks: Hooks) -> None:
@@ -90,6 +92,7 @@ class Monitor(Gate):
         self._turned_at = -inf
         self._is_connected = self._is_stopping = False
         self._messages = 0
+        self._found_empty_at = -inf
         self._evidence = Evidence()
 
     def start(self) -> None:
@@ -187,9 +190,13 @@ class Monitor(Gate):
 
     def _is_supported(self, suspicion: Suspicion) -> bool:
         app, is_stalled = self._worker.app, suspicion.fault is health.STALLED
+        if is_stalled and time.monotonic() - self._found_empty_at < IDLE_CHECK_PERIOD_S:
+            return False
         try:
             waiting = count_waiting(app, shared_queues(self._queues()) if is_stalled else ())
         except Exception as exc:  # noqa: BLE001 - each transport has its own errors
             logger.debug("Cyme: the broker does not answer a check: %s", type(exc).__name__)
             return False
+        if is_stalled and not waiting:
+            self._found_empty_at = time.monotonic()
         return bool(waiting) if is_stalled else waiting is not None
