@@ -223,7 +223,9 @@ class UnmanagedWorkers(UseCases):
         period_s = SURVEY_PERIOD_S
         if self._is_of_watched(plan):
             self._coverage.forget_others(self._up(plan))
-            period_s = self._coverage.pause_s
+            do_all_beat = all(it.beats for it in self._heard(plan).values() if it.is_up)
+            if not (self._coverage.is_complete and do_all_beat):  # events alone would miss a fault
+                period_s = self._coverage.pause_s
         period_s *= _size(roster.answers)
         age_s = now - (roster.surveyed_at or 0.0)
         if not 0 <= age_s < period_s:

@@ -17,8 +17,6 @@ from cyme.timers import timer_s
 #: The pause between surveys of workers that answer, and after a first missed answer, in seconds.
 WATCH_SURVEY_PERIOD_S: Final = timer_s(15.0)
 SURVEY_PERIOD_S: Final = timer_s(4.5)
-#: The pause while all workers send events, answer, and report the messages that they drop.
-ATTACHED_SURVEY_PERIOD_S: Final = timer_s(60.0)
 #: The first pause for a worker that does not answer. It doubles up to the maximum.
 BACKOFF_S: Final = timer_s(60.0)
 BACKOFF_S_MAX: Final = timer_s(600.0)
@@ -110,13 +108,16 @@ class WatchCoverage:
         return self._empty_surveys > 0
 
     @property
+    def is_complete(self) -> bool:
+        """Whether each worker answers under its own name, and has events even for its drops."""
+        return self._are_all_attached and not self._shared_since
+
+    @property
     def pause_s(self) -> float:
         if self.deaf:
             return _doubled(BACKOFF_S, min(self.deaf.values()))
         if self.is_in_doubt:
             return SURVEY_PERIOD_S
-        if self._are_all_attached and not self._shared_since:
-            return ATTACHED_SURVEY_PERIOD_S
         return _doubled(WATCH_SURVEY_PERIOD_S, max(0, self._empty_surveys - 1))
 
     def blind_spots(self, *, has_application: bool, has_queues: bool) -> Iterator[str]:

@@ -173,6 +173,21 @@ def test_a_pod_that_finishes_its_last_task_need_not_answer(watching, has_heard_s
     assert [each.node for each in service.unmanaged_workers.list()] == ["celery@box"]
 
 
+@pytest.mark.parametrize(("additions", "surveys"), [((), 4), (("refused-messages",), 1)])
+def test_attached_workers_are_surveyed_once_a_minute(watching, additions, surveys):
+    service, announcement = watching.service, Announcement(additions=frozenset(additions))
+    watching.surveys.workers["celery@box"] = replace(PLAIN, announcement=announcement)
+    service.telemetry.collecting.judge()
+    counts = []
+    for _ in range(16):
+        watching.clock.advance(ENABLE_EVENTS_PERIOD_S)
+        beat = WorkerEvent("celery@box", watching.clock.wall(), online=True, period_s=2.0)
+        watching.listeners.deliver(service.parts.default_broker, beat)
+        service.watching.step()
+        counts.append(watching.surveys.pings)
+    assert counts[-1] - counts[-13] == surveys
+
+
 def test_events_are_switched_on_and_a_queue_outlives_its_worker(watching):
     watching.surveys.workers.clear()
     watching.clock.advance(60.0)

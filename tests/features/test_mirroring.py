@@ -128,6 +128,20 @@ def test_a_change_builds_on_the_stored_limit_and_wins_with_a_slow_clock(store, n
     assert old.service.limits.all(APP) == new.service.limits.all(APP) == []
 
 
+def test_a_quiet_branch_connects_rarely_and_at_once_for_a_new_worker(store, new_branch):
+    ids = cancel(branch := new_branch(), 1)
+    settle(store, branch)
+    before = store.connections
+    store.documents.clear()
+    branch.clock.advance(20)
+    branch.service.mirroring.step()
+    assert store.connections == before
+    branch.surveys.workers = {"pod@a": WorkerProfile()}
+    branch.service.unmanaged_workers.list()
+    branch.service.mirroring.step()
+    assert stored_ids(store) == ids
+
+
 def test_the_fields_of_a_later_version_stay(store, new_branch):
     entry = TaskLimit(task="pay", at_once=1).for_workers(APP) | {"rate": None, "at": 5, "zone": 1}
     store.replace(limits_document(APP), (), packed({"pay": entry}))

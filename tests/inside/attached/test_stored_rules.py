@@ -1,5 +1,6 @@
 """The documents at a real broker, and a worker that reads them without a branch."""
 
+import time
 import zlib
 from itertools import permutations
 
@@ -57,6 +58,20 @@ def test_concurrent_writers_lose_nothing_and_read_everything(url):
         assert [len(each) for each in unpacked(store.read(document))] == [60]
 
 
+def test_a_subscriber_gets_a_change_from_before_its_wait_once(url):
+    def waited_s(timeout_s, is_interrupted=lambda: False):
+        began_at = time.monotonic()
+        store.wait(timeout_s, is_interrupted)
+        return time.monotonic() - began_at
+
+    with open_store(url) as store:
+        store.subscribe()
+        store_limit(url, "shop", "note")
+        assert waited_s(20) < 10
+        assert waited_s(0.3) > 0.25
+        assert waited_s(20, lambda: True) < 10
+
+
 def test_a_worker_has_the_rules_of_its_app_before_its_first_task(url, tmp_path):
     app, queue, unwanted = unique("app"), unique("q"), unique("id")
     store_limit(url, app, "note", starts=2, period_s=3600)
@@ -70,12 +85,17 @@ def test_a_worker_has_the_rules_of_its_app_before_its_first_task(url, tmp_path):
     slow_reads = """
 import cyme.attach
 from cyme.inside.worker import stored_rules as module
+module.RULES_POLL_S = 3600
 module.connect = lambda it, connect=module.connect: time.sleep(1) or connect(it)
 """
     with attached_worker(url, tmp_path, "-Q", queue, code=slow_reads, CYME_APP=app) as worker:
         eventually(lambda: "has waited" in worker.log and worker.log.count("] ran ") >= 2, 60)
         lose_rules(url, app)
-        assert eventually(lambda: stored_limits(url, app), 30)["note"]["starts"] == 2
+        with open_store(url) as store:  # so only the lack of limits shows the loss
+            store.notify = lambda: None
+            store.replace(CANCELLED_DOCUMENT, (), packed({}))
+        with attached_worker(url, tmp_path, CYME_APP=app):
+            assert eventually(lambda: stored_limits(url, app), 30)["note"]["starts"] == 2
         assert worker.log.count("] ran ") == 2
         store_limit(url, app, "note")
         eventually(lambda: worker.log.count("] ran ") == 3, 30)
