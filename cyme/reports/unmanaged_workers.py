@@ -101,6 +101,10 @@ class UnmanagedWorkers(UseCases):
         """Return whether watched workers are there, and all of them seem to read commands."""
         return not (self._coverage.is_empty or self._coverage.is_in_doubt)
 
+    def are_all_attached(self) -> bool:
+        """Return whether all watched workers have Cyme's additions, and send events."""
+        return self._coverage.is_complete
+
     def is_backed_off(self, broker: Broker) -> bool:
         """Return whether a watched worker on a broker may be unable to read commands."""
         return self._coverage.is_in_doubt and self.is_watched(broker)

@@ -186,6 +186,13 @@ def test_attached_workers_are_surveyed_once_a_minute(watching, additions, survey
         service.watching.step()
         counts.append(watching.surveys.pings)
     assert counts[-1] - counts[-13] == surveys
+    assert (len(watching.controls.calls) > 12) == (not additions)
+    watching.surveys.workers["new@box"] = PLAIN
+    beat = WorkerEvent("new@box", watching.clock.wall(), online=True)
+    watching.listeners.deliver(service.parts.default_broker, beat)
+    watching.controls.calls.clear()
+    service.watching.step()
+    assert watching.controls.calls == [("enable_events", "{}")]
 
 
 def test_events_are_switched_on_and_a_queue_outlives_its_worker(watching):

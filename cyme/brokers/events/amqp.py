@@ -29,6 +29,9 @@ NEXT_WAIT_S: Final = 1e-6
 
 #: Messages that the broker sends before any of them is acknowledged.
 WINDOW: Final = 1_000
+#: A few messages, such as the heartbeats of idle workers, share one acknowledgement for this many
+#: seconds. RabbitMQ's ``consumer_timeout`` is at least a minute.
+ACKNOWLEDGE_PERIOD_S: Final = 30.0
 
 #: The limits of the queue. Its messages do not expire, because nobody would notice that loss.
 LENGTH_MAX: Final = 50_000
@@ -59,6 +62,8 @@ class EventQueue:
         self._connection: Any = None
         self._queue: Any = None
         self._unacknowledged: Any = None  # the latest such message
+        self._unacknowledged_count = 0
+        self._acknowledged_at = 0.0
         self._message_bytes = 0.0  # a moving average
         self._checked_at = 0.0
         self._observed_at = 0.0
@@ -98,9 +103,7 @@ class EventQueue:
             while has_more and not self._slices.is_over(ends_at):
                 has_more = self._drain(NEXT_WAIT_S)
         self._throw_away()
-        last, self._unacknowledged = self._unacknowledged, None
-        if last is not None:
-            last.channel.basic_ack(last.delivery_tag, multiple=True)
+        self._acknowledge()
         self._intake.work(self._slices, has_unread=has_more)
         return self._intake.has_backlog
 
@@ -124,9 +127,17 @@ class EventQueue:
 
     def _on_message(self, message: Any) -> None:
         self._unacknowledged = message
+        self._unacknowledged_count += 1
         self._unobserved += 1
         self._intake.put(message.body, message.content_type)
         self._message_bytes += (len(message.body) - self._message_bytes) * _LATEST
+
+    def _acknowledge(self) -> None:
+        now, last = time.monotonic(), self._unacknowledged
+        is_old = now - self._acknowledged_at >= ACKNOWLEDGE_PERIOD_S
+        if last is not None and (is_old or self._unacknowledged_count >= WINDOW / 10):
+            self._unacknowledged, self._unacknowledged_count, self._acknowledged_at = None, 0, now
+            last.channel.basic_ack(last.delivery_tag, multiple=True)
 
     def _check(self) -> None:
         """Send a heartbeat if one is due. Raises if the broker's heartbeats have stopped."""

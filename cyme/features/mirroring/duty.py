@@ -54,7 +54,7 @@ MIRROR_TIMEOUT_S: Final = 10.0
 #: While its rules and its workers are the same, a branch connects only this often, in seconds.
 QUIET_MIRROR_PERIOD_S: Final = timer_s(30.0)
 #: The branch reads a document this often although nothing seems to have changed, in seconds.
-COMPARE_PERIOD_S: Final = 60.0
+COMPARE_PERIOD_S: Final = 300.0
 #: The pause between equal warnings, in seconds.
 LOG_PERIOD_S: Final = 600.0
 #: An id from further in the future would push out all later cancels. In seconds.
@@ -136,7 +136,9 @@ class Mirroring(UseCases):
         apps = self._apps_by_broker().get(broker, [])
         changed = self._changed.intersection(apps)
         self._changed -= changed
-        inputs, mirror.inputs = self._inputs(broker, apps), None
+        if (inputs := self._inputs(broker, apps)) != mirror.inputs:
+            mirror.merged.clear()  # a version may come again after a loss
+        mirror.inputs = None
         try:
             with self._open_rules(broker, timeout_s) as store, mirror.lock:
                 mirror.has_attached = bool(

@@ -81,7 +81,8 @@ class Watching(UseCases):
                 self._declare_queues(self.app)
                 for each in workers.blind_spots():
                     self._log.warn("Cyme cannot see", each)
-                if workers.may_broadcast():
+                # A new plain worker gets the command from the survey that finds it.
+                if workers.may_broadcast() and not workers.are_all_attached():
                     control = self._brokers.control(workers.watched_broker)
                     control.tell_all("enable_events", {}, timeout_s=COMMAND_TIMEOUT_S)
         except BrokerUnavailable:

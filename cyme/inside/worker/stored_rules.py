@@ -39,7 +39,7 @@ from cyme.worker_protocol.stored_rules.store import READER_HEARTBEAT_S, RuleStor
 logger = logging.getLogger(__name__)
 
 #: Without a notification, the worker checks the versions this often, in seconds.
-RULES_POLL_S = 30.0
+RULES_POLL_S = 60.0
 #: A random pause of up to this many seconds follows each check, so that readers rarely meet again.
 CHECK_PAUSE_S_MAX = 0.5
 #: The pauses after a failure and after a refusal, in seconds.
