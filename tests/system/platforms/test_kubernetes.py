@@ -79,8 +79,8 @@ class Day:
 
     def kill_pod(self):
         run, pod = self._busy_pod()
-        assert pod.signal("KILL")
         at = self.killed_at[pod.name] = time.time()
+        assert pod.signal("KILL")
         self.causes.append((pod.name, at, at))
         self.cluster.kubectl("delete", "pod", pod.name)
         again = self.cluster.until(lambda: self.ledger.runs(id=run.id)[1:])[0]
