@@ -14,7 +14,6 @@ from cyme.cli.options import COUNT_MAX
 from cyme.cli.printing import print_rows
 from cyme.cli.rows import as_row, as_rows
 from cyme.client.errors import NotFound
-from cyme.models.releases import PLATFORM_ADVICE
 from cyme.models.status import ChangeState
 from cyme.text.words import counted, first_few
 
@@ -86,6 +85,8 @@ def check_outcome(session: Session, release: Row) -> None:
 
 def await_verdict(session: Session, name: str, *, strict: bool, timeout_s: float) -> Exit:
     """Wait for the verdict on a release of attached workers, and show it."""
+    from cyme.models.releases import PLATFORM_ADVICE  # noqa: PLC0415 - slow to import
+
     history = session.client.apps.of(session.need_app()).releases
     answer: Row = {}
 

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 from cyme.cli.rows import as_rows
 from cyme.cli.text.tables import Row
 from cyme.client.errors import ClientError, NotFound, NotSupported
-from cyme.models.unmanaged_workers import Announcement, ignoring_limits
 from cyme.text.words import does
 
 if TYPE_CHECKING:
@@ -35,6 +34,8 @@ def warn_of_pause(session: Session, app: str, queue: str) -> None:
 
 def warn_of_limit(session: Session, app: str, shown: str) -> None:
     """Name the workers that ignore a limit, unless the branch's warning has ``shown`` them."""
+    from cyme.models.unmanaged_workers import Announcement, ignoring_limits  # noqa: PLC0415 - heavy
+
     workers = {
         row["node"]: Announcement(
             row.get("announced_app", ""), additions=frozenset(row.get("additions", ()))

@@ -66,7 +66,7 @@ def test_only_processes_of_the_worker_are_read_whatever_it_claims(town, monkeypa
     assert stack(town).pid == 70
     with pytest.raises(NotFound):
         stack(town, uuid="b")
-    monkeypatch.setattr(town["b1"].service.running_tasks, "_instance_of", lambda uuid: "w1")
+    monkeypatch.setattr(town["b1"].service.running_tasks, "_runner_of", lambda uuid: "w1")
     with pytest.raises(Conflict, match="any more"):
         stack(town, uuid="b")
     for house in town:
@@ -86,5 +86,5 @@ def test_an_instance_may_be_named_in_place_of_what_it_runs(town):
 def test_a_task_of_a_worker_that_cyme_did_not_start_exists_and_has_no_stack(town, monkeypatch):
     seen = TaskSighting(uuid="b", name="mail", worker="celery@pod", state="STARTED", at=1.0)
     monkeypatch.setattr(TaskReports, "find", lambda *_: seen)
-    with pytest.raises(Conflict, match="celery@pod, which Cyme did not start"):
+    with pytest.raises(Conflict, match="celery@pod, which Cyme does not know as an attached"):
         stack(town, uuid="b")
