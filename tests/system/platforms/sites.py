@@ -15,7 +15,7 @@ from tests.waiting import eventually
 
 EXAMPLES = ROOT / "docs/containers"
 SLOW_S = 300
-#: The example's schedule gets this period, which is longer than a restart of ``cyme watch``.
+#: The example's schedule gets this period.
 PERIOD_S = 30
 
 _PODMAN = """

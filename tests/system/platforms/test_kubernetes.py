@@ -17,6 +17,7 @@ from urllib.parse import urlsplit
 import pytest
 import yaml
 
+from cyme.testing.days import Span
 from tests.system.marks import RABBITMQ, REDIS
 from tests.system.platforms.kubernetes import WATCH, WORKERS, Kubernetes, needs_kubernetes
 from tests.system.platforms.sites import EXAMPLES, PERIOD_S, SLOW_S
@@ -42,7 +43,7 @@ class Day:
     def __init__(self, cluster):
         self.cluster, self.site, self.ledger = cluster, cluster.site, cluster.site.ledger
         self.release, self.wrong = "v1", []
-        self.killed_at, self.cut_pods = {}, set()
+        self.killed_at, self.cut_pods, self.unwatched = {}, set(), []
         #: Each is a word that a true alert contains, and the period of its cause.
         self.causes = []
         self._token = cluster.cyme("token", "create", "keda", "--role", "viewer").stdout.strip()
@@ -102,13 +103,16 @@ class Day:
         self.expect(not pod.exit_codes, f"{text}, with {len(pod.exit_codes)} restarts")
         self.cluster.settle(3, self.release)
 
-    def restart_watch(self):
+    def restart_watch(self, *, kills=False):
+        began = time.time()
+        if kills:
+            assert self.cluster.watch().signal("KILL")
         self.cluster.kubectl("delete", "pod", WATCH)
         self.cluster.until(self.cluster.watch)
+        self.unwatched.append(Span(began, time.time()))
 
     def kill_watch(self):
-        assert self.cluster.watch().signal("KILL")
-        self.restart_watch()
+        self.restart_watch(kills=True)
 
     def ship_broken_image(self):
         good = self.cluster.pods()
@@ -162,7 +166,14 @@ class Day:
 
     def compare_schedule(self):
         dues = sorted(each.due for each in self.ledger.runs(task="shop.report") if each.end)
-        gaps = Counter(round(later - due) for due, later in pairwise(dues))
+        gaps = Counter()
+        for due, later in pairwise(dues):
+            gap_s = round(later - due)
+            is_unwatched = any(due + PERIOD_S in it and later in it for it in self.unwatched)
+            if gap_s > PERIOD_S and is_unwatched:  # the rule 'missed = once'
+                show(f"one run replaced {gap_s // PERIOD_S} that were due while no watch ran")
+            else:
+                gaps[gap_s] += 1
         is_current = time.time() - dues[-1] < 2 * PERIOD_S
         self.expect(set(gaps) == {PERIOD_S} and is_current, f"gaps of the periodic runs: {gaps}")
 
