@@ -258,8 +258,10 @@ class Mailbox:
         if self._list is None:
             self.connection.drain_events(timeout=timeout_s)
             return
-        missing = sum(len(each.nodes) - len(each.answers) for each in commands)
-        expects_many = missing > 1 or any(each.collects_all for each in commands)
+        # A single worker replies one by one, so a read of several replies would find nothing.
+        expects_many = any(
+            it.collects_all or len(it.nodes) - len(it.answers) > 1 for it in commands
+        )
         self._list.read(timeout_s, left_s, expects_many=expects_many)
 
     def _on_blocked(self, _reason: str) -> None:

@@ -91,7 +91,7 @@ _JOBS = {_REQUEST: "_apply_result", "celery.concurrency.base": "_pool", "billiar
 
 #: In the order in which they see a message, and in which a task passes their gates.
 ALL = (
-    Addition("probes", probes.install, (_ON_MESSAGE, {_REDIS: "_size conn_or_acquire"})),
+    Addition("probes", probes.install, (_ON_MESSAGE, {_REDIS: "_q_for_pri"})),
     Addition("control", control.install, ({"kombu.pidbox": "_publish_reply"},)),
     Addition(
         "local-channel",

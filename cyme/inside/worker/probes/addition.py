@@ -14,7 +14,7 @@ from celery.worker import state
 from cyme.inside.strategies import has_own_strategy
 from cyme.inside.worker.gate import Gate
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.probes.broker_checks import count_waiting, shared_queues
+from cyme.inside.worker.probes.broker_checks import has_waiting, shared_queues
 from cyme.inside.worker.probes.evidence import (
     Evidence,
     Observation,
@@ -193,7 +193,7 @@ class Monitor(Gate):
         if is_stalled and time.monotonic() - self._found_empty_at < IDLE_CHECK_PERIOD_S:
             return False
         try:
-            waiting = count_waiting(app, shared_queues(self._queues()) if is_stalled else ())
+            waiting = has_waiting(app, shared_queues(self._queues()) if is_stalled else ())
         except Exception as exc:  # noqa: BLE001 - each transport has its own errors
             logger.debug("Cyme: the broker does not answer a check: %s", type(exc).__name__)
             return False

@@ -19,18 +19,18 @@ def shared_queues(queues: Iterable[Any]) -> list[str]:
     ]
 
 
-def count_waiting(app: Any, queues: Sequence[str]) -> int | None:
-    """Return how many messages wait in some queues; None if this kind of broker is not checked.
+def has_waiting(app: Any, queues: Sequence[str]) -> bool | None:
+    """Return whether messages wait in some queues; None if this kind of broker is not checked.
 
     It raises unless the broker also takes a write, because a full one blocks only those who write.
     Empty queues already explain an idle worker, so they need no write.
     """
     connection = app.connection_for_read(connect_timeout=CHECK_TIMEOUT_S, heartbeat=0)
-    count = {"amqp": _on_amqp, "redis": _on_redis}.get(connection.get_transport_cls().driver_type)
-    return None if count is None else count(connection, queues)
+    check = {"amqp": _on_amqp, "redis": _on_redis}.get(connection.get_transport_cls().driver_type)
+    return None if check is None else check(connection, queues)
 
 
-def _on_amqp(connection: Any, queues: Sequence[str]) -> int:
+def _on_amqp(connection: Any, queues: Sequence[str]) -> bool:
     client = connection.connect()
     try:
         client.sock.settimeout(CHECK_TIMEOUT_S)
@@ -41,17 +41,22 @@ def _on_amqp(connection: Any, queues: Sequence[str]) -> int:
         client.close()
     finally:
         client.collect()  # after a timeout, an orderly close would wait again
-    return int(waiting)
+    return bool(waiting)
 
 
-def _on_redis(connection: Any, queues: Sequence[str]) -> int:
+def _on_redis(connection: Any, queues: Sequence[str]) -> bool:
+    from redis import Redis  # noqa: PLC0415 - a worker on RabbitMQ may lack it
+
     timeouts = dict.fromkeys(("socket_timeout", "socket_connect_timeout"), CHECK_TIMEOUT_S)
     connection.transport_options.update(timeouts)
     with connection:
         connection.connect()
         channel = connection.default_channel
-        waiting = sum(map(channel._size, queues))  # noqa: SLF001 - declaring an empty list fails
+        # Kombu's own client adds the prefix to some commands only.
+        client: Any = Redis(connection_pool=channel.client.connection_pool)
+        prefix, steps = channel.global_keyprefix or "", channel.priority_steps
+        lists = [prefix + channel._q_for_pri(it, step) for it in queues for step in steps]  # noqa: SLF001
+        waiting = client.exists(*lists) if lists else 0
         if waiting or not queues:
-            with channel.conn_or_acquire() as client:
-                client.delete(_UNUSED_NAME)
-        return int(waiting)
+            client.delete(prefix + _UNUSED_NAME)
+        return bool(waiting)
