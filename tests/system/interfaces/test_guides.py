@@ -336,7 +336,7 @@ def test_cancel(shop):
 def test_slow_tasks(desk):
     exports = "for _ in {1..10}; do cyme send shop shop.export --wait; done"
     start_shop(desk)
-    desk.run(f"cyme send shop shop.resize; {exports}")
+    desk.run(f"{exports.replace('export', 'resize')}; {exports}")  # KEEPS needs several runs
     desk.run("cyme deploy shop env.FAULTY=1 --watch 1")
     desk.run(exports)
     # The column CHANGE needs the runs of the day before.
