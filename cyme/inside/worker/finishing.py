@@ -91,14 +91,30 @@ class _ReconnectingProducer:
         self._app = app
         self._producer: Any = None
         self._used_at = -CONNECTION_IDLE_S_MAX
+        self._paused_until = 0.0
 
     def publish(self, body: Any, **options: Any) -> None:
         producer, self._producer = self._producer, None
         if producer is None or time.monotonic() - self._used_at > CONNECTION_IDLE_S_MAX:
             if producer is not None:
                 producer.connection.collect()
-            connection = self._app.connection_for_read(connect_timeout=CONNECT_TIMEOUT_S)
-            connection.ensure_connection(max_retries=1, interval_start=0, interval_step=0)
-            producer = connection.Producer(auto_declare=False)
+            producer = self._connect().Producer(auto_declare=False)
         producer.publish(body, **options)
         self._producer, self._used_at = producer, time.monotonic()
+
+    def _connect(self) -> Any:
+        began_at = time.monotonic()
+        if began_at < self._paused_until:
+            raise ConnectionError("the broker did not answer a moment ago")
+        connection = self._app.connection_for_read(connect_timeout=CONNECT_TIMEOUT_S)
+        if connection.get_transport_cls().driver_type == "redis":  # it ignores that timeout
+            timeouts = ("socket_timeout", "socket_connect_timeout")
+            connection.transport_options.update(dict.fromkeys(timeouts, CONNECT_TIMEOUT_S))
+        try:
+            connection.ensure_connection(max_retries=1, interval_start=0, interval_step=0)
+        except Exception:
+            # Each waiting event would take as long again, while the tasks' ends wait behind it.
+            now = time.monotonic()
+            self._paused_until = now + (now - began_at)
+            raise
+        return connection

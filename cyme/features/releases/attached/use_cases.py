@@ -43,7 +43,7 @@ class Verdicts(UseCases):
                 break
             gevent.sleep(min(VERDICT_POLL_S, left_s))
         if release is None:
-            return Judgement(Verdict.ABSENT, self._why_absent(app))
+            return Judgement(Verdict.ABSENT, self._why_absent(app, label))
         verdict, reason = verdict_of(release), release.waits_for or release.reason
         if is_strict and release.doubts and verdict is Verdict.GOOD:
             verdict = Verdict.FAILED
@@ -52,12 +52,14 @@ class Verdicts(UseCases):
             verdict, reason, release.number, release.doubts or (), release.unseen or ()
         )
 
-    def _why_absent(self, app: str) -> str:
+    def _why_absent(self, app: str, label: str) -> str:
         if self._records.instances_of(app):
             return f"Cyme runs workers of {app} itself, so 'cyme deploy' judges its releases"
         if not self._unmanaged_workers.is_watched_app(app):
             return f"no worker has announced it, and this branch does not watch {app}"
         running = [each for each in self._attached_facts.workers(app) if each.runs]
+        if any(each.label == label for each in running):
+            return "a worker has announced it, but Cyme has not begun its trial"
         notes = ["no worker has announced it"]
         if labels := named(each.label for each in running if each.label):
             notes.append(f"the workers run {labels}")
