@@ -12,7 +12,7 @@ import { relative, resolve } from "node:path";
 const ts = createRequire(resolve(process.argv[2], "package.json"))("typescript");
 
 /** Elements and widgets have these fields too, and the page gives them no types. */
-const OF_ELEMENTS = new Set(["children", "hidden", "node", "open", "target", "title", "value"]);
+const OF_ELEMENTS = new Set(["children", "hidden", "label", "node", "open", "target", "title", "value"]);
 
 /** These are never replies: a caught error, and the data attributes of an element. */
 const OTHER_OBJECTS = /^error\b|\.dataset$/;
