@@ -42,7 +42,7 @@ MODULES = sorted({*(ROOT / "cyme").rglob("*.py")} - READERS)
 
 #: Flags of other programs, and those of cyme-branch that are no settings.
 FOREIGN_FLAGS = {
-    *("--init", "--time"),  # of docker
+    *("--build-arg", "--init", "--push", "--tag", "--target", "--time"),  # of docker
     *("--check", "--fix"),  # of the tools that check the page
     *("--program", "--fork-server"),  # of cyme/tasks/bin/celery
     *("--releases", "--seeds"),  # of the simulator
@@ -51,7 +51,9 @@ FOREIGN_FLAGS = {
     *("--property", "--sync", "--unit", "--value"),  # of systemctl and journalctl
     *("--path", "--venv"),  # of Poetry and Pipenv
     *("--app-of-command", "--pool-start-method"),  # of Cyme's programs, and of Celery
-    *("--recursive", "--short"),  # of git
+    *("--chmod", "--eol", "--recursive", "--short", "--stage"),  # of git
+    *("--install", "--no-install-recommends"),  # of wsl and apt
+    *("--platform", "--python-platform", "--python-version"),  # of micromamba and uv
     *("--no-dev", "--no-root", "--no-update", "--only", "--package", "--prod"),  # of installers
     *("--exclude-queues", "--scheduler"),  # of celery worker
     "--now",  # of systemctl
@@ -132,7 +134,7 @@ def test_nothing_names_a_flag_that_there_is_not():
         for flag in re.findall(r"(?<![\w-])--[a-z][a-z-]+", path.read_text())
         if flag not in known | FOREIGN_FLAGS
     }
-    assert not unknown
+    assert not unknown, str(unknown)
 
 
 def _options_of(command):
