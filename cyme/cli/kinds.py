@@ -219,11 +219,11 @@ WORKFLOWS = ResourceKind("workflows", "workflow", ("wf",), "uuid", (
 RELEASES = ResourceKind("releases", "release", ("rel", "r"), "number", (
     column("app", flexible=True),
     number("number"),
-    Column("NAME", lambda row: row.get("label") or "", flexible=True),
     state(),
-    Column("VERDICT", lambda row: row.get("verdict") or ""),
     column("by"),
     age("created_at"),
+    Column("NAME", lambda row: row.get("label") or "", flexible=True),
+    Column("VERDICT", lambda row: row.get("verdict") or ""),
     Column("CODE", lambda row: row.get("code_state") or ""),
     Column("CHANGES", cells.release_changes, flexible=True, folds=True),
     column("kind", wide=True),
