@@ -161,6 +161,15 @@ def pytest_runtest_call(item):
         signal.setitimer(signal.ITIMER_PROF, 0)
 
 
+@pytest.hookimpl(tryfirst=True)
+def pytest_sessionfinish():
+    """Let pytest remove the directories of earlier runs without running out of descriptors.
+
+    gevent's ``os.close`` waits for the next pass of its loop, which makes none during the removal.
+    """
+    os.close = monkey.get_original("os", "close")
+
+
 def pytest_terminal_summary(terminalreporter, config):
     """Write what the summary of ``bin/test`` shows."""
     path = config.getoption("outcomes")

@@ -100,7 +100,7 @@ def writes_with_a_fresh_stamp(app, spec, writer):
         (steps, "_with_spec", writes_with_a_fresh_stamp, "the last request wins"),
         (merging, "_progress", takes_the_last_record, "a release only moves forward"),
         (rollout, "next_step", never_ends, "everything settles"),
-        (rollout._Rollout, "_untried", lambda _: [], "broken code stays with the trial"),
+        (rollout.Rollout, "_untried", lambda _: [], "broken code stays with the trial"),
         (code, "difference", lambda *_: "", "a deploy names one code"),
     ],
 )
