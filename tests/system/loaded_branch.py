@@ -13,6 +13,7 @@ monkey.patch_all()
 
 import json
 import os
+import select
 import sys
 
 from cyme import timers
@@ -29,13 +30,16 @@ import cyme.branch.serve  # noqa: F401 - this is what takes the time
 Socket = monkey.get_original("socket", "socket")
 fork = monkey.get_original("os", "fork")
 wait = monkey.get_original("os", "waitpid")
-wait_for_any = monkey.get_original("select", "select")
+Poll = monkey.get_original("select", "poll")
 
 
 def serve(listener):
     """Make copies, and return in each of them the arguments of the branch that it is to be."""
+    inputs = Poll()  # the listener's descriptor may be too high for select()
+    for each in (listener, sys.stdin):
+        inputs.register(each, select.POLLIN)
     # SIGCHLD is not ignored, or the system would count the processor time of no branch.
-    while sys.stdin not in wait_for_any([listener, sys.stdin], [], [])[0]:
+    while sys.stdin.fileno() not in dict(inputs.poll()):
         connection, _ = listener.accept()
         if fork() == 0:
             listener.close()
