@@ -1,26 +1,14 @@
-"""An addition is installed whole or not at all, and a worker runs its tasks without it."""
+"""A worker runs its tasks without an addition that its Celery does not allow."""
 
-import ast
 import re
 import subprocess
 import sys
-from importlib.util import find_spec
-from pathlib import Path
-from types import SimpleNamespace
 
-import celery
 import pytest
-from celery.worker.control import Panel
-from celery.worker.request import Request
 
-from cyme.inside import worker as package
 from cyme.inside.worker import additions
-from cyme.inside.worker.additions import ALL, MARKER, Addition, lack_of, needed_names
+from cyme.inside.worker.additions import ALL, needed_names
 from cyme.worker_protocol.additions import (
-    ADDITIONS,
-    DISABLED,
-    DISABLED_KEY,
-    DISABLED_VARIABLE,
     MISSING_KEY,
 )
 from tests.brokers.tasks.ground import CHECKOUT, Worker, celery_app, queue, running, unique
@@ -29,11 +17,6 @@ from tests.system.marks import rare
 from tests.waiting import eventually
 
 NEEDED = sorted({name for each in ALL for _, name in needed_names(each)})
-PRIVATE = re.compile(r"_[a-z]\w*[a-z]")
-#: Those of named tuples are documented. A formatter without ``_fmt`` only costs a note of its line.
-OF_PYTHON = {"_asdict", "_fields", "_replace", "_fmt", "_current_frames"}
-#: Kombu itself does not work without this name of redis-py.
-OF_REDIS = {"_sock"}
 
 APPLICATION = """
 import time
@@ -50,109 +33,6 @@ def note(word):
 def fail():
     raise ValueError
 """
-
-
-def tree_of(module):
-    return ast.parse(Path(find_spec(module).origin).read_text())
-
-
-def modules_of(module, found):
-    """Add a module, and those of Cyme that it imports; every addition imports ``hooks``."""
-    if module not in found and not module.endswith(".hooks"):
-        found.add(module)
-        for node in ast.walk(tree_of(module)):
-            if isinstance(node, ast.ImportFrom) and node.module.startswith("cyme."):
-                modules_of(node.module, found)
-    return found
-
-
-def foreign_private_names(tree):
-    """Return the private names that code reads or writes on other objects than its own."""
-    names = set()
-    for node in ast.walk(tree):
-        match node:
-            case ast.Attribute(value=ast.Name(id="self")):
-                pass
-            case ast.Attribute(attr=name) | ast.Constant(value=str(name)):
-                names.add(name)
-    return set(filter(PRIVATE.fullmatch, names)) - OF_PYTHON - OF_REDIS
-
-
-def test_the_branch_knows_the_name_of_every_addition():
-    assert sorted(each.name for each in ALL) == sorted(ADDITIONS)
-
-
-def test_the_installed_celery_has_all_that_they_need():
-    assert {each.name: lack_of(each) for each in ALL if lack_of(each)} == {}
-
-
-def test_every_private_name_of_a_module_is_listed_by_an_addition_that_imports_it():
-    listed = {}
-    for addition in ALL:
-        for module in modules_of(addition.install.__module__, set()):
-            listed.setdefault(module, set()).update(name for _, name in needed_names(addition))
-    unlisted = {
-        module: foreign_private_names(tree_of(module)) - its for module, its in listed.items()
-    }
-    assert {module: names for module, names in unlisted.items() if names} == {}
-
-
-def test_only_the_hooks_assign_to_the_classes_and_modules_of_celery():
-    faults = []
-    for path in Path(package.__file__).parent.rglob("*.py"):
-        nodes = list(ast.walk(ast.parse(path.read_text())))
-        foreign = {
-            each.asname or each.name
-            for node in nodes
-            if isinstance(node, ast.ImportFrom) and not node.module.startswith("cyme")
-            for each in node.names
-        }
-        targets = [each for each in nodes if isinstance(getattr(each, "ctx", None), ast.Store)]
-        calls = [each for each in nodes if isinstance(each, ast.Call)]
-        for text in map(ast.unparse, (*targets, *calls)) if path.name != "hooks.py" else ():
-            owner = re.match(r"(\w+)\.[\w.]+$|(?:vars|setattr)\((\w+)", text)
-            if owner and (owner[1] or owner[2]) in foreign:
-                faults.append(f"{path.name}: {text}")
-    assert faults == []
-
-
-def missing_after_start(monkeypatch, *added):
-    """Install some additions, and return the worker and its report."""
-    monkeypatch.setenv(MARKER, "1")
-    monkeypatch.setattr(additions, "ALL", added)
-    worker = SimpleNamespace(app=celery.Celery(set_as_current=False), consumer_cls=object)
-    additions.on_worker_init(worker)
-    (report,) = worker.app.steps["worker"]
-    return worker, report(worker).info(worker)[MISSING_KEY]
-
-
-def test_an_addition_that_fails_halfway_changes_nothing(monkeypatch):
-    def install(hooks):
-        hooks.add_command("cyme_half", print)
-        hooks.on_message(print)
-        hooks.wrap(Request, "reject", print)
-        hooks.wrap(Request, "renamed", print)
-
-    before = dict(vars(Request))
-    worker, missing = missing_after_start(monkeypatch, Addition("cancel", install))
-    assert "has no attribute 'renamed'" in missing["cancel"]
-    assert (vars(Request), worker.consumer_cls) == (before, object)
-    assert "cyme_half" not in Panel.data
-
-
-def test_a_disabled_addition_is_left_out_and_the_next_is_installed(monkeypatch):
-    monkeypatch.setenv(DISABLED_VARIABLE, "cancel,stacks")
-    installed = []
-    added = [
-        Addition(name, lambda _, name=name: installed.append(name)) for name in ("cancel", "limits")
-    ]
-    worker, missing = missing_after_start(monkeypatch, *added)
-    (report,) = worker.app.steps["worker"]
-    assert (missing, report(worker).info(worker)[DISABLED_KEY]) == (
-        {"cancel": DISABLED},
-        ["cancel"],
-    )
-    assert installed == ["limits"]
 
 
 @pytest.mark.slow

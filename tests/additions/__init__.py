@@ -1,0 +1,1 @@
+"""The additions of ``cyme.inside.worker``, without a process or a server."""
