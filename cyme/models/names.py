@@ -7,6 +7,7 @@ is used.
 from __future__ import annotations
 
 import re
+import zlib
 
 from cyme.errors import InvalidRequest
 
@@ -90,3 +91,14 @@ def stand_in_name(model: str) -> str:
 def is_stand_in(name: str, queues: tuple[str, ...]) -> bool:
     """Return whether a release created an instance. It consumes only from its direct queue."""
     return name.endswith(_STAND_IN) and queues == (direct_queue(name),)
+
+
+def as_name(text: str) -> str:
+    """Return a valid name as it is, and for any other text a valid name that resembles it.
+
+    Other branches refuse a whole record if one of its lists of instances has an invalid name.
+    """
+    if _NAME.match(text) and len(text) <= NAME_CHARS_MAX:
+        return text
+    words = re.findall(r"\w+", text[: NAME_CHARS_MAX // 2], re.ASCII)
+    return "-".join([*words, f"{zlib.crc32(ascii(text).encode()):08x}"])

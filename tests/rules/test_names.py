@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 from cyme.errors import InvalidRequest
 from cyme.models.names import (
     NAME_CHARS_MAX,
+    as_name,
     check_name,
     direct_queue,
     is_stand_in,
@@ -46,3 +47,9 @@ def test_a_stand_in_has_a_valid_name_and_only_its_direct_queue():
     assert check_name("instance", name).endswith("-trial")
     assert is_stand_in(name, (f"dq.{name}",))
     assert not is_stand_in(name, ())
+
+
+def test_different_texts_become_different_valid_names():
+    texts = ["w1", "w1@pod", "w1 pod", "", "-", "käse", "w" * 200, "w" * 201]
+    made = [check_name("branch", as_name(each)) for each in texts]
+    assert (made[0], len(set(made))) == ("w1", len(texts))

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from cyme.features.releases.rules.fleet import CodeCheck, Fleet, GateRun
+from cyme.models.names import as_name
 from cyme.models.records import BranchId, Release, ReleaseKind
 from cyme.models.releases import (
     COMPARISON,
@@ -54,7 +55,7 @@ class Faults:
         release = self.release
         is_deploy = release.kind is ReleaseKind.DEPLOY
         # Any worker may be killed once. Its branch forgets that after a minute, the release never.
-        earlier_failures = worker.instance in (release.recovered or ())
+        earlier_failures = as_name(worker.instance) in (release.recovered or ())
         if worker.failures + earlier_failures >= FAILURES_FATAL:
             return f"failed on {worker.instance}: {worker.trouble}"
         if worker.silent_s and worker.silent_s > self._silence_max_s(worker):

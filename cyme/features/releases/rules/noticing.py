@@ -15,6 +15,7 @@ from collections.abc import Container, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
+from cyme.models.names import as_name
 from cyme.models.records import Release, ReleaseKind, ReleaseState
 from cyme.models.releases import OPEN, labelled
 from cyme.monitoring.performance.worker_releases import rejected
@@ -95,7 +96,8 @@ def _needs_trial(
 
 
 def _of(blank: Release, worker: AttachedWorker) -> Release:
-    return replace(blank, label=worker.label, created_at=worker.began_at, tried=(worker.node,))
+    tried = (as_name(worker.node),)
+    return replace(blank, label=worker.label, created_at=worker.began_at, tried=tried)
 
 
 def _first(blank: Release, worker: AttachedWorker) -> Release:

@@ -41,7 +41,7 @@ from cyme.features.releases.rules.changes import ON_PURPOSE
 from cyme.features.releases.rules.faults import Faults
 from cyme.features.releases.rules.fleet import Fleet, GateRun
 from cyme.features.releases.rules.report import NAMED_MAX, named
-from cyme.models.names import is_stand_in
+from cyme.models.names import as_name, is_stand_in
 from cyme.models.records import BranchId, Instance, Release, ReleaseKind, ReleaseState
 from cyme.models.releases import (
     COMPARISON,
@@ -233,9 +233,10 @@ class Rollout:
         release = self.release
         failed, recovered = release.failed_once or (), release.recovered or ()
         for worker in self.admitted if self.is_deploy else ():
-            name = worker.instance
+            name = as_name(worker.instance)  # it may describe a group of attached workers
             if worker.failures and name not in failed and len(failed) < TRIAL_MAX:
-                doubts = (*(release.doubts or ()), f"{name} failed once: {worker.trouble}")
+                doubt = f"{worker.instance} failed once: {worker.trouble}"
+                doubts = (*(release.doubts or ()), doubt)
                 return replace(release, failed_once=(*failed, name), doubts=doubts[:DOUBTS_MAX])
             runs_well = worker.is_current and not worker.failures
             if runs_well and name in failed and name not in recovered:
