@@ -147,3 +147,28 @@ def test_a_journal_that_missed_a_change_is_empty_until_it_is_whole_again(ground,
         assert ground.recorded() == []
     ground.taken.journal.tend()
     assert [each.receipt for each in ground.recorded()] == ["r2"]
+
+
+@pytest.mark.parametrize(
+    ("read_at", "recorded"),
+    [(5, {"a": 65, "b": 65}), (70, {"a": 80, "b": 80}), (90, {"a": 150})],
+)
+def test_an_answer_that_lay_unread_loses_its_expired_messages(
+    ground, monkeypatch, read_at, recorded
+):
+    """The queue hides a message for 60 s, and SQS answers the poll within 20 s."""
+    monkeypatch.setattr(sqs_visibility, "numbers_of", lambda *_: {"VisibilityTimeout": 60})
+    channel = Mock(wait_time_seconds=20, _active_queues=["q"], _noack_queues=[])
+    worker, kombu = Mock(**{"consumer.task_consumer.channel": channel}), Mock()
+    receiving = sqs_visibility._Receiving(worker, ground.taken, Mock())
+
+    def poll(queue):
+        return receiving.on_poll(lambda *_: channel.wait_time_seconds, channel, queue)
+
+    assert poll("q") == 20
+    ground.now, ground.refused = read_at, {"a": sqs_visibility.TRY_AGAIN, "b": "MessageNotInflight"}
+    messages = [{"ReceiptHandle": each, "MessageId": each} for each in "ab"]
+    receiving.on_answer(kombu, channel, "url", "q", {"Messages": messages})
+    assert [each["ReceiptHandle"] for each in kombu.call_args.args[-1]["Messages"]] == [*recorded]
+    assert {each.receipt: each.until for each in ground.recorded()} == recorded
+    assert (poll("q"), poll("other")) == (sqs_visibility.BUSY_LONG_POLL_S, 20)

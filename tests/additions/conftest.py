@@ -1,0 +1,41 @@
+import pytest
+from celery import _state, signals
+from celery.worker import state
+from celery.worker.control import Panel
+from celery.worker.request import Request
+from kombu.transport import memory, virtual
+
+from cyme.inside.worker import hooks
+from tests.additions.worker import Clock, Worker
+
+
+@pytest.fixture
+def clock():
+    return Clock()
+
+
+@pytest.fixture
+def worker(monkeypatch):
+    """A worker that has not started. All that it changes in Celery ends with the test."""
+
+    def wrap(owner, name, wrapper, original=hooks._wrap):
+        monkeypatch.setattr(owner, name, getattr(owner, name))
+        original(owner, name, wrapper)
+
+    monkeypatch.setattr(hooks, "_wrap", wrap)
+    monkeypatch.setattr(Request, "send_event", Request.send_event)
+    monkeypatch.setattr(Panel, "data", dict(Panel.data))
+    monkeypatch.setattr(Panel, "meta", dict(Panel.meta))
+    monkeypatch.setattr(memory.Channel, "queues", {})
+    monkeypatch.setattr(memory.Transport, "global_state", virtual.BrokerState())
+    every_signal = [each for each in vars(signals).values() if isinstance(each, signals.Signal)]
+    for signal in every_signal:
+        monkeypatch.setattr(signal, "receivers", [])
+        signal.sender_receivers_cache.clear()
+    worker = Worker()
+    monkeypatch.setattr(_state._tls, "current_app", worker.app)
+    yield worker
+    worker.connection.release()
+    state.reset_state()
+    for signal in every_signal:
+        signal.sender_receivers_cache.clear()

@@ -1,0 +1,107 @@
+"""A stopping worker gives back each task that it has not begun, and no other."""
+
+import json
+from types import SimpleNamespace
+from unittest.mock import MagicMock, Mock, call
+
+import amqp
+import pytest
+
+from cyme.inside.other_user import MARKER
+from cyme.inside.worker import finishing, handover, rabbitmq, taken_messages
+
+
+@pytest.fixture
+def busy(worker, monkeypatch):
+    """One task runs, and another waits for a slot."""
+    monkeypatch.setattr(finishing, "threading", Mock())
+    worker.app.tasks["pay"].acks_late = True
+    worker.start()
+    worker.receive("runs")
+    worker.begin()
+    worker.receive("waits")
+    return worker
+
+
+def test_a_waiting_task_goes_back_to_its_queue(busy):
+    handover.Handover(busy).close(busy)
+    busy.read()
+    assert (busy.queued(), busy.unacknowledged()) == (["waits"], ["runs"])
+    assert busy.waiting[0].acknowledged, "Celery must not settle it again"
+
+
+def test_a_task_on_its_way_to_a_process_stays(busy):
+    discard = Mock()
+    jobs = {to: SimpleNamespace(_write_to=to, discard=discard) for to in ("process", None)}
+    busy.pool._pool = SimpleNamespace(_cache=jobs)
+    busy.waiting[0]._apply_result = lambda: jobs["process"]
+    handover.Handover(busy).close(busy)
+    assert busy.queued() == []
+    assert [each.discard is discard for each in jobs.values()] == [False, True]
+
+
+def test_the_pid_file_goes_after_the_state_and_the_list_of_tasks(busy, tmp_path, monkeypatch):
+    monkeypatch.setenv(MARKER, str(tmp_path))
+    busy.pidlock = busy._persistence = files = Mock()
+    handover.Handover(busy).stop(busy)
+    assert (files.method_calls, busy.pidlock) == ([call.save(), call.release()], None)
+    (report,) = tmp_path.glob("finishing-*.json")
+    assert [each["uuid"] for each in json.loads(report.read_text())["tasks"]] == ["runs"]
+
+
+def test_a_worker_without_a_branch_keeps_its_pid_file(busy):
+    busy.pidlock = lock = Mock()
+    handover.Handover(busy).stop(busy)
+    lock.release.assert_not_called()
+
+
+def test_the_last_events_avoid_an_idle_connection_and_a_silent_broker(busy, clock, monkeypatch):
+    def time_out(**_):
+        clock.sleep(4)
+        raise TimeoutError
+
+    monkeypatch.setattr(finishing, "time", clock)
+    busy.app.connection_for_read = connect = Mock()
+    handover.Handover(busy).stop(busy)
+    for pause_s, connections in ((0, 1), (4, 1), (4, 1), (6, 2)):
+        clock.sleep(pause_s)
+        busy.events.producer.publish("event")
+        assert connect.call_count == connections
+    connect().ensure_connection = time_out
+    for pause_s, error in ((6, TimeoutError), (3, ConnectionError), (2, TimeoutError)):
+        clock.sleep(pause_s)
+        with pytest.raises(error):
+            busy.events.producer.publish("event")
+
+
+def test_a_worn_message_is_acknowledged_only_after_rabbitmq_has_its_copy(monkeypatch):
+    monkeypatch.setattr(rabbitmq, "is_worn", lambda message: message.delivery_tag != "fresh")
+    monkeypatch.setattr(rabbitmq, "copy_of", lambda _, message: message.delivery_tag)
+    app, channel = MagicMock(), Mock(amqp.Channel, connection=True)
+    publish = app.connection_for_read().__enter__().channel().basic_publish_confirm
+    publish.side_effect = [None, OSError]
+    messages = [Mock(channel=channel, delivery_tag=tag) for tag in ("fresh", "copied", "refused")]
+    rabbitmq.give_back(app, [(each, "orders") for each in messages])
+    assert publish.call_args_list[0].args == ("copied", "", "orders")
+    assert [each.ack.called for each in messages] == [False, True, False]
+    returned = [each.args[2] for each in channel.send_method.call_args_list]
+    assert returned == [("fresh", False, True), ("refused", False, True)]
+
+
+def test_a_message_that_redis_has_not_recorded_returns_at_the_next_connect(worker, monkeypatch):
+    failures, append = [ConnectionError], worker.channel.QoS.append
+
+    def fail_once(*arguments):
+        if failures:
+            raise failures.pop()
+        append(*arguments)
+
+    monkeypatch.setattr(worker.channel.QoS, "append", fail_once)
+    worker.channel.connection_errors = (ConnectionError,)
+    worker.start(lambda hooks: taken_messages.install(hooks, type(worker.channel)))
+    with pytest.raises(ConnectionError):
+        worker.receive("t1")
+    assert worker.queued() == []
+    for _ in range(2):
+        worker.consumer.connect().release()
+    assert worker.queued() == ["t1"]

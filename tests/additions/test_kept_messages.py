@@ -1,0 +1,147 @@
+"""A worker keeps the message of a task that has failed for good, or that it cannot run."""
+
+import base64
+import json
+from unittest.mock import Mock
+
+import kombu.transport.redis
+import pytest
+
+from cyme.inside.worker import failed_tasks, refused_messages
+from cyme.worker_protocol import local_channel
+from cyme.worker_protocol.failed_tasks import ROUTE_HEADER
+
+ADDITIONS = failed_tasks.install, refused_messages.install
+
+
+@pytest.fixture
+def kept(tmp_path, monkeypatch):
+    """Return a function that lists the copies in the local channel, each with its body."""
+    monkeypatch.setenv(local_channel.VARIABLE, str(tmp_path))
+    (folder := tmp_path / local_channel.FAILED).mkdir()
+
+    def read():
+        files = (each.read_bytes().split(b"\n", 1) for each in sorted(folder.iterdir()))
+        return [{**json.loads(head), "body": body} for head, body in files]
+
+    return read
+
+
+def run(worker, *args, **options):
+    worker.receive(*args, **options)
+    worker.work()
+
+
+def test_only_a_final_failure_is_kept(worker, kept):
+    worker.start(*ADDITIONS)
+    for outcome in ("succeed", "retry", "reject", "fail"):
+        run(worker, outcome, outcome, priority=3)
+    (copy,) = kept()
+    assert (copy["id"], copy["worker"], copy["queue"]) == ("fail", "w1@box", "celery")
+    assert (copy["exchange"], copy["routing_key"], copy["is_in_chord"]) == ("", "celery", False)
+    assert (copy["properties"]["priority"], json.loads(copy["body"])[0]) == (3, ["fail"])
+
+
+@pytest.mark.parametrize(
+    ("variable", "setting", "count"), [("0", None, 0), ("0", True, 1), ("1", False, 0)]
+)
+def test_the_application_overrides_the_branch(worker, kept, monkeypatch, variable, setting, count):
+    monkeypatch.setenv(failed_tasks.VARIABLE, variable)
+    worker.app.conf[failed_tasks.SETTING] = setting
+    worker.start(*ADDITIONS)
+    run(worker, "t1", "fail")
+    assert len(kept()) == count
+
+
+def test_a_failure_that_celery_reports_twice_is_kept_once(worker, kept):
+    worker.start(*ADDITIONS)
+    worker.receive("t1")
+    for _ in range(2):
+        worker.waiting[0].send_event("task-failed")
+    assert len(kept()) == 1
+
+
+def test_a_message_that_is_too_large_is_not_kept(worker, kept):
+    worker.start(*ADDITIONS)
+    run(worker, "t1", "fail", kwargs={"text": "x" * failed_tasks.SPOOLED_BYTES_MAX})
+    assert (worker.ran, kept()) == (["t1"], [])
+
+
+def test_a_task_that_is_sent_again_sees_its_first_route(worker, kept):
+    worker.start(*ADDITIONS)
+    run(worker, "t1", "fail", headers={ROUTE_HEADER: ["shop", "orders.new"]})
+    (copy,) = kept()
+    assert (copy["exchange"], copy["routing_key"]) == ("shop", "orders.new")
+    assert (copy["queue"], ROUTE_HEADER in copy["headers"]) == ("celery", False)
+
+
+def test_redis_gets_the_message_as_kombu_stores_it(worker, monkeypatch):
+    monkeypatch.setattr(failed_tasks.RedisCopies, "add", add := Mock())
+    worker.events.connection = Mock(**{"transport.driver_type": "redis"})
+    worker.start(*ADDITIONS)
+    for uuid, more in (("fits", -200), ("too large", 0)):
+        run(worker, uuid, "fail", kwargs={"text": "x" * (failed_tasks.MESSAGE_BYTES_MAX + more)})
+    uuid, name, _, data, _ = add.call_args.args[0]
+    assert (uuid, name, json.loads(data)["exchange_type"]) == ("fits", "pay", "direct")
+    assert base64.b64decode(json.loads(data)["message"]["body"]).startswith(b'[["fail"]')
+
+
+def test_a_broker_that_refuses_copies_gets_a_rest(worker, clock, monkeypatch, caplog):
+    copies = Mock(**{"add.side_effect": OSError})
+    monkeypatch.setattr(failed_tasks, "AmqpCopies", lambda: copies)
+    monkeypatch.setattr(failed_tasks, "time", clock)
+    worker.events.connection = Mock(**{"transport.driver_type": "amqp"})
+    worker.start(*ADDITIONS)
+    for uuid in "abc":
+        run(worker, uuid, "fail")
+        clock.sleep(0.6 * failed_tasks.REST_S)
+    assert (copies.connect.call_count, copies.add.call_count) == (1, 2)
+    assert len(worker.events.of("task-failed")) == 3
+    assert caplog.text.count("could not be kept") == 1
+
+
+PAY = {"task": "pay", "id": "t1"}
+
+
+@pytest.mark.parametrize(
+    ("body", "options", "error"),
+    [
+        ([["hush"], {}, {}], {"headers": {**PAY, "task": "gone"}}, "NotRegistered"),
+        ([["hush"], {}], {"headers": PAY}, "not a list of args"),
+        ([["hush"], {}, {}, {}], {"headers": PAY}, "not a list of args"),
+        ({"hush": 1}, {"headers": PAY}, "not a list of args"),
+        ([["hush"], {}, {}], {"headers": {"task": "pay"}}, "lacks the name or the id"),
+        ([["hush"], {}, {}], {"headers": {**PAY, "task": []}}, "lacks the name or the id"),
+        ([["hush"], {}, {}], {"headers": PAY, "serializer": "pickle"}, "ContentDisallowed"),
+        ("{hush", {"headers": PAY, "content_type": "application/json"}, "DecodeError"),
+        ("{hush", {"content_type": "application/json"}, "DecodeError"),
+        ({"hush": 1}, {}, "UnknownMessage"),
+    ],
+)
+def test_a_refused_message_is_kept_and_its_events_lack_its_body(worker, kept, body, options, error):
+    worker.start(*ADDITIONS)
+    worker.receive_raw(body, correlation_id="t1", **options)
+    (copy,), (failed,) = kept(), worker.events.of("task-failed")
+    (received,) = worker.events.of("task-received")
+    assert copy["id"] == received["uuid"] == failed["uuid"] == "t1"
+    assert error in failed["exception"]
+    assert b"hush" in copy["body"]
+    assert "hush" not in repr(worker.events.sent)
+    assert worker.waiting == worker.unacknowledged() == []
+
+
+@pytest.mark.parametrize("headers", [{}, PAY])
+def test_a_message_of_the_first_protocol_runs(worker, headers):
+    worker.start(refused_messages.install)
+    worker.receive_raw({**PAY, "args": [], "kwargs": {}}, headers=headers)
+    assert ([each.id for each in worker.waiting], worker.events.of("task-failed")) == (["t1"], [])
+
+
+@pytest.mark.parametrize("text", ["plain", "{}", '{"properties": {"delivery_info": {}}}'])
+def test_an_item_that_is_no_message_is_kept_under_a_new_id(worker, kept, text):
+    worker.start(*ADDITIONS)
+    worker.connection.transport._deliver(kombu.transport.redis.loads(text), "celery")
+    (copy,), (failed,) = kept(), worker.events.of("task-failed")
+    assert copy["id"] == copy["properties"]["correlation_id"] == failed["uuid"]
+    assert text.encode() in copy["body"]
+    assert "the properties that Kombu adds" in failed["exception"]

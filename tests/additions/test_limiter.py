@@ -1,0 +1,267 @@
+"""A limited task starts only with a permit, and waits without being lost or overtaken."""
+
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import pytest
+from celery.worker import state
+
+from cyme.inside.worker.limits import limiter, lines, permits, turns
+from cyme.worker_protocol.limits.definitions import Limit, Limits
+from cyme.worker_protocol.limits.session import Call, NotParked, Outcome
+
+ONE = Limit("shop", "pay", at_once=1)
+
+
+class Broker:
+    """A ``Session`` with one line.
+
+    Attributes:
+        permits: The keys of the permits in use, by their handles.
+        called: The ids of the tasks that are on their way back from the line.
+        others: The queues of other workers whose tasks wait.
+    """
+
+    def __init__(self, channel):
+        self.channel, self.permits, self.line, self.called = channel, {}, [], set()
+        self.others, self.is_full, self.keep_alive = [], False, Mock()
+
+    def acquire(self, limit, key, spare=None):
+        self.permits.pop(spare, None)
+        has_room = list(self.permits.values()).count(key) < limit.at_once
+        return self.register(limit, key) if has_room else None
+
+    def register(self, _limit, key):
+        self.permits[handle := object()] = key
+        return handle
+
+    def release(self, handle):
+        del self.permits[handle]
+
+    def store(self, waiters):
+        if self.is_full:
+            raise NotParked("OOM")
+        for each in waiters:
+            self.line.insert(0 if each.is_first else len(self.line), each.message._raw)
+        return [True] * len(waiters)
+
+    def survey(self, _limit, _queues):
+        return ["celery"] * bool(self.line) + self.others
+
+    def must_yield(self, _waiter, *, is_full):
+        return bool(self.line)
+
+    def call(self, limit, queue, most, _ended):
+        room = (limit.at_once or 99) - len(self.permits) - len(self.called)
+        count = max(0, min(most, room, len(self.line)))
+        for _ in range(count):
+            self.called.add(self.line[0]["headers"]["id"])
+            self.channel._put(queue, self.line.pop(0))
+        if not self.line:
+            return count, Outcome.EMPTY
+        return count, Outcome.MORE if count < room else Outcome.FULL
+
+    def lacks_deliveries(self, _message):
+        return False
+
+    def restore(self, message):
+        return Call("", message.headers["id"]) if message.headers["id"] in self.called else None
+
+    def end_call(self, _limit, call):
+        self.called.remove(call.id)
+
+
+class Shop:
+    def __init__(self, worker, clock):
+        self.worker, self.clock = worker, clock
+        self.broker, self.limits, self.timers = Broker(worker.channel), Limits(), []
+
+    def call_after(self, seconds, function):
+        self.timers.append((self.clock.now + seconds, function))
+
+    def settle(self):
+        """Run the timers that are due, and begin the tasks that have arrived."""
+        self.worker.begin()
+        while due := [each for each in self.timers if each[0] <= self.clock.now]:
+            self.timers.remove(due[0])
+            due[0][1]()
+            self.worker.read()
+            self.worker.begin()
+
+    def wait(self, seconds):
+        for _ in range(int(4 * seconds)):
+            self.clock.sleep(0.25)
+            self.worker.points.gates[0]._permits._check()  # as its thread does
+            self.settle()
+
+    def receive(self, ids, *args):
+        for uuid in ids:
+            self.worker.receive(uuid, *args)
+            self.settle()
+
+    def finish(self):
+        self.worker.pool.finish()
+        self.settle()
+
+    def places(self):
+        """Return the ids of the tasks that run, and of those in the line."""
+        running = sorted(each.id for each in state.active_requests)
+        return "".join(running), "".join(each["headers"]["id"] for each in self.broker.line)
+
+
+@pytest.fixture
+def shop(worker, clock, monkeypatch):
+    """A worker with two slots, whose app runs one task at a time."""
+    shop = Shop(worker, clock)
+
+    def new_session(_connection):
+        shop.broker.permits.clear()
+        return shop.broker
+
+    for module in (limiter, lines, permits):
+        monkeypatch.setattr(module, "time", clock)
+    for name in ("new_connection", "connect", "drop"):
+        monkeypatch.setattr(permits, name, Mock())
+    monkeypatch.setattr(permits, "session_on", new_session)
+    monkeypatch.setattr(permits.Permits, "start", Mock())
+    monkeypatch.setattr(lines, "random", Mock(uniform=max))
+    monkeypatch.setattr(limiter, "session_class", lambda _: shop.broker)
+    monkeypatch.setattr(limiter, "new_alarm", Mock())
+    monkeypatch.setattr(limiter, "BROKER_KINDS", ["memory"])
+    worker.cyme_rules = SimpleNamespace(limits=shop.limits)
+    worker.timer.call_after = shop.call_after
+    worker.start(limiter.install)
+    shop.limits.replace([ONE])
+    shop.wait(3)
+    return shop
+
+
+def test_waiting_tasks_run_once_in_their_order_and_without_a_pause(shop, worker):
+    shop.receive("abc")
+    assert (shop.places(), worker.unacknowledged()) == (("a", "bc"), [])
+    assert [each["uuid"] for each in worker.events.of(limiter.PARKED_EVENT)] == ["b"]
+    for places in ("b", "c"), ("c", ""), ("", ""):
+        shop.finish()
+        assert shop.places() == places
+    shop.wait(1)
+    assert (worker.ran, worker.queued(), shop.broker.permits) == (list("abc"), [], {})
+
+
+def test_each_value_has_its_own_permits(shop, caplog):
+    shop.limits.replace([ONE._replace(per="outcome")])
+    shop.receive("a", "anna")
+    shop.receive("bc", "bert")
+    assert (shop.places(), "has no argument" in caplog.text) == (("ab", "c"), False)
+
+
+@pytest.mark.parametrize(("run_s", "spares"), [(0.1, 1), (0.3, 0)])
+def test_a_fresh_permit_serves_the_next_task(shop, clock, run_s, spares):
+    shop.receive("a")
+    clock.sleep(run_s)
+    shop.finish()
+    assert len(shop.broker.permits) == spares
+    shop.receive("bc")
+    assert shop.places() == ("b", "c")
+
+
+def test_a_new_limit_counts_the_tasks_that_run_already(shop):
+    shop.limits.replace([])
+    shop.wait(1)
+    shop.receive("a")
+    shop.limits.replace([ONE])
+    shop.receive("b")
+    shop.wait(5)
+    assert (shop.places(), len(shop.broker.permits)) == (("a", "b"), 1)
+
+
+def test_a_changed_limit_counts_a_running_task_once(shop):
+    shop.receive("a", "anna")
+    shop.limits.replace([ONE._replace(per="outcome")])
+    shop.wait(1)
+    shop.receive("b", "anna")
+    assert (shop.places(), len(shop.broker.permits)) == (("a", "b"), 1)
+
+
+def test_a_new_session_grants_nothing_until_the_others_have_counted_their_tasks(shop, caplog):
+    shop.broker.keep_alive.side_effect = ConnectionError
+    shop.wait(0.5)
+    shop.broker.keep_alive.side_effect = None
+    shop.receive("a")
+    shop.wait(permits.NEW_SESSION_DELAY_S - 0.25)
+    assert (shop.places(), caplog.text.count("can count them again")) == (("", "a"), 2)
+    shop.wait(0.5)
+    assert shop.places() == ("a", "")
+
+
+def test_messages_that_cannot_be_parked_stay_and_make_room_for_others(shop, worker, caplog):
+    shop.broker.is_full, qos = True, worker.consumer.qos
+    shop.receive("abc")
+    shop.wait(1)
+    assert (worker.unacknowledged(), qos.method_calls) == (["b", "c"], [])
+    shop.wait(limiter.STUCK_S)
+    shop.broker.is_full = False
+    shop.wait(1)
+    assert (shop.places(), worker.unacknowledged()) == (("a", "bc"), [])
+    qos.increment_eventually.assert_called_once_with(2)
+    qos.decrement_eventually.assert_called_once_with(2)
+    assert caplog.text.count("OOM") == 1
+
+
+def test_a_removed_limit_is_forgotten_only_after_its_line_is_empty(shop, clock):
+    shop.receive("abcd")
+    shop.limits.replace([Limit("shop", "pay")])
+    for places in ("ab", "cd"), ("cd", ""):
+        shop.wait(1)
+        assert (shop.places(), len(shop.limits.read())) == (places, 1)
+        clock.sleep(limiter.RETIRE_S)
+        shop.wait(1)
+        shop.finish()
+    assert shop.limits.read() == {}
+
+
+def test_a_revoked_task_leaves_its_turn_to_the_next(shop):
+    shop.receive("abc")
+    state.revoked.add("b")
+    shop.finish()
+    assert shop.places() == ("c", "")
+
+
+@pytest.mark.parametrize(("idle_s", "within_s"), [(0, 0.5), (20, lines.IDLE_SURVEY_PERIOD_S)])
+def test_a_task_that_another_worker_has_parked_is_found(shop, worker, idle_s, within_s):
+    shop.wait(idle_s)
+    worker.app.send_task("pay", task_id="a", connection=worker.connection)
+    shop.broker.line.append(worker.channel._get("celery"))
+    shop.wait(within_s + 0.25)
+    assert shop.places() == ("a", "")
+
+
+@pytest.mark.parametrize(("exit_code", "line"), [(0, "b"), (None, ""), (False, "")])
+def test_only_a_worker_that_ends_parks_its_last_messages(
+    shop, worker, monkeypatch, exit_code, line
+):
+    shop.receive("a")
+    worker.receive("b")
+    worker.begin()
+    monkeypatch.setattr(state, "should_stop", exit_code)
+    worker.points.gates[0].stop()
+    shop.wait(1)
+    assert (shop.places(), shop.timers) == (("a", line), [])
+
+
+def test_a_task_that_celery_has_forgotten_keeps_its_permit_for_a_while(shop):
+    shop.receive("ab")
+    state.active_requests.clear()
+    shop.wait(limiter.SESSION_TIMEOUT_S)
+    assert shop.places() == ("", "b")
+    shop.wait(3)
+    assert shop.places() == ("b", "")
+
+
+def test_a_worker_stands_back_for_the_tasks_of_other_queues(shop):
+    shop.broker.others = ["mail"]
+    shop.receive("ab")
+    shop.wait(1)
+    shop.finish()
+    assert (shop.places(), shop.broker.permits) == (("", "b"), {})
+    shop.wait(turns.BACK_S)
+    assert shop.places() == ("b", "")

@@ -1,0 +1,121 @@
+"""The prefetch count and the pool follow the upper limit."""
+
+from collections import deque
+from unittest.mock import Mock, call
+
+import pytest
+from celery.worker import state
+from kombu import Queue
+from kombu.common import QoS
+
+from cyme.inside.worker import slots
+from tests.additions.worker import Pool
+
+
+class Processes(Pool):
+    def grow(self, count):
+        self.limit += count
+
+    def shrink(self, _count):
+        """All its processes are busy."""
+
+
+@pytest.fixture
+def worker(worker):
+    """It has two slots, and prefetches four tasks for each."""
+    worker.autoscaler_cls, worker.pool_cls = worker.app.conf.worker_autoscaler, Processes
+    worker.use_eventloop, worker.max_concurrency, worker.soon = True, 2, deque()
+    worker.hub = Mock(call_soon=worker.soon.append)
+    worker._process_task = lambda request: request.execute_using_pool(worker.pool)
+    worker.process_task = lambda it: worker._process_task(it)  # noqa: PLW0108 - it is replaced
+    return worker
+
+
+def start(worker):
+    worker.start(slots.install)
+    worker.consumer.qos = QoS(Mock(), 8)
+    return worker.autoscaler_cls(worker.pool, 2, 1, worker=worker)
+
+
+def submit(worker, ids=""):
+    """Pass tasks to the pool as the event loop does, and return the number that run."""
+    for uuid in ids:
+        worker.receive(uuid)
+        worker.process_task(worker.waiting[-1])
+    while worker.soon:
+        worker.soon.popleft()()
+    return len(worker.pool.jobs)
+
+
+def test_the_prefetch_count_follows_the_limit_and_keeps_the_room_of_countdowns(worker):
+    scaler = start(worker)
+    worker.receive("later", countdown=60)
+    for limit in (5, 1, 3):
+        scaler.update(max=limit)
+        assert (worker.consumer.qos.value, worker.max_concurrency) == (4 * limit + 1, limit)
+
+
+def test_the_pool_grows_for_each_ready_task(worker):
+    scaler = start(worker)
+    scaler.update(max=4)
+    assert (submit(worker, "abc"), worker.pool.limit) == (3, 3)
+    for uuid in "de":
+        worker.receive(uuid)
+    scaler.update(max=9)
+    assert worker.pool.limit == 5
+    worker.pool.on_strategy_job(Mock(ready=lambda: False))
+    assert worker.pool.limit == 6
+
+
+def test_a_lowered_limit_keeps_tasks_out_of_a_busy_pool(worker):
+    start(worker).update(max=1)
+    assert submit(worker, "abcd") == 1
+    worker.waiting[1].acknowledged = True  # a handover has returned it
+    for running in (1, 1, 0):
+        worker.pool.finish()
+        worker.soon.append(worker.hub.call_later.call_args.args[1])
+        assert submit(worker) == running
+    assert (worker.ran, worker.semaphore.release.call_count) == (list("acd"), 1)
+
+
+@pytest.mark.parametrize(("needs_process", "in_pool"), [(True, 2), (False, 3)])
+def test_a_gate_can_ask_for_a_free_process(worker, needs_process, in_pool):
+    start(worker)
+    worker.points.gates.append(Mock(needs_free_process=lambda _: needs_process))
+    assert submit(worker, "abc") == in_pool
+
+
+@pytest.mark.filterwarnings("ignore::celery.exceptions.CPendingDeprecationWarning")
+def test_the_count_rises_again_when_a_task_from_before_a_reconnect_ends(worker):
+    start(worker)
+    submit(worker, "a")
+    worker.consumer.connection = Mock()
+    worker.consumer.on_connection_error_after_connected(ConnectionError())
+    slots.PrefetchCheck(worker.consumer).start(worker.consumer)
+    for count in (4, 8):
+        worker.timer.call_repeatedly.call_args.args[1]()
+        assert worker.consumer.initial_prefetch_count == count
+        state.active_requests.clear()
+
+
+@pytest.mark.parametrize(("kind", "renewed"), [("quorum", [call("orders")]), ("classic", [])])
+def test_a_new_count_renews_the_consumers_of_quorum_queues(worker, kind, renewed):
+    scaler, consumer = start(worker), worker.consumer
+    orders = Queue("orders", queue_arguments={"x-queue-type": kind})
+    consumer.task_consumer = Mock(queues=[orders, Queue("broadcasts", auto_delete=True)])
+    consumer.connection = Mock(**{"transport.driver_type": "amqp"})
+    scaler.update(max=3)
+    consumer.perform_pending_operations()
+    assert consumer.task_consumer.cancel_by_queue.mock_calls == renewed
+
+
+def test_a_pool_of_greenlets_always_has_its_full_size(worker):
+    sizes = Mock()
+    worker.pool_cls = type("Green", (Pool,), {"is_green": True})
+    scaler = start(worker)
+    worker.pool.grow, worker.pool.shrink = sizes.grow, sizes.shrink
+    limits = [scaler.update(max=3), scaler.update(min=2), scaler.update(max=2)]
+    assert (limits, sizes.method_calls) == (
+        [(3, 1), (3, 2), (2, 2)],
+        [call.grow(1), call.shrink(1)],
+    )

@@ -1,0 +1,122 @@
+"""Copies and events reach the broker within their bounds."""
+
+import json
+from unittest.mock import MagicMock, Mock
+
+import pytest
+from amqp.exceptions import ChannelError
+
+from cyme.inside.worker import event_batches
+from cyme.inside.worker.spool import Spool
+from cyme.inside.worker.storage import amqp_copies, redis_copies, unread_events
+from cyme.worker_protocol import local_channel
+from cyme.worker_protocol.failed_tasks import AGE_S_MAX, OVERFLOW_QUEUE, QUEUE
+from cyme.worker_protocol.storage.store import Copy, digest
+
+MIB = 1024 * 1024
+
+
+def test_a_flood_of_one_task_pushes_no_other_out_of_rabbitmq(clock, monkeypatch):
+    monkeypatch.setattr(amqp_copies, "time", clock)
+    connection, copies, queues = Mock(), amqp_copies.AmqpCopies(), []
+    channel = connection.channel()
+    channel.queue_declare.side_effect = [None, ChannelError, None]  # it knows no lazy queues
+    type(channel).basic_publish = lambda *arguments: queues.append(arguments[-1])
+    copies.connect(connection)
+    for name in ("flood", "flood", "flood", "rare"):
+        copies.add(name, bytes(amqp_copies.ALLOWANCE_BYTES // 2))
+    connection.connection.on_blocked("low on memory")
+    copies.add("rare", b"")
+    connection.connection.on_unblocked()
+    clock.sleep(AGE_S_MAX)
+    copies.add("flood", b"")
+    assert queues == [QUEUE, QUEUE, OVERFLOW_QUEUE, QUEUE, QUEUE]
+    declared = channel.queue_declare.call_args.kwargs
+    assert (declared["durable"], declared["auto_delete"]) == (True, False)
+    assert channel.prepare_message.call_args.kwargs["properties"] == {"delivery_mode": 2}
+
+
+def test_a_flood_of_one_task_pushes_no_other_out_of_the_worker(monkeypatch):
+    monkeypatch.setattr(redis_copies, "WAITING_BYTES_MAX", 30)
+    monkeypatch.setattr(redis_copies, "BATCH_BYTES", 20)
+    backlog, ids = redis_copies.Backlog(), ("rare1", "many1", "many2", "many3")
+    assert [backlog.add(Copy(it, it[:4], 0, bytes(10))) for it in ids] == [True, True, True, False]
+    batches = [[uuid for uuid, *_ in backlog.take_batch()] for _ in range(3)]
+    assert batches == [["rare1", "many2"], ["many3"], []]
+
+
+@pytest.mark.parametrize(("earlier_tag", "others"), [("same", ["audit"]), ("other", [])])
+def test_a_copy_outlasts_an_error_and_keeps_earlier_queues(clock, monkeypatch, earlier_tag, others):
+    def entry(queue, tag):
+        return json.dumps(
+            {"queue": queue, "message": {"properties": {"delivery_tag": tag}}}
+        ).encode()
+
+    copy, earlier = Copy("t1", "pay", 0, entry("orders", "same")), entry("audit", earlier_tag)
+    storage, warn = Mock(**{"keep.side_effect": [OSError, [(copy, earlier)], []]}), Mock()
+    monkeypatch.setattr(redis_copies, "time", clock)
+    monkeypatch.setattr(redis_copies.RedisCopies, "_connect", lambda _: storage)
+    copies = redis_copies.RedisCopies(warn)
+    copies.add(copy, Mock())
+    copies.flush(30)
+    ((merged,),) = storage.keep.call_args.args
+    assert (json.loads(merged.entry)["other_queues"], merged.replaces) == (others, digest(earlier))
+    assert (warn.called, storage.client.connection_pool.disconnect.call_count) == (False, 2)
+
+
+@pytest.mark.parametrize(("files_max", "bytes_max"), [(2, 99), (99, 4)])
+def test_a_spool_drops_its_oldest_files(tmp_path, monkeypatch, files_max, bytes_max):
+    monkeypatch.setenv(local_channel.VARIABLE, str(tmp_path))
+    spool, dropped = Spool("", files_max=files_max, bytes_max=bytes_max), []
+    for data in (b"t1", b"t2", b"t3"):
+        spool.add(data)
+        dropped.append(spool.trim())
+    assert (dropped, {it.read_bytes() for it in tmp_path.iterdir()}) == ([0, 0, 1], {b"t2", b"t3"})
+
+
+@pytest.mark.parametrize(
+    ("name", "unread", "growth", "idle_s", "is_closed"),
+    [
+        ("cyme-b1-events", 2 * MIB, 0, 0, True),
+        ("cyme-b1-events", 1, 2 * MIB, 2, True),
+        ("cyme-b1-events", 1, 2 * MIB, 1, False),
+        ("cyme-b1-events", 0, 2 * MIB, 9, False),
+        ("cyme-b1-events", MIB, MIB, 9, False),
+        ("flower", 2 * MIB, 2 * MIB, 9, False),
+    ],
+)
+def test_only_a_branch_that_fills_redis_loses_its_subscription(
+    clock, monkeypatch, name, unread, growth, idle_s, is_closed
+):
+    memory = Mock(used_bytes=9 * MIB, client_bytes=0, budget_bytes=lambda _: 0)
+    client = Mock(client_list=lambda _: [{"id": 7, "name": name, "omem": unread, "idle": idle_s}])
+    monkeypatch.setattr("redis.Redis", lambda **_: client)
+    monkeypatch.setattr(unread_events, "Storage", lambda *_: Mock(memory=lambda: memory))
+    monkeypatch.setattr(unread_events, "time", clock)
+    events = unread_events.UnreadEvents(MagicMock(**{"transport.driver_type": "redis"}))
+    for _ in range(3):  # only the first and the last are a period apart
+        events.on_sent(unread_events.CHECK_EVENTS)
+        memory.used_bytes, memory.client_bytes = 9 * MIB + growth, unread
+        clock.sleep(unread_events.CHECK_PERIOD_S / 2)
+    assert client.client_kill_filter.call_count == is_closed
+
+
+@pytest.mark.parametrize("cause", ["timer", "start", "stop", "pause"])
+def test_a_busy_worker_sends_all_its_events_in_order(worker, clock, monkeypatch, cause):
+    monkeypatch.setattr(event_batches, "time", clock)
+    events, batches = worker.app.events.Dispatcher(worker.connection), []
+    events._publish = lambda batch, *_: batches.append([each["uuid"] for each in batch])
+    consumer = Mock(event_dispatcher=events, hub=None)
+    step = event_batches.EventBatches(consumer)
+    step.start(consumer)
+    for number in range(139):
+        events.send("task-received", uuid=number)
+    clock.sleep(cause == "pause")
+    events.send("task-started" if cause == "start" else "task-failed", uuid=139)
+    (timer,) = consumer.timer.call_after.mock_calls
+    if cause == "timer":
+        timer.args[1]()
+    elif cause == "stop":
+        step.stop(consumer)
+    assert [uuid for each in batches for uuid in each] == list(range(140))
+    assert list(map(len, batches)) == [1] * 29 + [100, 11]

@@ -1,0 +1,110 @@
+"""An attached worker follows the rules at its broker, and keeps them when the broker loses them."""
+
+from collections import defaultdict
+from unittest.mock import Mock
+
+import pytest
+
+from cyme.inside.worker import stored_rules
+from cyme.worker_protocol.additions import RULES_ADDITION
+from cyme.worker_protocol.stored_rules.documents import (
+    CANCELLED_DOCUMENT,
+    limits_document,
+    packed,
+    unpacked,
+)
+
+LIMITS = limits_document("shop")
+LIMIT = {"pay": {"at": 17, "at_once": 2}}
+
+
+class Store:
+    """Each wait performs the next of ``changes``. After the last, the connection breaks."""
+
+    def __init__(self):
+        self.documents, self.changes, self.reads = defaultdict(dict), [], 0
+        self.subscribe, self.notify = Mock(), Mock()
+
+    def version(self, document):
+        return str(self.documents[document])
+
+    def read(self, document):
+        self.reads += 1
+        return self.documents[document]
+
+    def replace(self, document, _earlier, snapshot):
+        self.documents[document] = {"only": snapshot}
+
+    def wait(self, *_):
+        if not self.changes:
+            raise ConnectionError
+        self.changes.pop(0)()
+
+    def is_refusal(self, error):
+        return isinstance(error, PermissionError)
+
+
+@pytest.fixture
+def store(monkeypatch, clock):
+    store = Store()
+    store.replace(LIMITS, (), packed(LIMIT))
+    store.replace(CANCELLED_DOCUMENT, (), packed({"t1": 17}))
+    for name in ("new_connection", "connect", "drop"):
+        monkeypatch.setattr(stored_rules, name, Mock())
+    monkeypatch.setattr(stored_rules, "store_on", lambda _: store)
+    monkeypatch.setattr(stored_rules, "time", clock)
+    monkeypatch.setattr(stored_rules, "CHECK_PAUSE_S_MAX", 0)
+    return store
+
+
+@pytest.fixture
+def rules(store):
+    rules = stored_rules.StoredRules(None, "shop", {})
+    rules._thread = "the test takes its place"
+    rules.limits = Mock()
+    return rules
+
+
+def test_a_broker_that_has_lost_its_data_gets_the_limits_back(rules, store):
+    store.changes = [store.documents.clear]
+    assert rules._follow() == stored_rules.FAILED_PAUSE_S
+    ((limit,),) = rules.limits.replace.call_args.args
+    assert (limit.app, limit.task, limit.at_once) == ("shop", "pay", 2)
+    assert list(unpacked(store.read(LIMITS))) == [LIMIT]
+    assert list(unpacked(store.read(CANCELLED_DOCUMENT))) == [{}]
+    assert (rules.cancelled, rules._faults, store.notify.called) == ({"t1": 17}, {}, False)
+
+
+def test_an_unchanged_document_is_read_seldom_and_never_written(rules, store, clock):
+    store.changes = [lambda: clock.sleep(0.6 * stored_rules.REREAD_PERIOD_S)] * 3
+    store.replace = Mock()
+    rules._follow()
+    assert (store.reads, store.replace.called) == (4, False)
+
+
+def test_a_worker_without_limits_asks_the_others_once(rules, store):
+    store.documents.clear()
+    store.changes = [store.documents.clear]
+    rules._follow()
+    store.notify.assert_called_once()
+
+
+def test_a_refusal_is_a_fault_until_a_read_succeeds(rules, store, clock, caplog):
+    store.subscribe.side_effect = [PermissionError("hush"), PermissionError("hush"), None]
+    assert rules._follow() == rules._follow() == stored_rules.REFUSED_PAUSE_S
+    assert rules._faults == {RULES_ADDITION: "reading cyme.rules.* raised PermissionError"}
+    began = clock.now
+    rules.await_current()
+    assert (clock.now, caplog.text.count("cannot use")) == (began, 1)
+    assert "consumes without" in caplog.text
+    rules._follow()
+    assert rules._faults == {}
+
+
+def test_a_new_worker_waits_longer_for_the_rules_than_one_that_reconnects(rules, clock):
+    for timeout_s in (stored_rules.FIRST_READ_TIMEOUT_S, stored_rules.CATCH_UP_TIMEOUT_S):
+        began = clock.now
+        rules.await_current()
+        assert clock.now - began == pytest.approx(timeout_s, abs=0.1)
+        rules._follow()
+        clock.sleep(1)

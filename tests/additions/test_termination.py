@@ -1,0 +1,63 @@
+"""A termination signals the processes of its task, and no others."""
+
+from signal import SIGKILL, SIGTERM
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import pytest
+
+from cyme.inside.worker import termination
+from cyme.worker_protocol.commands import KILL_AFTER_S
+
+
+@pytest.fixture
+def scene(monkeypatch, clock):
+    """The task in the process 10 has started the process 11, and is being terminated."""
+    living, signals = {pid: SimpleNamespace(pid=pid, started=5) for pid in (10, 11)}, set()
+    request = Mock(id="t1", worker_pid=10, begun_at=clock.now - 3)
+    state = SimpleNamespace(active_requests=[request], reserved_requests=[])
+    system = Mock(process=living.get, descendants=lambda of, since: [living[11]] * (10 in of))
+    monkeypatch.setattr(termination, "os", Mock(kill=lambda *sent: signals.add(sent)))
+    for name, double in {"system": system, "state": state, "time": clock}.items():
+        monkeypatch.setattr(termination, name, double)
+    terminations = termination.Terminations()
+    terminations.begin(Mock(pool=SimpleNamespace(is_green=False, terminate_job=None)), [request])
+    system.start_before.assert_called_with(3)
+    return SimpleNamespace(
+        living=living, signals=signals, request=request, state=state, terminations=terminations
+    )
+
+
+def test_processes_that_ignore_term_are_killed_later(scene, clock):
+    scene.request.terminate.assert_called_once()
+    assert (scene.terminations.outcome()["ending"], scene.signals) == (["t1"], {(11, SIGTERM)})
+    clock.sleep(KILL_AFTER_S + 1)
+    scene.terminations.outcome()
+    assert scene.signals == {(11, SIGTERM), (10, SIGKILL), (11, SIGKILL)}
+    scene.living.clear()
+    assert scene.terminations.outcome() == {"terminated": ["t1"], "ending": [], "with_children": []}
+
+
+def test_a_process_with_another_task_and_a_reused_pid_are_spared(scene, clock):
+    scene.state.active_requests = [Mock(worker_pid=10)]
+    scene.living[11] = SimpleNamespace(pid=11, started=6)
+    clock.sleep(KILL_AFTER_S + 1)
+    assert (scene.terminations.outcome()["terminated"], scene.signals) == (["t1"], {(11, SIGTERM)})
+
+
+def test_a_task_that_succeeds_first_does_not_count_as_terminated(scene, clock):
+    assert scene.terminations.on_success(scene.request, {"runtime": 1.0})
+    clock.sleep(KILL_AFTER_S + 1)
+    assert not any(scene.terminations.outcome().values())
+    assert scene.signals == {(11, SIGTERM)}
+
+
+def test_a_killed_greenlet_is_no_success(scene):
+    class Greenlets:
+        is_green, terminate_job = True, Mock()
+
+    scene.terminations.begin(Mock(pool=Greenlets()), [scene.request])
+    Greenlets.terminate_job.assert_called_once_with(10, SIGTERM)
+    assert scene.terminations.on_success(scene.request, {}) is False
+    scene.request._announce_revoked.assert_called_once_with("terminated", True, SIGTERM, False)
+    assert scene.terminations.on_success(Mock(), {}) is True

@@ -1,0 +1,169 @@
+"""Celery's real consumer and requests on a broker in memory. The test takes each step."""
+
+import threading
+from contextlib import suppress
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import celery
+from celery.concurrency.base import BasePool
+from celery.exceptions import Reject
+from celery.utils.imports import symbol_by_name
+from celery.worker import state
+from celery.worker.control import Panel
+
+from cyme.inside.worker.hooks import Hooks, Points
+
+
+class Clock:
+    """Takes the place of the module ``time``."""
+
+    now = 1000.0
+
+    def monotonic(self):
+        return self.now
+
+    time = monotonic
+
+    def sleep(self, seconds):
+        self.now += seconds
+
+
+class Job(SimpleNamespace):
+    """Celery keeps a weak reference to it."""
+
+
+class Pool(BasePool):
+    """Begins a task at once, as a pool of processes does, and runs its code at ``finish``."""
+
+    uses_semaphore = True
+
+    def on_start(self):
+        self.jobs = []
+
+    def on_apply(self, target, args, kwargs, *, accept_callback, callback, **_):
+        self.jobs.append(job := Job(finish=lambda: callback(target(*args, **kwargs))))
+        accept_callback(None, 1.0)
+        return job
+
+    def finish(self):
+        while self.jobs:
+            self.jobs.pop(0).finish()
+
+
+class Events:
+    enabled = True
+    hostname = "w1@box"
+    groups = None
+
+    def __init__(self, connection):
+        self.connection, self.mutex, self.sent = connection, threading.Lock(), []
+
+    def send(self, kind, **fields):
+        self.sent.append((kind, fields))
+
+    def flush(self):
+        """Each event is sent already."""
+
+    def of(self, kind):
+        return [fields for each, fields in self.sent if each == kind]
+
+
+class Worker:
+    """Its task ``pay`` succeeds, unless the argument is ``fail``, ``retry`` or ``reject``.
+
+    Attributes:
+        waiting: The requests that wait for a slot.
+        ran: The ids of the tasks whose code has run.
+    """
+
+    hostname = "w1@box"
+    state = state
+    pidlock = None
+    max_concurrency = None
+    concurrency = 2
+    prefetch_multiplier = 4
+    autoscaler = None
+    use_eventloop = False
+
+    def __init__(self):
+        self.app = celery.Celery(broker="memory://", backend="disabled", set_as_current=False)
+        self.app.conf.broker_transport_options = {"polling_interval": 0}
+        self.connection = self.app.connection_for_read()
+        self.channel = self.connection.default_channel
+        self.consumer_cls, self.pool_cls = self.app.conf.worker_consumer, Pool
+        self.events, self.semaphore = Events(self.connection), Mock()
+        self.points, self.timer = Points(), Mock()
+        self.waiting, self.ran = [], []
+
+        @self.app.task(name="pay", bind=True, shared=False, lazy=False)
+        def pay(task, outcome="", **_):
+            self.ran.append(task.request.id)
+            if outcome == "retry":
+                raise task.retry(queue="elsewhere", connection=self.connection)
+            if error := {"fail": KeyError, "reject": Reject}.get(outcome):
+                raise error
+
+    def install(self, *installs):
+        for install in installs:
+            hooks = Hooks(self, self.points)
+            install(hooks)
+            hooks.apply()
+
+    def start(self, *installs):
+        self.install(*installs)
+        self.pool = self.pool_cls(self.concurrency, app=self.app)
+        self.pool.start()
+        consumer = self.consumer = symbol_by_name(self.consumer_cls)(
+            self.waiting.append,
+            hostname=self.hostname,
+            pool=self.pool,
+            app=self.app,
+            timer=self.timer,
+            initial_prefetch_count=self.concurrency * self.prefetch_multiplier,
+            prefetch_multiplier=self.prefetch_multiplier,
+            controller=self,
+        )
+        consumer.connection, consumer.event_dispatcher = self.connection, self.events
+        consumer.qos = Mock()
+        consumer.update_strategies()
+        consumer.task_consumer = self.app.amqp.TaskConsumer(
+            self.channel, on_message=consumer.create_task_handler()
+        )
+        consumer.task_consumer.consume()
+        for step in self.app.steps["consumer"]:
+            step(consumer).start(consumer)
+
+    def receive(self, uuid, *args, name="pay", **options):
+        self.app.send_task(name, args, task_id=uuid, connection=self.connection, **options)
+        self.read()
+
+    def receive_raw(self, body, **options):
+        self.connection.Producer().publish(body, routing_key="celery", **options)
+        self.read()
+
+    def read(self):
+        with suppress(TimeoutError):
+            while True:
+                self.connection.drain_events(timeout=0)
+
+    def begin(self):
+        while self.waiting:
+            with suppress(celery.exceptions.TaskRevokedError):
+                self.waiting.pop(0).execute_using_pool(self.pool)
+
+    def work(self):
+        self.begin()
+        self.pool.finish()
+
+    def ask(self, command, **arguments):
+        panel = SimpleNamespace(app=self.app, consumer=self.consumer, hostname=self.hostname)
+        return Panel.data[command](panel, **arguments)
+
+    def unacknowledged(self):
+        self.consumer.perform_pending_operations()
+        messages = self.channel.qos._delivered.values()
+        return [each.headers.get("id") for each in messages if not each.acknowledged]
+
+    def queued(self):
+        return [each["headers"]["id"] for each in self.channel._queue_for("celery").queue]
