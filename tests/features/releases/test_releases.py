@@ -380,3 +380,34 @@ def test_a_branch_that_is_cut_off_passes_no_verdict(town, monkeypatch):
     assert waiting.state is ReleaseState.FIRST
     assert "cut off" in waiting.waits_for
     assert driven(house).state is ReleaseState.DONE
+
+
+def test_a_step_that_a_newer_release_has_overtaken_is_not_written(town):
+    house, meanwhile = town[driver(town)], []
+    house.admin.releases.deploy("shop", {"pool": "threads"}, RolloutOptions())
+
+    def deploy_during_the_step(*call):
+        house.members.answer = town.carry
+        house.admin.releases.deploy("shop", {"pool": "solo"}, RolloutOptions())
+        meanwhile.extend(house.records.releases_of("shop"))
+        return town.carry(*call)
+
+    house.members.answer = deploy_during_the_step
+    writes = house.writes
+    assert driven(house, 1).number == 2
+    assert (list(house.records.releases_of("shop")), house.writes) == (meanwhile, writes + 1)
+
+
+def test_the_reason_and_the_doubts_of_a_step_show_no_secret(town, monkeypatch):
+    def quote_an_error(release, _fleet):
+        error = "KeyError('hush-of-the-app', 'hush-of-w1')"
+        return replace(release, state=ReleaseState.FAILED, reason=error, doubts=(error,))
+
+    monkeypatch.setattr("cyme.features.releases.duty.next_step", quote_an_error)
+    town["b1"].put("w1", env={"API_KEY": "hush-of-w1"})
+    town.gossip()
+    deploy(town, env={"API_KEY": "hush-of-the-app"})
+    house = town[driver(town)]
+    release = driven(house, 1)
+    assert {release.reason, *release.doubts} == {"KeyError('********', '********')"}
+    assert "hush" not in repr(house.journal.recent(99))

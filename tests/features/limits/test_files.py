@@ -1,0 +1,49 @@
+"""The file from which workers read their limits follows the records."""
+
+from unittest.mock import Mock
+
+import pytest
+
+from cyme.features.limits import duty
+from cyme.worker_protocol.limits.definitions import LimitsFile
+from tests.controller.house import House
+from tests.waiting import eventually
+
+
+@pytest.fixture
+def house(tmp_path):
+    house = House(limit_reader=Mock())
+    house.declare(app="blog")
+    house.declare(app="shop")
+    house.admin.limits.put("shop", "pay", {"at_once": 1})
+    (tmp_path / "gone.json").write_text("of a deleted app")
+    files = duty.LimitFiles(tmp_path, house.records)
+    files.start()
+    yield house
+    files.stop(5.0)
+    house.stop()
+
+
+def limits_in(directory):
+    return [each.at_once for each in LimitsFile(directory / "shop.json").read().values()]
+
+
+def test_the_files_are_current_before_any_worker_starts(house, tmp_path):
+    assert sorted(each.name for each in tmp_path.iterdir()) == ["gone.json", "shop.json"]
+    assert (limits_in(tmp_path), (tmp_path / "gone.json").read_text()) == ([1], "[]")
+
+
+def test_a_removed_limit_stays_without_numbers_until_its_app_goes(house, tmp_path):
+    house.admin.limits.delete("shop", "pay")
+    eventually(lambda: limits_in(tmp_path) == [None])
+    house.admin.apps.delete("shop")
+    eventually(lambda: limits_in(tmp_path) == [])
+
+
+def test_a_failed_write_is_repeated(house, tmp_path, monkeypatch):
+    monkeypatch.setattr(duty, "RETRY_S", 0.01)
+    with monkeypatch.context() as patch:
+        patch.setattr(duty, "replace_shared_file", full_disk := Mock(side_effect=OSError))
+        house.admin.limits.put("shop", "pay", {"at_once": 2})
+        eventually(lambda: full_disk.called)
+    eventually(lambda: limits_in(tmp_path) == [2])

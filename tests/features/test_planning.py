@@ -1,0 +1,111 @@
+"""The plan of a deploy names shared queues and faults, and no secret."""
+
+from dataclasses import replace
+from unittest.mock import Mock
+
+import pytest
+from gevent.event import AsyncResult
+
+from cyme.errors import BrokerUnavailable, Conflict, Forbidden, InvalidRequest, WorkerStartFailed
+from cyme.features.planning import use_cases
+from cyme.features.planning.rules import SharedQueues
+from cyme.models.application import Application, Declaration
+from cyme.models.bundles import StepState
+from cyme.models.records import Broker
+from tests.controller.house import BROKER
+
+ORDERS = Declaration(name="orders", exchange="orders", exchange_type="direct", routing_key="orders")
+SHOP = {"celery_app": "shop", "env": {"API_KEY": "hush-hush-hush"}}
+
+
+@pytest.fixture
+def house(house):
+    entries = (("nightly", ""), ("odd", "it has no period"))
+    house.code.there["shop"] = Application(
+        queues=(ORDERS,), consumed=("orders",), beat_entries=entries, load_took_s=100
+    )
+    house.members.answer = Mock(side_effect=BrokerUnavailable("It is away."))
+    return house
+
+
+def test_a_plan_changes_nothing(house):
+    house.tasks.beat_schedule = beat = Mock(wraps=house.tasks.beat_schedule)
+    plan = house.admin.plans.make("shop", SHOP)
+    assert (plan.state, plan.branch, plan.queues) == (StepState.DONE, "b1", ("orders",))
+    assert (plan.shared, plan.separate_broker, plan.periodic_tasks) == ((), None, ())
+    assert plan.start_timeout == 100 * use_cases.START_FACTOR
+    assert (house.writes, beat.call_args.kwargs["is_dry_run"]) == (0, True)
+
+
+def test_a_plan_needs_an_admin_an_application_and_a_branch(house):
+    with pytest.raises(Forbidden):
+        house.operator.plans.make("shop", {})
+    with pytest.raises(InvalidRequest, match="needs an application"):
+        house.admin.plans.make("shop", {})
+    with pytest.raises(Conflict, match="No branch could run"):
+        house.admin.plans.make("shop", {**SHOP, "labels": {"gpu": "yes"}})
+
+
+@pytest.mark.parametrize("has_worker", [True, False])
+def test_a_plan_names_the_app_whose_tasks_it_would_take(house, has_worker):
+    house.admin.apps.put("shop", SHOP)
+    house.admin.apps.put("blog", {**SHOP, "env": {"CACHE": "redis://127.0.0.1:7000/2"}})
+    if has_worker:
+        house.put(app="blog")
+    plan = house.admin.plans.make("shop", {})
+    assert plan.shared == (SharedQueues("blog", ("orders",)),)
+    assert plan.separate_broker == "redis://:********@127.0.0.1:7000/3"
+    assert house.admin.plans.make("shop", {}, queues=("mail",)).shared == ()
+
+
+@pytest.mark.parametrize(("identity", "count"), [(str, 0), (lambda _: "one server", 1)])
+def test_a_server_is_recognized_under_another_name(house, identity, count):
+    house.service.plans._others._identify = lambda brokers: {it: identity(it) for it in brokers}
+    house.admin.apps.put("blog", {**SHOP, "broker": Broker("redis://127.0.0.1:7001/0")})
+    assert len(house.admin.plans.make("shop", SHOP).shared) == count
+
+
+def test_an_app_that_does_not_load_is_named_as_not_compared(house):
+    house.admin.apps.put("blog", {"celery_app": "broken"})
+    assert (
+        "cannot compare the queues with blog" in house.admin.plans.make("shop", SHOP).warnings[-1]
+    )
+
+
+def test_a_failed_step_is_named_without_secrets(house):
+    house.controls.down.add(BROKER.url)
+    assert house.admin.plans.make("shop", SHOP).failed_step == "broker"
+    house.code.check = Mock(side_effect=WorkerStartFailed("KeyError: hush-hush-hush"))
+    plan = house.admin.plans.make("shop", SHOP)
+    assert (plan.failed_step, plan.detail) == ("load", "KeyError: ********")
+
+
+@pytest.mark.parametrize("is_refused", [True, False])
+def test_periodic_tasks_that_cannot_be_read_are_taken_from_the_settings(house, is_refused):
+    why = "hush-hush-hush is wrong"
+    answer = replace(house.tasks.beat, refusal=why) if is_refused else Conflict(why)
+    house.tasks.beat_schedule = Mock(side_effect=[answer])
+    plan = house.admin.plans.make("shop", SHOP)
+    assert (plan.periodic_tasks, plan.periodic_origin) == (("nightly",), "application")
+    assert "******** is wrong" in plan.warnings[-2]
+    assert plan.warnings[-1] == "Cyme cannot send odd: it has no period"
+
+
+@pytest.mark.parametrize(("pause_s", "loads"), [(9, 1), (11, 2)])
+def test_a_slow_plan_is_made_once_unless_it_is_outdated(house, monkeypatch, pause_s, loads):
+    house.code.hangs = AsyncResult()
+    with monkeypatch.context() as patch:
+        patch.setattr(use_cases, "PLAN_WAIT_S", 0.001)
+        assert house.admin.plans.make("shop", SHOP).state is StepState.RUNNING
+    house.code.hangs.set()
+    house.service.plans._pool.join(30)
+    house.clock.advance(pause_s)
+    assert (house.admin.plans.make("shop", SHOP).state, house.code.waiting) == (
+        StepState.DONE,
+        loads,
+    )
+
+
+def test_a_load_that_hangs_fails_the_plan(house):
+    house.code.hangs = AsyncResult()
+    assert "still loading" in house.admin.plans.make("shop", SHOP, start_timeout_s=0.01).detail
