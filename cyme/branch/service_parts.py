@@ -89,10 +89,8 @@ def service_parts(
         pollers=pollers,
         probe_of=broker_parts.probe_of,
         records=base.records,
-        find_application=applications,
         namespace_of=namespace_of,
         clock=base.clock,
-        default_broker=base.default.broker,
         inspections=inspections,
     )
     readiness = WorkersReadiness(

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping
 from functools import partial
 from typing import NamedTuple
 
+from cyme.application.derived import Derived
 from cyme.application.launch import broker_of, effective_spec, explicit_spec
 from cyme.application.released import running_app
 from cyme.brokers.keys import Access, shares_queues
@@ -25,6 +26,7 @@ from cyme.models.records import (
 )
 from cyme.models.worker_options import suggestion
 from cyme.monitoring.leader import brokers_in_use
+from cyme.monitoring.queue_plan import BrokersAndQueues, queues_by_broker
 from cyme.store.records import RecordStore
 from cyme.text.words import listed
 from cyme.worker_protocol.additions import DISABLED, described
@@ -50,6 +52,7 @@ class Lookup:
         self._find_application = find_application
         self._default_broker = default_broker
         self._effective: dict[str, _Effective] = {}
+        self._in_use = Derived(records, find_application, self._derive_in_use)
 
     def app(self, name: str) -> App:
         app = self._records.app(name)
@@ -201,6 +204,18 @@ class Lookup:
             self._find_application,
             partial(running_app, self._records),
         )
+
+    def brokers_and_queues(self) -> BrokersAndQueues:
+        """Return the brokers in use with their queues. All callers share the result."""
+        return self._in_use.get()
+
+    def _derive_in_use(self, find: FindApplication) -> BrokersAndQueues:
+        records, default = self._records, self._default_broker
+        apps, instances = records.apps(), records.instances()
+        app_of = partial(running_app, records)
+        brokers, _ = brokers_in_use(apps, instances, default, find, app_of)
+        declared = (queue for app in apps for queue in records.queues_of(app.name))
+        return brokers, queues_by_broker(apps, declared, instances, default, find, app_of)
 
     def context(self, app: str, queues: Iterable[str]) -> tuple[App | Queue, ...]:
         """Return this branch's records of an app and of some of its queues."""

@@ -58,6 +58,10 @@ class Consumption:
         return Consumption(self.nodes, taken, shed=self.shed)
 
 
+#: The brokers that the records use, and the queues on each.
+BrokersAndQueues = tuple[Mapping[Access, Broker], Mapping[Access, BrokerQueues]]
+
+
 def queues_by_broker(
     apps: Iterable[App],
     queues: Iterable[Queue],

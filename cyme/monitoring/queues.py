@@ -5,30 +5,25 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from functools import partial
 from itertools import chain
 from typing import Final
 
 import gevent
 
-from cyme.application.derived import Derived
-from cyme.application.released import running_app
 from cyme.brokers.interfaces import Inspections, ProbeOf
 from cyme.brokers.keys import Access, NamespaceOf, broker_key
 from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.models.application import FindApplication
 from cyme.models.broker import BrokerStorage
 from cyme.models.clock import Clock
 from cyme.models.names import node_name
 from cyme.models.records import Broker, Instance, Queue, Record
 from cyme.models.status import InstanceState
 from cyme.models.tasks import WaitingTask
-from cyme.monitoring.leader import brokers_in_use
 from cyme.monitoring.queue_plan import (
     BrokerQueues,
+    BrokersAndQueues,
     Consumption,
     consumption_of,
-    queues_by_broker,
     with_all_consumers,
 )
 from cyme.monitoring.queue_poller import BrokerQueuePoller
@@ -61,17 +56,6 @@ STOP_TIMEOUT_S: Final = 2.0
 
 #: Workers in these states consume.
 _CONSUMING = frozenset({InstanceState.RUNNING, InstanceState.UNRESPONSIVE})
-
-
-def brokers_and_queues(
-    records: RecordStore, default: Broker, find_application: FindApplication
-) -> tuple[Mapping[Access, Broker], Mapping[Access, BrokerQueues]]:
-    """Return the brokers that the records use, and the queues on each."""
-    apps, instances = records.apps(), records.instances()
-    app_of = partial(running_app, records)
-    brokers, _ = brokers_in_use(apps, instances, default, find_application, app_of)
-    declared = (queue for app in apps for queue in records.queues_of(app.name))
-    return brokers, queues_by_broker(apps, declared, instances, default, find_application, app_of)
 
 
 class QueuePollers:
@@ -113,11 +97,10 @@ class QueueMonitor(PeriodicTask):
     pollers: QueuePollers
     probe_of: ProbeOf
     records: RecordStore
-    find_application: FindApplication
+    brokers_and_queues: Callable[[], BrokersAndQueues]
     namespace_of: NamespaceOf
     leads: Callable[[Broker], bool]
     clock: Clock
-    default_broker: Broker
     state_of: Callable[[Instance], InstanceState]
     ledgers: Callable[[], Mapping[str, TaskLedger]] = dict
     inspections: Inspections | None = None
@@ -133,8 +116,6 @@ class QueueMonitor(PeriodicTask):
             gather_s=NEW_QUEUE_DELAY_S,
         )
         self._by_access = self.pollers.by_access
-        plan = partial(brokers_and_queues, self.records, self.default_broker)
-        self._plans = Derived(self.records, self.find_application, plan)
         self._named: Mapping[Access, Mapping[str, tuple[str, ...]]] = {}
 
     # --- lifecycle ------------------------------------------------------------------------------
@@ -162,7 +143,7 @@ class QueueMonitor(PeriodicTask):
 
     def judge(self) -> None:
         """Start polling the brokers that this branch leads, and stop polling the others."""
-        brokers, queues = self._plans.get()
+        brokers, queues = self.brokers_and_queues()
         queues = {
             access: replace(plan, queues={**self._named.get(access, {}), **plan.queues})
             for access, plan in with_all_consumers(queues, self.namespace_of).items()

@@ -5,13 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field
 
-from cyme.brokers.keys import Access, NamespaceOf, broker_key, queues_at
-from cyme.models.application import FindApplication
+from cyme.brokers.keys import NamespaceOf, broker_key, queues_at
+from cyme.controller.use_cases import Context
 from cyme.models.names import DIRECT_QUEUE_PREFIX
 from cyme.models.records import Broker, Instance
-from cyme.monitoring.queue_plan import BrokerQueues
-from cyme.monitoring.queues import brokers_and_queues
-from cyme.store.records import RecordStore
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -43,30 +40,15 @@ class BrokerPlan:
         return apps_with_task or apps or set()
 
 
-def broker_plans(
-    records: RecordStore,
-    default_broker: Broker,
-    find_application: FindApplication,
-    namespace_of: NamespaceOf,
-) -> Sequence[BrokerPlan]:
+def broker_plans(context: Context) -> Sequence[BrokerPlan]:
     """Return a plan for each broker that has a queue or an instance."""
-    in_use = brokers_and_queues(records, default_broker, find_application)
-    return plans_from(in_use, records, find_application, namespace_of)
-
-
-def plans_from(
-    in_use: tuple[Mapping[Access, Broker], Mapping[Access, BrokerQueues]],
-    records: RecordStore,
-    find_application: FindApplication,
-    namespace_of: NamespaceOf,
-) -> Sequence[BrokerPlan]:
-    """Return the plans for a result of ``brokers_and_queues``."""
-    brokers, queues_by_access = in_use
+    records, namespace_of = context.records, context.namespace_of
+    brokers, queues_by_access = context.find.brokers_and_queues()
     by_name: Mapping[str, Instance] = {each.name: each for each in records.instances()}
     tasks: Mapping[str, Set[str]] = {
         app.name: frozenset(loaded.tasks)
         for app in records.apps()
-        if (loaded := find_application(None, app)) is not None
+        if (loaded := context.find_application(None, app)) is not None
     }
     plans: dict[object, BrokerPlan] = {}
     for access, queues in queues_by_access.items():

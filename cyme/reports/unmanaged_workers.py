@@ -19,7 +19,6 @@ from typing import Final
 
 from gevent.lock import BoundedSemaphore
 
-from cyme.application.derived import Derived
 from cyme.brokers.keys import broker_key, shares_queues
 from cyme.brokers.surveys import WorkerSurveys
 from cyme.controller.use_cases import UseCases
@@ -32,13 +31,12 @@ from cyme.models.records.tombstones import is_old
 from cyme.models.task_events import TaskEventKind
 from cyme.models.unmanaged_workers import Announcement, Presence, UnmanagedWorker, WorkerProfile
 from cyme.monitoring.heard_workers import WORKERS_MAX, HeardWorker
-from cyme.monitoring.queues import brokers_and_queues
 from cyme.monitoring.roster import Roster, WorkerPast
 from cyme.monitoring.seen_workers import workers_seen
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.peers.remote import remote
-from cyme.reports.broker_plans import BrokerPlan, plans_from
+from cyme.reports.broker_plans import BrokerPlan, broker_plans
 from cyme.reports.watch_coverage import WatchCoverage
 from cyme.worker_protocol.built_in_tasks import is_built_in
 
@@ -86,8 +84,6 @@ class UnmanagedWorkers(UseCases):
     def __post_init__(self) -> None:
         super().__post_init__()
         self._rosters: dict[Broker, Roster] = {}
-        in_use = partial(brokers_and_queues, self._records, self._default_broker)
-        self._in_use = Derived(self._records, self._find_application, in_use)
         self._coverage = WatchCoverage()
         self._surveying = BoundedSemaphore()  # one survey of the watched workers at a time
 
@@ -420,11 +416,7 @@ class UnmanagedWorkers(UseCases):
 
     def _plans(self) -> Sequence[BrokerPlan]:
         """Return the plans of the brokers, also for apps that have no queue yet."""
-        plans = list(
-            plans_from(
-                self._in_use.get(), self._records, self._find_application, self._namespace_of
-            )
-        )
+        plans = list(broker_plans(self._context))
         for broker in dict.fromkeys(map(self._find.broker_of, self._records.apps())):
             if broker.kind.has_remote_control and not any(plan.is_of(broker) for plan in plans):
                 plans.append(BrokerPlan(broker, self._namespace_of))

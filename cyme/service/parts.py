@@ -34,6 +34,7 @@ from cyme.models.cluster import Members
 from cyme.models.records import AppName, BranchId, Broker, Instance, ScheduleName
 from cyme.models.status import InstanceState
 from cyme.monitoring.history.writer import HistoryWriter
+from cyme.monitoring.queue_plan import BrokersAndQueues
 from cyme.monitoring.queues import QueueMonitor
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.vitals import QueueVitals
@@ -53,6 +54,7 @@ class NewQueueMonitor(Protocol):
     def __call__(
         self,
         *,
+        brokers_and_queues: Callable[[], BrokersAndQueues],
         leads: Callable[[Broker], bool],
         state_of: Callable[[Instance], InstanceState],
         ledgers: Callable[[], Mapping[str, TaskLedger]],

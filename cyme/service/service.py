@@ -258,6 +258,7 @@ class Service:
             self.unmanaged_workers,
         )
         self.queue_monitor = parts.new_queue_monitor(
+            brokers_and_queues=self.find.brokers_and_queues,
             leads=self.leads,
             state_of=statuses.state_of,
             ledgers=telemetry.collecting.ledgers,

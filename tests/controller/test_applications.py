@@ -54,6 +54,17 @@ def test_a_branch_without_the_code_asks_the_one_that_runs_it(town):
     assert len(town.asked) > asked
 
 
+def test_the_queues_in_use_are_derived_again_only_when_the_application_becomes_known(town):
+    find = town["b2"].service.find
+    assert find.brokers_and_queues() is find.brokers_and_queues()
+    town["b1"].known.load_for(find.app("shop").spec)
+    town["b2"].service.applications.learn()
+    brokers, queues = find.brokers_and_queues()
+    assert {brokers[access].url: set(each.queues) for access, each in queues.items()} == {
+        SHOP.broker_url: {"q"}
+    }
+
+
 def test_an_application_that_no_branch_knows_is_loaded_before_its_tasks_are_sent(town):
     assert send(town["b1"]).url == SHOP.broker_url
     town.cut.add("b1")

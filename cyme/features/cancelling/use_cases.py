@@ -154,9 +154,7 @@ class TaskCancelling(UseCases):
         apps = request.wanted.apps
         brokers = [
             plan.broker
-            for plan in broker_plans(
-                self._records, self._default_broker, self._find_application, self._namespace_of
-            )
+            for plan in broker_plans(self._context)
             if apps is None or not plan.tasks.keys().isdisjoint(apps)
         ]
 
@@ -186,9 +184,7 @@ class TaskCancelling(UseCases):
         """Cancel the tasks on one broker, or count them."""
         require(caller, Role.OPERATOR, "cancel tasks")
         unloaded = self._learn_queues(request, timeout_s)
-        plans = broker_plans(
-            self._records, self._default_broker, self._find_application, self._namespace_of
-        )
+        plans = broker_plans(self._context)
         plan = next((each for each in plans if each.is_of(broker)), None)
         if plan is None:
             raise Conflict(f"The branch {self._records.branch_id} does not know that broker yet.")

@@ -129,9 +129,7 @@ class RetryFacts(UseCases):
         return distinct
 
     def plans_on(self, broker: Broker) -> list[BrokerPlan]:
-        plans = broker_plans(
-            self._records, self._default_broker, self._find_application, self._namespace_of
-        )
+        plans = broker_plans(self._context)
         return [each for each in plans if shares_queues(each.broker, broker, self._namespace_of)]
 
     def narrowed(self, task_filter: TaskFilter, broker: Broker) -> TaskFilter:

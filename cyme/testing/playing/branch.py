@@ -105,13 +105,13 @@ class Branch:
         gateway.late.update(scene.names if scene.setup.acks_late else ())
         common: dict[str, Any] = {
             "records": records,
-            "find_application": known,
             "namespace_of": str,
             "clock": clock,
-            "default_broker": BROKER,
             "inspections": broker,
         }
         given: dict[str, Any] = common | {
+            "find_application": known,
+            "default_broker": BROKER,
             "journal": Journal(clock, BRANCH),
             "members": members,
             "peers": peers,

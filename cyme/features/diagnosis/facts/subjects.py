@@ -14,7 +14,6 @@ from cyme.features.diagnosis.rules.watched import watched_queues
 from cyme.models.names import direct_queue
 from cyme.models.records import Broker, Instance, Schedule
 from cyme.monitoring.queue_plan import BrokerQueues
-from cyme.monitoring.queues import brokers_and_queues
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
 from cyme.reports.running_tasks import RunningTasks
@@ -132,9 +131,7 @@ class SubjectFinder(UseCases):
         self, queues: frozenset[str] | None, instances: tuple[str, ...] = ()
     ) -> list[Asked]:
         """Return a question for each broker that knows some of the queues; for all with None."""
-        brokers, queues_by_access = brokers_and_queues(
-            self._records, self._default_broker, self._find_application
-        )
+        brokers, queues_by_access = self._find.brokers_and_queues()
         questions = []
         for access, there in queues_by_access.items():
             names = there.queues.keys() | {direct_queue(name) for name in there.consumers}
