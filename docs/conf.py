@@ -24,6 +24,7 @@ extensions = [
     "declared_parameters",
     "metrics_table",
     "pictures",
+    "ratio_bars",
     "redirects",
     "route_table",
     "settings_table",
