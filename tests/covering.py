@@ -1,0 +1,73 @@
+"""A plugin of pytest for ``bin/mutate``: it writes the lines that each test function runs.
+
+It leaves out a function that fails, and one that starts a process although it has no such marker.
+"""
+
+import json
+import sys
+import time
+from collections import Counter, defaultdict
+from pathlib import Path
+
+import coverage
+import pytest
+
+#: Python's audit events for the start of a process.
+STARTS = {"os.fork", "os.forkpty", "os.posix_spawn", "os.system", "subprocess.Popen"}
+
+
+def pytest_addoption(parser):
+    parser.addoption("--sources", help="the files to measure, with commas between them")
+    parser.addoption("--lines", type=Path, help="write the lines of each test to this JSON file")
+
+
+def pytest_configure(config):
+    recorder = Recorder(config.getoption("sources").split(","), config.getoption("lines"))
+    config.pluginmanager.register(recorder)
+
+
+class Recorder:
+    def __init__(self, sources, output):
+        self._sources, self._output = sources, output
+        self._coverage = coverage.Coverage(
+            data_file=None, config_file=False, include=sources, concurrency="gevent"
+        )
+        self._test = ""
+        self._took_s = Counter()
+        self._left_out = {""}
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtestloop(self):
+        sys.addaudithook(self._on_audit)
+        with self._coverage.collect():
+            result = yield
+        self._write()
+        return result
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtest_protocol(self, item):
+        # The id of a parameter may differ in the next run.
+        self._test, began_s = item.nodeid.partition("[")[0], time.process_time()
+        self._coverage.switch_context(self._test)
+        result = yield
+        self._took_s[self._test] += time.process_time() - began_s
+        return result
+
+    def pytest_runtest_logreport(self, report):
+        if report.failed:
+            self._left_out.add(self._test)
+
+    def _on_audit(self, event, _arguments):
+        if event in STARTS:
+            self._left_out.add(self._test)
+
+    def _write(self):
+        data, lines = self._coverage.get_data(), defaultdict(lambda: defaultdict(list))
+        for source in self._sources:
+            for line, tests in data.contexts_by_lineno(str(Path(source).resolve())).items():
+                for test in tests:
+                    lines[test][source].append(line)
+        by_file = defaultdict(list)
+        for test in sorted(lines.keys() - self._left_out):
+            by_file[test.partition("::")[0]].append((test, self._took_s[test], lines[test]))
+        self._output.write_text(json.dumps(by_file))
