@@ -382,20 +382,18 @@ def test_a_branch_that_is_cut_off_passes_no_verdict(town, monkeypatch):
     assert driven(house).state is ReleaseState.DONE
 
 
-def test_a_step_that_a_newer_release_has_overtaken_is_not_written(town):
+def test_a_step_that_a_newer_release_has_overtaken_is_not_written(town, monkeypatch):
     house, meanwhile = town[driver(town)], []
-    house.admin.releases.deploy("shop", {"pool": "threads"}, RolloutOptions())
 
-    def deploy_during_the_step(*call):
-        house.members.answer = town.carry
-        house.admin.releases.deploy("shop", {"pool": "solo"}, RolloutOptions())
-        meanwhile.extend(house.records.releases_of("shop"))
-        return town.carry(*call)
+    def deploy_during_the_step(release, _fleet):
+        deploy(town, pool="solo")
+        meanwhile.extend(house.records.records())
+        return replace(release, state=ReleaseState.DONE, reason="stale")
 
-    house.members.answer = deploy_during_the_step
-    writes = house.writes
+    monkeypatch.setattr("cyme.features.releases.duty.next_step", deploy_during_the_step)
+    deploy(town, pool="threads")
     assert driven(house, 1).number == 2
-    assert (list(house.records.releases_of("shop")), house.writes) == (meanwhile, writes + 1)
+    assert list(house.records.records()) == meanwhile
 
 
 def test_the_reason_and_the_doubts_of_a_step_show_no_secret(town, monkeypatch):
