@@ -22,6 +22,7 @@ from cyme.branch.signals import Signals
 from cyme.branch.systemd import ServiceManager
 from cyme.branch.wiring import Apply, start_branch
 from cyme.errors import CymeError, SettingsError, StartupError
+from cyme.greenlets.closing import close_directories_at_once
 from cyme.settings import Loaded, Settings, describe, forget_secrets, shared_dir, take_notify_socket
 
 logger = logging.getLogger(__name__)
@@ -42,6 +43,7 @@ def serve(loaded: Loaded, *, ready_fd: int | None = None, apply: Apply | None = 
     logs.log_to_stderr(loaded.settings.loglevel)
     logs.log_failures_of_greenlets(gevent.get_hub())
     sys.setswitchinterval(SWITCH_INTERVAL_S)
+    close_directories_at_once()
     daemon.share_one_heap()
     forget_secrets()
     signals = Signals(is_for_good=stops_workers(loaded.settings))
