@@ -1,7 +1,7 @@
 """The checkout's own environment, which ``bin/test`` and ``bin/demo`` share.
 
-It stands in ``.venv`` and is made once. A stamp in it tells for which pyproject.toml, checkout and
-interpreter it was made and what was installed; where one of them has changed, it is brought up to
+It stands in ``.venv`` and is made once, with the versions of the lock. A stamp in it names its
+pyproject.toml, lock, checkout, interpreter and extras. If one of them changes, it is brought up to
 date. Packages come from wherever this machine's pip takes them; ``PIP_*`` variables work as usual.
 Where uv is on the PATH it is asked first, with its own settings: it needs a fifth of the time.
 """
@@ -25,6 +25,9 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent
 VENV = ROOT / ".venv"
 STAMP = VENV / "cyme-checkout.json"
+NEWEST_VENV = ROOT / ".venv-newest"
+#: The path is relative to the checkout, because uv splits it at spaces.
+LOCK = "tests/constraints.txt"
 
 
 def require_python() -> None:
@@ -87,6 +90,7 @@ def _made(extra: str) -> Path:
     stamp = _read_stamp()
     wanted = {
         "project": hashlib.sha256((ROOT / "pyproject.toml").read_bytes()).hexdigest(),
+        "lock": hashlib.sha256((ROOT / LOCK).read_bytes()).hexdigest(),
         "interpreter": f"{sys.version_info[:2]} of {sys.base_prefix} in {ROOT}",
         "extras": stamp.get("extras", ""),
     }
@@ -96,19 +100,35 @@ def _made(extra: str) -> Path:
         return python
     print(f"Making the environment in {VENV} (once; about a minute) ...", flush=True)
     if not python.exists() or stamp.get("interpreter") != wanted["interpreter"]:
-        _run([sys.executable, "-m", "venv", "--clear", str(VENV)], hint="apt install python3-venv")
-    extras = wanted["extras"].replace(" ", ",")
-    what = f"{ROOT}[{extras}]" if extras else str(ROOT)
-    # pip compiles by default. Without bytecode, many processes would compile Celery at once.
-    with_uv = ["uv", "pip", "install", "-q", "--compile-bytecode", "--python", str(python)]
-    with_uv += ["--editable", what]
-    if shutil.which("uv") is None or not _ran(with_uv):
-        _run(
-            [str(python), "-m", "pip", "install", "-qq", "--editable", what],
-            hint="pip needs an index, or PIP_INDEX_URL / PIP_FIND_LINKS that name one",
-        )
+        _create(VENV)
+    _install(python, wanted["extras"].replace(" ", ","), "--constraint", LOCK)
     STAMP.write_text(json.dumps(wanted))
     return python
+
+
+def newest_environment() -> Path:
+    """Return the interpreter of a new test environment with the newest allowed versions."""
+    print(f"Making the environment in {NEWEST_VENV} (about a minute) ...", flush=True)
+    python = NEWEST_VENV / "bin" / "python"
+    _create(NEWEST_VENV)
+    _install(python, "test", "--upgrade")
+    return python
+
+
+def _create(venv: Path) -> None:
+    _run([sys.executable, "-m", "venv", "--clear", str(venv)], hint="apt install python3-venv")
+
+
+def _install(python: Path, extras: str, *options: str) -> None:
+    """Install this checkout, with options that uv and pip both know."""
+    what = [*options, "--editable", f"{ROOT}[{extras}]" if extras else str(ROOT)]
+    # pip compiles by default. Without bytecode, many processes would compile Celery at once.
+    with_uv = ["uv", "pip", "install", "-q", "--compile-bytecode", "--python", str(python), *what]
+    if shutil.which("uv") is None or not _ran(with_uv):
+        _run(
+            [str(python), "-m", "pip", "install", "-qq", *what],
+            hint="pip needs an index, or PIP_INDEX_URL / PIP_FIND_LINKS that name one",
+        )
 
 
 @contextmanager
@@ -137,4 +157,4 @@ def _run(command: list[str], *, hint: str) -> None:
 
 def _ran(command: list[str]) -> bool:
     """Run a command, which Ctrl-C ends without a word of its own; tell whether it worked."""
-    return subprocess.run(command, check=False, start_new_session=True).returncode == 0
+    return subprocess.run(command, cwd=ROOT, check=False, start_new_session=True).returncode == 0

@@ -161,15 +161,6 @@ def pytest_runtest_call(item):
         signal.setitimer(signal.ITIMER_PROF, 0)
 
 
-@pytest.hookimpl(tryfirst=True)
-def pytest_sessionfinish():
-    """Let pytest remove the directories of earlier runs without running out of descriptors.
-
-    gevent's ``os.close`` waits for the next pass of its loop, which makes none during the removal.
-    """
-    os.close = monkey.get_original("os", "close")
-
-
 def pytest_terminal_summary(terminalreporter, config):
     """Write what the summary of ``bin/test`` shows."""
     path = config.getoption("outcomes")
@@ -184,6 +175,13 @@ def pytest_terminal_summary(terminalreporter, config):
     outcomes = {
         "passed": len({each.nodeid for each in reports("passed", "xfailed")} - failed.keys()),
         "failed": dict(sorted(failed.items())),
+        "failed_with_processes": sorted(
+            {
+                each.nodeid
+                for each in reports("error", "failed")
+                if "processes" in getattr(each, "keywords", ())  # an error of collection has none
+            }
+        ),
         "skipped": Counter(
             each.longrepr[2].removeprefix("Skipped: ") for each in reports("skipped")
         ),

@@ -103,6 +103,7 @@ def test_the_source_distribution_can_be_tested_and_documented(distributions):
         "docs/index.rst",
         "setup.py",
         "tests/conftest.py",
+        "tests/constraints.txt",
         "tox.ini",
     }
     assert wanted <= names

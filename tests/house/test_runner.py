@@ -1,4 +1,4 @@
-"""bin/test gives a second try only to tests that wait by the clock, and sums up what happened."""
+"""bin/test gives a second try only to tests with processes, and sums up what happened."""
 
 import os
 import signal
@@ -24,20 +24,28 @@ def is_second_try():
     pathlib.Path("tried").touch()
     return existed
 
+@pytest.mark.processes
 @pytest.mark.parametrize("name", [f"it's {{n}}" for n in range({count})])
 def test_shaky(name, is_second_try):
     assert is_second_try
 """
 
 BROKEN = """
+@pytest.mark.processes
 def test_broken():
     raise ValueError("always")
 """
 
 SKIPPED_LATER = """
+@pytest.mark.processes
 def test_skipped_later(is_second_try):
     assert is_second_try
     pytest.skip("the server has gone")
+"""
+
+WITHOUT_PROCESSES = """
+def test_that_computes(is_second_try):
+    assert is_second_try
 """
 
 LIMITS = """
@@ -111,7 +119,7 @@ def test_a_test_that_passes_in_a_new_process_is_named_and_fails_nothing(runner, 
     assert lines[1:] == [
         "1.0 s altogether: 1 passed, 0 failed, 0 skipped",
         "SHAKY test_it.py::test_shaky[it's 0] passed only at its second try",
-        "test_it.py:12: assert False",
+        "test_it.py:13: assert False",
     ]
 
 
@@ -119,7 +127,7 @@ def test_a_test_that_passes_in_a_new_process_is_named_and_fails_nothing(runner, 
 def test_a_test_that_fails_twice_fails_the_run(runner, capsys):
     code, lines = summary(runner, capsys, pytest_step(runner, PASS_LATER.format(count=1) + BROKEN))
     assert (code, lines[1]) == (1, "1.0 s altogether: 1 passed, 1 failed, 0 skipped")
-    assert lines[-2:] == ["FAILED test_it.py::test_broken", "test_it.py:15: ValueError: always"]
+    assert lines[-2:] == ["FAILED test_it.py::test_broken", "test_it.py:17: ValueError: always"]
 
 
 @pytest.mark.rare
@@ -128,6 +136,14 @@ def test_a_failed_test_that_its_second_try_skips_fails_the_run(runner, capsys):
     code, lines = summary(runner, capsys, step)
     assert code == 1
     assert "FAILED test_it.py::test_skipped_later" in lines
+
+
+@pytest.mark.rare
+def test_a_test_without_processes_gets_no_second_try(runner, capsys):
+    step = pytest_step(runner, PASS_LATER.format(count=1) + WITHOUT_PROCESSES)
+    code, lines = summary(runner, capsys, step)
+    assert (code, lines[1]) == (1, "1.0 s altogether: 1 passed, 1 failed, 0 skipped")
+    assert lines[-2] == "FAILED test_it.py::test_that_computes"
 
 
 @pytest.mark.rare
@@ -146,7 +162,7 @@ def test_a_step_without_a_second_try_runs_once(runner):
 
 
 @pytest.mark.parametrize("flags", [set(), {"--all"}])
-def test_only_tests_that_wait_by_the_real_clock_get_a_second_try(runner, monkeypatch, flags):
+def test_only_the_steps_with_processes_get_a_second_try(runner, monkeypatch, flags):
     monkeypatch.setattr(runner, "ROOT", ROOT)
     repeated = {step.title for stage in runner.stages(flags) for step in stage if step.second_try}
     assert repeated == {"all other tests", "tests of the page"}
