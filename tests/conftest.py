@@ -1,9 +1,13 @@
 """Settings of all tests, and the fixtures of the real servers."""
 
+import os
 import signal
 
 import pytest
 from hypothesis import HealthCheck, settings
+from hypothesis.internal.conjecture import providers
+
+from tests.plugin import is_patched
 
 # Each run tries the same values, so that a test fails for a change alone; and machines differ, so
 # none has a deadline.
@@ -15,6 +19,14 @@ settings.register_profile(
     suppress_health_check=[HealthCheck.too_slow],
 )
 settings.load_profile("cyme")
+# Hypothesis parses each loaded module of the project for constants to try, and has no setting for
+# that. Beside a whole branch, the first test would pay for all modules, and the values would depend
+# on the tests that ran before. The rules have a process of their own, and keep their constants.
+if is_patched():
+    providers.is_local_module_file = lambda _path: False
+
+# The idle threads of rabbitmqctl spin by default, so it can take a minute on a busy machine.
+os.environ.setdefault("RABBITMQ_CTL_ERL_ARGS", "+S 1 +sbwt none +sbwtdcpu none +sbwtdio none")
 
 # Where a shell runs the tests in its background they ignore Ctrl-C, and so would what they start.
 signal.signal(signal.SIGINT, signal.default_int_handler)

@@ -86,6 +86,7 @@ def rabbitmq_server(directory, *settings):
     environment = {
         "PATH": os.environ["PATH"],
         "HOME": str(directory),
+        "RABBITMQ_CTL_ERL_ARGS": os.environ.get("RABBITMQ_CTL_ERL_ARGS", ""),
         "RABBITMQ_NODENAME": node,
         "RABBITMQ_DIST_PORT": str(free_port()),
         "RABBITMQ_MNESIA_BASE": str(directory / "mnesia"),

@@ -11,6 +11,9 @@ POLL_S = 0.02
 POLL_S_MAX = 0.3
 POLL_PART = 0.2
 
+#: A worker needs 2 s of processor time to start, and may get only a thirtieth of a core.
+WORKER_START_S = 90.0
+
 
 def eventually(predicate, timeout_s=30.0):
     """Return the predicate's first true value, or fail when ``timeout_s`` has passed."""

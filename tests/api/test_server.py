@@ -174,7 +174,7 @@ def test_who_idles_or_takes_no_reply_is_given_up():
 
     with serving(huge, timeouts=SHORT) as server, RawClient(server.address) as client:
         client.send(GET + b"\r\n")
-        assert eventually(lambda: server.connections == 1)
+        assert client.read_head()[0] == 200
         assert eventually(lambda: server.connections == 0, timeout_s=5.0)
         with RawClient(server.address) as idle:
             assert idle.is_closed(3.0)

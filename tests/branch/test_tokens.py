@@ -130,6 +130,7 @@ def test_refuses_what_is_no_name_and_more_tokens_than_may_be(file, path, monkeyp
         file.create("c", Role.VIEWER)
 
 
+@pytest.mark.processes
 def test_commands_beside_each_other_lose_nothing(file, path):
     names = [[f"{command}-{number}" for number in range(10)] for command in "abc"]
     commands = [

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import os
 import shlex
-import threading
 import time
 from dataclasses import dataclass
+from types import SimpleNamespace
 
 import pytest
 
@@ -14,6 +14,7 @@ from cyme.cli import waiting
 from cyme.cli.main import run
 from cyme.http.server import HttpServer
 from cyme.models.status import InstanceState, InstanceStatus
+from cyme.testing import FakeClock
 from tests.api.branch import BRANCH_ID, OPERATOR, FakeBranch
 
 
@@ -142,9 +143,19 @@ def put_in_state(branch, instance, state, reason="", **more):
     branch.supervisor.statuses[instance] = status
 
 
-def soon(action, delay_s):
-    """Have something done a moment later, as the world would."""
-    timer = threading.Timer(delay_s, action)  # type: ignore[arg-type]
-    timer.daemon = True
-    timer.start()
-    return timer
+@pytest.fixture
+def in_next_pause(monkeypatch):
+    """Return a function that plans an action for the next pause of a command that waits.
+
+    The command has then seen the state before the action. Its time passes only in its pauses.
+    """
+    actions, clock = [], FakeClock()
+
+    def sleep(seconds):
+        while actions:
+            actions.pop(0)()
+        clock.advance(seconds)
+        time.sleep(seconds)
+
+    monkeypatch.setattr(waiting, "time", SimpleNamespace(monotonic=clock.monotonic, sleep=sleep))
+    return actions.append

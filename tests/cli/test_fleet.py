@@ -2,6 +2,7 @@
 
 import io
 import json
+from types import SimpleNamespace
 
 import pytest
 
@@ -10,7 +11,8 @@ from cyme.cli import releases, waiting
 from cyme.cli.exits import Exit
 from cyme.errors import StorageFull
 from tests.api.branch import ADMIN
-from tests.cli.conftest import put_in_state, shown, soon
+from tests.cli.conftest import put_in_state, shown
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.usefixtures("url")
 
@@ -349,11 +351,15 @@ def test_a_rolling_change_to_the_same_value_restarts_nothing(cli, branch, worker
 
 
 def test_wait_fails_when_the_release_of_a_change_goes_back(cli, branch, workers, monkeypatch):
-    monkeypatch.setattr("cyme.cli.commands.wait.SEEN_S", 2.0)
+    def go_back(_seconds):
+        branch.service.release_driver.start()
+        eventually(lambda: shown(branch, "/shop/releases/1/")["state"] in {"reverting", "reverted"})
+
+    # The command pauses once, so that the instances can show the change.
+    monkeypatch.setattr("cyme.cli.commands.wait.time", SimpleNamespace(sleep=go_back))
     workers.failing.add("w1")
     branch.service.release_driver.stop(1.0)
     assert "Release 1 is under way" in cli("set app shop pool=threads").err
-    soon(branch.service.release_driver.start, 0.3)
     assert "release 1 failed on w1" in cli("wait app shop", code=Exit.FAILED).err
 
 

@@ -20,7 +20,6 @@ from cyme.client.errors import ConnectionFailed, NotFound
 from cyme.models.branches import BranchState
 from cyme.monitoring.vitals import QueueVitals
 from cyme.reports import logs
-from tests.cli.conftest import soon
 from tests.waiting import eventually
 
 FIRST, SECOND = Source("shop", "w1"), Source("shop", "a-longer-name")
@@ -54,6 +53,20 @@ def interrupted_after(monkeypatch):
     return after
 
 
+@pytest.fixture
+def after_first_line(monkeypatch):
+    """Return a function that plans an action for the moment after the first line of output."""
+    actions, out = [], Session.out
+
+    def acting(self, text):
+        out(self, text)
+        while actions:
+            actions.pop(0)()
+
+    monkeypatch.setattr(Session, "out", acting)
+    return actions.append
+
+
 def test_shows_the_log_of_one_instance_without_marks(cli):
     assert cli("logs w1").lines == ["1 first of w1", "2 last of w1"]
     assert cli("logs instance/w1 --tail 1").lines == ["2 last of w1"]
@@ -80,6 +93,7 @@ def test_some_logs_that_cannot_be_had_are_reported(cli, branch):
     assert len(ran.lines) == 2
 
 
+@pytest.mark.processes
 def test_ctrl_c_ends_it_while_a_branch_sends_nothing(branch, monkeypatch):
     asked, is_over = threading.Event(), threading.Event()
     in_time = branch.logs.begin
@@ -99,9 +113,9 @@ def test_ctrl_c_ends_it_while_a_branch_sends_nothing(branch, monkeypatch):
             is_over.set()
 
 
-def test_follows_until_ctrl_c(cli, branch, interrupted_after):
+def test_follows_until_ctrl_c(cli, branch, interrupted_after, after_first_line):
     interrupted_after(4)
-    soon(lambda: branch.logs.write("w1", "3 new", "4 newer", "5 newest"), 0.3)
+    after_first_line(lambda: branch.logs.write("w1", "3 new", "4 newer", "5 newest"))
     ran = cli("logs w1 -f --tail 1", code=Exit.INTERRUPTED)
     assert ran.lines == ["2 last of w1", "3 new", "4 newer", "5 newest"]
     assert ran.err == ""
@@ -158,7 +172,9 @@ def test_a_log_that_does_not_come_is_reported_once(cli, branch, monkeypatch):
     assert warned[0].endswith("Trying again.")
 
 
-def test_follows_instances_that_come_later(cli, branch, interrupted_after, monkeypatch):
+def test_follows_instances_that_come_later(
+    cli, branch, interrupted_after, monkeypatch, after_first_line
+):
     monkeypatch.setattr(logs_command, "_NEW_SOURCES_POLL_S", 0.05)
     monkeypatch.setattr(logs_command, "_TICK_S", 0.05)
 
@@ -167,7 +183,7 @@ def test_follows_instances_that_come_later(cli, branch, interrupted_after, monke
         branch.logs.write("w3", "1 here I am")
 
     interrupted_after(3)
-    soon(create, 0.3)
+    after_first_line(create)
     ran = cli("logs -a shop -f --tail 1", code=Exit.INTERRUPTED)
     assert ran.lines[-1].endswith(" | 1 here I am")
 
@@ -209,9 +225,9 @@ def test_lists_what_happened(cli):
 
 
 @pytest.mark.parametrize("words", [["events", "-w"], ["get", "events", "-w"]])
-def test_follows_what_happens(words, cli, branch, interrupted_after):
+def test_follows_what_happens(words, cli, branch, interrupted_after, after_first_line):
     interrupted_after(4)
-    soon(lambda: branch.client.simulate_put("/blog/"), 0.3)
+    after_first_line(lambda: branch.client.simulate_put("/blog/"))
     ran = cli(*words, "-o", "json", code=Exit.INTERRUPTED)
     assert [json.loads(line)["kind"] for line in ran.lines][-1] == "app.created"
     assert "Traceback" not in ran.err

@@ -2,7 +2,6 @@
 
 import io
 import json
-import time
 
 import gevent
 import pytest
@@ -156,7 +155,13 @@ def test_an_overview_does_not_wait_long_for_the_figures_of_limits(
 ):
     monkeypatch.setattr("cyme.cli.reading.queues._LIMITS_S", 0.05)
     monkeypatch.setattr("cyme.features.diagnosis.use_cases.DIAGNOSIS_TIMEOUT_S", 0.05)
-    branch.service.limits.usage = lambda *_, timeout_s: gevent.sleep(timeout_s) or []
-    began = time.monotonic()
+    waited_s = []
+
+    def silent_usage(*_, timeout_s):
+        gevent.sleep(timeout_s)
+        waited_s.append(timeout_s)
+        return []
+
+    branch.service.limits.usage = silent_usage
     cli(command, code=None)
-    assert time.monotonic() - began < 4
+    assert sum(waited_s) < 4

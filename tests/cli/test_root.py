@@ -118,6 +118,7 @@ def test_code_for_the_shell_is_to_blame_for_its_own_errors(cli):
     assert "Internal error" not in ran.err
 
 
+@pytest.mark.processes
 def test_requests_are_logged_where_that_is_wanted(branch, url, tmp_path):
     branch.client.simulate_put("/shop/")
 

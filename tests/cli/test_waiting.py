@@ -15,7 +15,7 @@ from cyme.client.tasks import Task
 from cyme.errors import Conflict
 from cyme.models.application import Application, Declaration
 from cyme.models.tasks import TaskOutcome, TaskState
-from tests.cli.conftest import put_in_state, shown, soon
+from tests.cli.conftest import put_in_state, shown
 
 
 @pytest.fixture(autouse=True)
@@ -39,8 +39,8 @@ def on_restart(branch, monkeypatch):
     return actions
 
 
-def test_waits_until_an_instance_runs(cli, branch):
-    soon(lambda: branch.supervisor.runs("w1"), 0.3)
+def test_waits_until_an_instance_runs(cli, branch, in_next_pause):
+    in_next_pause(lambda: branch.supervisor.runs("w1"))
     ran = cli("wait instance w1")
     assert ran.err.splitlines() == [
         "w1: pending: the supervisor has not checked it yet", "w1: running: it answers",
@@ -50,10 +50,10 @@ def test_waits_until_an_instance_runs(cli, branch):
     assert json.loads(ran.out)["state"] == "running"
 
 
-def test_an_app_runs_when_all_its_workers_have_taken_up_a_change(cli, branch):
+def test_an_app_runs_when_all_its_workers_have_taken_up_a_change(cli, branch, in_next_pause):
     changed = "its settings changed; it restarts when w2 runs anew, one after the other"
     put_in_state(branch, "w1", "running", changed)
-    soon(lambda: branch.supervisor.runs("w1"), 0.3)
+    in_next_pause(lambda: branch.supervisor.runs("w1"))
     assert cli("wait app shop").err.splitlines()[-1] == "w1: running: it answers"
 
 
@@ -120,18 +120,18 @@ def test_a_branch_that_reports_a_task_may_be_restarted_meanwhile(cli, branch, mo
     assert "Nobody answers. Trying again." in ran.err
 
 
-def test_reports_that_a_worker_ended_again_and_again(cli, branch):
+def test_reports_that_a_worker_ended_again_and_again(cli, branch, in_next_pause):
     put_in_state(branch, "w1", "starting", "started")
-    soon(lambda: put_in_state(branch, "w1", "starting", "started", restarts=2), 0.3)
+    in_next_pause(lambda: put_in_state(branch, "w1", "starting", "started", restarts=2))
     ran = cli("wait instance w1 --wait-timeout 1", code=Exit.TIMED_OUT)
     assert "After 1 s w1 is not running: w1 is starting (started)." in ran.err
     assert "It was restarted 2 times meanwhile; 'cyme describe instance w1' shows why." in ran.err
 
 
-def test_waits_for_other_states(cli, branch):
+def test_waits_for_other_states(cli, branch, in_next_pause):
     put_in_state(branch, "w1", "stopped")
     cli("wait instance w1 --for stopped")
-    soon(lambda: branch.client.simulate_delete("/instances/w1/"), 0.3)
+    in_next_pause(lambda: branch.client.simulate_delete("/instances/w1/"))
     cli("wait instance w1 --for deleted")
 
 
@@ -285,11 +285,11 @@ def test_who_was_asked_twice_is_named_once(cli, monkeypatch):
     assert "restart requested, but not running yet: w1\n" in ran.err
 
 
-def test_one_that_had_failed_before_its_turn_has_its_time(cli, branch, on_restart):
+def test_one_that_had_failed_before_its_turn_has_its_time(cli, branch, on_restart, in_next_pause):
     cli("create instance w2 -a shop")
     put_in_state(branch, "w1", "backoff", "before")
     branch.supervisor.runs("w2", 1)
-    on_restart["w1"] = lambda: soon(lambda: branch.supervisor.runs("w1", 2), 0.1)
+    on_restart["w1"] = lambda: in_next_pause(lambda: branch.supervisor.runs("w1", 2))
     on_restart["w2"] = lambda: branch.supervisor.runs("w2", 2)
     assert "2 instances were restarted." in cli("restart w1 w2 --at-a-time 1").err
 

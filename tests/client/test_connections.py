@@ -66,6 +66,7 @@ child and os.waitpid(child, 0)
 """
 
 
+@pytest.mark.processes
 def test_a_process_that_was_forked_uses_connections_of_its_own():
     with serving(responds(["a"])) as server:
         subprocess.run([sys.executable, "-c", FORKS, server.url], check=True, timeout=30)

@@ -4,6 +4,8 @@ import subprocess
 import sys
 import threading
 
+import pytest
+
 from tests.client.server import EVENTS, chunk, event_frame, responds, serving, waits
 
 _PROGRAM = """
@@ -23,6 +25,7 @@ print(sum(each.value == ["a"] for each in asked), seen.get(timeout=10))
 """
 
 
+@pytest.mark.processes
 def test_greenlets_share_a_client_and_end_each_others_streams():
     done = threading.Event()
     sent = waits(done, EVENTS, chunk(event_frame(1)), chunk(event_frame(2)))

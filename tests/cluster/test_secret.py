@@ -156,6 +156,7 @@ def test_a_missing_secret_is_made_once(open_umask, tmp_path):
     assert _mode(file.parent) == 0o700
 
 
+@pytest.mark.processes
 def test_branches_that_start_together_have_one_secret(tmp_path):
     file = tmp_path / "state" / "c.secret"
     together = [

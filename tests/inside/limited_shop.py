@@ -16,7 +16,7 @@ from tests.brokers.tasks.ground import unique
 from tests.house.checkout import ROOT
 from tests.inside.test_slots import PYTHON
 from tests.proxy import FreezingProxy
-from tests.waiting import eventually
+from tests.waiting import WORKER_START_S, eventually
 
 WAIT_S = 40
 
@@ -89,7 +89,7 @@ class Shop:
                     start_new_session=True,
                 )
             self.workers.append(process)
-        self.until(lambda: self.output().count(" ready.") == len(self.workers))
+        self.until(lambda: self.output().count(" ready.") == len(self.workers), WORKER_START_S)
 
     def send(self, *args, task="call", options=None, **kwargs):
         return self.celery.send_task(task, args, kwargs, **options or {})
@@ -117,12 +117,18 @@ class Shop:
             lines = session.lines(self.limit, None)
             return None if lines is None else (session.running(self.limit), sum(lines.values()))
 
+    def await_acknowledgements(self):
+        """Wait until each worker has acknowledged the messages that it has started or parked."""
+        names = [f"{self.name}@{number}" for number in range(len(self.workers))]
+        for _ in range(2):  # Celery acknowledges in the next pass of its event loop
+            assert len(self.celery.control.ping(names, timeout=WAIT_S)) == len(names)
+
     def open(self, tenant=None):
         (self.place / f"open-{tenant}").touch()
 
-    def until(self, condition):
+    def until(self, condition, timeout_s=WAIT_S):
         try:
-            eventually(condition, WAIT_S)
+            eventually(condition, timeout_s)
         except AssertionError:
             pytest.fail(f"started: {self.names('start')}\n{self.output()[-4000:]}")
 

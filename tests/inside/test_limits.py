@@ -76,6 +76,7 @@ def test_a_permit_outlasts_a_pause_and_a_reconnect_but_not_a_kill(url, tmp_path)
         for number in range(4):
             shop.send(f"t{number}", held=True)
         shop.until(lambda: shop.usage() == (1, 3) and shop.notes("start"))
+        shop.await_acknowledgements()  # RabbitMQ would deliver the others again after the cut
         holder = shop.notes("start")[0][3]
         os.killpg(holder, signal.SIGSTOP)
         shop.stays(lambda: len(shop.notes("start")) == 1, 1.5)

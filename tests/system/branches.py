@@ -17,7 +17,7 @@ import psutil
 
 from cyme.brokers.embedded.broker import EmbeddedBroker
 from tests.system.copies import LOADING_TIMEOUT_S, Copy
-from tests.waiting import eventually
+from tests.waiting import WORKER_START_S, eventually
 
 STOP_TIMEOUT_S = 40.0
 REQUEST_TIMEOUT_S = 30.0
@@ -262,7 +262,7 @@ class Branch:
         assert isinstance(value, dict)
         return value
 
-    def running(self, app, name, timeout_s=60.0):
+    def running(self, app, name, timeout_s=WORKER_START_S):
         """Wait until an instance runs; return its representation."""
 
         def look():

@@ -19,7 +19,7 @@ from cyme.interpreter.programs import Interpreter
 from cyme.models.records import AppName, Broker, Queue, QueueName, Stamp
 from cyme.models.tasks import SendOptions, WebhookRequest
 from tests.launches import unique
-from tests.waiting import eventually
+from tests.waiting import WORKER_START_S, eventually
 
 CHECKOUT = Path(__file__).parents[3]
 SEND_S = 5.0
@@ -159,7 +159,7 @@ class Worker:
             )
 
     def ready(self):
-        eventually(lambda: " ready." in self.log.read_text(), 30)
+        eventually(lambda: " ready." in self.log.read_text(), WORKER_START_S)
         return self
 
     def stop(self):

@@ -8,11 +8,7 @@ import zmq
 from cyme.cluster.sockets import dealers
 from cyme.cluster.sockets.curve import Keys
 from cyme.greenlets.gather import AT_ONCE
-from tests.cluster.sockets.ground import (
-    SECRET,
-    free_ports,
-    is_connected_to,
-)
+from tests.cluster.sockets.ground import SECRET, free_ports
 from tests.proxy import FreezingProxy
 from tests.waiting import eventually
 
@@ -79,15 +75,17 @@ def test_an_idle_connection_is_closed_and_a_used_one_is_not(branches, monkeypatc
 
 
 def test_nothing_that_was_sent_into_a_break_arrives_after_it(branches, monkeypatch):
-    monkeypatch.setattr(dealers, "QUEUED_MESSAGE_TTL_S", 0.2)
     port = free_ports()
     caller, called = branches(), branches(port=port)
     _pinged(caller, called)
     called.links.stop(0.0)
     # The end of the connection is noticed by a thread of ZeroMQ's.
-    eventually(lambda: not is_connected_to(called.links.calls_at))
-    for number in range(10):
-        caller.links.send(f"tcp://127.0.0.1:{port}", [b"%d" % number])
+    (dealer,) = _dealers(caller)._dealers.values()
+    eventually(lambda: not dealer._option(zmq.EVENTS) & zmq.POLLOUT)
+    with monkeypatch.context() as patched:  # a ping must outlast its handshake
+        patched.setattr(dealers, "QUEUED_MESSAGE_TTL_S", 0.2)
+        for number in range(10):
+            caller.links.send(f"tcp://127.0.0.1:{port}", [b"%d" % number])
     eventually(lambda: caller.links.traffic.dropped == 10)
     again = branches(port=port)
 

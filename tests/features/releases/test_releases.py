@@ -168,11 +168,11 @@ def test_the_gate_goes_on_when_two_drivers_have_chosen_the_same_first_worker(tow
     app, release = house.records.app("shop"), house.records.release("shop")
     report = first.service.release_checks.release_report_here
     report(app, release)
-    eventually(lambda: first.tasks.requests, timeout_s=5.0)
+    eventually(lambda: first.tasks.requests)
     twin = replace(release, stamp=release.stamp.next(0, "b9"))
     report(app, twin)
     first.clock.advance(5.0)
-    eventually(lambda: report(app, twin).gate.waits_s >= 5.0, timeout_s=5.0)
+    eventually(lambda: report(app, twin).gate.waits_s >= 5.0)
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,7 @@
 """Branches fetch blobs from each other, over calls that a test can cut."""
 
 import os
+from itertools import count
 from unittest.mock import Mock
 
 import pytest
@@ -59,6 +60,7 @@ class Reader:
 def reader(tmp_path, monkeypatch):
     monkeypatch.setattr(transfer, "TRANSFER_RETRY_PAUSE_S", 0.001)
     monkeypatch.setattr(transfer, "random", Mock())  # the sources keep their order
+    monkeypatch.setattr(transfer, "time", Mock(monotonic=Mock(side_effect=count(step=0.01))))
     return Reader(tmp_path)
 
 

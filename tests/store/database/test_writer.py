@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import gevent
 import pytest
+from gevent.monkey import get_original
 
 from cyme.errors import DeadlineExceeded, Overloaded, StorageUnavailable
 from cyme.store.database import writer
@@ -93,11 +94,18 @@ def test_what_was_given_up_before_it_began_is_never_written(sqlite_url, database
         with pytest.raises(DeadlineExceeded, match="nothing was written"):
             store.write([app("late")], timeout_s=0.05)
     assert store.load() == []
-    with held(store):
-        writing = gevent.spawn(store.do, lambda session: time.sleep(0.3), 0.25)
-        gevent.idle()
-    with pytest.raises(DeadlineExceeded, match="may or may not"):
-        writing.get()
+
+
+def test_what_was_given_up_after_it_began_may_have_been_written(sqlite_url, database):
+    store, disk = database(sqlite_url), get_original("_thread", "allocate_lock")()
+
+    def reason():
+        with pytest.raises(DeadlineExceeded) as caught:
+            store.do(lambda _session: disk.acquire(timeout=30.0), 0.05)
+        return str(caught.value)
+
+    with disk:  # on a busy machine, the time may be up before the work begins
+        eventually(lambda: "may or may not" in reason())
 
 
 def test_the_hub_goes_on_while_the_disk_is_slow(sqlite_url, database):

@@ -82,10 +82,10 @@ class Shop:
         assert code in {None, ran.code}, (line, ran, self.branch.log.read_text()[-3000:])
         return " ".join((ran.out + ran.err).split())
 
-    def python(self, code):
+    def python(self, code, **variables):
         """Run code beside the application, as its web server would, and return what it prints."""
         command = [self.interpreter or sys.executable, "-c", f"from shop import *\n{code}"]
-        env = {**os.environ, **self.env}
+        env = {**os.environ, **self.env, **variables}
         return subprocess.check_output(command, cwd=self.code, env=env, text=True).strip()
 
     def runs(self):

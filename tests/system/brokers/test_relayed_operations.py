@@ -197,7 +197,12 @@ def test_two_apps_with_one_url_have_their_own_failures_findings_and_metrics():
         shop.branch.put("/bar/", celery_app="shop", workdir=str(shop.code), env=env)
         shop.branch.put("/bar/instances/x1/")
         shop.start("w1")
-        uuids = {app: shop.cyme(f"send {app} weigh parcel-{app}") for app in ("shop", "bar")}
+        shop.branch.running("bar", "x1")
+        # The first ``cyme send`` loads boto3, which outlasts its timeout on a busy machine.
+        uuids = {
+            app: shop.python(f"print(weigh.delay('parcel-{app}'))", PREFIX=f"{app}-")
+            for app in ("shop", "bar")
+        }
         for uuid in uuids.values():
             shop.reaches(uuid, "FAILURE")
         shop.cyme("stop x1 --wait")

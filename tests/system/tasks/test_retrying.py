@@ -17,7 +17,9 @@ def post(request, open_post):
     return open_post(request.param)
 
 
-def test_failures_run_again_by_cause_by_group_and_without_events(post):
+def test_failures_run_again_by_cause_by_group_and_without_events(post, monkeypatch):
+    monkeypatch.setattr("cyme.cli.commands.tasks.PROGRESS_S", 0.0)
+
     def weigh(label):
         return post.app.signature("post.weigh", (label,))
 
@@ -55,7 +57,9 @@ def test_failures_run_again_by_cause_by_group_and_without_events(post):
     assert "6 were sent again" in done
     assert "1 was sent again" in post.cyme("retry -a post --name post.weigh --yes")
     eventually(lambda: len(post.runs("weigh")) == 9, 30)
-    assert post.branch.get(f"/cluster/tasks/{unheard}/")["name"] == "post.weigh"
+    # Redis has kept no event of its failure, and those of its new run follow the run.
+    path = f"/cluster/tasks/{unheard}/"
+    eventually(lambda: post.branch.ask("GET", path).json.get("name") == "post.weigh", 30)
     post.send("stamp", "last")
     eventually(lambda: sorted(post.runs("stamp")) == ["after", "callback", "last"], 30)
 
