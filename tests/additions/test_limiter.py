@@ -5,6 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 from celery.worker import state
+from kombu import Exchange, Queue
 
 from cyme.inside.worker.limits import limiter, lines, permits, turns
 from cyme.worker_protocol.limits.definitions import Limit, Limits
@@ -265,3 +266,14 @@ def test_a_worker_stands_back_for_the_tasks_of_other_queues(shop):
     assert (shop.places(), shop.broker.permits) == (("", "b"), {})
     shop.wait(turns.BACK_S)
     assert shop.places() == ("b", "")
+
+
+@pytest.mark.parametrize(("is_own", "places"), [(True, ("ab", "")), (False, ("a", "b"))])
+def test_a_broadcast_to_this_worker_alone_never_waits(shop, worker, is_own, places):
+    for uuid in "ab":
+        worker.receive(uuid)
+    worker.app.amqp.queues["celery"] = Queue(
+        "celery", Exchange("all", "fanout"), auto_delete=is_own
+    )
+    shop.settle()
+    assert shop.places() == places
