@@ -46,7 +46,8 @@ FOREIGN_FLAGS = {
     *("--check", "--fix"),  # of the tools that check the page
     *("--program", "--fork-server"),  # of cyme/tasks/bin/celery
     *("--releases", "--seeds"),  # of the simulator
-    *("--all", "--without-celery-suite"),  # of bin/test
+    *("--all", "--versions", "--without-celery-suite"),  # of bin/test
+    *("--no-annotate", "--no-header", "--output-file", "--universal"),  # of uv pip compile
     "--skip-serve-logs",  # of Airflow
     *("--property", "--sync", "--unit", "--value"),  # of systemctl and journalctl
     *("--path", "--venv"),  # of Poetry and Pipenv

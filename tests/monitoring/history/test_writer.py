@@ -1,5 +1,6 @@
 import os
 import sqlite3
+from contextlib import closing
 from dataclasses import replace
 
 import pytest
@@ -88,7 +89,7 @@ def test_what_no_task_has_any_more_goes_too(tmp_path):
     history.write([task(1, name="old", exception="Old()"), task(3 * DAY_S)], NOW)
     history.write([], NOW + 2 * DAY_S)
     history.write([task(3 * DAY_S + 1)], NOW + 3 * DAY_S)
-    with sqlite3.connect(tmp_path / "tasks.sqlite") as db:
+    with closing(sqlite3.connect(tmp_path / "tasks.sqlite")) as db, db:
         assert db.execute("SELECT name FROM labels").fetchall() == [("shop.add",)]
         assert db.execute("SELECT text FROM texts").fetchall() == []
     assert len(kept(tmp_path)) == 2
@@ -122,7 +123,7 @@ def test_figures_of_the_past_stay_when_tasks_run_again_and_the_branch_restarts(t
 
 def test_tasks_that_an_earlier_version_had_not_counted_yet_are_counted(tmp_path):
     writer(tmp_path).write([task(number) for number in range(100)], NOW + 100)
-    with sqlite3.connect(tmp_path / "tasks.sqlite") as db:
+    with closing(sqlite3.connect(tmp_path / "tasks.sqlite")) as db, db:
         db.execute("DELETE FROM minutes WHERE minute = (SELECT max(minute) FROM minutes)")
     writer(tmp_path).write([], NOW + 3600)
     assert ended_and_failed(tmp_path, 0, 100) == (100, 0)
@@ -151,7 +152,7 @@ def test_a_file_that_is_no_history_is_set_aside(tmp_path, caplog, content):
 
 
 def test_the_database_of_another_program_is_set_aside(tmp_path):
-    with sqlite3.connect(tmp_path / "tasks.sqlite") as db:
+    with closing(sqlite3.connect(tmp_path / "tasks.sqlite")) as db, db:
         db.execute("CREATE TABLE tasks (id)")
     writer(tmp_path).write([task(1)], NOW)
     assert kept(tmp_path) == [task(1)]
@@ -214,7 +215,7 @@ def test_only_the_owner_may_read_it(tmp_path):
 
 
 def test_what_version_1_wrote_is_kept(tmp_path):
-    with sqlite3.connect(tmp_path / "tasks.sqlite") as db:
+    with closing(sqlite3.connect(tmp_path / "tasks.sqlite")) as db, db:
         db.executescript(f"""
             BEGIN;
             {TABLES_1}
@@ -233,7 +234,7 @@ def test_what_version_3_wrote_is_kept_and_a_return_is_stored_beside_it(tmp_path)
     path, history = tmp_path / "tasks.sqlite", writer(tmp_path)
     history.write([task(1)], NOW)
     as_version_4(history)
-    with sqlite3.connect(path) as db:
+    with closing(sqlite3.connect(path)) as db, db:
         db.execute("ALTER TABLE tasks DROP COLUMN returned")
         db.execute("PRAGMA user_version = 3")
     new = task(2, returned="the worker w1@b1 ended")
@@ -245,7 +246,7 @@ def test_what_version_2_wrote_is_kept_and_joins_a_workflow(tmp_path):
     path, history = tmp_path / "tasks.sqlite", writer(tmp_path)
     history.write([task(1, group="g")], NOW)
     as_version_4(history)
-    with sqlite3.connect(path) as db:
+    with closing(sqlite3.connect(path)) as db, db:
         db.execute("DROP INDEX tasks_by_outer_group")
         for column in ("returned", "tries", "plan", "outer_group"):
             db.execute(f"ALTER TABLE tasks DROP COLUMN {column}")
