@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from cyme.client.calls import Calls
-from cyme.client.info import Info
+from cyme.client.replies.workers import AdoptionInfo, CandidateInfo
 
 PATH = "/cluster/adoptions/"
 
@@ -19,13 +19,13 @@ class Adoptions:
     def __init__(self, calls: Calls) -> None:
         self._calls = calls
 
-    def all(self) -> list[Info]:
+    def all(self) -> list[AdoptionInfo]:
         """Return the adoptions of the last week, each with its ``state`` and its ``line``."""
-        return self._calls.infos("GET", PATH)
+        return self._calls.read_all(AdoptionInfo, "GET", PATH)
 
-    def candidates(self) -> list[Info]:
+    def candidates(self) -> list[CandidateInfo]:
         """Return the workers on the branches' machines that no branch has started."""
-        return self._calls.infos("GET", f"{PATH}candidates/")
+        return self._calls.read_all(CandidateInfo, "GET", f"{PATH}candidates/")
 
     def add(
         self,
@@ -37,10 +37,14 @@ class Adoptions:
         name: str | None = None,
         env: Mapping[str, str] | None = None,
         dry_run: bool = False,
-    ) -> Info:
+    ) -> AdoptionInfo:
         """Start the twin of a worker, and return the adoption; the branch does the rest."""
         given = {"node": node, "pid": pid, "branch": branch, "app": app, "name": name, "env": env}
         members = {key: value for key, value in given.items() if value is not None}
-        return self._calls.info(
-            "POST", PATH, members={**members, "dry_run": dry_run}, timeout_s=ADOPT_TIMEOUT_S
+        return self._calls.read(
+            AdoptionInfo,
+            "POST",
+            PATH,
+            members={**members, "dry_run": dry_run},
+            timeout_s=ADOPT_TIMEOUT_S,
         )

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from cyme.client.calls import Calls
-from cyme.client.info import Info
 from cyme.client.messages import path_of
+from cyme.client.replies.health import AlertTargetInfo, AlertTestInfo
 
 _PATH = ("cluster", "alert-targets")
 
@@ -15,20 +15,22 @@ class AlertTargets:
     def __init__(self, calls: Calls) -> None:
         self._calls = calls
 
-    def all(self) -> list[Info]:
+    def all(self) -> list[AlertTargetInfo]:
         """Return the targets. Only the ``origin`` of each URL is shown."""
-        return self._calls.infos("GET", path_of(*_PATH))
+        return self._calls.read_all(AlertTargetInfo, "GET", path_of(*_PATH))
 
-    def set(self, name: str, url: str, *, format: str = "auto") -> Info:  # noqa: A002 - as in the API
+    def set(self, name: str, url: str, *, format: str = "auto") -> AlertTargetInfo:  # noqa: A002 - as in the API
         """Create or replace a target on all branches."""
-        return self._calls.info(
-            "PUT", path_of(*_PATH, name), members={"url": url, "format": format}
+        return self._calls.read(
+            AlertTargetInfo, "PUT", path_of(*_PATH, name), members={"url": url, "format": format}
         )
 
     def delete(self, name: str) -> None:
         """Delete a target on all branches."""
         self._calls.ask("DELETE", path_of(*_PATH, name))
 
-    def test(self, name: str) -> Info:
+    def test(self, name: str) -> AlertTestInfo:
         """Send a test, and return the answer of the target: ``ok``, ``status`` and ``text``."""
-        return self._calls.info("POST", path_of(*_PATH, name, "test"), is_idempotent=False)
+        return self._calls.read(
+            AlertTestInfo, "POST", path_of(*_PATH, name, "test"), is_idempotent=False
+        )

@@ -7,13 +7,15 @@ from typing import Any, Self, Unpack
 
 from cyme.client.arguments import UrlOptions
 from cyme.client.commands import Commands
-from cyme.client.info import Info
 from cyme.client.instances import Instances
 from cyme.client.limits import Limits
 from cyme.client.messages import path_of
 from cyme.client.models import STRICT, RunsWorkers, WorkerChanges, WorkerOptions, names
 from cyme.client.queues import Queues
 from cyme.client.releases import Releases
+from cyme.client.replies.apps import StorageInfo
+from cyme.client.replies.releases import ApplicationInfo
+from cyme.client.replies.workers import AppInfo
 from cyme.client.scaling import Scaling
 from cyme.client.schedules import Schedules
 from cyme.client.sections import Section
@@ -24,6 +26,8 @@ class App(RunsWorkers):
     """An app: the defaults of its instances, and its instances, queues and schedules."""
 
     kind = "App"
+    _shape = AppInfo
+    info: AppInfo
 
     @property
     def app(self) -> str:
@@ -76,17 +80,17 @@ class App(RunsWorkers):
         """Change parameters, and return the app. None resets a parameter."""
         return super().update(if_match=if_match, **changes)
 
-    def application(self) -> Info:
+    def application(self) -> ApplicationInfo:
         """Return the effective ``settings``, ``queues``, ``tasks``, ... and their sources.
 
         The branch loads the app's Celery application for this. If that fails, ``error`` has the
         reason.
         """
-        return self._calls.info("GET", path_of(self.name, "application"))
+        return self._calls.read(ApplicationInfo, "GET", path_of(self.name, "application"))
 
-    def storage(self) -> Info:
+    def storage(self) -> StorageInfo:
         """Return what Cyme keeps at the app's broker: ``used_bytes``, ``budget_bytes``, ..."""
-        return self._calls.info("GET", path_of(self.name, "storage"))
+        return self._calls.read(StorageInfo, "GET", path_of(self.name, "storage"))
 
     def queue_url(self, queue: str, url: str, **options: Unpack[UrlOptions]) -> Task:
         """Queue a URL for a worker to request, as ``cyme.client.tasks.queue_url`` does."""

@@ -11,14 +11,14 @@ from typing import BinaryIO
 from cyme.backup_format import BadBackup, read_backup
 from cyme.client.calls import Calls
 from cyme.client.errors import BadReply
-from cyme.client.info import Info
+from cyme.client.replies.cluster import BackupInfo
 from cyme.windows import IS_WINDOWS
 
 #: The branch may be silent for this many seconds, while it fetches code or copies a large file.
 BACKUP_SILENCE_S = 180.0
 
 
-def download(calls: Calls, name: str | Path, *, history: bool) -> Info:
+def download(calls: Calls, name: str | Path, *, history: bool) -> BackupInfo:
     path = Path(name).resolve()
     if path.exists() and not path.is_file():
         raise OSError(errno.EINVAL, "It is not a regular file", str(path))
@@ -43,7 +43,7 @@ def download(calls: Calls, name: str | Path, *, history: bool) -> Info:
             os.fsync(directory)
         finally:
             os.close(directory)
-    return Info({**description, "file": str(path), "bytes": path.stat().st_size})
+    return BackupInfo({**description, "file": str(path), "bytes": path.stat().st_size})
 
 
 def _receive(calls: Calls, file: BinaryIO, *, history: bool) -> None:

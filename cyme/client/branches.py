@@ -11,12 +11,22 @@ from cyme.client.calls import Calls
 from cyme.client.info import Info
 from cyme.client.messages import path_of
 from cyme.client.models import Field, Model, mapping, moment, names
+from cyme.client.replies.cluster import (
+    AccessInfo,
+    BranchInfo,
+    InvitationInfo,
+    NewTokenInfo,
+    RevocationInfo,
+    TokenInfo,
+)
 
 
 class Branch(Model):
     """A branch, as the answering branch sees it."""
 
     kind = "Branch"
+    _shape = BranchInfo
+    info: BranchInfo
 
     id: Field[str] = Field("Its name.")
     state: Field[str] = Field("``alive``, ``suspect``, ``failed``, ``leaving``, ``left``.")
@@ -109,17 +119,17 @@ class ClusterTokens:
         """Return the valid tokens and those that have expired lately, without their secrets."""
         return [_token(each) for each in self.infos()]
 
-    def infos(self) -> list[Info]:
+    def infos(self) -> list[TokenInfo]:
         """Return the same tokens as ``all``, as the branch sends them."""
-        return self._calls.infos("GET", path_of(*self._path))
+        return self._calls.read_all(TokenInfo, "GET", path_of(*self._path))
 
-    def access(self, *, made_by: str | None = None) -> Info:
+    def access(self, *, made_by: str | None = None) -> AccessInfo:
         """Return all ``tokens``, also those of single branches, and the ``missing`` branches.
 
         Args:
             made_by: Only the valid tokens that this name has made, also through others.
         """
-        return self._calls.info("GET", "/cluster/access/", query={"made_by": made_by})
+        return self._calls.read(AccessInfo, "GET", "/cluster/access/", query={"made_by": made_by})
 
     def add(
         self,
@@ -144,20 +154,20 @@ class ClusterTokens:
         *,
         expires_s: float | None = None,
         app: str | None = None,
-    ) -> Info:
+    ) -> NewTokenInfo:
         """Create a token as ``add`` does; the answer also has the ``unconfirmed`` branches."""
         members = _given(role=role, expires=expires_s, app=app)
         path = path_of(*self._path, name)
-        return self._calls.info("PUT", path, members=members, is_idempotent=False)
+        return self._calls.read(NewTokenInfo, "PUT", path, members=members, is_idempotent=False)
 
-    def revoke(self, name: str, *, force: bool = False, cascade: bool = False) -> Info:
+    def revoke(self, name: str, *, force: bool = False, cascade: bool = False) -> RevocationInfo:
         """Revoke tokens as ``delete`` does; with ``force``, even the one that this client uses.
 
         With ``cascade``, the tokens that the name has made end too. The answer names those in
         ``also_revoked``, and the others in ``still_valid``, if there are any.
         """
         path = path_of(*self._path, name, *(["cascade"] if cascade else []))
-        return self._calls.info("DELETE", path, query={"force": force or None})
+        return self._calls.read(RevocationInfo, "DELETE", path, query={"force": force or None})
 
     def invite(
         self,
@@ -167,7 +177,7 @@ class ClusterTokens:
         machine: bool = False,
         expires: float | str | None = None,
         app: str | None = None,
-    ) -> Info:
+    ) -> InvitationInfo:
         """Invite a colleague or machines; the answer has the ``command`` for them to run.
 
         Args:
@@ -177,7 +187,7 @@ class ClusterTokens:
         """
         guest = "machine" if machine else "person"
         members = _given(guest=guest, name=name, role=role, expires=expires, app=app)
-        return self._calls.info("POST", "/cluster/invitations/", members=members)
+        return self._calls.read(InvitationInfo, "POST", "/cluster/invitations/", members=members)
 
 
 class Tokens:
@@ -191,9 +201,9 @@ class Tokens:
         """Return the tokens, without their secrets."""
         return [_token(each) for each in self.infos()]
 
-    def infos(self) -> list[Info]:
+    def infos(self) -> list[TokenInfo]:
         """Return the same tokens as ``all``, as the branch sends them."""
-        return self._calls.infos("GET", path_of(*self._path))
+        return self._calls.read_all(TokenInfo, "GET", path_of(*self._path))
 
     def add(self, name: str, role: str = "viewer") -> Token:
         """Create a token with a new name, and return it with its secret."""
@@ -204,11 +214,13 @@ class Tokens:
         """Revoke a token."""
         self._calls.ask("DELETE", path_of(*self._path, name))
 
-    def create(self, name: str, role: str = "viewer", *, secret: str | None = None) -> Info:
+    def create(self, name: str, role: str = "viewer", *, secret: str | None = None) -> NewTokenInfo:
         """Create a token as ``add`` does. With ``secret``, copy the token of another branch."""
         members = _given(role=role, secret=secret)
         path = path_of(*self._path, name)
-        return self._calls.info("PUT", path, members=members, is_idempotent=secret is not None)
+        return self._calls.read(
+            NewTokenInfo, "PUT", path, members=members, is_idempotent=secret is not None
+        )
 
     def revoke(self, name: str, *, force: bool = False) -> Info:
         """Revoke a token as ``delete`` does; with ``force``, even the one that this client uses."""

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 
 from cyme.client.calls import Calls
 from cyme.client.errors import Conflict, ConnectionFailed, NotFound, Timeout
-from cyme.client.info import Info
 from cyme.client.messages import path_of
+from cyme.client.replies.releases import BundleInfo
 
 if TYPE_CHECKING:
     from cyme.client.packing import Project
@@ -57,7 +57,7 @@ def make_bundle(
     project: Project,
     parameters: Mapping[str, Any],
     on_waiting: Callable[[str], None] = lambda _branch: None,
-) -> Info:
+) -> BundleInfo:
     """Return the branch's last reply, whose ``bundle`` is None after a failure.
 
     The archive must still exist, because another branch may need it.
@@ -69,10 +69,12 @@ def make_bundle(
     members["archive"] = project.digest
     deadline = time.monotonic() + RESOLUTION_S
 
-    def post() -> Info:
-        return calls.info("POST", path_of(app, "bundles"), members=members, is_idempotent=True)
+    def post() -> BundleInfo:
+        return calls.read(
+            BundleInfo, "POST", path_of(app, "bundles"), members=members, is_idempotent=True
+        )
 
-    def ask() -> Info:
+    def ask() -> BundleInfo:
         for _ in range(CUTS_MAX):
             try:
                 return post()
@@ -81,21 +83,19 @@ def make_bundle(
         return post()
 
     made = ask()
-    if made["state"] == "running":
-        on_waiting(made["branch"])
-    while made["state"] == "running":
+    if made.state == "running":
+        on_waiting(made.branch)
+    while made.state == "running":
         if time.monotonic() > deadline:
-            raise Timeout(f"Branch {made['branch']} still resolves the dependencies.")
+            raise Timeout(f"Branch {made.branch} still resolves the dependencies.")
         made = ask()
     return made
 
 
-def failure_text(made: Info) -> str:
-    if not made["log"]:  # no program has failed
-        return (
-            f"Nothing was deployed. Branch {made['branch']} reports: {made['detail'].rstrip('.')}."
-        )
-    return f"No worker has restarted. The build failed on branch {made['branch']}: {made['detail']}"
+def failure_text(made: BundleInfo) -> str:
+    if not made.log:  # no program has failed
+        return f"Nothing was deployed. Branch {made.branch} reports: {made.detail.rstrip('.')}."
+    return f"No worker has restarted. The build failed on branch {made.branch}: {made.detail}"
 
 
 def shipment_members(project: Project | None, before: str | None = None) -> dict[str, Any]:

@@ -17,7 +17,7 @@ from cyme.client.errors import (
     Unavailable,
     error_of,
 )
-from cyme.client.info import Info, plain
+from cyme.client.info import Info, InfoT, plain
 from cyme.client.messages import Deadline, Opened, Reply, Request, Transport, query_of
 from cyme.errors import AWAIT_LOAD, REPEAT
 
@@ -112,6 +112,14 @@ class Calls:
     def infos(self, method: str, path: str, **options: Any) -> list[Info]:
         """Make a request like ``ask``, and return the answer's list of JSON objects."""
         return [Info(each) for each in list_of(self.ask(method, path, **options))]
+
+    def read(self, shape: type[InfoT], method: str, path: str, **options: Any) -> InfoT:
+        """Do the same as ``info``, with a class that declares the fields."""
+        return shape(object_of(self.ask(method, path, **options)))
+
+    def read_all(self, shape: type[InfoT], method: str, path: str, **options: Any) -> list[InfoT]:
+        """Do the same as ``infos``, with a class that declares the fields."""
+        return [shape(each) for each in list_of(self.ask(method, path, **options))]
 
     def open(
         self,

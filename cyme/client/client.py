@@ -12,7 +12,7 @@ from cyme.client.addresses import DEFAULT_URL, address_of
 from cyme.client.adoptions import Adoptions
 from cyme.client.alerts import AlertTargets
 from cyme.client.apps import Apps
-from cyme.client.arguments import EventFilters, StreamFilters, TaskFilters
+from cyme.client.arguments import EventFilters, StreamFilters
 from cyme.client.branches import Branch, ClusterTokens, Move, Tokens, moves
 from cyme.client.calls import (
     DEFAULT_REQUEST_TIMEOUT_S,
@@ -20,7 +20,6 @@ from cyme.client.calls import (
     RETRIES,
     Calls,
     list_of,
-    object_of,
 )
 from cyme.client.events import Event, Row
 from cyme.client.history import HistoryMethods
@@ -34,21 +33,20 @@ from cyme.client.mutes import Mutes
 from cyme.client.performance import Performance
 from cyme.client.queues import Queue, Queues
 from cyme.client.releases import Release
+from cyme.client.replies.apps import LimitInfo, ScalingInfo, ScheduleInfo
+from cyme.client.replies.cluster import BranchInfo, ClusterInfo, EventInfo
+from cyme.client.replies.health import ClusterVitalsInfo, DiagnosisInfo
+from cyme.client.replies.releases import ReleaseInfo
+from cyme.client.replies.workers import ControlInfo, EarlierWorkerInfo, UnmanagedWorkerInfo
 from cyme.client.schedules import Schedule
 from cyme.client.streams import RECONNECTS_MAX, STREAM_SILENCE_TIMEOUT_S, EventStream
+from cyme.client.task_methods import TaskMethods
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-#: A cancel reads queues and waits for tasks to end, which may take this long, in seconds.
-CANCEL_TIMEOUT_S = 100.0
-#: A continue loads the application and reads stored results, which may take this long.
-CONTINUE_TIMEOUT_S = 110.0
-#: A branch returns at most this many tasks, with a link to the next page.
-TASKS_IN_A_PAGE_MAX = 500
 
-
-class Client(Apps, HistoryMethods):
+class Client(Apps, TaskMethods, HistoryMethods):
     """A client for a cluster. Any branch answers for the whole cluster.
 
     The client is also the collection of apps; its ``all`` returns their names.
@@ -155,7 +153,7 @@ class Client(Apps, HistoryMethods):
         Without ``runs``, their next and last runs are left out, which is faster for thousands.
         """
         query = {} if runs else {"runs": False}
-        rows = self._calls.infos("GET", "/cluster/schedules/", query=query)
+        rows = self._calls.read_all(ScheduleInfo, "GET", "/cluster/schedules/", query=query)
         return [Schedule(self._calls, (each.app, "schedules", each.name), each) for each in rows]
 
     def all_limits(self, *, usage: bool = True, wait_s: float | None = None) -> list[Limit]:
@@ -164,29 +162,33 @@ class Client(Apps, HistoryMethods):
         The branch waits ``wait_s`` for the brokers. An earlier Cyme refuses that argument.
         """
         query = {"usage": None if usage else False, "timeout": wait_s}
-        rows = self._calls.infos("GET", "/cluster/limits/", query=query)
+        rows = self._calls.read_all(LimitInfo, "GET", "/cluster/limits/", query=query)
         return [Limit(self._calls, (each.app, "limits", each.name), each) for each in rows]
 
     def all_releases(self) -> list[Release]:
         """Return the releases of all apps."""
-        rows = self._calls.infos("GET", "/cluster/releases/")
+        rows = self._calls.read_all(ReleaseInfo, "GET", "/cluster/releases/")
         return [Release(self._calls, (row.app, "releases", str(row.number)), row) for row in rows]
 
-    def scaling_policies(self, *, app: str | None = None) -> list[Info]:
+    def scaling_policies(self, *, app: str | None = None) -> list[ScalingInfo]:
         """Return the scaling policies of the apps, or that of one app."""
-        return self._calls.infos("GET", "/cluster/scaling/", query={"app": app})
+        return self._calls.read_all(ScalingInfo, "GET", "/cluster/scaling/", query={"app": app})
 
-    def group_scaling_policies(self, *, app: str | None = None) -> list[Info]:
+    def group_scaling_policies(self, *, app: str | None = None) -> list[ScalingInfo]:
         """Return the scaling policies of the groups of all apps, or of one app."""
-        return self._calls.infos("GET", "/cluster/scaling/queues/", query={"app": app})
+        return self._calls.read_all(
+            ScalingInfo, "GET", "/cluster/scaling/queues/", query={"app": app}
+        )
 
     def consumed_queues(self) -> Info:
         """Return each instance's queues by its name; its application's if it names none."""
         return self._calls.info("GET", "/cluster/consumers/")
 
-    def earlier_workers(self, *, app: str | None = None) -> list[Info]:
+    def earlier_workers(self, *, app: str | None = None) -> list[EarlierWorkerInfo]:
         """Return the workers that still finish their tasks after a restart or a move."""
-        return self._calls.infos("GET", "/cluster/earlier-workers/", query={"app": app})
+        return self._calls.read_all(
+            EarlierWorkerInfo, "GET", "/cluster/earlier-workers/", query={"app": app}
+        )
 
     # --- branches -------------------------------------------------------------------------------
 
@@ -207,13 +209,13 @@ class Client(Apps, HistoryMethods):
         """Return the URLs at which the cluster's branches serve the API."""
         return list(self._calls.info("GET", "/cluster/urls/")["urls"])
 
-    def branch_info(self, id: str) -> Info:  # noqa: A002 - the public name
+    def branch_info(self, id: str) -> BranchInfo:  # noqa: A002 - the public name
         """Return one branch's details."""
         return self.branch(id).info
 
     def all_branches(self) -> list[Branch]:
         """Return all branches, read in one request."""
-        rows = self._calls.infos("GET", "/branches/", query={"details": 1})
+        rows = self._calls.read_all(BranchInfo, "GET", "/branches/", query={"details": 1})
         return [Branch(self._calls, ("branches", each.id), each) for each in rows]
 
     def tokens(self, branch: str | None = None) -> Tokens:
@@ -222,9 +224,9 @@ class Client(Apps, HistoryMethods):
 
     # --- the cluster ----------------------------------------------------------------------------
 
-    def cluster(self) -> Info:
+    def cluster(self) -> ClusterInfo:
         """Return the cluster as the answering branch sees it."""
-        return self._calls.info("GET", "/cluster/")
+        return self._calls.read(ClusterInfo, "GET", "/cluster/")
 
     @property
     def alert_targets(self) -> AlertTargets:
@@ -259,197 +261,43 @@ class Client(Apps, HistoryMethods):
         """Return the figures of tasks and queues in a period; a number is seconds ago."""
         return self._calls.info("GET", "/cluster/period/", query={"since": since, "until": until})
 
-    def vitals(self) -> Info:
+    def vitals(self) -> ClusterVitalsInfo:
         """Return the health of instances, queues, tasks and branches, and any alarms."""
-        return self._calls.info("GET", "/cluster/vitals/")
+        return self._calls.read(ClusterVitalsInfo, "GET", "/cluster/vitals/")
 
-    def tasks(
-        self,
-        *,
-        app: str | None = None,
-        queue: str | None = None,
-        state: str | None = None,
-        q: str | None = None,
-        limit: int = 50,
-        name: str | None = None,
-        worker: str | None = None,
-        release: str | None = None,
-        since: float | datetime | None = None,
-        until: float | datetime | None = None,
-        group: str | None = None,
-        failure: str | None = None,
-    ) -> list[Info]:
-        """Return the tasks recorded from task events, newest first.
-
-        A task must match every filter. ``q`` is part of its name or id, ``worker`` is a node name,
-        and ``release`` is the release that its worker ran. ``since`` and ``until`` apply to the
-        task's last event; a number is seconds ago.
-        """
-        filters = {each: value for each, value in locals().items() if each != "self"}
-        return self._calls.infos("GET", "/cluster/tasks/", query=filters)
-
-    def all_tasks(self, **filters: Unpack[TaskFilters]) -> list[Info]:
-        """Return tasks as ``tasks`` does, and read as many pages as ``limit`` needs."""
-        limit = filters.get("limit") or 0
-        query = {**filters, "limit": min(limit, TASKS_IN_A_PAGE_MAX) or None}
-        reply = self._calls.ask("GET", "/cluster/tasks/", query=query)
-        tasks = list_of(reply)
-        while len(tasks) < limit and "link" in reply.headers:
-            next_page = reply.headers["link"].partition(">")[0].lstrip("<")
-            reply = self._calls.ask("GET", next_page)
-            tasks += list_of(reply)
-        return [Info(each) for each in tasks[: filters.get("limit")]]
-
-    def argument_search(self, *, app: str | None = None) -> Info:
-        """Return the ``unrecorded_apps``, whose tasks ``q`` cannot find by an argument."""
-        return self._calls.info("GET", "/cluster/tasks/arguments/", query={"app": app})
-
-    def task(self, uuid: str) -> Info:
-        """Return the details of a task, as recorded from its events."""
-        return self._calls.info("GET", path_of("cluster", "tasks", uuid))
-
-    def failures(self, **filters: Unpack[TaskFilters]) -> Info:
-        """Return the failed tasks as ``groups``, by exception and location in the code.
-
-        The filters are those of ``tasks``. A group's ``id`` is the ``failure`` by which ``tasks``
-        lists its tasks and ``retry_tasks`` runs them again.
-        """
-        return self._calls.info("GET", "/cluster/failures/", query=filters)
-
-    def retry(self, uuid: str) -> list[Info]:
-        """Run a failed task again, or those of a group; return the same as ``retry_tasks``.
-
-        Raises ``Conflict`` if the message of the task was not kept.
-        """
-        path = path_of("cluster", "tasks", uuid, "retry")
-        reply = object_of(self._calls.ask("POST", path, is_idempotent=False))
-        return [Info(each) for each in reply.get("retries", ())]
-
-    def retry_tasks(
-        self, *, rate: float | None = None, dry_run: bool = False, **filters: Unpack[TaskFilters]
-    ) -> list[Info]:
-        """Run failed tasks again, or count them; return the progress for each broker.
-
-        The filters are those of ``tasks``, and ``rate`` is in tasks per second. The retry continues
-        in the cluster; ``task_retries`` returns its progress.
-        """
-        query = {"rate": rate, "dry_run": dry_run, **filters}
-        return self._calls.infos("POST", "/cluster/tasks/retry/", query=query, is_idempotent=False)
-
-    def workflows(
-        self,
-        *,
-        state: str | None = None,
-        app: str | None = None,
-        queue: str | None = None,
-        name: str | None = None,
-        q: str | None = None,
-        since: float | datetime | None = None,
-        until: float | datetime | None = None,
-        limit: int | None = None,
-        cursor: str | None = None,
-    ) -> Info:
-        """Return a page of ``workflows``, newest first, and the ``cursor`` of the next page.
-
-        ``state`` is ``running``, ``failed`` or ``done``. The other filters are those of ``tasks``,
-        and one task must match them. A page may be short, and may repeat a long workflow.
-        """
-        filters = {each: value for each, value in locals().items() if each != "self"}
-        return self._calls.info("GET", "/cluster/workflows/", query=filters)
-
-    def workflow(self, uuid: str, *, members: int | None = None) -> Info:
-        """Return the workflow of a task or a group, with at most ``members`` of each group."""
-        path = path_of("cluster", "workflows", uuid)
-        return self._calls.info("GET", path, query={"members": members})
-
-    def continue_workflow(
-        self, uuid: str, *, rate: float | None = None, dry_run: bool = False
-    ) -> Info:
-        """Run the failed tasks of a workflow again, so that the rest follows, or only check that.
-
-        Raises ``Conflict``, and sends nothing, if a chord's callback could not run afterwards.
-        """
-        return self._calls.info(
-            "POST",
-            path_of("cluster", "workflows", uuid, "continue"),
-            query={"rate": rate, "dry_run": dry_run},
-            is_idempotent=False,
-            timeout_s=max(CONTINUE_TIMEOUT_S, self._calls.timeout_s),
-        )
-
-    def task_retries(self) -> list[Info]:
-        """Return the progress of retries of failed tasks, the latest first."""
-        return self._calls.infos("GET", "/cluster/tasks/retry/")
-
-    def stop_task_retries(self) -> list[Info]:
-        """Stop a retry that is under way. Tasks that it has not sent stay failed."""
-        return self._calls.infos("DELETE", "/cluster/tasks/retry/")
-
-    def cancel(self, uuid: str, *, terminate: bool = False) -> Info:
-        """Cancel a task or a group, and return the result as ``cancel_matching`` does.
-
-        With ``terminate`` a task that runs is ended.
-        """
-        path, query = path_of("cluster", "tasks", uuid, "cancel"), {"terminate": terminate}
-        timeout_s = max(CANCEL_TIMEOUT_S, self._calls.timeout_s)
-        return self._calls.info("POST", path, query=query, is_idempotent=True, timeout_s=timeout_s)
-
-    def cancel_matching(
-        self, *, terminate: bool = False, dry_run: bool = False, **filters: Unpack[TaskFilters]
-    ) -> Info:
-        """Cancel the unfinished tasks that match the filters of ``tasks``, or count them.
-
-        The result has the ``count`` of cancelled tasks and the number still ``running``. If
-        ``is_complete`` is false, ``warnings`` lists the tasks that may still run.
-        """
-        query = {"terminate": terminate, "dry_run": dry_run, **filters}
-        timeout_s = max(CANCEL_TIMEOUT_S, self._calls.timeout_s)
-        return self._calls.info("POST", "/cluster/tasks/cancel/", query=query, timeout_s=timeout_s)
-
-    def cancel_tasks(
-        self, *, terminate: bool = False, dry_run: bool = False, **filters: Unpack[TaskFilters]
-    ) -> int:
-        """Do the same as ``cancel_matching``, and return only the count."""
-        return int(self.cancel_matching(terminate=terminate, dry_run=dry_run, **filters)["count"])
-
-    def why(self, subject: str | None = None, *, app: str | None = None) -> Info:
+    def why(self, subject: str | None = None, *, app: str | None = None) -> DiagnosisInfo:
         """Return why a queue, a task, an instance or an app is stuck; None checks everything.
 
         The first of the ``findings`` is the cause. There are no findings if nothing is ``stuck``.
         """
-        return self._calls.info("GET", "/cluster/why/", query={"subject": subject, "app": app})
-
-    def running_tasks(self, *, app: str | None = None, instance: str | None = None) -> list[Info]:
-        """Return the tasks that each worker is running, and those that it has reserved."""
-        query = {"app": app, "instance": instance}
-        return self._calls.infos("GET", "/cluster/tasks/running/", query=query)
+        return self._calls.read(
+            DiagnosisInfo, "GET", "/cluster/why/", query={"subject": subject, "app": app}
+        )
 
     @property
     def adoptions(self) -> Adoptions:
         """The replacement of workers that no branch has started."""
         return Adoptions(self._calls)
 
-    def unmanaged_workers(self) -> list[Info]:
+    def unmanaged_workers(self) -> list[UnmanagedWorkerInfo]:
         """Return the workers on the cluster's brokers that no branch has started."""
-        return self._calls.infos("GET", "/cluster/unmanaged-workers/")
+        return self._calls.read_all(UnmanagedWorkerInfo, "GET", "/cluster/unmanaged-workers/")
 
     def inspect(self, node: str) -> Info:
         """Return the details of a worker under ``cyme watch``."""
         return self._calls.info("GET", path_of("cluster", "unmanaged-workers", node))
 
-    def control(self, node: str, command: str, **parameters: object) -> Info:
+    def control(self, node: str, command: str, **parameters: object) -> ControlInfo:
         """Send one of Celery's commands to a worker under ``cyme watch``."""
         path = path_of("cluster", "unmanaged-workers", node, "control")
-        return self._calls.info("POST", path, members={"command": command, **parameters})
+        return self._calls.read(
+            ControlInfo, "POST", path, members={"command": command, **parameters}
+        )
 
-    def control_with(self, node: str, parameters: Mapping[str, str]) -> Info:
+    def control_with(self, node: str, parameters: Mapping[str, str]) -> ControlInfo:
         """Do the same as ``control``, with ``command`` and its parameters as a user's texts."""
         path = path_of("cluster", "unmanaged-workers", node, "control")
-        return self._calls.info("POST", path, query=parameters)
-
-    def stack(self, uuid: str) -> Info:
-        """Return where in its code a running task is."""
-        return self._calls.info("GET", path_of("cluster", "tasks", uuid, "stack"))
+        return self._calls.read(ControlInfo, "POST", path, query=parameters)
 
     # --- events ---------------------------------------------------------------------------------
 
@@ -509,9 +357,11 @@ class Client(Apps, HistoryMethods):
         """Return recent events, the oldest first; see ``stream`` for the filters."""
         return [Event.of(each) for each in self.event_infos(since=since, limit=limit, **filters)]
 
-    def event_infos(self, **filters: Unpack[StreamFilters]) -> list[Info]:
+    def event_infos(self, **filters: Unpack[StreamFilters]) -> list[EventInfo]:
         """Return the same events as ``events``, as the branch sends them."""
-        return self._calls.infos("GET", "/events/", query={**filters, "follow": False})
+        return self._calls.read_all(
+            EventInfo, "GET", "/events/", query={**filters, "follow": False}
+        )
 
     # --- the answering branch -------------------------------------------------------------------
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from cyme.client.calls import Calls
-from cyme.client.info import Info
+from cyme.client.replies.cluster import AuditInfo, BackupInfo, MissingPeriodInfo
 
 if TYPE_CHECKING:
     from datetime import datetime
@@ -25,11 +25,11 @@ class HistoryMethods:
         app: str | None = None,
         since: float | datetime | None = None,
         until: float | datetime | None = None,
-    ) -> list[Info]:
+    ) -> list[MissingPeriodInfo]:
         """Return the periods that the task history lacks, each with its ``reason``."""
         query = {"app": app, "since": since, "until": until}
         reply = self._calls.value("GET", "/cluster/tasks/missing/", query=query)
-        return [Info(each) for each in reply["missing_periods"]]
+        return [MissingPeriodInfo(each) for each in reply["missing_periods"]]
 
     def audit(
         self,
@@ -40,7 +40,7 @@ class HistoryMethods:
         since: float | datetime | None = None,
         until: float | datetime | None = None,
         limit: int = 100,
-    ) -> Info:
+    ) -> AuditInfo:
         """Return the ``entries`` of the audit record, newest first, and its ``missing_periods``.
 
         ``kind`` is ``change``, ``refusal``, ``secret-read`` or ``sent-task``, and ``by`` is the
@@ -53,10 +53,10 @@ class HistoryMethods:
             page = self._calls.value("GET", "/cluster/audit/", query=query)
             entries += page["entries"]
             if page["cursor"] is None or len(entries) >= limit:
-                return Info({"entries": entries, "missing_periods": page["missing_periods"]})
+                return AuditInfo({"entries": entries, "missing_periods": page["missing_periods"]})
             query["cursor"] = page["cursor"]
 
-    def backup(self, file: str | Path, *, history: bool = True) -> Info:
+    def backup(self, file: str | Path, *, history: bool = True) -> BackupInfo:
         """Save the cluster in a private file; return its ``bytes`` and ``warnings``.
 
         An earlier file stays until the new one is complete. This needs the role admin, and raises

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from functools import cache
 from os import PathLike, fspath
-from typing import Any
+from types import UnionType
+from typing import Any, TypeVar, get_args, get_origin, get_type_hints
 
 #: The members that ``repr`` masks.
 _SECRET = frozenset({"password", "token"})
@@ -47,7 +49,27 @@ class Info(Mapping[str, Any]):
         return f"Info({_without_secrets(self)!r})"
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return Info, (plain(self),)
+        return type(self), (plain(self),)
+
+
+class TypedInfo(Info):
+    """An ``Info`` whose class declares its fields, so that a type checker finds a misspelt one.
+
+    As a mapping it has exactly what the branch sent, with the fields that a newer branch adds. If
+    an older branch lacks a field, the attribute has the default of its declaration. Without one, a
+    sequence or a mapping is empty, and any other field is None.
+    """
+
+    # This only hides the method from type checkers, which would accept any name because of it.
+    __getattr__: None  # type: ignore[assignment]
+
+    def __init__(self, members: Mapping[str, Any]) -> None:
+        hints, defaults = _declared(type(self))
+        self._members = {name: _typed(value, hints.get(name)) for name, value in members.items()}
+        vars(self).update({name: self._members.get(name, it) for name, it in defaults.items()})
+
+
+InfoT = TypeVar("InfoT", bound=Info)
 
 
 def plain(value: Any) -> Any:
@@ -73,6 +95,31 @@ def _without_secrets(value: Any, name: str = "") -> Any:
         case str() if name in _SECRET:
             return "********"
     return value
+
+
+@cache
+def _declared(shape: type) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Return the types of a class's fields, and their defaults."""
+    hints = {name: it for name, it in get_type_hints(shape).items() if not name.startswith("_")}
+    empty: dict[object, object] = {Sequence: (), Mapping: Info({})}
+    defaults = {name: getattr(shape, name, empty.get(get_origin(it))) for name, it in hints.items()}
+    return hints, defaults
+
+
+def _typed(value: Any, hint: Any) -> Any:
+    """Return a value whose objects have their declared classes. It refuses no value."""
+    if value is None or isinstance(value, (str, int, float)):
+        return value
+    if isinstance(hint, UnionType):  # with None
+        hint = get_args(hint)[0]
+    origin = get_origin(hint)
+    if origin is Sequence and isinstance(value, list):
+        return [_typed(each, get_args(hint)[0]) for each in value]
+    if origin is Mapping and isinstance(value, Mapping):
+        return Info({name: _typed(each, get_args(hint)[1]) for name, each in value.items()})
+    if isinstance(hint, type) and issubclass(hint, Info) and isinstance(value, Mapping):
+        return value if isinstance(value, hint) else hint(value)
+    return _wrapped(value)
 
 
 def _wrapped(value: Any) -> Any:

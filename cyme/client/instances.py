@@ -23,6 +23,14 @@ from cyme.client.models import (
     names,
 )
 from cyme.client.queues import Consumers, Queue
+from cyme.client.replies.cluster import EventInfo
+from cyme.client.replies.workers import (
+    ConcurrencyInfo,
+    EarlierWorkerInfo,
+    InstanceInfo,
+    MarkInfo,
+    OkInfo,
+)
 from cyme.client.sections import Section, new_idempotency_key
 
 #: The polling interval of ``Instance.wait``, in seconds.
@@ -66,6 +74,8 @@ class Instance(RunsWorkers):
     """
 
     kind = "Instance"
+    _shape = InstanceInfo
+    info: InstanceInfo
 
     min_concurrency: Field[int]
     max_concurrency: Field[int]
@@ -84,7 +94,9 @@ class Instance(RunsWorkers):
     restarts: Field[int] = Field("How often its worker was restarted.")
     crashes: Field[int | None] = Field("How often its worker ended unasked, or hung.")
     pinned: Field[bool] = Field("Whether it stays on its branch.", bool)
-    scaling: Field[Info | None] = Field("``is_added``, ``until``, ...; None if it is not scaled.")
+    scaling: Field[MarkInfo | None] = Field(
+        "``is_added``, ``until``, ...; None if it is not scaled."
+    )
     as_of: Field[datetime | None] = Field("When that state was observed.", moment)
 
     @property
@@ -117,9 +129,9 @@ class Instance(RunsWorkers):
         """Return the events of the instance, the oldest first."""
         return [Event.of(each) for each in self.event_infos()]
 
-    def event_infos(self) -> list[Info]:
+    def event_infos(self) -> list[EventInfo]:
         """Return the same events as ``events``, as the branch sends them."""
-        return self._calls.infos("GET", self._verb("events"))
+        return self._calls.read_all(EventInfo, "GET", self._verb("events"))
 
     def log(self, lines: int = 100, *, since: float | datetime | str | None = None) -> str:
         """Return the end of its worker's log, up to 10,000 lines.
@@ -162,14 +174,16 @@ class Instance(RunsWorkers):
         """
         self._calls.ask("POST", self._verb("restart"), query={"stop_timeout": stop_timeout})
 
-    def earlier_workers(self) -> list[Info]:
+    def earlier_workers(self) -> list[EarlierWorkerInfo]:
         """Return its workers that still finish their tasks after a restart or a move."""
-        return self._calls.infos("GET", "/cluster/earlier-workers/", query={"instance": self.name})
+        return self._calls.read_all(
+            EarlierWorkerInfo, "GET", "/cluster/earlier-workers/", query={"instance": self.name}
+        )
 
-    def end_earlier_workers(self, pid: int | None = None) -> list[Info]:
+    def end_earlier_workers(self, pid: int | None = None) -> list[EarlierWorkerInfo]:
         """End its earlier workers, or the one with ``pid``, and drop their tasks. Return them."""
         path = path_of("cluster", "earlier-workers", self.name)
-        return self._calls.infos("DELETE", path, query={"pid": pid})
+        return self._calls.read_all(EarlierWorkerInfo, "DELETE", path, query={"pid": pid})
 
     def move(self, branch: str | None = None, nowait: bool = False) -> Instance:
         """Move the instance to another branch, as in a restart, and return it.
@@ -192,15 +206,17 @@ class Instance(RunsWorkers):
         max: int | None = None,  # noqa: A002 - the public name
         min: int | None = None,  # noqa: A002 - as above
         nowait: bool = False,
-    ) -> Info:
+    ) -> ConcurrencyInfo:
         """Return the limits of its concurrency, ``max`` and ``min``, after setting those given."""
         if max is None and min is None:
-            return self._calls.info("GET", self._verb("autoscale"))
+            return self._calls.read(ConcurrencyInfo, "GET", self._verb("autoscale"))
         limits = {name: value for name, value in (("max", max), ("min", min)) if value is not None}
-        new_limits = self._calls.info("PUT", self._verb("autoscale", nowait), members=limits)
-        return Info(limits) if nowait else new_limits
+        new_limits = self._calls.read(
+            ConcurrencyInfo, "PUT", self._verb("autoscale", nowait), members=limits
+        )
+        return ConcurrencyInfo(limits) if nowait else new_limits
 
-    def scale(self, max: int, min: int | None = None) -> Info:  # noqa: A002 - as autoscale has it
+    def scale(self, max: int, min: int | None = None) -> ConcurrencyInfo:  # noqa: A002 - as autoscale has it
         """Set the limits of its concurrency, both to ``max`` if ``min`` is None."""
         return self.autoscale(max=max, min=max if min is None else min)
 
@@ -298,7 +314,7 @@ class Instances(Section[Instance]):
         *,
         stop_timeout: float | None = None,
         until: float | str | datetime | None = None,
-    ) -> Info:
+    ) -> OkInfo:
         """Stop the worker of an instance; the answer has the ``tasks`` that it still finishes.
 
         Through ``client.instances``, it also reaches a deleted instance's worker. A branch that
@@ -309,12 +325,12 @@ class Instances(Section[Instance]):
             until: When it starts again: a moment, or a duration from now.
         """
         query = {"stop_timeout": stop_timeout, "until": until}
-        return self._calls.info("POST", path_of(*self._path, name, "stop"), query=query)
+        return self._calls.read(OkInfo, "POST", path_of(*self._path, name, "stop"), query=query)
 
-    def restart(self, name: str, *, stop_timeout: float | None = None) -> Info:
+    def restart(self, name: str, *, stop_timeout: float | None = None) -> OkInfo:
         """Restart the worker of an app's instance; the answer may have ``tasks`` and a ``note``."""
         query = {"stop_timeout": stop_timeout}
-        return self._calls.info("POST", path_of(*self._path, name, "restart"), query=query)
+        return self._calls.read(OkInfo, "POST", path_of(*self._path, name, "restart"), query=query)
 
     def move(
         self,
@@ -323,12 +339,16 @@ class Instances(Section[Instance]):
         *,
         nowait: bool = False,
         timeout_s: float = MOVE_TIMEOUT_S,
-    ) -> Info:
+    ) -> InstanceInfo:
         """Move an app's instance as ``Instance.move`` does; the answer has its new ``branch``."""
         path = written_path(*self._path, name, nowait=nowait) + "move/"
-        return self._calls.info("POST", path, query={"branch": branch}, timeout_s=timeout_s)
+        return self._calls.read(
+            InstanceInfo, "POST", path, query={"branch": branch}, timeout_s=timeout_s
+        )
 
-    def autoscale(self, name: str, limits: Mapping[str, int], *, nowait: bool = False) -> Info:
+    def autoscale(
+        self, name: str, limits: Mapping[str, int], *, nowait: bool = False
+    ) -> ConcurrencyInfo:
         """Set ``max``, ``min`` or both for an app's instance. Without ``nowait``, return both."""
         path = written_path(*self._path, name, nowait=nowait) + "autoscale/"
-        return self._calls.info("PUT", path, members=limits)
+        return self._calls.read(ConcurrencyInfo, "PUT", path, members=limits)

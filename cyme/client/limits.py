@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from cyme.client.models import Field, Model
+from cyme.client.replies.apps import LimitInfo
 from cyme.client.sections import Section
 
 
@@ -10,6 +11,8 @@ class Limit(Model):
     """A limit, named after its task. The figures are None if the broker did not give them."""
 
     kind = "Limit"
+    _shape = LimitInfo
+    info: LimitInfo
 
     at_once: Field[int | None] = Field("How many tasks may run at a time.")
     rate: Field[str | None] = Field("How many tasks may start in a period: ``100/m``.")

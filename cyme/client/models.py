@@ -9,6 +9,7 @@ from typing import Any, Generic, Self, TypedDict, TypeVar, overload
 from cyme.client.calls import Calls, object_of
 from cyme.client.info import Info
 from cyme.client.messages import Reply, path_of, written_path
+from cyme.client.replies.workers import BrokerInfo
 
 T_co = TypeVar("T_co", covariant=True)
 M = TypeVar("M", bound="Model")
@@ -59,6 +60,7 @@ class Model:
     """
 
     kind = "thing"
+    _shape: type[Info] = Info
 
     def __init__(
         self,
@@ -71,7 +73,7 @@ class Model:
     ) -> None:
         self._calls = calls
         self._path = path
-        self._info = members if isinstance(members, Info) else Info(members)
+        self._info = members if isinstance(members, self._shape) else self._shape(members)
         self._is_partial = is_partial
         self.etag = etag
         self.name = path[-1]
@@ -120,7 +122,7 @@ class Model:
         return self
 
     def _take(self, reply: Reply) -> None:
-        self._info = Info(object_of(reply))
+        self._info = self._shape(object_of(reply))
         self._is_partial = False
         self.etag = reply.headers.get("etag")
 
@@ -179,7 +181,7 @@ class WorkerChanges(WorkerOptions, total=False):
 class RunsWorkers(Model):
     """The base of apps and instances: the parameters of workers."""
 
-    broker: Field[Info | None] = Field("The broker: ``hostname``, ``port``, ``url``, ...")
+    broker: Field[BrokerInfo | None] = Field("The broker: ``hostname``, ``port``, ``url``, ...")
     result_backend: Field[str | None] = Field("Where results go.")
     pool: Field[str | None] = Field("The pool of a worker.")
     min_concurrency: Field[int | None] = Field("The lower limit of the concurrency.")

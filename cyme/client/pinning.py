@@ -22,7 +22,7 @@ from cyme.client.addresses import BranchAddress, address_of
 from cyme.client.calls import Calls
 from cyme.client.connections import Connections, hosts_of
 from cyme.client.errors import ClientError, ConnectionFailed, Timeout
-from cyme.client.info import Info
+from cyme.client.replies.cluster import LoginInfo
 from cyme.text.urls import CLUSTER_SERVER_NAME, is_address
 
 #: The time that a server has to show the authority, in seconds.
@@ -49,9 +49,9 @@ class Pinned:
     calls: Calls
     earlier: tuple[str, ...] = ()  # the certificates from before changes of the secret
 
-    def redeem(self, secret: str) -> Info:
+    def redeem(self, secret: str) -> LoginInfo:
         """Use up an invitation; return its ``name`` and ``role``, a ``token`` and the ``urls``."""
-        return self.calls.info("POST", "/cluster/login/", members={"secret": secret})
+        return self.calls.read(LoginInfo, "POST", "/cluster/login/", members={"secret": secret})
 
 
 def fingerprint_of(certificate: str) -> str:

@@ -9,9 +9,10 @@ from typing import TYPE_CHECKING, Any, Self, TypedDict, Unpack
 from cyme.client.arguments import UrlOptions
 from cyme.client.calls import Calls
 from cyme.client.errors import NotFound
-from cyme.client.info import Info
 from cyme.client.messages import path_of, written_path
 from cyme.client.models import Field, Model, name_of
+from cyme.client.replies.apps import PurgedInfo, QueueInfo, WaitingTaskInfo
+from cyme.client.replies.health import QueueVitalsInfo
 from cyme.client.sections import Section
 from cyme.client.tasks import Task, queue_url
 
@@ -32,6 +33,8 @@ class Queue(Model):
     """The declaration of a queue. A parameter is None if the default applies."""
 
     kind = "Queue"
+    _shape = QueueInfo
+    info: QueueInfo
 
     exchange: Field[str | None] = Field("The exchange it is bound to.")
     exchange_type: Field[str | None] = Field("The type of the exchange.")
@@ -42,21 +45,23 @@ class Queue(Model):
     def app(self) -> str:
         return self._path[0]
 
-    def stats(self) -> Info:
+    def stats(self) -> QueueVitalsInfo:
         """Return the current figures of the queue.
 
         ``waiting`` is the sum of ``depth``, the messages in the queue, and ``reserved``, the tasks
         that workers have received and not started. The others are ``consumers``, ``oldest_s``,
         ``in_rate`` and ``out_rate``.
         """
-        return self._calls.info("GET", path_of(*self._path, "stats"))
+        return self._calls.read(QueueVitalsInfo, "GET", path_of(*self._path, "stats"))
 
-    def waiting(self, limit: int = 20) -> list[Info]:
+    def waiting(self, limit: int = 20) -> list[WaitingTaskInfo]:
         """Return the first waiting tasks in order, without changing them.
 
         Raises ``NotSupported`` if the broker (RabbitMQ) cannot show tasks without changing them.
         """
-        return self._calls.infos("GET", path_of(*self._path, "tasks"), query={"limit": limit})
+        return self._calls.read_all(
+            WaitingTaskInfo, "GET", path_of(*self._path, "tasks"), query={"limit": limit}
+        )
 
     def purge(self, expect: int | None = None) -> int:
         """Delete the waiting messages, and return their number.
@@ -117,14 +122,14 @@ class Queues(Section[Queue]):
         }
         return self._put(name, members, nowait=nowait, must_be_new=must_be_new, if_match=if_match)
 
-    def purge(self, name: str, *, expect: int | None = None) -> Info:
+    def purge(self, name: str, *, expect: int | None = None) -> PurgedInfo:
         """Delete the waiting messages of a queue, and return the answer with the number ``purged``.
 
         ``limited`` counts the tasks that wait for a limit, which stay. If there are far more
         messages than ``expect``, delete nothing and raise ``Conflict``.
         """
         path = path_of(*self._path, name, "purge")
-        return self._calls.info("POST", path, query={"expect": expect})
+        return self._calls.read(PurgedInfo, "POST", path, query={"expect": expect})
 
 
 class Consumers(Section[Queue]):

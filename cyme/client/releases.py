@@ -16,6 +16,13 @@ from cyme.client.info import Info
 from cyme.client.messages import path_of
 from cyme.client.models import Field, Model, WorkerChanges, conditions, moment, names
 from cyme.client.plans import make_plan
+from cyme.client.replies.releases import (
+    BundleInfo,
+    DeployPlanInfo,
+    ReleaseInfo,
+    ShipmentInfo,
+    VerdictInfo,
+)
 
 if TYPE_CHECKING:
     from cyme.client.packing import Project
@@ -58,6 +65,8 @@ class Release(Model):
     """A change that the cluster rolls out to the workers of an app."""
 
     kind = "Release"
+    _shape = ReleaseInfo
+    info: ReleaseInfo
 
     number: Field[int] = Field("Its number within its app.")
     label: Field[str | None] = Field("Its name among attached workers, if it has one.")
@@ -80,7 +89,7 @@ class Release(Model):
     code_state: Field[str | None] = Field(
         "``current``, ``kept``, ``in-place`` or ``gone``; None unless it is done."
     )
-    shipment: Field[Info | None] = Field(
+    shipment: Field[ShipmentInfo | None] = Field(
         "The ``commit``, the ``builds`` and the command ``before``."
     )
     created_at: Field[datetime | None] = Field("When it began.", moment)
@@ -127,7 +136,7 @@ class Releases:
 
     __getitem__ = get
 
-    def verdict(self, name: str, *, strict: bool = False, timeout_s: float = 0.0) -> Info:
+    def verdict(self, name: str, *, strict: bool = False, timeout_s: float = 0.0) -> VerdictInfo:
         """Wait for the verdict on a release of attached workers. Branches may restart meanwhile.
 
         The answer has a ``reason``, and the ``verdict``: ``good``, ``failed`` or ``unknown``. After
@@ -137,12 +146,12 @@ class Releases:
         while True:
             is_last = time.monotonic() >= deadline
             try:
-                answer = self._calls.info("GET", self._path("verdict"), query=query)
+                answer = self._calls.read(VerdictInfo, "GET", self._path("verdict"), query=query)
             except (ConnectionFailed, Unavailable):
                 if is_last:
                     raise
             else:
-                if is_last or answer["verdict"] not in ("absent", "pending"):
+                if is_last or answer.verdict not in ("absent", "pending"):
                     return answer
             time.sleep(RELEASE_POLL_S)
 
@@ -239,9 +248,9 @@ class Releases:
                 choices["workdir"] = options["workdir"] = f"/bundle/{project.member}"
             self.upload(project)
             made = self.make_bundle(project, choices)
-        if made["bundle"] is None:
-            raise ReleaseFailed(f"{failure_text(made)}\n{made['log']}".strip())
-        return self.add(**options, bundle=made["bundle"], project=project)
+        if made.bundle is None:
+            raise ReleaseFailed(f"{failure_text(made)}\n{made.log}".strip())
+        return self.add(**options, bundle=made.bundle, project=project)
 
     def upload(self, project: Project) -> None:
         """Send the bytes of a packed project that the branch lacks: the first step of ``ship``."""
@@ -252,7 +261,7 @@ class Releases:
         project: Project,
         parameters: Mapping[str, Any],
         on_waiting: Callable[[str], None] = lambda _branch: None,
-    ) -> Info:
+    ) -> BundleInfo:
         """Resolve the dependencies of an uploaded project: the second step of ``ship``.
 
         The answer has the ``bundle`` for ``add``, which is None after a failure, and the ``log``.
@@ -267,7 +276,7 @@ class Releases:
         self,
         parameters: Mapping[str, Any],
         on_waiting: Callable[[str], None] = lambda _branch: None,
-    ) -> Info:
+    ) -> DeployPlanInfo:
         """Return how the app would run with some parameters, such as a new ``bundle``.
 
         The app need not exist, and nothing changes. The answer has the ``settings`` with their

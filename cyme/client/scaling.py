@@ -8,8 +8,8 @@ from typing import TypedDict, Unpack
 
 from cyme.client.calls import Calls
 from cyme.client.errors import NotFound
-from cyme.client.info import Info
 from cyme.client.messages import path_of
+from cyme.client.replies.apps import ScalingInfo, WantedInfo
 
 
 class ScalingChanges(TypedDict, total=False):
@@ -32,16 +32,16 @@ class GroupScaling:
         names = queues if isinstance(queues, str) else ",".join(queues)
         self._path = path_of(app, "scaling", "queues", names)
 
-    def get(self) -> Info | None:
+    def get(self) -> ScalingInfo | None:
         """Return the policy, or None if the group has none."""
         return _policy(self._calls, self._app, self._path)
 
-    def set(self, **changes: Unpack[ScalingChanges]) -> Info:
+    def set(self, **changes: Unpack[ScalingChanges]) -> ScalingInfo:
         """Set or change the policy, and return it. It needs ``max`` if the app has no policy.
 
         A parameter that is left out keeps its value, and None takes that of the app.
         """
-        return self._calls.info("PUT", self._path, members=changes)
+        return self._calls.read(ScalingInfo, "PUT", self._path, members=changes)
 
     def delete(self) -> None:
         """Leave the group to the app's policy. Without one, its instances become ordinary ones."""
@@ -58,17 +58,17 @@ class Scaling:
         self._calls = calls
         self._app = app
 
-    def get(self) -> Info | None:
+    def get(self) -> ScalingInfo | None:
         """Return the policy, or None if the app has none."""
         return _policy(self._calls, self._app, path_of(self._app, "scaling"))
 
-    def set(self, **changes: Unpack[ScalingChanges]) -> Info:
+    def set(self, **changes: Unpack[ScalingChanges]) -> ScalingInfo:
         """Set or change the policy, and return it. A first policy needs ``max``.
 
         A parameter that is left out keeps its value, and None resets it. With ``until``, a moment
         or a duration from now, the earlier policy returns at that time.
         """
-        return self._calls.info("PUT", path_of(self._app, "scaling"), members=changes)
+        return self._calls.read(ScalingInfo, "PUT", path_of(self._app, "scaling"), members=changes)
 
     def delete(self, *, keep_groups: bool = False) -> None:
         """End the scaling. The instances that the scaler added stay, as ordinary instances.
@@ -82,9 +82,11 @@ class Scaling:
         """Return the scaling of the workers that consume from exactly these queues."""
         return GroupScaling(self._calls, self._app, queues)
 
-    def groups(self) -> list[Info]:
+    def groups(self) -> list[ScalingInfo]:
         """Return the policies of the app's groups."""
-        return self._calls.infos("GET", "/cluster/scaling/queues/", query={"app": self._app})
+        return self._calls.read_all(
+            ScalingInfo, "GET", "/cluster/scaling/queues/", query={"app": self._app}
+        )
 
     def pause(self, until: float | str | datetime | None = None) -> None:
         """Retire the scaler's instances, and add none until ``resume`` or ``until``."""
@@ -94,21 +96,23 @@ class Scaling:
         """End a pause of the scaling."""
         self._calls.ask("POST", path_of(self._app, "scaling", "resume"))
 
-    def wanted(self, *, queue: str | None = None, wait_under: float | str | None = None) -> Info:
+    def wanted(
+        self, *, queue: str | None = None, wait_under: float | str | None = None
+    ) -> WantedInfo:
         """Return how many workers are ``wanted``, and the figures behind that number.
 
         ``wait_under`` applies only if the app has no policy.
         """
         query = {"queue": queue, "wait_under": wait_under}
-        return self._calls.info("GET", path_of(self._app, "wanted"), query=query)
+        return self._calls.read(WantedInfo, "GET", path_of(self._app, "wanted"), query=query)
 
     def __repr__(self) -> str:
         return f"<Scaling of {path_of(self._app)}>"
 
 
-def _policy(calls: Calls, app: str, path: str) -> Info | None:
+def _policy(calls: Calls, app: str, path: str) -> ScalingInfo | None:
     try:
-        return calls.info("GET", path)
+        return calls.read(ScalingInfo, "GET", path)
     except NotFound:
         calls.ask("GET", path_of(app))  # raises if it is the app that is missing
         return None

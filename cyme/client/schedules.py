@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Self, TypedDict, Unpack
 
-from cyme.client.info import Info
 from cyme.client.messages import path_of
 from cyme.client.models import Field, Model
+from cyme.client.replies.apps import ScheduleInfo, TakenOverInfo
 from cyme.client.sections import Section
 from cyme.client.tasks import Task
 
@@ -80,6 +80,8 @@ class Schedule(Model):
     """A periodic task; ``cron``, ``every``, ``solar`` or ``at`` sets when it is sent."""
 
     kind = "Schedule"
+    _shape = ScheduleInfo
+    info: ScheduleInfo
 
     task: Field[str] = Field("The name of the task.")
     args: Field[Sequence[Any] | None] = Field("Its positional arguments; None for a viewer.")
@@ -164,7 +166,7 @@ class Schedules(Section[Schedule]):
         }
         return self._put(name, members, nowait=nowait, must_be_new=must_be_new, if_match=if_match)
 
-    def take_over(self, *, dry_run: bool = False) -> list[Info]:
+    def take_over(self, *, dry_run: bool = False) -> list[TakenOverInfo]:
         """Take over the periodic tasks of Celery beat; return the outcome for each entry."""
         path = path_of(*self._path, "take-over")
-        return self._calls.infos("POST", path, query={"dry_run": dry_run})
+        return self._calls.read_all(TakenOverInfo, "POST", path, query={"dry_run": dry_run})

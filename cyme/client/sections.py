@@ -10,6 +10,7 @@ from cyme.client.calls import Calls, list_of, object_of
 from cyme.client.info import Info
 from cyme.client.messages import ASYNC, path_of, written_path
 from cyme.client.models import STRICT, Model, conditions, name_of
+from cyme.client.replies.workers import OkInfo
 
 M = TypeVar("M", bound=Model)
 
@@ -95,8 +96,8 @@ class Section(Collection[str], Generic[M]):
 
     def values(self) -> list[M]:
         """Return all objects as models, read in one request."""
-        infos = self._calls.infos("GET", path_of(*self._path), query={"details": 1})
-        return [self._model(str(each["name"]), each) for each in infos]
+        listed = list_of(self._calls.ask("GET", path_of(*self._path), query={"details": 1}))
+        return [self._model(str(each["name"]), each) for each in listed]
 
     def all(self) -> list[M]:
         """Return all objects as models, as ``values`` does."""
@@ -157,14 +158,14 @@ class Section(Collection[str], Generic[M]):
         reply = self._calls.ask("PUT", path, members=parameters, headers=headers)
         return Written(Info(object_of(reply)), existed=reply.status == _NOTHING_NEW)
 
-    def remove(self, name: str, *, nowait: bool = False, force: bool = False) -> Info:
+    def remove(self, name: str, *, nowait: bool = False, force: bool = False) -> OkInfo:
         """Delete an object as ``delete`` does, and return the answer of the branch.
 
         The answer has the ``tasks`` that a worker still finishes, or the ``ended_policies`` of a
         queue.
         """
         path = written_path(*self._path, name, nowait=nowait)
-        return self._calls.info("DELETE", path, query={"force": force or None})
+        return self._calls.read(OkInfo, "DELETE", path, query={"force": force or None})
 
     def _put(
         self,

@@ -1,0 +1,205 @@
+"""The methods of the client that find, retry and cancel the tasks of a cluster."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Unpack
+
+from cyme.client.arguments import TaskFilters
+from cyme.client.calls import Calls, list_of, object_of
+from cyme.client.messages import path_of
+from cyme.client.replies.tasks import (
+    ArgumentSearchInfo,
+    CancelledInfo,
+    ContinuedInfo,
+    FailuresInfo,
+    SeenTaskInfo,
+    StackInfo,
+    TaskDetailsInfo,
+    TaskRetryInfo,
+    WorkerTasksInfo,
+    WorkflowInfo,
+    WorkflowListInfo,
+)
+
+#: A cancel reads queues and waits for tasks to end, which may take this long, in seconds.
+CANCEL_TIMEOUT_S = 100.0
+#: A continue loads the application and reads stored results, which may take this long.
+CONTINUE_TIMEOUT_S = 110.0
+#: A branch returns at most this many tasks, with a link to the next page.
+TASKS_IN_A_PAGE_MAX = 500
+
+
+class TaskMethods:
+    """A part of ``Client``."""
+
+    _calls: Calls
+
+    def tasks(
+        self,
+        *,
+        app: str | None = None,
+        queue: str | None = None,
+        state: str | None = None,
+        q: str | None = None,
+        limit: int = 50,
+        name: str | None = None,
+        worker: str | None = None,
+        release: str | None = None,
+        since: float | datetime | None = None,
+        until: float | datetime | None = None,
+        group: str | None = None,
+        failure: str | None = None,
+    ) -> list[SeenTaskInfo]:
+        """Return the tasks recorded from task events, newest first.
+
+        A task must match every filter. ``q`` is part of its name or id, ``worker`` is a node name,
+        and ``release`` is the release that its worker ran. ``since`` and ``until`` apply to the
+        task's last event; a number is seconds ago.
+        """
+        filters = {each: value for each, value in locals().items() if each != "self"}
+        return self._calls.read_all(SeenTaskInfo, "GET", "/cluster/tasks/", query=filters)
+
+    def all_tasks(self, **filters: Unpack[TaskFilters]) -> list[SeenTaskInfo]:
+        """Return tasks as ``tasks`` does, and read as many pages as ``limit`` needs."""
+        limit = filters.get("limit") or 0
+        query = {**filters, "limit": min(limit, TASKS_IN_A_PAGE_MAX) or None}
+        reply = self._calls.ask("GET", "/cluster/tasks/", query=query)
+        tasks = list_of(reply)
+        while len(tasks) < limit and "link" in reply.headers:
+            next_page = reply.headers["link"].partition(">")[0].lstrip("<")
+            reply = self._calls.ask("GET", next_page)
+            tasks += list_of(reply)
+        return [SeenTaskInfo(each) for each in tasks[: filters.get("limit")]]
+
+    def argument_search(self, *, app: str | None = None) -> ArgumentSearchInfo:
+        """Return the ``unrecorded_apps``, whose tasks ``q`` cannot find by an argument."""
+        return self._calls.read(
+            ArgumentSearchInfo, "GET", "/cluster/tasks/arguments/", query={"app": app}
+        )
+
+    def task(self, uuid: str) -> TaskDetailsInfo:
+        """Return the details of a task, as recorded from its events."""
+        return self._calls.read(TaskDetailsInfo, "GET", path_of("cluster", "tasks", uuid))
+
+    def failures(self, **filters: Unpack[TaskFilters]) -> FailuresInfo:
+        """Return the failed tasks as ``groups``, by exception and location in the code.
+
+        The filters are those of ``tasks``. A group's ``id`` is the ``failure`` by which ``tasks``
+        lists its tasks and ``retry_tasks`` runs them again.
+        """
+        return self._calls.read(FailuresInfo, "GET", "/cluster/failures/", query=filters)
+
+    def retry(self, uuid: str) -> list[TaskRetryInfo]:
+        """Run a failed task again, or those of a group; return the same as ``retry_tasks``.
+
+        Raises ``Conflict`` if the message of the task was not kept.
+        """
+        path = path_of("cluster", "tasks", uuid, "retry")
+        reply = object_of(self._calls.ask("POST", path, is_idempotent=False))
+        return [TaskRetryInfo(each) for each in reply.get("retries", ())]
+
+    def retry_tasks(
+        self, *, rate: float | None = None, dry_run: bool = False, **filters: Unpack[TaskFilters]
+    ) -> list[TaskRetryInfo]:
+        """Run failed tasks again, or count them; return the progress for each broker.
+
+        The filters are those of ``tasks``, and ``rate`` is in tasks per second. The retry continues
+        in the cluster; ``task_retries`` returns its progress.
+        """
+        query = {"rate": rate, "dry_run": dry_run, **filters}
+        return self._calls.read_all(
+            TaskRetryInfo, "POST", "/cluster/tasks/retry/", query=query, is_idempotent=False
+        )
+
+    def workflows(
+        self,
+        *,
+        state: str | None = None,
+        app: str | None = None,
+        queue: str | None = None,
+        name: str | None = None,
+        q: str | None = None,
+        since: float | datetime | None = None,
+        until: float | datetime | None = None,
+        limit: int | None = None,
+        cursor: str | None = None,
+    ) -> WorkflowListInfo:
+        """Return a page of ``workflows``, newest first, and the ``cursor`` of the next page.
+
+        ``state`` is ``running``, ``failed`` or ``done``. The other filters are those of ``tasks``,
+        and one task must match them. A page may be short, and may repeat a long workflow.
+        """
+        filters = {each: value for each, value in locals().items() if each != "self"}
+        return self._calls.read(WorkflowListInfo, "GET", "/cluster/workflows/", query=filters)
+
+    def workflow(self, uuid: str, *, members: int | None = None) -> WorkflowInfo:
+        """Return the workflow of a task or a group, with at most ``members`` of each group."""
+        path = path_of("cluster", "workflows", uuid)
+        return self._calls.read(WorkflowInfo, "GET", path, query={"members": members})
+
+    def continue_workflow(
+        self, uuid: str, *, rate: float | None = None, dry_run: bool = False
+    ) -> ContinuedInfo:
+        """Run the failed tasks of a workflow again, so that the rest follows, or only check that.
+
+        Raises ``Conflict``, and sends nothing, if a chord's callback could not run afterwards.
+        """
+        return self._calls.read(
+            ContinuedInfo,
+            "POST",
+            path_of("cluster", "workflows", uuid, "continue"),
+            query={"rate": rate, "dry_run": dry_run},
+            is_idempotent=False,
+            timeout_s=max(CONTINUE_TIMEOUT_S, self._calls.timeout_s),
+        )
+
+    def task_retries(self) -> list[TaskRetryInfo]:
+        """Return the progress of retries of failed tasks, the latest first."""
+        return self._calls.read_all(TaskRetryInfo, "GET", "/cluster/tasks/retry/")
+
+    def stop_task_retries(self) -> list[TaskRetryInfo]:
+        """Stop a retry that is under way. Tasks that it has not sent stay failed."""
+        return self._calls.read_all(TaskRetryInfo, "DELETE", "/cluster/tasks/retry/")
+
+    def cancel(self, uuid: str, *, terminate: bool = False) -> CancelledInfo:
+        """Cancel a task or a group, and return the result as ``cancel_matching`` does.
+
+        With ``terminate`` a task that runs is ended.
+        """
+        path, query = path_of("cluster", "tasks", uuid, "cancel"), {"terminate": terminate}
+        timeout_s = max(CANCEL_TIMEOUT_S, self._calls.timeout_s)
+        return self._calls.read(
+            CancelledInfo, "POST", path, query=query, is_idempotent=True, timeout_s=timeout_s
+        )
+
+    def cancel_matching(
+        self, *, terminate: bool = False, dry_run: bool = False, **filters: Unpack[TaskFilters]
+    ) -> CancelledInfo:
+        """Cancel the unfinished tasks that match the filters of ``tasks``, or count them.
+
+        The result has the ``count`` of cancelled tasks and the number still ``running``. If
+        ``is_complete`` is false, ``warnings`` lists the tasks that may still run.
+        """
+        query = {"terminate": terminate, "dry_run": dry_run, **filters}
+        timeout_s = max(CANCEL_TIMEOUT_S, self._calls.timeout_s)
+        return self._calls.read(
+            CancelledInfo, "POST", "/cluster/tasks/cancel/", query=query, timeout_s=timeout_s
+        )
+
+    def cancel_tasks(
+        self, *, terminate: bool = False, dry_run: bool = False, **filters: Unpack[TaskFilters]
+    ) -> int:
+        """Do the same as ``cancel_matching``, and return only the count."""
+        return int(self.cancel_matching(terminate=terminate, dry_run=dry_run, **filters)["count"])
+
+    def running_tasks(
+        self, *, app: str | None = None, instance: str | None = None
+    ) -> list[WorkerTasksInfo]:
+        """Return the tasks that each worker is running, and those that it has reserved."""
+        query = {"app": app, "instance": instance}
+        return self._calls.read_all(WorkerTasksInfo, "GET", "/cluster/tasks/running/", query=query)
+
+    def stack(self, uuid: str) -> StackInfo:
+        """Return where in its code a running task is."""
+        return self._calls.read(StackInfo, "GET", path_of("cluster", "tasks", uuid, "stack"))
