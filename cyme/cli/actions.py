@@ -12,14 +12,15 @@ from cyme.cli.reading import row_of
 from cyme.cli.reading.lookup import section_of
 from cyme.cli.reading.queues import limited, limits_of
 from cyme.cli.reading.workers import instance
-from cyme.cli.rows import as_row
+from cyme.cli.rows import ConsumerRow
 from cyme.client.durations import duration_text
 from cyme.client.errors import ClientError, ConnectionFailed, NotFound, PreconditionFailed
+from cyme.client.info import TypedInfo
+from cyme.client.replies.workers import AppInfo, ConcurrencyInfo, InstanceInfo, OkInfo
 from cyme.text.words import counted
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
-    from cyme.cli.text.tables import Row
     from cyme.client import Instances
 
 #: Kinds whose names are unique only within an app.
@@ -30,13 +31,13 @@ MOVE_TIMEOUT_S = 140.0
 
 def create(
     session: Session,
-    kind: ResourceKind,
+    kind: ResourceKind[Any],
     name: str | None,
     members: Mapping[str, Any],
     *,
     may_exist: bool,
     app: str | None = None,
-) -> Row:
+) -> TypedInfo:
     """Create an app or an object of an app. The branch names an instance that has no name."""
     app = str(name) if kind is kinds.APPS else app or session.need_app()
     if kind is kinds.INSTANCES:
@@ -60,15 +61,15 @@ def create(
             "NAME=VALUE' changes it.",
             Exit.CONFLICT,
         ) from exc
-    written = as_row(answer.info)
+    written: TypedInfo = kind.shape(answer.info)
     how = "declared" if kind is kinds.QUEUES else "created"
     if answer.existed:
         how = "there already, with these parameters"
-    elif kind is kinds.INSTANCES and written.get("branch"):
-        how += f" on the branch {written['branch']}"
-        how += " and pinned to it" if written.get("pinned") else ""
-    warnings = application.warnings_of(session, written) if kind is kinds.APPS else ()
-    _done(session, f"The {_called(kind, app, name or written['name'])} is {how}.")
+    elif isinstance(written, InstanceInfo) and written.branch:
+        how += f" on the branch {written.branch}"
+        how += " and pinned to it" if written.pinned else ""
+    warnings = application.warnings_of(session, written) if isinstance(written, AppInfo) else ()
+    _done(session, f"The {_called(kind, app, name or written[kind.key])} is {how}.")
     for each in warnings:
         session.warn(each)
     return written
@@ -76,13 +77,13 @@ def create(
 
 def change(
     session: Session,
-    kind: ResourceKind,
+    kind: ResourceKind[Any],
     app: str,
     name: str,
     members: Mapping[str, Any],
     *,
     what: str = "is changed",
-) -> Row:
+) -> TypedInfo:
     """Change an existing object. ``If-Match: *`` keeps a typo from creating a new one."""
     section = section_of(session, kind, app)
     try:
@@ -95,18 +96,18 @@ def change(
             "NAME=VALUE' overrides that declaration.",
             Exit.CONFLICT,
         ) from exc
-    written = as_row(answer.info)
+    written: TypedInfo = kind.shape(answer.info)
     _done(session, f"The {kind.singular} {name} {what}.")
-    for each in application.warnings_of(session, written) if kind is kinds.APPS else ():
+    for each in application.warnings_of(session, written) if isinstance(written, AppInfo) else ():
         session.warn(each)
     return written
 
 
-def delete(session: Session, kind: ResourceKind, name: str, *, force: bool = False) -> None:
+def delete(session: Session, kind: ResourceKind[Any], name: str, *, force: bool = False) -> None:
     """Delete an app or an object of an app."""
     stop_timeout_s = session.given.stop_timeout_s
     app = name
-    answer: Row = {}
+    answer = OkInfo({})
     left = left_at_broker(session, name) if kind is kinds.APPS else ""
     try:
         if kind is not kinds.APPS:
@@ -123,7 +124,7 @@ def delete(session: Session, kind: ResourceKind, name: str, *, force: bool = Fal
     if left:
         session.warn(f"{left} Such tasks run when an app of that name has their limit again.")
     if kind is kinds.QUEUES:
-        for group in answer.get("ended_policies", ()):
+        for group in answer.ended_policies:
             session.info(f"The scaling policy of the group {group} is deleted with it.")
     if kind is kinds.QUEUES and (waiting := for_limits(session, app, name)):
         session.warn(f"{waiting} Such tasks run when a worker consumes from the queue again.")
@@ -155,7 +156,7 @@ def left_at_broker(session: Session, app: str) -> str:
     return many if count else ""
 
 
-def set_consumer(session: Session, name: str, queue: str, *, consumes: bool) -> Row:
+def set_consumer(session: Session, name: str, queue: str, *, consumes: bool) -> ConsumerRow:
     """Make an instance start or stop consuming from a queue."""
     app = app_of(session, name)
     consumers = session.client.apps.of(app).instances.of(name).consumers
@@ -165,28 +166,28 @@ def set_consumer(session: Session, name: str, queue: str, *, consumes: bool) -> 
         consumers.delete(queue, session.given.nowait)
     end = "" if consumes else " no more"
     _done(session, f"The instance {name} consumes from the queue {queue}{end}.")
-    return {"app": app, "instance": name, "queue": queue}
+    return ConsumerRow({"app": app, "instance": name, "queue": queue})
 
 
-def set_limits(session: Session, name: str, limits: Mapping[str, int]) -> Mapping[str, Any]:
+def set_limits(session: Session, name: str, limits: Mapping[str, int]) -> ConcurrencyInfo:
     """Set the limits of an instance's concurrency, and return them."""
     instances = session.client.apps.of(app_of(session, name)).instances
-    return as_row(instances.autoscale(name, limits, nowait=session.given.nowait))
+    return instances.autoscale(name, limits, nowait=session.given.nowait)
 
 
-def start(session: Session, row: Row) -> None:
+def start(session: Session, row: InstanceInfo) -> None:
     """Start an instance. Also try again if it is disabled or in backoff."""
-    model = _instances_beside(session, row).of(str(row["name"]))
-    if not row.get("is_enabled", True):
+    model = _instances_beside(session, row).of(row.name)
+    if not row.is_enabled:
         model.start()
-    elif row.get("state") in {"disabled", "backoff"}:
+    elif row.state in {"disabled", "backoff"}:
         model.restart()
-    session.info(f"The instance {row['name']} will start.")
+    session.info(f"The instance {row.name} will start.")
 
 
-def stop(session: Session, row: Row) -> None:
+def stop(session: Session, row: InstanceInfo) -> None:
     """Stop an instance until it is started, and report the tasks that its worker finishes."""
-    app, name = str(row["app"]), str(row["name"])
+    app, name = row.app, row.name
     stop_timeout_s, for_s = session.given.stop_timeout_s, session.given.for_s
     try:
         instances = _instances_beside(session, row)
@@ -200,25 +201,25 @@ def stop(session: Session, row: Row) -> None:
     _report_end(session, name, answer, "stop", what)
 
 
-def restart(session: Session, row: Row) -> None:
-    name, instances = str(row["name"]), _instances_beside(session, row)
+def restart(session: Session, row: InstanceInfo) -> None:
+    name, instances = row.name, _instances_beside(session, row)
     answer = instances.restart(name, stop_timeout=session.given.stop_timeout_s)
     _report_end(session, name, answer, "restart", "restarts")
 
 
-def _report_end(session: Session, name: str, answer: Row, verb: str, what: str) -> None:
+def _report_end(session: Session, name: str, answer: OkInfo, verb: str, what: str) -> None:
     """Report that the worker of an instance ends, with the branch's note about it."""
     session.info(f"The instance {name} {what}.{_finishing(answer, verb)}")
-    if answer.get("note"):
-        session.warn(answer["note"])
+    if answer.note:
+        session.warn(answer.note)
 
 
-def _finishing(answer: Row, verb: str) -> str:
+def _finishing(answer: OkInfo, verb: str) -> str:
     """Describe the tasks that a worker finishes and how to drop them; empty if it runs none."""
-    tasks = answer.get("tasks")
+    tasks = answer.tasks
     if not tasks:
         return ""
-    count, longest_s = tasks["running"], tasks["longest_s"]
+    count, longest_s = tasks.running, tasks.longest_s
     what = "1 task, which has" if count == 1 else f"{count} tasks, the longest has"
     return (
         f" Its worker finishes {what} run for {longest_s:.0f} s; 'cyme {verb}' with "
@@ -226,14 +227,14 @@ def _finishing(answer: Row, verb: str) -> str:
     )
 
 
-def move(session: Session, name: str, branch: str | None) -> Row:
+def move(session: Session, name: str, branch: str | None) -> InstanceInfo:
     """Move an instance. Without ``branch``, the cluster chooses a suitable one."""
     before = instance(session, name)
     timeout_s = session.given.timeout_s or MOVE_TIMEOUT_S
     instances = _instances_beside(session, before)
-    moved = as_row(instances.move(name, branch, nowait=session.given.nowait, timeout_s=timeout_s))
-    to = moved.get("branch")
-    if to is not None and to == before.get("branch"):
+    moved = instances.move(name, branch, nowait=session.given.nowait, timeout_s=timeout_s)
+    to = moved.branch
+    if to is not None and to == before.branch:
         session.info(f"The instance {name} was on the branch {to} already, and stays there.")
     else:
         _done(session, f"The instance {name} has moved{f' to the branch {to}' if to else ''}.")
@@ -273,15 +274,15 @@ def each_of(
 
 
 def app_of(session: Session, instance_name: str) -> str:
-    return session.given.app or str(instance(session, instance_name)["app"])
+    return session.given.app or instance(session, instance_name).app
 
 
-def _instances_beside(session: Session, row: Row) -> Instances:
+def _instances_beside(session: Session, row: InstanceInfo) -> Instances:
     """Return the instances of the app that an instance belongs to."""
-    return session.client.apps.of(str(row["app"])).instances
+    return session.client.apps.of(row.app).instances
 
 
-def _called(kind: ResourceKind, app: str, name: str) -> str:
+def _called(kind: ResourceKind[Any], app: str, name: str) -> str:
     return f"{kind.singular} {name}{f' of the app {app}' if kind in _NAMED_IN_APP else ''}"
 
 

@@ -7,31 +7,34 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from cyme.cli.printing import table
-from cyme.cli.rows import as_row
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.columns import column
 from cyme.cli.text.figures import clock_time
-from cyme.cli.text.tables import Row
+from cyme.cli.text.tables import Column
 from cyme.client.errors import ClientError
+from cyme.client.replies.apps import QueueInfo
+from cyme.client.replies.releases import ApplicationInfo, CodeInfo, SettingInfo
+from cyme.client.replies.workers import AppInfo
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
 
-_SETTINGS = (
-    column("name", "SETTING"), column("value", flexible=True), column("origin", "FROM"),
-)  # fmt: skip
-_QUEUES = (
-    column("name", "QUEUE"),
-    column("exchange"),
-    column("exchange_type", "TYPE"),
-    column("routing_key", flexible=True),
-    column("consumed"),
+_SETTINGS: Sequence[Column[SettingInfo]] = (
+    column("SETTING", lambda it: it.name),
+    column("VALUE", lambda it: it.value, flexible=True),
+    column("FROM", lambda it: it.origin),
 )
-_CODE = (
-    column("branches", flexible=True),
-    column("workdir", flexible=True, folds=True),
-    column("python", flexible=True, folds=True),
-    column("digest"),
+_QUEUES: Sequence[Column[QueueInfo]] = (
+    column("QUEUE", lambda it: it.name),
+    column("EXCHANGE", lambda it: it.exchange),
+    column("TYPE", lambda it: it.exchange_type),
+    column("ROUTING KEY", lambda it: it.routing_key, flexible=True),
+)
+_CODE: Sequence[Column[CodeInfo]] = (
+    column("BRANCHES", lambda it: it.branches, flexible=True),
+    column("WORKDIR", lambda it: it.workdir, flexible=True, folds=True),
+    column("PYTHON", lambda it: it.python, flexible=True, folds=True),
+    column("DIGEST", lambda it: it.digest),
 )
 _ORDERS = {
     "start-first": "the next worker starts while the old one finishes its tasks",
@@ -39,10 +42,10 @@ _ORDERS = {
 }
 
 
-def warnings_of(session: Session, app: Row) -> Sequence[str]:
+def warnings_of(session: Session, app: AppInfo) -> Sequence[str]:
     """Return why an app's application cannot run, or may behave unexpectedly."""
-    is_asked = (app.get("celery_app") or app.get("worker_command")) and not session.given.nowait
-    return _notes(_read(session, str(app["name"]))) if is_asked else ()
+    is_asked = (app.celery_app or app.worker_command) and not session.given.nowait
+    return _notes(_read(session, app.name)) if is_asked else ()
 
 
 def lines_of(session: Session, app: str) -> Iterator[str]:
@@ -54,43 +57,40 @@ def lines_of(session: Session, app: str) -> Iterator[str]:
     if notes:
         yield "application"
         yield from (f"  {one_line(each)}" for each in notes)
-    if order := application.get("restart_order"):  # an older branch does not report it
+    if order := application.restart_order:  # an older branch does not report it
         yield "restarts"
         yield f"  {order}: {_ORDERS.get(order, 'see the manual')}"
-        yield f"  reason: {one_line(application['restart_order_reason'])}"
-    if deployed := application.get("deployed"):  # an older branch does not report it
+        yield f"  reason: {one_line(application.restart_order_reason)}"
+    if deployed := application.deployed:  # an older branch does not report it
         yield "deployed code"
         yield from table(session, _CODE, deployed, indent="  ")
     yield "settings"
-    yield from table(session, _SETTINGS, application["settings"], indent="  ")
-    if application["queues"]:
+    yield from table(session, _SETTINGS, application.settings, indent="  ")
+    if application.queues:
         yield "queues of the application"
-        rows = [
-            {**each, "consumed": each["name"] in application["consumed"]}
-            for each in application["queues"]
-        ]
-        yield from table(session, _QUEUES, rows, indent="  ")
-    if application["tasks"]:
-        yield f"tasks of the application, which runs with Celery {application['celery']}"
-        yield from (f"  {one_line(name)}" for name in application["tasks"])
+        consumed: Column[QueueInfo] = column("CONSUMED", lambda it: it.name in application.consumed)
+        yield from table(session, [*_QUEUES, consumed], application.queues, indent="  ")
+    if application.tasks:
+        yield f"tasks of the application, which runs with Celery {application.celery}"
+        yield from (f"  {one_line(name)}" for name in application.tasks)
 
 
-def _notes(application: Row | None) -> Sequence[str]:
+def _notes(application: ApplicationInfo | None) -> Sequence[str]:
     """Return the application's load errors and warnings."""
     if not application:
         return []
-    failures = application.get("load_failures", ())  # an older branch does not report them
-    notes = [f"Since {clock_time(each['since'])} {each['summary']}" for each in failures]
-    is_repeated = any(each["error"] == application["error"] for each in failures)
+    failures = application.load_failures  # an older branch does not report them
+    notes = [f"Since {clock_time(each.since)} {each.summary}" for each in failures]
+    is_repeated = any(each.error == application.error for each in failures)
     return [
         each
-        for each in ("" if is_repeated else application["error"], *notes, *application["doubts"])
+        for each in ("" if is_repeated else application.error, *notes, *application.doubts)
         if each
     ]
 
 
-def _read(session: Session, app: str) -> Row | None:
-    application: Row | None = None
+def _read(session: Session, app: str) -> ApplicationInfo | None:
+    application: ApplicationInfo | None = None
     with suppress(ClientError):  # an older branch also answers with an error
-        application = as_row(session.client.apps.of(app).application())
+        application = session.client.apps.of(app).application()
     return application

@@ -2,151 +2,155 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import replace
 from typing import Any
 
+from cyme.cli.rows import QueueRow, TokenRow
 from cyme.cli.text import figures
 from cyme.cli.text.columns import text_of
-from cyme.cli.text.tables import Column, Row
+from cyme.cli.text.paint import Paint, state_paint
+from cyme.cli.text.tables import Column
 from cyme.client.durations import duration_text
+from cyme.client.info import plain
+from cyme.client.replies.apps import PastRunInfo, ScheduleInfo
+from cyme.client.replies.cluster import AuditEntryInfo, EventInfo, TokenInfo
+from cyme.client.replies.health import AlertInfo
+from cyme.client.replies.releases import ChangeInfo, ReleaseInfo
+from cyme.client.replies.tasks import (
+    FailureGroupInfo,
+    ListedWorkflowInfo,
+    SeenTaskInfo,
+    WorkflowProgressInfo,
+)
+from cyme.client.replies.workers import WorkerInfo
 
 
-def queue_rate(index: int, name: str, title: str, **options: Any) -> Column:
-    """Return a column for a rate of a queue, or else for its bound at an index of ``rates_max``."""
+def queue_rate(index: int, title: str, **options: Any) -> Column[QueueRow]:
+    """Return a column for the rate into (0) or out of (1) a queue, or else for its bound."""
 
-    def value(row: Row) -> str:
-        if row.get(name) is not None:
-            return figures.rate(row[name])
-        return f"<={figures.rate(row['rates_max'][index])}" if row.get("rates_max") else ""
+    def value(row: QueueRow) -> str:
+        if (rate := (row.in_rate, row.out_rate)[index]) is not None:
+            return figures.rate(rate)
+        return f"<={figures.rate(row.rates_max[index])}" if row.rates_max else ""
 
     return Column(title, value, right=True, **options)
 
 
-def concurrency(row: Row) -> str:
+def concurrency(row: WorkerInfo) -> str:
     """Return the limits of a worker's concurrency: ``4``, or ``1-10``."""
-    least, most = row.get("min_concurrency"), row.get("max_concurrency")
+    least, most = row.min_concurrency, row.max_concurrency
     if most is None or least is None or least == most:
         return text_of(most if most is not None else least)
     return f"{least}-{most}"
 
 
-def progress_text(progress: Mapping[str, int]) -> str:
-    parts = [f"{progress['succeeded']} of {progress['total']} done"]
-    others = (("failed", "failed"), ("not_sent", "not sent"))
-    return ", ".join(
-        parts + [f"{progress[name]} {word}" for name, word in others if progress[name]]
-    )
+def progress_text(progress: WorkflowProgressInfo) -> str:
+    parts = [f"{progress.succeeded} of {progress.total} done"]
+    others = ((progress.failed, "failed"), (progress.not_sent, "not sent"))
+    return ", ".join(parts + [f"{count} {word}" for count, word in others if count])
 
 
-def workflow_progress(row: Row) -> str:
-    return f"{'' if row['is_exact'] else 'about '}{progress_text(row['progress'])}"
+def workflow_progress(row: ListedWorkflowInfo) -> str:
+    return f"{'' if row.is_exact else 'about '}{progress_text(row.progress)}"
 
 
-def workflow_duration(row: Row) -> str:
-    began, ended = figures.parsed(row["began_at"]), figures.parsed(row["ended_at"])
+def workflow_duration(row: ListedWorkflowInfo) -> str:
+    began, ended = figures.parsed(row.began_at), figures.parsed(row.ended_at)
     return figures.seconds((ended - began).total_seconds()) if began and ended else ""
 
 
-def token_scope(row: Row) -> str:
-    return ":".join(filter(None, (row.get("scope"), row.get("branch") or row.get("app"))))
+def token_scope(row: TokenRow) -> str:
+    return ":".join(filter(None, (row.scope, row.branch or row.app)))
 
 
-def token_expiry(row: Row) -> str:
-    if row.get("state") == "expired":
+def token_expiry(row: TokenInfo) -> str:
+    if row.state == "expired":
         return "expired"
-    return f"in {figures.time_left(row['expires_at'])}" if row.get("expires_at") else "never"
+    return f"in {figures.time_left(row.expires_at)}" if row.expires_at else "never"
 
 
-def broker_url(row: Row) -> str:
-    broker = row.get("broker")
-    return str(broker.get("url") or "") if isinstance(broker, Mapping) else ""
+def broker_url(row: WorkerInfo) -> str:
+    return row.broker.url if row.broker else ""
 
 
-def task_runner(task: Row) -> str:
+def task_runner(task: SeenTaskInfo) -> str:
     """Return a task's instance, or the node name of a worker that Cyme did not start."""
-    is_received = task.get("state") != "PENDING"  # until then, the node is that of its sender
-    return text_of(task.get("instance") or (task.get("worker") if is_received else None))
+    is_received = task.state != "PENDING"  # until then, the node is that of its sender
+    return text_of(task.instance or (task.worker if is_received else None))
 
 
-def alert_reason(alert: Row) -> str:
-    return ("(muted) " if alert.get("is_muted") else "") + text_of(alert.get("reason"))
+def alert_reason(alert: AlertInfo) -> str:
+    return ("(muted) " if alert.is_muted else "") + text_of(alert.reason)
 
 
-def count_of(name: str) -> Column:
-    return Column(name.upper(), lambda row: str(len(row.get(name) or ())), right=True)
+def event_paint(kind: str) -> Paint:
+    return state_paint(kind.rpartition(".")[2]) or Paint.CYAN
 
 
-def event_subject(row: Row) -> str:
+def event_subject(row: EventInfo) -> str:
     """Return an event's subject, such as ``instance/w1``."""
-    if row.get("instance"):
-        return f"instance/{row['instance']}"
-    data = row.get("data") or {}
+    if row.instance:
+        return f"instance/{row.instance}"
+    data = row.data
     if data.get("alert"):
         return f"{data['alert'].partition('-')[0]}/{text_of(data.get('subject'))}"
-    nouns = ["queue", "schedule", "app"]
-    if str(row.get("kind")).startswith(("branch", "cluster")):
-        nouns.append("branch")  # in other events, the branch is only the observer
-    names = ((noun, data.get(noun) or row.get(noun)) for noun in nouns)
+    nouns = [("queue", None), ("schedule", None), ("app", row.app)]
+    if row.kind.startswith(("branch", "cluster")):
+        nouns.append(("branch", row.branch))  # in other events, the branch is only the observer
+    names = ((noun, data.get(noun) or name) for noun, name in nouns)
     return next((f"{noun}/{name}" for noun, name in names if name), "")
 
 
-def when(row: Row) -> str:
+def when(row: ScheduleInfo) -> str:
     """Return when a schedule runs, in the form in which it was defined."""
-    if row.get("every") is not None:
-        return f"every {duration_text(row['every'])}"
-    if row.get("at"):
-        return f"once, {row['at']}"
-    return str(row.get("cron") or row.get("solar") or "")
+    if row.every is not None:
+        return f"every {duration_text(row.every)}"
+    if row.at:
+        return f"once, {row.at}"
+    return str(row.cron or row.solar or "")
 
 
-def next_run(row: Row) -> str:
-    if row.get("at") and row.get("last_runs"):
+def next_run(row: ScheduleInfo) -> str:
+    if row.at and row.last_runs:
         return "done"
-    if not row.get("is_enabled", True):
+    if not row.is_enabled:
         return "paused"
-    return figures.clock_time(row["next_runs"][0]["at"]) if row.get("next_runs") else ""
+    return figures.clock_time(row.next_runs[0].at) if row.next_runs else ""
 
 
-def of_last_run(title: str, column: Column) -> Column:
+def of_last_run(title: str, column: Column[PastRunInfo]) -> Column[ScheduleInfo]:
     """Return a schedule column that applies a run column to the last run."""
 
-    def value(row: Row) -> str:
-        return column.value(row["last_runs"][0]) if row.get("last_runs") else ""
+    def value(row: ScheduleInfo) -> str:
+        return column.value(row.last_runs[0]) if row.last_runs else ""
 
-    return replace(column, title=title, value=value)
+    return Column(title, value, right=column.right, paint=column.paint)
 
 
-def change_text(change: Row) -> str:
+def change_text(change: ChangeInfo) -> str:
     """Return one change of a release, as ``workdir: /srv/42 -> /srv/43``.
 
     Secrets are masked as in the plan of ``cyme apply``, because pipelines log this text.
     """
     from cyme.client.fleet.values import without_secrets  # noqa: PLC0415 - slow to import
 
-    parameter, _, key = change["parameter"].partition(".")
+    parameter, _, key = change.parameter.partition(".")
     before, after = (
         text_of(without_secrets(parameter, {key: value})[key]) if text_of(value) else "(not set)"
-        for value in (change["before"], change["after"])
+        for value in plain([change.before, change.after])
     )
-    return f"{change['parameter']}: {before} -> {after}"
+    return f"{change.parameter}: {before} -> {after}"
 
 
-def first_release(failure: Row) -> str:
-    return text_of(failure.get("new_in_label") or failure.get("new_in_release"))
+def first_release(failure: FailureGroupInfo) -> str:
+    return text_of(failure.new_in_label or failure.new_in_release)
 
 
-def release_changes(release: Row) -> str:
-    if release.get("label"):  # only its platform knows them
+def release_changes(release: ReleaseInfo) -> str:
+    if release.label:  # only its platform knows them
         return ""
-    unchanged = "nothing" if release.get("shipment") else "new code in the same place"
-    return "; ".join(map(change_text, release["changes"])) or unchanged
+    unchanged = "nothing" if release.shipment else "new code in the same place"
+    return "; ".join(map(change_text, release.changes)) or unchanged
 
 
-def event_data(row: Row, name: str) -> str:
-    data = row.get("data")
-    return text_of(data.get(name)) if isinstance(data, Mapping) else ""
-
-
-def request(row: Row) -> str:
-    return f"{row['method']} {row['path']} {row['parameters']}".strip()
+def request(row: AuditEntryInfo) -> str:
+    return f"{row.method} {row.path} {row.parameters}".strip()

@@ -45,7 +45,7 @@ def names(ctx: click.Context, kind: str, incomplete: str) -> list[str]:
 
 
 def typed_words(
-    among: Sequence[ResourceKind], metavar: str = "TYPE [NAME]..."
+    among: Sequence[ResourceKind[Any]], metavar: str = "TYPE [NAME]..."
 ) -> Callable[[Any], Any]:
     """Return the argument ``words`` of a command: a type, then names (``split_types``)."""
 
@@ -77,14 +77,14 @@ def _all(session: Session, kind: str) -> Iterable[str]:
         from cyme.cli import kinds, reading  # noqa: PLC0415 - rarely completed
         from cyme.cli.reading.row_filter import RowFilter  # noqa: PLC0415 - as above
 
-        return [row["name"] for row in reading.rows_of(session, kinds.TOKENS, RowFilter())]
+        return [row.name for row in reading.rows_of(session, kinds.TOKENS, RowFilter())]
     client = session.client
     if kind == "app":
         return client.apps.all_names()
     if kind == "branch":
         return client.branches
     if kind == "task":
-        return [task["uuid"] for task in client.all_tasks()]
+        return [task.uuid for task in client.all_tasks()]
     return _of_app(client.apps.of(session.app), kind) if session.app else _of_cluster(client, kind)
 
 

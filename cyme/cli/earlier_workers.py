@@ -9,35 +9,40 @@ from typing import TYPE_CHECKING
 from cyme.cli import kinds
 from cyme.cli.exits import BadUsage
 from cyme.cli.printing import table
-from cyme.cli.rows import as_rows
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.columns import age, column, number
+from cyme.cli.text.tables import Column
 from cyme.client.errors import ClientError
+from cyme.client.replies.workers import EarlierWorkerInfo, FinishingTaskInfo
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
-    from cyme.cli.text.tables import Row
+
+
+class _Task(FinishingTaskInfo):
+    pid: int  # of its worker
+
 
 _TASKS_MAX = 20
-_TASKS = (
-    number("pid"),
-    column("uuid"),
-    column("name", flexible=True),
-    age("began_at", "RUNS"),
+_TASKS: Sequence[Column[_Task]] = (
+    number("PID", lambda it: it.pid),
+    column("UUID", lambda it: it.uuid),
+    column("NAME", lambda it: it.name, flexible=True),
+    age("RUNS", lambda it: it.began_at),
 )
 
 
 def lines_of(session: Session, instance: str) -> Iterator[str]:
     """Yield the earlier workers of an instance and their tasks; nothing if it has none."""
-    workers: Sequence[Row] = ()
+    workers: Sequence[EarlierWorkerInfo] = ()
     with suppress(ClientError):  # an older branch does not list them
-        workers = as_rows(session.client.instances.of(instance).earlier_workers())
+        workers = session.client.instances.of(instance).earlier_workers()
     if not workers:
         return
     yield f"earlier workers ('cyme delete earlier-workers {one_line(instance)}' ends them)"
     columns = kinds.EARLIER_WORKERS.titled("PID", "BRANCH", "STATE", "AGE", "MEMORY", "TASKS")
     yield from table(session, columns, workers, indent="  ")
-    tasks = [{**task, "pid": each["pid"]} for each in workers for task in each["tasks"]]
+    tasks = [_Task({**task, "pid": each.pid}) for each in workers for task in each.tasks]
     if tasks:
         yield "tasks of earlier workers"
         yield from table(session, _TASKS, tasks[:_TASKS_MAX], indent="  ")
@@ -52,11 +57,9 @@ def end(session: Session, words: Sequence[str]) -> int:
     for pid in [int(each) for each in pids] or [None]:  # type: ignore[list-item]
         ended = session.client.instances.of(instance).end_earlier_workers(pid)
         for worker in ended:
-            count = worker["task_count"]
+            count = worker.task_count
             tasks = "its tasks" if count is None else f"{count} task{'' if count == 1 else 's'}"
-            session.info(
-                f"The earlier worker {worker['pid']} of {instance} ends and drops {tasks}."
-            )
+            session.info(f"The earlier worker {worker.pid} of {instance} ends and drops {tasks}.")
         if not ended:
             session.info(f"The instance {instance} has no earlier worker.")
     return 0

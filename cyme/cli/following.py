@@ -18,6 +18,7 @@ from cyme.cli.printing import form_of, print_next
 from cyme.cli.reading import rows_of
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.reading.workers import instances_app
+from cyme.cli.rows import AnyRow
 from cyme.cli.session import AWAY, Session
 from cyme.cli.text.columns import state
 from cyme.cli.text.tables import Row, Table
@@ -50,7 +51,7 @@ _RESTLESS = frozenset(
 _Rows = Mapping[tuple[object, ...], Row]
 
 
-def watch_rows(session: Session, kind: ResourceKind, row_filter: RowFilter) -> None:
+def watch_rows(session: Session, kind: ResourceKind[Any], row_filter: RowFilter) -> None:
     """Print the rows of a kind, and each that changes, until Ctrl-C."""
     if kind is kinds.EVENTS:
         instances = ",".join(row_filter.names) or None
@@ -75,7 +76,7 @@ def follow_events(session: Session, query: Mapping[str, Any]) -> None:
     with session.client.stream(**query) as stream:
         session.given.warn_of_unread()
         for event in stream:
-            print_more([{**asdict(event), "at": event.at.isoformat(), "data": plain(event.data)}])
+            print_more([{**asdict(event), "at": event.at.isoformat()}])
             if stream.dropped > reported:
                 session.warn(
                     f"{stream.dropped - reported} events were dropped because they came too fast."
@@ -84,7 +85,7 @@ def follow_events(session: Session, query: Mapping[str, Any]) -> None:
 
 
 def _as_they_change(
-    session: Session, kind: ResourceKind, row_filter: RowFilter, rows: _Rows
+    session: Session, kind: ResourceKind[Any], row_filter: RowFilter, rows: _Rows
 ) -> Iterator[_Rows]:
     """Yield all rows whenever some may have changed. The limit applies to every poll."""
     if kind in _STREAMED and row_filter.queue is None:  # its rows lack the queues of applications
@@ -105,35 +106,35 @@ def _as_they_change(
 
 
 def _streamed(
-    session: Session, kind: ResourceKind, row_filter: RowFilter, rows: _Rows
+    session: Session, kind: ResourceKind[Any], row_filter: RowFilter, rows: _Rows
 ) -> Iterator[_Rows]:
     now = dict(rows)
     app = instances_app(session, row_filter) if kind is kinds.INSTANCES else None
     with session.client.live(app=session.app) as stream:
         for each in stream:
-            row = plain(each.data)
+            row = AnyRow(each.data)
             if each.kind in {"hello", "dropped"}:  # earlier changes may have been missed
                 with suppress(*AWAY):
                     now = dict(by_name(kind, rows_of(session, kind, row_filter)))
             elif each.kind == f"{kind.singular}-gone":
-                now.pop((row["name"],), None)
+                now.pop((row.name,), None)
             elif each.kind == kind.singular:
                 name = row[kind.key]
                 now.pop((name,), None)
                 is_named = not row_filter.names or name in row_filter.names
-                if is_named and app in {None, row.get("app")} and row_filter.fits(row):
+                if is_named and app in {None, row.app} and row_filter.fits(row):
                     now[name,] = row
             yield now.copy()
 
 
-def by_name(kind: ResourceKind, rows: Iterable[Row]) -> _Rows:
+def by_name(kind: ResourceKind[Any], rows: Iterable[Row]) -> _Rows:
     names = [kind.key] if kind in _STREAMED else ["app", "instance", "kind", kind.key]
     if kind in _PROCESSES:
         names += ["branch", "pid"]
     return {tuple(row.get(name) for name in names): row for row in rows}
 
 
-def differences(kind: ResourceKind, seen: _Rows, now: _Rows) -> Iterator[Row]:
+def differences(kind: ResourceKind[Any], seen: _Rows, now: _Rows) -> Iterator[Row]:
     for name, row in now.items():
         earlier_row = seen.get(name)
         if row is not earlier_row and _what_matters(row) != _what_matters(earlier_row):
@@ -145,22 +146,22 @@ def differences(kind: ResourceKind, seen: _Rows, now: _Rows) -> Iterator[Row]:
 def _what_matters(row: Row | None) -> str:
     # The text ``trouble`` has the age of a queue's figures. ``error`` and ``alerts`` have the rest.
     ignored = _RESTLESS | {"trouble"} if row and "age_s" in row else _RESTLESS
-    return json.dumps({name: row[name] for name in row if name not in ignored} if row else None)
+    return json.dumps(plain(row and {name: row[name] for name in row if name not in ignored}))
 
 
-def printer(session: Session, kind: ResourceKind) -> Callable[[Sequence[Row]], None]:
+def printer(session: Session, kind: ResourceKind[Any]) -> Callable[[Sequence[Row]], None]:
     """Return a function that prints rows as they arrive. Columns grow to fit them."""
     form = form_of(session)
     columns = list(kind.columns_for(wide=form.name == "wide"))
     room = _ROOM_OF_EVENTS if kind is kinds.EVENTS else _ROOM
     if kind is not kinds.EVENTS and "STATE" not in {column.title for column in columns}:
-        columns.insert(1, state())  # to show "gone" for deleted rows
+        columns.insert(1, state(lambda it: AnyRow(it).state))  # to show "gone" for deleted rows
     headers = not session.given.no_headers
     table = Table(columns, headers=headers, width=session.width, colour=session.colour, room=room)
 
     def print_more(rows: Sequence[Row]) -> None:
         if form.is_table:
-            session.out_lines(table.lines(rows))
+            session.out_lines(table.lines([kind.shape(row) for row in rows]))
         else:
             for row in rows:
                 print_next(session, kind, row, form)

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
-from cyme.cli import kinds
 from cyme.cli.parameters import json_or_text
-from cyme.cli.rows import as_row, as_rows
+from cyme.cli.rows import infos
 from cyme.cli.session import Session
+from cyme.client.info import TypedInfo
+from cyme.client.replies.workers import AppInfo, InstanceInfo
 from cyme.models.variables import ALL_VARIABLES
 
 #: These parameters have several parts, and an instance's value replaces all parts of its app's.
@@ -17,24 +18,24 @@ _REPLACED_WHOLE = ("arguments", "extra_config", "labels")
 _PART = re.compile(r"(?<!\S)(-[\w-]+|\w+(?==))")
 
 
-def env_hint(instance: Mapping[str, Any]) -> str:
+def env_hint(instance: InstanceInfo) -> str:
     """Return how an instance gets the variables of its app, if it gets none of them."""
-    if tuple(instance.get("unset_env") or ()) != ALL_VARIABLES:
+    if tuple(instance.unset_env or ()) != ALL_VARIABLES:
         return ""
-    command = f"cyme set instance {instance['name']} unset_env="
+    command = f"cyme set instance {instance.name} unset_env="
     return f"it gets no variable of its app; '{command}' adds them"
 
 
-def warn_of_overrides(session: Session, app: Mapping[str, Any], members: Mapping[str, Any]) -> None:
+def warn_of_overrides(session: Session, app: AppInfo, members: Mapping[str, Any]) -> None:
     """Warn of instances that override a changed parameter; ``app`` is as before the change."""
     if session.given.nowait:
         return
-    rows = as_rows(session.client.apps.of(app["name"]).instances.all())
+    rows = infos(session.client.apps.of(app.name).instances.all())
     for member in members:
-        own = [row for row in rows if member in row["own"]]
+        own = [row for row in rows if member in row.own]
         if member == "env" and all("own_env" in row for row in own):  # else an older branch
-            _warn_of_variables(session, rows, app["env"] or {}, members["env"] or {})
-        elif names := [str(row["name"]) for row in own]:
+            _warn_of_variables(session, rows, app.env or {}, members["env"] or {})
+        elif names := [row.name for row in own]:
             session.warn(
                 f"This does not apply to {', '.join(names)}, where {member} is set on the "
                 f"instance; 'cyme set instance {' '.join(names)} {member}=' resets it."
@@ -42,31 +43,35 @@ def warn_of_overrides(session: Session, app: Mapping[str, Any], members: Mapping
 
 
 def _warn_of_variables(
-    session: Session, rows: list[Any], before: Mapping[str, str], given: Mapping[str, str] | str
+    session: Session,
+    rows: list[InstanceInfo],
+    before: Mapping[str, str],
+    given: Mapping[str, str] | str,
 ) -> None:
     after = json_or_text(given) if isinstance(given, str) else given
     changed = {name for name in {*before, *after} if before.get(name) != after.get(name)}
     for row in rows:
         if hint := env_hint(row):
-            session.warn(f"This does not apply to {row['name']}: {hint}.")
-        elif own := sorted(changed.intersection(row["own_env"] or ())):
-            session.warn(f"The instance {row['name']} keeps its own {', '.join(own)}.")
+            session.warn(f"This does not apply to {row.name}: {hint}.")
+        elif own := sorted(changed.intersection(row.own_env or ())):
+            session.warn(f"The instance {row.name} keeps its own {', '.join(own)}.")
 
 
 def warn_of_replaced(
-    session: Session, kind: kinds.ResourceKind, rows: list[Any], members: Mapping[str, Any]
+    session: Session, rows: Sequence[TypedInfo], members: Mapping[str, Any]
 ) -> None:
     """Warn if new parameters of instances leave out parts of their app's."""
     # Labels that are given one by one are a mapping, which includes the app's.
     given = [name for name in _REPLACED_WHOLE if isinstance(members.get(name), str)]
-    if kind is not kinds.INSTANCES or not given or session.given.nowait:
+    instances = [row for row in rows if isinstance(row, InstanceInfo)]
+    if not instances or not given or session.given.nowait:
         return
-    for row in rows:
-        app = as_row(session.client.apps.get(row["app"]))
+    for row in instances:
+        app = session.client.apps.get(row.app).info
         for name in given:
             if lost := [part for part in _parts(app[name]) if part not in members[name]]:
                 session.warn(
-                    f"{name} of {row['name']} replaces that of its app, which also has "
+                    f"{name} of {row.name} replaces that of its app, which also has "
                     f"{', '.join(lost)}."
                 )
 

@@ -4,24 +4,53 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from typing import Any, Generic
 
 from cyme.cli import cells
+from cyme.cli.rows import (
+    ConsumerRow,
+    ContextRow,
+    LimitRow,
+    PolicyRow,
+    QueueRow,
+    TokenRow,
+    WorkerRow,
+)
 from cyme.cli.text import figures
-from cyme.cli.text.columns import age, column, json_text, number, state, text_of
-from cyme.cli.text.paint import Paint, state_paint
+from cyme.cli.text.columns import age, column, json_text, number, state
+from cyme.cli.text.paint import state_paint
 from cyme.cli.text.tables import Column, Row
 from cyme.client.durations import duration_text
+from cyme.client.info import InfoT
+from cyme.client.replies.apps import PastRunInfo, ScheduleInfo
+from cyme.client.replies.cluster import AuditEntryInfo, BranchInfo, EventInfo
+from cyme.client.replies.health import AlertInfo, AlertTargetInfo, MuteInfo
+from cyme.client.replies.releases import ReleaseInfo
+from cyme.client.replies.tasks import (
+    FailureGroupInfo,
+    ListedWorkflowInfo,
+    SeenTaskInfo,
+    TaskNowInfo,
+)
+from cyme.client.replies.workers import (
+    AdoptionInfo,
+    AppInfo,
+    EarlierWorkerInfo,
+    InstanceInfo,
+    UnmanagedWorkerInfo,
+)
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class ResourceKind:
+class ResourceKind(Generic[InfoT]):
     """A resource kind: its names and its table columns."""
 
+    shape: type[InfoT]  # the class of its rows
     plural: str
     singular: str
     short: tuple[str, ...]
     key: str  # the field that identifies an object
-    columns: Sequence[Column]
+    columns: Sequence[Column[InfoT]]
 
     @property
     def names(self) -> Sequence[str]:
@@ -31,315 +60,384 @@ class ResourceKind:
         """Return an object's name as ``-o name`` prints it."""
         return f"{self.singular}/{row.get(self.key)}"
 
-    def columns_for(self, *, wide: bool) -> Sequence[Column]:
+    def columns_for(self, *, wide: bool) -> Sequence[Column[InfoT]]:
         return [column for column in self.columns if wide or not column.wide]
 
-    def titled(self, *titles: str) -> Sequence[Column]:
+    def titled(self, *titles: str) -> Sequence[Column[InfoT]]:
         return [column for column in self.columns if column.title in titles]
 
 
-INSTANCES = ResourceKind("instances", "instance", ("inst", "in", "i", "workers"), "name", (
-    column("name", flexible=True),
-    column("app", flexible=True),
-    state(),
-    column("branch", flexible=True),
-    column("queues", flexible=True),
-    Column("CONC", cells.concurrency, right=True),
-    number("restarts"),
-    number("crashes", wide=True),
-    age("created_at"),
-    age("since", "IN STATE", wide=True),
-    column("pool", wide=True),
-    Column("PID", lambda row: text_of((row.get("pids") or [None])[0]), wide=True, right=True),
-    column("labels", wide=True, flexible=True),
-    Column("BROKER", cells.broker_url, wide=True, flexible=True),
-    column("reason", flexible=True, folds=True),
-))  # fmt: skip
-APPS = ResourceKind("apps", "app", ("a",), "name", (
-    column("name", flexible=True),
-    cells.count_of("instances"),
-    column("pool"),
-    Column("CONC", cells.concurrency, right=True),
-    Column("BROKER", cells.broker_url, flexible=True),
-    age("created_at"),
-    column("celery_app", wide=True, flexible=True),
-    column("workdir", wide=True, flexible=True),
-    column("python", wide=True, flexible=True),
-    column("result_backend", wide=True, flexible=True),
-    column("labels", wide=True, flexible=True),
-))  # fmt: skip
-QUEUES = ResourceKind("queues", "queue", ("q",), "name", (
-    column("name", flexible=True),
-    column("app", flexible=True),
-    number("waiting"),
-    number("depth"),
-    number("reserved"),
-    number("consumers"),
-    number("oldest_s", "OLDEST", figures.age),
-    number("limited"),
-    number("hidden", wide=True),
-    number("age_s", "READ", figures.age, wide=True),
-    cells.queue_rate(0, "in_rate", "IN/S", wide=True),
-    cells.queue_rate(1, "out_rate", "OUT/S", wide=True),
-    column("exchange", flexible=True, wide=True),
-    column("exchange_type", "TYPE", wide=True),
-    column("routing_key", flexible=True, wide=True),
-    column("options", flexible=True, wide=True),
-    column("trouble", flexible=True, folds=True),
-))  # fmt: skip
+INSTANCES: ResourceKind[InstanceInfo] = ResourceKind(
+    InstanceInfo, "instances", "instance", ("inst", "in", "i", "workers"), "name",
+    (
+        column("NAME", lambda it: it.name, flexible=True),
+        column("APP", lambda it: it.app, flexible=True),
+        state(lambda it: it.state),
+        column("BRANCH", lambda it: it.branch, flexible=True),
+        column("QUEUES", lambda it: it.queues, flexible=True),
+        Column("CONC", cells.concurrency, right=True),
+        number("RESTARTS", lambda it: it.restarts),
+        number("CRASHES", lambda it: it.crashes, wide=True),
+        age("AGE", lambda it: it.created_at),
+        age("IN STATE", lambda it: it.since, wide=True),
+        column("POOL", lambda it: it.pool, wide=True),
+        number("PID", lambda it: next(iter(it.pids), None), wide=True),
+        column("LABELS", lambda it: it.labels, wide=True, flexible=True),
+        Column("BROKER", cells.broker_url, wide=True, flexible=True),
+        column("REASON", lambda it: it.reason, flexible=True, folds=True),
+    ),
+)  # fmt: skip
+APPS: ResourceKind[AppInfo] = ResourceKind(
+    AppInfo, "apps", "app", ("a",), "name",
+    (
+        column("NAME", lambda it: it.name, flexible=True),
+        number("INSTANCES", lambda it: len(it.instances)),
+        column("POOL", lambda it: it.pool),
+        Column("CONC", cells.concurrency, right=True),
+        Column("BROKER", cells.broker_url, flexible=True),
+        age("AGE", lambda it: it.created_at),
+        column("CELERY APP", lambda it: it.celery_app, wide=True, flexible=True),
+        column("WORKDIR", lambda it: it.workdir, wide=True, flexible=True),
+        column("PYTHON", lambda it: it.python, wide=True, flexible=True),
+        column("RESULT BACKEND", lambda it: it.result_backend, wide=True, flexible=True),
+        column("LABELS", lambda it: it.labels, wide=True, flexible=True),
+    ),
+)  # fmt: skip
+QUEUES: ResourceKind[QueueRow] = ResourceKind(
+    QueueRow, "queues", "queue", ("q",), "name",
+    (
+        column("NAME", lambda it: it.name, flexible=True),
+        column("APP", lambda it: it.app, flexible=True),
+        number("WAITING", lambda it: it.waiting),
+        number("DEPTH", lambda it: it.depth),
+        number("RESERVED", lambda it: it.reserved),
+        number("CONSUMERS", lambda it: it.consumers),
+        number("OLDEST", lambda it: it.oldest_s, figures.age),
+        number("LIMITED", lambda it: it.limited),
+        number("HIDDEN", lambda it: it.hidden, wide=True),
+        number("READ", lambda it: it.age_s, figures.age, wide=True),
+        cells.queue_rate(0, "IN/S", wide=True),
+        cells.queue_rate(1, "OUT/S", wide=True),
+        column("EXCHANGE", lambda it: it.exchange, flexible=True, wide=True),
+        column("TYPE", lambda it: it.exchange_type, wide=True),
+        column("ROUTING KEY", lambda it: it.routing_key, flexible=True, wide=True),
+        column("OPTIONS", lambda it: it.options, flexible=True, wide=True),
+        column("TROUBLE", lambda it: it.trouble, flexible=True, folds=True),
+    ),
+)  # fmt: skip
 #: The columns for a schedule's past runs.
-PAST_RUNS = (
-    column("due", write=figures.clock_time),
-    state(),
-    number("delay_s", "DELAY", write=figures.seconds),
-    number("runtime_s", "RUNTIME", write=figures.seconds),
-    column("uuid"),
-    column("exception", flexible=True),
+PAST_RUNS: Sequence[Column[PastRunInfo]] = (
+    column("DUE", lambda it: it.due, write=figures.clock_time),
+    state(lambda it: it.state),
+    number("DELAY", lambda it: it.delay_s, write=figures.seconds),
+    number("RUNTIME", lambda it: it.runtime_s, write=figures.seconds),
+    column("UUID", lambda it: it.uuid),
+    column("EXCEPTION", lambda it: it.exception, flexible=True),
 )
-SCHEDULES = ResourceKind("schedules", "schedule", ("sched", "s"), "name", (
-    column("name", flexible=True),
-    column("app", flexible=True),
-    Column("WHEN", cells.when, flexible=True),
-    Column("NEXT RUN", cells.next_run, paint=state_paint),
-    cells.of_last_run("LAST RUN", PAST_RUNS[0]),
-    cells.of_last_run("STATE", PAST_RUNS[1]),
-    cells.of_last_run("DELAY", PAST_RUNS[2]),
-    column("task", flexible=True),
-    column("timezone", wide=True),
-    column("queue", wide=True, flexible=True),
-    column("args", write=json_text, wide=True, flexible=True),
-    column("kwargs", write=json_text, wide=True, flexible=True),
-    column("source", wide=True),
-    column("trouble", flexible=True, folds=True),
-))  # fmt: skip
-BRANCHES = ResourceKind("branches", "branch", ("br", "b"), "id", (
-    column("id", flexible=True),
-    state(),
-    column("url", "URL", flexible=True),
-    number("instances"),
-    number("load", "LOAD", lambda load: f"{load:.2f}"),
-    Column("DRAINED", lambda row: "yes" if row.get("drained") else "no"),
-    age("since", "IN STATE"),
-    column("version"),
-    number("capacity", wide=True),
-    column("address", wide=True, flexible=True),
-    column("labels", wide=True, flexible=True),
-    number("heard_s", "HEARD", figures.seconds, wide=True),
-    number("hub_lag_s", "LAG", figures.seconds, wide=True),
-    number("sup_interval", "INTERVAL", wide=True),
-    column("loglevel", wide=True),
-))  # fmt: skip
-CONSUMERS = ResourceKind("consumers", "consumer", ("con", "c"), "queue", (
-    column("instance", flexible=True),
-    column("queue", flexible=True),
-    column("app", flexible=True),
-    column("branch", flexible=True),
-    state(),
-))  # fmt: skip
-TASKS = ResourceKind("tasks", "task", ("t",), "uuid", (
-    column("uuid"),
-    column("name", flexible=True),
-    state(),
-    column("queue", flexible=True),
-    Column("INSTANCE", cells.task_runner, flexible=True),
-    age("at"),
-    number("runtime_s", "RUNTIME", figures.seconds),
-    column("app", wide=True, flexible=True),
-    column("release", wide=True, flexible=True),
-    column("url", "URL", wide=True, flexible=True),
-    column("returned", wide=True, flexible=True),
-    column("exception", flexible=True),
-))  # fmt: skip
+SCHEDULES: ResourceKind[ScheduleInfo] = ResourceKind(
+    ScheduleInfo, "schedules", "schedule", ("sched", "s"), "name",
+    (
+        column("NAME", lambda it: it.name, flexible=True),
+        column("APP", lambda it: it.app, flexible=True),
+        Column("WHEN", cells.when, flexible=True),
+        Column("NEXT RUN", cells.next_run, paint=state_paint),
+        cells.of_last_run("LAST RUN", PAST_RUNS[0]),
+        cells.of_last_run("STATE", PAST_RUNS[1]),
+        cells.of_last_run("DELAY", PAST_RUNS[2]),
+        column("TASK", lambda it: it.task, flexible=True),
+        column("TIMEZONE", lambda it: it.timezone, wide=True),
+        column("QUEUE", lambda it: it.queue, wide=True, flexible=True),
+        column("ARGS", lambda it: it.args, write=json_text, wide=True, flexible=True),
+        column("KWARGS", lambda it: it.kwargs, write=json_text, wide=True, flexible=True),
+        column("SOURCE", lambda it: it.source, wide=True),
+        column("TROUBLE", lambda it: it.trouble, flexible=True, folds=True),
+    ),
+)  # fmt: skip
+BRANCHES: ResourceKind[BranchInfo] = ResourceKind(
+    BranchInfo, "branches", "branch", ("br", "b"), "id",
+    (
+        column("ID", lambda it: it.id, flexible=True),
+        state(lambda it: it.state),
+        column("URL", lambda it: it.url, flexible=True),
+        number("INSTANCES", lambda it: it.instances),
+        number("LOAD", lambda it: it.load, lambda load: f"{load:.2f}"),
+        Column("DRAINED", lambda it: "yes" if it.drained else "no"),
+        age("IN STATE", lambda it: it.since),
+        column("VERSION", lambda it: it.version),
+        number("CAPACITY", lambda it: it.capacity, wide=True),
+        column("ADDRESS", lambda it: it.address, wide=True, flexible=True),
+        column("LABELS", lambda it: it.labels, wide=True, flexible=True),
+        number("HEARD", lambda it: it.heard_s, figures.seconds, wide=True),
+        number("LAG", lambda it: it.hub_lag_s, figures.seconds, wide=True),
+        number("INTERVAL", lambda it: it.sup_interval, wide=True),
+        column("LOGLEVEL", lambda it: it.loglevel, wide=True),
+    ),
+)  # fmt: skip
+CONSUMERS: ResourceKind[ConsumerRow] = ResourceKind(
+    ConsumerRow, "consumers", "consumer", ("con", "c"), "queue",
+    (
+        column("INSTANCE", lambda it: it.instance, flexible=True),
+        column("QUEUE", lambda it: it.queue, flexible=True),
+        column("APP", lambda it: it.app, flexible=True),
+        column("BRANCH", lambda it: it.branch, flexible=True),
+        state(lambda it: it.state),
+    ),
+)  # fmt: skip
+TASKS: ResourceKind[SeenTaskInfo] = ResourceKind(
+    SeenTaskInfo, "tasks", "task", ("t",), "uuid",
+    (
+        column("UUID", lambda it: it.uuid),
+        column("NAME", lambda it: it.name, flexible=True),
+        state(lambda it: it.state),
+        column("QUEUE", lambda it: it.queue, flexible=True),
+        Column("INSTANCE", cells.task_runner, flexible=True),
+        age("AGE", lambda it: it.at),
+        number("RUNTIME", lambda it: it.runtime_s, figures.seconds),
+        column("APP", lambda it: it.app, wide=True, flexible=True),
+        column("RELEASE", lambda it: it.release, wide=True, flexible=True),
+        column("URL", lambda it: it.url, wide=True, flexible=True),
+        column("RETURNED", lambda it: it.returned, wide=True, flexible=True),
+        column("EXCEPTION", lambda it: it.exception, flexible=True),
+    ),
+)  # fmt: skip
 #: The columns for a worker's current tasks.
-HELD_TASKS = (
-    column("uuid"),
-    column("name", flexible=True),
-    column("state"),
-    column("queue", flexible=True),
-    number("runs_s", "RUNS", figures.age),
-    number("usual_s", "USUALLY", figures.seconds),
-    Column("ETA", lambda row: figures.clock_time(row.get("eta"))),
+HELD_TASKS: Sequence[Column[TaskNowInfo]] = (
+    column("UUID", lambda it: it.uuid),
+    column("NAME", lambda it: it.name, flexible=True),
+    column("STATE", lambda it: it.state),
+    column("QUEUE", lambda it: it.queue, flexible=True),
+    number("RUNS", lambda it: it.runs_s, figures.age),
+    number("USUALLY", lambda it: it.usual_s, figures.seconds),
+    Column("ETA", lambda it: figures.clock_time(it.eta)),
 )
-EVENTS = ResourceKind("events", "event", ("ev", "e"), "id", (
-    Column("AT", lambda row: figures.clock_time(row.get("at"))),
-    column("kind", paint=lambda kind: state_paint(kind.rpartition(".")[2]) or Paint.CYAN),
-    Column("SUBJECT", cells.event_subject, flexible=True),
-    column("app", wide=True, flexible=True),
-    column("branch", wide=True, flexible=True),
-    Column("BY", lambda row: cells.event_data(row, "by"), wide=True),
-    column("reason", flexible=True, folds=True),
-))  # fmt: skip
-TOKENS = ResourceKind("tokens", "token", ("tok",), "name", (
-    column("name", flexible=True),
-    column("role"),
-    age("created_at"),
-    Column("SCOPE", cells.token_scope),
-    column("purpose"),
-    Column("EXPIRES", cells.token_expiry),
-    Column("MADE BY", lambda row: next(iter(row.get("made_by", ())), "")),
-))  # fmt: skip
-ALERTS = ResourceKind("alerts", "alert", ("al",), "subject", (
-    column("kind"),
-    column("subject", flexible=True),
-    column("app", flexible=True),
-    age("since"),
-    Column("REASON", cells.alert_reason, flexible=True, folds=True),
-))  # fmt: skip
-MUTES = ResourceKind("mutes", "mute", (), "id", (
-    column("cause"),
-    Column("SUBJECT", lambda row: row["subject"] or "(all)", flexible=True),
-    column("app", flexible=True),
-    number("until", "ENDS IN", figures.time_left),
-    column("by", flexible=True),
-    column("note", flexible=True, folds=True),
-))  # fmt: skip
-FAILURES = ResourceKind("failures", "failure", ("f",), "id", (
-    column("id"),
-    number("count"),
-    column("exception", flexible=True),
-    column("place", flexible=True),
-    column("names", "TASKS", flexible=True),
-    column("apps", wide=True, flexible=True),
-    age("first_at", "FIRST"),
-    age("last_at", "LAST"),
-    Column("NEW-IN", cells.first_release, wide=True),
-    column("example", wide=True),
-    column("message", flexible=True),
-))  # fmt: skip
-WORKFLOWS = ResourceKind("workflows", "workflow", ("wf",), "uuid", (
-    column("uuid"),
-    column("names", "TASKS", flexible=True),
-    state(),
-    Column("PROGRESS", cells.workflow_progress),
-    age("began_at"),
-    Column("TOOK", cells.workflow_duration, right=True),
-    column("app", wide=True, flexible=True),
-    column("exception", flexible=True),
-))  # fmt: skip
-RELEASES = ResourceKind("releases", "release", ("rel", "r"), "number", (
-    column("app", flexible=True),
-    number("number"),
-    state(),
-    column("by"),
-    age("created_at"),
-    Column("NAME", lambda row: row.get("label") or "", flexible=True),
-    Column("VERDICT", lambda row: row.get("verdict") or ""),
-    Column("CODE", lambda row: row.get("code_state") or ""),
-    Column("CHANGES", cells.release_changes, flexible=True, folds=True),
-    column("kind", wide=True),
-    column("gate", wide=True, flexible=True),
-    column("first", wide=True, flexible=True),
-    column("driver", wide=True, flexible=True),
-    column("reason", flexible=True, folds=True),
-))  # fmt: skip
-ADOPTIONS = ResourceKind("adoptions", "adoption", (), "node", (
-    column("node", flexible=True),
-    state(),
-    column("app", flexible=True),
-    column("instance", flexible=True),
-    number("pid", wide=True),
-    column("branch", wide=True, flexible=True),
-    column("manager", wide=True),
-    column("reason", flexible=True, folds=True),
-    column("line", wide=True, flexible=True, folds=True),
-))  # fmt: skip
-UNMANAGED_WORKERS = ResourceKind("unmanaged-workers", "unmanaged-worker", ("unmanaged",), "node", (
-    column("node", flexible=True),
-    state(),
-    column("queues", flexible=True),
-    column("apps", flexible=True),
-    number("taken"),
-    number("discarded"),
-    number("slots", wide=True),
-    number("pid", wide=True),
-    number("uptime_s", "UP", figures.age, wide=True),
-    column("load", write=lambda load: " ".join(f"{each:.2f}" for each in load), wide=True),
-    column("broker", wide=True, flexible=True),
-    column("problems", write=" ".join, flexible=True, folds=True),
-))  # fmt: skip
+EVENTS: ResourceKind[EventInfo] = ResourceKind(
+    EventInfo, "events", "event", ("ev", "e"), "id",
+    (
+        Column("AT", lambda it: figures.clock_time(it.at)),
+        column("KIND", lambda it: it.kind, paint=cells.event_paint),
+        Column("SUBJECT", cells.event_subject, flexible=True),
+        column("APP", lambda it: it.app, wide=True, flexible=True),
+        column("BRANCH", lambda it: it.branch, wide=True, flexible=True),
+        column("BY", lambda it: it.data.get("by"), wide=True),
+        column("REASON", lambda it: it.reason, flexible=True, folds=True),
+    ),
+)  # fmt: skip
+TOKENS: ResourceKind[TokenRow] = ResourceKind(
+    TokenRow, "tokens", "token", ("tok",), "name",
+    (
+        column("NAME", lambda it: it.name, flexible=True),
+        column("ROLE", lambda it: it.role),
+        age("AGE", lambda it: it.created_at),
+        Column("SCOPE", cells.token_scope),
+        column("PURPOSE", lambda it: it.purpose),
+        Column("EXPIRES", cells.token_expiry),
+        Column("MADE BY", lambda it: next(iter(it.made_by), "")),
+    ),
+)  # fmt: skip
+ALERTS: ResourceKind[AlertInfo] = ResourceKind(
+    AlertInfo, "alerts", "alert", ("al",), "subject",
+    (
+        column("KIND", lambda it: it.kind),
+        column("SUBJECT", lambda it: it.subject, flexible=True),
+        column("APP", lambda it: it.app, flexible=True),
+        age("AGE", lambda it: it.since),
+        Column("REASON", cells.alert_reason, flexible=True, folds=True),
+    ),
+)  # fmt: skip
+MUTES: ResourceKind[MuteInfo] = ResourceKind(
+    MuteInfo, "mutes", "mute", (), "id",
+    (
+        column("CAUSE", lambda it: it.cause),
+        Column("SUBJECT", lambda it: it.subject or "(all)", flexible=True),
+        column("APP", lambda it: it.app, flexible=True),
+        number("ENDS IN", lambda it: it.until, figures.time_left),
+        column("BY", lambda it: it.by, flexible=True),
+        column("NOTE", lambda it: it.note, flexible=True, folds=True),
+    ),
+)  # fmt: skip
+FAILURES: ResourceKind[FailureGroupInfo] = ResourceKind(
+    FailureGroupInfo, "failures", "failure", ("f",), "id",
+    (
+        column("ID", lambda it: it.id),
+        number("COUNT", lambda it: it.count),
+        column("EXCEPTION", lambda it: it.exception, flexible=True),
+        column("PLACE", lambda it: it.place, flexible=True),
+        column("TASKS", lambda it: it.names, flexible=True),
+        column("APPS", lambda it: it.apps, wide=True, flexible=True),
+        age("FIRST", lambda it: it.first_at),
+        age("LAST", lambda it: it.last_at),
+        Column("NEW-IN", cells.first_release, wide=True),
+        column("EXAMPLE", lambda it: it.example, wide=True),
+        column("MESSAGE", lambda it: it.message, flexible=True),
+    ),
+)  # fmt: skip
+WORKFLOWS: ResourceKind[ListedWorkflowInfo] = ResourceKind(
+    ListedWorkflowInfo, "workflows", "workflow", ("wf",), "uuid",
+    (
+        column("UUID", lambda it: it.uuid),
+        column("TASKS", lambda it: it.names, flexible=True),
+        state(lambda it: it.state),
+        Column("PROGRESS", cells.workflow_progress),
+        age("AGE", lambda it: it.began_at),
+        Column("TOOK", cells.workflow_duration, right=True),
+        column("APP", lambda it: it.app, wide=True, flexible=True),
+        column("EXCEPTION", lambda it: it.exception, flexible=True),
+    ),
+)  # fmt: skip
+RELEASES: ResourceKind[ReleaseInfo] = ResourceKind(
+    ReleaseInfo, "releases", "release", ("rel", "r"), "number",
+    (
+        column("APP", lambda it: it.app, flexible=True),
+        number("NUMBER", lambda it: it.number),
+        state(lambda it: it.state),
+        column("BY", lambda it: it.by),
+        age("AGE", lambda it: it.created_at),
+        Column("NAME", lambda it: it.label or "", flexible=True),
+        Column("VERDICT", lambda it: it.verdict or ""),
+        Column("CODE", lambda it: it.code_state or ""),
+        Column("CHANGES", cells.release_changes, flexible=True, folds=True),
+        column("KIND", lambda it: it.kind, wide=True),
+        column("GATE", lambda it: it.gate, wide=True, flexible=True),
+        column("FIRST", lambda it: it.first, wide=True, flexible=True),
+        column("DRIVER", lambda it: it.driver, wide=True, flexible=True),
+        column("REASON", lambda it: it.reason, flexible=True, folds=True),
+    ),
+)  # fmt: skip
+ADOPTIONS: ResourceKind[AdoptionInfo] = ResourceKind(
+    AdoptionInfo, "adoptions", "adoption", (), "node",
+    (
+        column("NODE", lambda it: it.node, flexible=True),
+        state(lambda it: it.state),
+        column("APP", lambda it: it.app, flexible=True),
+        column("INSTANCE", lambda it: it.instance, flexible=True),
+        number("PID", lambda it: it.pid, wide=True),
+        column("BRANCH", lambda it: it.branch, wide=True, flexible=True),
+        column("MANAGER", lambda it: it.manager, wide=True),
+        column("REASON", lambda it: it.reason, flexible=True, folds=True),
+        column("LINE", lambda it: it.line, wide=True, flexible=True, folds=True),
+    ),
+)  # fmt: skip
+UNMANAGED_WORKERS: ResourceKind[UnmanagedWorkerInfo] = ResourceKind(
+    UnmanagedWorkerInfo, "unmanaged-workers", "unmanaged-worker", ("unmanaged",), "node",
+    (
+        column("NODE", lambda it: it.node, flexible=True),
+        state(lambda it: it.state),
+        column("QUEUES", lambda it: it.queues, flexible=True),
+        column("APPS", lambda it: it.apps, flexible=True),
+        number("TAKEN", lambda it: it.taken),
+        number("DISCARDED", lambda it: it.discarded),
+        number("SLOTS", lambda it: it.slots, wide=True),
+        number("PID", lambda it: it.pid, wide=True),
+        number("UP", lambda it: it.uptime_s, figures.age, wide=True),
+        column("LOAD", lambda it: " ".join(f"{each:.2f}" for each in it.load), wide=True),
+        column("BROKER", lambda it: it.broker, wide=True, flexible=True),
+        column("PROBLEMS", lambda it: it.problems, write=" ".join, flexible=True, folds=True),
+    ),
+)  # fmt: skip
 #: Instances and unmanaged workers in one list. To other commands than ``get``, the plural means
 #: instances.
-WORKERS = ResourceKind("workers", "worker", (), "name", (
-    column("name", flexible=True),
-    column("app", flexible=True),
-    state(),
-    column("branch", flexible=True),
-    column("queues", flexible=True),
-    number("slots"),
-    number("busy"),
-    column("running", write=lambda tasks: ",".join(each["name"] for each in tasks), flexible=True),
-    column("is_attached", "ATTACHED"),
-    column("announced_release", "RELEASE", flexible=True),
-    number("taken", wide=True),
-    number("pid", wide=True),
-    number("uptime_s", "UP", figures.age, wide=True),
-    column("reason", flexible=True, folds=True),
-))  # fmt: skip
-EARLIER_WORKERS = ResourceKind("earlier-workers", "earlier-worker", ("earlier",), "instance", (
-    column("instance", flexible=True),
-    number("pid"),
-    column("branch", flexible=True),
-    Column("STATE", lambda row: "ending" if row.get("is_ending") else "finishing"),
-    age("since"),
-    number("memory_bytes", "MEMORY", figures.size),
-    number("task_count", "TASKS"),
-    column("tasks", "OLDEST", lambda tasks: tasks[0]["name"] if tasks else "", flexible=True),
-))  # fmt: skip
+WORKERS: ResourceKind[WorkerRow] = ResourceKind(
+    WorkerRow, "workers", "worker", (), "name",
+    (
+        column("NAME", lambda it: it.name, flexible=True),
+        column("APP", lambda it: it.app, flexible=True),
+        state(lambda it: it.state),
+        column("BRANCH", lambda it: it.branch, flexible=True),
+        column("QUEUES", lambda it: it.queues, flexible=True),
+        number("SLOTS", lambda it: it.slots),
+        number("BUSY", lambda it: it.busy),
+        column("RUNNING", lambda it: [each.name for each in it.running], flexible=True),
+        column("ATTACHED", lambda it: it.is_attached),
+        column("RELEASE", lambda it: it.announced_release, flexible=True),
+        number("TAKEN", lambda it: it.taken, wide=True),
+        number("PID", lambda it: it.pid, wide=True),
+        number("UP", lambda it: it.uptime_s, figures.age, wide=True),
+        column("REASON", lambda it: it.reason, flexible=True, folds=True),
+    ),
+)  # fmt: skip
+EARLIER_WORKERS: ResourceKind[EarlierWorkerInfo] = ResourceKind(
+    EarlierWorkerInfo, "earlier-workers", "earlier-worker", ("earlier",), "instance",
+    (
+        column("INSTANCE", lambda it: it.instance, flexible=True),
+        number("PID", lambda it: it.pid),
+        column("BRANCH", lambda it: it.branch, flexible=True),
+        Column("STATE", lambda it: "ending" if it.is_ending else "finishing"),
+        age("AGE", lambda it: it.since),
+        number("MEMORY", lambda it: it.memory_bytes, figures.size),
+        number("TASKS", lambda it: it.task_count),
+        column("OLDEST", lambda it: it.tasks[0].name if it.tasks else "", flexible=True),
+    ),
+)  # fmt: skip
 
-LIMITS = ResourceKind("limits", "limit", (), "name", (
-    column("name", flexible=True),
-    column("app", flexible=True),
-    number("at_once"),
-    column("rate"),
-    column("per", flexible=True),
-    number("total"),
-    number("in_use"),
-    number("waiting"),
-    number("ready", wide=True),
-    number("waiting_values", wide=True),
-    column("trouble", flexible=True, folds=True),
-))  # fmt: skip
-AUDIT = ResourceKind("audit", "audit", (), "id", (
-    Column("AT", lambda row: figures.date_time(row.get("at"))),
-    column("by", flexible=True),
-    column("role", wide=True),
-    column("address", "FROM"),
-    column("branch", wide=True, flexible=True),
-    column("kind"),
-    column("outcome"),
-    number("status", wide=True),
-    number("requests", "TIMES"),
-    column("action", wide=True, flexible=True),
-    Column("REQUEST", cells.request, flexible=True, folds=True),
-))  # fmt: skip
-ALERT_TARGETS = ResourceKind("alert-targets", "alert-target", (), "name", (
-    column("name"),
-    column("origin", flexible=True),
-    column("format"),
-    number("delivered"),
-    number("waiting"),
-    column("error", flexible=True, folds=True),
-))  # fmt: skip
-CONTEXTS = ResourceKind("contexts", "context", (), "name", (
-    Column("", lambda row: "*" if row["current"] else " "),
-    column("name", flexible=True),
-    column("urls", flexible=True),
-    column("token"),
-    column("app", flexible=True),
-))  # fmt: skip
-POLICIES = ResourceKind("policies", "policy", ("scaling",), "name", (
-    column("name", flexible=True),
-    column("app", wide=True, flexible=True),
-    column("queues", wide=True, flexible=True),
-    number("min"),
-    number("max"),
-    number("wait_under", write=duration_text),
-    number("max_concurrency", wide=True),
-    number("until", "ENDS IN", figures.time_left),
-    column("note", flexible=True, folds=True),
-))  # fmt: skip
+LIMITS: ResourceKind[LimitRow] = ResourceKind(
+    LimitRow, "limits", "limit", (), "name",
+    (
+        column("NAME", lambda it: it.name, flexible=True),
+        column("APP", lambda it: it.app, flexible=True),
+        number("AT ONCE", lambda it: it.at_once),
+        column("RATE", lambda it: it.rate),
+        column("PER", lambda it: it.per, flexible=True),
+        number("TOTAL", lambda it: it.total),
+        number("IN USE", lambda it: it.in_use),
+        number("WAITING", lambda it: it.waiting),
+        number("READY", lambda it: it.ready, wide=True),
+        number("WAITING VALUES", lambda it: it.waiting_values, wide=True),
+        column("TROUBLE", lambda it: it.trouble, flexible=True, folds=True),
+    ),
+)  # fmt: skip
+AUDIT: ResourceKind[AuditEntryInfo] = ResourceKind(
+    AuditEntryInfo, "audit", "audit", (), "id",
+    (
+        Column("AT", lambda it: figures.date_time(it.at)),
+        column("BY", lambda it: it.by, flexible=True),
+        column("ROLE", lambda it: it.role, wide=True),
+        column("FROM", lambda it: it.address),
+        column("BRANCH", lambda it: it.branch, wide=True, flexible=True),
+        column("KIND", lambda it: it.kind),
+        column("OUTCOME", lambda it: it.outcome),
+        number("STATUS", lambda it: it.status, wide=True),
+        number("TIMES", lambda it: it.requests),
+        column("ACTION", lambda it: it.action, wide=True, flexible=True),
+        Column("REQUEST", cells.request, flexible=True, folds=True),
+    ),
+)  # fmt: skip
+ALERT_TARGETS: ResourceKind[AlertTargetInfo] = ResourceKind(
+    AlertTargetInfo, "alert-targets", "alert-target", (), "name",
+    (
+        column("NAME", lambda it: it.name),
+        column("ORIGIN", lambda it: it.origin, flexible=True),
+        column("FORMAT", lambda it: it.format),
+        number("DELIVERED", lambda it: it.delivered),
+        number("WAITING", lambda it: it.waiting),
+        column("ERROR", lambda it: it.error, flexible=True, folds=True),
+    ),
+)  # fmt: skip
+CONTEXTS: ResourceKind[ContextRow] = ResourceKind(
+    ContextRow, "contexts", "context", (), "name",
+    (
+        Column("", lambda it: "*" if it.current else " "),
+        column("NAME", lambda it: it.name, flexible=True),
+        column("URLS", lambda it: it.urls, flexible=True),
+        column("TOKEN", lambda it: it.token),
+        column("APP", lambda it: it.app, flexible=True),
+    ),
+)  # fmt: skip
+POLICIES: ResourceKind[PolicyRow] = ResourceKind(
+    PolicyRow, "policies", "policy", ("scaling",), "name",
+    (
+        column("NAME", lambda it: it.name, flexible=True),
+        column("APP", lambda it: it.app, wide=True, flexible=True),
+        column("QUEUES", lambda it: it.queues, wide=True, flexible=True),
+        number("MIN", lambda it: it.min),
+        number("MAX", lambda it: it.max),
+        number("WAIT UNDER", lambda it: it.wait_under, write=duration_text),
+        number("MAX CONCURRENCY", lambda it: it.max_concurrency, wide=True),
+        number("ENDS IN", lambda it: it.until, figures.time_left),
+        column("NOTE", lambda it: it.note, flexible=True, folds=True),
+    ),
+)  # fmt: skip
 
-KINDS = (
+KINDS: Sequence[ResourceKind[Any]] = (
     *(APPS, INSTANCES, QUEUES, SCHEDULES, CONSUMERS, BRANCHES, TASKS, EVENTS, ALERTS, TOKENS),
     EARLIER_WORKERS,
     FAILURES,

@@ -66,15 +66,15 @@ def refresh_urls(name: str, transport: Transport) -> None:
     with suppress(CymeError, OSError):  # the stored URLs work, and the next command tries again
         membership = Client(transport=transport, timeout_s=REFRESH_S, retries=0).membership
         contacts = membership.contacts()
-        urls = contacts["urls"]
+        urls = contacts.urls
         config = read_config()
         before = config.context(name)
         trusted = stored_authority(before.ca)
-        if before.ca and (contacts.get("authority") or trusted) != trusted:
+        if before.ca and (contacts.authority or trusted) != trusted:
             shown = membership.authority()
             # Another command may have stored a later authority than this branch has.
-            if trusted in shown["earlier"]:
-                replace_file(Path(before.ca), shown["certificate"])
+            if trusted in shown.earlier:
+                replace_file(Path(before.ca), shown.certificate)
         # The user may reach that branch at another address than the cluster does.
         after = replace(before, urls=tuple(dict.fromkeys((transport.url, *urls))))
         if after != before:

@@ -18,6 +18,7 @@ from cyme.cli import messages
 from cyme.cli.exits import BadUsage
 from cyme.cli.files import env_variables, read_env_files, read_text
 from cyme.client.fleet.notations import NOTATIONS
+from cyme.client.replies.workers import InstanceInfo, WorkerInfo
 from cyme.models.fields import Kind
 from cyme.models.records import parameters_of_kind
 from cyme.repetitions import overridden
@@ -65,7 +66,7 @@ def parameters_with_files(
         return parameters_in(words, before)
     if any(word.startswith("env=") for word in words):
         warn("env= replaces all variables, so the env-file has no effect.")
-    env = {**(before.get("env") or {}), **read_env_files(filter(None, env_files), warn)}
+    env = {**(WorkerInfo(before).env or {}), **read_env_files(filter(None, env_files), warn)}
     return {"env": env, **parameters_in(words, {**before, "env": env})}
 
 
@@ -92,8 +93,8 @@ def _with_whole_broker(parameters: dict[str, Any], before: Mapping[str, Any]) ->
     parts = [name for name in _BROKER_PARTS if parameters.get(name) is not None]
     if not parts or "hostname" in parameters:
         return parameters
-    current_broker = before.get("broker") or {}
-    url = parameters.get("broker", current_broker.get("url"))
+    current_broker = WorkerInfo(before).broker
+    url = parameters.get("broker", current_broker and current_broker.url)
     if not isinstance(url, str) or parts != ["password"]:
         raise BadUsage(
             f"{parts[0]} is a part of a broker; give its hostname, or a broker URL, too."
@@ -114,7 +115,7 @@ def _set_member(
     current_members = before.get(f"own_{name}", before.get(name)) or {}
     if value is None and member in (before.get(name) or {}) and member not in current_members:
         # The instance has this variable from its app.
-        unset = parameters.setdefault("unset_env", list(before["unset_env"] or ()))
+        unset = parameters.setdefault("unset_env", list(InstanceInfo(before).unset_env or ()))
         if not isinstance(unset, list):
             raise BadUsage(f"{name}.{member}= and unset_env both unset variables; give one.")
         unset.append(member)

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
+from typing import NamedTuple
 
 import click
 
@@ -15,8 +16,20 @@ from cyme.cli.text import figures
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.columns import age, column, number
 from cyme.cli.text.paint import Paint
-from cyme.cli.text.tables import Column, Row
+from cyme.cli.text.tables import Column
 from cyme.client.errors import ClientError
+from cyme.client.replies.performance import (
+    BarInfo,
+    DistributionInfo,
+    ExtremeInfo,
+    MeasureInfo,
+    NamePerformanceInfo,
+    RankedNameInfo,
+    RankingInfo,
+    RegressionInfo,
+    ReleaseSummaryInfo,
+)
+from cyme.client.replies.releases import ReleaseInfo
 from cyme.text.words import counted, listed
 
 HOURS = {"hour": 1, "day": 24, "week": 168}
@@ -40,132 +53,141 @@ def _seconds(duration_s: float) -> str:
     return f"{duration_s * 1000:.1f}ms" if duration_s < _FINE_S else figures.seconds(duration_s)
 
 
-#: The label and the format of each measure.
-_MEASURES: Mapping[str, tuple[str, Callable[[float], str]]] = {
-    "wait_s": ("waiting", _seconds),
-    "run_s": ("running", _seconds),
-    "cpu_s": ("processor", _seconds),
-    "peak_bytes": ("peak memory", figures.size),
-    "kept_bytes": ("kept memory", figures.size),
-}
+NAMES: kinds.ResourceKind[RankedNameInfo] = kinds.ResourceKind(
+    RankedNameInfo, "task names", "task", (), "name",
+    (
+        column("NAME", lambda it: it.name, flexible=True),
+        column("APP", lambda it: it.app, flexible=True),
+        number("RUNS", lambda it: it.runs),
+        number("FAILED", lambda it: it.failed),
+        number("TIME", lambda it: it.time_share, lambda share: f"{share:.0%}"),
+        number("WAIT AT LEAST", lambda it: it.wait_s and it.wait_s.mean, _seconds, wide=True),
+        number("RUN", lambda it: it.run_s and it.run_s.mean, _seconds),
+        number("CPU", lambda it: it.cpu_s and it.cpu_s.mean, _seconds),
+        number("ALL CPU", lambda it: it.cpu_s and it.cpu_s.total, _seconds, wide=True),
+        number("PEAK", lambda it: it.peak_bytes and it.peak_bytes.largest, figures.size),
+        number("KEEPS", lambda it: it.kept_bytes and it.kept_bytes.mean, figures.size),
+        number("CHANGE", lambda it: it.change, lambda factor: f"{factor:.1f}x"),
+    ),
+)  # fmt: skip
 
 
-def _figure(measure: str, part: str, title: str, *, wide: bool = False) -> Column:
-    _, write = _MEASURES[measure]
-    return number(measure, title, lambda sums: write(sums[part]), wide=wide)
-
-
-NAMES = kinds.ResourceKind("task names", "task", (), "name", (
-    column("name", flexible=True),
-    column("app", flexible=True),
-    number("runs"),
-    number("failed"),
-    number("time_share", "TIME", lambda share: f"{share:.0%}"),
-    _figure("wait_s", "mean", "WAIT AT LEAST", wide=True),
-    _figure("run_s", "mean", "RUN"),
-    _figure("cpu_s", "mean", "CPU"),
-    _figure("cpu_s", "total", "ALL CPU", wide=True),
-    _figure("peak_bytes", "largest", "PEAK"),
-    _figure("kept_bytes", "mean", "KEEPS"),
-    number("change", None, lambda factor: f"{factor:.1f}x"),
-))  # fmt: skip
-
-
-def warn_of_missing(session: Session, reply: Row) -> None:
-    if reply["missing"]:
-        branches = listed(reply["missing"])
+def warn_of_missing(session: Session, reply: RankingInfo | NamePerformanceInfo) -> None:
+    if reply.missing:
+        branches = listed(reply.missing)
         session.warn(f"The figures lack the part of {branches}: no answer, or an earlier Cyme.")
 
 
-def regression_lines(regressions: list[Row]) -> Iterator[str]:
-    yield from (one_line(each["summary"]) for each in regressions[:REGRESSIONS_SHOWN_MAX])
+def regression_lines(regressions: list[RegressionInfo]) -> Iterator[str]:
+    yield from (one_line(each.summary) for each in regressions[:REGRESSIONS_SHOWN_MAX])
     if more := len(regressions[REGRESSIONS_SHOWN_MAX:]):
         yield f"'cyme rank --by change' shows {more} more."
 
 
-def warn_of_regressions(session: Session, release: Row) -> None:
+def warn_of_regressions(session: Session, release: ReleaseInfo) -> None:
     """Name the tasks that a release has made clearly slower or larger."""
     with suppress(ClientError):  # an earlier branch has no such figures
-        every = session.patient_client.performance.regressions(app=release["app"])["regressions"]
-        own = [each for each in every if each["release"] == release["number"]]
+        every = session.patient_client.performance.regressions(app=release.app).regressions
+        own = [each for each in every if each.release == release.number]
         for line in regression_lines(own):
             session.warn(line)
 
 
-def lines_of(session: Session, name: Row, span: str) -> Iterator[str]:
+def lines_of(session: Session, name: NamePerformanceInfo, span: str) -> Iterator[str]:
     """Yield the description of one task name."""
-    of_app = f" of the app {name['app']}" if name["app"] else ""
-    yield session.painted(f"task {one_line(name['name'])}{of_app}, in the last {span}", Paint.BOLD)
-    yield f"  {counted(name['runs'], 'run')}, {name['failed']} failed, {name['retried']} retried"
-    if name["regression"]:
-        yield f"  {one_line(name['regression']['summary'])}"
-    if name["change"] is not None:
-        yield f"  A run takes {name['change']:.1f} times as long as on the day before."
-    if name["runs"]:
+    of_app = f" of the app {name.app}" if name.app else ""
+    yield session.painted(f"task {one_line(name.name)}{of_app}, in the last {span}", Paint.BOLD)
+    yield f"  {counted(name.runs, 'run')}, {name.failed} failed, {name.retried} retried"
+    if name.regression:
+        yield f"  {one_line(name.regression.summary)}"
+    if name.change is not None:
+        yield f"  A run takes {name.change:.1f} times as long as on the day before."
+    if name.runs:
         yield from _figures(session, name)
     yield from _histogram(session, name)
     yield from _releases(session, name)
-    yield from _extremes(session, "slowest runs", name["slowest"], _seconds)
-    yield from _extremes(session, "largest runs", name["largest"], figures.size)
-    if name["schedules"]:
-        yield f"schedules: {', '.join(name['schedules'])}"
-    if name["has_limit"]:
-        yield f"It has a limit: 'cyme get limits -a {name['app']}' shows it."
-    if others := [each for each in name["other_apps"] if each]:
+    yield from _extremes(session, "slowest runs", name.slowest, _seconds)
+    yield from _extremes(session, "largest runs", name.largest, figures.size)
+    if name.schedules:
+        yield f"schedules: {', '.join(name.schedules)}"
+    if name.has_limit:
+        yield f"It has a limit: 'cyme get limits -a {name.app}' shows it."
+    if others := [each for each in name.other_apps if each]:
         yield f"Other apps run this name too: {listed(others)}. Choose one with -a."
 
 
-def _figures(session: Session, name: Row) -> Iterator[str]:
-    parts = ("median", "p95", "mean", "largest", "total")
-    rows = []
-    for measure, (label, write) in _MEASURES.items():
-        sums = name[measure] or {}
-        cells = {part: write(sums[part]) for part in parts if part in sums}
-        if measure.endswith("_bytes"):
-            cells.pop("total", None)  # no process ever had that sum
-        rows.append({"label": label, **(cells or {"mean": "unknown"})})
+class _Measure(NamedTuple):
+    label: str
+    sums: MeasureInfo | None
+    write: Callable[[float], str]
+    has_total: bool = True  # memory has none, because no process ever had that sum
+
+    @property
+    def distribution(self) -> DistributionInfo | None:
+        return self.sums if isinstance(self.sums, DistributionInfo) else None
+
+
+def _figures(session: Session, name: NamePerformanceInfo) -> Iterator[str]:
+    measures = (
+        _Measure("waiting", name.wait_s, _seconds),
+        _Measure("running", name.run_s, _seconds),
+        _Measure("processor", name.cpu_s, _seconds),
+        _Measure("peak memory", name.peak_bytes, figures.size, has_total=False),
+        _Measure("kept memory", name.kept_bytes, figures.size, has_total=False),
+    )
+    columns: Sequence[Column[_Measure]] = (
+        column(" ", lambda it: it.label),
+        number("MEDIAN", lambda it: it.distribution and it.write(it.distribution.median)),
+        number("P95", lambda it: it.distribution and it.write(it.distribution.p95)),
+        number("MEAN", lambda it: it.write(it.sums.mean) if it.sums else "unknown"),
+        number("LARGEST", lambda it: it.sums and it.write(it.sums.largest)),
+        number("TOTAL", lambda it: it.write(it.sums.total) if it.sums and it.has_total else None),
+    )
     yield "figures"
-    columns = [column("label", " "), *(number(part) for part in parts)]
-    yield from table(session, columns, rows, indent="  ")
-    if partial := name.get("partial_waits"):  # an older branch does not count them
+    yield from table(session, columns, measures, indent="  ")
+    if partial := name.partial_waits:  # an older branch does not count them
         yield f"  The waiting of {counted(partial, 'run')} lacks the time in the queue."
         yield "  Set task_send_sent_event = True in the programs that send tasks."
 
 
-def _histogram(session: Session, name: Row) -> Iterator[str]:
-    bars = [each for each in name["histograms"]["run_s"] if each["runs"]]
+def _histogram(session: Session, name: NamePerformanceInfo) -> Iterator[str]:
+    bars = [each for each in name.histograms.run_s if each.runs]
     if len(bars) > 1:
-        most = max(each["runs"] for each in bars)
-        columns = [
-            number("low", "FROM", _seconds),
-            number("high", "TO", _seconds),
-            number("runs"),
-            column("runs", " ", lambda runs: "#" * max(1, round(_BAR_CHARS * runs / most))),
+        most = max(each.runs for each in bars)
+        columns: list[Column[BarInfo]] = [
+            number("FROM", lambda it: it.low, _seconds),
+            number("TO", lambda it: it.high, _seconds),
+            number("RUNS", lambda it: it.runs),
+            column(" ", lambda it: "#" * max(1, round(_BAR_CHARS * it.runs / most))),
         ]
         yield "run times"
         yield from table(session, columns, bars, indent="  ")
 
 
-def _releases(session: Session, name: Row) -> Iterator[str]:
-    if name["compared"]:
-        columns = [
-            column("release", None, lambda number: str(number or "before the first")),
-            number("runs"),
-            number("failed"),
-            _figure("run_s", "median", "MEDIAN"),
-            _figure("run_s", "p95", "P95"),
-            _figure("cpu_s", "mean", "CPU"),
-            _figure("peak_bytes", "largest", "PEAK"),
-            _figure("kept_bytes", "mean", "KEEPS"),
+def _releases(session: Session, name: NamePerformanceInfo) -> Iterator[str]:
+    if name.compared:
+        columns: list[Column[ReleaseSummaryInfo]] = [
+            column("RELEASE", lambda it: it.release or "before the first"),
+            number("RUNS", lambda it: it.runs),
+            number("FAILED", lambda it: it.failed),
+            number("MEDIAN", lambda it: it.run_s and it.run_s.median, _seconds),
+            number("P95", lambda it: it.run_s and it.run_s.p95, _seconds),
+            number("CPU", lambda it: it.cpu_s and it.cpu_s.mean, _seconds),
+            number("PEAK", lambda it: it.peak_bytes and it.peak_bytes.largest, figures.size),
+            number("KEEPS", lambda it: it.kept_bytes and it.kept_bytes.mean, figures.size),
         ]
         yield "last releases"
-        yield from table(session, columns, name["compared"], indent="  ")
+        yield from table(session, columns, name.compared, indent="  ")
 
 
 def _extremes(
-    session: Session, title: str, runs: list[Row], write: Callable[[float], str]
+    session: Session, title: str, runs: Sequence[ExtremeInfo], write: Callable[[float], str]
 ) -> Iterator[str]:
     if runs:
-        columns = [column("uuid"), number("value", None, write), age("at")]
+        columns: list[Column[ExtremeInfo]] = [
+            column("UUID", lambda it: it.uuid),
+            number("VALUE", lambda it: it.value, write),
+            age("AGE", lambda it: it.at),
+        ]
         yield title
         yield from table(session, columns, runs, indent="  ", headers=False)

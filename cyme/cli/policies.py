@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 from cyme.cli import scaler
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.printing import print_data
-from cyme.cli.rows import as_row, as_rows
+from cyme.cli.rows import infos
 from cyme.cli.scaling import (
     group_text,
     pause_text,
@@ -18,11 +18,12 @@ from cyme.cli.scaling import (
     wanted_lines,
 )
 from cyme.client.errors import NotFound
+from cyme.client.replies.apps import ScalingInfo, WantedInfo
+from cyme.client.replies.workers import InstanceInfo
 from cyme.text.words import counted, does, listed
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
-    from cyme.cli.text.tables import Row
     from cyme.client import GroupScaling, Scaling
 
 #: The sorted queues of a group; None for the whole app.
@@ -38,8 +39,8 @@ def group_in(text: str | None) -> Group:
     return names
 
 
-def is_transient(row: Row) -> bool:
-    return scaler.is_added(row) or bool((row.get("scaling") or {}).get("until"))
+def is_transient(row: InstanceInfo) -> bool:
+    return scaler.is_added(row) or bool(row.scaling and row.scaling.until)
 
 
 def set_policy(session: Session, app: str, group: Group, changes: Mapping[str, Any]) -> None:
@@ -48,12 +49,12 @@ def set_policy(session: Session, app: str, group: Group, changes: Mapping[str, A
         raise BadUsage(f"The app {app} has no policy yet. Add --max N, the most workers.")
     if group is not None:
         _check_knows_groups(session, app)
-    policy = as_row(_scaling_of(session, app, group).set(**changes))
+    policy = _scaling_of(session, app, group).set(**changes)
     policies = policies_of(session, app)
     if group is None:
         session.info(f"The app {app} has {policy_text(policy)}.")
-        least = max(policy["min"], sum(each["min"] for each in policies if "queues" in each))
-        _warn_of_own(session, as_rows(session.client.apps.of(app).instances.all()), least)
+        least = max(policy.min, sum(each.min for each in policies if each.queues))
+        _warn_of_own(session, infos(session.client.apps.of(app).instances.all()), least)
     else:
         session.info(group_text(policy, policies))
         _explain_group(session, policy, policy_of(policies))
@@ -78,31 +79,29 @@ def _check_knows_groups(session: Session, app: str) -> None:
         ) from exc
 
 
-def _explain_group(session: Session, policy: Row, of_app: Row | None) -> None:
+def _explain_group(session: Session, policy: ScalingInfo, of_app: ScalingInfo | None) -> None:
     """Warn of the ways in which a group's policy may differ from what its author expects."""
-    queues, consumed = set(policy["queues"]), session.client.consumed_queues()
-    rows = as_rows(session.client.apps.of(policy["app"]).instances.all())
-    members = [row for row in rows if set(consumed.get(row["name"], ())) == queues]
-    _warn_of_own(session, members, policy["min"])
-    if of_app is not None and of_app["max"] < policy["max"]:
-        session.warn(f"The app may have only {counted(of_app['max'], 'worker')} in all its groups.")
+    queues, consumed = set(policy.queues), session.client.consumed_queues()
+    rows = infos(session.client.apps.of(policy.app).instances.all())
+    members = [row for row in rows if set(consumed.get(row.name, ())) == queues]
+    _warn_of_own(session, members, policy.min)
+    if of_app is not None and of_app.max < policy.max:
+        session.warn(f"The app may have only {counted(of_app.max, 'worker')} in all its groups.")
     if members:
         return
-    wider = [row for row in rows if queues < set(consumed.get(row["name"], ()))]
-    text = (
-        f"No instance consumes from exactly {listed(policy['queues'])}, so the scaler adds its own"
-    )
+    wider = [row for row in rows if queues < set(consumed.get(row.name, ()))]
+    text = f"No instance consumes from exactly {listed(policy.queues)}, so the scaler adds its own"
     if not wider:
         session.warn(f"{text}, with the settings of the app.")
         return
-    first = wider[0]["name"]
+    first = wider[0].name
     session.warn(
         f"{text}. {first} belongs to another group, --queues {','.join(sorted(consumed[first]))}."
     )
 
 
-def _warn_of_own(session: Session, rows: Sequence[Row], least: int) -> None:
-    own = [row["name"] for row in rows if row["is_enabled"] and not is_transient(row)]
+def _warn_of_own(session: Session, rows: Sequence[InstanceInfo], least: int) -> None:
+    own = [row.name for row in rows if row.is_enabled and not is_transient(row)]
     if len(own) > least:
         session.warn(
             f"Cyme removes only the workers that it adds, so these stay: {', '.join(own)}. Stop "
@@ -112,7 +111,7 @@ def _warn_of_own(session: Session, rows: Sequence[Row], least: int) -> None:
 
 def end(session: Session, app: str, group: Group) -> None:
     policies = policies_of(session, app)
-    groups = [",".join(each["queues"]) for each in policies if "queues" in each]
+    groups = [",".join(each.queues) for each in policies if each.queues]
     if group is None:
         if not policies:
             session.info(f"The app {app} has no scaling policy.")
@@ -149,10 +148,10 @@ def switch(session: Session, app: str, *, pauses: bool, for_s: float | None) -> 
 
 def show(session: Session, app: str, group: Group) -> None:
     policies = policies_of(session, app)
-    demand = as_row(session.client.apps.of(app).scaling.wanted())
-    policy, groups = policy_of(policies), [each for each in policies if "queues" in each]
+    demand = session.client.apps.of(app).scaling.wanted()
+    policy, groups = policy_of(policies), [each for each in policies if each.queues]
     if group is not None:
-        groups = [each for each in groups if each["queues"] == group]
+        groups = [each for each in groups if each.queues == group]
         demand = _only(demand, group, has_policy=bool(groups))
     if session.given.output is not None:
         print_data(session, {**demand, "policy": policy, "group_policies": groups})
@@ -166,17 +165,21 @@ def show(session: Session, app: str, group: Group) -> None:
     session.out_lines(wanted_lines(demand))
 
 
-def _only(demand: Row, group: list[str], *, has_policy: bool) -> Row:
+def _only(demand: WantedInfo, group: list[str], *, has_policy: bool) -> WantedInfo:
     """Return the figures of one group of an app."""
-    own = [each for each in demand["groups"] if each["queues"] == group]
-    others = [each for each in demand["groups"] if each not in own]
+    own = [each for each in demand.groups if each.queues == group]
+    others = [each for each in demand.groups if each not in own]
     if not own and not has_policy:
-        names = listed([",".join(each["queues"]) for each in others]) or "none"
+        names = listed([",".join(each.queues) for each in others]) or "none"
         raise CommandFailed(
-            f"The app {demand['app']} has no group {','.join(group)}. Its groups: {names}.",
+            f"The app {demand.app} has no group {','.join(group)}. Its groups: {names}.",
             Exit.NOT_FOUND,
         )
-    theirs = {each["obstacle"] for each in others}
-    sums = {name: sum(each[name] for each in own) for name in ("wanted", "workers", "waiting")}
-    obstacles = [each for each in demand["obstacles"] if each not in theirs]
-    return {**demand, **sums, "groups": own, "obstacles": obstacles}
+    theirs = {each.obstacle for each in others}
+    sums = {
+        "wanted": sum(each.wanted for each in own),
+        "workers": sum(each.workers for each in own),
+        "waiting": sum(each.waiting for each in own),
+    }
+    obstacles = [each for each in demand.obstacles if each not in theirs]
+    return WantedInfo({**demand, **sums, "groups": own, "obstacles": obstacles})

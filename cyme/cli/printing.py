@@ -7,7 +7,7 @@ for any number of items. A single object that was requested by name is printed b
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
@@ -15,7 +15,9 @@ from cyme.cli.exits import BadUsage
 from cyme.cli.kinds import ResourceKind
 from cyme.cli.text.clean import harmless, json_safe, one_line
 from cyme.cli.text.figures import date_time
-from cyme.cli.text.tables import Column, Row, Table
+from cyme.cli.text.tables import Column, R, Row, Table
+from cyme.client.info import InfoT, plain
+from cyme.client.replies.cluster import MissingPeriodInfo
 from cyme.text.words import did_you_mean
 
 if TYPE_CHECKING:
@@ -62,13 +64,13 @@ def form_of(session: Session) -> Form:
 
 def print_rows(
     session: Session,
-    kind: ResourceKind,
-    rows: Sequence[Row],
+    kind: ResourceKind[InfoT],
+    rows: Sequence[InfoT],
     *,
     single: bool = False,
     is_part: bool = False,
     nothing: str = "",
-    missing: Sequence[Row] | None = None,
+    missing: Sequence[MissingPeriodInfo] | None = None,
 ) -> None:
     """Print objects of one kind in the chosen format.
 
@@ -96,18 +98,18 @@ def print_rows(
         warn_of_periods(session, missing)
 
 
-def warn_of_periods(session: Session, periods: Sequence[Row]) -> None:
+def warn_of_periods(session: Session, periods: Sequence[MissingPeriodInfo]) -> None:
     for each in periods[-PERIODS_SHOWN_MAX:]:
-        since, until = date_time(each["since"]), date_time(each["until"])
-        session.warn(f"The time from {since} to {until} may be missing: {each['detail']}.")
+        since, until = date_time(each.since), date_time(each.until)
+        session.warn(f"The time from {since} to {until} may be missing: {each.detail}.")
     if len(periods) > PERIODS_SHOWN_MAX:
         session.warn(f"These are the latest of {len(periods)} such periods; -o yaml lists all.")
 
 
 def table(
     session: Session,
-    columns: Sequence[Column],
-    rows: Sequence[Row],
+    columns: Sequence[Column[R]],
+    rows: Sequence[R],
     *,
     indent: str = "",
     headers: bool = True,
@@ -131,12 +133,12 @@ def print_result(
         print_data(session, data, form)
 
 
-def print_next(session: Session, kind: ResourceKind, row: Row, form: Form) -> None:
+def print_next(session: Session, kind: ResourceKind[Any], row: Row, form: Form) -> None:
     """Print one row of a stream, delimited so that a program can separate the rows."""
     if form.name == "name":
         session.out(one_line(kind.name_of(row)))
     elif form.name == "json":
-        session.out(json_safe(json.dumps(row, ensure_ascii=False)))
+        session.out(json_safe(json.dumps(plain(row), ensure_ascii=False)))
     else:
         if form.name == "yaml":
             session.out("---")
@@ -145,7 +147,7 @@ def print_next(session: Session, kind: ResourceKind, row: Row, form: Form) -> No
 
 def print_data(session: Session, data: Any, form: Form | None = None) -> None:
     """Print data that is not a table: as JSON unless another form is wanted."""
-    form = form or form_of(session)
+    form, data = form or form_of(session), plain(data)
     if form.name == "yaml":
         from cyme.cli.text.yaml import to_yaml  # noqa: PLC0415 - on request
 
@@ -159,10 +161,10 @@ def print_data(session: Session, data: Any, form: Form | None = None) -> None:
         session.out(json_safe(json.dumps(data, ensure_ascii=False, indent=indent)))
 
 
-def print_written(session: Session, kind: ResourceKind, data: Any) -> None:
+def print_written(session: Session, kind: ResourceKind[InfoT], data: InfoT | list[InfoT]) -> None:
     """Print the reply to a write, if the user asked for an output format."""
     if session.given.format is not None:
         print_data(session, data, Form("json"))
     elif session.given.output is not None:
-        rows = [data] if isinstance(data, Mapping) else data
-        print_rows(session, kind, rows, single=isinstance(data, Mapping))
+        rows = data if isinstance(data, list) else [data]
+        print_rows(session, kind, rows, single=not isinstance(data, list))

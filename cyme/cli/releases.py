@@ -12,14 +12,14 @@ from cyme.cli.cells import change_text
 from cyme.cli.exits import CommandFailed, Exit
 from cyme.cli.options import COUNT_MAX
 from cyme.cli.printing import print_rows
-from cyme.cli.rows import as_row, as_rows
+from cyme.cli.rows import infos
 from cyme.client.errors import NotFound
+from cyme.client.replies.releases import ReleaseInfo, ShipmentInfo, VerdictInfo
 from cyme.models.status import ChangeState
 from cyme.text.words import counted, first_few
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
-    from cyme.cli.text.tables import Row
 
 #: The parameters that ``--rolling`` is for.
 ROLLED = frozenset(
@@ -59,28 +59,28 @@ _VERDICTS = {
 }
 
 
-def open_release(session: Session, app: str) -> Row | None:
+def open_release(session: Session, app: str) -> ReleaseInfo | None:
     """Return the release of an app that is under way."""
     try:
-        latest = as_rows(session.client.apps.of(app).releases.all())[:1]
+        latest = infos(session.client.apps.of(app).releases.all())[:1]
     except NotFound:  # an earlier branch
         return None
-    return latest[0] if latest and not (latest[0]["ended_at"] or latest[0].get("label")) else None
+    return latest[0] if latest and not (latest[0].ended_at or latest[0].label) else None
 
 
-def check_outcome(session: Session, release: Row) -> None:
+def check_outcome(session: Session, release: ReleaseInfo) -> None:
     """Raise ``CommandFailed`` if a release that was open is rolled back or has failed.
 
     Wait for a deploy to end, because instances do not show that it has yet to reach them.
     """
-    history = session.client.apps.of(release["app"]).releases
-    if release["kind"] == "change":
-        release = as_row(history.get(release["number"]))
-    elif not (release := follow(session, release, session.given.wait_timeout_s))["ended_at"]:
+    history = session.client.apps.of(release.app).releases
+    if release.kind == "change":
+        release = history.get(release.number).info
+    elif not (release := follow(session, release, session.given.wait_timeout_s)).ended_at:
         raise CommandFailed(goes_on(release), Exit.TIMED_OUT)
-    is_latest = history.all()[0].number == release["number"]
-    if is_latest and release["state"] in {"reverting", "reverted", "failed"}:
-        raise CommandFailed(f"The app {release['app']} runs as before: {release['reason']}")
+    is_latest = history.all()[0].number == release.number
+    if is_latest and release.state in {"reverting", "reverted", "failed"}:
+        raise CommandFailed(f"The app {release.app} runs as before: {release.reason}")
 
 
 def await_verdict(session: Session, name: str, *, strict: bool, timeout_s: float) -> Exit:
@@ -88,25 +88,25 @@ def await_verdict(session: Session, name: str, *, strict: bool, timeout_s: float
     from cyme.models.releases import PLATFORM_ADVICE  # noqa: PLC0415 - slow to import
 
     history = session.client.apps.of(session.need_app()).releases
-    answer: Row = {}
+    answer = VerdictInfo({})
 
     def poll(is_last: bool) -> bool:
         nonlocal answer
-        before, answer = answer, as_row(history.verdict(name, strict=strict))
-        if is_last or answer["verdict"] not in ("absent", "pending"):
+        before, answer = answer, history.verdict(name, strict=strict)
+        if is_last or answer.verdict not in ("absent", "pending"):
             return True
-        if answer["reason"] != before.get("reason"):
-            session.info(f"{answer['verdict']}: {answer['reason']}")
+        if answer.reason != before.reason:
+            session.info(f"{answer.verdict}: {answer.reason}")
         return False
 
     # The rollout may restart the watch too.
     waiting.until(session, timeout_s, poll, answered_at=time.monotonic())
     _show_doubts(session, answer)
-    if session.given.output is not None and answer["number"]:
-        release = {**as_row(history.get(answer["number"])), **answer}
+    if session.given.output is not None and answer.number:
+        release = ReleaseInfo({**history.get(answer.number).info, **answer})
         print_rows(session, kinds.RELEASES, [release], single=True)
-    code, words = _VERDICTS.get(answer["verdict"], _VERDICTS["unknown"])
-    text = f"{words.format(name)}: {answer['reason']}."
+    code, words = _VERDICTS.get(answer.verdict, _VERDICTS.unknown)
+    text = f"{words.format(name)}: {answer.reason}."
     if code is Exit.OK:
         session.info(text)
         return code
@@ -114,62 +114,64 @@ def await_verdict(session: Session, name: str, *, strict: bool, timeout_s: float
     raise CommandFailed(f"{text} {PLATFORM_ADVICE}" if has_advice else text, code)
 
 
-def start(session: Session, app: str, members: Mapping[str, Any]) -> Row:
+def start(session: Session, app: str, members: Mapping[str, Any]) -> ReleaseInfo:
     """Start a release, and show what changes and what can be restored."""
     release = session.client.apps.of(app).releases.add_with(members)
-    return _announced(session, app, as_row(release), dry_run=bool(members.get("dry_run")))
+    return _announced(session, app, release.info, dry_run=bool(members.get("dry_run")))
 
 
-def start_rollback(session: Session, app: str, members: Mapping[str, Any]) -> Row:
+def start_rollback(session: Session, app: str, members: Mapping[str, Any]) -> ReleaseInfo:
     """Take a release back, or start the release that undoes it and show what that changes."""
     release = session.client.apps.of(app).releases.rollback_with(members)
     if release.number == members.get("to"):  # the app has it already
-        return as_row(release)
-    return _announced(session, app, as_row(release), dry_run=bool(members.get("dry_run")))
+        return release.info
+    return _announced(session, app, release.info, dry_run=bool(members.get("dry_run")))
 
 
-def _announced(session: Session, app: str, release: Row, *, dry_run: bool) -> Row:
+def _announced(session: Session, app: str, release: ReleaseInfo, *, dry_run: bool) -> ReleaseInfo:
     if is_taken_back(release):
         return release
-    undoes = f", to undo release {release['undoes']}" if release["undoes"] else ""
-    if release.get("restores"):
-        undoes = f", to return to release {release['restores']}"
+    undoes = f", to undo release {release.undoes}" if release.undoes else ""
+    if release.restores:
+        undoes = f", to return to release {release.restores}"
     begins = "would begin" if dry_run else "begins"
-    session.info(f"Release {release['number']} of {app} {begins}{undoes}.")
-    for change in release["changes"]:
+    session.info(f"Release {release.number} of {app} {begins}{undoes}.")
+    for change in release.changes:
         session.info(f"~ {change_text(change)}")
-    if release["way_back"] and not undoes:
-        session.info(release["way_back"])
+    if release.way_back and not undoes:
+        session.info(release.way_back)
     _show_code(session, release)
     _warn(session, release)
     return release
 
 
-def _show_code(session: Session, release: Row) -> None:
-    for code in release.get("code", ()):
-        if code["digest"]:
-            where = f" in {code['workdir']}" if code["workdir"] else ""
-            branches = first_few(code["branches"], BRANCHES_SHOWN_MAX)
-            session.info(f"The code{where} has the digest {code['digest']} on {branches}.")
+def _show_code(session: Session, release: ReleaseInfo) -> None:
+    for code in release.code:
+        if code.digest:
+            where = f" in {code.workdir}" if code.workdir else ""
+            branches = first_few(code.branches, BRANCHES_SHOWN_MAX)
+            session.info(f"The code{where} has the digest {code.digest} on {branches}.")
 
 
-def _show_shipment(session: Session, shipment: Row | None, shown: Row | None) -> None:
+def _show_shipment(
+    session: Session, shipment: ShipmentInfo | None, shown: ShipmentInfo | None
+) -> None:
     """Show each branch that has reached another state, and the new output of the command."""
     if not shipment:
         return
-    states = {each["branch"]: each["state"] for each in shown["builds"]} if shown else {}
-    for build in shipment["builds"]:
-        if build["state"] != states.get(build["branch"]):
-            state = "built" if build["state"] == "done" else build["state"]
-            detail = f": {build['detail']}" if build["detail"] else ""
-            session.info(f"  {build['branch']}: {state}{detail}")
-            show_output(session, build["log"])
-    if run := shipment["before"]:
-        earlier = shown["before"] if shown else None
-        seen = earlier["skipped"] + (earlier["output"] or "").count("\n") if earlier else 0
-        if run["skipped"] > seen:
-            session.info(f"  ({counted(run['skipped'] - seen, 'line')} left out)")
-        show_output(session, run["output"], max(0, seen - run["skipped"]))
+    states = {each.branch: each.state for each in shown.builds} if shown else {}
+    for build in shipment.builds:
+        if build.state != states.get(build.branch):
+            state = "built" if build.state == "done" else build.state
+            detail = f": {build.detail}" if build.detail else ""
+            session.info(f"  {build.branch}: {state}{detail}")
+            show_output(session, build.log)
+    if run := shipment.before:
+        earlier = shown.before if shown else None
+        seen = earlier.skipped + (earlier.output or "").count("\n") if earlier else 0
+        if run.skipped > seen:
+            session.info(f"  ({counted(run.skipped - seen, 'line')} left out)")
+        show_output(session, run.output, max(0, seen - run.skipped))
 
 
 def show_output(session: Session, output: str | None, first: int = 0) -> None:
@@ -178,30 +180,30 @@ def show_output(session: Session, output: str | None, first: int = 0) -> None:
         session.info(f"  | {line}")
 
 
-def _warn(session: Session, release: Row, before: Row | None = None) -> None:
+def _warn(session: Session, release: ReleaseInfo, before: ReleaseInfo | None = None) -> None:
     """Show what is new in the warnings of a release. An earlier branch reports none."""
-    shown = before or {}
-    for warning in () if shown.get("warnings") else release.get("warnings", ()):
+    shown = before or ReleaseInfo({})
+    for warning in () if shown.warnings else release.warnings:
         session.warn(warning)
-    if release.get("waits_for") not in (None, shown.get("waits_for")):
-        session.warn(f"waiting: {release['waits_for']}")
+    if release.waits_for not in (None, shown.waits_for):
+        session.warn(f"waiting: {release.waits_for}")
 
 
-def is_taken_back(release: Row) -> bool:
+def is_taken_back(release: ReleaseInfo) -> bool:
     """Return whether a rollback answered with a release that it took back, or a failed one."""
-    return release["state"] in {"reverting", "reverted", "failed"}
+    return release.state in {"reverting", "reverted", "failed"}
 
 
-def follow(session: Session, release: Row, step_s: float = math.inf) -> Row:
+def follow(session: Session, release: ReleaseInfo, step_s: float = math.inf) -> ReleaseInfo:
     """Report each step of a release, and return it when it has ended or one step takes too long."""
-    history, number = session.client.apps.of(release["app"]).releases, release["number"]
+    history, number = session.client.apps.of(release.app).releases, release.number
     shown, since, is_explained = "", time.monotonic(), False
 
     def poll(_is_last: bool) -> bool:
         nonlocal release, shown, since, is_explained
-        before, release = release, as_row(history.get(number))
-        _show_shipment(session, release.get("shipment"), before.get("shipment"))
-        if release.get("code") != before.get("code"):
+        before, release = release, history.get(number).info
+        _show_shipment(session, release.shipment, before.shipment)
+        if release.code != before.code:
             _show_code(session, release)
         _warn(session, release, before)
         if (line := _progress(release)) != shown:
@@ -210,48 +212,48 @@ def follow(session: Session, release: Row, step_s: float = math.inf) -> Row:
         if not is_explained and time.monotonic() - since > EXPLAIN_AFTER_S:
             _explain_delay(session, release)
             is_explained = True
-        return bool(release["ended_at"]) or time.monotonic() - since > step_s
+        return bool(release.ended_at) or time.monotonic() - since > step_s
 
     try:
         waiting.until(session, math.inf, poll, answered_at=time.monotonic())
     except KeyboardInterrupt:
         session.warn(goes_on(release))
         raise
-    if release["state"] == "done":
+    if release.state == "done":
         _show_doubts(session, release)
     return release
 
 
-def _show_doubts(session: Session, release: Row) -> None:
+def _show_doubts(session: Session, release: ReleaseInfo | VerdictInfo) -> None:
     """Show what a release has left open. An earlier branch reports nothing."""
-    if unseen := release.get("unseen"):
+    if unseen := release.unseen:
         session.info(f"not seen on the new code: {first_few(unseen, TASKS_SHOWN_MAX)}")
-    for doubt in release.get("doubts", ()):
+    for doubt in release.doubts:
         session.warn(f"doubt: {doubt}")
 
 
-def _explain_delay(session: Session, release: Row) -> None:
-    for row in as_rows(session.client.apps.of(release["app"]).instances.all()):
+def _explain_delay(session: Session, release: ReleaseInfo) -> None:
+    for row in infos(session.client.apps.of(release.app).instances.all()):
         is_held_up = waiting.change_of(row) not in (ChangeState.NONE, ChangeState.QUEUED)
-        if is_held_up or row["state"] not in ("running", "stopped"):
-            session.info(f"{row['name']}: {row['state']}: {row['reason']}")
-    if release["state"] == "first" and release["kind"] == "deploy":
+        if is_held_up or row.state not in ("running", "stopped"):
+            session.info(f"{row.name}: {row.state}: {row.reason}")
+    if release.state == "first" and release.kind == "deploy":
         session.info(
             "One worker of each group is watched until it has run 20 tasks and no doubt is open, "
             "or until the time of --watch is over (by default up to 2 minutes)."
         )
 
 
-def _progress(release: Row) -> str:
-    if release["state"] == "running":
-        return f"running: {release['updated']} of {release['instances']} instances have it"
-    return f"{release['state']}: {release['reason']}"
+def _progress(release: ReleaseInfo) -> str:
+    if release.state == "running":
+        return f"running: {release.updated} of {release.instances} instances have it"
+    return f"{release.state}: {release.reason}"
 
 
-def goes_on(release: Row) -> str:
+def goes_on(release: ReleaseInfo) -> str:
     return (
-        f"The cluster continues release {release['number']}. 'cyme get releases -a "
-        f"{release['app']}' shows it, and 'cyme rollback {release['app']}' rolls it back."
+        f"The cluster continues release {release.number}. 'cyme get releases -a "
+        f"{release.app}' shows it, and 'cyme rollback {release.app}' rolls it back."
     )
 
 
@@ -265,32 +267,32 @@ def roll_out(session: Session, app: str, members: Mapping[str, Any]) -> None:
     }
     history = session.client.apps.of(app).releases
     try:
-        planned = as_row(history.add_with({**members, "dry_run": True}))
+        planned = history.add_with({**members, "dry_run": True}).info
     except NotFound:  # an earlier branch, which restarts the workers one at a time by itself
         planned = None
     if (
         planned is None
         or session.given.local
-        or all(each["parameter"] == "link" for each in planned["changes"])
+        or all(each.parameter == "link" for each in planned.changes)
     ):
         actions.change(session, kinds.APPS, app, app, members)
         if planned is None:
             _wait_for_workers(session, app)
         return
     release = follow(session, start(session, app, {**members, **options}), step_s)
-    if release["state"] == "done":
+    if release.state == "done":
         session.info(f"The app {app} is changed.")
         return
     code = Exit.FAILED
-    if not release["ended_at"]:
-        session.warn(f"Release {release['number']} has made no progress for {step_s:g} s.")
-        history.rollback_with({"release": release["number"]})
+    if not release.ended_at:
+        session.warn(f"Release {release.number} has made no progress for {step_s:g} s.")
+        history.rollback_with({"release": release.number})
         code = Exit.TIMED_OUT
-    raise CommandFailed("The app is not changed.", Exit.PARTLY if release["passed"] else code)
+    raise CommandFailed("The app is not changed.", Exit.PARTLY if release.passed else code)
 
 
 def _wait_for_workers(session: Session, app: str) -> None:
     time.sleep(SEEN_S)
-    rows = as_rows(session.client.apps.of(app).instances.all())
-    names = [str(row["name"]) for row in rows if row["is_enabled"]]
+    rows = infos(session.client.apps.of(app).instances.all())
+    names = [row.name for row in rows if row.is_enabled]
     waiting.wait_for(session, names, waiting.is_running, "running")

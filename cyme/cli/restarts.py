@@ -10,13 +10,15 @@ from cyme.cli import waiting
 from cyme.cli.exits import CommandFailed, Exit, error_text, exit_of
 from cyme.cli.reading.workers import instance
 from cyme.client.errors import ClientError
+from cyme.client.replies.workers import InstanceInfo
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
-    from cyme.cli.text.tables import Row
 
 
-def in_batches(session: Session, names: Sequence[str], action: Callable[[Row], None]) -> Exit:
+def in_batches(
+    session: Session, names: Sequence[str], action: Callable[[InstanceInfo], None]
+) -> Exit:
     """Restart instances with ``action``. Start a batch when the previous batch's workers run.
 
     If an instance does not come back, skip the rest. Then return PARTLY, or raise if no batch was
@@ -49,8 +51,12 @@ def in_batches(session: Session, names: Sequence[str], action: Callable[[Row], N
     return Exit.OK
 
 
+def _worker(row: InstanceInfo) -> tuple[object, ...]:
+    return row.state, row.since, row.pids
+
+
 def _take(
-    session: Session, batch: Sequence[str], action: Callable[[Row], None], asked: list[str]
+    session: Session, batch: Sequence[str], action: Callable[[InstanceInfo], None], asked: list[str]
 ) -> None:
     """Restart instances and wait for them. Add those that were not refused to ``asked``."""
     before = {}
@@ -68,18 +74,16 @@ def _take(
 
     for name in batch:
         waiting.over_restarts(session, partial(restart, name))
-    anew = waiting.runs_anew({name: row.get("pids", ()) for name, row in before.items()})
+    anew = waiting.runs_anew({name: row.pids for name, row in before.items()})
 
-    def goal(name: str, row: Row | None) -> bool:
-        if row is not None and row.get("reason") != before[name].get("reason"):
+    def goal(name: str, row: InstanceInfo | None) -> bool:
+        if row is not None and row.reason != before[name].reason:
             waiting.check_taken_up(name, row)
-        if row is not None and all(
-            row.get(member) == before[name].get(member) for member in ("state", "since", "pids")
-        ):
+        if row is not None and _worker(row) == _worker(before[name]):
             return False  # its branch has not acted yet
-        if row is not None and row.get("state") == "backoff":
+        if row is not None and row.state == "backoff":
             raise CommandFailed(
-                f"The instance {name} did not come back: {row.get('reason')}. 'cyme logs {name}' "
+                f"The instance {name} did not come back: {row.reason}. 'cyme logs {name}' "
                 "shows its worker's log."
             )
         return anew(name, row)

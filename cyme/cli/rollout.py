@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 from cyme.cli.exits import BadUsage, CommandFailed, Exit, error_text, exit_of
 from cyme.cli.releases import ROLLED, roll_out
 from cyme.cli.restarts import in_batches
-from cyme.cli.rows import as_rows
+from cyme.cli.rows import infos
 from cyme.client import fleet
 from cyme.client.errors import ClientError
 from cyme.client.fleet import Action, Change, Kind, Plan
@@ -85,11 +85,11 @@ class Rollout:
         return Exit.OK
 
     def _instances(self, app: str, changes: Sequence[Change]) -> Exit:
-        rows = as_rows(self.session.client.apps.of(app).instances.all())
-        stopped = {row["name"] for row in rows if row.get("state") == "stopped"}
+        rows = infos(self.session.client.apps.of(app).instances.all())
+        stopped = {row.name for row in rows if row.state == "stopped"}
         by_name = {change.name: change for change in changes}
         names = [name for name in by_name if name not in stopped]
-        code = in_batches(self.session, names, lambda row: self._one(by_name[row["name"]]))
+        code = in_batches(self.session, names, lambda row: self._one(by_name[row.name]))
         others = [change for change in changes if change.name in stopped]
         return self._at_once(others) if code is Exit.OK else code
 

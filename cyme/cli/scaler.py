@@ -8,25 +8,26 @@ from typing import TYPE_CHECKING
 
 from cyme.cli.scaling import pause_text, policies_of
 from cyme.client.errors import ClientError, NotFound
+from cyme.client.replies.apps import ScalingInfo
+from cyme.client.replies.workers import InstanceInfo
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
-    from cyme.cli.text.tables import Row
 
 
-def is_added(row: Row) -> bool:
-    return bool((row.get("scaling") or {}).get("is_added"))
+def is_added(row: InstanceInfo) -> bool:
+    return bool(row.scaling and row.scaling.is_added)
 
 
-def is_retiring(row: Row) -> bool:
-    return bool((row.get("scaling") or {}).get("is_retiring"))
+def is_retiring(row: InstanceInfo) -> bool:
+    return bool(row.scaling and row.scaling.is_retiring)
 
 
-def scaled_apps(session: Session, app: str | None) -> dict[str, list[Row]]:
+def scaled_apps(session: Session, app: str | None) -> dict[str, list[ScalingInfo]]:
     """Return the policies of each app that has some. ``app`` is None for all apps."""
-    policies_by_app: dict[str, list[Row]] = {}
+    policies_by_app: dict[str, list[ScalingInfo]] = {}
     for each in policies_of(session, app):
-        policies_by_app.setdefault(str(each["app"]), []).append(each)
+        policies_by_app.setdefault(each.app, []).append(each)
     return policies_by_app
 
 
@@ -54,13 +55,13 @@ def warn_if_ignored(session: Session, app: str) -> None:
         if len(session.client.branches) <= 1:
             return
         demand = session.client.apps.of(app).scaling.wanted()
-        if demand.get("is_outdated"):
-            session.warn(f"This has no effect yet: {demand['obstacles'][0]}.")
+        if demand.is_outdated:
+            session.warn(f"This has no effect yet: {demand.obstacles[0]}.")
 
 
-def note_replacements(session: Session, rows: Sequence[Row]) -> None:
+def note_replacements(session: Session, rows: Sequence[InstanceInfo]) -> None:
     """Name the apps in which the scaler may replace some stopped or deleted instances."""
-    for app, policies in _of(session, (str(each["app"]) for each in rows)).items():
+    for app, policies in _of(session, (each.app for each in rows)).items():
         if not pause_text(policies):
             session.info(
                 f"The scaler may add other workers to {app}; 'cyme scale {app} --pause' prevents "
@@ -68,14 +69,14 @@ def note_replacements(session: Session, rows: Sequence[Row]) -> None:
             )
 
 
-def note_pauses(session: Session, rows: Sequence[Row]) -> None:
+def note_pauses(session: Session, apps: Iterable[str]) -> None:
     """Name the apps of some started instances whose scaling stays paused."""
-    for policies in _of(session, (str(each["app"]) for each in rows)).values():
+    for policies in _of(session, apps).values():
         if paused := pause_text(policies):
             session.info(paused)
 
 
-def _of(session: Session, apps: Iterable[str]) -> dict[str, list[Row]]:
+def _of(session: Session, apps: Iterable[str]) -> dict[str, list[ScalingInfo]]:
     names = set(apps)
     with suppress(ClientError):  # a note is not worth a failure of the command
         policies_by_app = scaled_apps(session, None) if names else {}

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from cyme.cli.rows import as_row
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.figures import size
 from cyme.client.errors import ClientError
@@ -13,26 +12,25 @@ from cyme.client.errors import ClientError
 if TYPE_CHECKING:
     from cyme.cli.session import Session
 
-_FIGURES = {
-    "used_bytes": "used",
-    "budget_bytes": "budget",
-    "failed_tasks": "copies of failed tasks",
-    "results": "results of queued URLs",
-    "gave_way": "copies that gave way",
-    "broker_used_bytes": "the broker uses",
-    "broker_limit_bytes": "the broker's limit",
-}
-
 
 def lines_of(session: Session, app: str) -> Iterator[str]:
     try:
-        storage = as_row(session.client.apps.of(app).storage())
+        storage = session.client.apps.of(app).storage()
     except ClientError:  # an older branch does not report it
         return
     yield "Cyme's data at the broker"
-    width = max(map(len, _FIGURES.values()))
-    for name, label in _FIGURES.items():
-        if (figure := storage[name]) is not None:
-            yield f"  {label:{width}}  {size(figure) if name.endswith('_bytes') else figure}"
-    if storage["note"]:
-        yield f"  {one_line(storage['note'])}"
+    figures: Sequence[tuple[str, int | None, Callable[[int], str]]] = (
+        ("used", storage.used_bytes, size),
+        ("budget", storage.budget_bytes, size),
+        ("copies of failed tasks", storage.failed_tasks, str),
+        ("results of queued URLs", storage.results, str),
+        ("copies that gave way", storage.gave_way, str),
+        ("the broker uses", storage.broker_used_bytes, size),
+        ("the broker's limit", storage.broker_limit_bytes, size),
+    )
+    width = max(len(label) for label, _, _ in figures)
+    for label, figure, write in figures:
+        if figure is not None:
+            yield f"  {label:{width}}  {write(figure)}"
+    if storage.note:
+        yield f"  {one_line(storage.note)}"

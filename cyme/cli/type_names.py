@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from typing import Any
 
 from cyme.cli.exits import BadUsage
 from cyme.cli.kinds import (
@@ -19,9 +20,9 @@ from cyme.cli.kinds import (
 )
 from cyme.text.words import did_you_mean
 
-_BY_NAME: Mapping[str, ResourceKind] = {name: kind for kind in KINDS for name in kind.names} | {
-    "workers": INSTANCES
-}
+_BY_NAME: Mapping[str, ResourceKind[Any]] = {
+    name: kind for kind in KINDS for name in kind.names
+} | {"workers": INSTANCES}
 #: The types that may prefix a queue's name. ``a/b`` is a queue's name, not the app ``b``.
 _BEFORE_QUEUES = {*QUEUES.names, *(each for kind in KINDS for each in (kind.plural, kind.singular))}
 # ``audit/logins`` was a queue's name before these types came.
@@ -35,7 +36,7 @@ _BEFORE_QUEUES -= {
 }
 
 
-def kind_named(word: str) -> ResourceKind:
+def kind_named(word: str) -> ResourceKind[Any]:
     kind = _BY_NAME.get(word.lower())
     if kind is None:
         type_names = [name for each in KINDS for name in (each.plural, each.singular)]
@@ -53,8 +54,8 @@ def has_type(queue: str) -> bool:
 
 
 def split_types(
-    words: Sequence[str], among: Sequence[ResourceKind]
-) -> tuple[ResourceKind, list[str]]:
+    words: Sequence[str], among: Sequence[ResourceKind[Any]]
+) -> tuple[ResourceKind[Any], list[str]]:
     """Return the kind and the names in ``instance w1 w2`` or ``instance/w1 instance/w2``."""
     first, _, name = words[0].partition("/")
     kind = kind_named(first)

@@ -5,26 +5,25 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from cyme.cli.rows import as_rows
-from cyme.cli.text.tables import Row
 from cyme.client.errors import ClientError, NotFound, NotSupported
+from cyme.client.replies.workers import UnmanagedWorkerInfo
 from cyme.text.words import does
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
 
 
-def present(session: Session) -> list[Row]:
+def present(session: Session) -> list[UnmanagedWorkerInfo]:
     """Return the unmanaged workers that have not ended; none if the branch cannot list them."""
     try:
-        rows = as_rows(session.client.unmanaged_workers())
+        rows = session.client.unmanaged_workers()
     except (NotFound, NotSupported):
         return []
-    return [row for row in rows if row["state"] != "gone"]
+    return [row for row in rows if row.state != "gone"]
 
 
 def warn_of_pause(session: Session, app: str, queue: str) -> None:
-    if nodes := [row["node"] for row in _of_app(session, app) if queue in row["queues"]]:
+    if nodes := [row.node for row in _of_app(session, app) if queue in row.queues]:
         session.warn(
             f"{does(nodes, 'keep')} consuming from {queue}, because a pause reaches only workers "
             f"that Cyme started. 'celery -A APP control cancel_consumer {queue} -d "
@@ -37,9 +36,7 @@ def warn_of_limit(session: Session, app: str, shown: str) -> None:
     from cyme.models.unmanaged_workers import Announcement, ignoring_limits  # noqa: PLC0415 - heavy
 
     workers = {
-        row["node"]: Announcement(
-            row.get("announced_app", ""), additions=frozenset(row.get("additions", ()))
-        )
+        row.node: Announcement(row.announced_app, additions=frozenset(row.additions))
         for row in _of_app(session, app)
     }
     for sentence in ignoring_limits(app, workers):
@@ -47,8 +44,8 @@ def warn_of_limit(session: Session, app: str, shown: str) -> None:
             session.warn(sentence)
 
 
-def _of_app(session: Session, app: str) -> list[Row]:
+def _of_app(session: Session, app: str) -> list[UnmanagedWorkerInfo]:
     """Return the unmanaged workers that consume from a queue of an app."""
     with suppress(ClientError):  # the change has succeeded anyway
-        return [row for row in present(session) if app in row["apps"]]
+        return [row for row in present(session) if app in row.apps]
     return []

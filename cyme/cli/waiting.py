@@ -5,18 +5,16 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING
 
 from cyme.cli.exits import CommandFailed, Exit
-from cyme.cli.rows import as_row, as_rows
+from cyme.cli.rows import infos
 from cyme.cli.session import AWAY, Session
 from cyme.client.errors import NotFound
+from cyme.client.replies.cluster import BranchInfo
+from cyme.client.replies.workers import InstanceInfo
 from cyme.cluster.codec.sentences import change_in
 from cyme.models.status import ChangeState
 from cyme.text.words import first_few
-
-if TYPE_CHECKING:
-    from cyme.cli.text.tables import Row
 
 #: How long to wait for the workers of a drained branch to finish their tasks.
 DRAIN_WAIT_S = 24 * 3600.0
@@ -30,7 +28,7 @@ _NAMES_MAX = 5
 
 #: Returns whether an instance has reached the goal, and raises if it never will. The row is None if
 #: the instance does not exist.
-Goal = Callable[[str, "Row | None"], bool]
+Goal = Callable[[str, InstanceInfo | None], bool]
 
 
 def until(
@@ -78,34 +76,34 @@ def over_restarts(session: Session, action: Callable[[], object]) -> None:
 # --- goals ----------------------------------------------------------------------------------------
 
 
-def is_running(name: str, row: Row | None) -> bool:
+def is_running(name: str, row: InstanceInfo | None) -> bool:
     if row is None:
         raise CommandFailed(f"There is no instance named {name!r} any more.", Exit.NOT_FOUND)
-    if row.get("state") == "disabled":
+    if row.state == "disabled":
         raise CommandFailed(
-            f"The instance {name} does not run: {row.get('reason')}. 'cyme logs {name}' shows its "
+            f"The instance {name} does not run: {row.reason}. 'cyme logs {name}' shows its "
             f"worker's log, 'cyme start {name}' tries again."
         )
     check_taken_up(name, row)
-    return row.get("state") == "running" and change_of(row) == ChangeState.NONE
+    return row.state == "running" and change_of(row) == ChangeState.NONE
 
 
-def change_of(row: Row) -> str:
+def change_of(row: InstanceInfo) -> str:
     """Return the ``ChangeState`` of an instance, also if an earlier branch answered."""
-    return str(row.get("change") or change_in(str(row.get("reason"))))
+    return str(row.change or change_in(row.reason))
 
 
-def check_taken_up(name: str, row: Row) -> None:
+def check_taken_up(name: str, row: InstanceInfo) -> None:
     """Raise if the old worker keeps running because no worker can run with the change."""
-    if row.get("state") == "running" and change_of(row) == ChangeState.BLOCKED:
-        raise CommandFailed(f"The instance {name} keeps running unchanged: {row['reason']}")
+    if row.state == "running" and change_of(row) == ChangeState.BLOCKED:
+        raise CommandFailed(f"The instance {name} keeps running unchanged: {row.reason}")
 
 
-def is_stopped(_name: str, row: Row | None) -> bool:
-    return row is None or row.get("state") == "stopped"
+def is_stopped(_name: str, row: InstanceInfo | None) -> bool:
+    return row is None or row.state == "stopped"
 
 
-def is_gone(_name: str, row: Row | None) -> bool:
+def is_gone(_name: str, row: InstanceInfo | None) -> bool:
     return row is None
 
 
@@ -115,8 +113,8 @@ def runs_anew(before: Mapping[str, Sequence[int]], *, alone: bool = False) -> Go
     With ``alone``, the earlier worker must also have finished its tasks.
     """
 
-    def goal(name: str, row: Row | None) -> bool:
-        pids = list((row or {}).get("pids", ()))
+    def goal(name: str, row: InstanceInfo | None) -> bool:
+        pids = list(row.pids) if row else []
         old = list(before.get(name, ()))[:1]
         return is_running(name, row) and pids[:1] != old and not (alone and {*old} & {*pids})
 
@@ -124,10 +122,10 @@ def runs_anew(before: Mapping[str, Sequence[int]], *, alone: bool = False) -> Go
 
 
 def in_state(state: str) -> Goal:
-    def is_in_state(name: str, row: Row | None) -> bool:
+    def is_in_state(name: str, row: InstanceInfo | None) -> bool:
         if row is None:
             raise CommandFailed(f"There is no instance named {name!r}.", Exit.NOT_FOUND)
-        return row.get("state") == state
+        return row.state == state
 
     goals = {"running": is_running, "stopped": is_stopped, "deleted": is_gone}
     return goals.get(state, is_in_state)
@@ -137,7 +135,12 @@ def in_state(state: str) -> Goal:
 
 
 def wait_for(
-    session: Session, names: Sequence[str], goal: Goal, what: str, *, before: Iterable[Row] = ()
+    session: Session,
+    names: Sequence[str],
+    goal: Goal,
+    what: str,
+    *,
+    before: Iterable[InstanceInfo] = (),
 ) -> None:
     """Wait until all instances have reached a goal. ``what`` names the goal in messages.
 
@@ -146,9 +149,9 @@ def wait_for(
     """
     timeout_s = session.given.wait_timeout_s
     left = list(names)
-    first: dict[str, Row] = {}
-    last: dict[str, Row] = {}
-    stale = {str(row["name"]): _worker_state(row) for row in before}
+    first: dict[str, InstanceInfo] = {}
+    last: dict[str, InstanceInfo] = {}
+    stale = {row.name: _worker_state(row) for row in before}
     reported: dict[str, tuple[str, str]] = {}
 
     def report(name: str) -> None:
@@ -158,7 +161,7 @@ def wait_for(
 
     def poll(is_last: bool) -> bool:
         for name, row in _rows(session, left.copy()):
-            now = row or {}
+            now = row or InstanceInfo({})
             first.setdefault(name, now)
             last[name] = now
             if name in reported or _worker_state(now) != stale.get(name):
@@ -177,33 +180,33 @@ def wait_for(
     until(session, timeout_s, poll)
 
 
-def _state(row: Row) -> tuple[str, str]:
-    return str(row.get("state", "gone")), str(row.get("reason", ""))
+def _state(row: InstanceInfo) -> tuple[str, str]:
+    return (row.state, row.reason) if row else ("gone", "")
 
 
-def _worker_state(row: Row) -> tuple[object, ...]:
-    return (*_state(row), *list(row.get("pids") or ())[:1])
+def _worker_state(row: InstanceInfo) -> tuple[object, ...]:
+    return (*_state(row), *row.pids[:1])
 
 
-def _why_not(name: str, first: Row, last: Row) -> str:
+def _why_not(name: str, first: InstanceInfo, last: InstanceInfo) -> str:
     """Describe an instance's state, and any restarts during the wait, which the state may hide."""
     state, reason = _state(last)
     text = f"{name} is {state}{f' ({reason})' if reason else ''}."
-    restarts = int(last.get("restarts") or 0) - int(first.get("restarts") or 0)
+    restarts = (last.restarts or 0) - (first.restarts or 0)
     if restarts < 1:
         return text
     times = "once" if restarts == 1 else f"{restarts} times"
     return f"{text} It was restarted {times} meanwhile; 'cyme describe instance {name}' shows why."
 
 
-def _rows(session: Session, names: Sequence[str]) -> Iterator[tuple[str, Row | None]]:
+def _rows(session: Session, names: Sequence[str]) -> Iterator[tuple[str, InstanceInfo | None]]:
     if len(names) > _ALONE_MAX:
-        rows = {str(row["name"]): row for row in as_rows(session.client.instances.all())}
+        rows = {row.name: row for row in infos(session.client.instances.all())}
         yield from ((name, rows.get(name)) for name in names)
         return
     for name in names:
         try:
-            yield name, as_row(session.client.instances.get(name))
+            yield name, session.client.instances.get(name).info
         except NotFound:
             yield name, None
 
@@ -217,8 +220,8 @@ def wait_until_empty(session: Session, branch: str) -> None:
 
     def poll(is_last: bool) -> bool:
         nonlocal reported
-        row = as_row(session.client.branch(branch))
-        if not row.get("drained"):
+        row = session.client.branch(branch).info
+        if not row.drained:
             raise CommandFailed(f"The branch {branch} accepts instances again.")
         left = _left(row)
         if is_last and left:
@@ -232,10 +235,10 @@ def wait_until_empty(session: Session, branch: str) -> None:
     session.info(f"The branch {branch} is empty: no worker is left on it.")
 
 
-def _left(row: Row) -> str:
+def _left(row: BranchInfo) -> str:
     """Describe the workers that remain on a branch; empty if there are none."""
-    names = row.get("leaving")
+    names = row.leaving
     if names is None:
         # The branch is unreachable, or runs an earlier version.
-        return f"{row.get('instances')} instances" if row.get("instances") else ""
+        return f"{row.instances} instances" if row.instances else ""
     return f"workers of {first_few(names, _NAMES_MAX)}" if names else ""

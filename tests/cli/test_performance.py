@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from cyme.cli import releases
+from cyme.client.replies.releases import ReleaseInfo
 from cyme.models.records import ReleaseState
 from cyme.monitoring.performance.runs import Run, Series
 from cyme.reports.performance import Ranking
@@ -49,7 +50,7 @@ def deployed(branch, cli, monkeypatch):
     def follow(_session, release, _step_s):
         done = replace(branch.records.release("shop"), state=ReleaseState.DONE)
         branch.records.apply([replace(done, stamp=branch.records.next_stamp())])
-        return {**release, "state": "done", "ended_at": release["created_at"]}
+        return ReleaseInfo({**release, "state": "done", "ended_at": release.created_at})
 
     monkeypatch.setattr(releases, "follow", follow)
     return cli("deploy shop")

@@ -11,6 +11,7 @@ from cyme.cli.exits import Exit
 from cyme.cli.waiting import is_running
 from cyme.client import Instances
 from cyme.client.errors import ConnectionFailed, NotFound
+from cyme.client.replies.workers import InstanceInfo
 from cyme.client.tasks import Task
 from cyme.errors import Conflict
 from cyme.models.application import Application, Declaration
@@ -304,7 +305,7 @@ def test_one_that_had_failed_before_its_turn_has_its_time(cli, branch, on_restar
     ],
 )
 def test_a_pending_change_is_read_from_the_reason_only_if_the_branch_sends_no_data(row, runs):
-    assert is_running("w1", {"state": "running", **row}) is runs
+    assert is_running("w1", InstanceInfo({"state": "running", **row})) is runs
 
 
 @pytest.mark.parametrize("words", ["w1 --wait", "w1 w2"])

@@ -15,23 +15,24 @@ from cyme.cli.files import read_variables
 from cyme.cli.kinds import ResourceKind
 from cyme.cli.options import BRANCH, LISTED, YES, command, option, wait_timeout
 from cyme.cli.printing import print_result, print_rows
-from cyme.cli.rows import as_row, as_rows
 from cyme.cli.session import AWAY, Session, present
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.columns import column, number
+from cyme.client.replies.workers import AdoptionInfo, CandidateInfo
 
 _ADOPTION_POLL_S = 0.5
 
-_CANDIDATES = ResourceKind("candidates", "worker", (), "node", (
-    column("node", flexible=True),
-    number("pid"),
-    column("branch", flexible=True),
-    column("celery_app", "APPLICATION", flexible=True),
-    column("manager"),
-    column("obstacle", flexible=True, folds=True),
-))  # fmt: skip
-
-Row = Mapping[str, Any]
+_CANDIDATES: ResourceKind[CandidateInfo] = ResourceKind(
+    CandidateInfo, "candidates", "worker", (), "node",
+    (
+        column("NODE", lambda it: it.node, flexible=True),
+        number("PID", lambda it: it.pid),
+        column("BRANCH", lambda it: it.branch, flexible=True),
+        column("APPLICATION", lambda it: it.celery_app, flexible=True),
+        column("MANAGER", lambda it: it.manager),
+        column("OBSTACLE", lambda it: it.obstacle, flexible=True, folds=True),
+    ),
+)  # fmt: skip
 
 
 @command(
@@ -73,7 +74,7 @@ def adopt(
     dry_run: bool,
 ) -> int:
     if not workers:
-        rows = as_rows(session.client.adoptions.candidates())
+        rows = session.client.adoptions.candidates()
         nothing = "No branch sees a Celery worker that Cyme does not manage."
         print_rows(session, _CANDIDATES, rows, nothing=nothing)
         return Exit.OK
@@ -97,37 +98,37 @@ def adopt(
             for line in (line for each in plans for line in _described(each)):
                 session.info(line)
         _warn_of_other_machines(session, plans)
-        session.confirm("Adopt " + ", ".join(each["node"] for each in plans), len(plans))
+        session.confirm("Adopt " + ", ".join(each.node for each in plans), len(plans))
         # Use pids: a node name may now belong to another process than the confirmed one.
-        requests = [{**shared, "pid": each["pid"], "branch": each["branch"]} for each in plans]
+        requests = [{**shared, "pid": each.pid, "branch": each.branch} for each in plans]
     return _adopt_all(session, requests)
 
 
-def _warn_of_other_machines(session: Session, plans: Sequence[Row]) -> None:
+def _warn_of_other_machines(session: Session, plans: Sequence[AdoptionInfo]) -> None:
     here = environment.boot_id()
     for plan in plans:
-        worker, branch = f"{plan['node']} (pid {plan['pid']})", plan["branch"]
+        worker, branch = f"{plan.node} (pid {plan.pid})", plan.branch
         if "boot_id" not in plan:  # an earlier Cyme does not report it
             session.warn(f"{worker} runs on the machine of the branch {branch}.")
-        elif plan["boot_id"] != here:
+        elif plan.boot_id != here:
             session.warn(f"{worker} runs on another machine: that of the branch {branch}.")
 
 
-def _adopt_all(session: Session, requests: Sequence[Row]) -> int:
+def _adopt_all(session: Session, requests: Sequence[Mapping[str, Any]]) -> int:
     """Start the twins in order until one fails, then wait for the old workers to end."""
-    rows: list[Row] = []
+    rows: list[AdoptionInfo] = []
     try:
         for request in requests:
             rows.append(_adopt(session, request))
-            for note in rows[-1]["notes"] if session.given.yes else ():
+            for note in rows[-1].notes if session.given.yes else ():
                 session.warn(note)
             rows[-1] = _follow(session, rows[-1], {"starting"}, is_new=True)
-            if rows[-1]["state"] in {"starting", "failed"}:
+            if rows[-1].state in {"starting", "failed"}:
                 break
         rows = [_follow(session, each, {"stopping", "stopped"}) for each in rows]
     finally:
         _print_lines(session, rows)
-    states = {each["state"] for each in rows}
+    states = {each.state for each in rows}
     if "failed" in states:
         return Exit.PARTLY if len(rows) > 1 else Exit.FAILED
     if states - {"done", "returned"}:
@@ -138,56 +139,56 @@ def _adopt_all(session: Session, requests: Sequence[Row]) -> int:
     return Exit.PARTLY if "returned" in states else Exit.OK
 
 
-def _adopt(session: Session, members: Row) -> Row:
-    return as_row(session.client.adoptions.add(**members))
+def _adopt(session: Session, members: Mapping[str, Any]) -> AdoptionInfo:
+    return session.client.adoptions.add(**members)
 
 
-def _follow(session: Session, row: Row, states: set[str], *, is_new: bool = False) -> Row:
+def _follow(
+    session: Session, row: AdoptionInfo, states: set[str], *, is_new: bool = False
+) -> AdoptionInfo:
     """Report an adoption's steps while it is in one of ``states``, and return its last row."""
     deadline = time.monotonic() + session.given.wait_timeout_s
     if is_new:
-        session.info(f"{row['node']}: {row['reason']} as {row['app']}/{row['instance']}")
-    while row["state"] in states and time.monotonic() < deadline:
+        session.info(f"{row.node}: {row.reason} as {row.app}/{row.instance}")
+    while row.state in states and time.monotonic() < deadline:
         time.sleep(_ADOPTION_POLL_S)
         with suppress(*AWAY):
-            rows = as_rows(session.client.adoptions.all())
-            key = row["instance"], row["pid"]
-            now = next((each for each in rows if (each["instance"], each["pid"]) == key), row)
-            if now["state"] != row["state"]:
-                report = session.warn if now["state"] in {"failed", "returned"} else session.info
-                report(f"{now['node']}: {now['reason']}")
+            rows = session.client.adoptions.all()
+            key = row.instance, row.pid
+            now = next((each for each in rows if (each.instance, each.pid) == key), row)
+            if now.state != row.state:
+                report = session.warn if now.state in {"failed", "returned"} else session.info
+                report(f"{now.node}: {now.reason}")
             row = now
     return row
 
 
-def _print_lines(session: Session, rows: Sequence[Row]) -> None:
+def _print_lines(session: Session, rows: Sequence[AdoptionInfo]) -> None:
     """Print the commands that disable the old workers in their process managers.
 
     Nothing else goes to standard output.
     """
-    managed = [
-        each for each in rows if each["manager"] and each["state"] not in {"starting", "failed"}
-    ]
-    for manager, advice in {each["manager"]: each["advice"] for each in managed}.items():
+    managed = [each for each in rows if each.manager and each.state not in {"starting", "failed"}]
+    for manager, advice in {each.manager: each.advice for each in managed}.items():
         session.warn(f"Keep {manager} from starting the old worker again. {advice}".strip())
-    if any(each["state"] == "stopping" for each in managed):
+    if any(each.state == "stopping" for each in managed):
         session.warn("Run the line only after the old worker has ended.")
-    _print(session, rows, list(dict.fromkeys(each["line"] for each in managed if each["line"])))
+    _print(session, rows, list(dict.fromkeys(each.line for each in managed if each.line)))
 
 
-def _print(session: Session, rows: Sequence[Row], lines: Sequence[str]) -> None:
-    names = (f"instance/{each['instance']}" for each in rows)
+def _print(session: Session, rows: Sequence[AdoptionInfo], lines: Sequence[str]) -> None:
+    names = (f"instance/{each.instance}" for each in rows)
     print_result(session, {"items": list(rows)}, map(one_line, lines), names=names)
 
 
-def _described(row: Row) -> Iterator[str]:
-    app = f"{'the new' if row['is_new_app'] else 'the'} app {row['app']}"
-    twin = f"the instance {row['instance']} of {app}"
-    yield f"{row['node']} (pid {row['pid']}) becomes {twin}, on {row['branch']}."
-    for name, value in row["parameters"].items():
+def _described(row: AdoptionInfo) -> Iterator[str]:
+    app = f"{'the new' if row.is_new_app else 'the'} app {row.app}"
+    twin = f"the instance {row.instance} of {app}"
+    yield f"{row.node} (pid {row.pid}) becomes {twin}, on {row.branch}."
+    for name, value in row.parameters.items():
         yield f"  {name} = {value}"
-    if row["variables"]:
-        yield f"  env = {', '.join(row['variables'])}"
-    yield from row["notes"]
-    if row["manager"]:
-        yield f"{row['manager']} runs it. Afterwards, you run: {row['line'] or row['advice']}"
+    if row.variables:
+        yield f"  env = {', '.join(row.variables)}"
+    yield from row.notes
+    if row.manager:
+        yield f"{row.manager} runs it. Afterwards, you run: {row.line or row.advice}"

@@ -14,7 +14,7 @@ from cyme.cli.printing import print_result, print_rows
 from cyme.cli.reading import rows_of
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.session import Session
-from cyme.client.info import Info
+from cyme.client.replies.health import AlertTestInfo
 
 _NONE = "Alerts are sent nowhere. 'cyme alert-target set NAME' adds a target."
 
@@ -69,7 +69,7 @@ def test(session: Session, names: tuple[str, ...]) -> Exit:
     answers = [targets.test(name) for name in names or [each.name for each in targets.all()]]
     if not answers:
         raise CommandFailed(_NONE, Exit.NOT_FOUND)
-    print_result(session, {"items": [dict(each) for each in answers]}, list(map(_line, answers)))
+    print_result(session, {"items": answers}, list(map(_line, answers)))
     return Exit.OK if all(each.ok for each in answers) else Exit.FAILED
 
 
@@ -82,7 +82,7 @@ def delete(session: Session, name: str) -> None:
     session.info(f"The alert target {name} is deleted.")
 
 
-def _line(answer: Info) -> str:
+def _line(answer: AlertTestInfo) -> str:
     if answer.status is None:
         return f"{answer.name} did not answer: {answer.text}"
     verdict = "accepted" if answer.ok else "refused"

@@ -7,7 +7,6 @@ import click
 from cyme.cli.exits import BadUsage
 from cyme.cli.options import OUTPUT, command, option
 from cyme.cli.printing import print_result
-from cyme.cli.rows import as_row
 from cyme.cli.session import Session
 from cyme.cli.text import figures
 from cyme.client.errors import ClientError
@@ -33,17 +32,16 @@ def backup(session: Session, file: str, without_history: bool) -> None:
     if file == "-":
         raise BadUsage("A backup is checked before it gets its name, so it needs a file.")
     try:
-        made = as_row(session.client.backup(file, history=not without_history))
+        made = session.client.backup(file, history=not without_history)
     except ClientError:
         raise
     except OSError as exc:
         raise BadUsage(f"{file} cannot be written: {exc.strerror}.") from exc
-    for warning in made["warnings"]:
+    for warning in made.warnings:
         session.warn(warning)
-    apps, instances, schedules = (
-        counted(made[f"{noun}s"], noun) for noun in ("app", "instance", "schedule")
-    )
-    line = f"Saved {apps}, {instances} and {schedules} in {file} ({figures.size(made['bytes'])})."
+    apps, instances = counted(made.apps, "app"), counted(made.instances, "instance")
+    schedules = counted(made.schedules, "schedule")
+    line = f"Saved {apps}, {instances} and {schedules} in {file} ({figures.size(made.bytes)})."
     print_result(session, made, [line])
     session.info(
         "The file has all secrets of the cluster. Keep it private, and on another machine."

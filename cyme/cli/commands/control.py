@@ -9,7 +9,6 @@ import click
 from cyme.cli.exits import BadUsage
 from cyme.cli.options import OUTPUT, YES, command
 from cyme.cli.printing import print_data, print_result
-from cyme.cli.rows import as_row
 from cyme.cli.session import Session
 from cyme.cli.text.clean import one_line
 
@@ -28,7 +27,7 @@ _PARTS = ("stats", "queues", "registered", "active", "reserved", "scheduled", "r
 @click.argument("part", metavar="[PART]", type=click.Choice(_PARTS), required=False)
 @OUTPUT
 def inspect(session: Session, node: str, part: str | None) -> None:
-    details = as_row(session.client.inspect(node))
+    details = session.client.inspect(node)
     print_data(session, details if part is None else details[part])
 
 
@@ -58,5 +57,5 @@ def control(session: Session, node: str, name: str, words: Sequence[str]) -> Non
     if name == "shutdown":
         session.confirm(f"Shut {node} down, which Cyme cannot start again", 1)
     parameters = {**dict(word.split("=", 1) for word in words), "command": name}
-    done = as_row(session.client.control_with(node, parameters))
-    print_result(session, done, [one_line(f"{node}: {done['answer']}")])
+    done = session.client.control_with(node, parameters)
+    print_result(session, done, [one_line(f"{node}: {done.answer}")])

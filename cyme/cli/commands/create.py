@@ -13,10 +13,11 @@ from cyme.cli.local_paths import with_absolute_paths
 from cyme.cli.options import NOWAIT, OUTPUT, QUEUE, WAIT_TIMEOUT, command, kept, on_branch, option
 from cyme.cli.parameters import parameters_in, split_words
 from cyme.cli.printing import print_written
-from cyme.cli.rows import as_row
 from cyme.cli.session import Session, present
 from cyme.cli.type_names import split_types
 from cyme.client.errors import NotFound
+from cyme.client.info import TypedInfo
+from cyme.client.replies.workers import InstanceInfo
 
 if TYPE_CHECKING:
     from cyme.cli.text.tables import Row
@@ -73,7 +74,7 @@ def create(
         raise BadUsage(f"The {kind.singular} needs a name.")
     elif kind is not kinds.APPS:
         session.need_app()
-    written: list[Row] = []
+    written: list[TypedInfo] = []
 
     def make(name: str | None) -> None:
         if kind is kinds.CONSUMERS:
@@ -82,11 +83,11 @@ def create(
             written.append(actions.create(session, kind, name, members, may_exist=exist_ok))
 
     code = actions.each_of(session, things, make)
-    inheritance.warn_of_replaced(session, kind, written[-1:], members)
+    inheritance.warn_of_replaced(session, written[-1:], members)
     if session.given.wait:
-        made = [str(each["name"]) for each in written]
+        made = [each.name for each in written if isinstance(each, InstanceInfo)]
         waiting.wait_for(session, made, waiting.is_running, "running")
-        written = [as_row(session.client.instances.get(name)) for name in made]
+        written = [session.client.instances.get(name).info for name in made]
     print_written(session, kind, written[0] if len(things) == len(written) == 1 else written)
     return code
 
@@ -95,5 +96,5 @@ def _app_labels(session: Session, parameters: Sequence[str]) -> Row:
     """Return the labels that a word such as ``labels.gpu=yes`` adds to, as it does in ``set``."""
     if any(word.startswith("labels.") for word in parameters):
         with suppress(NotFound):  # the app is created with its first instance
-            return {"labels": as_row(session.client.apps.get(session.need_app()))["labels"]}
+            return {"labels": session.client.apps.get(session.need_app()).info.labels}
     return {}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from typing import Any
 
 from cyme.cli import actions, earlier_workers, environment, kinds, last_queue, scaler, waiting
 from cyme.cli.commands.place import show_moves
@@ -11,10 +12,11 @@ from cyme.cli.exits import BadUsage
 from cyme.cli.options import NOWAIT, STOP_TIMEOUT, YES, command, kept, option, selector
 from cyme.cli.reading import rows_of
 from cyme.cli.reading.row_filter import RowFilter
-from cyme.cli.rows import as_rows
 from cyme.cli.session import Session
-from cyme.cli.text.tables import Row
 from cyme.cli.type_names import split_types
+from cyme.client.info import TypedInfo
+from cyme.client.replies.apps import LimitInfo
+from cyme.client.replies.workers import InstanceInfo
 
 _DELETED = (
     kinds.APPS,
@@ -78,7 +80,7 @@ def delete(
         raise BadUsage("--stop-timeout is for instances.")
     if kind in {kinds.QUEUES, kinds.SCHEDULES, kinds.LIMITS}:
         session.need_app()
-    chosen: Sequence[Row] = ()
+    chosen: Sequence[TypedInfo] = ()
     if not names or everything or labels:
         chosen = _chosen(session, kind, names, labels, everything=everything)
         names = [str(row[kind.key]) for row in chosen]
@@ -94,14 +96,14 @@ def delete(
             actions.delete(session, kind, name, force=force)
 
     code = actions.each_of(session, names, action, missing_ok=missing_ok)
-    scaler.note_replacements(session, chosen if kind is kinds.INSTANCES else ())
+    scaler.note_replacements(session, [row for row in chosen if isinstance(row, InstanceInfo)])
     if session.given.wait and kind is kinds.INSTANCES and not code:
         waiting.wait_for(session, names, waiting.is_gone, "gone")
     return code
 
 
 def _confirm(
-    session: Session, kind: kinds.ResourceKind, names: Sequence[str], *, force: bool
+    session: Session, kind: kinds.ResourceKind[Any], names: Sequence[str], *, force: bool
 ) -> None:
     if kind is kinds.QUEUES and force:
         last_queue.warn_of_deletion(session, session.need_app(), names)
@@ -114,12 +116,12 @@ def _confirm(
 
 def _chosen(
     session: Session,
-    kind: kinds.ResourceKind,
+    kind: kinds.ResourceKind[Any],
     names: Sequence[str],
     labels: Mapping[str, str],
     *,
     everything: bool,
-) -> list[Row]:
+) -> list[TypedInfo]:
     """Return the objects that ``--all`` or ``--selector`` selects."""
     if kind is kinds.BRANCHES and not names:
         raise BadUsage("Which branches? Name them.")
@@ -132,13 +134,13 @@ def _chosen(
     session.check_app()
     if kind is kinds.APPS and session.given.app:
         raise BadUsage(f"Use 'cyme delete app {session.given.app}', or leave out -a to delete all.")
-    rows = rows_of(session, kind, RowFilter(labels=labels))
-    return [row for row in rows if not row.get("is_deleted")]
+    rows: list[TypedInfo] = rows_of(session, kind, RowFilter(labels=labels))
+    return [row for row in rows if not (isinstance(row, LimitInfo) and row.is_deleted)]
 
 
 def _delete_branch(session: Session, name: str, *, force: bool) -> None:
     """Delete a branch, and show where its instances move."""
-    moves = as_rows(session.client.branch_of(name).delete(force=force))
+    moves = session.client.branch_of(name).delete(force=force)
     session.info(f"The branch {name} is deleted.")
     if moves:
         show_moves(session, moves)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -15,10 +15,8 @@ from cyme.cli.parameters import parameters_with_files, split_words
 from cyme.cli.printing import print_rows
 from cyme.cli.reading import row_of
 from cyme.cli.session import Session
+from cyme.client.replies.releases import ReleaseInfo
 from cyme.text.words import does
-
-if TYPE_CHECKING:
-    from cyme.cli.text.tables import Row
 
 _JOIN = "join the commands as in \"sh -c 'one && two'\""
 
@@ -161,21 +159,21 @@ def deploy(
     return shipping.deploy(lambda release: finish(session, release, "done", dry_run=False))
 
 
-def finish(session: Session, release: Row, goal: str, *, dry_run: bool) -> int:
+def finish(session: Session, release: ReleaseInfo, goal: str, *, dry_run: bool) -> int:
     waits = not (dry_run or session.given.nowait or session.given.local)
     if waits:
         release = releases.follow(session, release, session.given.wait_timeout_s)
-        if release["kind"] == "deploy" and release["state"] == "done":
+        if release.kind == "deploy" and release.state == "done":
             performance.warn_of_regressions(session, release)
-    elif session.given.local and not dry_run and not release["ended_at"]:
+    elif session.given.local and not dry_run and not release.ended_at:
         session.info(
-            f"The release continues when the branch runs. 'cyme wait app {release['app']}' waits "
+            f"The release continues when the branch runs. 'cyme wait app {release.app}' waits "
             "for it then."
         )
     if session.given.output is not None:
         print_rows(session, kinds.RELEASES, [release], single=True)
-    if waits and not release["ended_at"]:
+    if waits and not release.ended_at:
         raise CommandFailed(releases.goes_on(release), Exit.TIMED_OUT)
-    if waits and release["state"] == goal and release.get("behind"):
+    if waits and release.state == goal and release.behind:
         return Exit.PARTLY
-    return Exit.FAILED if waits and release["state"] != goal else Exit.OK
+    return Exit.FAILED if waits and release.state != goal else Exit.OK

@@ -27,17 +27,28 @@ from cyme.cli.reading import rows_of, rows_to_describe
 from cyme.cli.reading.cluster import vitals
 from cyme.cli.reading.history import read_missing_periods
 from cyme.cli.reading.row_filter import RowFilter
-from cyme.cli.rows import as_rows
+from cyme.cli.rows import AnyRow, QueueRow, infos
 from cyme.cli.session import Session
 from cyme.cli.text import figures
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.columns import column, json_text, number, text_of
 from cyme.cli.text.paint import Paint, state_paint
-from cyme.cli.text.tables import Row
+from cyme.cli.text.tables import Column, Row
 from cyme.cli.type_names import split_types
 from cyme.client.errors import ClientError, NotFound, Unavailable
 from cyme.client.fleet.notations import NOTATIONS
-from cyme.client.info import plain
+from cyme.client.info import TypedInfo
+from cyme.client.replies.apps import NextRunInfo, ScheduleInfo
+from cyme.client.replies.health import ProcessMemoryInfo
+from cyme.client.replies.performance import RankedNameInfo
+from cyme.client.replies.releases import ReleaseInfo
+from cyme.client.replies.tasks import (
+    FailureGroupInfo,
+    ListedWorkflowInfo,
+    SeenTaskInfo,
+    TaskDetailsInfo,
+)
+from cyme.client.replies.workers import AppInfo, BrokerInfo, InstanceInfo
 from cyme.errors import InvalidRequest
 
 _EVENTS_MAX = 10
@@ -45,7 +56,7 @@ _TASKS_MAX = 20
 #: Fields that are shown first.
 _FIRST = ("state", "reason", "since", "trouble", "when")
 #: Advice for each kind and state.
-_ADVICE: Mapping[kinds.ResourceKind, Mapping[str, str]] = {
+_ADVICE: Mapping[kinds.ResourceKind[Any], Mapping[str, str]] = {
     kinds.INSTANCES: {
         "disabled": "'cyme logs {0}' shows its worker's log; fix the cause, then 'cyme start {0}'",
         "backoff": "it is tried again automatically; 'cyme logs {0}' shows its worker's log, "
@@ -73,12 +84,12 @@ _OF_QUEUES = {
 #: Kinds whose description lists their instances.
 _WITH_INSTANCES = frozenset({kinds.APPS, kinds.QUEUES, kinds.BRANCHES})
 _OF_INSTANCES = ("NAME", "STATE", "BRANCH", "QUEUES", "RESTARTS", "REASON")
-_OF_PROCESSES = (
-    number("pid"),
-    number("proportional_bytes", "MEMORY (PSS)", figures.size),
+_OF_PROCESSES: Sequence[Column[ProcessMemoryInfo]] = (
+    number("PID", lambda it: it.pid),
+    number("MEMORY (PSS)", lambda it: it.proportional_bytes, figures.size),
 )
 #: Fields that are shown in another form.
-_SHOWN_BELOW: Mapping[kinds.ResourceKind, Sequence[str]] = {
+_SHOWN_BELOW: Mapping[kinds.ResourceKind[Any], Sequence[str]] = {
     **dict.fromkeys(_WITH_INSTANCES, ("alerts", "instances")),
     kinds.SCHEDULES: ("next_runs", "last_runs", "cron", "every", "solar"),
     kinds.TASKS: ("children", "workflow", "is_workflow_whole"),
@@ -163,7 +174,7 @@ def _print_task_names(session: Session, names: Sequence[str], span: str) -> bool
     """Print the figures of words that are no ids of tasks; return whether they are names."""
     figures_of, hours = session.patient_client.performance.task, performance.HOURS[span]
     try:
-        rows = [plain(figures_of(name, hours=hours, app=session.app)) for name in names]
+        rows = [figures_of(name, hours=hours, app=session.app) for name in names]
     except ClientError as error:
         # Unlike an id, a name usually has a dot. Its error names the branches that are missing.
         if isinstance(error, NotFound) and any("." in name for name in names):
@@ -172,7 +183,7 @@ def _print_task_names(session: Session, names: Sequence[str], span: str) -> bool
     performance.warn_of_missing(session, rows[0])
     warn_of_periods(session, read_missing_periods(session, RowFilter(since=hours * 3600.0)) or ())
     if not form_of(session).is_table:
-        print_rows(session, performance.NAMES, rows, single=len(rows) == 1)
+        print_rows(session, performance.NAMES, [*map(RankedNameInfo, rows)], single=len(rows) == 1)
         return True
     for index, row in enumerate(rows):
         if index:
@@ -181,7 +192,7 @@ def _print_task_names(session: Session, names: Sequence[str], span: str) -> bool
     return True
 
 
-def print_details(session: Session, kind: kinds.ResourceKind, names: Sequence[str]) -> None:
+def print_details(session: Session, kind: kinds.ResourceKind[Any], names: Sequence[str]) -> None:
     rows = rows_to_describe(session, kind, names)
     if not form_of(session).is_table:
         print_rows(session, kind, rows, single=len(rows) == 1)
@@ -192,67 +203,75 @@ def print_details(session: Session, kind: kinds.ResourceKind, names: Sequence[st
         session.out_lines(_described(session, kind, row))
 
 
-def _described(session: Session, kind: kinds.ResourceKind, row: Row) -> Iterator[str]:
-    if kind is kinds.SCHEDULES:
-        row = {"when": when(row), **row, **_arguments(row)}
-        del row["at"]  # "when" already shows it
+def _described(session: Session, kind: kinds.ResourceKind[Any], row: TypedInfo) -> Iterator[str]:
     yield session.painted(f"{kind.singular} {one_line(str(row[kind.key]))}", Paint.BOLD)
-    if kind is kinds.INSTANCES and row.get("scaling"):
-        row = {**row, "scaling": scaling.mark_text(row["scaling"])}
-    if kind is kinds.RELEASES:
-        row = {**row, "changes": release_changes(row)}
-    if hint := inheritance.env_hint(row):
-        row = {**row, "unset_env": f"* ({hint})"}
-    first = {name: row[name] for name in _FIRST if row.get(name)}
+    shown = _in_words(row)
+    first = {name: shown[name] for name in _FIRST if shown.get(name)}
     advice = _advice(kind, row)
     if advice:
-        first["to_do"] = advice.format(one_line(str(row[kind.key])), one_line(str(row.get("app"))))
+        first["to_do"] = advice.format(one_line(str(row[kind.key])), one_line(str(AnyRow(row).app)))
     unset = (name for name in _RARE if row.get(name) is None)
     below = _SHOWN_BELOW.get(kind, ())
-    yield from _members(session, {**first, **row}, leave_out={kind.key, *below, *unset})
+    yield from _members(session, {**first, **shown}, leave_out={kind.key, *below, *unset})
     yield from _sections(session, kind, row)
 
 
-def _sections(session: Session, kind: kinds.ResourceKind, row: Row) -> Iterator[str]:
-    if kind is kinds.INSTANCES:
+def _in_words(row: TypedInfo) -> Row:
+    """Return all fields of a row, with a text for those that need an explanation."""
+    shown = dict(row)
+    if isinstance(row, ScheduleInfo):
+        shown = {"when": when(row), **row, **_arguments(row)}
+        shown.pop("at", None)  # "when" already shows it
+    elif isinstance(row, ReleaseInfo):
+        shown.update(changes=release_changes(row))
+    elif isinstance(row, InstanceInfo):
+        if row.scaling:
+            shown.update(scaling=scaling.mark_text(row.scaling))
+        if hint := inheritance.env_hint(row):
+            shown.update(unset_env=f"* ({hint})")
+    return shown
+
+
+def _sections(session: Session, kind: kinds.ResourceKind[Any], row: TypedInfo) -> Iterator[str]:
+    if isinstance(row, InstanceInfo):
         yield from _figures(session, row)
         yield from _running(session, row)
-        yield from earlier_workers.lines_of(session, str(row["name"]))
+        yield from earlier_workers.lines_of(session, row.name)
         yield from _history(session, row)
-    elif kind is kinds.SCHEDULES:
+    elif isinstance(row, ScheduleInfo):
         yield from _runs(session, row)
     elif kind in _WITH_INSTANCES:
-        if kind is kinds.APPS:
-            yield from application.lines_of(session, str(row["name"]))
-            yield from storage.lines_of(session, str(row["name"]))
-            yield from scaling.lines_of(session, str(row["name"]))
+        if isinstance(row, AppInfo):
+            yield from application.lines_of(session, row.name)
+            yield from storage.lines_of(session, row.name)
+            yield from scaling.lines_of(session, row.name)
         yield from _instances(session, kind, row)
-    elif kind in {kinds.TASKS, kinds.WORKFLOWS}:
+    elif isinstance(row, SeenTaskInfo | ListedWorkflowInfo):
         yield from _relatives(session, row)
-    elif kind is kinds.FAILURES:
+    elif isinstance(row, FailureGroupInfo):
         yield "latest tasks"
-        tasks = rows_of(session, kinds.TASKS, RowFilter(failure=row["id"], limit=_TASKS_MAX))
+        tasks = rows_of(session, kinds.TASKS, RowFilter(failure=row.id, limit=_TASKS_MAX))
         yield from table(session, kinds.TASKS.columns_for(wide=False), tasks, indent="  ")
 
 
-def _relatives(session: Session, row: Row) -> Iterator[str]:
+def _relatives(session: Session, row: SeenTaskInfo | ListedWorkflowInfo) -> Iterator[str]:
     """Yield a task's workflow, or its children if the branch is too old for that."""
-    if lines := list(workflows.lines_of(session, str(row["uuid"]))):
+    if lines := list(workflows.lines_of(session, row.uuid)):
         yield from lines
-    elif children := row.get("children"):
+    elif isinstance(row, TaskDetailsInfo) and row.children:
         yield "children"
         columns = kinds.TASKS.titled("UUID", "NAME", "STATE")
-        yield from table(session, columns, children, indent="  ")
+        yield from table(session, columns, [*map(SeenTaskInfo, row.children)], indent="  ")
 
 
-def _advice(kind: kinds.ResourceKind, row: Row) -> str:
-    if kind is kinds.QUEUES:
-        return "; ".join(_OF_QUEUES[each] for each in row.get("alerts", ()) if each in _OF_QUEUES)
-    if kind is kinds.SCHEDULES and not row["is_enabled"]:
-        if row["source"] == "django":
+def _advice(kind: kinds.ResourceKind[Any], row: TypedInfo) -> str:
+    if isinstance(row, QueueRow):
+        return "; ".join(_OF_QUEUES[each] for each in row.alerts if each in _OF_QUEUES)
+    if isinstance(row, ScheduleInfo) and not row.is_enabled:
+        if row.source == "django":
             return "it has ended, or is disabled in Django's admin; enable it there"
         return "it is paused; 'cyme resume schedule {0} -a {1}' resumes it"
-    return _ADVICE.get(kind, {}).get(str(row.get("state")), "")
+    return _ADVICE.get(kind, {}).get(AnyRow(row).state or "", "")
 
 
 def _members(
@@ -277,7 +296,7 @@ def _label(name: str) -> str:
 
 def _text(name: str, value: object) -> str:
     if name == "broker" and isinstance(value, Mapping):
-        return text_of(value.get("url"))
+        return text_of(BrokerInfo(value).url)
     if name in _MOMENTS and figures.parsed(value) is not None:
         return f"{figures.clock_time(value)} ({figures.age_since(value, datetime.now(UTC))} ago)"
     if name in _MEASURES and isinstance(value, int | float):
@@ -285,27 +304,27 @@ def _text(name: str, value: object) -> str:
     return text_of(value)
 
 
-def _arguments(schedule: Row) -> Row:
+def _arguments(schedule: ScheduleInfo) -> Row:
     """Return a schedule's arguments as JSON text. The branch hides them from viewers."""
-    given = {name: schedule[name] for name in ("args", "kwargs")}
+    given = {"args": schedule.args, "kwargs": schedule.kwargs}
     return {name: value and json_text(value) for name, value in given.items()}
 
 
-def _runs(session: Session, row: Row) -> Iterator[str]:
+def _runs(session: Session, row: ScheduleInfo) -> Iterator[str]:
     """Yield a schedule's next runs, in its time zone and in local time, and its last runs."""
-    zone = _zone_named(str(row["timezone"]))
-    there = column("at", str(row["timezone"]), lambda at: figures.clock_time(at, zone))
-    here = column("at", "HERE", figures.clock_time)
-    note = column("note", flexible=True, folds=True)
-    if runs := row["next_runs"]:
+    zone = _zone_named(row.timezone)
+    there: Column[NextRunInfo] = column(row.timezone, lambda it: figures.clock_time(it.at, zone))
+    here: Column[NextRunInfo] = column("HERE", lambda it: it.at, figures.clock_time)
+    note: Column[NextRunInfo] = column("NOTE", lambda it: it.note, flexible=True, folds=True)
+    if runs := row.next_runs:
         yield "next runs"
         is_same = zone is None or all(there.value(run) == here.value(run) for run in runs)
         columns = [here] if is_same else [there, here]
-        columns += [note] if any(run["note"] for run in runs) else []
+        columns += [note] if any(run.note for run in runs) else []
         yield from table(session, columns, runs, indent="  ")
-    if row["last_runs"]:
+    if row.last_runs:
         yield "last runs"
-        yield from table(session, kinds.PAST_RUNS, row["last_runs"], indent="  ")
+        yield from table(session, kinds.PAST_RUNS, row.last_runs, indent="  ")
 
 
 def _zone_named(name: str) -> tzinfo | None:
@@ -318,7 +337,7 @@ def _zone_named(name: str) -> tzinfo | None:
         return None
 
 
-def _instances(session: Session, kind: kinds.ResourceKind, row: Row) -> Iterator[str]:
+def _instances(session: Session, kind: kinds.ResourceKind[Any], row: TypedInfo) -> Iterator[str]:
     """Yield the instances of an app or a branch, or those that consume from a queue."""
     name = str(row[kind.key])
     row_filter = RowFilter(
@@ -326,10 +345,10 @@ def _instances(session: Session, kind: kinds.ResourceKind, row: Row) -> Iterator
         branch=name if kind is kinds.BRANCHES else None,
     )
     if kind is kinds.APPS:  # it may be another one than the default app
-        rows = as_rows(session.client.apps.of(session.need_app(name)).instances.all())
+        rows = infos(session.client.apps.of(session.need_app(name)).instances.all())
     else:
         rows = rows_of(session, kinds.INSTANCES, row_filter)
-        rows = [each for each in rows if row.get("app") in {None, each.get("app")}]
+        rows = [each for each in rows if not isinstance(row, QueueRow) or each.app == row.app]
     # An instance without queues may still consume from it, through its application's settings.
     nobody = "no instance is set to consume from it" if kind is kinds.QUEUES else "no instances"
     yield "instances" if rows else nobody
@@ -337,30 +356,30 @@ def _instances(session: Session, kind: kinds.ResourceKind, row: Row) -> Iterator
         yield from table(session, kinds.INSTANCES.titled(*_OF_INSTANCES), rows, indent="  ")
 
 
-def _figures(session: Session, row: Row) -> Iterator[str]:
+def _figures(session: Session, row: InstanceInfo) -> Iterator[str]:
     """Yield the worker's resource usage; nothing if no branch reports it."""
     with suppress(ClientError):
-        measured = vitals(session).get("instances", {}).get(row["name"])
+        measured = vitals(session).instances.get(row.name)
         if measured:
             yield "figures"
             yield from _members(session, measured, leave_out={"by_process", "used_bytes"})
-            if processes := measured.get("by_process"):  # an older branch lists none
+            if processes := measured.by_process:  # an older branch lists none
                 yield "processes"
                 yield from table(session, _OF_PROCESSES, processes, indent="  ")
 
 
-def _running(session: Session, row: Row) -> Iterator[str]:
+def _running(session: Session, row: InstanceInfo) -> Iterator[str]:
     """Yield the worker's current tasks, the running ones first."""
     with suppress(ClientError):
-        (worker,) = as_rows(session.client.running_tasks(instance=row["name"]))
-        if worker["tasks"]:
+        (worker,) = session.client.running_tasks(instance=row.name)
+        if worker.tasks:
             yield "tasks"
-            yield from table(session, kinds.HELD_TASKS, worker["tasks"][:_TASKS_MAX], indent="  ")
+            yield from table(session, kinds.HELD_TASKS, worker.tasks[:_TASKS_MAX], indent="  ")
 
 
-def _history(session: Session, row: Row) -> Iterator[str]:
+def _history(session: Session, row: InstanceInfo) -> Iterator[str]:
     """Yield an instance's events. If its branch is unavailable, use the cluster's events."""
-    app, name = str(row["app"]), str(row["name"])
+    app, name = row.app, row.name
     with suppress(ClientError):
         try:
             events = session.client.apps.of(app).instances.of(name).event_infos()
@@ -369,5 +388,5 @@ def _history(session: Session, row: Row) -> Iterator[str]:
         if events:
             yield "events"
             columns = kinds.EVENTS.titled("AT", "KIND", "REASON")
-            latest = as_rows(events[-_EVENTS_MAX:])
+            latest = events[-_EVENTS_MAX:]
             yield from table(session, columns, latest, indent="  ", headers=False)

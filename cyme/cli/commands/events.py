@@ -11,7 +11,6 @@ from cyme.cli.following import EVENTS_FIRST, follow_events
 from cyme.cli.moments import since
 from cyme.cli.options import BRANCH, FOLLOW, INSTANCE, LISTED, command, option
 from cyme.cli.printing import print_rows
-from cyme.cli.rows import as_rows
 from cyme.cli.session import Session
 
 _LIMIT = 100
@@ -54,4 +53,4 @@ def events(session: Session, follow: bool, limit: int | None, tasks: bool, **fil
         follow_events(session, {**query, "limit": usual if limit is None else limit})
         return
     past = session.client.event_infos(**query, limit=_LIMIT if limit is None else limit)
-    print_rows(session, kinds.EVENTS, as_rows(past))
+    print_rows(session, kinds.EVENTS, past)

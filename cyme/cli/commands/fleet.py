@@ -14,7 +14,7 @@ from cyme.cli.files import read_text, read_variables
 from cyme.cli.options import AT_A_TIME, OUTPUT, YES, command, kept, option, together, wait_timeout
 from cyme.cli.printing import form_of, print_result
 from cyme.cli.rollout import Rollout, check_rollout
-from cyme.cli.rows import as_rows
+from cyme.cli.rows import infos
 from cyme.cli.session import Session
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.paint import Paint
@@ -129,12 +129,10 @@ def apply(
         for change in done
         if change.kind is Kind.INSTANCE and change.action is not Action.DELETE
     }
-    scaler.note_pauses(session, [{"app": each.app} for each in done if each.name in names])
+    scaler.note_pauses(session, [each.app for each in done if each.name in names])
     if session.given.wait and names:
-        rows = as_rows(session.client.instances.all())
-        enabled_names = [
-            row["name"] for row in rows if row["name"] in names and row.get("is_enabled", True)
-        ]
+        rows = infos(session.client.instances.all())
+        enabled_names = [row.name for row in rows if row.name in names and row.is_enabled]
         waiting.wait_for(session, enabled_names, waiting.is_running, "running")
     return code
 

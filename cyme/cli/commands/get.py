@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -23,10 +23,10 @@ from cyme.cli.session import Session
 from cyme.cli.text.columns import sorted_by
 from cyme.cli.text.figures import parsed
 from cyme.cli.type_names import split_types
+from cyme.client.info import TypedInfo
+from cyme.client.replies.cluster import MissingPeriodInfo
+from cyme.client.replies.tasks import SeenTaskInfo
 from cyme.text.words import did_you_mean
-
-if TYPE_CHECKING:
-    from cyme.cli.text.tables import Row
 
 #: States of instances, branches and tasks, for a shell to complete.
 _STATES = (
@@ -49,7 +49,7 @@ _OF_TASKS = (kinds.TASKS, kinds.FAILURES, kinds.WORKFLOWS)
 _TASKS_LISTED = 50
 
 #: For each filter: its option, and the kinds that support it.
-_CHOICES: Mapping[str, tuple[str, Sequence[kinds.ResourceKind]]] = {
+_CHOICES: Mapping[str, tuple[str, Sequence[kinds.ResourceKind[Any]]]] = {
     "labels": ("--selector", (kinds.APPS, kinds.INSTANCES, kinds.CONSUMERS, kinds.BRANCHES)),
     "state": (
         "--state",
@@ -167,21 +167,22 @@ def get(
 
 
 def _read(
-    session: Session, kind: kinds.ResourceKind, row_filter: RowFilter
-) -> tuple[list[Row], list[Row] | None]:
+    session: Session, kind: kinds.ResourceKind[Any], row_filter: RowFilter
+) -> tuple[Sequence[TypedInfo], list[MissingPeriodInfo] | None]:
     """Return the rows and, if they come from the past, the periods that they lack."""
     if kind is kinds.AUDIT:
         return read_audit(session, row_filter)
-    rows = rows_of(session, kind, row_filter)
+    rows: Sequence[TypedInfo] = rows_of(session, kind, row_filter)
     if kind not in _OF_TASKS or row_filter.names:
         return rows, None
-    is_cut = kind is kinds.TASKS and len(rows) >= (row_filter.limit or _TASKS_LISTED)
-    if is_cut and form_of(session).is_table:  # the table does not reach earlier periods
-        row_filter = replace(row_filter, since=parsed(rows[-1]["at"]))
+    is_cut = len(rows) >= (row_filter.limit or _TASKS_LISTED)
+    # The table does not reach earlier periods.
+    if is_cut and isinstance(last := rows[-1], SeenTaskInfo) and form_of(session).is_table:
+        row_filter = replace(row_filter, since=parsed(last.at))
     return rows, read_missing_periods(session, row_filter)
 
 
-def _refuse(kind: kinds.ResourceKind, given: Set[str]) -> None:
+def _refuse(kind: kinds.ResourceKind[Any], given: Set[str]) -> None:
     """Refuse a filter that the kind does not support, because it would match every row."""
     for name in sorted(given):
         option, chosen = _CHOICES[name]
@@ -192,11 +193,13 @@ def _refuse(kind: kinds.ResourceKind, given: Set[str]) -> None:
             )
 
 
-def _sorted(kind: kinds.ResourceKind, rows: list[Row], member: str, *, reverse: bool) -> list[Row]:
+def _sorted(
+    kind: kinds.ResourceKind[Any], rows: Sequence[TypedInfo], member: str, *, reverse: bool
+) -> Sequence[TypedInfo]:
     members = sorted({name for row in rows for name in row})
     if rows and member not in members:
         raise BadUsage(
             f"No {kind.singular} has {member!r} to sort by.{did_you_mean(member, members)} "
             f"There are {', '.join(members)}."
         )
-    return sorted_by(member, rows, reverse=reverse)
+    return sorted_by(lambda row: row.get(member), rows, reverse=reverse)

@@ -9,7 +9,6 @@ from cyme.cli.commands.membership import set_address
 from cyme.cli.exits import BadUsage
 from cyme.cli.options import OUTPUT, command, option
 from cyme.cli.printing import print_data
-from cyme.cli.rows import as_row
 from cyme.cli.session import Session
 
 
@@ -55,21 +54,19 @@ def invite(
     if machine and source is not ParameterSource.DEFAULT:
         raise BadUsage("A machine has no role: it gets the cluster's secret. Leave out --role.")
     if cluster_address is not None:
-        session.info(
-            f"The cluster's address is {set_address(session, cluster_address)['address']}."
-        )
+        session.info(f"The cluster's address is {set_address(session, cluster_address).address}.")
     session.check_app()
     app = session.given.app  # a default app of the context does not count
-    made = as_row(
-        session.client.cluster_tokens.invite(name, role, machine=machine, expires=expires, app=app)
+    made = session.client.cluster_tokens.invite(
+        name, role, machine=machine, expires=expires, app=app
     )
-    if made.get("warning"):
-        session.warn(made["warning"])
+    if made.warning:
+        session.warn(made.warning)
     if session.given.output is not None:
         print_data(session, made)
         return
     rights = f"the role {role} in the app {app}" if app else f"the role {role}"
     use = "joins a machine to the cluster" if machine else f"gives {name} {rights}, once"
     session.info(f"This line {use}. It expires in {expires}.")
-    session.out(str(made["command"]))
-    session.info(f"To revoke it: cyme token revoke {made['name']}")
+    session.out(made.command)
+    session.info(f"To revoke it: cyme token revoke {made.name}")

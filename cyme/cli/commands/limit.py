@@ -10,9 +10,8 @@ from cyme.cli.kinds import LIMITS
 from cyme.cli.options import OUTPUT, command, option
 from cyme.cli.printing import print_result, print_rows
 from cyme.cli.reading import row_of
-from cyme.cli.rows import as_row
 from cyme.cli.session import Session, present
-from cyme.cli.text.tables import Row
+from cyme.client.replies.apps import LimitInfo
 
 _NONE = "none"
 
@@ -46,17 +45,17 @@ def limit(session: Session, task: str, **options: str | None) -> None:
         if not value.strip():  # probably an unset shell variable
             raise BadUsage(f"--{name.replace('_', '-')} is empty; '{_NONE}' removes it.")
     members = {name: None if value.lower() == _NONE else value for name, value in given.items()}
-    row = as_row(session.client.apps.of(app).limits.write(task, members).info)
+    row = LimitInfo(session.client.apps.of(app).limits.write(task, members).info)
     print_result(session, row, [], names=[LIMITS.name_of(row)])
     session.info(f"{task} is limited to {_in_words(row)}, over all workers of {app}.")
-    if row["warning"]:
-        session.warn(row["warning"])
-    unmanaged.warn_of_limit(session, app, row["warning"] or "")
+    if row.warning:
+        session.warn(row.warning)
+    unmanaged.warn_of_limit(session, app, row.warning or "")
 
 
-def _in_words(row: Row) -> str:
-    at_once = [f"{row['at_once']} at a time"] if row["at_once"] else []
-    each = " and ".join(filter(None, [*at_once, row["rate"]]))
-    per = f" for each {row['per']}" if row["per"] else ""
-    total = f", and to {row['total']} at a time in total" if row["total"] else ""
+def _in_words(row: LimitInfo) -> str:
+    at_once = [f"{row.at_once} at a time"] if row.at_once else []
+    each = " and ".join(filter(None, [*at_once, row.rate]))
+    per = f" for each {row.per}" if row.per else ""
+    total = f", and to {row.total} at a time in total" if row.total else ""
     return f"{each}{per}{total}"

@@ -74,11 +74,11 @@ def _accept_invitation(session: Session, text: str) -> None:
         name = session.given.context or _name_for(config, (branch.authority, *branch.earlier))
         config.with_context(name, Context(), use=True)
         made = branch.redeem(invitation.secret)
-    urls = tuple(dict.fromkeys((branch.address.url, *made["urls"])))
+    urls = tuple(dict.fromkeys((branch.address.url, *made.urls)))
     app = config.contexts.get(name, Context()).app
-    stored = Context(urls, made["token"], ca, app, CLUSTER_SERVER_NAME)
+    stored = Context(urls, made.token, ca, app, CLUSTER_SERVER_NAME)
     write_config(config.with_context(name, stored, use=True))
-    session.info(f"You are logged in as {made['name']}, with the role {made['role']}.")
+    session.info(f"You are logged in as {made.name}, with the role {made.role}.")
     session.info(f"The context {name} has {counted(len(urls), 'URL')}, and is the current context.")
     session.info(f"The page is at {urls[0]}/admin/, and its certificate's authority is {ca}.")
 
@@ -122,7 +122,7 @@ def _store_token(
         connections = Connections([address], tokens, ca=after.ca, server_name=after.server_name)
         with Client(transport=connections, timeout_s=session.timeout_s) as client:
             branch = client.cluster()
-        session.info(f"The branch {branch['branch']} accepts the token.")
+        session.info(f"The branch {branch.branch} accepts the token.")
     write_config(config.with_context(name, replace(after, token=token), use=True))
     session.info(f"It is stored in the context {name}, which is now the current context.")
 

@@ -95,7 +95,7 @@ def logs(
 
     def sources() -> list[Source]:
         rows = rows_of(session, kinds.INSTANCES, row_filter)
-        return [Source(str(row["app"]), str(row["name"])) for row in rows]
+        return [Source(row.app, row.name) for row in rows]
 
     log_sources = sources()
     is_one = len(names) == 1

@@ -9,11 +9,10 @@ import click
 from cyme.cli.exits import BadUsage
 from cyme.cli.options import OUTPUT, YES, command, option
 from cyme.cli.printing import print_data
-from cyme.cli.rows import as_row
 from cyme.cli.session import MANY, Session
 from cyme.client.errors import ConnectionFailed, Timeout
-from cyme.client.info import Info
 from cyme.client.pinning import pinned
+from cyme.client.replies.cluster import AddressInfo, RotationInfo, RotationPlanInfo
 from cyme.errors import Unavailable
 from cyme.text.words import listed
 
@@ -38,14 +37,14 @@ _SETTLING_POLL_S = 1.0
 def rotate_secret(session: Session, dry_run: bool) -> None:
     done = _rotated(session, dry_run=dry_run)
     if session.given.output is not None:
-        print_data(session, as_row(done))
-    elif dry_run:
+        print_data(session, done)
+    elif isinstance(done, RotationPlanInfo):
         session.out(f"Would {_described(done)}.")
     else:
         _report(session, done)
 
 
-def _rotated(session: Session, *, dry_run: bool) -> Info:
+def _rotated(session: Session, *, dry_run: bool) -> RotationPlanInfo | RotationInfo:
     """Rotate, and wait while the cluster finds out whether a silent branch runs."""
     membership, waited_s, accepted, shown = session.client.membership, 0.0, "", ""
     while True:
@@ -58,7 +57,7 @@ def _rotated(session: Session, *, dry_run: bool) -> Info:
                 session.confirm(action[0].upper() + action[1:], MANY)
                 accepted, began = action, time.monotonic()
             session.learn_branches()  # a repetition needs another branch if this one dies
-            return membership.rotate_secret(shut_out=plan["shut_out"])
+            return membership.rotate_secret(shut_out=plan.shut_out)
         except Unavailable as exc:
             time.sleep(_SETTLING_POLL_S)
             waited_s += time.monotonic() - began
@@ -73,27 +72,27 @@ def _rotated(session: Session, *, dry_run: bool) -> Info:
             raise
 
 
-def _described(plan: Info) -> str:
-    parts = [f"change the secret of {', '.join(plan['branches'])}"]
-    if plan["shut_out"]:
-        parts.append(f"shut out {', '.join(plan['shut_out'])}")
-    if plan["join_tokens"]:
-        parts.append(f"end the join tokens ({', '.join(plan['join_tokens'])})")
+def _described(plan: RotationPlanInfo) -> str:
+    parts = [f"change the secret of {', '.join(plan.branches)}"]
+    if plan.shut_out:
+        parts.append(f"shut out {', '.join(plan.shut_out)}")
+    if plan.join_tokens:
+        parts.append(f"end the join tokens ({', '.join(plan.join_tokens)})")
     return "; ".join(parts)
 
 
-def _report(session: Session, done: Info) -> None:
-    session.out(f"The cluster has a new secret, on {listed(done['branches'])}.")
-    if done["unconfirmed"]:
+def _report(session: Session, done: RotationInfo) -> None:
+    session.out(f"The cluster has a new secret, on {listed(done.branches)}.")
+    if done.unconfirmed:
         session.warn(
-            f"There is no answer from {listed(done['unconfirmed'])}. Such a branch has the new "
+            f"There is no answer from {listed(done.unconfirmed)}. Such a branch has the new "
             "secret, and accepts the old one until it reaches another branch."
         )
-    if done["shut_out"]:
-        session.out(f"Shut out until they join again: {', '.join(done['shut_out'])}.")
-    if done["join_tokens"]:
-        session.out(f"These join tokens have ended: {', '.join(done['join_tokens'])}.")
-    for branch, file in sorted(done["stale_files"].items()):
+    if done.shut_out:
+        session.out(f"Shut out until they join again: {', '.join(done.shut_out)}.")
+    if done.join_tokens:
+        session.out(f"These join tokens have ended: {', '.join(done.join_tokens)}.")
+    for branch, file in sorted(done.stale_files.items()):
         session.warn(
             f"{file} on {branch} keeps the old secret. The branch uses cluster.secret in its "
             "directory. Copy that to where new machines get their secret."
@@ -129,29 +128,29 @@ def cluster_address(session: Session, address: str | None, unset: bool) -> None:
         membership = session.client.membership
         shown = membership.set_address(None) if unset else membership.address()
     if session.given.output is not None:
-        print_data(session, as_row(shown))
-    elif shown["address"] is None:
+        print_data(session, shown)
+    elif shown.address is None:
         session.info("The cluster has no lasting address.")
     else:
-        session.out(shown["address"])
+        session.out(shown.address)
 
 
-def set_address(session: Session, address: str) -> Info:
+def set_address(session: Session, address: str) -> AddressInfo:
     """Set the lasting address, and warn if it does not work yet."""
     membership = session.client.membership
     made = membership.set_address(address)
-    if made["unconfirmed"]:
+    if made.unconfirmed:
         session.warn(
-            f"The address has not reached {listed(made['unconfirmed'])} yet. A branch of Cyme 0.4 "
+            f"The address has not reached {listed(made.unconfirmed)} yet. A branch of Cyme 0.4 "
             "refuses requests to it until it is upgraded."
         )
-    fingerprint = membership.authority()["fingerprint"]
+    fingerprint = membership.authority().fingerprint
     try:
-        with pinned([f"https://{made['address']}"], fingerprint):
+        with pinned([f"https://{made.address}"], fingerprint):
             pass
     except ConnectionFailed:
         session.warn(
-            f"{made['address']} is stored, but does not lead from this computer to the cluster. "
+            f"{made.address} is stored, but does not lead from this computer to the cluster. "
             "Check the name and the port. A load balancer must pass TCP on, and not end TLS."
         )
     return made

@@ -12,19 +12,29 @@ from cyme.cli.given import warn_of_ignored
 from cyme.cli.options import OUTPUT, command, option
 from cyme.cli.printing import print_result, table
 from cyme.cli.reading.cluster import vitals
-from cyme.cli.rows import as_row
 from cyme.cli.session import Session
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.columns import column
-from cyme.cli.text.tables import Row
+from cyme.cli.text.tables import Column
 from cyme.client.durations import duration_text
 from cyme.client.errors import ClientError
+from cyme.client.info import TypedInfo
+from cyme.client.replies.health import MuteInfo
 
-_PROBLEMS = (
-    column("cause"),
-    column("subject"),
-    column("app", flexible=True),
-    column("reason", flexible=True, folds=True),
+
+class _Problem(TypedInfo):
+    cause: str
+    subject: str
+    app: str | None
+    reason: str
+    is_muted: bool
+
+
+_PROBLEMS: Sequence[Column[_Problem]] = (
+    column("CAUSE", lambda it: it.cause),
+    column("SUBJECT", lambda it: it.subject),
+    column("APP", lambda it: it.app, flexible=True),
+    column("REASON", lambda it: it.reason, flexible=True, folds=True),
 )
 
 
@@ -48,15 +58,15 @@ _PROBLEMS = (
 def mute(session: Session, cause: str | None, subject: str, for_s: float, note: str) -> None:
     if cause is None:
         warn_of_ignored("for_s", "note")
-        rows = [each for each in _problems(session) if not each["is_muted"]]
+        rows = [each for each in _problems(session) if not each.is_muted]
         print_result(session, {"items": rows}, table(session, _PROBLEMS, rows) if rows else [])
         session.info("'cyme mute CAUSE SUBJECT' mutes one." if rows else "Nothing needs a mute.")
         return
     made = session.patient_client.mutes.add(
         cause, subject, app=session.given.app, for_s=for_s, note=note
     )
-    print_result(session, dict(made), [f"{_named(made)} is muted for {duration_text(for_s)}."])
-    if too_old := made["ignored_by"]:
+    print_result(session, made, [f"{_named(made)} is muted for {duration_text(for_s)}."])
+    if too_old := made.ignored_by:
         session.warn(f"These branches are too old, and still send alerts: {', '.join(too_old)}.")
     with suppress(ClientError):  # the mute is stored, and this only helps to notice a misspelling
         if not any(_is_covered(each, made) for each in _problems(session)):
@@ -78,41 +88,45 @@ def unmute(session: Session, cause: str, subject: str | None) -> None:
     matching = [
         each
         for each in mutes.all()
-        if each["cause"] == cause
-        and subject in {None, each["subject"]}
-        and session.given.app in {None, each["app"]}
+        if each.cause == cause
+        and subject in {None, each.subject}
+        and session.given.app in {None, each.app}
     ]
     if not matching:
         raise CommandFailed("There is no such mute. 'cyme get mutes' lists them.", Exit.NOT_FOUND)
     for each in matching:
-        mutes.delete(each["id"])
+        mutes.delete(each.id)
         session.info(f"{_named(each)} is no longer muted.")
 
 
-def _problems(session: Session) -> Sequence[Row]:
+def _problems(session: Session) -> Sequence[_Problem]:
     """Return a row for each subject of each finding, and for the other alerts."""
-    diagnosis = as_row(session.client.why())
+    diagnosis = session.client.why()
     rows = [
-        {name: each[name] for name in ("cause", "app", "reason")}
-        | {"subject": subject, "is_muted": bool(each["mutes"])}
-        for each in (*diagnosis["findings"], *diagnosis.get("muted", ()))
-        for subject in each.get("subjects", ())
+        _Problem(
+            {"cause": each.cause, "app": each.app, "reason": each.reason}
+            | {"subject": subject, "is_muted": bool(each.mutes)}
+        )
+        for each in (*diagnosis.findings, *diagnosis.muted)
+        for subject in each.subjects
     ]
-    named = {(each["cause"], each["subject"]) for each in rows}
+    named = {(each.cause, each.subject) for each in rows}
     return rows + [
-        {name: each[name] for name in ("subject", "app", "reason")}
-        | {"cause": each["kind"], "is_muted": each.get("is_muted", False)}
-        for each in vitals(session).get("alerts", ())
-        if (each["kind"], each["subject"]) not in named
+        _Problem(
+            {"subject": each.subject, "app": each.app, "reason": each.reason}
+            | {"cause": each.kind, "is_muted": each.is_muted}
+        )
+        for each in vitals(session).alerts
+        if (each.kind, each.subject) not in named
     ]
 
 
-def _is_covered(problem: Row, made: Row) -> bool:
-    is_named = made["cause"] == problem["cause"] and made["subject"] in {"", problem["subject"]}
-    is_in_app = not problem["app"] or made["app"] in {"", problem["app"]}
+def _is_covered(problem: _Problem, made: MuteInfo) -> bool:
+    is_named = made.cause == problem.cause and made.subject in {"", problem.subject}
+    is_in_app = not problem.app or made.app in {"", problem.app}
     return is_named and is_in_app
 
 
-def _named(made: Row) -> str:
-    subject = f" of {made['subject']}" if made["subject"] else ""
-    return one_line(made["cause"] + subject + (f" in the app {made['app']}" if made["app"] else ""))
+def _named(made: MuteInfo) -> str:
+    subject = f" of {made.subject}" if made.subject else ""
+    return one_line(made.cause + subject + (f" in the app {made.app}" if made.app else ""))

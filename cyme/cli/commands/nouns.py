@@ -31,7 +31,6 @@ from cyme.cli.parameters import json_object
 from cyme.cli.printing import Form, print_data, print_rows, print_written
 from cyme.cli.reading import row_of, rows_of
 from cyme.cli.reading.row_filter import RowFilter
-from cyme.cli.rows import as_row
 from cyme.cli.session import Session, present
 from cyme.text.words import did_you_mean
 
@@ -58,7 +57,7 @@ class Noun(Group):
         return word, action, rest
 
 
-def _noun(kind: ResourceKind, description: str) -> Noun:
+def _noun(kind: ResourceKind[Any], description: str) -> Noun:
     @click.pass_context
     def listed(ctx: click.Context) -> None:
         if ctx.invoked_subcommand is None:
@@ -70,7 +69,7 @@ def _noun(kind: ResourceKind, description: str) -> Noun:
     return noun
 
 
-def _things(kind: ResourceKind, description: str, *members: str) -> Noun:
+def _things(kind: ResourceKind[Any], description: str, *members: str) -> Noun:
     """Return a noun with the actions ``list`` and ``get``.
 
     With ``members``, it also has ``add`` and ``delete``. ``add`` takes the members in this order.
@@ -121,7 +120,7 @@ def _things(kind: ResourceKind, description: str, *members: str) -> Noun:
     return noun
 
 
-def _list(session: Session, kind: ResourceKind, row_filter: RowFilter) -> None:
+def _list(session: Session, kind: ResourceKind[Any], row_filter: RowFilter) -> None:
     rows = rows_of(session, kind, row_filter)
     if session.given.format is not None:
         print_data(session, [row[kind.key] for row in rows], Form("json"))
@@ -129,12 +128,12 @@ def _list(session: Session, kind: ResourceKind, row_filter: RowFilter) -> None:
         print_rows(session, kind, rows)
 
 
-def _print_ok(session: Session, kind: ResourceKind, name: str) -> None:
+def _print_ok(session: Session, kind: ResourceKind[Any], name: str) -> None:
     """Print the API's reply to a deletion, if the user asked for an output format."""
     if session.given.format is not None:
         print_data(session, {"ok": "ok"}, Form("json"))
     elif session.given.output is not None:
-        print_rows(session, kind, [{kind.key: name}], single=True)
+        print_rows(session, kind, [kind.shape({kind.key: name})], single=True)
 
 
 _OF_WORKERS = ("broker", "arguments", "extra_config")
@@ -158,7 +157,7 @@ instances.add_command(autoscale)
 @OUTPUT
 def _stats(session: Session, name: str) -> None:
     app = actions.app_of(session, name)
-    print_data(session, as_row(session.client.apps.of(app).instances.of(name).stats()))
+    print_data(session, session.client.apps.of(app).instances.of(name).stats())
 
 
 @command("list", "List the queues that an instance consumes from.", group=consumers)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import asdict
 
 import click
 
@@ -12,19 +13,30 @@ from cyme.cli.kinds import ResourceKind
 from cyme.cli.options import BRANCH, INSTANCE, LISTED, NOWAIT, OUTPUT, YES, command, kept, option
 from cyme.cli.printing import print_rows, print_written
 from cyme.cli.reading import row_of
-from cyme.cli.rows import as_rows
 from cyme.cli.session import Session
 from cyme.cli.text.columns import column
-from cyme.cli.text.tables import Row
 from cyme.cli.waiting import wait_until_empty
+from cyme.client.branches import Move
+from cyme.client.info import TypedInfo
 from cyme.text.words import counted
 
-_MOVES = ResourceKind("moves", "instance", (), "instance", (
-    column("instance", flexible=True),
-    column("source", "FROM", flexible=True),
-    column("target", "TO", flexible=True),
-    column("reason", flexible=True),
-))  # fmt: skip
+
+class _MoveRow(TypedInfo):
+    instance: str
+    source: str
+    target: str | None
+    reason: str
+
+
+_MOVES: ResourceKind[_MoveRow] = ResourceKind(
+    _MoveRow, "moves", "instance", (), "instance",
+    (
+        column("INSTANCE", lambda it: it.instance, flexible=True),
+        column("FROM", lambda it: it.source, flexible=True),
+        column("TO", lambda it: it.target, flexible=True),
+        column("REASON", lambda it: it.reason, flexible=True),
+    ),
+)  # fmt: skip
 
 
 @command(
@@ -62,16 +74,16 @@ def drain(session: Session, branch: str, dry_run: bool) -> int:
     session.given.warn_of_unread("app")  # before the question: the instances of all apps move
     branch_row = row_of(session, kinds.BRANCHES, branch)
     model = session.client.branch_of(branch)
-    if dry_run or (branch_row["instances"] and not session.given.yes and may_ask()):
-        code = show_moves(session, as_rows(model.drain(dry_run=True)))
+    if dry_run or (branch_row.instances and not session.given.yes and may_ask()):
+        code = show_moves(session, model.drain(dry_run=True))
         if dry_run:
             return code
     session.confirm(
-        f"Move {counted(branch_row['instances'], 'instance')} off the branch {branch}",
-        int(branch_row["instances"]),
+        f"Move {counted(branch_row.instances, 'instance')} off the branch {branch}",
+        branch_row.instances,
     )
-    moves = as_rows(model.drain())
-    moving = sum(bool(each.get("target")) for each in moves)
+    moves = model.drain()
+    moving = sum(bool(each.target) for each in moves)
     begun = f" Cyme is moving {counted(moving, 'instance')}." if moving else ""
     session.info(f"The branch {branch} accepts no more instances.{begun}")
     code = show_moves(session, moves)
@@ -99,24 +111,26 @@ def undrain(session: Session, branch: str) -> None:
 @LISTED
 def rebalance(session: Session, dry_run: bool) -> int:
     session.given.warn_of_unread("app")  # as for a drain
-    planned = as_rows(session.client.rebalance(dry_run=True))
+    planned = session.client.rebalance(dry_run=True)
     if dry_run or not planned:
         return show_moves(session, planned)
-    moving = [each for each in planned if each.get("target")]
+    moving = [each for each in planned if each.target]
     session.confirm(f"Move {counted(len(moving), 'instance')}", len(moving))
-    moves = as_rows(session.client.rebalance())
-    if any(each.get("target") for each in moves):
+    moves = session.client.rebalance()
+    if any(each.target for each in moves):
         session.info("The moves have begun. 'cyme get instances -w' shows their progress.")
     return show_moves(session, moves)
 
 
-def show_moves(session: Session, moves: Sequence[Row]) -> int:
+def show_moves(session: Session, moves: Sequence[Move]) -> int:
     """Print moves, and return 1 if an instance cannot move."""
-    print_rows(session, _MOVES, moves, nothing="No instance moves.")
-    stuck = [move for move in moves if not move.get("target")]
+    print_rows(
+        session, _MOVES, [_MoveRow(asdict(each)) for each in moves], nothing="No instance moves."
+    )
+    stuck = [move for move in moves if not move.target]
     if stuck:
         session.info(f"{len(stuck)} cannot move.")
-    if any("pinned" in str(move.get("reason")) for move in stuck):
+    if any("pinned" in move.reason for move in stuck):
         session.info(
             "'cyme move INSTANCE BRANCH' moves a pinned instance; 'cyme set instance INSTANCE "
             "pinned=false' lets Cyme move it."

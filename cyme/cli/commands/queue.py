@@ -30,26 +30,28 @@ from cyme.cli.options import (
 from cyme.cli.printing import print_data, print_result, print_rows
 from cyme.cli.reading.lookup import section_of
 from cyme.cli.reading.queues import limited, limits_of
-from cyme.cli.rows import as_row, as_rows
 from cyme.cli.session import Session
 from cyme.cli.text import figures
 from cyme.cli.text.clean import json_safe, one_line
 from cyme.cli.text.columns import age, column, number
 from cyme.cli.type_names import has_type, split_types
 from cyme.client.errors import ClientError, NotFound, TaskPending
-from cyme.client.info import plain
+from cyme.client.replies.apps import WaitingTaskInfo
 from cyme.client.tasks import Task, TaskResult
 from cyme.text.words import counted
 
-_WAITING = kinds.ResourceKind("tasks", "task", (), "uuid", (
-    column("uuid"),
-    column("name", flexible=True),
-    age("sent_at", "WAITS"),
-    column("eta", write=figures.clock_time),
-    number("retries"),
-    column("args", wide=True, flexible=True),
-    column("kwargs", wide=True, flexible=True),
-))  # fmt: skip
+_WAITING: kinds.ResourceKind[WaitingTaskInfo] = kinds.ResourceKind(
+    WaitingTaskInfo, "tasks", "task", (), "uuid",
+    (
+        column("UUID", lambda it: it.uuid),
+        column("NAME", lambda it: it.name, flexible=True),
+        age("WAITS", lambda it: it.sent_at),
+        column("ETA", lambda it: it.eta, write=figures.clock_time),
+        number("RETRIES", lambda it: it.retries),
+        column("ARGS", lambda it: it.args, wide=True, flexible=True),
+        column("KWARGS", lambda it: it.kwargs, wide=True, flexible=True),
+    ),
+)  # fmt: skip
 
 #: Renew the request for a result after this long, because the branch may restart meanwhile.
 _RESULT_REQUEST_S = 10.0
@@ -136,7 +138,7 @@ def print_sent(session: Session, task: Task) -> int:
     if session.given.wait:
         session.info(f"The task id is {task.uuid}.")
         return finish(session, task.app, task.uuid)
-    print_result(session, plain(task.info), [task.uuid], names=[f"task/{task.uuid}"])
+    print_result(session, task.info, [task.uuid], names=[f"task/{task.uuid}"])
     return Exit.OK
 
 
@@ -145,12 +147,12 @@ def app_of_task(session: Session, task: str) -> str:
     if session.app is not None:
         return session.app
     try:
-        app = session.client.task(task).get("app")
+        app = session.client.task(task).app
     except NotFound:
         app = None
     if not app:
         raise BadUsage(f"The app of the task {task} is not known; name it with -a APP.")
-    return str(app)
+    return app
 
 
 def finish(session: Session, app: str, task: str) -> int:
@@ -210,7 +212,7 @@ def _lines(session: Session, value: Any) -> Iterator[str]:
         yield json_safe(json.dumps(value, ensure_ascii=False, indent=2))
 
 
-def _words(metavar: str, *others: kinds.ResourceKind) -> Decorator:
+def _words(metavar: str, *others: kinds.ResourceKind[Any]) -> Decorator:
     """Return the argument ``words`` that ``_named`` reads."""
 
     def complete(ctx: click.Context, _parameter: click.Parameter, incomplete: str) -> list[str]:
@@ -224,8 +226,8 @@ def _words(metavar: str, *others: kinds.ResourceKind) -> Decorator:
 
 
 def _named(
-    session: Session, words: Sequence[str], *others: kinds.ResourceKind
-) -> tuple[kinds.ResourceKind, str, str]:
+    session: Session, words: Sequence[str], *others: kinds.ResourceKind[Any]
+) -> tuple[kinds.ResourceKind[Any], str, str]:
     """Return the kind, app and name in ``words``. The kind defaults to a queue."""
     if has_type(words[0]) or any(words[0] in {each.singular, each.plural} for each in others):
         kind, given_names = split_types(words, (kinds.QUEUES, *others))
@@ -295,7 +297,7 @@ def resume(session: Session, words: Sequence[str]) -> None:
 @LISTED
 def peek(session: Session, words: Sequence[str], limit: int | None) -> None:
     _, app, name = _named(session, words)
-    tasks = as_rows(session.client.apps.of(app).queues.of(name).waiting(limit or 20))
+    tasks = session.client.apps.of(app).queues.of(name).waiting(limit or 20)
     limited = actions.for_limits(session, app, name)
     print_rows(session, _WAITING, tasks, nothing=_nothing_in(app, name, limited))
     if limited:
@@ -319,13 +321,13 @@ def _nothing_in(app: str, queue: str, limited: str) -> str:
 @OUTPUT
 def purge(session: Session, words: Sequence[str]) -> int:
     _, app, name = _named(session, words)
-    stats = as_row(session.client.apps.of(app).queues.of(name).stats())
-    depth: Any = stats.get("depth")  # None if the broker does not know it
-    if stats.get("error"):
-        session.warn(f"The queue cannot be read: {stats['error']}")
+    stats = session.client.apps.of(app).queues.of(name).stats()
+    depth = stats.depth  # None if the broker does not know it
+    if stats.error:
+        session.warn(f"The queue cannot be read: {stats.error}")
     limited = actions.for_limits(session, app, name)
-    if hidden := stats.get("hidden"):  # the broker purges these too
-        depth += hidden
+    if depth is not None and stats.hidden:  # the broker purges these too
+        depth += stats.hidden
     if depth == 0:
         session.info(_nothing_in(app, name, limited))
     if limited:
@@ -342,8 +344,8 @@ def purge(session: Session, words: Sequence[str]) -> int:
     session.confirm(
         f"Delete {many} of the queue {name} of the app {app}", 2 if depth is None else depth
     )
-    done = as_row(session.client.apps.of(app).queues.purge(name, expect=depth))
-    session.info(f"Deleted {counted(done['purged'], 'message')}.")
+    done = session.client.apps.of(app).queues.purge(name, expect=depth)
+    session.info(f"Deleted {counted(done.purged, 'message')}.")
     _warn_of_taken(session, app, name)
     if session.given.output is not None:
         print_data(session, done)

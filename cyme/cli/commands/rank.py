@@ -10,7 +10,6 @@ from cyme.cli.printing import form_of, print_rows
 from cyme.cli.reading.history import read_missing_periods
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.session import Session
-from cyme.client.info import plain
 
 
 @command(
@@ -44,20 +43,20 @@ from cyme.client.info import plain
 def rank(session: Session, by: str, span: str, limit: int) -> None:
     session.check_app()
     hours = performance.HOURS[span]
-    ranking = plain(
-        session.patient_client.performance.ranking(by=by, hours=hours, app=session.app, limit=limit)
+    ranking = session.patient_client.performance.ranking(
+        by=by, hours=hours, app=session.app, limit=limit
     )
-    names = ranking["names"]
+    names = ranking.names
     performance.warn_of_missing(session, ranking)
     nothing = f"No task has ended in the last {span}."
-    if ranking["missing"]:
+    if ranking.missing:
         nothing = f"The other branches have no figures of the last {span}."
     missing = read_missing_periods(session, RowFilter(since=hours * 3600.0))
     print_rows(session, performance.NAMES, names, nothing=nothing, missing=missing)
     if not form_of(session).is_table:
         return
-    if more := ranking["count"] - len(names):
-        session.info(f"--limit {ranking['count']} shows {more} more.")
-    regressions = [each["regression"] for each in names if each["regression"]]
+    if more := ranking.count - len(names):
+        session.info(f"--limit {ranking.count} shows {more} more.")
+    regressions = [each.regression for each in names if each.regression]
     for line in performance.regression_lines(regressions):
         session.info(line)

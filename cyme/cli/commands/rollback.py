@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 import click
 
 from cyme.cli import releases
 from cyme.cli.commands.deploy import RELEASE_OPTIONS, finish
 from cyme.cli.options import APP_NAME, command, option
-from cyme.cli.rows import as_rows
+from cyme.cli.rows import infos
 from cyme.cli.session import Session, present
-
-if TYPE_CHECKING:
-    from cyme.cli.text.tables import Row
+from cyme.client.replies.releases import ReleaseInfo
 
 
 @command(
@@ -43,27 +39,27 @@ def rollback(
 ) -> int:
     members = present({"release": release, "to": to, "at_a_time": part, "dry_run": dry_run})
     app = session.need_app(app_name or None)
-    latest = as_rows(session.client.apps.of(app).releases.all())[:1]
+    latest = infos(session.client.apps.of(app).releases.all())[:1]
     started = releases.start_rollback(session, app, members)
-    if started["number"] == to:
+    if started.number == to:
         session.info(f"The app {app} has the code and the settings of release {to} already.")
         return finish(session, started, "done", dry_run=True)
-    if started["ended_at"] and [started] == latest:
+    if started.ended_at and [started] == latest:
         return _nothing_left(session, started)
     if not releases.is_taken_back(started):
         return finish(session, started, "done", dry_run=dry_run)
     will_be = "would be" if dry_run else "is"
-    session.info(f"Release {started['number']} {will_be} rolled back. {started['way_back']}")
-    goal = "failed" if started["ended_at"] else "reverted"
+    session.info(f"Release {started.number} {will_be} rolled back. {started.way_back}")
+    goal = "failed" if started.ended_at else "reverted"
     return finish(session, started, goal, dry_run=dry_run)
 
 
-def _nothing_left(session: Session, failed: Row) -> int:
-    app = failed["app"]
+def _nothing_left(session: Session, failed: ReleaseInfo) -> int:
+    app = failed.app
     session.info(
-        f"Nothing is left to take back. Release {failed['number']} has ended: {failed['reason']}"
+        f"Nothing is left to take back. Release {failed.number} has ended: {failed.reason}"
     )
     history = session.client.apps.of(app).releases.all()
-    if last := next((each for each in as_rows(history) if each["can_go_back"]), None):
-        session.info(f"'cyme rollback {app} --release {last['number']}' undoes the one before it.")
-    return finish(session, failed, failed["state"], dry_run=True)
+    if last := next((each for each in infos(history) if each.can_go_back), None):
+        session.info(f"'cyme rollback {app} --release {last.number}' undoes the one before it.")
+    return finish(session, failed, failed.state, dry_run=True)

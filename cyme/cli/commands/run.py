@@ -6,7 +6,6 @@ import functools
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING
 
 import click
 
@@ -29,14 +28,13 @@ from cyme.cli.options import (
 from cyme.cli.reading import rows_of
 from cyme.cli.reading.cluster import here
 from cyme.cli.reading.row_filter import RowFilter
-from cyme.cli.rows import as_rows
+from cyme.cli.rows import infos
 from cyme.cli.scaling import pause_text
 from cyme.cli.session import Session
 from cyme.client.errors import NotFound, PreconditionFailed
+from cyme.client.replies.apps import ScalingInfo
+from cyme.client.replies.workers import InstanceInfo
 from cyme.text.words import listed
-
-if TYPE_CHECKING:
-    from cyme.cli.text.tables import Row
 
 _ANEW = "restarted with its earlier tasks done"
 _ON_INSTANCES = together(
@@ -53,14 +51,14 @@ _ON_INSTANCES = together(
 class _Choice:
     """The instances that the user has chosen."""
 
-    rows: Sequence[Row]
+    rows: Sequence[InstanceInfo]
     row_filter: RowFilter
 
     @property
     def are_named(self) -> bool:
         return bool(self.row_filter.names)
 
-    def scaled_apps(self, session: Session) -> dict[str, list[Row]]:
+    def scaled_apps(self, session: Session) -> dict[str, list[ScalingInfo]]:
         """Return the policies of the apps that the user has chosen as a whole."""
         row_filter = self.row_filter
         if row_filter.names or row_filter.labels:
@@ -68,8 +66,8 @@ class _Choice:
         policies_by_app = scaler.scaled_apps(session, session.app)
         if policies_by_app and row_filter.branch is not None:
             # On other branches, the scaler makes up for the stopped workers.
-            branches = as_rows(session.client.all_branches())
-            if [each["id"] for each in branches if each["state"] != "left"] != [row_filter.branch]:
+            branches = infos(session.client.all_branches())
+            if [each.id for each in branches if each.state != "left"] != [row_filter.branch]:
                 return {}
         return policies_by_app
 
@@ -124,11 +122,11 @@ def _start(session: Session, choice: _Choice) -> int:
     # The scaler continues last, or it would add workers in place of the stopped ones.
     paused = [app for app, policies in whole.items() if pause_text(policies)]
     code = actions.each_of(session, paused, partial(scaler.resume, session)) or code
-    scaler.note_pauses(session, [row for row in rows if row["app"] not in whole])
+    scaler.note_pauses(session, [row.app for row in rows if row.app not in whole])
     return _wait(session, rows, code, waiting.is_running, "running")
 
 
-def _to_start(choice: _Choice) -> list[Row]:
+def _to_start(choice: _Choice) -> list[InstanceInfo]:
     """Leave out the stopped instances that the scaler is about to delete."""
     return [row for row in choice.rows if choice.are_named or not scaler.is_retiring(row)]
 
@@ -163,11 +161,11 @@ def _stop(session: Session, choice: _Choice, question: str) -> int:
         rows = rows_of(session, kinds.INSTANCES, choice.row_filter)
         rows = sorted(rows, key=scaler.is_added, reverse=True)
     code = actions.each_of(session, rows, partial(_stop_one, session))
-    scaler.note_replacements(session, [row for row in rows if row["app"] not in whole])
+    scaler.note_replacements(session, [row for row in rows if row.app not in whole])
     return _wait(session, rows, code, waiting.is_stopped, "stopped")
 
 
-def _stop_one(session: Session, row: Row) -> None:
+def _stop_one(session: Session, row: InstanceInfo) -> None:
     try:
         actions.stop(session, row)
     except (NotFound, PreconditionFailed):
@@ -199,7 +197,7 @@ def restart(session: Session, choice: _Choice) -> int:
     is_rolling = 0 < batch_size < len(rows)
     how = f", {batch_size} at a time" if is_rolling else ""
     session.confirm(f"Restart {_count(rows)}{how}", 0 if are_named else len(rows))
-    before = {str(row["name"]): row.get("pids", ()) for row in rows}
+    before = {row.name: row.pids for row in rows}
     goal = waiting.runs_anew(before, alone=True)
     if not is_rolling:
         code = actions.each_of(session, rows, partial(actions.restart, session))
@@ -212,25 +210,23 @@ def restart(session: Session, choice: _Choice) -> int:
     return code
 
 
-def _without_stopped(session: Session, rows: Sequence[Row]) -> list[Row]:
+def _without_stopped(session: Session, rows: Sequence[InstanceInfo]) -> list[InstanceInfo]:
     """Return the instances that can restart, and name the others."""
-    stopped = [
-        str(row["name"])
-        for row in rows
-        if row.get("state") == "stopped" or not row.get("is_enabled", True)
-    ]
+    stopped = [row.name for row in rows if row.state == "stopped" or not row.is_enabled]
     if stopped:
         session.info(f"Left stopped: {', '.join(stopped)}.")
-    return [row for row in rows if row["name"] not in stopped]
+    return [row for row in rows if row.name not in stopped]
 
 
-def _wait(session: Session, rows: Sequence[Row], code: int, goal: waiting.Goal, what: str) -> int:
+def _wait(
+    session: Session, rows: Sequence[InstanceInfo], code: int, goal: waiting.Goal, what: str
+) -> int:
     if rows and session.given.wait and not code:
-        waiting.wait_for(session, [str(row["name"]) for row in rows], goal, what, before=rows)
+        waiting.wait_for(session, [row.name for row in rows], goal, what, before=rows)
     return code
 
 
-def _count(rows: Sequence[Row]) -> str:
+def _count(rows: Sequence[InstanceInfo]) -> str:
     return f"{len(rows)} instance{'' if len(rows) == 1 else 's'}"
 
 
@@ -250,7 +246,7 @@ def _of_branch(
     return act
 
 
-def _at_once(verb: str, rows: Sequence[Row], choice: _Choice) -> str:
+def _at_once(verb: str, rows: Sequence[InstanceInfo], choice: _Choice) -> str:
     at_once = " at once" if len(rows) > 1 else ""
     return f"{verb} {_count(rows)} of the branch {choice.row_filter.branch}{at_once}"
 

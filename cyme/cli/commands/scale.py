@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from itertools import islice
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -28,14 +28,12 @@ from cyme.cli.options import (
 from cyme.cli.printing import print_data, print_rows
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.reading.workers import instance
-from cyme.cli.rows import as_row, as_rows
+from cyme.cli.rows import infos
 from cyme.cli.scaling import clock_time
 from cyme.cli.session import Session, present
+from cyme.client.replies.workers import AppInfo, InstanceInfo
 from cyme.models.worker_options import own_without_beat, runs_beat
 from cyme.text.words import counted
-
-if TYPE_CHECKING:
-    from cyme.cli.text.tables import Row
 
 COUNT_MAX = 1000
 _COUNT = click.IntRange(0, COUNT_MAX)
@@ -154,22 +152,22 @@ def _scale_to(
     queues: str | None,
     for_s: float | None,
 ) -> int:
-    app = as_row(session.client.apps.get(app_name))
-    everything = as_rows(session.client.instances.all())
-    if added := [row for row in everything if row["app"] == app_name and scaler.is_added(row)]:
+    app = session.client.apps.get(app_name).info
+    everything = infos(session.client.instances.all())
+    if added := [row for row in everything if row.app == app_name and scaler.is_added(row)]:
         workers = counted(len(added), "worker")
         session.info(f"This number does not include {workers} that the scaling policy added.")
     group = [
         row
         for row in everything
-        if row["app"] == app_name
+        if row.app == app_name
         and not scaler.is_added(row)
-        and (prefix is None or re.fullmatch(rf"{re.escape(prefix)}-\d+", row["name"]))
+        and (prefix is None or re.fullmatch(rf"{re.escape(prefix)}-\d+", row.name))
         and RowFilter(labels=labels).fits(row)
     ]
     act: Callable[[str], object]
     if count >= len(group):
-        taken = {row["name"] for row in everything}
+        taken = {row.name for row in everything}
         numbered = (f"{prefix or app_name}-{number}" for number in itertools.count(1))
         free = (name for name in numbered if name not in taken)
         names = list(islice(free, count - len(group)))
@@ -178,7 +176,7 @@ def _scale_to(
         if labels:
             members["labels"] = {**(members.get("labels") or {}), **labels}
         members |= present({"until": for_s})
-        has_beat = any(runs_beat(row["arguments"]) for row in everything if row["app"] == app_name)
+        has_beat = any(runs_beat(row.arguments) for row in everything if row.app == app_name)
         act = partial(_create, session, app, members, None if has_beat or not names else names[0])
         goal: waiting.Goal = waiting.is_running
         what = "running"
@@ -188,63 +186,61 @@ def _scale_to(
             "INSTANCE --for 1h' stops one for a time."
         )
     else:
-        names = [str(row["name"]) for row in _surplus(group, len(group) - count)]
+        names = [row.name for row in _surplus(group, len(group) - count)]
         session.confirm(f"Delete {', '.join(names)}", len(names))
         act = partial(actions.delete, session, kinds.INSTANCES)
         goal, what = waiting.is_gone, "gone"
     code = actions.each_of(session, names, act)
     if not names:
         session.info(f"The app {app_name} has {counted(count, 'instance')} already.")
-    elif for_s and not code:
-        until = instance(session, names[0])["scaling"]["until"]
+    elif for_s and not code and (mark := instance(session, names[0]).scaling) and mark.until:
         session.info(
-            f"At {clock_time(until)} the new instances finish their tasks and are deleted."
+            f"At {clock_time(mark.until)} the new instances finish their tasks and are deleted."
         )
     if names and not count:
         scaler.note_replacements(session, group)
     if session.given.wait and names and not code:
         waiting.wait_for(session, names, goal, what)
     if session.given.output is not None:
-        left = {str(row["name"]) for row in group}
+        left = {row.name for row in group}
         left = left | set(names) if count >= len(group) else left - set(names)
         print_rows(session, kinds.INSTANCES, [instance(session, name) for name in sorted(left)])
     return code
 
 
 def _create(
-    session: Session, app: Row, members: Mapping[str, Any], beat_heir: str | None, name: str
+    session: Session, app: AppInfo, members: Mapping[str, Any], beat_heir: str | None, name: str
 ) -> None:
     """Create an instance. Only ``beat_heir`` inherits a beat: two send each periodic task twice."""
-    of_app = None if name == beat_heir else app["arguments"]
+    of_app = None if name == beat_heir else app.arguments
     members = {**members, "arguments": own_without_beat(members.get("arguments"), of_app)}
     actions.create(
-        session, kinds.INSTANCES, name, members=present(members), may_exist=False, app=app["name"]
+        session, kinds.INSTANCES, name, members=present(members), may_exist=False, app=app.name
     )
 
 
-def _surplus(group: Sequence[Row], count: int) -> Sequence[Row]:
+def _surplus(group: Sequence[InstanceInfo], count: int) -> Sequence[InstanceInfo]:
     """Return the instances to delete: not running first, then temporary, then the youngest."""
     ranks = {state: rank for rank, state in enumerate(_IDLE_FIRST)}
     youngest_first = sorted(group, key=_birth, reverse=True)
     return sorted(
         youngest_first,
-        key=lambda row: (ranks.get(row["state"], len(ranks)), not policies.is_transient(row)),
+        key=lambda row: (ranks.get(row.state, len(ranks)), not policies.is_transient(row)),
     )[:count]
 
 
-def _birth(row: Row) -> str:
-    return str(row.get("created_at"))
+def _birth(row: InstanceInfo) -> str:
+    return row.created_at
 
 
-def _own(model: Row | None) -> dict[str, Any]:
+def _own(model: InstanceInfo | None) -> dict[str, Any]:
     """Return the parameters that are set on the instance itself, and its queues."""
     if model is None:
         return {}
-    members = {name: model.get(f"own_{name}", model[name]) for name in model["own"]}
+    members = {name: model.get(f"own_{name}", model[name]) for name in model.own}
     members.pop("is_enabled", None)  # a new instance should run
-    return members | {
-        name: list(model[name]) for name in ("queues", "unset_env") if model.get(name)
-    }
+    lists = {"queues": model.queues, "unset_env": model.unset_env}
+    return members | {name: list(names) for name, names in lists.items() if names}
 
 
 @command(
@@ -267,13 +263,11 @@ def autoscale(session: Session, name: str, most: int | None, least: int | None) 
     if given:
         limits = actions.set_limits(session, name, given)
         if "max" in limits:
-            session.info(
-                f"The instance {name} runs {limits['min']} to {limits['max']} tasks at a time."
-            )
+            session.info(f"The instance {name} runs {limits.min} to {limits.max} tasks at a time.")
     else:
         app = actions.app_of(session, name)
-        limits = as_row(session.client.apps.of(app).instances.of(name).autoscale())
+        limits = session.client.apps.of(app).instances.of(name).autoscale()
         if not wants_data:
-            session.out(f"{limits['min']}-{limits['max']}")
+            session.out(f"{limits.min}-{limits.max}")
     if wants_data:
         print_data(session, limits)

@@ -14,6 +14,8 @@ from cyme.cli.printing import print_written
 from cyme.cli.reading import row_of
 from cyme.cli.session import Session
 from cyme.cli.type_names import split_types
+from cyme.client.replies.apps import QueueInfo, ScheduleInfo
+from cyme.client.replies.workers import AppInfo, InstanceInfo
 
 _CHANGED = (kinds.APPS, kinds.INSTANCES, kinds.QUEUES, kinds.SCHEDULES)
 
@@ -56,19 +58,19 @@ def set_parameters(session: Session, words: Sequence[str], rolling: bool) -> int
         return _set_rolling(session, names[0], parameters)
 
     def change(name: str) -> None:
-        row = row_of(session, kind, name)
-        app = name if kind is kinds.APPS else str(row["app"])
+        row: AppInfo | InstanceInfo | QueueInfo | ScheduleInfo = row_of(session, kind, name)
+        app = name if isinstance(row, AppInfo) else row.app
         members = with_absolute_paths(session, parameters_in(parameters, row))
         written = actions.change(session, kind, app, name, members)
         print_written(session, kind, written)
-        if kind is kinds.APPS:
+        if isinstance(row, AppInfo):
             _report_release(session, name)
             inheritance.warn_of_overrides(session, row, members)
-        if kind is kinds.INSTANCES and not members.get("queues", True):
+        if isinstance(row, InstanceInfo) and not members.get("queues", True):
             last_queue.warn(session, [row])
-        if not members.get("branch", True) and written.get("pinned"):
+        if not members.get("branch", True) and isinstance(written, InstanceInfo) and written.pinned:
             session.warn(f"{name} stays pinned to its branch. pinned=false removes the pin.")
-        inheritance.warn_of_replaced(session, kind, [row], members)
+        inheritance.warn_of_replaced(session, [row], members)
 
     return actions.each_of(session, names, change)
 
@@ -90,4 +92,4 @@ def _set_rolling(session: Session, app: str, parameters: Sequence[str]) -> int:
 
 def _report_release(session: Session, app: str) -> None:
     if not session.given.nowait and (release := releases.open_release(session, app)):
-        session.info(f"Release {release['number']} is under way; 'cyme wait app {app}' follows it.")
+        session.info(f"Release {release.number} is under way; 'cyme wait app {app}' follows it.")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import Any
+from typing import NamedTuple
 
 import click
 
@@ -18,12 +18,16 @@ from cyme.cli.reading import rows_of
 from cyme.cli.reading.cluster import alerts_in, vitals
 from cyme.cli.reading.queues import limited, limits_at_hand
 from cyme.cli.reading.row_filter import RowFilter
-from cyme.cli.rows import as_rows
+from cyme.cli.rows import infos
 from cyme.cli.session import Session
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.paint import Paint, state_paint
-from cyme.cli.text.tables import Row
+from cyme.cli.text.tables import Column
 from cyme.client.errors import ClientError, NotSupported, Unavailable
+from cyme.client.info import InfoT, TypedInfo
+from cyme.client.replies.cluster import BranchInfo
+from cyme.client.replies.health import AlertInfo, DiagnosisInfo, FindingInfo
+from cyme.client.replies.workers import InstanceInfo, UnmanagedWorkerInfo
 from cyme.text.words import listed
 
 #: States before a worker has answered.
@@ -37,6 +41,36 @@ _OF_BRANCHES = ("ID", "STATE", "URL", "INSTANCES", "IN STATE")
 _OF_INSTANCES = ("NAME", "STATE", "BRANCH", "RESTARTS", "IN STATE", "REASON")
 
 _WELL_BRANCHES = frozenset({"alive", "leaving", "left"})
+
+
+class _NotWell(TypedInfo):
+    instances: Sequence[InstanceInfo]
+    branches: Sequence[BranchInfo]
+
+
+class _Status(NamedTuple):
+    """The fields of ``-o json``. Those of the diagnosis are None if there is none."""
+
+    ok: bool
+    verdict: str | None
+    cluster: str
+    branch: str
+    fenced: bool
+    branches: Mapping[str, int]  # counts by state
+    gone: Mapping[str, str]  # states by branch
+    instances: Mapping[str, int]  # counts by state
+    unmanaged_workers: Mapping[str, str]  # states by node
+    waiting: int | None
+    depth: int | None
+    reserved: int | None
+    limited: int | None
+    warnings: Sequence[str]
+    findings: Sequence[FindingInfo]
+    muted: Sequence[FindingInfo]
+    unknown: Sequence[str]
+    not_well: _NotWell
+    alerts: Sequence[AlertInfo]
+    not_heard: Sequence[str]
 
 
 @command(
@@ -58,163 +92,171 @@ def status(session: Session, names: Sequence[str], quiet: bool) -> int:
         if not quiet:
             columns = kinds.INSTANCES.titled(*_OF_INSTANCES)
             print_result(session, {"items": rows}, table(session, columns, rows))
-        return Exit.OK if all(row.get("state") == "running" for row in rows) else Exit.FAILED
+        return Exit.OK if all(row.state == "running" for row in rows) else Exit.FAILED
     cluster = _cluster(session)
     if not quiet:
-        print_result(session, cluster, _lines(session, cluster))
-    return Exit.OK if cluster["ok"] else Exit.FAILED
+        print_result(session, cluster._asdict(), _lines(session, cluster))
+    return Exit.OK if cluster.ok else Exit.FAILED
 
 
-def _cluster(session: Session) -> dict[str, Any]:
+def _cluster(session: Session) -> _Status:
     diagnosis = _diagnosis(session)
     instances = rows_of(session, kinds.INSTANCES, RowFilter())
-    branches = as_rows(session.client.all_branches())
+    branches = infos(session.client.all_branches())
     cluster = session.client.cluster()
-    alerts: Sequence[Row] = []
-    unheard: Sequence[str] = [str(cluster.get("branch"))]
+    alerts: Sequence[AlertInfo] = []
+    unheard: Sequence[str] = [cluster.branch]
     with suppress(ClientError):
         report = vitals(session)
-        alerts = [each for each in alerts_in(session, report) if each.get("holds", True)]
-        unheard = report.get("missing", [])
+        alerts = [each for each in alerts_in(session, report) if each.holds]
+        unheard = report.missing
     for_limits = None
     with suppress(ClientError):
         for_limits = limited(limits_at_hand(session))
-    others: Sequence[Row] = []
-    if not instances or diagnosis.get("basis", {}).get("plain"):  # the question takes a second
+    others: Sequence[UnmanagedWorkerInfo] = []
+    if not instances or (diagnosis.basis and diagnosis.basis.plain):  # the question takes a second
         with suppress(ClientError):
             others = unmanaged.present(session)
-    findings: Sequence[Row] = diagnosis.get("findings", [])
-    blamed = {(each.get("remedy") or {}).get("branch") for each in findings}
-    gone = [row for row in branches if _is_note(row) and row["id"] not in blamed]
-    lost = [row for row in branches if row.get("state") not in _WELL_BRANCHES and row not in gone]
-    here: Row = next((row for row in branches if row["id"] == cluster.get("branch")), {})
+    findings = diagnosis.findings
+    blamed = {each.remedy.branch for each in findings if each.remedy}
+    gone = [row for row in branches if _is_note(row) and row.id not in blamed]
+    lost = [row for row in branches if row.state not in _WELL_BRANCHES and row not in gone]
+    has_left = any(row.id == cluster.branch and row.state == "left" for row in branches)
     # With --local the branch is not running and cannot sync, so its fence is no problem.
-    is_fenced = bool(cluster.get("fenced")) and here.get("state") != "left"
-    is_ok = not findings and diagnosis.get("is_whole", True)
+    is_fenced = bool(cluster.fenced) and not has_left
+    is_ok = not findings and diagnosis.is_whole
     if "as_of" in diagnosis:
-        down = (each for each in findings if each["cause"] == "instance-not-running")
-        named = {name for each in down for name in each["instances"]}
-        bad = [row for row in instances if row["name"] in named]
+        down = (each for each in findings if each.cause == "instance-not-running")
+        named = {name for each in down for name in each.instances}
+        bad = [row for row in instances if row.name in named]
     else:  # the branch does not run, or is an older one that diagnoses only queues
         bad = [row for row in instances if not _seems_well(row)]
         is_ok = is_ok and not (bad or lost or alerts or unheard or is_fenced)
-    return {
-        "ok": is_ok,
-        "verdict": diagnosis.get("verdict"),
-        "cluster": cluster.get("name"),
-        "branch": cluster.get("branch"),
-        "fenced": is_fenced,
-        "branches": dict(Counter(str(row.get("state")) for row in branches)),
-        "gone": {row["id"]: row["state"] for row in gone},
-        "instances": dict(Counter(_state(row, is_well=row not in bad) for row in instances)),
-        "unmanaged_workers": {row["node"]: row["state"] for row in others},
-        **{name: diagnosis.get(name) for name in ("waiting", "depth", "reserved")},
-        "limited": for_limits,
-        "warnings": list(diagnosis.get("warnings", ())),
-        "findings": list(findings),
-        "muted": list(diagnosis.get("muted", ())),
-        "unknown": [] if diagnosis.get("is_whole", True) else list(diagnosis["unknown"]),
-        "not_well": {"instances": bad, "branches": lost},
-        "alerts": list(alerts),
-        "not_heard": list(unheard),
-    }
+    bad_names = {row.name for row in bad}
+    return _Status(
+        ok=is_ok,
+        verdict=diagnosis.verdict,
+        cluster=cluster.name,
+        branch=cluster.branch,
+        fenced=is_fenced,
+        branches=dict(Counter(row.state for row in branches)),
+        gone={row.id: row.state for row in gone},
+        instances=dict(
+            Counter(_state(row, is_well=row.name not in bad_names) for row in instances)
+        ),
+        unmanaged_workers={row.node: row.state for row in others},
+        waiting=diagnosis.waiting,
+        depth=diagnosis.depth,
+        reserved=diagnosis.reserved,
+        limited=for_limits,
+        warnings=list(diagnosis.warnings),
+        findings=list(findings),
+        muted=list(diagnosis.muted),
+        unknown=[] if diagnosis.is_whole else list(diagnosis.unknown),
+        not_well=_NotWell({"instances": bad, "branches": lost}),
+        alerts=list(alerts),
+        not_heard=list(unheard),
+    )
 
 
-def _diagnosis(session: Session) -> Row:
+def _diagnosis(session: Session) -> DiagnosisInfo:
     """Return the diagnosis, which is empty if the branch does not run."""
     try:
         diagnosis = diagnose(session, None, session.given.app)
     except NotSupported:
-        return {}
+        return DiagnosisInfo({})
     except Unavailable as exc:
-        return {"is_whole": False, "unknown": [exc.detail]}
+        return DiagnosisInfo({"is_whole": False, "unknown": [exc.detail]})
     return diagnosis
 
 
-def _is_note(branch: Row) -> bool:
-    return bool(branch.get("gone")) and not branch.get("instances")
+def _is_note(branch: BranchInfo) -> bool:
+    return bool(branch.gone) and not branch.instances
 
 
-def _seems_well(row: Row) -> bool:
-    if row.get("state") == "stopped":
-        return not row.get("is_enabled", True)
-    if row.get("state") in _STARTING:
-        return not row.get("restarts")
-    return row.get("state") in {"running", "stopping"}
+def _seems_well(row: InstanceInfo) -> bool:
+    if row.state == "stopped":
+        return not row.is_enabled
+    if row.state in _STARTING:
+        return not row.restarts
+    return row.state in {"running", "stopping"}
 
 
-def _state(row: Row, *, is_well: bool) -> str:
-    is_restarting = is_well and row.get("state") in _STARTING and row.get("restarts")
-    return "restarting" if is_restarting else str(row.get("state"))
+def _state(row: InstanceInfo, *, is_well: bool) -> str:
+    is_restarting = is_well and row.state in _STARTING and row.restarts
+    return "restarting" if is_restarting else row.state
 
 
-def _branches_lines(session: Session, cluster: Mapping[str, Any]) -> Iterator[str]:
-    counted = Counter(cluster["branches"]) - Counter(cluster["gone"].values())
+def _branches_lines(session: Session, cluster: _Status) -> Iterator[str]:
+    counted = Counter(cluster.branches) - Counter(cluster.gone.values())
     yield f"branches   {_counted(session, counted)}"
-    if cluster["gone"]:
-        yield f"gone       {one_line(listed(list(cluster['gone'])))} (no instance is left there)"
+    if cluster.gone:
+        yield f"gone       {one_line(listed(list(cluster.gone)))} (no instance is left there)"
 
 
-def _lines(session: Session, cluster: Mapping[str, Any]) -> Iterator[str]:
+def _lines(session: Session, cluster: _Status) -> Iterator[str]:
     yield from _branches_lines(session, cluster)
     yield from _workers_lines(session, cluster)
     yield from _waiting_lines(cluster)
     yield from _warning_lines(session, cluster)
-    if cluster["ok"]:
-        well = "All is well, apart from what is muted." if cluster["muted"] else "All is well."
-        yield session.painted(one_line(cluster["verdict"] or well), Paint.GOOD)
-        yield from muted_lines(cluster["muted"])
+    if cluster.ok:
+        well = "All is well, apart from what is muted." if cluster.muted else "All is well."
+        yield session.painted(one_line(cluster.verdict or well), Paint.GOOD)
+        yield from muted_lines(cluster.muted)
         return
-    if findings := cluster["findings"]:
+    if findings := cluster.findings:
         yield ""
         yield from finding_lines(session, findings[:_FINDINGS_MAX])
-    elif cluster["unknown"]:
+    elif cluster.unknown:
         yield session.painted("Cyme cannot tell whether anything is stuck.", Paint.BUSY)
     if len(findings) > _FINDINGS_MAX:
         yield f"... and {len(findings) - _FINDINGS_MAX} more: 'cyme why' lists all."
-    yield from muted_lines(cluster["muted"])
-    if cluster["not_heard"]:
-        branches = ", ".join(cluster["not_heard"])
+    yield from muted_lines(cluster.muted)
+    if cluster.not_heard:
+        branches = ", ".join(cluster.not_heard)
         yield (
             f"The alerts and queues of these branches are not known: {branches}. Ask again in a "
             "moment."
         )
-    elif cluster["unknown"]:
-        yield f"Not known: {one_line('; '.join(cluster['unknown']))}."
-    not_well = cluster["not_well"]
-    for columns, rows in (
-        (kinds.ALERTS.columns, cluster["alerts"]),
-        (kinds.BRANCHES.titled(*_OF_BRANCHES), not_well["branches"]),
-        (kinds.INSTANCES.titled(*_OF_INSTANCES), not_well["instances"]),
-    ):
-        if rows:
-            yield ""
-            yield from table(session, columns, rows)
-    if not_well["instances"]:
+    elif cluster.unknown:
+        yield f"Not known: {one_line('; '.join(cluster.unknown))}."
+    not_well = cluster.not_well
+    yield from _section(session, kinds.ALERTS.columns, cluster.alerts)
+    yield from _section(session, kinds.BRANCHES.titled(*_OF_BRANCHES), not_well.branches)
+    yield from _section(session, kinds.INSTANCES.titled(*_OF_INSTANCES), not_well.instances)
+    if not_well.instances:
         session.info("'cyme describe instance NAME' shows what happened, and what to do.")
 
 
-def _workers_lines(session: Session, cluster: Mapping[str, Any]) -> Iterator[str]:
-    others = cluster["unmanaged_workers"]
-    if cluster["instances"] or not others:
-        yield f"instances  {_counted(session, cluster['instances'])}"
+def _section(
+    session: Session, columns: Sequence[Column[InfoT]], rows: Sequence[InfoT]
+) -> Iterator[str]:
+    if rows:
+        yield ""
+        yield from table(session, columns, rows)
+
+
+def _workers_lines(session: Session, cluster: _Status) -> Iterator[str]:
+    others = cluster.unmanaged_workers
+    if cluster.instances or not others:
+        yield f"instances  {_counted(session, cluster.instances)}"
     if others:
         states = _counted(session, Counter(others.values()))
         yield f"workers    {states}, not started by Cyme: {one_line(listed(list(others)))}"
 
 
-def _warning_lines(session: Session, cluster: Mapping[str, Any]) -> Iterator[str]:
-    for warning in cluster["warnings"]:
-        if warning not in cluster["verdict"]:
+def _warning_lines(session: Session, cluster: _Status) -> Iterator[str]:
+    for warning in cluster.warnings:
+        if warning not in (cluster.verdict or ""):
             yield f"warning    {session.painted(one_line(warning), Paint.BUSY)}"
 
 
-def _waiting_lines(cluster: Mapping[str, Any]) -> Iterator[str]:
-    if cluster["waiting"]:
-        where = f"{cluster['depth']} in queues, {cluster['reserved']} reserved by workers"
-        yield f"tasks      {cluster['waiting']} waiting ({where})"
-    if cluster["limited"]:
-        yield f"limits     {cluster['limited']} waiting for a limit (see 'cyme get limits')"
+def _waiting_lines(cluster: _Status) -> Iterator[str]:
+    if cluster.waiting:
+        where = f"{cluster.depth} in queues, {cluster.reserved} reserved by workers"
+        yield f"tasks      {cluster.waiting} waiting ({where})"
+    if cluster.limited:
+        yield f"limits     {cluster.limited} waiting for a limit (see 'cyme get limits')"
 
 
 def _counted(session: Session, states: Mapping[str, int]) -> str:

@@ -31,11 +31,11 @@ from cyme.cli.options import (
 )
 from cyme.cli.parameters import json_or_text
 from cyme.cli.printing import print_data, print_rows
-from cyme.cli.rows import as_rows
 from cyme.cli.session import Session, present
 from cyme.cli.text import figures
 from cyme.cli.text.columns import column
-from cyme.client.info import Info, plain
+from cyme.client.replies.apps import TakenOverInfo
+from cyme.client.replies.tasks import CancelledInfo, TaskRetryInfo
 from cyme.repetitions import overridden
 from cyme.text.words import counted
 
@@ -47,21 +47,17 @@ _NO_ARGUMENTS = (
     "-q does not search arguments here, unlike in 'cyme get tasks'. To choose tasks by an "
     "argument, list them there and name their ids."
 )
-_LEFT_OUT = (
-    ("not_kept", "cannot run again (no message was kept)"),
-    ("refused", "cannot run again (the queue no longer exists)"),
-    ("unsure", "may have been sent before the broker became unavailable (still kept)"),
-    ("cancelled", "more cancelled"),
-    ("succeeded", "more succeeded in the meantime"),
-)
 
-_TAKEN = kinds.ResourceKind("schedules", "schedule", (), "name", (
-    column("entry", flexible=True),
-    column("name", "SCHEDULE", flexible=True),
-    column("done", "RESULT"),
-    column("missed", "MISSED RUN"),
-    column("why", flexible=True, folds=True),
-))  # fmt: skip
+_TAKEN: kinds.ResourceKind[TakenOverInfo] = kinds.ResourceKind(
+    TakenOverInfo, "schedules", "schedule", (), "name",
+    (
+        column("ENTRY", lambda it: it.entry, flexible=True),
+        column("SCHEDULE", lambda it: it.name, flexible=True),
+        column("RESULT", lambda it: it.done),
+        column("MISSED RUN", lambda it: it.missed),
+        column("WHY", lambda it: it.why, flexible=True, folds=True),
+    ),
+)  # fmt: skip
 
 
 def _named(texts: Sequence[str]) -> Mapping[str, Any]:
@@ -145,12 +141,12 @@ stopped. Stop beat first: otherwise each task is sent twice.""",
 @LISTED
 def take_over(session: Session, app_name: str | None, dry_run: bool) -> int:
     app_name = session.need_app(app_name)
-    taken = as_rows(session.client.apps.of(app_name).schedules.take_over(dry_run=dry_run))
+    taken = session.client.apps.of(app_name).schedules.take_over(dry_run=dry_run)
     print_rows(session, _TAKEN, taken, nothing="Its application has no periodic tasks.")
-    refused = sum(each["done"] == "refused" for each in taken)
+    refused = sum(each.done == "refused" for each in taken)
     if refused:
         session.info(f"Cyme cannot send {counted(refused, 'periodic task')}.")
-    if hooks := [each["entry"] for each in taken if each["done"] == "stops"]:
+    if hooks := [each.entry for each in taken if each.done == "stops"]:
         session.warn(f"Without beat, these hooks no longer run: {', '.join(hooks)}.")
     if dry_run and taken:
         session.info("This was a dry run: nothing was changed.")
@@ -239,14 +235,14 @@ def retry(
 
     def again(uuid: str) -> None:
         retries = session.patient_client.retry(uuid)
-        is_one = all(each["ended_at"] for each in retries) and _sum(retries, "sent") == 1
+        is_one = all(each.ended_at for each in retries) and sum(each.sent for each in retries) == 1
         if retries and not is_one:  # a group, or a slow broker
             ended = retries if session.given.nowait else _ended(session, retries)
             _print_retries(session, ended)
             _require_some_sent(ended)
             return
         session.info(f"The task {uuid} runs again.")
-        if _sum(retries, "in_chord"):
+        if sum(each.in_chord for each in retries):
             session.warn(f"It belongs to a chord. {_CHORD}")
 
     if uuids:
@@ -255,10 +251,11 @@ def retry(
     dry = _ended(session, session.patient_client.retry_tasks(dry_run=True, **chosen))
     if dry_run:
         return _print_retries(session, dry)
-    count = _sum(dry, "kept")
-    chords = f" ({_sum(dry, 'in_chord')} without their chord's callback)"
+    count = sum(each.kept for each in dry)
+    in_chord = sum(each.in_chord for each in dry)
+    chords = f" ({in_chord} without their chord's callback)"
     session.confirm(
-        f"Run {counted(count, 'failed task')} again{chords if _sum(dry, 'in_chord') else ''}",
+        f"Run {counted(count, 'failed task')} again{chords if in_chord else ''}",
         count,
     )
     begun = session.patient_client.retry_tasks(rate=rate, **chosen) if count else dry
@@ -268,11 +265,11 @@ def retry(
     return Exit.OK
 
 
-def _require_some_sent(retries: Sequence[Info]) -> None:
+def _require_some_sent(retries: Sequence[TaskRetryInfo]) -> None:
     """Raise ``CommandFailed`` if retries have ended, and could send none of their tasks."""
-    unsent = sum(_sum(retries, name) for name in ("not_kept", "refused", "unsure"))
-    has_ended = all(each["ended_at"] for each in retries)
-    if has_ended and unsent and not _sum(retries, "sent"):
+    unsent = sum((each.not_kept or 0) + each.refused + each.unsure for each in retries)
+    has_ended = all(each.ended_at for each in retries)
+    if has_ended and unsent and not sum(each.sent for each in retries):
         raise CommandFailed(
             f"None of {counted(unsent, 'failed task')} was sent again.", Exit.FAILED
         )
@@ -296,50 +293,56 @@ longer allow that, the command reports why and sends nothing.""",
 @OUTPUT
 def continue_(session: Session, uuid: str, dry_run: bool, rate: float | None) -> int:
     result = session.patient_client.continue_workflow(uuid, rate=rate, dry_run=dry_run)
-    sending = Info(result["retry"])
+    sending = result.retry
     if not session.given.nowait:
         [sending] = _ended(session, [sending])
     if session.given.output is not None:
-        print_data(session, {**plain(result), "retry": plain(sending)})
-    unsent = sending["matched"] - sending["sent"]
-    if sending["ended_at"] and unsent and not dry_run:
-        why = sending["reason"] or "The retry was stopped, or their queue no longer exists."
+        print_data(session, {**result, "retry": sending})
+    unsent = sending.matched - sending.sent
+    if sending.ended_at and unsent and not dry_run:
+        why = sending.reason or "The retry was stopped, or their queue no longer exists."
         raise CommandFailed(f"{counted(unsent, 'task')} could not be sent. {why}", Exit.FAILED)
     session.info(
         f"The workflow {'can continue' if dry_run else 'continues'}: "
-        f"{counted(result['tasks'], 'failed task')} to run again"
-        + (f", and {result['following']} to follow." if result["following"] else ".")
+        f"{counted(result.tasks, 'failed task')} to run again"
+        + (f", and {result.following} to follow." if result.following else ".")
     )
-    if result["left_out"]:
+    if result.left_out:
         session.warn(
-            f"{counted(result['left_out'], 'failed task')} cannot run again: cancelled, lost, or "
+            f"{counted(result.left_out, 'failed task')} cannot run again: cancelled, lost, or "
             "without a kept message."
         )
     return Exit.OK
 
 
-def _sum(retries: Sequence[Info], name: str) -> int:
-    """Add up a count of retries; a branch of release 0.1 lacks some."""
-    return sum(each.get(name) or 0 for each in retries)
+def _left_out(retry: TaskRetryInfo) -> list[str]:
+    counts = (
+        (retry.not_kept, "cannot run again (no message was kept)"),
+        (retry.refused, "cannot run again (the queue no longer exists)"),
+        (retry.unsure, "may have been sent before the broker became unavailable (still kept)"),
+        (retry.cancelled, "more cancelled"),
+        (retry.succeeded, "more succeeded in the meantime"),
+    )
+    return [f"{count} {words}" for count, words in counts if count]
 
 
-def _ended(session: Session, retries: Sequence[Info]) -> Sequence[Info]:
+def _ended(session: Session, retries: Sequence[TaskRetryInfo]) -> Sequence[TaskRetryInfo]:
     """Wait for retries and report their progress. They continue if the wait is interrupted."""
-    ids = {each["id"] for each in retries}
+    ids = {each.id for each in retries}
     reported_at = time.monotonic()
 
     def poll(_is_last: bool) -> bool:
         nonlocal retries, reported_at
-        retries = [each for each in session.patient_client.task_retries() if each["id"] in ids]
-        is_over = all(each["ended_at"] is not None for each in retries)
-        sent, matched = _sum(retries, "sent"), _sum(retries, "matched")
+        retries = [each for each in session.patient_client.task_retries() if each.id in ids]
+        is_over = all(each.ended_at is not None for each in retries)
+        sent, matched = sum(each.sent for each in retries), sum(each.matched for each in retries)
         if sent and not is_over and time.monotonic() - reported_at >= PROGRESS_S:
             reported_at = time.monotonic()
-            left = figures.age(max(0, matched - sent) / sum(each["rate"] for each in retries))
+            left = figures.age(max(0, matched - sent) / sum(each.rate for each in retries))
             session.info(f"{sent} of {matched} sent; about {left} to go.")
         return is_over
 
-    if any(each["ended_at"] is None for each in retries):
+    if any(each.ended_at is None for each in retries):
         waiting.until(session, math.inf, poll, answered_at=time.monotonic())
     if len(retries) < len(ids):
         raise CommandFailed(
@@ -350,23 +353,23 @@ def _ended(session: Session, retries: Sequence[Info]) -> Sequence[Info]:
     return retries
 
 
-def _print_retries(session: Session, retries: Sequence[Info]) -> int:
+def _print_retries(session: Session, retries: Sequence[TaskRetryInfo]) -> int:
     if session.given.output is not None:
-        print_data(session, [plain(each) for each in retries])
+        print_data(session, retries)
     for each in retries:
-        were = "was" if each["sent"] == 1 else "were"
-        sent = f"{each['kept']} would be" if each["dry_run"] else f"{each['sent']} {were}"
-        match = "task matches" if each["matched"] == 1 else "tasks match"
-        parts = [f"{each['matched']} failed {match}", f"{sent} sent again"]
-        parts += [f"{each[name]} {words}" for name, words in _LEFT_OUT if each.get(name)]
-        so_far = {"running": " so far", "stopped": "; the retry was stopped"}.get(each["state"], "")
-        session.info(f"{each['broker']}: {', '.join(parts)}{so_far}.")
-        if each.get("in_chord"):
-            session.warn(f"Tasks that belong to a chord: {each['in_chord']}. {_CHORD}")
-        if each["state"] == "failed":
-            raise CommandFailed(str(each["reason"]), Exit.FAILED)
-        if each["reason"]:
-            session.warn(each["reason"])
+        were = "was" if each.sent == 1 else "were"
+        sent = f"{each.kept} would be" if each.dry_run else f"{each.sent} {were}"
+        match = "task matches" if each.matched == 1 else "tasks match"
+        parts = [f"{each.matched} failed {match}", f"{sent} sent again"]
+        parts += _left_out(each)
+        so_far = {"running": " so far", "stopped": "; the retry was stopped"}.get(each.state, "")
+        session.info(f"{each.broker}: {', '.join(parts)}{so_far}.")
+        if each.in_chord:
+            session.warn(f"Tasks that belong to a chord: {each.in_chord}. {_CHORD}")
+        if each.state == "failed":
+            raise CommandFailed(each.reason, Exit.FAILED)
+        if each.reason:
+            session.warn(each.reason)
     return Exit.OK
 
 
@@ -392,13 +395,13 @@ def cancel(
     session: Session, uuids: Sequence[str], dry_run: bool, terminate: bool, **filters: Any
 ) -> int:
     chosen = _chosen(session, uuids, filters, dry_run=dry_run)
-    results: list[Info] = []
+    results: list[CancelledInfo] = []
 
     def end(uuid: str) -> None:
         results.append(session.patient_client.cancel(uuid, terminate=terminate))
         session.info(_cancelled_by_id(uuid, results[-1], terminate=terminate))
 
-    def matching(*, dry_run: bool) -> Info:
+    def matching(*, dry_run: bool) -> CancelledInfo:
         return session.patient_client.cancel_matching(
             terminate=terminate, dry_run=dry_run, **chosen
         )
@@ -409,24 +412,24 @@ def cancel(
     else:
         if not dry_run and not session.given.yes:
             forecast = matching(dry_run=True)
-            most = forecast["count"] + forecast.get("unread", 0)
-            bound = "up to " if forecast.get("unread") else ""
+            most = forecast.count + forecast.unread
+            bound = "up to " if forecast.unread else ""
             session.confirm(f"Cancel {bound}{counted(most, 'task')}", most)
         results.append(matching(dry_run=dry_run))
         # The count is the command's result, unless another format has it.
         report = session.out if session.given.output is None else session.info
         report(_cancelled(results[0], dry_run=dry_run, terminate=terminate))
-    for warning in dict.fromkeys(each for result in results for each in result.get("warnings", ())):
+    for warning in dict.fromkeys(each for result in results for each in result.warnings):
         session.warn(warning)
     if session.given.output is not None:
-        print_data(session, [plain(each) for each in results] if uuids else plain(results[0]))
-    is_complete = dry_run or all(each.get("is_complete", True) for each in results)
+        print_data(session, results if uuids else results[0])
+    is_complete = dry_run or all(each.is_complete for each in results)
     return code or (Exit.OK if is_complete else Exit.PARTLY)
 
 
-def _cancelled(result: Info, *, dry_run: bool, terminate: bool) -> str:
+def _cancelled(result: CancelledInfo, *, dry_run: bool, terminate: bool) -> str:
     """Return the counts of a cancel in words; a branch of release 0.1 has only the first."""
-    count, ended, running = (result.get(each, 0) for each in ("count", "terminated", "running"))
+    count, ended, running = result.count, result.terminated, result.running
     verb = "would be" if dry_run else "is" if count == 1 else "are"
     sentences = [f"{counted(count, 'task')} {verb} cancelled."]
     if ended:
@@ -435,13 +438,13 @@ def _cancelled(result: Info, *, dry_run: bool, terminate: bool) -> str:
     if running and not terminate:
         goes = "task has started and keeps" if running == 1 else "tasks have started and keep"
         sentences.append(f"{running} more {goes} running; --terminate ends running tasks.")
-    if result.get("unread") and not dry_run:
+    if result.unread and not dry_run:
         sentences.append("Workers also discard the tasks of the group that were not counted.")
     return " ".join(sentences)
 
 
-def _cancelled_by_id(uuid: str, result: Info, *, terminate: bool) -> str:
-    count, running = result["count"], result.get("running", 0)
+def _cancelled_by_id(uuid: str, result: CancelledInfo, *, terminate: bool) -> str:
+    count, running = result.count, result.running
     if count + running > 1:
         return f"Group {uuid}: {_cancelled(result, dry_run=False, terminate=terminate)}"
     if running and terminate:
@@ -451,11 +454,9 @@ def _cancelled_by_id(uuid: str, result: Info, *, terminate: bool) -> str:
             f"The task {uuid} has started and keeps running, without retries; --terminate ends it."
         )
     if count:
-        return f"The task {uuid} is {'ended' if result.get('terminated') else 'cancelled'}."
-    if result.get("missed") or result.get("out_of_reach"):
-        return (
-            f"The task {uuid} {'was not cancelled' if result.get('missed') else 'may still run'}."
-        )
+        return f"The task {uuid} is {'ended' if result.terminated else 'cancelled'}."
+    if result.missed or result.out_of_reach:
+        return f"The task {uuid} {'was not cancelled' if result.missed else 'may still run'}."
     return (
         f"No waiting task was found for {uuid}. Workers discard the task or the group of that id "
         "if they receive it."

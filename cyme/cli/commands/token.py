@@ -14,9 +14,8 @@ from cyme.cli.printing import print_data, print_rows
 from cyme.cli.reading import rows_of
 from cyme.cli.reading.cluster import all_tokens, cluster_tokens, has_all_tokens, here
 from cyme.cli.reading.row_filter import RowFilter
-from cyme.cli.rows import as_row
 from cyme.cli.session import Session
-from cyme.cli.text.tables import Row
+from cyme.client.replies.cluster import NewTokenInfo
 from cyme.models.access import FIRST_ADMIN
 from cyme.text.words import listed
 
@@ -73,13 +72,13 @@ def create(
             "This branch is too old for the token of an app. Upgrade it.", Exit.USAGE
         )
     if branch is None and cluster_tokens(session) is not None:
-        made = as_row(session.client.cluster_tokens.create(name, role, expires_s=expires, app=app))
+        made = session.client.cluster_tokens.create(name, role, expires_s=expires, app=app)
         _print(session, made, f"the app {app}" if app else "the cluster")
-        if made.get("warning"):
-            session.warn(made["warning"])
-        if made["unconfirmed"]:
+        if made.warning:
+            session.warn(made.warning)
+        if made.unconfirmed:
             session.warn(
-                f"It has not reached {listed(made['unconfirmed'])} yet. A branch gets it when it "
+                f"It has not reached {listed(made.unconfirmed)} yet. A branch gets it when it "
                 "returns, unless it runs Cyme 0.3 or earlier."
             )
         return Exit.OK
@@ -89,8 +88,8 @@ def create(
         )
     first, *others = _branches(session, branch, all_branches=all_branches)
 
-    def know(branch: str, secret: str | None = None) -> Row:
-        return as_row(session.client.branch_of(branch).tokens.create(name, role, secret=secret))
+    def know(branch: str, secret: str | None = None) -> NewTokenInfo:
+        return session.client.branch_of(branch).tokens.create(name, role, secret=secret)
 
     made = know(first)
     # Print the token first, so that it is not lost if sharing it with another branch fails.
@@ -98,20 +97,20 @@ def create(
 
     def share(branch: str) -> None:
         if branch != first:
-            know(branch, str(made["token"]))
+            know(branch, made.token)
             session.info(f"The branch {branch} knows it too.")
 
     return each_of(session, [first, *others], share)
 
 
-def _print(session: Session, made: Row, whose: str) -> None:
-    session.info(f"This is the token {made['name']!r} of {whose}, with the role {made['role']}.")
+def _print(session: Session, made: NewTokenInfo, whose: str) -> None:
+    session.info(f"This is the token {made.name!r} of {whose}, with the role {made.role}.")
     if environment.is_terminal(sys.stdout):
         session.info("Keep it: it is not shown again.")
     if session.given.output is not None:
         print_data(session, made)
     else:
-        session.out(str(made["token"]))
+        session.out(made.token)
     session.flush()
 
 
@@ -151,7 +150,7 @@ def revoke(
         raise BadUsage("--cascade needs Cyme 0.5, and is not for the token of one branch.")
     if shared is not None and not is_of_one:
         return _revoke_everywhere(session, name, cascade=cascade, force=force, is_sure=all_branches)
-    if any(each["name"] == name for each in shared or ()) and not any(
+    if any(each.name == name for each in shared or ()) and not any(
         each.name == name for each in session.client.tokens(branch).all()
     ):
         session.warn(f"The cluster's token {name} stays valid. Leave --branch out to revoke it.")
@@ -170,31 +169,31 @@ def _revoke_everywhere(
     session: Session, name: str, *, cascade: bool, force: bool, is_sure: bool
 ) -> Exit:
     access, of_name = all_tokens(session), all_tokens(session, made_by=name)
-    made = sorted({each["name"] for each in of_name["tokens"]}) if of_name else []
+    made = sorted({each.name for each in of_name.tokens}) if of_name else []
     also = f", and what it has made ({', '.join(made)})" if made and cascade else ""
     session.confirm(f"Revoke the token {name} of all branches{also}", 1)
     if made and not (cascade or session.given.yes) and environment.may_ask():
         cascade = click.confirm(f"{name} has made {', '.join(made)}. Revoke those too?", err=True)
-    done = as_row(session.client.cluster_tokens.revoke(name, force=force, cascade=cascade))
-    if access and not (is_sure or made or any(it["name"] == name for it in access["tokens"])):
+    done = session.client.cluster_tokens.revoke(name, force=force, cascade=cascade)
+    if access and not (is_sure or made or any(it.name == name for it in access.tokens)):
         raise CommandFailed(
             f"No branch that answers has a valid token named {name}; check the name with 'cyme "
             "token list'. If a branch that is down has one, that token ends when it returns.",
             Exit.NOT_FOUND,
         )
     session.info(f"The token {name} is revoked in the whole cluster.")
-    if ended := done.get("also_revoked"):
+    if ended := done.also_revoked:
         session.info(f"So are the tokens that it has made: {', '.join(ended)}.")
-    if valid := done.get("still_valid"):
+    if valid := done.still_valid:
         advice = (
             "This command's token is among them, and has made the others."
             if cascade
             else f"To end them: cyme token revoke {name} --cascade"
         )
         session.warn(f"{name} has made tokens that stay valid: {', '.join(valid)}. {advice}")
-    if done["unconfirmed"]:
+    if done.unconfirmed:
         session.warn(
-            f"The revocation has not reached {listed(done['unconfirmed'])} yet. A branch that is "
+            f"The revocation has not reached {listed(done.unconfirmed)} yet. A branch that is "
             "down learns it when it returns. One that is cut off accepts the token until then."
         )
     return Exit.OK

@@ -8,7 +8,6 @@ from cyme.build import build_version
 from cyme.cli.options import OUTPUT, command, option
 from cyme.cli.printing import print_result
 from cyme.cli.reading.cluster import here
-from cyme.cli.rows import as_row
 from cyme.cli.session import Session
 
 
@@ -16,10 +15,12 @@ from cyme.cli.session import Session
 @option("--client", "Do not ask a branch.", name="client_only")
 @OUTPUT
 def version(session: Session, client_only: bool) -> None:
-    own = {"version": build_version(), "python": platform.python_version()}
-    branch = None if client_only else as_row(session.client.branch(here(session)))
-    lines = [f"cyme {own['version']} (Python {own['python']})"]
-    if branch is not None:
-        branch = {name: branch[name] for name in ("id", "version", "url")}
-        lines.append(f"branch {branch['id']} {branch['version']} at {session.url}")
-    print_result(session, {"client": own, "branch": branch}, lines)
+    own, python, of_branch = build_version(), platform.python_version(), None
+    lines = [f"cyme {own} (Python {python})"]
+    if not client_only:
+        branch = session.client.branch(here(session))
+        of_branch = {"id": branch.id, "version": branch.version, "url": branch.url}
+        lines.append(f"branch {branch.id} {branch.version} at {session.url}")
+    print_result(
+        session, {"client": {"version": own, "python": python}, "branch": of_branch}, lines
+    )

@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Sequence
 from contextlib import suppress
+from typing import Any
 
 import click
 
@@ -16,12 +17,14 @@ from cyme.cli.options import OUTPUT, WAIT_TIMEOUT, command, option
 from cyme.cli.reading import rows_of
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.releases import SEEN_S, await_verdict, check_outcome, open_release
-from cyme.cli.rows import as_row, as_rows
+from cyme.cli.rows import infos
 from cyme.cli.session import Session
 from cyme.cli.text.figures import parsed
-from cyme.cli.text.tables import Row
 from cyme.cli.type_names import split_types
 from cyme.client.errors import NotFound
+from cyme.client.replies.health import QueueVitalsInfo
+from cyme.client.replies.releases import ReleaseInfo
+from cyme.client.replies.workers import AppInfo, InstanceInfo
 from cyme.text.words import counted
 
 _AWAITED = (kinds.INSTANCES, kinds.APPS, kinds.TASKS, kinds.QUEUES, kinds.RELEASES)
@@ -84,20 +87,16 @@ def wait(session: Session, words: Sequence[str], state: str | None, strict: bool
 
 
 def _wait_for_instances(
-    session: Session, kind: kinds.ResourceKind, names: list[str], state: str
+    session: Session, kind: kinds.ResourceKind[Any], names: list[str], state: str
 ) -> int:
-    awaited: list[Row | None] = []
+    awaited: list[ReleaseInfo | None] = []
     if kind is kinds.APPS:
         apps = rows_of(session, kinds.APPS, RowFilter(names=names))
         awaited = [open_release(session, name) for name in names if state == "running"]
-        instance_names = {str(name) for app in apps for name in app.get("instances") or ()}
-        rows = [
-            row for row in as_rows(session.client.instances.all()) if row["name"] in instance_names
-        ]
+        instance_names = {name for app in apps for name in app.instances}
+        rows = [row for row in infos(session.client.instances.all()) if row.name in instance_names]
         time.sleep(max((_unseen_s(app, row) for app in apps for row in rows), default=0.0))
-        names = [
-            str(row["name"]) for row in rows if row.get("is_enabled", True) or state != "running"
-        ]
+        names = [row.name for row in rows if row.is_enabled or state != "running"]
         if not names:
             session.info("There is nothing to wait for.")
             return Exit.OK
@@ -107,10 +106,10 @@ def _wait_for_instances(
     return Exit.OK
 
 
-def _unseen_s(app: Row, instance: Row) -> float:
+def _unseen_s(app: AppInfo, instance: InstanceInfo) -> float:
     """Return how long an instance's state may still predate the last change of its app."""
-    changed, seen = parsed(app.get("updated_at")), parsed(instance.get("as_of"))
-    if changed is None or seen is None or app.get("version") == 1:
+    changed, seen = parsed(app.updated_at), parsed(instance.as_of)
+    if changed is None or seen is None or app.version == 1:
         return 0.0
     return min(SEEN_S, max(0.0, SEEN_S - (seen - changed).total_seconds()))
 
@@ -124,10 +123,10 @@ def _wait_for_queues(session: Session, names: Sequence[str]) -> None:
         nonlocal filled_at
         depths, is_approximate = {}, False
         for row in rows:
-            app, name = str(row["app"]), str(row["name"])
-            stats = as_row(session.client.apps.of(app).queues.of(name).stats())
+            app, name = row.app, row.name
+            stats = session.client.apps.of(app).queues.of(name).stats()
             depths[name] = _waiting(session, app, name, stats)
-            is_approximate |= stats.get("hidden") is not None
+            is_approximate |= stats.hidden is not None
         full = [name for name, depth in depths.items() if depth != 0]
         if full:
             filled_at = time.monotonic()
@@ -143,14 +142,14 @@ def _wait_for_queues(session: Session, names: Sequence[str]) -> None:
     waiting.until(session, timeout_s, are_empty)
 
 
-def _waiting(session: Session, app: str, queue: str, stats: Row) -> int | None:
+def _waiting(session: Session, app: str, queue: str, stats: QueueVitalsInfo) -> int | None:
     """Return how many tasks of a queue wait, also for a limit; None if that is not known."""
-    counts = [stats.get("waiting", stats.get("depth"))]
-    if stats.get("hidden") is not None:  # these include the tasks that workers have reserved
-        counts.append(max(0, stats["hidden"] - (stats["reserved"] or 0)))
+    counts = [stats.waiting if "waiting" in stats else stats.depth]  # an older branch lacks it
+    if stats.hidden is not None:  # these include the tasks that workers have reserved
+        counts.append(max(0, stats.hidden - (stats.reserved or 0)))
     # Tasks move from the queue to the lines of limits, so the lines are read last.
     with suppress(NotFound):  # an earlier Cyme has no limits
-        for limit in as_rows(session.client.apps.of(app).limits.all()):
-            by_queue = limit["waiting_by_queue"]
+        for limit in infos(session.client.apps.of(app).limits.all()):
+            by_queue = limit.waiting_by_queue
             counts.append(None if by_queue is None else by_queue.get(queue, 0))
-    return None if None in counts else sum(counts)
+    return None if None in counts else sum(filter(None, counts))

@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
+from collections.abc import Iterator, Sequence
 
 import click
 
 from cyme.cli.exits import Exit
 from cyme.cli.options import OUTPUT, Named, command, option
 from cyme.cli.printing import print_result
-from cyme.cli.rows import as_row
 from cyme.cli.session import Session
 from cyme.cli.text import figures
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.paint import Paint
 from cyme.client.errors import InvalidRequest
+from cyme.client.replies.health import DiagnosisInfo, FindingInfo
+from cyme.client.replies.tasks import StackInfo
 
 #: Evidence older than this many seconds is shown with its age.
 _FRESH_S = 2.0
@@ -42,69 +42,67 @@ def why(session: Session, subject: str | None) -> int:
     print_result(
         session, diagnosis, _diagnosis(session, diagnosis, is_about_all=not (subject or app))
     )
-    if diagnosis["stuck"]:
+    if diagnosis.stuck:
         return Exit.FAILED
-    return Exit.OK if diagnosis["is_whole"] else Exit.UNREACHABLE
+    return Exit.OK if diagnosis.is_whole else Exit.UNREACHABLE
 
 
-def diagnose(session: Session, subject: str | None, app: str | None) -> Mapping[str, Any]:
+def diagnose(session: Session, subject: str | None, app: str | None) -> DiagnosisInfo:
     """Return the diagnosis of a subject, or else of an app, or else of the cluster."""
     try:
-        return as_row(session.client.why(subject, app=app or None))
+        return session.client.why(subject, app=app or None)
     except InvalidRequest:  # a branch of an older release takes no app
-        return as_row(session.client.why(subject or app))
+        return session.client.why(subject or app)
 
 
-def _diagnosis(
-    session: Session, diagnosis: Mapping[str, Any], *, is_about_all: bool
-) -> Iterator[str]:
-    if not diagnosis["findings"]:
-        paint = Paint.GOOD if diagnosis["is_whole"] else Paint.BUSY
-        verdict = diagnosis.get("verdict") if is_about_all and diagnosis["is_whole"] else None
-        lines = [diagnosis["summary"], verdict] if verdict else [diagnosis["summary"]]
-        if verdict and verdict.startswith(diagnosis["summary"].removesuffix(".")):
+def _diagnosis(session: Session, diagnosis: DiagnosisInfo, *, is_about_all: bool) -> Iterator[str]:
+    if not diagnosis.findings:
+        paint = Paint.GOOD if diagnosis.is_whole else Paint.BUSY
+        verdict = diagnosis.verdict if is_about_all and diagnosis.is_whole else None
+        lines = [diagnosis.summary, verdict] if verdict else [diagnosis.summary]
+        if verdict and verdict.startswith(diagnosis.summary.removesuffix(".")):
             lines = [verdict]  # it repeats the summary
         yield session.painted(one_line(lines[0]), paint)
         yield from map(one_line, lines[1:])
-    yield from finding_lines(session, diagnosis["findings"])
-    yield from muted_lines(diagnosis.get("muted", ()))
+    yield from finding_lines(session, diagnosis.findings)
+    yield from muted_lines(diagnosis.muted)
     for title, texts in (
-        ("Ruled out", diagnosis["ruled_out"]),
-        ("Not known", diagnosis["unknown"]),
+        ("Ruled out", diagnosis.ruled_out),
+        ("Not known", diagnosis.unknown),
     ):
         if texts:
             yield ""
             yield f"{title}: {one_line('; '.join(texts))}."
 
 
-def finding_lines(session: Session, findings: Sequence[Mapping[str, Any]]) -> Iterator[str]:
+def finding_lines(session: Session, findings: Sequence[FindingInfo]) -> Iterator[str]:
     """Yield each finding with its evidence and its remedy."""
-    has_several_apps = len({each["app"] for each in findings} - {""}) > 1
+    has_several_apps = len({each.app for each in findings} - {""}) > 1
     for index, finding in enumerate(findings):
         if index:
             yield ""
         paint = Paint.BAD if index == 0 else Paint.BUSY
-        doubt = "" if finding["is_certain"] else "Probably: "
-        app = f" (app {finding['app']})" if has_several_apps and finding["app"] else ""
-        yield session.painted(doubt + one_line(finding["reason"] + app), paint)
-        for each in finding["evidence"]:
-            age_s = each["age_s"]
+        doubt = "" if finding.is_certain else "Probably: "
+        app = f" (app {finding.app})" if has_several_apps and finding.app else ""
+        yield session.painted(doubt + one_line(finding.reason + app), paint)
+        for each in finding.evidence:
+            age_s = each.age_s
             age = f" ({figures.age(age_s)} ago)" if age_s > _FRESH_S else ""
-            yield f"  {one_line(each['text'])}{age}"
-        if finding["command"]:
-            yield f"  -> {session.painted(one_line(finding['command']), Paint.BOLD)}"
-        if finding["advice"]:
-            yield f"  {one_line(finding['advice'])}"
+            yield f"  {one_line(each.text)}{age}"
+        if finding.command:
+            yield f"  -> {session.painted(one_line(finding.command), Paint.BOLD)}"
+        if finding.advice:
+            yield f"  {one_line(finding.advice)}"
 
 
-def muted_lines(findings: Sequence[Mapping[str, Any]]) -> Iterator[str]:
+def muted_lines(findings: Sequence[FindingInfo]) -> Iterator[str]:
     """Yield each muted finding in a line, and below it the mute that ends last."""
     for finding in findings:
         yield ""
-        yield f"Muted: {one_line(finding['reason'])}"
-        for mute in sorted(finding["mutes"], key=lambda each: each["until"])[-1:]:
-            note = f": {mute['note']}" if mute["note"] else ""
-            yield f"  for {figures.time_left(mute['until'])} more, by {one_line(mute['by'] + note)}"
+        yield f"Muted: {one_line(finding.reason)}"
+        for mute in sorted(finding.mutes, key=lambda each: each.until)[-1:]:
+            note = f": {mute.note}" if mute.note else ""
+            yield f"  for {figures.time_left(mute.until)} more, by {one_line(mute.by + note)}"
 
 
 @command(
@@ -119,15 +117,15 @@ def muted_lines(findings: Sequence[Mapping[str, Any]]) -> Iterator[str]:
 @option("--all", "Show all threads of its process.", name="everything")
 @OUTPUT
 def stack(session: Session, uuid: str, everything: bool) -> None:
-    task_stack = as_row(session.client.stack(uuid))
+    task_stack = session.client.stack(uuid)
     print_result(session, task_stack, _frames(session, task_stack, everything=everything))
 
 
-def _frames(session: Session, task_stack: Mapping[str, Any], *, everything: bool) -> Iterator[str]:
-    name = task_stack["name"] or "The task"
-    session.info(f"{name} runs on {task_stack['instance']} as process {task_stack['pid']}:")
-    for thread in task_stack["threads"][: None if everything else 1]:
+def _frames(session: Session, task_stack: StackInfo, *, everything: bool) -> Iterator[str]:
+    name = task_stack.name or "The task"
+    session.info(f"{name} runs on {task_stack.instance} as process {task_stack.pid}:")
+    for thread in task_stack.threads[: None if everything else 1]:
         if everything:
-            yield f"thread {one_line(thread['name']) or '?'}"
-        for each in thread["frames"]:
-            yield f"  {one_line(each['function'])}  {one_line(each['file'])}:{each['line']}"
+            yield f"thread {one_line(thread.name) or '?'}"
+        for each in thread.frames:
+            yield f"  {one_line(each.function)}  {one_line(each.file)}:{each.line}"

@@ -29,10 +29,11 @@ from cyme.cli.dev.project import Found, check_embedded_client
 from cyme.cli.dev.saves import Saves
 from cyme.cli.dev.transcript import Transcript
 from cyme.cli.exits import error_text
-from cyme.cli.rows import as_rows
+from cyme.cli.rows import infos
 from cyme.cli.text.paint import Paint
 from cyme.client import App, Client
 from cyme.client.errors import ClientError, ConnectionFailed
+from cyme.client.replies.releases import ApplicationInfo, SettingInfo
 from cyme.models.command_lines import free_name
 from cyme.models.names import RESERVED_APP_NAMES
 from cyme.store.files import replace_file
@@ -145,16 +146,16 @@ class DevLoop:
             self._next_instance()
         self._put_instance({"is_enabled": True})  # its worker loads while the settings are read
         application = self._load()
-        if application["error"]:  # the two loads may have been in each other's way
+        if application.error:  # the two loads may have been in each other's way
             self._disable()
             application = self._load()
-        if application["error"]:
-            self._show_failure(application["error"])
+        if application.error:
+            self._show_failure(application.error)
             return
-        self._needs_instance = application["restart_order"] == "start-first"
-        settings = {each["name"]: each for each in application["settings"]}
+        self._needs_instance = application.restart_order == "start-first"
+        settings = {each.name: each for each in application.settings}
         self._show_broker(settings["broker_url"])
-        own = [each["name"] for each in application["queues"]]
+        own = [each.name for each in application.queues]
         try:
             self._consume(own, [*self.found.queues, *self.queues], _limits(settings))
         except ConnectionFailed:
@@ -175,11 +176,11 @@ class DevLoop:
         self._count, self._needs_instance = self._count + 1, False
         self.transcript.add(self.branch.log_of(self._instance))
 
-    def _load(self) -> Mapping[str, Any]:
+    def _load(self) -> ApplicationInfo:
         """Return the application's settings. The branch ends a load that takes too long."""
         while True:
             application = self._awaited(self._model.application)
-            if not application["is_loading"]:
+            if not application.is_loading:
                 return application
             self.transcript.note("The application is still loading.", Paint.BUSY)
 
@@ -197,22 +198,22 @@ class DevLoop:
         """Let the branch send the entries of beat; return why it cannot, or nothing."""
         try:
             taken = self._awaited(self._model.schedules.take_over)
-            schedules = as_rows(self._awaited(lambda: self.client.all_schedules(runs=False)))
+            schedules = infos(self._awaited(lambda: self.client.all_schedules(runs=False)))
             consumed = [*own, *self.found.queues, *self.queues]
-            named = {each["queue"] for each in schedules if each["queue"]}
+            named = {each.queue for each in schedules if each.queue}
             if more := sorted(named.difference(consumed)):
                 self.queues = [*self.queues, *more]
                 self._consume(own, [*self.found.queues, *self.queues], {})
         except ClientError as exc:
             return error_text(exc)
-        names = [each["name"] for each in schedules if each["task"] != _CLEANUP]
+        names = [each.name for each in schedules if each.task != _CLEANUP]
         if names or "schedules" in self._facts:
             self._show("schedules", ", ".join(names) or "none")
         for each in taken:
-            if each["done"] == "refused" and each["entry"] != _CLEANUP:
-                self.transcript.note(f"{each['entry']} is not sent: {each['why']}", Paint.BUSY)
-            elif each["done"] == "stops":
-                self.transcript.note(f"{each['entry']} runs only in beat", Paint.BUSY)
+            if each.done == "refused" and each.entry != _CLEANUP:
+                self.transcript.note(f"{each.entry} is not sent: {each.why}", Paint.BUSY)
+            elif each.done == "stops":
+                self.transcript.note(f"{each.entry} runs only in beat", Paint.BUSY)
         return ""
 
     def _put_instance(self, parameters: Mapping[str, object]) -> None:
@@ -248,8 +249,8 @@ class DevLoop:
     def _observe(self) -> None:
         """Report that the worker runs, or why it does not."""
         worker = self._model.instances.get(self._instance).info
-        now, state = time.monotonic(), worker["state"]
-        pid = next(iter(worker["pids"]), None)
+        now, state = time.monotonic(), worker.state
+        pid = next(iter(worker.pids), None)
         self._has_process = pid is not None and state in {"starting", "running"}
         if state == "running" and (pid != self._pid or self._reason):
             took = "again" if self._is_running else f"after {now - self._began:.1f} s"
@@ -258,9 +259,9 @@ class DevLoop:
         elif state not in {"running", "starting"} and now > self._explain_at:
             if state == "backoff" and self._facts["broker"] == _EMBEDDED:
                 check_embedded_client(self.python)  # Kombu's own error does not name the package
-            if worker["reason"] != self._reason:
-                self.transcript.note(f"The worker is not ready: {worker['reason']}", Paint.BUSY)
-            self._reason = worker["reason"]
+            if worker.reason != self._reason:
+                self.transcript.note(f"The worker is not ready: {worker.reason}", Paint.BUSY)
+            self._reason = worker.reason
         is_starting = not self._is_running and not self._reason
         self._poll_at = now + (STARTING_POLL_S if is_starting else RUNNING_POLL_S)
 
@@ -273,12 +274,13 @@ class DevLoop:
             self.transcript.fact(label, text)
         return is_new
 
-    def _show_broker(self, setting: Mapping[str, str]) -> None:
-        if setting["origin"] != "default":
-            self._show("broker", f"{setting['value']} (the application's)")
+    def _show_broker(self, setting: SettingInfo) -> None:
+        if setting.origin != "default":
+            self._show("broker", f"{setting.value} (the application's)")
         elif self._show("broker", _EMBEDDED):
-            broker = self.client.apps.get(self.app).info["broker"]
-            url = with_password(broker["url"], quote(broker["password"] or "", safe=""))
+            broker = self.client.apps.get(self.app).broker
+            assert broker is not None
+            url = with_password(broker.url, quote(broker.password or "", safe=""))
             line, file = f"export CELERY_BROKER_URL={url}", self.branch.home / "broker.env"
             replace_file(file, f"{line}\n")
             self.transcript.fact("", line if self.shows_password else f". {shlex.quote(str(file))}")
@@ -310,7 +312,7 @@ def app_parameters(found: Found, python: str, terminal: str | None) -> Mapping[s
     }
 
 
-def _limits(settings: Mapping[str, Mapping[str, str]]) -> Mapping[str, int | None]:
-    is_free = settings["worker_concurrency"]["origin"] == "default"
-    grows = is_free and settings["worker_pool"]["value"] != "solo"
+def _limits(settings: Mapping[str, SettingInfo]) -> Mapping[str, int | None]:
+    is_free = settings["worker_concurrency"].origin == "default"
+    grows = is_free and settings["worker_pool"].value != "solo"
     return {"max_concurrency": PROCESSES_MAX if grows else None}

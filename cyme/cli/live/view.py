@@ -4,20 +4,29 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from cyme.cli.cells import queue_rate
 from cyme.cli.reading.queues import limited, limits_at_hand, queues_in
 from cyme.cli.reading.workers import instances_of
-from cyme.cli.rows import as_row, as_rows
+from cyme.cli.rows import QueueRow, infos
 from cyme.cli.text import figures
 from cyme.cli.text.clean import cut, one_line
 from cyme.cli.text.columns import column, number, sorted_by, state
 from cyme.cli.text.paint import Paint, painted
-from cyme.cli.text.tables import Column, Row, Table
+from cyme.cli.text.tables import Column, Table
 from cyme.client.errors import NotFound
+from cyme.client.info import InfoT
+from cyme.client.replies.cluster import BranchInfo
+from cyme.client.replies.health import (
+    AlertInfo,
+    ClusterVitalsInfo,
+    InstanceVitalsInfo,
+    TaskTotalsInfo,
+)
+from cyme.client.replies.workers import InstanceInfo
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
@@ -31,17 +40,25 @@ _WIDE_COLUMNS = 110
 _LAME = frozenset({"unknown", "unresponsive", "backoff", "disabled"})
 
 
+class MeasuredBranch(BranchInfo):
+    memory_bytes: int | None
+
+
+class MeasuredInstance(InstanceInfo, InstanceVitalsInfo):
+    pass
+
+
 @dataclass(frozen=True, slots=True)
 class Snapshot:
     """The cluster's rows and their measurements at one moment."""
 
     cluster: str
     branch: str  # the branch that answered
-    branches: Sequence[Row]
-    instances: Sequence[Row]
-    queues: Sequence[Row]
-    tasks: Mapping[str, Any] = field(default_factory=dict)  # rates and totals
-    alerts: Sequence[Row] = ()
+    branches: Sequence[MeasuredBranch]
+    instances: Sequence[MeasuredInstance]
+    queues: Sequence[QueueRow]
+    tasks: TaskTotalsInfo | None = None  # rates and totals
+    alerts: Sequence[AlertInfo] = ()
     at: float = 0.0  # Unix time
 
 
@@ -49,37 +66,39 @@ def poll(session: Session) -> Snapshot:
     """Fetch a snapshot of the cluster."""
     app = session.app
     cluster = session.client.cluster()
-    instances = as_rows(instances_of(session, app).all())
-    branches = as_rows(session.client.all_branches())
+    instances = infos(instances_of(session, app).all())
+    branches = infos(session.client.all_branches())
     try:
-        vitals: Mapping[str, Any] = as_row(session.client.vitals())
+        vitals = session.client.vitals()
     except NotFound:
-        vitals = {}
-    used, loads = vitals.get("instances", {}), vitals.get("branches", {})
-    queues = [row for row in queues_in(vitals) if not app or row.get("app") == app]
+        vitals = ClusterVitalsInfo({})
+    used, loads = vitals.instances, vitals.branches
+    queues = [row for row in queues_in(vitals) if not app or row.app == app]
     if queues and (limits := limits_at_hand(session)):
-        queues = [{**row, "limited": limited(limits, row["app"], row["name"])} for row in queues]
+        queues = [
+            QueueRow({**row, "limited": limited(limits, row.app, row.name)}) for row in queues
+        ]
     return Snapshot(
-        cluster=str(cluster.get("name")),
-        branch=str(cluster.get("branch")),
-        branches=[{**row, **loads.get(row["id"], {})} for row in branches],
-        instances=[{**row, **used.get(row["name"], {})} for row in instances],
+        cluster=cluster.name,
+        branch=cluster.branch,
+        branches=[MeasuredBranch({**row, **loads.get(row.id, {})}) for row in branches],
+        instances=[MeasuredInstance({**row, **used.get(row.name, {})}) for row in instances],
         queues=queues,
-        tasks=vitals.get("tasks") or {},
-        alerts=vitals.get("alerts", []),
+        tasks=vitals.tasks,
+        alerts=vitals.alerts,
         at=time.time(),
     )
 
 
 #: For each sort order of instances: its key, its field, and whether it is descending.
-SORTS: Mapping[str, tuple[str, str, bool]] = {
-    "cpu": ("c", "cpu", True),
-    "memory": ("m", "memory_bytes", True),
-    "name": ("n", "name", False),
-    "state": ("s", "state", False),
-    "branch": ("b", "branch", False),
-    "restarts": ("r", "restarts", True),
-    "slots": ("u", "busy", True),
+SORTS: Mapping[str, tuple[str, Callable[[MeasuredInstance], object], bool]] = {
+    "cpu": ("c", lambda it: it.cpu, True),
+    "memory": ("m", lambda it: it.memory_bytes, True),
+    "name": ("n", lambda it: it.name, False),
+    "state": ("s", lambda it: it.state, False),
+    "branch": ("b", lambda it: it.branch, False),
+    "restarts": ("r", lambda it: it.restarts, True),
+    "slots": ("u", lambda it: it.busy, True),
 }
 
 HELP = (
@@ -100,48 +119,48 @@ class View:
     trouble: str = ""  # why there are no new figures
 
 
-def _slots(row: Row) -> str:
-    busy = row.get("busy")
-    return "" if row.get("slots") is None else f"{'?' if busy is None else busy}/{row['slots']}"
+def _slots(row: InstanceVitalsInfo) -> str:
+    busy = row.busy
+    return "" if row.slots is None else f"{'?' if busy is None else busy}/{row.slots}"
 
 
-def _backlog(queue: Row) -> int:
-    return int(queue.get("waiting") or 0) + int(queue.get("limited") or 0)
+def _backlog(queue: QueueRow) -> int:
+    return (queue.waiting or 0) + (queue.limited or 0)
 
 
-_BRANCHES = (
-    column("id", "BRANCH", flexible=True),
-    state(),
-    number("instances", "INST"),
-    number("load", write=lambda load: f"{load:.2f}"),
-    number("memory_bytes", "MEM", figures.size),
-    number("hub_lag_s", "LAG", figures.seconds),
-    column("url", flexible=True),
-    column("version", wide=True),
+_BRANCHES: Sequence[Column[MeasuredBranch]] = (
+    column("BRANCH", lambda it: it.id, flexible=True),
+    state(lambda it: it.state),
+    number("INST", lambda it: it.instances),
+    number("LOAD", lambda it: it.load, write=lambda load: f"{load:.2f}"),
+    number("MEM", lambda it: it.memory_bytes, figures.size),
+    number("LAG", lambda it: it.hub_lag_s, figures.seconds),
+    column("URL", lambda it: it.url, flexible=True),
+    column("VERSION", lambda it: it.version, wide=True),
 )
-_INSTANCES = (
-    column("name", "INSTANCE", flexible=True),
-    column("app", flexible=True),
-    state(),
-    column("branch", flexible=True),
-    number("cpu", "CPU%", lambda cores: f"{cores * 100:.0f}"),
-    number("memory_bytes", "RSS", figures.size),
+_INSTANCES: Sequence[Column[MeasuredInstance]] = (
+    column("INSTANCE", lambda it: it.name, flexible=True),
+    column("APP", lambda it: it.app, flexible=True),
+    state(lambda it: it.state),
+    column("BRANCH", lambda it: it.branch, flexible=True),
+    number("CPU%", lambda it: it.cpu, lambda cores: f"{cores * 100:.0f}"),
+    number("RSS", lambda it: it.memory_bytes, figures.size),
     Column("SLOTS", _slots, right=True),
-    number("uptime_s", "UP", figures.age),
-    number("restarts", "RST"),
-    column("queues", flexible=True, wide=True),
-    column("reason", flexible=True, wide=True),
+    number("UP", lambda it: it.uptime_s, figures.age),
+    number("RST", lambda it: it.restarts),
+    column("QUEUES", lambda it: it.queues, flexible=True, wide=True),
+    column("REASON", lambda it: it.reason, flexible=True, wide=True),
 )
-_QUEUES = (
-    column("name", "QUEUE", flexible=True),
-    column("app", flexible=True),
-    number("waiting"),
-    number("limited"),
-    number("consumers", "CONS"),
-    number("oldest_s", "OLDEST", figures.age),
-    queue_rate(0, "in_rate", "IN/S"),
-    queue_rate(1, "out_rate", "OUT/S"),
-    column("trouble", flexible=True),
+_QUEUES: Sequence[Column[QueueRow]] = (
+    column("QUEUE", lambda it: it.name, flexible=True),
+    column("APP", lambda it: it.app, flexible=True),
+    number("WAITING", lambda it: it.waiting),
+    number("LIMITED", lambda it: it.limited),
+    number("CONS", lambda it: it.consumers),
+    number("OLDEST", lambda it: it.oldest_s, figures.age),
+    queue_rate(0, "IN/S"),
+    queue_rate(1, "OUT/S"),
+    column("TROUBLE", lambda it: it.trouble, flexible=True),
 )
 
 
@@ -151,11 +170,14 @@ def view_lines(
     """Return the lines of the screen; without a width or a height nothing is cut."""
     page = _Page(width, colour)
     lines = page.head(shown, view)
-    branches = sorted(shown.branches, key=lambda row: str(row.get("id")))
+    branches = sorted(shown.branches, key=lambda row: row.id)
     queues = sorted(shown.queues, key=lambda row: -_backlog(row))
     rows_max = None if height is None else max(_SECTION_ROWS_MIN, height // _SECTION_PART)
-    unused = {name for name in ("limited", "trouble") if not any(row.get(name) for row in queues)}
-    of_queues = [each for each in _QUEUES if each.title.lower() not in unused]
+    is_used = {
+        "LIMITED": any(row.limited for row in queues),
+        "TROUBLE": any(row.trouble for row in queues),
+    }
+    of_queues = [each for each in _QUEUES if is_used.get(each.title, True)]
     upper = page.section(_BRANCHES, branches, rows_max) + page.section(of_queues, queues, rows_max)
     left = None if height is None else max(2, height - len(lines) - len(upper) - 3)
     _, member, descending = SORTS[view.sort]
@@ -175,13 +197,12 @@ class _Page:
         self._is_wide = width is None or width >= _WIDE_COLUMNS
 
     def head(self, shown: Snapshot, view: View) -> list[str]:
-        branches = Counter(str(row.get("state")) for row in shown.branches)
-        instances = Counter(str(row.get("state")) for row in shown.instances)
+        branches = Counter(row.state for row in shown.branches)
+        instances = Counter(row.state for row in shown.instances)
         at = time.strftime("%H:%M:%S", time.localtime(shown.at))
         tasks = shown.tasks
         rates = (
-            f"tasks {figures.rate(float(tasks.get('rate') or 0))}/s, "
-            f"failed {figures.rate(float(tasks.get('failure_rate') or 0))}/s; "
+            f"tasks {figures.rate(tasks.rate)}/s, failed {figures.rate(tasks.failure_rate)}/s; "
             if tasks
             else ""
         )
@@ -199,8 +220,8 @@ class _Page:
 
     def section(
         self,
-        columns: Sequence[Column],
-        rows: Sequence[Row],
+        columns: Sequence[Column[InfoT]],
+        rows: Sequence[InfoT],
         rows_max: int | None,
         *,
         skip: int = 0,
@@ -222,19 +243,19 @@ class _Page:
         return painted(fitting, paint, colour=self._colour)
 
 
-def _alert_text(alert: Row) -> str:
-    kind, subject, reason = (str(alert.get(name)) for name in ("kind", "subject", "reason"))
-    kind = f"(muted) {kind}" if alert.get("is_muted") else kind
+def _alert_text(alert: AlertInfo) -> str:
+    kind, subject, reason = alert.kind, alert.subject, alert.reason
+    kind = f"(muted) {kind}" if alert.is_muted else kind
     return f"{kind}: {reason}" if subject in reason else f"{kind} {subject}: {reason}"
 
 
 def _lame(shown: Snapshot) -> list[str]:
     """Return the reasons of troubled instances without an alert. A narrow table omits them."""
-    alerted = {alert.get("subject") for alert in shown.alerts}
+    alerted = {alert.subject for alert in shown.alerts}
     return [
-        f"{row.get('name')} is {row.get('state')}: {row.get('reason')}"
-        for row in sorted(shown.instances, key=lambda row: str(row.get("name")))
-        if row.get("state") in _LAME and row.get("name") not in alerted
+        f"{row.name} is {row.state}: {row.reason}"
+        for row in sorted(shown.instances, key=lambda row: row.name)
+        if row.state in _LAME and row.name not in alerted
     ]
 
 

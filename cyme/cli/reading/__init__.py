@@ -6,7 +6,7 @@ Each kind has a *reader* in a module of this package, and ``rows_of`` chooses it
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from cyme.cli import kinds
 from cyme.cli.exits import CommandFailed, Exit
@@ -33,7 +33,7 @@ from cyme.cli.reading.workers import (
     read_unmanaged_workers,
     read_workers,
 )
-from cyme.cli.text.tables import Row
+from cyme.client.info import InfoT, TypedInfo
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
@@ -44,18 +44,20 @@ _WITH_OTHER_NAMES = frozenset({kinds.CONSUMERS, kinds.EVENTS, kinds.MUTES, kinds
 _SEARCHED_MAX = 1000
 
 
-def rows_of(session: Session, kind: ResourceKind, row_filter: RowFilter) -> list[Row]:
+def rows_of(session: Session, kind: ResourceKind[InfoT], row_filter: RowFilter) -> list[InfoT]:
     """Return the objects that match the filter. Fail if a named object does not exist."""
-    rows = _READERS[kind](session, row_filter)
+    rows: list[InfoT] = _READERS[kind](session, row_filter)
     is_filtered_here = kind in {kinds.APPS, kinds.INSTANCES, kinds.BRANCHES}
     return [row for row in rows if row_filter.fits(row)] if is_filtered_here else rows
 
 
-def row_of(session: Session, kind: ResourceKind, name: str) -> Row:
+def row_of(session: Session, kind: ResourceKind[InfoT], name: str) -> InfoT:
     return rows_of(session, kind, RowFilter(names=[name], limit=1))[0]
 
 
-def rows_to_describe(session: Session, kind: ResourceKind, names: Sequence[str]) -> list[Row]:
+def rows_to_describe(
+    session: Session, kind: ResourceKind[Any], names: Sequence[str]
+) -> list[TypedInfo]:
     """Return the objects of names that ``cyme get`` takes, or prints with ``-o name``."""
     rows = []
     if kind in _WITH_OTHER_NAMES:
@@ -71,7 +73,7 @@ def rows_to_describe(session: Session, kind: ResourceKind, names: Sequence[str])
     return rows
 
 
-_READERS: Mapping[ResourceKind, Callable[[Session, RowFilter], list[Row]]] = {
+_READERS: Mapping[ResourceKind[Any], Callable[[Session, RowFilter], list[Any]]] = {
     kinds.AUDIT: lambda session, row_filter: read_audit(session, row_filter)[0],
     kinds.APPS: read_apps,
     kinds.INSTANCES: read_instances,

@@ -2,75 +2,74 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import asdict
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from cyme.cli.reading.lookup import row_named, rows_named
 from cyme.cli.reading.row_filter import RowFilter
-from cyme.cli.rows import as_row, as_rows
-from cyme.cli.text.tables import Row
+from cyme.cli.rows import ContextRow, TokenRow, infos
 from cyme.client.contexts import read_config
 from cyme.client.errors import InvalidRequest, NotFound, NotSupported
+from cyme.client.replies.cluster import AccessInfo, BranchInfo, EventInfo, TokenInfo
+from cyme.client.replies.health import AlertInfo, AlertTargetInfo, ClusterVitalsInfo, MuteInfo
 from cyme.text.words import listed
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
 
 
-def vitals(session: Session) -> Mapping[str, Any]:
+def vitals(session: Session) -> ClusterVitalsInfo:
     """Return the cluster's figures: instances, queues, tasks, branches and alerts."""
-    return as_row(session.client.vitals())
+    return session.client.vitals()
 
 
 def here(session: Session) -> str:
     """Return the id of the connected branch."""
-    return str(session.client.cluster()["branch"])
+    return session.client.cluster().branch
 
 
-def read_branches(session: Session, row_filter: RowFilter) -> list[Row]:
+def read_branches(session: Session, row_filter: RowFilter) -> list[BranchInfo]:
     client = session.client
     if row_filter.names:
         return [
             row_named(name, client.branch, lambda: client.branches) for name in row_filter.names
         ]
-    rows = as_rows(client.all_branches())
+    rows = infos(client.all_branches())
     if not row_filter.with_vitals:
         return rows
-    loads = vitals(session).get("branches", {})
-    return [{**row, **loads.get(row["id"], {})} for row in rows]
+    loads = vitals(session).branches
+    return [BranchInfo({**row, **loads.get(row.id, {})}) for row in rows]
 
 
-def read_events(session: Session, row_filter: RowFilter) -> list[Row]:
-    events = session.client.event_infos(
+def read_events(session: Session, row_filter: RowFilter) -> list[EventInfo]:
+    return session.client.event_infos(
         app=session.given.app,
         limit=row_filter.limit,
         instance=",".join(row_filter.names) or None,
         branch=row_filter.branch,
     )
-    return as_rows(events)
 
 
-def read_tokens(session: Session, row_filter: RowFilter) -> list[Row]:
+def read_tokens(session: Session, row_filter: RowFilter) -> list[TokenRow]:
     if (access := all_tokens(session)) is None:
         return _tokens_of_earlier_version(session, row_filter)
     if branch := row_filter.branch:
         session.client.tokens(branch).infos()  # it reports a branch that is unknown or away
-    elif access["missing"]:
-        session.info(f"The own tokens of {listed(access['missing'])} are not listed: no answer.")
+    elif access.missing:
+        session.info(f"The own tokens of {listed(access.missing)} are not listed: no answer.")
     app = session.given.app
-    rows: list[Row] = [
-        {**row, "scope": "branch" if row["branch"] else "app" if row["app"] else "cluster"}
-        for row in access["tokens"]
-        if (not branch or row["branch"] in {None, branch}) and app in {None, row["app"]}
+    rows = [
+        TokenRow({**row, "scope": "branch" if row.branch else "app" if row.app else "cluster"})
+        for row in access.tokens
+        if (not branch or row.branch in {None, branch}) and app in {None, row.app}
     ]
-    return rows_named(rows, "name", row_filter.names, "There is no token named")
+    return rows_named(rows, lambda it: it.name, row_filter.names, "There is no token named")
 
 
-def all_tokens(session: Session, made_by: str | None = None) -> Row | None:
+def all_tokens(session: Session, made_by: str | None = None) -> AccessInfo | None:
     """Return the tokens of the cluster and of all branches; None if the branch is too old."""
     try:
-        return as_row(session.client.cluster_tokens.access(made_by=made_by))
+        return session.client.cluster_tokens.access(made_by=made_by)
     except (InvalidRequest, NotFound, NotSupported):
         return None
 
@@ -80,56 +79,60 @@ def has_all_tokens(session: Session) -> bool:
     return all_tokens(session, made_by="local") is not None
 
 
-def _tokens_of_earlier_version(session: Session, row_filter: RowFilter) -> list[Row]:
+def _tokens_of_earlier_version(session: Session, row_filter: RowFilter) -> list[TokenRow]:
     branch = row_filter.branch or here(session)
     own = {"scope": "branch", "purpose": "access", "state": "valid", "expires_at": None}
-    rows: list[Row] = [{**row, **own} for row in session.client.tokens(branch).infos()]
-    rows += [{**row, "scope": "cluster"} for row in cluster_tokens(session) or ()]
-    rows.sort(key=lambda row: str(row["name"]))
-    return rows_named(rows, "name", row_filter.names, f"The branch {branch!r} has no token named")
+    rows = [TokenRow({**row, **own}) for row in session.client.tokens(branch).infos()]
+    rows += [TokenRow({**row, "scope": "cluster"}) for row in cluster_tokens(session) or ()]
+    rows.sort(key=lambda row: row.name)
+    return rows_named(
+        rows, lambda it: it.name, row_filter.names, f"The branch {branch!r} has no token named"
+    )
 
 
-def cluster_tokens(session: Session) -> list[Row] | None:
+def cluster_tokens(session: Session) -> list[TokenInfo] | None:
     """Return the tokens of the cluster; None if the branch is too old to have any."""
     try:
-        return as_rows(session.client.cluster_tokens.infos())
+        return session.client.cluster_tokens.infos()
     except (InvalidRequest, NotFound, NotSupported):
         return None
 
 
-def alerts_in(session: Session, report: Mapping[str, Any]) -> list[Row]:
+def alerts_in(session: Session, report: ClusterVitalsInfo) -> list[AlertInfo]:
     """Return the alerts of the cluster's figures. With ``-a``, leave out those of other apps."""
     app = session.given.app
-    return [row for row in report.get("alerts", []) if not app or row.get("app") in {None, "", app}]
+    return [row for row in report.alerts if not app or row.app in {None, "", app}]
 
 
-def read_alerts(session: Session, row_filter: RowFilter) -> list[Row]:
+def read_alerts(session: Session, row_filter: RowFilter) -> list[AlertInfo]:
     rows = alerts_in(session, vitals(session))
-    return [row for row in rows if not row_filter.names or row.get("subject") in row_filter.names]
+    return [row for row in rows if not row_filter.names or row.subject in row_filter.names]
 
 
-def read_mutes(session: Session, row_filter: RowFilter) -> list[Row]:
-    rows = as_rows(session.client.mutes.all())
-    named = [row for row in rows if not row_filter.names or row["cause"] in row_filter.names]
+def read_mutes(session: Session, row_filter: RowFilter) -> list[MuteInfo]:
+    rows = session.client.mutes.all()
+    named = [row for row in rows if not row_filter.names or row.cause in row_filter.names]
     app = session.given.app
-    return [row for row in named if not row["app"] or app in {None, row["app"]}]
+    return [row for row in named if not row.app or app in {None, row.app}]
 
 
-def read_alert_targets(session: Session, row_filter: RowFilter) -> list[Row]:
-    rows = as_rows(session.client.alert_targets.all())
-    return rows_named(rows, "name", row_filter.names, "There is no alert target named")
+def read_alert_targets(session: Session, row_filter: RowFilter) -> list[AlertTargetInfo]:
+    rows = session.client.alert_targets.all()
+    return rows_named(rows, lambda it: it.name, row_filter.names, "There is no alert target named")
 
 
-def read_contexts(_session: Session, row_filter: RowFilter) -> list[Row]:
+def read_contexts(_session: Session, row_filter: RowFilter) -> list[ContextRow]:
     config = read_config()
     rows = [
-        {
-            "name": name,
-            **asdict(each),
-            "urls": list(each.urls),
-            "token": bool(each.token),
-            "current": name == config.current,
-        }
+        ContextRow(
+            {
+                "name": name,
+                **asdict(each),
+                "urls": list(each.urls),
+                "token": bool(each.token),
+                "current": name == config.current,
+            }
+        )
         for name, each in sorted(config.contexts.items())
     ]
-    return rows_named(rows, "name", row_filter.names, "There is no context named")
+    return rows_named(rows, lambda it: it.name, row_filter.names, "There is no context named")

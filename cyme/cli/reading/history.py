@@ -6,9 +6,8 @@ from typing import TYPE_CHECKING
 
 from cyme.cli.exits import BadUsage
 from cyme.cli.reading.row_filter import RowFilter
-from cyme.cli.rows import as_rows
-from cyme.cli.text.tables import Row
 from cyme.client.errors import InvalidRequest, NotFound, NotSupported
+from cyme.client.replies.cluster import AuditEntryInfo, MissingPeriodInfo
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
@@ -16,7 +15,9 @@ if TYPE_CHECKING:
 _ENTRIES = 100
 
 
-def read_audit(session: Session, row_filter: RowFilter) -> tuple[list[Row], list[Row]]:
+def read_audit(
+    session: Session, row_filter: RowFilter
+) -> tuple[list[AuditEntryInfo], list[MissingPeriodInfo]]:
     """Return the entries, and the missing periods."""
     if row_filter.names or session.given.app:
         raise BadUsage("Choose entries with --by, --kind, or --search and the name of an object.")
@@ -28,10 +29,10 @@ def read_audit(session: Session, row_filter: RowFilter) -> tuple[list[Row], list
         until=row_filter.until,
         limit=row_filter.limit or _ENTRIES,
     )
-    return as_rows(record["entries"]), as_rows(record["missing_periods"])
+    return list(record.entries), list(record.missing_periods)
 
 
-def read_missing_periods(session: Session, row_filter: RowFilter) -> list[Row] | None:
+def read_missing_periods(session: Session, row_filter: RowFilter) -> list[MissingPeriodInfo] | None:
     """Return the periods that the task history lacks; None if the branch cannot tell."""
     try:
         periods = session.patient_client.missing_periods(
@@ -39,4 +40,4 @@ def read_missing_periods(session: Session, row_filter: RowFilter) -> list[Row] |
         )
     except (InvalidRequest, NotFound, NotSupported):  # an earlier Cyme
         return None
-    return as_rows(periods)
+    return periods

@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 from cyme.cli import kinds
 from cyme.cli.reading.cluster import vitals
 from cyme.cli.reading.lookup import rows_in_apps
 from cyme.cli.reading.row_filter import RowFilter
-from cyme.cli.rows import as_row, as_rows
-from cyme.cli.text.tables import Row
+from cyme.cli.rows import LimitRow, QueueRow, infos
 from cyme.client.errors import ClientError, InvalidRequest, NotFound, NotSupported
+from cyme.client.replies.apps import LimitInfo
+from cyme.client.replies.health import AlertInfo, ClusterVitalsInfo, QueueVitalsInfo
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
@@ -22,93 +23,106 @@ _FRESH_S = 2.0
 #: An overview waits this many seconds for the figures of limits.
 _LIMITS_S = 1.5
 #: The figures of a queue that the cluster does not poll.
-_UNPOLLED: Row = {"trouble": "it is not watched; ask for it by name with 'cyme get queue'"}
+_UNPOLLED = {"trouble": "it is not watched; ask for it by name with 'cyme get queue'"}
 
 
-def read_queues(session: Session, row_filter: RowFilter) -> list[Row]:
+def read_queues(session: Session, row_filter: RowFilter) -> list[QueueRow]:
     rows = rows_in_apps(session, kinds.QUEUES, row_filter.names)
     if not row_filter.with_vitals:
         return rows
     figures = vitals(session)
     if row_filter.names:
-        asked = [_queue_vitals(session, row["app"], row["name"], figures) for row in rows]
-        figures = {**figures, "queues": asked}
+        asked = [_queue_vitals(session, row.app, row.name, figures) for row in rows]
+        figures = ClusterVitalsInfo({**figures, "queues": asked})
     # A queue is on several brokers while its app changes broker. Show the fullest one.
-    queues = sorted(queues_in(figures), key=lambda each: each.get("waiting") or 0)
-    by_name = {(each.get("app"), each.get("name")): each for each in queues}
-    rows = [{**by_name.pop((row["app"], row["name"]), _UNPOLLED), **row} for row in rows]
+    queues = sorted(queues_in(figures), key=lambda each: each.waiting or 0)
+    by_name = {(each.app, each.name): each for each in queues}
+    rows = [QueueRow({**by_name.pop((row.app, row.name), _UNPOLLED), **row}) for row in rows]
     if not row_filter.names:
         # Applications also consume from queues that are not declared in Cyme.
         theirs = [row for (of, _), row in by_name.items() if of and session.app in {None, of}]
-        rows = sorted([*rows, *theirs], key=lambda row: (str(row["app"]), str(row["name"])))
+        rows = sorted([*rows, *theirs], key=lambda row: (row.app, row.name))
     limits = limits_at_hand(session) if rows else []
-    return [{**row, "limited": limited(limits, row["app"], row["name"])} for row in rows]
+    return [QueueRow({**row, "limited": limited(limits, row.app, row.name)}) for row in rows]
 
 
-def _queue_vitals(session: Session, app: str, name: str, vitals: Mapping[str, Any]) -> Row:
+def _queue_vitals(
+    session: Session, app: str, name: str, vitals: ClusterVitalsInfo
+) -> QueueVitalsInfo:
     """Return a queue's figures. Request them separately if ``vitals`` has no depth for it."""
-    rows: list[Row] = [row for row in vitals["queues"] if (row["app"], row["name"]) == (app, name)]
-    if rows and rows[0]["depth"] is not None:
+    rows = [row for row in vitals.queues if (row.app, row.name) == (app, name)]
+    if rows and rows[0].depth is not None:
         return rows[0]
     try:
-        stats = as_row(session.client.apps.of(app).queues.of(name).stats())
+        stats = session.client.apps.of(app).queues.of(name).stats()
     except ClientError as exc:
-        return rows[0] if rows else {"app": app, "name": name, "error": exc.detail}
+        return rows[0] if rows else QueueVitalsInfo({"app": app, "name": name, "error": exc.detail})
     return stats
 
 
-def queues_in(vitals: Mapping[str, Any]) -> list[Row]:
+def queues_in(vitals: ClusterVitalsInfo) -> list[QueueRow]:
     """Return the queues in ``vitals``, each with ``trouble`` and ``alerts``.
 
     ``trouble`` describes a read error, stale figures and the queue's alerts. It is empty for a
     healthy queue. ``alerts`` has the kinds of those alerts.
     """
-    by_queue: dict[tuple[Any, Any], list[Row]] = {}
-    for alert in vitals.get("alerts", []):
-        if str(alert.get("kind")).startswith("queue-") and alert.get("holds", True):
-            by_queue.setdefault((alert.get("app"), alert.get("subject")), []).append(alert)
+    by_queue: dict[tuple[str | None, str], list[AlertInfo]] = {}
+    for alert in vitals.alerts:
+        if alert.kind.startswith("queue-") and alert.holds:
+            by_queue.setdefault((alert.app, alert.subject), []).append(alert)
 
-    def with_trouble(row: Row) -> Row:
-        alerts = by_queue.get((row.get("app"), row.get("name")), [])
-        age_s = row.get("age_s") or 0.0
+    def with_trouble(row: QueueVitalsInfo) -> QueueRow:
+        alerts = by_queue.get((row.app, row.name), [])
+        age_s = row.age_s or 0.0
         stale = f"its figures are {age_s:.0f} s old" if age_s > _FRESH_S else ""
-        reasons = [row.get("error"), stale, *(alert["reason"] for alert in alerts)]
-        return {
-            "waiting": row.get("depth"),  # an older branch counts no reserved tasks
-            **row,
-            "trouble": "; ".join(str(reason) for reason in reasons if reason),
-            "alerts": [alert["kind"] for alert in alerts],
-        }
+        reasons = [row.error, stale, *(alert.reason for alert in alerts)]
+        return QueueRow(
+            {
+                "waiting": row.depth,  # an older branch counts no reserved tasks
+                **row,
+                "trouble": "; ".join(str(reason) for reason in reasons if reason),
+                "alerts": [alert.kind for alert in alerts],
+            }
+        )
 
-    return [with_trouble(row) for row in vitals.get("queues", [])]
+    return [with_trouble(row) for row in vitals.queues]
 
 
-def read_limits(session: Session, row_filter: RowFilter) -> list[Row]:
+def read_limits(session: Session, row_filter: RowFilter) -> list[LimitRow]:
     deleted = "it is deleted; its waiting tasks run as workers become free"
     rows = rows_in_apps(session, kinds.LIMITS, row_filter.names)
-    return [{**row, "trouble": deleted if row["is_deleted"] else row["warning"]} for row in rows]
+    return [
+        LimitRow({**row, "trouble": deleted if row.is_deleted else row.warning}) for row in rows
+    ]
 
 
-def limits_of(session: Session, app: str | None = None) -> list[Row]:
+def limits_of(session: Session, app: str | None = None) -> list[LimitInfo]:
     """Return the limits of an app, or of all apps, with their figures."""
     try:
         limits = session.client.apps.of(app).limits.all() if app else session.client.all_limits()
     except (NotFound, NotSupported):  # an earlier Cyme has no limits
         return []
-    return as_rows(limits)
+    return infos(limits)
 
 
-def limits_at_hand(session: Session) -> list[Row]:
+def limits_at_hand(session: Session) -> list[LimitInfo]:
     """Return the limits of all apps, without the figures of brokers that do not answer soon."""
     try:
-        return as_rows(session.client.all_limits(wait_s=_LIMITS_S))
+        return infos(session.client.all_limits(wait_s=_LIMITS_S))
     except (InvalidRequest, NotFound, NotSupported):  # an earlier Cyme
         return limits_of(session)
 
 
-def limited(limits: Sequence[Row], app: str | None = None, queue: str | None = None) -> int | None:
+def limited(
+    limits: Sequence[LimitInfo], app: str | None = None, queue: str | None = None
+) -> int | None:
     """Return how many tasks wait for limits, of one app or queue if given; None if not known."""
-    lines = [each["waiting_by_queue"] for each in limits if app in {None, each["app"]}]
+    lines = [each.waiting_by_queue for each in limits if app in {None, each.app}]
     if None in lines:
         return None
-    return sum(count for each in lines for name, count in each.items() if queue in {None, name})
+    return sum(
+        count
+        for each in filter(None, lines)
+        for name, count in each.items()
+        if queue in {None, name}
+    )

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 
+from cyme.cli.rows import AnyRow
 from cyme.cli.text.tables import Row
 
 
@@ -31,9 +32,12 @@ class RowFilter:
 
     def fits(self, row: Row) -> bool:
         """Return whether an app, instance or branch fits, ignoring ``names`` and ``queue``."""
-        own = row.get("labels") or {}
+        if not self.labels and self.state is None and self.branch is None:
+            return True
+        shared = AnyRow(row)
+        own = shared.labels or {}
         return (
             all(own.get(name) == value for name, value in self.labels.items())
-            and (self.state is None or self.state.lower() == str(row.get("state")).lower())
-            and self.branch in {None, row.get("branch")}
+            and (self.state is None or self.state.lower() == str(shared.state).lower())
+            and self.branch in {None, shared.branch}
         )

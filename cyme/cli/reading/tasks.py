@@ -8,10 +8,8 @@ from typing import TYPE_CHECKING
 
 from cyme.cli.reading.lookup import rows_named
 from cyme.cli.reading.row_filter import RowFilter
-from cyme.cli.rows import as_rows
-from cyme.cli.text.tables import Row
 from cyme.client.errors import InvalidRequest, NotFound, NotSupported
-from cyme.client.info import plain
+from cyme.client.replies.tasks import FailureGroupInfo, ListedWorkflowInfo, SeenTaskInfo
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
@@ -23,10 +21,10 @@ _WORKFLOWS_MAX = 200
 _WORKFLOWS_S = 3.0
 
 
-def read_tasks(session: Session, row_filter: RowFilter) -> list[Row]:
+def read_tasks(session: Session, row_filter: RowFilter) -> list[SeenTaskInfo]:
     if row_filter.names:
-        return as_rows(session.client.task(name) for name in row_filter.names)
-    tasks = session.client.all_tasks(
+        return [session.client.task(name) for name in row_filter.names]
+    return session.client.all_tasks(
         app=session.app,
         queue=row_filter.queue,
         state=row_filter.state,
@@ -38,10 +36,9 @@ def read_tasks(session: Session, row_filter: RowFilter) -> list[Row]:
         release=row_filter.release,
         failure=row_filter.failure,
     )
-    return as_rows(tasks)
 
 
-def read_failures(session: Session, row_filter: RowFilter) -> list[Row]:
+def read_failures(session: Session, row_filter: RowFilter) -> list[FailureGroupInfo]:
     failures = session.client.failures(
         app=session.app,
         queue=row_filter.queue,
@@ -51,24 +48,24 @@ def read_failures(session: Session, row_filter: RowFilter) -> list[Row]:
         until=row_filter.until,
         release=row_filter.release,
     )
-    if not failures["is_complete"]:
+    if not failures.is_complete:
         session.warn("There are too many failures to list them all; choose fewer with --since.")
     return rows_named(
-        as_rows(failures["groups"]), "id", row_filter.names, "No failed task belongs to"
+        failures.groups, lambda it: it.id, row_filter.names, "No failed task belongs to"
     )
 
 
 def note_unsearched_arguments(session: Session) -> None:
     """Warn if a search for tasks cannot find some arguments."""
     with suppress(InvalidRequest, NotFound, NotSupported):  # an earlier Cyme
-        if note := session.patient_client.argument_search(app=session.app)["note"]:
+        if note := session.patient_client.argument_search(app=session.app).note:
             session.warn(note)
 
 
-def read_workflows(session: Session, row_filter: RowFilter) -> list[Row]:
+def read_workflows(session: Session, row_filter: RowFilter) -> list[ListedWorkflowInfo]:
     if row_filter.names:
         return [_workflow(session, name) for name in row_filter.names]
-    limit, rows, cursor = row_filter.limit or _WORKFLOWS, dict[str, Row](), None
+    limit, rows, cursor = row_filter.limit or _WORKFLOWS, dict[str, ListedWorkflowInfo](), None
     deadline = time.monotonic() + _WORKFLOWS_S * max(1, limit / _WORKFLOWS_MAX)
     while True:
         page = session.patient_client.workflows(
@@ -82,28 +79,30 @@ def read_workflows(session: Session, row_filter: RowFilter) -> list[Row]:
             cursor=cursor,
             limit=min(limit, _WORKFLOWS_MAX),
         )
-        for row in plain(page)["workflows"]:
-            rows.setdefault(row["uuid"], row)
-        if (cursor := page["cursor"]) is None or len(rows) >= limit:
+        for row in page.workflows:
+            rows.setdefault(row.uuid, row)
+        if (cursor := page.cursor) is None or len(rows) >= limit:
             break
         if time.monotonic() > deadline:
-            reached = page["searched_to"]
+            reached = page.searched_to
             session.warn(f"The search went back to {reached}; --until {reached} continues it.")
             break
-    if missing := page["missing_branches"]:
+    if missing := page.missing_branches:
         session.warn(f"Workflows may be missing, because {', '.join(missing)} did not answer.")
     return list(rows.values())[:limit]
 
 
-def _workflow(session: Session, uuid: str) -> Row:
+def _workflow(session: Session, uuid: str) -> ListedWorkflowInfo:
     """Return the workflow of any of its tasks or groups, with the fields of a list."""
-    workflow = plain(session.patient_client.workflow(uuid))
-    steps = workflow["rows"]
-    return {
-        **workflow,
-        "names": list(dict.fromkeys(each["name"] for each in steps if each["name"])),
-        "app": next((each["app"] for each in steps if each["app"]), None),
-        "ended_at": None if workflow["state"] == "STARTED" else workflow["ended_at"],
-        "exception": next((each["exception"] for each in steps if each["exception"]), None),
-        "is_exact": workflow["is_whole"],
-    }
+    workflow = session.patient_client.workflow(uuid)
+    steps = workflow.rows
+    return ListedWorkflowInfo(
+        {
+            **workflow,
+            "names": list(dict.fromkeys(each.name for each in steps if each.name)),
+            "app": next((each.app for each in steps if each.app), None),
+            "ended_at": None if workflow.state == "STARTED" else workflow.ended_at,
+            "exception": next((each.exception for each in steps if each.exception), None),
+            "is_exact": workflow.is_whole,
+        }
+    )

@@ -10,20 +10,27 @@ from typing import TYPE_CHECKING
 from cyme.cli import unmanaged
 from cyme.cli.last_queue import application_of
 from cyme.cli.reading.cluster import vitals
-from cyme.cli.reading.lookup import rows_in, rows_named
+from cyme.cli.reading.lookup import row_named, rows_in, rows_named
 from cyme.cli.reading.row_filter import RowFilter
-from cyme.cli.rows import as_rows
-from cyme.cli.text.tables import Row
+from cyme.cli.rows import ConsumerRow, WorkerRow
 from cyme.client.errors import ClientError, NotFound
+from cyme.client.replies.health import InstanceVitalsInfo
+from cyme.client.replies.workers import (
+    AdoptionInfo,
+    EarlierWorkerInfo,
+    InstanceInfo,
+    UnmanagedWorkerInfo,
+)
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
     from cyme.client import Instances
 
 
-def instance(session: Session, name: str) -> Row:
+def instance(session: Session, name: str) -> InstanceInfo:
     """Return an instance. With ``-a``, look only in that app."""
-    return rows_in(instances_of(session, session.given.app), [name])[0]
+    instances = instances_of(session, session.given.app)
+    return row_named(name, instances.get, instances.all_names)
 
 
 def instances_of(session: Session, app: str | None) -> Instances:
@@ -36,7 +43,7 @@ def instances_app(session: Session, row_filter: RowFilter) -> str | None:
     return session.given.app if row_filter.names else session.app
 
 
-def read_instances(session: Session, row_filter: RowFilter) -> list[Row]:
+def read_instances(session: Session, row_filter: RowFilter) -> list[InstanceInfo]:
     app = instances_app(session, row_filter)
     rows = rows_in(instances_of(session, app), row_filter.names)
     if row_filter.queue is None:
@@ -44,73 +51,76 @@ def read_instances(session: Session, row_filter: RowFilter) -> list[Row]:
     return [row for row, queues in _with_queues(session, rows) if row_filter.queue in queues]
 
 
-def _with_queues(session: Session, instances: Sequence[Row]) -> list[tuple[Row, Sequence[str]]]:
+def _with_queues(
+    session: Session, instances: Sequence[InstanceInfo]
+) -> list[tuple[InstanceInfo, Sequence[str]]]:
     """Pair each instance with its queues, or with those of its application if it names none."""
     consumed: Mapping[str, Sequence[str]] = {}
-    if any(application_of(row) and not row["queues"] for row in instances):
+    if any(application_of(row) and not row.queues for row in instances):
         with suppress(NotFound):  # an earlier Cyme reports only the named queues
             consumed = session.client.consumed_queues()
-    return [(row, row["queues"] or consumed.get(row["name"], ())) for row in instances]
+    return [(row, row.queues or consumed.get(row.name, ())) for row in instances]
 
 
-def read_consumers(session: Session, row_filter: RowFilter) -> list[Row]:
+def read_consumers(session: Session, row_filter: RowFilter) -> list[ConsumerRow]:
     on_any_queue = read_instances(session, replace(row_filter, queue=None))
     instances = [row for row in on_any_queue if row_filter.fits(row)]
     return [
-        {**{key: row.get(key) for key in ("app", "branch", "state", "labels")},
-         "instance": row["name"], "queue": queue}
+        ConsumerRow({"app": row.app, "branch": row.branch, "state": row.state, "labels": row.labels,
+                     "instance": row.name, "queue": queue})
         for row, queues in _with_queues(session, instances)
         for queue in queues
         if row_filter.queue in {None, queue}
     ]  # fmt: skip
 
 
-def read_workers(session: Session, row_filter: RowFilter) -> list[Row]:
+def read_workers(session: Session, row_filter: RowFilter) -> list[WorkerRow]:
     """Return the instances, and then the workers that Cyme did not start."""
     instances = _with_queues(session, read_instances(session, RowFilter()))
-    usage: Mapping[str, Row] = {}
+    usage: Mapping[str, InstanceVitalsInfo] = {}
     if instances:
         with suppress(ClientError):
-            usage = vitals(session).get("instances", {})
-    rows: list[Row] = []
+            usage = vitals(session).instances
+    rows: list[WorkerRow] = []
     for row, queues in instances:
-        figures = {
-            key: usage.get(row["name"], {}).get(key) for key in ("slots", "busy", "uptime_s")
-        }
-        pid = next(iter(row.get("pids") or ()), None)
-        rows.append({**row, **figures, "queues": queues, "pid": pid})
+        used = usage.get(row.name, InstanceVitalsInfo({}))
+        figures = {"slots": used.slots, "busy": used.busy, "uptime_s": used.uptime_s}
+        pid = next(iter(row.pids), None)
+        rows.append(WorkerRow({**row, **figures, "queues": queues, "pid": pid}))
     rows += [
-        {
-            **row,
-            "name": row["node"],
-            "app": row.get("announced_app") or ",".join(row["apps"]),
-            "reason": " ".join(row["problems"]),
-        }
+        WorkerRow(
+            {
+                **row,
+                "name": row.node,
+                "app": row.announced_app or ",".join(row.apps),
+                "reason": " ".join(row.problems),
+            }
+        )
         for row in unmanaged.present(session)
-        if session.app in {None, row.get("announced_app"), *row["apps"]}
+        if session.app in {None, row.announced_app, *row.apps}
     ]
     if row_filter.names:
-        rows = rows_named(rows, "name", row_filter.names, "There is no worker")
-    return [
-        row for row in rows if row_filter.fits(row) and row_filter.queue in {None, *row["queues"]}
-    ]
+        rows = rows_named(rows, lambda it: it.name, row_filter.names, "There is no worker")
+    return [row for row in rows if row_filter.fits(row) and row_filter.queue in {None, *row.queues}]
 
 
-def read_earlier_workers(session: Session, row_filter: RowFilter) -> list[Row]:
-    rows = as_rows(session.client.earlier_workers(app=session.given.app))
-    return [row for row in rows if not row_filter.names or row["instance"] in row_filter.names]
+def read_earlier_workers(session: Session, row_filter: RowFilter) -> list[EarlierWorkerInfo]:
+    rows = session.client.earlier_workers(app=session.given.app)
+    return [row for row in rows if not row_filter.names or row.instance in row_filter.names]
 
 
-def read_unmanaged_workers(session: Session, row_filter: RowFilter) -> list[Row]:
-    rows = as_rows(session.client.unmanaged_workers())
+def read_unmanaged_workers(session: Session, row_filter: RowFilter) -> list[UnmanagedWorkerInfo]:
+    rows = session.client.unmanaged_workers()
     if row_filter.names:
-        return rows_named(rows, "node", row_filter.names, "There is no unmanaged worker")
+        return rows_named(
+            rows, lambda it: it.node, row_filter.names, "There is no unmanaged worker"
+        )
     app = session.given.app
-    return [row for row in rows if app in {None, *row["apps"]}]
+    return [row for row in rows if app in {None, *row.apps}]
 
 
-def read_adoptions(session: Session, row_filter: RowFilter) -> list[Row]:
-    rows = as_rows(session.client.adoptions.all())
-    named = [row for row in rows if not row_filter.names or row["node"] in row_filter.names]
+def read_adoptions(session: Session, row_filter: RowFilter) -> list[AdoptionInfo]:
+    rows = session.client.adoptions.all()
+    named = [row for row in rows if not row_filter.names or row.node in row_filter.names]
     app = session.app
-    return [row for row in named if app in (None, row["app"])]
+    return [row for row in named if app in (None, row.app)]

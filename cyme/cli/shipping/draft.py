@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from cyme.cli.dev.project import Found, applications_of, find_application
 from cyme.cli.exits import BadUsage
@@ -14,11 +14,10 @@ from cyme.cli.project.options import DeployOptions
 from cyme.cli.project.procfile import Procfile, read_procfile
 from cyme.cli.project.worker_commands import read_commands
 from cyme.client.packing import Project
+from cyme.client.replies.releases import DeployPlanInfo
+from cyme.client.replies.workers import AppInfo
 from cyme.models.bundles import PLACE, subdirectory
 from cyme.text.words import listed
-
-if TYPE_CHECKING:
-    from cyme.cli.text.tables import Row
 
 #: Among the queues of a worker, this stands for all queues of the application.
 ALL_QUEUES = "*"
@@ -51,7 +50,7 @@ class Draft:
 
 def draft_of(
     name: str,
-    app: Row,
+    app: AppInfo,
     given: Mapping[str, Any],
     project: Project,
     options: DeployOptions,
@@ -59,14 +58,14 @@ def draft_of(
     needs_workers: bool,
 ) -> Draft:
     """Return the draft for an app, whose row is empty if it is new."""
-    named = given if application_of(given) else app
-    env = given.get("env", app.get("env")) or {}
-    workdir = given.get("workdir", app.get("workdir") if app.get("bundle") else None)
+    named = stated if application_of(stated := AppInfo(given)) else app
+    env = given.get("env", app.env) or {}
+    workdir = given.get("workdir", app.workdir if app.bundle else None)
     found = _find(project.root / (subdirectory(workdir) or project.member), named, env)
     origins = {each: options.origin(each) for each in given}
     usual = OF_APP if application_of(app) else found.origin
     origins["application"] = origins.get("celery_app") or origins.get("worker_command") or usual
-    changes = given if app.get("bundle") else _with_application(project.root, found, given, env)
+    changes = given if app.bundle else _with_application(project.root, found, given, env)
     draft = Draft(changes=changes, application=found.celery_app, origins=origins)
     if not needs_workers:
         return draft
@@ -77,29 +76,29 @@ def draft_of(
     return replace(draft, workers=[worker])
 
 
-def with_cores(draft: Draft, loaded: Row) -> Draft:
+def with_cores(draft: Draft, loaded: DeployPlanInfo) -> Draft:
     """Give each worker command Celery's default concurrency, unless a setting has another."""
-    settings = {each["name"]: each for each in loaded.get("settings", ())}
-    if not (cores := loaded.get("cores")) or settings["worker_concurrency"]["origin"] != "default":
+    settings = {each.name: each for each in loaded.settings}
+    if not (cores := loaded.cores) or settings["worker_concurrency"].origin != "default":
         return draft
 
     def sized(worker: NewWorker) -> NewWorker:
-        pool = worker.parameters.get("pool", settings["worker_pool"]["value"])
+        pool = worker.parameters.get("pool", settings["worker_pool"].value)
         if not worker.origin or "max_concurrency" in worker.parameters or pool == "solo":
             return worker
         return replace(
             worker,
-            origin=f"{worker.origin}, and the cores of {loaded['branch']}",
+            origin=f"{worker.origin}, and the cores of {loaded.branch}",
             parameters={**worker.parameters, "min_concurrency": cores, "max_concurrency": cores},
         )
 
     return replace(draft, workers=[*map(sized, draft.workers)])
 
 
-def _find(directory: Path, named: Row, env: Mapping[str, str]) -> Found:
+def _find(directory: Path, named: AppInfo, env: Mapping[str, str]) -> Found:
     """Find the application as ``cyme dev`` does, but with the app's variables."""
     if application_of(named):
-        name, command = named.get("celery_app"), named.get("worker_command")
+        name, command = named.celery_app, named.worker_command
         return find_application(directory, name, env, command, for_deploy=True)
     if len(every := applications_of(directory, env, for_deploy=True)) != 1:
         seen = f"several: {listed([each.celery_app for each in every])}" if every else "none"
@@ -158,7 +157,7 @@ def _stated(root: Path, application: Found, env: Mapping[str, str]) -> Procfile:
     )
 
 
-def _with_procfile(draft: Draft, name: str, app: Row, procfile: Procfile) -> Draft:
+def _with_procfile(draft: Draft, name: str, app: AppInfo, procfile: Procfile) -> Draft:
     """Add the workers of a Procfile. The parameters of the app win over its options."""
     chosen = {key: each for key, each in {**app, **draft.changes}.items() if each}
     overriding = chosen.keys() - {"env", "extra_config", "workdir", "celery_app", "worker_command"}

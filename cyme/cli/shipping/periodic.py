@@ -10,11 +10,11 @@ import click
 from cyme.cli import environment
 from cyme.cli.exits import Exit
 from cyme.client.errors import ClientError
+from cyme.client.replies.apps import TakenOverInfo
 from cyme.text.words import counted, listed
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
-    from cyme.cli.text.tables import Row
 
 #: Celery adds this entry by itself.
 CLEANUP = "celery.backend_cleanup"
@@ -27,7 +27,7 @@ def offer(session: Session, app: str) -> bool:
     except ClientError as exc:
         session.warn(f"Cyme cannot read the periodic tasks: {exc.detail}")
         return False
-    _warn_of_unsent(session, [each for each in entries if each["done"] == "refused"])
+    _warn_of_unsent(session, [each for each in entries if each.done == "refused"])
     if not (names := _sent(entries)):
         return False
     session.info(f"The application has periodic tasks: {listed(names)}.")
@@ -42,18 +42,18 @@ def take_over(session: Session, app: str) -> int:
     entries = session.client.apps.of(app).schedules.take_over()
     session.info(f"Cyme sends {counted(len(_sent(entries)), 'periodic task')}.")
     _warn_of_unsent(session, entries)
-    is_whole = all(each["done"] != "refused" for each in entries)
+    is_whole = all(each.done != "refused" for each in entries)
     return Exit.OK if is_whole else Exit.PARTLY
 
 
-def _warn_of_unsent(session: Session, entries: Sequence[Row]) -> None:
+def _warn_of_unsent(session: Session, entries: Sequence[TakenOverInfo]) -> None:
     for each in entries:
-        if each["done"] == "refused":
-            session.warn(f"{each['entry']} is not sent: {each['why']}")
-        elif each["done"] == "stops":
-            session.warn(f"{each['entry']} runs only in beat.")
+        if each.done == "refused":
+            session.warn(f"{each.entry} is not sent: {each.why}")
+        elif each.done == "stops":
+            session.warn(f"{each.entry} runs only in beat.")
 
 
-def _sent(entries: Sequence[Row]) -> list[str]:
-    sent = (each["entry"] for each in entries if each["done"] not in {"refused", "stops"})
+def _sent(entries: Sequence[TakenOverInfo]) -> list[str]:
+    sent = (each.entry for each in entries if each.done not in {"refused", "stops"})
     return [name for name in sent if name != CLEANUP]

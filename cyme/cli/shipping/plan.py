@@ -13,13 +13,13 @@ from typing import TYPE_CHECKING
 from cyme.cli.project.options import DeployOptions, shell_word
 from cyme.cli.shipping.draft import ALL_QUEUES, OF_APP, Draft, NewWorker
 from cyme.cli.shipping.periodic import CLEANUP
+from cyme.client.replies.releases import BundleInfo, DeployPlanInfo, SettingInfo
 from cyme.models.bundles import subdirectory
 from cyme.text.masking import masked_text, secrets_of
 from cyme.text.words import first_few
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
-    from cyme.cli.text.tables import Row
 
 NAMES_SHOWN_MAX = 8
 
@@ -38,8 +38,8 @@ class Plan:
     app: str
     options: DeployOptions
     draft: Draft
-    bundle: Row
-    loaded: Row
+    bundle: BundleInfo
+    loaded: DeployPlanInfo
 
     def show(self, session: Session) -> None:
         rows = {
@@ -63,16 +63,16 @@ class Plan:
             lines = (line for each in texts for line in wrapper.wrap(masked_text(each, secrets)))
             for number, line in enumerate(lines):
                 session.info(f"  {'' if number else label}".ljust(_LABEL_CHARS) + line)
-        for warning in self.loaded.get("warnings", ()):
+        for warning in self.loaded.warnings:
             session.warn(warning)
 
-    def setting(self, name: str) -> Row:
-        return next((it for it in self.loaded.get("settings", ()) if it["name"] == name), {})
+    def setting(self, name: str) -> SettingInfo:
+        return next((it for it in self.loaded.settings if it.name == name), SettingInfo({}))
 
-    def _origin(self, setting: Row, parameter: str, default: str) -> str:
+    def _origin(self, setting: SettingInfo, parameter: str, default: str) -> str:
         explicit = f"from {self.draft.origins.get(parameter, OF_APP)}"
         others = {"application": "from the application", "default": default}
-        return others.get(setting["origin"], explicit)
+        return others.get(setting.origin, explicit)
 
     def _application(self) -> Iterator[str]:
         directory = subdirectory(self.draft.changes.get("workdir"))
@@ -84,15 +84,15 @@ class Plan:
             yield _UNKNOWN
             return
         yield "{} ({})".format(
-            broker["value"], self._origin(broker, "broker", "the cluster's default")
+            broker.value, self._origin(broker, "broker", "the cluster's default")
         )
-        if self.loaded["is_embedded"]:
+        if self.loaded.is_embedded:
             yield "embedded, for trials: all workers stay on one machine"
 
     def _python(self) -> Iterator[str]:
-        if self.bundle["file"]:
-            origin = self.bundle.get("python_origin")
-            yield self.bundle["python"] + (f" (from {origin})" if origin else "")
+        if self.bundle.file:
+            origin = self.bundle.python_origin
+            yield f"{self.bundle.python}{f' (from {origin})' if origin else ''}"
         else:
             python = self.draft.changes.get("python", "its own interpreter")
             yield f"{python} (from {self.draft.origins.get('python', OF_APP)})"
@@ -117,7 +117,7 @@ class Plan:
                 stated += [f"env.{it}" for it in value] if is_env else [_pair(name, value)]
             origin = f"from {each.origin}" if each.origin else "all that the project names"
             yield ", ".join([f"{each.name}: {' '.join(stated)} ({origin})", *self._inherited(each)])
-            if not each.origin and self.setting("worker_concurrency").get("origin") == "default":
+            if not each.origin and self.setting("worker_concurrency").origin == "default":
                 yield _ONE_PROCESS
             elif "pool" in each.parameters and not self.draft.procfile.part:
                 yield "if that pool is meant for a developer's computer, pool=prefork replaces it"
@@ -126,15 +126,15 @@ class Plan:
         for parameter, name in _WORKER_SETTINGS.items():
             if parameter not in worker.parameters and (setting := self.setting(name)):
                 origin = self._origin(setting, parameter, "default")
-                yield f"{name.removeprefix('worker_')} {setting['value']} ({origin})"
+                yield f"{name.removeprefix('worker_')} {setting.value} ({origin})"
 
     def _queues(self, worker: NewWorker) -> list[str]:
-        names = worker.queues or self.loaded.get("consumed", ())
-        declared = self.loaded.get("queues", ()) if ALL_QUEUES in names else ()
+        names = worker.queues or self.loaded.consumed
+        declared = self.loaded.queues if ALL_QUEUES in names else ()
         return [each for each in dict.fromkeys([*declared, *names]) if each != ALL_QUEUES]
 
     def _periodic(self) -> Iterator[str]:
-        tasks, origin = self.loaded.get("periodic_tasks"), self.loaded.get("periodic_origin", "")
+        tasks, origin = self.loaded.periodic_tasks, self.loaded.periodic_origin
         if tasks is None:
             yield "unknown for now"
         elif names := [each for each in tasks if each != CLEANUP]:
@@ -148,12 +148,12 @@ class Plan:
 
     def _unused(self) -> Iterator[str]:
         options, procfile = self.options, self.draft.procfile
-        for member, noun, flag in (
-            ("unused_files", "file", "--requirements"),
-            ("unused_extras", "extra", "--extra"),
-            ("unused_groups", "group", "--group"),
+        for names, noun, flag in (
+            (self.bundle.unused_files, "file", "--requirements"),
+            (self.bundle.unused_extras, "extra", "--extra"),
+            (self.bundle.unused_groups, "group", "--group"),
         ):
-            if names := self.bundle.get(member):
+            if names:
                 yield f"{_the(noun, names)}; {flag} chooses one"
         if files := self._unused_env_files():
             yield f"{_the('file', files)}; --env-file sets the app's variables"
@@ -163,7 +163,7 @@ class Plan:
         if procfile.has_beat and not options.take_over:
             yield f"the beat of {procfile.name}; --take-over replaces it"
         consumed = {name for each in self.draft.workers for name in self._queues(each)}
-        idle = [each for each in self.loaded.get("queues", ()) if each not in consumed]
+        idle = [each for each in self.loaded.queues if each not in consumed]
         if idle and self.draft.workers:
             yield f"{_the('queue', idle)}, which no worker of {procfile.name} consumes from"
         yield from self.draft.unused
@@ -178,16 +178,17 @@ class Plan:
         return sorted(each.relative_to(source).as_posix() for each in unused)
 
 
-def dependencies(bundle: Row) -> Iterator[str]:
+def dependencies(bundle: BundleInfo) -> Iterator[str]:
     """Yield what each machine installs and runs for a bundle."""
-    if bundle["file"]:
-        chosen = [_the(it, bundle[f"{it}s"]) for it in ("extra", "group") if bundle.get(f"{it}s")]
-        text = bundle["file"] + (f" with {' and '.join(chosen)}" if chosen else "")
-        yield text + (f" ({bundle['file_reason']})" if bundle.get("file_reason") else "")
+    if bundle.file:
+        groups = (("extra", bundle.extras), ("group", bundle.groups))
+        chosen = [_the(noun, names) for noun, names in groups if names]
+        text = bundle.file + (f" with {' and '.join(chosen)}" if chosen else "")
+        yield text + (f" ({bundle.file_reason})" if bundle.file_reason else "")
     else:
         yield "the packages of the app's own interpreter; an empty 'python=' lets Cyme install them"
-    if bundle.get("build"):
-        yield f"then each machine runs {shell_word(bundle['build'])}"
+    if bundle.build:
+        yield f"then each machine runs {shell_word(bundle.build)}"
 
 
 def _pair(name: str, value: object) -> str:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import click
 
 from cyme.cli.exits import CommandFailed, Exit
-from cyme.cli.rows import as_rows
+from cyme.cli.rows import infos
 from cyme.cli.shipping.plan import Plan
 from cyme.models.broker import Broker
 from cyme.text.masking import is_secret_name
@@ -22,10 +22,10 @@ if TYPE_CHECKING:
 
 def check_apart(session: Session, plan: Plan) -> None:
     """Raise ``CommandFailed`` if the new workers would consume from a queue of another app."""
-    if not (shared := plan.loaded.get("shared")) or not plan.draft.workers:
+    if not (shared := plan.loaded.shared) or not plan.draft.workers:
         return
-    apps = listed([each["app"] for each in shared])
-    queues = sorted({name for each in shared for name in each["queues"]})
+    apps = listed([each.app for each in shared])
+    queues = sorted({name for each in shared for name in each.queues})
     if plan.options.allow_shared_queues:
         session.warn(f"{plan.app} shares the tasks in {listed(queues)} with {apps}.")
         return
@@ -42,8 +42,8 @@ def check_apart(session: Session, plan: Plan) -> None:
 
 
 def _advice(plan: Plan, queues: list[str]) -> Iterator[str]:
-    url = plan.loaded["separate_broker"]
-    if url is None and queues == list(plan.loaded["queues"]) == ["celery"]:
+    url = plan.loaded.separate_broker
+    if url is None and queues == list(plan.loaded.queues) == ["celery"]:
         settings = f"{plan.draft.changes.get('extra_config') or ''} task_default_queue={plan.app}"
         yield "Another queue keeps them apart:"
         yield _command("extra_config", settings.strip())
@@ -80,10 +80,10 @@ def with_known_password(session: Session, url: str) -> str:
 
     So the command that keeps two apps apart runs as printed, and has no secret.
     """
-    for app in as_rows(session.client.apps.all()) if MASK in url else ():
-        known = app.get("broker")
-        if known and _logins(known["url"]) == _logins(url):
-            return restored(url, None, known["password"]) or url
+    for app in infos(session.client.apps.all()) if MASK in url else ():
+        known = app.broker
+        if known and _logins(known.url) == _logins(url):
+            return restored(url, None, known.password) or url
     return url
 
 

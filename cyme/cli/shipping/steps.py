@@ -20,7 +20,6 @@ from cyme.cli.local_paths import with_absolute_paths
 from cyme.cli.parameters import parameters_with_files
 from cyme.cli.project.options import DeployOptions
 from cyme.cli.project.packing import report
-from cyme.cli.rows import as_row
 from cyme.cli.session import AWAY
 from cyme.cli.shipping import drift, periodic
 from cyme.cli.shipping.draft import Draft, draft_of, with_cores
@@ -31,6 +30,8 @@ from cyme.cli.text.clean import one_line
 from cyme.client import bundles
 from cyme.client.errors import ClientError, NotFound, NotSupported
 from cyme.client.packing import Project
+from cyme.client.replies.releases import BundleInfo, DeployPlanInfo, ReleaseInfo
+from cyme.client.replies.workers import AppInfo
 from cyme.errors import CymeError
 from cyme.features.releases.rules.rollout import STAYS_UP_S
 from cyme.models.bundles import PLACE
@@ -38,7 +39,6 @@ from cyme.models.names import check_name
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
-    from cyme.cli.text.tables import Row
     from cyme.client import App
 
 #: After these, the cluster may still complete the deploy.
@@ -77,22 +77,22 @@ class Shipping:
                 session.warn(f"The deploy would stop: {error_text(exc)}")
         session.info("This was a dry run: nothing was changed.")
 
-    def deploy(self, finish: Callable[[Row], int]) -> int:
+    def deploy(self, finish: Callable[[ReleaseInfo], int]) -> int:
         """Ship the project. ``finish`` follows a release, and returns its exit code."""
         session, app, plan = self.session, self._app_row(), None
         with self.options.packed(app) as project, _changing_nothing():
             report(session, project, self.options.build)
-            if app.get("bundle") and not lacks_worker(session, self.app):
+            if app.bundle and not lacks_worker(session, self.app):
                 changes = self._given(project, app)
                 bundle = self._bundle(project, changes)
-                python = f"Python {bundle['python']} and " if bundle["file"] else ""
+                python = f"Python {bundle.python} and " if bundle.file else ""
                 session.info(f"The environment has {python}{'; '.join(dependencies(bundle))}.")
             else:
                 plan = self._plan(project, app)
                 changes, bundle = plan.draft.changes, plan.bundle
             lines = self._worker_lines(project, app, changes)
         members = {**changes, **self.options.rollout, **bundles.shipment_members(project)}
-        members["bundle"] = bundle["bundle"]
+        members["bundle"] = bundle.bundle
         if plan is not None and plan.draft.workers:
             code = self._first_release(plan, members, finish, app)
             return code or self._send_periodic(is_first=True)
@@ -101,7 +101,9 @@ class Shipping:
             self._compare(lines)
         return code or self._send_periodic(is_first=False)
 
-    def _worker_lines(self, project: Project, app: Row, changes: Mapping[str, Any]) -> Draft | None:
+    def _worker_lines(
+        self, project: Project, app: AppInfo, changes: Mapping[str, Any]
+    ) -> Draft | None:
         """Return the draft that a first deploy would have, if its workers are a Procfile's."""
         if not application_of(app) or self.session.given.nowait:
             return None
@@ -118,25 +120,25 @@ class Shipping:
         except ClientError as exc:
             self.session.warn(f"Cyme cannot compare the Procfile's workers: {error_text(exc)}")
 
-    def _app_row(self) -> Row:
+    def _app_row(self) -> AppInfo:
         check_name("app", self.app)
         try:
-            return as_row(self.session.client.apps.get(self.app))
+            return self.session.client.apps.get(self.app).info
         except NotFound:
-            return {}
+            return AppInfo({})
 
-    def _given(self, project: Project, app: Row) -> Mapping[str, Any]:
+    def _given(self, project: Project, app: AppInfo) -> Mapping[str, Any]:
         session, options = self.session, self.options
         changes = parameters_with_files(options.words, app, options.env_files, session.warn)
         if changes.get("workdir"):
             changes["workdir"] = str(PurePosixPath(PLACE, project.member, changes["workdir"]))
         if session.given.broker and not app:
             changes.setdefault("broker", session.given.broker)
-        if isinstance(changes.get("broker"), str) and not app.get("bundle"):
+        if isinstance(changes.get("broker"), str) and not app.bundle:
             changes["broker"] = with_known_password(session, changes["broker"])
         return with_absolute_paths(session, changes)
 
-    def _bundle(self, project: Project, changes: Mapping[str, Any]) -> Row:
+    def _bundle(self, project: Project, changes: Mapping[str, Any]) -> BundleInfo:
         session = self.session
 
         def explain(branch: str) -> None:
@@ -148,16 +150,16 @@ class Shipping:
             raise CommandFailed("The branch is too old for --from. Upgrade it.") from exc
         parameters = {**changes, **self.options.choices}
         made = self._model.releases.make_bundle(project, parameters, explain)
-        if made["bundle"] is None:
-            releases.show_output(session, made["log"])
+        if made.bundle is None:
+            releases.show_output(session, made.log)
             raise CommandFailed(bundles.failure_text(made))
-        for warning in made.get("warnings", ()):
+        for warning in made.warnings:
             session.warn(warning)
         return made
 
     # --- the plan ---------------------------------------------------------------------------------
 
-    def _plan(self, project: Project, app: Row) -> Plan:
+    def _plan(self, project: Project, app: AppInfo) -> Plan:
         """Show the plan, and raise ``CommandFailed`` if the deploy must not begin."""
         session, options = self.session, self.options
         needs_workers = not app or lacks_worker(session, self.app)
@@ -165,7 +167,7 @@ class Shipping:
         draft = draft_of(self.app, app, given, project, options, needs_workers=needs_workers)
         bundle = self._bundle(project, draft.changes)
         plan = self._show_plan(draft, bundle)
-        failed_step = plan.loaded.get("failed_step")
+        failed_step = plan.loaded.failed_step
         if failed_step and not needs_workers:  # its instances may have settings of their own
             session.warn(_failure(plan.loaded))
         elif failed_step == "load" and options.before:
@@ -175,36 +177,40 @@ class Shipping:
             self._check(plan)
         return plan
 
-    def _show_plan(self, draft: Draft, bundle: Row) -> Plan:
+    def _show_plan(self, draft: Draft, bundle: BundleInfo) -> Plan:
         loaded = self._load(draft, bundle)
         plan = Plan(self.app, self.options, with_cores(draft, loaded), bundle, loaded)
         plan.show(self.session)
         return plan
 
-    def _load(self, draft: Draft, bundle: Row) -> Row:
+    def _load(self, draft: Draft, bundle: BundleInfo) -> DeployPlanInfo:
         def explain(branch: str) -> None:
             self.session.info(f"Branch {branch} builds the code and loads the application.")
 
         if self.session.given.local:  # no branch runs that could load it
-            return {}
-        members = {**draft.changes, "bundle": bundle["bundle"], "queues": draft.queues}
+            return DeployPlanInfo({})
+        members = {**draft.changes, "bundle": bundle.bundle, "queues": draft.queues}
         members["start_timeout"] = self.options.rollout.get("start_timeout")
         try:
             return self._model.releases.plan(members, explain)
         except (NotFound, NotSupported):
             warning = "The branch is too old to check whether another app has the same queues."
-            return {"warnings": [warning]}
+            return DeployPlanInfo({"warnings": [warning]})
 
     def _check(self, plan: Plan) -> None:
-        if plan.loaded.get("failed_step"):
-            releases.show_output(self.session, plan.loaded["log"])
+        if plan.loaded.failed_step:
+            releases.show_output(self.session, plan.loaded.log)
             raise CommandFailed(_failure(plan.loaded))
         check_apart(self.session, plan)
 
     # --- the first release ------------------------------------------------------------------------
 
     def _first_release(
-        self, plan: Plan, members: Mapping[str, Any], finish: Callable[[Row], int], app: Row
+        self,
+        plan: Plan,
+        members: Mapping[str, Any],
+        finish: Callable[[ReleaseInfo], int],
+        app: AppInfo,
     ) -> int:
         session, workers, number = self.session, FirstWorkers(self.session, self.app), None
         if not app:  # the release needs it at once, also with --nowait
@@ -212,7 +218,7 @@ class Shipping:
             session.info(f"The app {self.app} is created.")
         try:
             release = releases.start(session, self.app, members) if app else self._begin(members)
-            number = release["number"]
+            number = release.number
             if (code := finish(release)) == Exit.OK and not session.given.nowait:
                 self._start(plan, workers)
         except CymeError as exc:
@@ -223,26 +229,26 @@ class Shipping:
             self._undo(number, workers, app)
         return code
 
-    def _begin(self, members: Mapping[str, Any]) -> Row:
+    def _begin(self, members: Mapping[str, Any]) -> ReleaseInfo:
         # The empty app has the default broker of the asked branch, which nobody has chosen.
         reset = {} if "hostname" in members else {"broker": None}
-        release = as_row(self._model.releases.add_with({**reset, **members}))
-        number, bundle = release["number"], members["bundle"]
+        release = self._model.releases.add_with({**reset, **members}).info
+        number, bundle = release.number, members["bundle"]
         self.session.info(f"Release {number} of {self.app} begins, with the bundle {bundle}.")
         return release
 
     def _start(self, plan: Plan, workers: FirstWorkers) -> None:
         rollout = self.options.rollout
-        if plan.loaded.get("failed_step"):
+        if plan.loaded.failed_step:
             plan = self._show_plan(plan.draft, plan.bundle)
             self._check(plan)
         workers.create(plan.draft)
         workers.watch(
-            start_timeout_s=plan.loaded.get("start_timeout", rollout.get("start_timeout", inf)),
+            start_timeout_s=plan.loaded.start_timeout or rollout.get("start_timeout", inf),
             stays_up_s=min(STAYS_UP_S, rollout.get("watch", inf)),
         )
 
-    def _undo(self, number: int | None, workers: FirstWorkers, before: Row) -> None:
+    def _undo(self, number: int | None, workers: FirstWorkers, before: AppInfo) -> None:
         session, model = self.session, self._model
         try:
             latest = next(iter(model.releases), None)
@@ -255,17 +261,17 @@ class Shipping:
             elif latest and latest.state == "done":
                 for name in workers.created:
                     model.instances.delete(name)
-                self._restore(before, as_row(latest))
+                self._restore(before, latest.info)
                 session.info(f"The app {self.app} is as it was before.")
         except ClientError as exc:
             session.warn(f"The app {self.app} stays as it is now: {error_text(exc)}")
 
-    def _restore(self, before: Row, release: Row) -> None:
+    def _restore(self, before: AppInfo, release: ReleaseInfo) -> None:
         if application_of(before):
-            rollback = as_row(self._model.releases.rollback(release["number"]))
+            rollback = self._model.releases.rollback(release.number).info
             releases.follow(self.session, rollback, self.session.given.wait_timeout_s)
         else:  # a rollback needs earlier code
-            names = {each["parameter"].partition(".")[0] for each in release["changes"]}
+            names = {each.parameter.partition(".")[0] for each in release.changes}
             self.session.client.apps.write(self.app, {it: before[it] for it in names & {*before}})
 
     def _send_periodic(self, *, is_first: bool) -> int:
@@ -287,6 +293,7 @@ def _changing_nothing() -> Iterator[None]:
         raise CommandFailed(f"{error_text(exc)} {advice}", exit_of(exc)) from exc
 
 
-def _failure(loaded: Row) -> str:
-    detail = f"{loaded['detail'].removesuffix('.')}."
-    return _FAILURES[loaded["failed_step"]].format(branch=loaded["branch"], detail=detail)
+def _failure(loaded: DeployPlanInfo) -> str:
+    assert loaded.failed_step is not None
+    detail = f"{loaded.detail.removesuffix('.')}."
+    return _FAILURES[loaded.failed_step].format(branch=loaded.branch, detail=detail)

@@ -9,23 +9,23 @@ from typing import TYPE_CHECKING
 
 from cyme.cli import actions, kinds, releases, waiting
 from cyme.cli.exits import CommandFailed
-from cyme.cli.rows import as_rows
+from cyme.cli.rows import infos
 from cyme.cli.shipping.draft import ALL_QUEUES, Draft
 from cyme.client.errors import ClientError
+from cyme.client.replies.workers import InstanceInfo
 from cyme.models.names import is_stand_in
 from cyme.models.workers import FAILURES_FATAL
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
-    from cyme.cli.text.tables import Row
 
 LOG_LINES = 15
 
 
 def lacks_worker(session: Session, app: str) -> bool:
     client = session.client
-    instances = as_rows(client.apps.of(app).instances.all())
-    if not all(is_stand_in(each["name"], tuple(each["queues"])) for each in instances):
+    instances = infos(client.apps.of(app).instances.all())
+    if not all(is_stand_in(each.name, tuple(each.queues)) for each in instances):
         return False
     return not (client.scaling_policies(app=app) or client.group_scaling_policies(app=app))
 
@@ -39,14 +39,14 @@ class FirstWorkers:
     def create(self, draft: Draft) -> None:
         model = self.session.client.apps.of(self.app)
         application = model.application()
-        own = [each["name"] for each in application["queues"]]
+        own = [each.name for each in application.queues]
         for worker in draft.workers:
             queues = [each for each in worker.queues if each != ALL_QUEUES]
             for queue in sorted({*queues} - {*own}):
                 model.queues.add(queue)
             if ALL_QUEUES in worker.queues:
                 # An instance without queues follows the defaults of later releases.
-                is_default = {*own, *queues} <= set(application["consumed"])
+                is_default = {*own, *queues} <= set(application.consumed)
                 queues = [] if is_default else list(dict.fromkeys([*own, *queues]))
             members = {**worker.parameters, **({"queues": queues} if queues else {})}
             if "broker" in draft.changes:  # or the option --broker would override the plan
@@ -60,13 +60,13 @@ class FirstWorkers:
         """Wait until all workers have stayed up; raise ``CommandFailed`` if one ends or hangs."""
         since: dict[tuple[object, ...], float] = {}
 
-        def has_passed(name: str, row: Row | None) -> bool:
+        def has_passed(name: str, row: InstanceInfo | None) -> bool:
             is_running, now = waiting.is_running(name, row), time.monotonic()
             assert row is not None
-            state, restarts = row["state"], row["restarts"]
+            state, restarts = row.state, row.restarts
             lasted_s = now - since.setdefault((name, state, restarts), now)
             if restarts + (state == "backoff") >= FAILURES_FATAL:
-                reason = row["reason"].partition(", next try")[0]
+                reason = row.reason.partition(", next try")[0]
                 raise self._failure(name, f"keeps ending: {reason}")
             # A pending worker waits for its turn or for its build, which is no fault of its code.
             if state not in {"running", "pending"} and lasted_s > start_timeout_s:

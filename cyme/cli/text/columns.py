@@ -9,7 +9,8 @@ from typing import Any
 
 from cyme.cli.text import figures
 from cyme.cli.text.paint import state_paint
-from cyme.cli.text.tables import Column, Row
+from cyme.cli.text.tables import Column, R
+from cyme.client.info import plain
 
 
 def text_of(value: object) -> str:
@@ -28,11 +29,11 @@ def text_of(value: object) -> str:
     return str(value)
 
 
-def sorted_by(member: str, rows: Sequence[Row], *, reverse: bool) -> list[Row]:
+def sorted_by(field: Callable[[R], object], rows: Sequence[R], *, reverse: bool) -> list[R]:
     """Sort rows by a field of any type: missing values first, then numbers, then strings."""
 
-    def rank(row: Row) -> tuple[int, float, str]:
-        value = row.get(member)
+    def rank(row: R) -> tuple[int, float, str]:
+        value = field(row)
         if value is None or isinstance(value, int | float):
             return (0 if value is None else 1, float(value or 0), "")
         return (2, 0.0, text_of(value))
@@ -41,33 +42,33 @@ def sorted_by(member: str, rows: Sequence[Row], *, reverse: bool) -> list[Row]:
 
 
 def json_text(value: object) -> str:
-    return json.dumps(value, ensure_ascii=False)
+    return json.dumps(plain(value), ensure_ascii=False)
 
 
 def column(
-    name: str, title: str | None = None, write: Callable[[Any], str] = text_of, **options: Any
-) -> Column:
-    """Return a column for a field. The title defaults to the field's name."""
+    title: str, field: Callable[[R], object], write: Callable[[Any], str] = text_of, **options: Any
+) -> Column[R]:
+    """Return a column for a field. Its cell is empty if the field is None."""
 
-    def value(row: Row) -> str:
-        field_value = row.get(name)
+    def value(row: R) -> str:
+        field_value = field(row)
         return "" if field_value is None else write(field_value)
 
-    return Column(title or name.upper().replace("_", " "), value, **options)
+    return Column(title, value, **options)
 
 
 def number(
-    name: str, title: str | None = None, write: Callable[[Any], str] = text_of, **options: Any
-) -> Column:
-    return column(name, title, write, right=True, **options)
+    title: str, field: Callable[[R], object], write: Callable[[Any], str] = text_of, **options: Any
+) -> Column[R]:
+    return column(title, field, write, right=True, **options)
 
 
-def age(name: str, title: str = "AGE", **options: Any) -> Column:
+def age(title: str, field: Callable[[R], str | None], **options: Any) -> Column[R]:
     def write(moment: object) -> str:
         return figures.age_since(moment, datetime.now(UTC))
 
-    return number(name, title, write, **options)
+    return number(title, field, write, **options)
 
 
-def state() -> Column:
-    return column("state", paint=state_paint)
+def state(field: Callable[[R], str | None]) -> Column[R]:
+    return column("STATE", field, paint=state_paint)

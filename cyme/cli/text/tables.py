@@ -9,13 +9,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Generic, TypeVar
 
 from cyme.cli.text.clean import columns_of, cut, folded, one_line, padded
 from cyme.cli.text.figures import NOTHING
 from cyme.cli.text.paint import Paint, painted
 
+#: An object of any kind, for code that treats all fields alike.
 Row = Mapping[str, Any]
+R = TypeVar("R")
 
 _GAP = "  "
 #: The smallest readable widths of a row's name, a wrapped text, and any other text. If the table is
@@ -25,9 +27,9 @@ _KEPT_MIN = 6
 
 
 @dataclass(frozen=True, slots=True)
-class Column:
+class Column(Generic[R]):
     title: str  # its heading
-    value: Callable[[Row], str]  # the cell's text for a row
+    value: Callable[[R], str]  # the cell's text for a row
     wide: bool = False  # whether only a wide table shows it
     flexible: bool = False  # whether a narrow terminal may truncate it
     right: bool = False  # whether it is right-aligned, for numbers
@@ -35,7 +37,7 @@ class Column:
     folds: bool = False  # whether it wraps instead of being truncated; last column only
 
 
-class Table:
+class Table(Generic[R]):
     """Formats rows. Later rows use the same columns.
 
     Args:
@@ -46,7 +48,7 @@ class Table:
 
     def __init__(
         self,
-        columns: Sequence[Column],
+        columns: Sequence[Column[R]],
         *,
         headers: bool = True,
         width: int | None = None,
@@ -64,7 +66,7 @@ class Table:
         ]
         self._is_begun = False
 
-    def lines(self, rows: Sequence[Row]) -> Iterator[str]:
+    def lines(self, rows: Sequence[R]) -> Iterator[str]:
         cells = [[one_line(each.value(row)) or NOTHING for each in self._columns] for row in rows]
         self._widths = [
             max([width, *(columns_of(row[index]) for row in cells)])

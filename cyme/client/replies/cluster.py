@@ -138,7 +138,7 @@ class EventInfo(TypedInfo):
     app: str | None
     instance: str | None
     branch: str | None
-    data: Info
+    data: Info = Info({})  # its members depend on the kind
 
 
 class MissingPeriodInfo(TypedInfo):
@@ -172,6 +172,14 @@ class AuditInfo(TypedInfo):
 
 
 class BackupInfo(TypedInfo):
+    """The description of a backup. ``made_at`` is a Unix time."""
+
+    version: str
+    made_at: float
+    branch: str
+    fingerprint: str
+    addresses: Sequence[str]
+    has_history: bool
     file: str
     bytes: int
     apps: int

@@ -100,11 +100,11 @@ class TaskRetryInfo(TypedInfo):
     kept: int
     sent: int
     succeeded: int
-    refused: int
-    unsure: int
+    refused: int = 0
+    unsure: int = 0
     not_kept: int | None
-    in_chord: int
-    cancelled: int
+    in_chord: int = 0
+    cancelled: int = 0
     gave_way: int
 
 

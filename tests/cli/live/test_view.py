@@ -5,8 +5,10 @@ from dataclasses import replace
 import pytest
 
 from cyme.cli.live.screen import _obey
-from cyme.cli.live.view import SORTS, Snapshot, View, view_lines
+from cyme.cli.live.view import SORTS, MeasuredBranch, MeasuredInstance, Snapshot, View, view_lines
+from cyme.cli.rows import QueueRow
 from cyme.cli.text.clean import columns_of
+from cyme.client.replies.health import AlertInfo, TaskTotalsInfo
 
 STATES = ("unknown", "running", "backoff", "disabled")
 
@@ -16,23 +18,32 @@ def figures(instances=40):
         cluster="default",
         branch="b1",
         branches=[
-            {"id": f"b{number}", "state": "alive", "instances": 20, "url": "http://h:1",
-             "load": 0.5, "memory_bytes": 7e7, "hub_lag_s": 0.004}
+            MeasuredBranch({
+                "id": f"b{number}", "state": "alive", "instances": 20, "url": "http://h:1",
+                "load": 0.5, "memory_bytes": 7e7, "hub_lag_s": 0.004,
+            })
             for number in range(9)
         ],
         instances=[
-            {"name": f"w{number}", "app": "shop", "state": "running", "branch": f"b{number % 9}",
-             "restarts": number % 3, "queues": ["orders"], "reason": "it answers",
-             "cpu": number / 10, "memory_bytes": 1e8 - number, "slots": 4, "busy": number % 4,
-             "uptime_s": 60.0 * number}
+            MeasuredInstance({
+                "name": f"w{number}", "app": "shop", "state": "running",
+                "branch": f"b{number % 9}",
+                "restarts": number % 3, "queues": ["orders"], "reason": "it answers",
+                "cpu": number / 10, "memory_bytes": 1e8 - number, "slots": 4, "busy": number % 4,
+                "uptime_s": 60.0 * number,
+            })
             for number in range(instances)
         ],
         queues=[
-            {"name": "orders", "app": "shop", "depth": 12, "consumers": 40, "oldest_s": 3.0,
-             "in_rate": 4.5, "out_rate": 4.25, "error": ""}
+            QueueRow({
+                "name": "orders", "app": "shop", "depth": 12, "consumers": 40, "oldest_s": 3.0,
+                "in_rate": 4.5, "out_rate": 4.25, "error": "",
+            })
         ],
-        tasks={"rate": 12.5, "failure_rate": 0.25},
-        alerts=[{"kind": "queue-deep", "subject": "orders", "reason": "12 wait\x1b[2J"}] * 3,
+        tasks=TaskTotalsInfo({"rate": 12.5, "failure_rate": 0.25}),
+        alerts=[
+            AlertInfo({"kind": "queue-deep", "subject": "orders", "reason": "12 wait\x1b[2J"})
+        ] * 3,
         at=0.0,
     )  # fmt: skip
 
@@ -63,13 +74,14 @@ def test_shows_the_whole_where_there_is_no_terminal():
 
 def test_explains_why_instances_do_not_run_where_their_reasons_have_no_room():
     seen = figures(6)
-    for row, state in zip(seen.instances[:4], STATES, strict=True):
-        row.update(state=state, reason=f"{state} it is")
+    for index, state in enumerate(STATES):
+        changed = {"state": state, "reason": f"{state} it is"}
+        seen.instances[index] = MeasuredInstance({**seen.instances[index], **changed})
     lines = lines_of(seen, height=40)
     assert "! w0 is unknown: unknown it is" in lines
     assert "! w2 is backoff: backoff it is" in lines
     assert "! and 1 more: cyme status" in lines
-    alert = {"kind": "instance-disabled", "subject": "w0", "reason": "it is"}
+    alert = AlertInfo({"kind": "instance-disabled", "subject": "w0", "reason": "it is"})
     lines = lines_of(replace(seen, alerts=[alert]), height=40)
     assert sum("w0" in line for line in lines) == 2, "in the alert and in the table"
     lines = lines_of(seen, None, 160, 40)
