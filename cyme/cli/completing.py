@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 import click
 
-from cyme.cli.given import given_in
+from cyme.cli.given import Given, given_in
 from cyme.errors import CymeError
 
 if TYPE_CHECKING:
@@ -30,9 +29,8 @@ def names(ctx: click.Context, kind: str, incomplete: str) -> list[str]:
     """Return the names of a kind that start with ``incomplete``."""
     from cyme.cli.session import Session  # noqa: PLC0415 - only to complete names
 
-    session = Session(
-        replace(given_in(ctx), timeout_s=COMPLETION_TIMEOUT_S, loglevel=None, logfile=None)
-    )
+    quick = {"timeout_s": COMPLETION_TIMEOUT_S, "loglevel": None, "logfile": None}
+    session = Session(Given(**given_in(ctx).values | quick))
     try:
         all_names = [str(each) for each in _all(session, kind)]
     except (CymeError, OSError, ValueError):

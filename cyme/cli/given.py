@@ -7,8 +7,7 @@ and a command must read an option only where it uses the value.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from typing import Any, Generic, TypeVar
 
 import click
 from click.core import ParameterSource
@@ -24,38 +23,52 @@ _HINTS = {
 }
 
 
-@dataclass(slots=True)
+T = TypeVar("T")
+
+
+class _Option(Generic[T]):
+    """A property of ``Given`` that returns the value of an option, and records the read."""
+
+    def __init__(self, default: T) -> None:
+        self._default = default
+
+    def __set_name__(self, owner: type, name: str) -> None:
+        self._name = name
+
+    def __get__(self, given: Given, owner: type) -> T:
+        given.unread.pop(self._name, None)
+        value: T = given.values.get(self._name, self._default)
+        return value
+
+
 class Given:
     """The values of the shared options. Global options may precede or follow a command's name."""
 
-    app: str | None = None
-    url: str | None = None
-    context: str | None = None
-    state_dir: str | None = None
-    timeout_s: float | None = None
-    nowait: bool = False
-    format: str | None = None
-    local: bool = False
-    instance_dir: str | None = None
-    broker: str | None = None
-    loglevel: str | None = None
-    logfile: str | None = None
-    output: str | None = None
-    no_headers: bool = False
-    yes: bool = False
-    at_a_time: int | None = None
-    stop_timeout_s: float | None = None
-    for_s: float | None = None
-    wait: bool = False
-    wait_timeout_s: float = DEFAULT_WAIT_TIMEOUT_S
-    #: The flag of each field that the user has set, and that no code has read yet.
-    unread: dict[str, str] = field(default_factory=dict)
+    app: _Option[str | None] = _Option(None)
+    url: _Option[str | None] = _Option(None)
+    context: _Option[str | None] = _Option(None)
+    state_dir: _Option[str | None] = _Option(None)
+    timeout_s: _Option[float | None] = _Option(None)
+    nowait: _Option[bool] = _Option(default=False)
+    format: _Option[str | None] = _Option(None)
+    local: _Option[bool] = _Option(default=False)
+    instance_dir: _Option[str | None] = _Option(None)
+    broker: _Option[str | None] = _Option(None)
+    loglevel: _Option[str | None] = _Option(None)
+    logfile: _Option[str | None] = _Option(None)
+    output: _Option[str | None] = _Option(None)
+    no_headers: _Option[bool] = _Option(default=False)
+    yes: _Option[bool] = _Option(default=False)
+    at_a_time: _Option[int | None] = _Option(None)
+    stop_timeout_s: _Option[float | None] = _Option(None)
+    for_s: _Option[float | None] = _Option(None)
+    wait: _Option[bool] = _Option(default=False)
+    wait_timeout_s: _Option[float] = _Option(DEFAULT_WAIT_TIMEOUT_S)
 
-    if not TYPE_CHECKING:  # the type checker would accept any attribute
-
-        def __getattribute__(self, name: str) -> object:
-            object.__getattribute__(self, "unread").pop(name, None)
-            return object.__getattribute__(self, name)
+    def __init__(self, **values: Any) -> None:
+        self.values = values
+        #: The flag of each field that the user has set, and that no code has read yet.
+        self.unread: dict[str, str] = {}
 
     def warn_of_unread(self, *fields: str) -> None:
         """Warn once of each unread option among some fields, or among all."""

@@ -155,7 +155,7 @@ def kept(spelling: str, text: str, **settings: Any) -> Decorator:
 
     def keep(ctx: click.Context, parameter: click.Parameter, value: Any) -> None:
         if value is not None and value is not False:
-            setattr(given_in(ctx), field, value)
+            given_in(ctx).values[field] = value
             if is_typed(ctx, parameter) and field not in _PRECAUTIONS:
                 given_in(ctx).unread[field] = f"--{word}"
 
