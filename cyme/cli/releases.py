@@ -105,7 +105,7 @@ def await_verdict(session: Session, name: str, *, strict: bool, timeout_s: float
     if session.given.output is not None and answer.number:
         release = ReleaseInfo({**history.get(answer.number).info, **answer})
         print_rows(session, kinds.RELEASES, [release], single=True)
-    code, words = _VERDICTS.get(answer.verdict, _VERDICTS.unknown)
+    code, words = _VERDICTS.get(answer.verdict, _VERDICTS["unknown"])
     text = f"{words.format(name)}: {answer.reason}."
     if code is Exit.OK:
         session.info(text)

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
 from os import PathLike, fspath
 from types import UnionType
-from typing import Any, TypeVar, get_args, get_origin, get_type_hints
+from typing import TYPE_CHECKING, Any, TypeVar, get_args, get_origin, get_type_hints
 
 #: The members that ``repr`` masks.
 _SECRET = frozenset({"password", "token"})
@@ -61,13 +61,16 @@ class TypedInfo(Info):
     """
 
     # This only hides the method from type checkers, which would accept any name because of it.
-    __getattr__: None  # type: ignore[assignment]
+    __getattr__: None  # type: ignore[assignment, misc]
 
     def __init__(self, members: Mapping[str, Any]) -> None:
         hints, defaults = _declared(type(self))
         self._members = {name: _typed(value, hints.get(name)) for name, value in members.items()}
         vars(self).update({name: self._members.get(name, it) for name, it in defaults.items()})
 
+
+if TYPE_CHECKING:  # if mypy ever accepts a misspelt field, it reports this "ignore" as unused
+    _ = TypedInfo({}).misspelt  # type: ignore[attr-defined]
 
 InfoT = TypeVar("InfoT", bound=Info)
 

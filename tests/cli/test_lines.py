@@ -9,6 +9,7 @@ from cyme.cli.commands.logs import LogPrinter, Source, in_order
 from cyme.cli.given import Given
 from cyme.cli.moments import when_in
 from cyme.cli.session import Session
+from cyme.client.replies.cluster import EventInfo
 
 FIRST, SECOND = Source("shop", "w1"), Source("shop", "a-longer-name")
 
@@ -102,4 +103,4 @@ def test_moments_are_ages_or_dates_by_the_clock_here(text, since, here):
 )
 def test_an_event_names_what_it_is_about(row, subject):
     column = next(each for each in kinds.EVENTS.columns if each.title == "SUBJECT")
-    assert column.value(row) == subject
+    assert column.value(EventInfo(row)) == subject

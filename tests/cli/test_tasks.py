@@ -51,7 +51,7 @@ def test_runs_failed_tasks_again(cli, failed, monkeypatch):
 
 
 def test_a_dry_run_stops_no_retry(cli, failed, monkeypatch):
-    monkeypatch.delattr("cyme.client.Client.stop_task_retries")
+    monkeypatch.delattr("cyme.client.task_methods.TaskMethods.stop_task_retries")
     cli("retry --all --rate 1000 --yes")
     assert json.loads(cli("retry --stop --dry-run -o json").out) == []
 

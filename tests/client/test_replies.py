@@ -82,5 +82,5 @@ def test_the_fields_of_a_newer_branch_stay_in_their_order_and_hide_no_method():
 
 
 def test_a_copy_keeps_its_class():
-    copied = pickle.loads(pickle.dumps(InstanceInfo({"name": "w1"})))  # noqa: S301 - its own bytes
+    copied = pickle.loads(pickle.dumps(InstanceInfo({"name": "w1"})))
     assert (copied.name, copied.pids) == ("w1", ())

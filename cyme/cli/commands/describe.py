@@ -82,7 +82,7 @@ _OF_QUEUES = {
     "INSTANCE MAX' lets one run more tasks at a time",
 }
 #: Kinds whose description lists their instances.
-_WITH_INSTANCES = frozenset({kinds.APPS, kinds.QUEUES, kinds.BRANCHES})
+_WITH_INSTANCES: Sequence[kinds.ResourceKind[Any]] = (kinds.APPS, kinds.QUEUES, kinds.BRANCHES)
 _OF_INSTANCES = ("NAME", "STATE", "BRANCH", "QUEUES", "RESTARTS", "REASON")
 _OF_PROCESSES: Sequence[Column[ProcessMemoryInfo]] = (
     number("PID", lambda it: it.pid),

@@ -133,10 +133,7 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
 def get(
     session: Session, words: Sequence[str], follow: bool, sort: str | None, **filters: Any
 ) -> None:
-    if words[0].lower() in kinds.WORKERS.names:
-        kind, names = kinds.WORKERS, list(words[1:])
-    else:
-        kind, names = split_types(words, kinds.KINDS)
+    kind, names = _kind_and_names(words)
     given = {name for name, value in filters.items() if value not in (None, {})}
     _refuse(kinds.INSTANCES if kind is kinds.WORKERS else kind, given)
     if names and kind in {kinds.TASKS, kinds.WORKFLOWS}:  # they are read by their ids
@@ -164,6 +161,12 @@ def get(
     print_rows(
         session, kind, rows, single=is_one, is_part=bool(given), nothing=nothing, missing=missing
     )
+
+
+def _kind_and_names(words: Sequence[str]) -> tuple[kinds.ResourceKind[Any], list[str]]:
+    if words[0].lower() in kinds.WORKERS.names:
+        return kinds.WORKERS, list(words[1:])
+    return split_types(words, kinds.KINDS)
 
 
 def _read(

@@ -81,7 +81,7 @@ class InstanceInfo(WorkerInfo):
     version: int
     created_at: str
     updated_at: str
-    is_enabled: bool = True
+    is_enabled: bool | None = True
 
 
 class ConcurrencyInfo(TypedInfo):

@@ -7,6 +7,7 @@ import pytest
 
 from cyme.client.errors import Timeout
 from cyme.client.releases import Releases
+from cyme.client.replies.releases import BundleInfo
 from cyme.models.application import Application, Declaration
 from cyme.models.branches import BranchInfo
 from cyme.models.bundles import Build, StepState
@@ -33,7 +34,7 @@ def house(tmp_path, monkeypatch):
     )
     house.code.there |= {"shop:app": SHOP, "shop": SHOP}
     monkeypatch.setattr(Releases, "upload", lambda *_: None)
-    monkeypatch.setattr(Releases, "make_bundle", lambda *_: BUNDLE)
+    monkeypatch.setattr(Releases, "make_bundle", lambda *_: BundleInfo(BUNDLE))
     monkeypatch.setattr(house.service.builder, "build_ahead", lambda _: Build("b1", StepState.DONE))
     with served(quick_app(house.service, authenticate=TOKENS.get, open_access=False)) as url:
         monkeypatch.setenv("CYME_URL", url)
