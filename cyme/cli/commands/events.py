@@ -11,6 +11,7 @@ from cyme.cli.following import EVENTS_FIRST, follow_events
 from cyme.cli.moments import since
 from cyme.cli.options import BRANCH, FOLLOW, INSTANCE, LISTED, command, option
 from cyme.cli.printing import print_rows
+from cyme.cli.reading.cluster import EVENTS_MAX
 from cyme.cli.session import Session
 
 _LIMIT = 100
@@ -42,7 +43,7 @@ _LIMIT = 100
 @option(
     "--limit N",
     "Show at most this many past events.  [default: 100, with --follow 10]",
-    type=click.IntRange(0, 10000),
+    type=click.IntRange(0, EVENTS_MAX),
 )
 @option("--tasks", "Show Celery's task events too.")
 @LISTED

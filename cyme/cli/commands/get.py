@@ -16,6 +16,7 @@ from cyme.cli.moments import since, until
 from cyme.cli.options import FOLLOW, LISTED, QUEUE, command, on_branch, option, selector
 from cyme.cli.printing import form_of, print_rows
 from cyme.cli.reading import rows_of
+from cyme.cli.reading.cluster import EVENTS_MAX
 from cyme.cli.reading.history import read_audit, read_missing_periods
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.reading.tasks import note_unsearched_arguments
@@ -126,7 +127,7 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
 @until("tasks or entries")
 @option(
     "--limit N",
-    "Show only this many tasks, workflows, events, releases or entries.",
+    f"Show only this many tasks, workflows, releases or entries, or up to {EVENTS_MAX} events.",
     type=click.IntRange(1, 10000),
 )
 @option("--sort MEMBER", "Sort by this field; -FIELD reverses the order.")
@@ -139,6 +140,8 @@ def get(
     if names and kind in {kinds.TASKS, kinds.WORKFLOWS}:  # they are read by their ids
         warn_of_ignored(*filters)
     row_filter = RowFilter(names=names, with_vitals=session.given.output != "name", **filters)
+    if kind is kinds.EVENTS and (row_filter.limit or 0) > EVENTS_MAX:
+        raise BadUsage(f"--limit is at most {EVENTS_MAX} for events.")
     if row_filter.text and kind in {kinds.TASKS, kinds.FAILURES}:
         note_unsearched_arguments(session)
     if follow:

@@ -17,6 +17,9 @@ from cyme.text.words import listed
 if TYPE_CHECKING:
     from cyme.cli.session import Session
 
+#: A branch returns at most this many past events.
+EVENTS_MAX = 1000
+
 
 def vitals(session: Session) -> ClusterVitalsInfo:
     """Return the cluster's figures: instances, queues, tasks, branches and alerts."""
