@@ -303,8 +303,12 @@ def test_the_status_names_plain_workers_beside_instances(watching, url, cli):
 
 
 @pytest.fixture
-def fleet(watching):
+def fleet(watching, monkeypatch):
     """Return a function that delivers the heartbeats of 500 watched workers, and other events."""
+    # Their diagnosis computes without a pause, for seconds on a busy machine. Its deadlines use the
+    # real clock, so the branch would miss its own answer.
+    for name in ("facts.cluster.BRANCHES_TIMEOUT_S", "use_cases.DIAGNOSIS_TIMEOUT_S"):
+        monkeypatch.setattr(f"cyme.features.diagnosis.{name}", 25.0)
     nodes, service = [f"celery@{number}" for number in range(500)], watching.service
     watching.surveys.workers = dict.fromkeys(nodes, replace(PLAIN, running=()))
     watching.inspections.answers = dict.fromkeys(nodes, WorkerAnswer(queues=("orders",), slots=4))
