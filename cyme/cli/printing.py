@@ -8,8 +8,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from cyme.cli.exits import BadUsage
 from cyme.cli.kinds import ResourceKind
@@ -28,8 +27,7 @@ FORMS = ("table", "wide", "json", "yaml", "name", "jsonpath")
 PERIODS_SHOWN_MAX = 3
 
 
-@dataclass(frozen=True, slots=True)
-class Form:
+class Form(NamedTuple):
     """An output format: one of ``FORMS`` and, for JSONPath, the compiled template."""
 
     name: str

@@ -113,6 +113,8 @@ def _typed(value: Any, hint: Any) -> Any:
     """Return a value whose objects have their declared classes. It refuses no value."""
     if value is None or isinstance(value, (str, int, float)):
         return value
+    if isinstance(value, list) and not value:  # most lists; reading the hint is slow
+        return []
     if isinstance(hint, UnionType):  # with None
         hint = get_args(hint)[0]
     origin = get_origin(hint)

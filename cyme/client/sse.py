@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import codecs
 from collections.abc import Iterator
-from dataclasses import dataclass
+from typing import NamedTuple
 
 from cyme.client.errors import BadReply
 
@@ -15,8 +15,7 @@ DATA_CHARS_MAX = 16 * 1024 * 1024
 _RETRY_DIGITS_MAX = 9
 
 
-@dataclass(frozen=True, slots=True)
-class Frame:
+class Frame(NamedTuple):
     """One event of a stream."""
 
     event: str  # its type; ``message`` by default

@@ -224,11 +224,10 @@ def _in_words(row: TypedInfo) -> Row:
         shown.pop("at", None)  # "when" already shows it
     elif isinstance(row, ReleaseInfo):
         shown.update(changes=release_changes(row))
-    elif isinstance(row, InstanceInfo):
-        if row.scaling:
-            shown.update(scaling=scaling.mark_text(row.scaling))
-        if hint := inheritance.env_hint(row):
-            shown.update(unset_env=f"* ({hint})")
+    elif isinstance(row, InstanceInfo) and row.scaling:
+        shown.update(scaling=scaling.mark_text(row.scaling))
+    if hint := inheritance.env_hint(InstanceInfo(row)):  # the row of a worker may be an instance
+        shown.update(unset_env=f"* ({hint})")
     return shown
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence, Set
-from dataclasses import replace
 from typing import Any
 
 import click
@@ -184,7 +183,7 @@ def _read(
     is_cut = len(rows) >= (row_filter.limit or _TASKS_LISTED)
     # The table does not reach earlier periods.
     if is_cut and isinstance(last := rows[-1], SeenTaskInfo) and form_of(session).is_table:
-        row_filter = replace(row_filter, since=parsed(last.at))
+        row_filter = row_filter._replace(since=parsed(last.at))
     return rows, read_missing_periods(session, row_filter)
 
 

@@ -3,19 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
 from datetime import datetime
+from typing import NamedTuple
 
 from cyme.cli.rows import AnyRow
 from cyme.cli.text.tables import Row
 
 
-@dataclass(frozen=True, slots=True)
-class RowFilter:
+class RowFilter(NamedTuple):
     """A filter for the objects of a kind. The default matches all of them."""
 
     names: Sequence[str] = ()
-    labels: Mapping[str, str] = field(default_factory=dict)
+    labels: Mapping[str, str] = {}
     queue: str | None = None  # its tasks; instances and consumers that consume from it
     state: str | None = None
     text: str | None = None  # tasks that contain this text

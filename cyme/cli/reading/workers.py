@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from cyme.cli import unmanaged
@@ -63,7 +62,7 @@ def _with_queues(
 
 
 def read_consumers(session: Session, row_filter: RowFilter) -> list[ConsumerRow]:
-    on_any_queue = read_instances(session, replace(row_filter, queue=None))
+    on_any_queue = read_instances(session, row_filter._replace(queue=None))
     instances = [row for row in on_any_queue if row_filter.fits(row)]
     return [
         ConsumerRow({"app": row.app, "branch": row.branch, "state": row.state, "labels": row.labels,

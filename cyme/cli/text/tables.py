@@ -8,8 +8,7 @@ columns are dropped: numbers first, and names, states and reasons last.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, NamedTuple, TypeVar
 
 from cyme.cli.text.clean import columns_of, cut, folded, one_line, padded
 from cyme.cli.text.figures import NOTHING
@@ -26,8 +25,7 @@ _NAME_MIN, _FOLDED_MIN, _TEXT_MIN = 16, 20, 8
 _KEPT_MIN = 6
 
 
-@dataclass(frozen=True, slots=True)
-class Column(Generic[R]):
+class Column(NamedTuple, Generic[R]):
     title: str  # its heading
     value: Callable[[R], str]  # the cell's text for a row
     wide: bool = False  # whether only a wide table shows it
