@@ -37,7 +37,7 @@ def performance(run: Run) -> None:
     branch.client.add(APP, run.broker).releases.add().wait()
     figures = branch.client.performance
     for span, hours in [*SPANS.items()] * rounds:
-        questions = {
+        questions: dict[str, partial[object]] = {
             "the ranking": partial(figures.ranking, hours=hours),
             "one name": partial(figures.task, f"shop.tasks.task{hours}", hours=hours),
         }
