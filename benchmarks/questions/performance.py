@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 import time
+from collections.abc import Callable
 from functools import partial
 from uuid import uuid4
 
@@ -37,7 +38,7 @@ def performance(run: Run) -> None:
     branch.client.add(APP, run.broker).releases.add().wait()
     figures = branch.client.performance
     for span, hours in [*SPANS.items()] * rounds:
-        questions: dict[str, partial[object]] = {
+        questions: dict[str, Callable[[], object]] = {
             "the ranking": partial(figures.ranking, hours=hours),
             "one name": partial(figures.task, f"shop.tasks.task{hours}", hours=hours),
         }
