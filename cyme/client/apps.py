@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, Self, Unpack
+from typing import TYPE_CHECKING, Any, Self, Unpack
 
 from cyme.client.arguments import UrlOptions
 from cyme.client.commands import Commands
@@ -17,9 +17,11 @@ from cyme.client.replies.apps import StorageInfo
 from cyme.client.replies.releases import ApplicationInfo
 from cyme.client.replies.workers import AppInfo
 from cyme.client.scaling import Scaling
-from cyme.client.schedules import Schedules
 from cyme.client.sections import Section
 from cyme.client.tasks import AppTasks, Task, queue_url
+
+if TYPE_CHECKING:
+    from cyme.client.schedules import Schedules
 
 
 class App(RunsWorkers):
@@ -49,6 +51,8 @@ class App(RunsWorkers):
     @property
     def schedules(self) -> Schedules:
         """Its periodic tasks."""
+        from cyme.client.schedules import Schedules  # noqa: PLC0415 - slow to import
+
         return Schedules(self._calls, (self.name, "schedules"))
 
     @property

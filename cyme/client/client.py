@@ -38,12 +38,13 @@ from cyme.client.replies.cluster import BranchInfo, ClusterInfo, EventInfo
 from cyme.client.replies.health import ClusterVitalsInfo, DiagnosisInfo
 from cyme.client.replies.releases import ReleaseInfo
 from cyme.client.replies.workers import ControlInfo, EarlierWorkerInfo, UnmanagedWorkerInfo
-from cyme.client.schedules import Schedule
 from cyme.client.streams import RECONNECTS_MAX, STREAM_SILENCE_TIMEOUT_S, EventStream
 from cyme.client.task_methods import TaskMethods
 
 if TYPE_CHECKING:
     from pathlib import Path
+
+    from cyme.client.schedules import Schedule
 
 
 class Client(Apps, TaskMethods, HistoryMethods):
@@ -152,6 +153,8 @@ class Client(Apps, TaskMethods, HistoryMethods):
 
         Without ``runs``, their next and last runs are left out, which is faster for thousands.
         """
+        from cyme.client.schedules import Schedule  # noqa: PLC0415 - slow to import
+
         query = {} if runs else {"runs": False}
         rows = self._calls.read_all(ScheduleInfo, "GET", "/cluster/schedules/", query=query)
         return [Schedule(self._calls, (each.app, "schedules", each.name), each) for each in rows]
