@@ -1,5 +1,3 @@
-from dataclasses import replace
-
 import pytest
 
 from cyme.cli.text.paint import Paint
@@ -36,7 +34,7 @@ def test_fits_into_the_terminal(width):
 
 
 def test_a_reason_goes_on_in_the_next_line():
-    columns = [*COLUMNS[:-1], replace(COLUMNS[-1], folds=True)]
+    columns = [*COLUMNS[:-1], COLUMNS[-1]._replace(folds=True)]
     assert list(table_lines(columns, ROWS, width=44)) == [
         "NAME                 N  REASON",
         "short                1  it answers",
