@@ -22,6 +22,7 @@ MODULES = (
     "version.py",
     "inside/__init__.py",
     "inside/other_user.py",
+    "inside/private_connections.py",
     "inside/sqs_*.py",
     "inside/strategies.py",
     "inside/worker/**/*.py",

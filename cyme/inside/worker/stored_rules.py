@@ -19,8 +19,8 @@ from typing import Any
 
 from celery.worker import state
 
+from cyme.inside.private_connections import connect, drop, new_connection
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.limits.connection import connect, drop, new_connection
 from cyme.worker_protocol.additions import APP_VARIABLE, RULES_ADDITION
 from cyme.worker_protocol.limits.definitions import Limits
 from cyme.worker_protocol.limits.session import BROKER_KINDS

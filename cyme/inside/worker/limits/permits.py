@@ -17,7 +17,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Any, NamedTuple
 
-from cyme.inside.worker.limits.connection import CONNECT_TIMEOUT_S, connect, drop, new_connection
+from cyme.inside.private_connections import CONNECT_TIMEOUT_S, connect, drop, new_connection
 from cyme.worker_protocol.limits.definitions import Limit, Limits, key_of
 from cyme.worker_protocol.limits.session import (
     SESSION_TIMEOUT_S,
