@@ -10,11 +10,18 @@ from cyme.worker_protocol.limits.session import ANSWER_S
 CONNECT_TIMEOUT_S = 2.0
 
 
-def new_connection(app: Any, heartbeat_s: int) -> Any:
-    timeouts = {"socket_timeout": ANSWER_S, "socket_connect_timeout": CONNECT_TIMEOUT_S}
-    return app.connection_for_read(
-        connect_timeout=CONNECT_TIMEOUT_S, heartbeat=heartbeat_s, transport_options=timeouts
-    )
+def new_connection(app: Any, heartbeat_s: int = 0, *, timeout_s: float | None = None) -> Any:
+    """Return a connection that is not open yet.
+
+    Args:
+        timeout_s: Replaces the usual timeouts for connecting, and for each answer of Redis.
+    """
+    connect_s, answer_s = timeout_s or CONNECT_TIMEOUT_S, timeout_s or ANSWER_S
+    connection = app.connection_for_read(connect_timeout=connect_s, heartbeat=heartbeat_s)
+    if connection.get_transport_cls().driver_type == "redis":  # it ignores that timeout
+        timeouts = {"socket_connect_timeout": connect_s, "socket_timeout": answer_s}
+        connection.transport_options.update(timeouts)
+    return connection
 
 
 def connect(connection: Any) -> None:

@@ -20,6 +20,7 @@ from typing import Any
 from celery.worker import state
 
 from cyme.inside.other_user import has_branch, own_file
+from cyme.inside.private_connections import new_connection
 
 logger = logging.getLogger(__name__)
 
@@ -106,10 +107,7 @@ class _ReconnectingProducer:
         began_at = time.monotonic()
         if began_at < self._paused_until:
             raise ConnectionError("the broker did not answer a moment ago")
-        connection = self._app.connection_for_read(connect_timeout=CONNECT_TIMEOUT_S)
-        if connection.get_transport_cls().driver_type == "redis":  # it ignores that timeout
-            timeouts = ("socket_timeout", "socket_connect_timeout")
-            connection.transport_options.update(dict.fromkeys(timeouts, CONNECT_TIMEOUT_S))
+        connection = new_connection(self._app, timeout_s=CONNECT_TIMEOUT_S)
         try:
             connection.ensure_connection(max_retries=1, interval_start=0, interval_step=0)
         except Exception:

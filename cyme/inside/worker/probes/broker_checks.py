@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Any
 
+from cyme.inside.private_connections import new_connection
+
 CHECK_TIMEOUT_S = 5.0
 
 _UNUSED_NAME = "cyme.probe"
@@ -25,7 +27,7 @@ def has_waiting(app: Any, queues: Sequence[str]) -> bool | None:
     It raises unless the broker also takes a write, because a full one blocks only those who write.
     Empty queues already explain an idle worker, so they need no write.
     """
-    connection = app.connection_for_read(connect_timeout=CHECK_TIMEOUT_S, heartbeat=0)
+    connection = new_connection(app, timeout_s=CHECK_TIMEOUT_S)
     check = {"amqp": _on_amqp, "redis": _on_redis}.get(connection.get_transport_cls().driver_type)
     return None if check is None else check(connection, queues)
 
@@ -47,8 +49,6 @@ def _on_amqp(connection: Any, queues: Sequence[str]) -> bool:
 def _on_redis(connection: Any, queues: Sequence[str]) -> bool:
     from redis import Redis  # noqa: PLC0415 - a worker on RabbitMQ may lack it
 
-    timeouts = dict.fromkeys(("socket_timeout", "socket_connect_timeout"), CHECK_TIMEOUT_S)
-    connection.transport_options.update(timeouts)
     with connection:
         connection.connect()
         channel = connection.default_channel
