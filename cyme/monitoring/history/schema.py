@@ -9,10 +9,10 @@ from __future__ import annotations
 
 import json
 import logging
-import os
 import re
 import sqlite3
 from collections.abc import Sequence
+from contextlib import closing
 from hashlib import blake2b
 from pathlib import Path
 from typing import Any, Final
@@ -39,6 +39,8 @@ WAL_BYTES_KEPT_MAX: Final = 16 * 1024 * 1024
 
 #: The suffix that an unusable file gets.
 ASIDE: Final = ".damaged"
+#: The suffix of files that are not complete yet.
+PARTIAL: Final = ".partial"
 
 _DAMAGED: Final = {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_SCHEMA}
 
@@ -196,13 +198,29 @@ def set_aside(path: Path, why: str) -> None:
     aside = path.with_name(path.name + ASIDE)
     logger.warning("the task history %s cannot be used (%s); it is now %s", path, why, aside.name)
     path.replace(aside)
+    _remove_log(path)
+
+
+def _remove_log(path: Path) -> None:
     for end in ("-wal", "-shm"):
         path.with_name(path.name + end).unlink(missing_ok=True)
 
 
+def _create(path: Path) -> None:
+    """Create the file under another name, so that no reader finds it without its tables."""
+    new = path.with_name(path.name + PARTIAL)
+    new.unlink(missing_ok=True)
+    new.touch(0o600)  # SQLite gives the files beside this one the same permissions.
+    with closing(sqlite3.connect(new)) as db:
+        _prepare(db)
+        db.execute("PRAGMA wal_checkpoint")  # closing would hide an error of the disk
+    _remove_log(path)  # that of a removed file would damage this one
+    new.replace(path)
+
+
 def _opened(path: Path) -> sqlite3.Connection:
-    # SQLite gives the files beside this one the same permissions.
-    os.close(os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600))
+    if not path.exists():
+        _create(path.resolve())
     db = sqlite3.connect(path, timeout=BUSY_TIMEOUT_S, check_same_thread=False)
     try:
         _prepare(db)

@@ -20,7 +20,8 @@ import msgspec
 
 from cyme.monitoring.history import schema, volume_file
 from cyme.monitoring.history.bounds import SWEEP_S
-from cyme.monitoring.history.volume_file import PARTIAL, Batch
+from cyme.monitoring.history.schema import PARTIAL
+from cyme.monitoring.history.volume_file import Batch
 from cyme.monitoring.history.volumes import Mark, Volume
 from cyme.monitoring.history.writer import HistoryWriter, check_room
 from cyme.monitoring.performance.spans import kept_since

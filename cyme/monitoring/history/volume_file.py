@@ -14,7 +14,7 @@ import zlib
 from collections.abc import Sequence
 from contextlib import closing
 from pathlib import Path
-from typing import BinaryIO, Final
+from typing import BinaryIO
 
 import msgspec
 
@@ -26,9 +26,6 @@ from cyme.monitoring.history.writer import HistoryWriter, check_room
 from cyme.monitoring.missing_periods import Span
 from cyme.monitoring.performance.runs import Run
 from cyme.monitoring.vitals import QueueVitals, TaskSighting
-
-#: The suffix of files that are not complete yet. A start removes them.
-PARTIAL: Final = ".partial"
 
 
 class Batch(msgspec.Struct, kw_only=True):
@@ -122,7 +119,7 @@ def snapshot(path: Path, directory: Path) -> BinaryIO:
     """Return a copy of a volume, as a file without a name in a directory. Writes may go on."""
     directory.mkdir(mode=0o700, exist_ok=True)
     check_room(directory, path.stat().st_size)
-    descriptor, name = tempfile.mkstemp(PARTIAL, dir=directory)
+    descriptor, name = tempfile.mkstemp(schema.PARTIAL, dir=directory)
     try:
         with closing(schema.connect_to_read(path)) as source, closing(sqlite3.connect(name)) as db:
             db.execute("PRAGMA synchronous = OFF")

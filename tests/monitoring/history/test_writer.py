@@ -266,3 +266,19 @@ def test_the_figures_have_failed_and_very_short_runs_and_no_countdown(tmp_path):
     (figures,) = charts.names(history.path, ChartFilter(), NOW, 5.0)
     assert (figures.runs, figures.run_s, figures.wait_s) == (2, pytest.approx(1.0004), 4)
     assert kept(tmp_path)[1] == late
+
+
+def test_no_reader_finds_a_new_file_without_its_tables(tmp_path, monkeypatch):
+    path, prepare, counts = tmp_path / "new.db", schema._prepare, []
+
+    def read_and_prepare(db):
+        if path.exists():
+            with closing(schema.connect_to_read(path)) as reader:
+                counts.extend(reader.execute("SELECT count(*) FROM tasks, spans"))
+        prepare(db)
+
+    monkeypatch.setattr(schema, "_prepare", read_and_prepare)
+    (tmp_path / "new.db.partial").write_text("a killed branch has left this")
+    schema.connect(path).close()
+    assert counts == [(0,)]
+    assert list(tmp_path.glob("new.db*")) == [path]
