@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
@@ -21,6 +21,7 @@ from cyme.branch.shutdown_stack import ShutdownStack
 from cyme.branch.watched import watched_parameters
 from cyme.client import Client, fleet
 from cyme.client.errors import ClientError
+from cyme.client.fleet.toml import key_text
 from cyme.errors import SettingsError, StartupError
 from cyme.models.access import Caller, Role
 from cyme.service.service import Service
@@ -96,8 +97,11 @@ class FleetFile:
     def _attempt(self, client: Client) -> str:
         """Plan and make the changes; return what failed, or an empty text."""
         try:
-            plan = fleet.plan(fleet.observe(client, self.wanted), self.wanted)
-            faults = fleet.refusals(client, plan, file=str(self.path))
+            plan, faults = self._plan(client, self.wanted)
+            # A file that was right must still start a new pod after the time of a single run. The
+            # API accepts such a time in a paused schedule, and still refuses one that is no time.
+            if past := {each.table for each in faults if each.key == "at"}:
+                plan, faults = self._plan(client, _with_paused(self.wanted, past))
         except fleet.InvalidFleet as exc:
             raise _refused(exc) from exc
         except ClientError as exc:
@@ -107,8 +111,28 @@ class FleetFile:
         outcome = fleet.apply(client, plan)
         if not outcome.is_complete:
             return outcome.text()
+        for table in sorted(past):
+            logger.warning("%s: [%s] is paused, because its time has passed", self.path, table)
         logger.info("applied %s: %s", self.path, counted(len(outcome.done), "change"))
         return ""
+
+    def _plan(
+        self, client: Client, wanted: fleet.Fleet
+    ) -> tuple[fleet.Plan, Sequence[fleet.FleetFault]]:
+        plan = fleet.plan(fleet.observe(client, wanted), wanted)
+        return plan, fleet.refusals(client, plan, file=str(self.path))
+
+
+def _with_paused(wanted: fleet.Fleet, tables: Set[str]) -> fleet.Fleet:
+    """Return a fleet in which the schedules of some tables are paused."""
+    apps = dict(wanted.apps)
+    for app_name, app in wanted.apps.items():
+        schedules = dict(app.schedules or {})
+        for name, parameters in schedules.items():
+            if f"apps.{key_text(app_name)}.schedules.{key_text(name)}" in tables:
+                schedules[name] = {**parameters, "is_enabled": False}
+        apps[app_name] = replace(app, schedules=schedules or app.schedules)
+    return replace(wanted, apps=apps)
 
 
 def _refused(error: fleet.InvalidFleet) -> SettingsError:

@@ -3,8 +3,10 @@
 import pytest
 
 from cyme.branch.fleet_file import FleetFile
+from cyme.branch.shutdown_stack import ShutdownStack
 from cyme.errors import SettingsError
 from cyme.settings import Settings
+from tests.api.branch import FakeBranch
 
 
 def declared(directory, text, **options):
@@ -25,3 +27,25 @@ def test_the_file_does_not_reset_the_application(tmp_path):
 def test_what_a_watch_cannot_do_is_refused_at_once(tmp_path, text, fault):
     with pytest.raises(SettingsError, match=fault):
         declared(tmp_path, text)
+
+
+def test_a_single_run_in_the_past_does_not_stop_the_start(tmp_path, request, caplog):
+    branch = FakeBranch()
+    request.addfinalizer(branch.stop)
+
+    def apply(at):
+        (path := tmp_path / "fleet.toml").write_text(f"""
+            [apps.shop.queues.sales]
+            [apps.shop.schedules]
+            "sale.end" = {{ task = "shop.end", queue = "sales", at = "{at}" }}
+            report = {{ task = "shop.report", queue = "sales", every = "1h" }}
+        """)
+        FleetFile.read(path, {}).apply(branch.service, ShutdownStack(lambda: False))
+        return {each.name: each.is_enabled for each in branch.records.schedules_of("shop")}
+
+    with pytest.raises(SettingsError, match="is not a time"):
+        apply("soon")
+    for _ in ("an empty disk", "a restart"):
+        assert apply("1971-01-01 12:00") == {"sale.end": False, "report": True}
+    assert '"sale.end"] is paused' in caplog.text
+    assert apply("2999-01-01 12:00") == {"sale.end": True, "report": True}
