@@ -9,6 +9,7 @@ Laws:
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext, suppress
 from functools import cache, partial
@@ -27,6 +28,8 @@ BLOCKING_READ_S_MIN = 0.01
 
 #: One read takes at most this many further messages.
 BATCH_MAX = 200
+#: Messages may gather for this many seconds before a read.
+GATHER_MESSAGES_S = 0.03
 
 #: The pool of redis-py needs the name of a command before version 5.3, and warns of it since.
 _COMMAND = ("BRPOP",) if redis.VERSION < (5, 3) else ()
@@ -99,6 +102,7 @@ class ListReader:
         self._pool = channel.pool
         self._blocked: Any = None  # the connection that waits for a message
         self._reads_batch = False  # whether the present wait does
+        self._is_behind = False  # whether the last batch was full
         self._allows_batches = self._allows_fractions = True
 
     def read(self, timeout: float, left_s: float, *, expects_many: bool = False) -> None:
@@ -121,6 +125,11 @@ class ListReader:
         if not self._blocked.can_read(timeout):
             raise TimeoutError
         self._finish()
+
+    def let_gather(self, timeout_s: float) -> None:
+        """Pause briefly if the next read can then take several messages in place of one."""
+        if self._blocked is None and self._allows_batches and not self._is_behind:
+            time.sleep(min(GATHER_MESSAGES_S, timeout_s))
 
     def catch_up(self) -> None:
         """Await the end of an earlier wait, which frees its socket."""
@@ -152,5 +161,6 @@ class ListReader:
                 self._allows_batches = False
         blocked, self._blocked = self._blocked, None
         self._pool.release(blocked)
+        self._is_behind = len(messages) > BATCH_MAX
         for message in messages:
             self._on_message(self._channel.Message(loads(message), channel=self._channel))

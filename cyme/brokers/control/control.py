@@ -100,7 +100,8 @@ class CeleryControl:
     def poll(
         self, nodes: Sequence[str], *, with_limits: bool, timeout_s: float
     ) -> Mapping[str, Report]:
-        asked = frozenset(nodes)
+        if asked := frozenset(nodes):
+            self._sessions.expect_own()
         routes = self._routes.take(asked)
         queues = PendingCommand("active_queues", {}, asked, is_brief=True, routes=routes)
         stats = PendingCommand("stats", {}, asked, routes=routes)

@@ -44,6 +44,9 @@ LAST_POLL_S = 0.001
 #: Some transports check the timeout only after each of their own waits, so keep them short.
 WAIT_STEP_S = 0.2
 
+#: A poll has at most this many commands, and is urgent. A survey and a diagnosis have more.
+POLL_COMMANDS_MAX = 2
+
 #: A longer wait means that this process was suspended, so the excess does not count.
 STEP_S_MAX = 1.0
 
@@ -262,6 +265,9 @@ class Mailbox:
         expects_many = any(
             it.collects_all or len(it.nodes) - len(it.answers) > 1 for it in commands
         )
+        if len(commands) > POLL_COMMANDS_MAX:
+            self._list.let_gather(timeout_s)
+            expects_many = True
         self._list.read(timeout_s, left_s, expects_many=expects_many)
 
     def _on_blocked(self, _reason: str) -> None:

@@ -38,6 +38,11 @@ class Sessions:
         self._observer = Observer()
         self._refused_until = self._survey_at = 0.0
         self._own: set[Session] = set()
+        self._expects_own = False
+
+    def expect_own(self) -> None:
+        """Note that the branch runs workers here, which may open a session at any time."""
+        self._expects_own = True
 
     def tend(self, channel: Any, own: OwnWorkers) -> list[ReturnedTasks]:
         """Close the sessions of dead workers, and renew those of the branch's blocked workers."""
@@ -50,6 +55,8 @@ class Sessions:
         return returned
 
     def _tend(self, store: SessionStore, own: OwnWorkers) -> Iterator[ReturnedTasks]:
+        if not (self._expects_own or self._own) and time.monotonic() < self._survey_at:
+            return
         marked = store.sessions(own.marker)
         # The branch remembers the last session of each worker, because Redis may evict the marks.
         workers = {each.worker for each in marked}

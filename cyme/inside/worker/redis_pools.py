@@ -15,10 +15,20 @@ def private_pool(channel: Any, timeout_s: float | None = None) -> Any:
         timeout_s: Replaces the application's timeout for each answer. It should be long: a Redis
             that stands still later counts each abandoned connection against ``maxclients``.
     """
+    from redis import VERSION  # noqa: PLC0415 - a worker on RabbitMQ may lack it
+
     pool = channel._get_pool()  # noqa: SLF001 - it creates one
     changes: dict[str, float] = {"health_check_interval": 0}  # or each would begin with a ping
     if timeout_s is not None:
         changes.update(socket_timeout=timeout_s, socket_connect_timeout=POOL_CONNECT_TIMEOUT_S)
     options = pool.connection_kwargs  # a Unix socket lacks some
     options.update({name: value for name, value in changes.items() if name in options})
+    if VERSION >= (5,):
+        options.setdefault("redis_connect_func", _log_in)
     return pool
+
+
+def _log_in(connection: Any) -> None:
+    """Log in without the two commands in which redis-py sends its own name and version."""
+    connection.driver_info = connection.lib_name = connection.lib_version = None
+    connection.on_connect()

@@ -36,7 +36,8 @@ class RedisRules:
 
     def __init__(self, connection: Any) -> None:
         channel = connection.default_channel
-        channel.async_pool.disconnect()  # Kombu has opened it for blocking reads
+        if channel.async_pool is not channel.pool:  # a branch's channel has only one
+            channel.async_pool.disconnect()  # Kombu has opened it for blocking reads
         self._options = connection.transport_options
         self._prefix = getattr(channel, "global_keyprefix", "") or ""
         # Kombu's own client adds the prefix to some commands only.
