@@ -26,4 +26,7 @@ ARG RELEASE
 RUN useradd --uid 1000 shop
 USER 1000
 ENV CYME_APP=shop CYME_RELEASE=$RELEASE
-CMD ["celery", "-A", "shop", "worker", "-c", "2", "-l", "INFO", "--include", "cyme_worker.attach"]
+# The heartbeat lets RabbitMQ return the tasks of a dead machine after one minute, and not three.
+# Keep it only with the prefork pool of Celery 5.6.1 or newer. Redis ignores it.
+CMD ["celery", "-A", "shop", "worker", "-c", "2", "-l", "INFO", "--include", "cyme_worker.attach", \
+     "--", "broker.heartbeat=20"]
