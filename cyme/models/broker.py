@@ -49,6 +49,7 @@ class BrokerKind:
     has_limits: bool = False  # workers can share limits through it
     has_costly_rates: bool = False  # a rate needs queues for each value of its argument
     stores_results: bool = False
+    shows_deliveries: bool = False  # so a survey can find the messages that a plain worker drops
 
     def refusal(self, feature: str) -> NotSupported:
         """Return the error for a feature, named in the plural, that this kind cannot support."""
@@ -111,6 +112,7 @@ RABBITMQ = BrokerKind(
 REDIS = BrokerKind(
     name="Redis",
     shows_messages=True,
+    shows_deliveries=True,
     has_key_prefix=True,
     has_queue_order=True,
     visibility_timeout_s=3600.0,

@@ -224,7 +224,8 @@ class UnmanagedWorkers(UseCases):
         if self._is_of_watched(plan):
             self._coverage.forget_others(self._up(plan))
             do_all_beat = all(it.beats for it in self._heard(plan).values() if it.is_up)
-            if not (self._coverage.is_complete and do_all_beat):  # events alone would miss a fault
+            shows = plan.broker.kind.shows_deliveries
+            if self._coverage.needs_frequent_surveys(shows_deliveries=shows) or not do_all_beat:
                 period_s = self._coverage.pause_s
         period_s *= _size(roster.answers)
         age_s = now - (roster.surveyed_at or 0.0)

@@ -41,7 +41,7 @@ class WatchCoverage:
         self._counted_at = float("-inf")
         self._answered: set[str] = set()
         self._empty_surveys = 0
-        self._are_all_attached = False
+        self._are_all_attached = self._is_attached_fleet = False
         self._taken: dict[str, int] = {}
         self._unheard: set[str] = set()
         self._shared_since: dict[str, float] = {}
@@ -69,7 +69,8 @@ class WatchCoverage:
         attached = {
             node for node, it in profiles.items() if "refused-messages" in it.announcement.additions
         }
-        self._are_all_attached = bool(attached) and attached == heard == answered
+        self._is_attached_fleet = bool(attached) and profiles.keys() == heard == answered
+        self._are_all_attached = self._is_attached_fleet and attached == heard
 
     def note_mailboxes(self, mailboxes: Sequence[MailboxName]) -> None:
         """Note where else on the server workers have listened."""
@@ -111,6 +112,15 @@ class WatchCoverage:
     def is_complete(self) -> bool:
         """Whether each worker answers under its own name, and has events even for its drops."""
         return self._are_all_attached and not self._shared_since
+
+    def needs_frequent_surveys(self, *, shows_deliveries: bool) -> bool:
+        """Return whether a survey may find a fault that heartbeats and task events do not show.
+
+        For a plain neighbour of attached workers, that fault is a dropped message.
+        """
+        if shows_deliveries:
+            return not self.is_complete
+        return not self._is_attached_fleet or bool(self._shared_since)
 
     @property
     def pause_s(self) -> float:

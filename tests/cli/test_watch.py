@@ -10,6 +10,7 @@ import pytest
 from cyme.cli.exits import Exit
 from cyme.features.watching.duty import ENABLE_EVENTS_PERIOD_S
 from cyme.models.inspection import HeldTask, WorkerAnswer
+from cyme.models.records import Broker
 from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
 from cyme.models.unmanaged_workers import Announcement, WorkerProfile
 from cyme.service.service import Service
@@ -193,6 +194,27 @@ def test_attached_workers_are_surveyed_once_a_minute(watching, additions, survey
     watching.controls.calls.clear()
     service.watching.step()
     assert watching.controls.calls == [("enable_events", "{}")]
+
+
+@pytest.mark.parametrize(("scheme", "surveys"), [("amqp", 1), ("redis", 4)])
+def test_a_plain_neighbour_is_surveyed_often_where_that_shows_its_drops(branch, scheme, surveys):
+    broker = Broker(f"{scheme}://127.0.0.1:1/0")
+    parts = replace(branch.service.parts, watched_app="watched", default_broker=broker)
+    service = branch.service = Service(parts)
+    attached = replace(PLAIN, announcement=Announcement(additions=frozenset({"refused-messages"})))
+    branch.surveys.workers |= {"celery@box": PLAIN, "celery@pod": attached}
+    service.watching.step()
+    service.telemetry.collecting.judge()
+    counts = []
+    for _ in range(16):
+        branch.clock.advance(ENABLE_EVENTS_PERIOD_S)
+        for node in branch.surveys.workers:
+            beat = WorkerEvent(node, branch.clock.wall(), online=True, period_s=2.0)
+            branch.listeners.deliver(broker, beat)
+        service.watching.step()
+        counts.append(branch.surveys.pings)
+    assert counts[-1] - counts[-13] == surveys
+    assert branch.controls.calls.count(("enable_events", "{}")) == 17
 
 
 def test_events_are_switched_on_and_a_queue_outlives_its_worker(watching):
