@@ -222,7 +222,7 @@ class Collected:
         self._heard_at = self.clock.wall()
         if self._since is None:
             self._since = self._heard_at
-        self.ledger.note_gap(self._heard_at)
+        self.ledger.note_connection(self._heard_at)
         logger.info("listening to the events of workers on %s", self.broker.masked_url)
 
     def on_lost(self, reason: str) -> None:

@@ -82,6 +82,7 @@ class TaskLedger:
         shed: An estimate of the events that were dropped because there were too many.
         missed_at: The last time that events may have been missed, in seconds since 1970 UTC.
         ends_missed_at: The same for the events of the tasks in ``recents``.
+        back_at: When the last interruption ended; ``inf`` during one, and ``-inf`` without any.
         waits: How long tasks waited from their sending or their ETA, if that is reported.
         destinations: The queues that workers send tasks to. Each has the first such worker, and
             the time of the latest notice.
@@ -92,7 +93,7 @@ class TaskLedger:
         self.shed = 0
         self.unreadable = 0
         self.interruptions = 0
-        self.missed_at = self.ends_missed_at = float("-inf")
+        self.missed_at = self.ends_missed_at = self.back_at = float("-inf")
         self.recents = RecentTasks()
         self.outcomes = Outcomes()
         self.counters = TaskCounts()
@@ -129,6 +130,11 @@ class TaskLedger:
 
     def note_interruption(self) -> None:
         self.interruptions += 1
+        self.back_at = float("inf")
+
+    def note_connection(self, now: float) -> None:
+        self.back_at = min(self.back_at, now)
+        self.note_gap(now)
 
     def take(self, event: TaskEvent | WorkerEvent, now: float) -> SeenTask | None:
         """Record an event.

@@ -446,7 +446,9 @@ class Service:
             context, facts, reports, brokers, self.error_reports, self.missing_periods
         )
         watched = self.unmanaged_workers
-        attached = AttachedFacts(context, watched, tasks, reports, self.missing_periods, brokers)
+        attached = AttachedFacts(
+            context, watched, tasks, reports, self.missing_periods, brokers, self.telemetry
+        )
         self.attached_releases = AttachedReleases(
             context, attached, writer, tasks, watched, self.telemetry
         )

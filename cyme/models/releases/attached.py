@@ -50,6 +50,14 @@ def is_baseline(release: Release) -> bool:
     return bool(release.label) and not release.tried
 
 
+def is_cut_short(release: Release) -> bool:
+    """Return whether a branch of 0.4 has ended a trial, as that of a deploy without instances.
+
+    Only such a branch sets ``is_declared``, because these releases have no settings to declare.
+    """
+    return bool(release.label) and release.is_declared
+
+
 def verdict_of(release: Release) -> Verdict:
     if release.state is ReleaseState.FIRST:
         return Verdict.PENDING

@@ -349,3 +349,13 @@ def test_only_its_own_worker_reports_that_a_task_has_raised_ignore(uuid, node, i
     ledger = entered(task_event("started"), WorkerEvent(node, NOW, True, ignored=uuid))
     assert ledger.recents.find("u").is_ignored is is_ignored
     assert [each.active for each in ledger.workers(NOW)] == [0 if is_ignored else 1]
+
+
+def test_only_a_connection_after_an_interruption_ends_an_outage():
+    ledger = TaskLedger()
+    ledger.note_connection(10.0)
+    assert (ledger.back_at, ledger.missed_at) == (float("-inf"), 10.0)
+    ledger.note_interruption()
+    assert ledger.back_at == float("inf")
+    ledger.note_connection(20.0)
+    assert ledger.back_at == 20.0

@@ -11,6 +11,7 @@ from cyme.features.releases.rules.noticing import AttachedWorker, noticed
 from cyme.features.releases.rules.task_comparison import Comparison, Tally
 from cyme.models import releases
 from cyme.models.records import EPOCH_STAMP, App, ReleaseState
+from cyme.models.releases.attached import is_cut_short
 from cyme.models.unmanaged_workers import release_name
 from cyme.monitoring.performance.attached_runs import UNNUMBERED_MAX, AttachedRuns, UnnumberedRun
 from cyme.monitoring.performance.worker_releases import rejected, withdrawn
@@ -151,3 +152,14 @@ def test_runs_wait_for_the_number_of_their_release_within_bounds():
     assert entered == [2, 0]
     runs.learn({}, {"v1": 1}, 15.0)
     assert entered.count(0) == UNNUMBERED_MAX + 1
+
+
+def test_only_an_earlier_branch_cuts_a_trial_short():
+    assert not is_cut_short(judged([NEW], BUSY, 10))
+    assert is_cut_short(replace(ON_TRIAL, state=ReleaseState.DONE, is_declared=True))
+
+
+@pytest.mark.parametrize(("back_at", "verdict"), [(199.0, "failed"), (215.0, "pending")])
+def test_workers_that_an_outage_has_cut_off_have_not_crashed(back_at, verdict):
+    step = next_step(ON_TRIAL, [OLD, *KILLED], BUSY, watched_s=15, now=230.0, back_at=back_at)
+    assert (releases.verdict_of(step), step.doubts) == (verdict, None)

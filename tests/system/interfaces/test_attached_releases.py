@@ -4,7 +4,10 @@ import os
 import random
 import signal
 import threading
+import time
 from contextlib import ExitStack, contextmanager
+from functools import partial
+from urllib.parse import urlsplit
 
 import pytest
 
@@ -12,6 +15,7 @@ from cyme.client import Client
 from tests.brokers.tasks.ground import celery_app, unique
 from tests.inside.attached.workers import attached_worker
 from tests.system.interfaces.test_attached_rules import Watch
+from tests.system.proxy import proxy_to
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.rare, pytest.mark.timeout(600)]
@@ -167,3 +171,31 @@ def test_good_releases_pass_beside_a_task_that_fails_now_and_then(platform):
         stop(old)
         old = new
     assert len(platform.releases()) == 9
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize(
+    ("fault", "length_s", "release", "verdict"),
+    [("cut", 14, "v2", "good"), ("hang", 50, "v2", "good"), ("cut", 14, "raises", "failed: pay")],
+)
+def test_an_outage_of_the_broker_decides_no_trial(
+    start_branch, room, empty_broker_url, *, fault, length_s, release, verdict
+):
+    address = urlsplit(empty_broker_url)
+    with proxy_to(address.hostname, address.port) as proxy, ExitStack() as stack:
+        url = empty_broker_url.replace(f":{address.port}", f":{proxy.port}")
+        in_real_time = partial(start_branch, timer_factor=1)  # or the trial may end too soon
+        platform = Platform(Watch(in_real_time, url, "one"), url, room, stack)
+        first = platform.start("v1")
+        with traffic(empty_broker_url, platform.queue):
+            eventually(lambda: first.log.count("raised unexpected") >= 10, 90)
+        platform.start(release)
+        platform.start(release)
+        eventually(lambda: sum(bool(it["queues"]) for it in platform.watch.rows("unmanaged")) == 3)
+        eventually(lambda: platform.verdict(release, 0).startswith("pending"))
+        getattr(proxy, fault)()
+        time.sleep(length_s)  # Celery's pauses grow, so the watch reconnects before the workers
+        proxy.mend()
+        with traffic(empty_broker_url, platform.queue):
+            assert platform.verdict(release).startswith(verdict)
+        assert "without a shutdown" not in str(platform.watch.rows("releases"))

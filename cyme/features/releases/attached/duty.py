@@ -27,6 +27,8 @@ from cyme.reports.unmanaged_workers import UnmanagedWorkers
 from cyme.timers import timer_s
 
 NOTICE_PERIOD_S: Final = 1.0
+#: Workers are back this many seconds after an outage. Celery pauses for up to 32 between attempts.
+WORKERS_RECONNECT_S: Final = 40.0
 
 
 class AttachedReleases(UseCases):
@@ -75,7 +77,8 @@ class AttachedReleases(UseCases):
         blank = writer.new(app, (running, running), ReleaseKind.DEPLOY, PLATFORM, RolloutOptions())
         release = noticed(blank, writer.all(app.name), workers, self._clock.wall())
         # Workers that this branch has not found yet would seem to be gone.
-        if release is None or (release.undoes and self._seen_s < REPLACED_S):
+        may_reconnect = self._attached_facts.broker_back_s() < WORKERS_RECONNECT_S
+        if release is None or (release.undoes and (may_reconnect or self._seen_s < REPLACED_S)):
             return False
         release = replace(release, watch_s=timer_s(self._trial_tasks.default_watch_s(app.name)))
         deadline = self._deadlines.after(WRITE_TIMEOUT_S)
@@ -86,8 +89,11 @@ class AttachedReleases(UseCases):
 
     def _judge(self, app: App, release: Release, workers: Sequence[AttachedWorker]) -> None:
         tasks, now = self._attached_facts.compared(release, workers), self._clock.wall()
-        watched_s = min(self._seen_s, now - release.created_at)
-        step = next_step(release, workers, tasks, watched_s=watched_s, now=now)
+        back_s = self._attached_facts.broker_back_s()
+        watched_s = min(self._seen_s, back_s, now - release.created_at)
+        step = next_step(
+            release, workers, tasks, watched_s=watched_s, now=now, back_at=now - back_s
+        )
         if step == release:
             return
         masked = partial(without_secrets, release=release, instances=())

@@ -7,6 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from math import inf
 
+from cyme.brokers.keys import broker_key
 from cyme.brokers.monitor import Brokers
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError
@@ -21,7 +22,14 @@ from cyme.features.releases.rules.task_comparison import (
     TaskRun,
     compare,
 )
-from cyme.features.releases.sightings import HELD, RetriedTasks, after_outage, distinct, run_of
+from cyme.features.releases.sightings import (
+    HELD,
+    RECONNECT_S,
+    RetriedTasks,
+    after_outage,
+    distinct,
+    run_of,
+)
 from cyme.features.releases.task_lists import EARLIER_S, WORKERS_MAX, TaskLists
 from cyme.features.releases.trial_tasks import CONFIRM_TIMEOUT_S, NAMES_MAX, TrialTasks, slow_names
 from cyme.models.records import Release
@@ -31,6 +39,7 @@ from cyme.models.unmanaged_workers import Presence, WorkerProfile
 from cyme.monitoring.missing_periods import within
 from cyme.monitoring.roster import WorkerPast
 from cyme.monitoring.task_filter import LIMIT_MAX, TaskFilter
+from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.vitals import TaskSighting
 from cyme.reports.missing_periods import MissingPeriods
 from cyme.reports.tasks import TaskReports
@@ -56,6 +65,7 @@ class AttachedFacts(UseCases):
     _task_reports: TaskReports
     _missing_periods: MissingPeriods
     _brokers: Brokers
+    _telemetry: TaskMonitor
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -74,7 +84,10 @@ class AttachedFacts(UseCases):
         if self._brokers.view_of(broker).up is False:
             return 0.0
         back_s = self._brokers.back_s(broker)
-        return inf if back_s is None else back_s
+        # An outage may fall between two polls, but it ends the connection for events.
+        ledger = self._telemetry.collecting.ledgers().get(broker_key(broker))
+        listened_s = inf if ledger is None else max(0.0, self._clock.wall() - ledger.back_at)
+        return listened_s if back_s is None else min(back_s, listened_s)
 
     def compared(self, release: Release, workers: Sequence[AttachedWorker]) -> Comparison:
         if self._memory.release != (identity := (release.name, release.created_at)):
@@ -109,7 +122,9 @@ class AttachedFacts(UseCases):
         # A platform may give a new worker the node name of the one that it replaces.
         own = (each for each in tasks if each.release in (None, release.label))
         back_at = self._clock.wall() - self.broker_back_s()
-        return [task for each in own for task in after_outage(each, back_at)]
+        kept = (task for each in own for task in after_outage(each, back_at))
+        # The errors from before an outage do not count, so its successes alone would pass any code.
+        return [it for it in kept if it.state != TaskState.SUCCESS or it.at > back_at + RECONNECT_S]
 
     def _lately(self, release: Release, workers: Sequence[AttachedWorker]) -> list[TaskSighting]:
         """Return the latest tasks of some workers, their retries and their long-running tasks."""

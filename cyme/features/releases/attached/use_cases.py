@@ -12,6 +12,7 @@ from cyme.features.releases.attached.facts import AttachedFacts
 from cyme.features.releases.rules.report import named
 from cyme.features.releases.writer import ReleaseWriter
 from cyme.models.releases import Verdict, labelled, verdict_of
+from cyme.models.releases.attached import is_cut_short
 from cyme.reports.unmanaged_workers import UnmanagedWorkers
 
 VERDICT_POLL_S: Final = 0.5
@@ -45,6 +46,11 @@ class Verdicts(UseCases):
         if release is None:
             return Judgement(Verdict.ABSENT, self._why_absent(app, label))
         verdict, reason = verdict_of(release), release.waits_for or release.reason
+        if is_cut_short(release):
+            reason = (
+                f"branch {release.stamp.origin} runs Cyme 0.4 or before, and has ended the trial; "
+                "upgrade all branches, or give the watch a cluster of its own"
+            )
         if is_strict and release.doubts and verdict is Verdict.GOOD:
             verdict = Verdict.FAILED
             reason = f"{release.doubts[0]}. That is a doubt, and the verdict is strict"

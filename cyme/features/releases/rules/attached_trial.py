@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from math import inf
 
 from cyme.features.releases.rules.fleet import BranchReport, Fleet
 from cyme.features.releases.rules.noticing import AttachedWorker
@@ -30,8 +31,13 @@ def next_step(
     *,
     watched_s: float,
     now: float,
+    back_at: float = -inf,
 ) -> Release:
-    """Return the release after its next step. Cyme has seen its workers for ``watched_s``."""
+    """Return the release after its next step. Cyme has seen its workers for ``watched_s``.
+
+    The broker's last outage ended at ``back_at``. A process that began before then may only have
+    lost its connection, so its end is no crash.
+    """
     new = workers_of(release, workers)
     if all(each.is_gone(now) for each in new) and not tasks.errors.fault:
         reason = "all its workers have ended before the verdict"
@@ -40,7 +46,8 @@ def next_step(
     groups: dict[str, list[AttachedWorker]] = {}
     for each in new:
         groups.setdefault(each.group, []).append(each)
-    progress = [_progress(release, groups[name], watched_s, now) for name in sorted(groups)]
+    since = max(release.created_at - START_MARGIN_S, back_at)
+    progress = [_progress(groups[name], since, watched_s, now) for name in sorted(groups)]
     here = BranchId(release.stamp.origin)
     fleet = Fleet(
         driver=here,
@@ -63,9 +70,8 @@ def workers_of(release: Release, workers: Sequence[AttachedWorker]) -> list[Atta
 
 
 def _progress(
-    release: Release, group: Sequence[AttachedWorker], watched_s: float, now: float
+    group: Sequence[AttachedWorker], since: float, watched_s: float, now: float
 ) -> WorkerProgress:
-    since = release.created_at - START_MARGIN_S
     crashes = {it.node: sum(at >= since for at in it.crashes) for it in group}
     running = [each for each in group if each.runs]
     # A machine that fails ends several workers once. Some platforms name each restart anew.
@@ -114,7 +120,7 @@ class _Trial(Rollout):
     def _next_part(self, release: Release) -> Release:
         """The platform restarts the other workers, so the release ends with its trial."""
         self.release = release
-        kept, tasks = self._kept(), self.fleet.tasks
+        kept, tasks = replace(self._kept(), is_declared=False), self.fleet.tasks
         if tasks.errors.is_open and not tasks.has_baseline:
             reason = f"{kept.reason}; Cyme has seen too few earlier tasks to weigh that"
             return replace(kept, has_passed=False, reason=reason)
