@@ -176,16 +176,17 @@ def test_good_releases_pass_beside_a_task_that_fails_now_and_then(platform):
 @pytest.mark.soak
 @pytest.mark.parametrize(
     ("fault", "length_s", "release", "verdict"),
-    [("cut", 14, "v2", "good"), ("hang", 50, "v2", "good"), ("cut", 14, "raises", "failed: pay")],
+    [("cut", 3, "v2", "good"), ("hang", 50, "v2", "good"), ("cut", 3, "raises", "failed: pay")],
 )
 def test_an_outage_of_the_broker_decides_no_trial(
     start_branch, room, empty_broker_url, *, fault, length_s, release, verdict
 ):
     address = urlsplit(empty_broker_url)
-    with proxy_to(address.hostname, address.port) as proxy, ExitStack() as stack:
-        url = empty_broker_url.replace(f":{address.port}", f":{proxy.port}")
+    with ExitStack() as stack:
+        proxies = [stack.enter_context(proxy_to(address.hostname, address.port)) for _ in range(2)]
+        urls = [empty_broker_url.replace(f":{address.port}", f":{it.port}") for it in proxies]
         in_real_time = partial(start_branch, timer_factor=1)  # or the trial may end too soon
-        platform = Platform(Watch(in_real_time, url, "one"), url, room, stack)
+        platform = Platform(Watch(in_real_time, urls[0], "one"), urls[1], room, stack)
         first = platform.start("v1")
         with traffic(empty_broker_url, platform.queue):
             eventually(lambda: first.log.count("raised unexpected") >= 10, 90)
@@ -193,9 +194,12 @@ def test_an_outage_of_the_broker_decides_no_trial(
         platform.start(release)
         eventually(lambda: sum(bool(it["queues"]) for it in platform.watch.rows("unmanaged")) == 3)
         eventually(lambda: platform.verdict(release, 0).startswith("pending"))
-        getattr(proxy, fault)()
-        time.sleep(length_s)  # Celery's pauses grow, so the watch reconnects before the workers
-        proxy.mend()
+        for each in proxies:
+            getattr(each, fault)()
+        time.sleep(length_s)
+        proxies[0].mend()
+        time.sleep(25)  # Celery's pauses grow, so the workers may reconnect this much later
+        proxies[1].mend()
         with traffic(empty_broker_url, platform.queue):
             assert platform.verdict(release).startswith(verdict)
         assert "without a shutdown" not in str(platform.watch.rows("releases"))
