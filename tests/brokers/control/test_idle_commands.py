@@ -6,7 +6,7 @@ import redis
 
 from cyme.brokers.control.control import CeleryControl
 from cyme.inside.worker.redis_pools import private_pool
-from cyme.models.records import Broker
+from cyme.models.records import Broker, BrokerOptions
 from cyme.supervisor.celery_multi.own_workers import LocalOwnWorkers
 
 pytestmark = pytest.mark.redis
@@ -29,7 +29,9 @@ def sent(monkeypatch):
 def test_only_a_branch_with_workers_seeks_them_in_each_round(
     redis_url, request, sent, nodes, scans
 ):
-    control = CeleryControl(Broker(redis_url), "test")
+    # The prefix hides the sessions that the workers of other tests have left.
+    options = BrokerOptions(transport=repr({"global_keyprefix": "idle."}))
+    control = CeleryControl(Broker(redis_url, options=options), "test", wait_s=30)
     request.addfinalizer(control.close)
     control.poll(nodes, with_limits=False, timeout_s=0.1)
     for _ in range(3):
