@@ -311,3 +311,11 @@ def test_a_viewer_of_the_app_reads_each_verdict_with_200(attached):
             f"/shop/verdict/?{query}", headers={"Authorization": "Bearer cyme_v_argo"}
         )
         assert (reply.status_code, reply.json.get("verdict")) == expected
+
+
+def test_the_verdict_names_an_earlier_branch_that_has_ended_the_trial(attached):
+    kept = attached.records.release("shop")
+    ended = replace(kept, name="3", label="v3", has_passed=False, is_declared=True)
+    attached.service.context.owners.merge([ended])
+    reply = attached.client.get("/shop/verdict/?release=v3", headers=ADMIN).json
+    assert (reply["verdict"], "runs Cyme 0.4" in reply["reason"]) == ("unknown", True)
