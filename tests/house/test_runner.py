@@ -161,11 +161,13 @@ def test_a_step_without_a_second_try_runs_once(runner):
     assert (step.verdict, list(runner.LOGS.glob("*.log"))) == ("FAILED", [step.log])
 
 
-@pytest.mark.parametrize("flags", [set(), {"--all"}])
-def test_only_the_steps_with_processes_get_a_second_try(runner, monkeypatch, flags):
+@pytest.mark.parametrize(
+    ("flags", "title"), [(set(), "all other tests"), ({"--all"}, "tests with processes")]
+)
+def test_only_the_steps_with_processes_get_a_second_try(runner, monkeypatch, flags, title):
     monkeypatch.setattr(runner, "ROOT", ROOT)
     repeated = {step.title for stage in runner.stages(flags) for step in stage if step.second_try}
-    assert repeated == {"all other tests", "tests of the page"}
+    assert repeated == {title, "tests of the page"}
 
 
 @pytest.mark.rare
