@@ -6,6 +6,7 @@ import pytest
 from cyme.errors import BrokerUnavailable, Conflict, NotFound
 from cyme.models.alerts import Alert, AlertKind
 from cyme.models.branches import BranchState
+from cyme.models.tasks import WaitingTask
 from cyme.monitoring.vitals import InstanceVitals, QueueVitals
 from tests.controller.house import BROKER
 from tests.controller.town import create
@@ -143,3 +144,14 @@ def test_what_somebody_should_look_at_is_reported_once_the_newest_first(town):
         town[branch].alerts = tuple(alerts)
     seen = town["b1"].service.vitals.cluster().alerts
     assert [each.id for each in seen] == ["b1 new", "b2 both", "b2 old"]
+
+
+@pytest.mark.parametrize("is_allowed", [True, False])
+def test_only_operators_see_waiting_arguments_and_only_if_the_app_allows_it(house, is_allowed):
+    house.declare("mails")
+    house.admin.apps.put("shop", {"show_arguments": is_allowed})
+    whole, bare = WaitingTask(uuid="u1", args="(4711,)", kwargs="{}"), WaitingTask(uuid="u1")
+    house.queue_monitor.waiting = lambda *_, **__: [whole]
+    assert house.viewer.vitals.waiting_tasks("shop", "mails", count=1) == (bare,)
+    shown = house.operator.vitals.waiting_tasks("shop", "mails", count=1)
+    assert shown == (whole if is_allowed else bare,)

@@ -8,7 +8,7 @@ import gevent
 import pytest
 
 from cyme.archives import DIGEST_DIGITS
-from cyme.backup_format import read_backup
+from cyme.backup_format import FILES, Member, read_backup
 from cyme.errors import Forbidden, InvalidRequest, NotFound
 from cyme.features.shipping import duty
 from cyme.features.shipping.blobs import Blobs
@@ -120,3 +120,14 @@ def test_a_backup_has_the_code_of_an_app_or_names_it_as_missing(house, tmp_path,
     about = read_backup(file, lambda member: contents.append(b"".join(member.pieces)))
     assert (about["apps"], CODE in contents) == (1, has_code)
     assert (f"{BUNDLE} of shop" in str(about["warnings"])) is not has_code
+
+
+@pytest.mark.parametrize("with_history", [True, False])
+def test_a_backup_has_the_history_unless_it_is_left_out(house, tmp_path, with_history):
+    backups, file, contents = house.service.backups, tmp_path / "backup", []
+    backups._own_members, backups._audit = lambda _: (), Mock(pages=tuple)
+    backups._volumes = Mock(members=lambda _: [Member(f"{FILES}volume", 5, iter([b"tasks"]))])
+    upload(house, CODE)
+    file.write_bytes(b"".join(house.admin.backups.stream(with_history=with_history)))
+    about = read_backup(file, lambda member: contents.append(b"".join(member.pieces)))
+    assert (about["has_history"], b"tasks" in contents) == (with_history, with_history)
