@@ -121,6 +121,7 @@ def stops(run: Run) -> None:
     with suppress(BenchmarkFailed):  # what has not ended by then is lost
         run.wait_until(lambda: len({*ended.read_text().split()}) == len(sent), "all tasks end")
     times = Counter(ended.read_text().split())
+    run.add("tasks sent", len(sent))
     run.add("tasks lost", len(sent) - len(times))
     run.add("tasks run twice", times.total() - len(times))
 
