@@ -35,13 +35,13 @@ def _moment_in(text: str) -> datetime:
     return moment
 
 
-def since(what: str) -> Decorator:
-    description = f"Show {what} newer than this: 90s, 10m, 2h, 1d, or 2030-01-31T12:00:00Z."
+def since(what: str, verb: str = "Show") -> Decorator:
+    description = f"{verb} {what} newer than this: 90s, 10m, 2h, 1d, or 2030-01-31T12:00:00Z."
     return option("--since WHEN", description, type=when_in)
 
 
-def until(what: str) -> Decorator:
-    return option("--until WHEN", f"Show {what} older than this.", type=when_in)
+def until(what: str, verb: str = "Show") -> Decorator:
+    return option("--until WHEN", f"{verb} {what} older than this.", type=when_in)
 
 
 #: The options that time a sent task: ``countdown_s``, ``eta`` and ``expires``.

@@ -266,6 +266,8 @@ def _relatives(session: Session, row: SeenTaskInfo | ListedWorkflowInfo) -> Iter
 def _advice(kind: kinds.ResourceKind[Any], row: TypedInfo) -> str:
     if isinstance(row, QueueRow):
         return "; ".join(_OF_QUEUES[each] for each in row.alerts if each in _OF_QUEUES)
+    if isinstance(row, FailureGroupInfo):
+        return "'cyme describe task UUID' shows the traceback of a task below"
     if isinstance(row, ScheduleInfo) and not row.is_enabled:
         if row.source == "django":
             return "it has ended, or is disabled in Django's admin; enable it there"

@@ -90,11 +90,12 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
     cyme get instance w1 -o yaml
     cyme get instances -o 'jsonpath={.items[?(@.state=="running")].name}'
     cyme get queues -o wide                     with rates and declarations too
-    cyme get schedules                          periodic tasks: the next run, how the last one went
+    cyme get schedules                          periodic tasks: the next and last run, in local time
     cyme get limits                             limits on tasks: how many run, how many wait
     cyme get policies                           how apps and groups of queues scale
     cyme get releases -a shop                   what changed, who did it, and how it went
     cyme get tasks --state FAILURE --since 2d --until 1d
+    cyme get tasks --state FAILURE --limit 1    the latest; 'cyme describe task' has its traceback
     cyme get earlier-workers                    those that still finish tasks after a restart
     cyme get failures --since 1d                failed tasks by exception and location
     cyme get workflows --state failed           chains, groups and chords; or running, or done

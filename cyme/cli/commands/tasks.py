@@ -166,8 +166,8 @@ _FILTERS = together(
         "Choose tasks with this in their name or error, not arguments.",
         name="q",
     ),
-    since("tasks"),
-    until("tasks"),
+    since("tasks", verb="Choose"),
+    until("tasks", verb="Choose"),
     option("--dry-run", "Only count the tasks."),
 )
 
