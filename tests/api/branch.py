@@ -1,5 +1,6 @@
 """A branch as the API sees it: the real service over fakes of everything outside."""
 
+from dataclasses import replace
 from functools import cached_property
 
 import pytest
@@ -63,6 +64,11 @@ class FakeBranch(House):
         """Have the broker of an app carry what workers tell of tasks, as somebody reads there."""
         self.service.telemetry.collecting.judge()
         self.listeners.deliver(self.service.find.app(app).spec.broker, *events)
+
+    def keep_traceback(self, traceback):
+        """Give each task a traceback, which only the history of a real branch would keep."""
+        reports, find = self.service.task_reports, self.service.task_reports.find
+        reports.find = lambda *given, **more: replace(find(*given, **more), traceback=traceback)
 
 
 @pytest.fixture(name="branch")

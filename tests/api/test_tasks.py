@@ -186,11 +186,12 @@ def test_a_task_shows_those_that_it_sent_and_viewers_no_traceback(branch, seen):
     parent = branch.client.get("/cluster/tasks/u0/").json
     assert parent["children"] == [{"uuid": "c", "name": "add", "state": "FAILURE"}]
     assert parent["workflow"] == {"total": 2, "succeeded": 1, "failed": 1, "not_sent": 0}
+    branch.keep_traceback("  in hush")
     for headers in (VIEWER, OPERATOR):
         child = branch.closed.get("/cluster/tasks/c/", headers=headers).json
         assert (child["root"], child["parent"], child["args"]) == ("u0", "u0", None)
         assert child["siblings"] == {"total": 1, "succeeded": 0, "failed": 1}
-        assert "hush" not in str(child)  # there is no history, which has the traceback
+        assert ("hush" in str(child)) is (headers is OPERATOR)
 
 
 def test_what_cannot_be_chosen_by_is_refused(client):

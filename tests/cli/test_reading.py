@@ -140,6 +140,17 @@ def test_tasks_are_chosen_by_name_and_time_and_shown_with_those_that_they_sent(b
     assert "cyme set app shop show_arguments=true" in cli("get tasks -q 4711").err
 
 
+def test_a_failure_is_described_with_the_traceback_of_its_example(branch, cli):
+    branch.client.simulate_put("/shop/instances/w1/?branch=branch1")
+    traceback = 'Traceback:\n  File "shop.py", line 3, in add\n    prices[name]\nKeyError: 1'
+    details = {"exception": "KeyError(1)", "traceback": traceback}
+    event = TaskEvent(TaskEventKind.FAILED, "u1", "w1@branch1", WALL_S + 1, "add", **details)
+    branch.send_task_events("shop", event)
+    branch.keep_traceback(traceback)
+    (failure,) = cli("get failures -o name").lines
+    assert "prices[name]" in cli(f"describe {failure}").out
+
+
 def test_a_queue_on_two_brokers_is_shown_as_the_fuller(cli, branch):
     branch.queue_monitor.queue_vitals = (
         QueueVitals(app="shop", name="orders", broker="amqp://h//", depth=7, consumers=2),

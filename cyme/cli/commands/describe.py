@@ -248,9 +248,16 @@ def _sections(session: Session, kind: kinds.ResourceKind[Any], row: TypedInfo) -
     elif isinstance(row, SeenTaskInfo | ListedWorkflowInfo):
         yield from _relatives(session, row)
     elif isinstance(row, FailureGroupInfo):
+        yield from _example(session, row)
         yield "latest tasks"
         tasks = rows_of(session, kinds.TASKS, RowFilter(failure=row.id, limit=_TASKS_MAX))
         yield from table(session, kinds.TASKS.columns_for(wide=False), tasks, indent="  ")
+
+
+def _example(session: Session, failure: FailureGroupInfo) -> Iterator[str]:
+    with suppress(NotFound):  # the history may have dropped the task meanwhile
+        if traceback := session.client.task(failure.example).traceback:
+            yield from _members(session, {"traceback": traceback.rstrip()})
 
 
 def _relatives(session: Session, row: SeenTaskInfo | ListedWorkflowInfo) -> Iterator[str]:
@@ -266,8 +273,6 @@ def _relatives(session: Session, row: SeenTaskInfo | ListedWorkflowInfo) -> Iter
 def _advice(kind: kinds.ResourceKind[Any], row: TypedInfo) -> str:
     if isinstance(row, QueueRow):
         return "; ".join(_OF_QUEUES[each] for each in row.alerts if each in _OF_QUEUES)
-    if isinstance(row, FailureGroupInfo):
-        return "'cyme describe task UUID' shows the traceback of a task below"
     if isinstance(row, ScheduleInfo) and not row.is_enabled:
         if row.source == "django":
             return "it has ended, or is disabled in Django's admin; enable it there"
