@@ -46,6 +46,8 @@ ALLOCATIONS_PER_COLLECTION = 50_000
 
 #: Each commit runs one of this many parts of the tests that take turns.
 TURNS = 6
+#: The rare tests of these folders start real workers, and take most of the time of a whole run.
+STORY_FOLDERS = tuple(f"{TESTS / name}/" for name in ("inside", "parity", "system"))
 
 CAUSE_CHARS_MAX = 300
 
@@ -75,14 +77,24 @@ def pytest_itemcollected(item):
     """Give a test with real processes its marker and a wall-clock limit, and decide on its turn."""
     if item.get_closest_marker("in_turn"):
         item.add_marker("rare" if has_turn(item.nodeid, commit_number()) else "soak")
+    elif is_rare_story(item):
+        turns = int(os.environ.get("CYME_TESTS_STORY_TURNS", "1"))
+        if not has_turn(item.nodeid, commit_number(), turns):
+            item.add_marker("soak")
     if uses_processes(item):
         item.add_marker(pytest.mark.processes)
         if item.get_closest_marker("timeout") is None:
             item.add_marker(pytest.mark.timeout(WALL_CLOCK_S))
 
 
-def has_turn(test, commit):
-    return (zlib.crc32(test.encode()) + commit) % TURNS == 0
+def is_rare_story(item):
+    markers = {marker.name for marker in item.iter_markers()}
+    is_story = str(item.path).startswith(STORY_FOLDERS)
+    return is_story and "rare" in markers and "each_commit" not in markers
+
+
+def has_turn(test, commit, turns=TURNS):
+    return (zlib.crc32(test.encode()) + commit) % turns == 0
 
 
 @cache

@@ -6,9 +6,11 @@ import sys
 from dataclasses import replace
 from importlib.machinery import SourceFileLoader
 from importlib.util import module_from_spec, spec_from_loader
+from unittest.mock import Mock, call
 
 import pytest
 
+from tests import plugin
 from tests.house.checkout import ROOT
 from tests.plugin import TURNS, has_turn
 
@@ -213,3 +215,24 @@ def test_the_tests_that_take_turns_are_split_among_the_commits():
     parts = [[each for each in tests if has_turn(each, commit)] for commit in range(TURNS)]
     assert all(parts)
     assert sorted(each for part in parts for each in part) == tests
+
+
+@pytest.mark.parametrize(
+    ("folder", "markers", "turns", "runs"),
+    [
+        ("system", ["rare"], "3", 1),
+        ("system", ["rare"], "1", 3),
+        ("system", ["rare", "each_commit"], "3", 3),
+        ("system", [], "3", 3),
+        ("store", ["rare"], "3", 3),
+    ],
+)
+def test_only_rare_stories_wait_for_their_turn(monkeypatch, folder, markers, turns, runs):
+    monkeypatch.setenv("CYME_TESTS_STORY_TURNS", turns)
+    marks = {name: getattr(pytest.mark, name) for name in markers}
+    item = Mock(nodeid="test_it", path=plugin.TESTS / folder / "test_it.py", fixturenames=())
+    item.iter_markers, item.get_closest_marker = marks.values, marks.get
+    for commit in range(3):
+        monkeypatch.setattr(plugin, "commit_number", Mock(return_value=commit))
+        plugin.pytest_itemcollected(item)
+    assert 3 - item.add_marker.call_args_list.count(call("soak")) == runs

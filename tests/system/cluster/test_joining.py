@@ -41,6 +41,7 @@ def readme_lines():
     return re.findall(r"^    (\w+)\$ (.*)$", shown, re.MULTILINE)
 
 
+@pytest.mark.each_commit
 def test_the_readme_makes_a_cluster_that_outlasts_its_first_machine(office, record_property):
     lines = readme_lines()
     computers = {name: office.computer(name) for name in dict(lines)}

@@ -28,6 +28,7 @@ def readme_lines():
     return [shlex.split(each, comments=True) for each in re.findall(r"\$ (.*)", shown)]
 
 
+@pytest.mark.each_commit
 def test_the_readme_ships_a_project_that_outlasts_all_its_first_machines(company):
     first = [company.add_machine(name) for name in ("m1", "m2", "m3")]
     ship, ship_again, roll_back = readme_lines()

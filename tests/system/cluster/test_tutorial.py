@@ -91,6 +91,7 @@ def accept_ctrl_c():
     signal.signal(signal.SIGINT, signal.SIG_DFL)
 
 
+@pytest.mark.each_commit
 def test_the_tutorial_runs_as_shown(tmp_path):
     with open_company(tmp_path) as company:
         reader = Reader(company)

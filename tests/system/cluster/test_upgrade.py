@@ -65,6 +65,7 @@ def install(computer, source):
     return prefix / "bin"
 
 
+@pytest.mark.each_commit
 def test_each_machine_needs_the_installation_and_one_command(earlier, tmp_path, record_property):
     with open_office(tmp_path) as office:
         laptop, *machines = map(office.computer, ("laptop", "m1", "m2", "m3"))
