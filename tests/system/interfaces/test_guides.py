@@ -175,7 +175,10 @@ def test_develop(desk):
 
     # Only a terminal gets the password. Other output gets the name of a file with that line.
     line = "export CELERY_BROKER_URL=redis://:...@127.0.0.1:41873/0"
-    desk.play("develop", replacing={line: ". .../broker.env"}, meanwhile=save_after_a_task)
+    # The worker starts while the schedules load, so either line may come first.
+    ready = "10:15:02 cyme     The worker is ready after 1.9 s.\n"
+    replacing = {line: ". .../broker.env", ready: ""}
+    desk.play("develop", replacing=replacing, meanwhile=save_after_a_task)
 
 
 def test_watch(desk):
