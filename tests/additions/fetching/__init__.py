@@ -1,0 +1,1 @@
+"""The reliable fetch on Redis."""

@@ -1,0 +1,1 @@
+"""What the additions do for each kind of broker."""
