@@ -6,12 +6,17 @@ from celery.worker.request import Request
 from kombu.transport import memory, virtual
 
 from cyme.inside.worker import hooks
-from tests.additions.worker import Clock, Worker
+from tests.additions.worker import Clock, Threads, Worker
 
 
 @pytest.fixture
 def clock():
     return Clock()
+
+
+@pytest.fixture
+def threads():
+    return Threads()
 
 
 @pytest.fixture

@@ -2,11 +2,13 @@
 
 import ast
 import re
+import sys
 from importlib.util import find_spec
 from pathlib import Path
 from types import SimpleNamespace
 
 import celery
+import pytest
 from celery.worker.control import Panel
 from celery.worker.request import Request
 
@@ -15,6 +17,7 @@ from cyme.inside.worker import additions
 from cyme.inside.worker.additions import ALL, MARKER, Addition, lack_of, needed_names
 from cyme.worker_protocol.additions import (
     ADDITIONS,
+    ANNOUNCEMENT_KEY,
     DISABLED,
     DISABLED_KEY,
     DISABLED_VARIABLE,
@@ -129,3 +132,62 @@ def test_a_disabled_addition_is_left_out_and_the_next_is_installed(monkeypatch):
         ["cancel"],
     )
     assert installed == ["limits"]
+
+
+@pytest.fixture
+def installed(monkeypatch):
+    """The names of the installed additions, of one for each kind of worker and one for both."""
+    names = []
+    added = [
+        Addition(name, lambda _, name=name: names.append(name))
+        for name in ("probes", "queues", "stacks")
+    ]
+    monkeypatch.setattr(additions, "ALL", added)
+    monkeypatch.delitem(sys.modules, "cyme.attach", raising=False)
+    return names
+
+
+@pytest.mark.parametrize(("driver_type", "has_events"), [("redis", True), ("sqs", False)])
+def test_an_attached_worker_gets_what_needs_no_branch(worker, installed, driver_type, has_events):
+    worker.pretend_transport(driver_type)
+    worker.task_events = False
+    additions.attach(worker)
+    assert (installed, worker.task_events) == (["probes", "stacks"], has_events)
+
+
+@pytest.mark.parametrize("kind", ["plain", "supervised", "attached"])
+def test_only_a_plain_worker_gets_an_addition_alone(worker, installed, monkeypatch, kind):
+    if kind == "supervised":
+        monkeypatch.setenv(MARKER, "1")
+    elif kind == "attached":
+        monkeypatch.setitem(sys.modules, "cyme.attach", None)
+    additions.install_alone(worker, "queues")
+    assert installed == ["queues"] * (kind == "plain")
+
+
+@pytest.mark.parametrize("module", ["celery.states", "celery.gone", "celery.gone.deeper"])
+@pytest.mark.parametrize(("version", "count"), [((5, 2, 7), 1), ((5, 3, 0), 2), ((6, 0, 0), 2)])
+def test_a_lacking_name_counts_from_the_version_that_should_have_it(
+    monkeypatch, module, version, count
+):
+    monkeypatch.setattr(celery, "VERSION", version)
+    names = ["_gone", "_maximum_prefetch_restored"]
+    lack = lack_of(Addition("slots", print, ({module: " ".join(names)},)))
+    assert lack.split(", ") == [f"{module} has no {name}" for name in names[:count]]
+
+
+def test_a_worker_announces_what_works_and_warns_of_what_nobody_disabled(monkeypatch, caplog):
+    caplog.set_level("INFO")
+    monkeypatch.setenv(DISABLED_VARIABLE, "cancel")
+    worker, missing = missing_after_start(
+        monkeypatch,
+        Addition("cancel", id),
+        Addition("slots", id, ({"celery.states": "_gone"},)),
+        Addition("limits", lambda hooks: hooks.points.faults.update(limits="refused")),
+        Addition("stacks", id),
+    )
+    (report,) = worker.app.steps["worker"]
+    report(worker).start(worker)
+    assert [each.levelname for each in caplog.records] == ["INFO", "WARNING"]
+    assert list(missing) == ["cancel", "slots", "limits"]
+    assert report(worker).info(worker)[ANNOUNCEMENT_KEY]["additions"] == ["stacks"]

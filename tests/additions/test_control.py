@@ -1,11 +1,13 @@
 """A worker's answers to a branch have no arguments of tasks, and others stay as Celery's."""
 
+from unittest.mock import Mock
+
 import pytest
 from celery.worker.pidbox import Pidbox
 from kombu.asynchronous.timer import Timer
 
 from cyme.inside.worker import control
-from cyme.worker_protocol.commands import BRIEF, UNLISTED_KEY
+from cyme.worker_protocol.commands import ANSWER_IN, BRIEF, UNLISTED_KEY
 
 
 @pytest.fixture
@@ -33,3 +35,69 @@ def test_a_brief_list_counts_the_tasks_that_are_due_last(node, monkeypatch):
 def test_a_brief_queue_has_no_declaration(node):
     assert node.dispatch("active_queues", **{BRIEF: True}) == [{"name": "celery"}]
     assert "exchange" in node.dispatch("active_queues")[0]
+
+
+@pytest.mark.parametrize(("chosen", "used"), [("pickle", "json"), ("msgpack", "msgpack")])
+def test_events_are_sent_in_a_format_that_a_branch_reads(worker, chosen, used):
+    worker.app.conf.event_serializer = chosen
+    worker.install(control.install)
+    assert worker.app.conf.event_serializer == used
+
+
+def options_of_reply(node, command, arguments=None, **message):
+    node.mailbox._publish_reply = publish = Mock()
+    node.dispatch(command, arguments, reply_to={"exchange": "e", "routing_key": "k"}, **message)
+    return publish.call_args.kwargs
+
+
+@pytest.mark.parametrize(
+    ("command", "arguments", "message", "serializer"),
+    [
+        ("ping", None, {}, "pickle"),
+        ("active", {"safe": True}, {ANSWER_IN: "json"}, "json"),
+        ("reserved", {"safe": True}, {ANSWER_IN: "json"}, "json"),
+        ("hello", {"from_node": "w2@box", ANSWER_IN: "json"}, {}, "json"),
+    ],
+)
+def test_only_cyme_chooses_the_format_of_a_reply(node, command, arguments, message, serializer):
+    node.mailbox.serializer = "pickle"
+    assert (
+        options_of_reply(node, command, dict(arguments or {}), **message)["serializer"]
+        == serializer
+    )
+
+
+@pytest.mark.parametrize("host", ["a", "b", "c"])
+def test_events_and_replies_to_cyme_go_to_the_broker_of_the_tasks(worker, host):
+    worker.app.conf.update(broker_read_url="memory://b", broker_write_url=f"memory://{host}")
+    worker.start(control.install)
+    with worker.consumer.connection_for_write() as of_events:
+        assert of_events.hostname == "b"
+    node = Pidbox(worker.consumer).node
+    node.channel = worker.channel
+    assert options_of_reply(node, "ping")["producer"] is None
+    producer = options_of_reply(node, "ping", **{ANSWER_IN: "json"})["producer"]
+    assert (producer and producer.channel) is (None if host == "b" else worker.channel)
+
+
+@pytest.mark.parametrize(
+    ("command", "more", "answer_in", "is_created"),
+    [
+        ("add_consumer", {}, "json", True),
+        ("add_consumer", {}, None, False),
+        ("add_consumer", {"exchange": "shop"}, "json", False),
+        ("cancel_consumer", {}, "json", False),
+    ],
+)
+def test_the_application_declares_a_queue_that_cyme_only_names(
+    worker, node, command, more, answer_in, is_created
+):
+    node.dispatch(command, {"queue": "mail", **more}, **{ANSWER_IN: answer_in})
+    assert ("mail" in worker.app.amqp.queues) is is_created
+
+
+def test_a_brief_list_leaves_out_the_workers_own_timers(worker, node):
+    worker.timer.call_after(1, print)
+    worker.timer.call_after(1, print, ["text"])
+    *listed, rest = node.dispatch("scheduled", **{BRIEF: True})
+    assert ([it["request"]["id"] for it in listed], rest) == (["t2", "t3", "t4"], {UNLISTED_KEY: 0})

@@ -1,11 +1,14 @@
 """A stopping worker gives back each task that it has not begun, and no other."""
 
 import json
+from pathlib import Path
+from queue import Empty
 from types import SimpleNamespace
 from unittest.mock import MagicMock, Mock, call
 
 import amqp
 import pytest
+from celery.worker import state
 
 from cyme.inside.other_user import MARKER
 from cyme.inside.worker import finishing, handover, rabbitmq, taken_messages
@@ -105,3 +108,68 @@ def test_a_message_that_redis_has_not_recorded_returns_at_the_next_connect(worke
     for _ in range(2):
         worker.consumer.connect().release()
     assert worker.queued() == ["t1"]
+
+
+def test_a_task_with_a_countdown_goes_back_once(busy):
+    busy.receive("later", countdown=60)
+    state.scheduled_requests.add(busy.waiting[0])  # its countdown has just ended
+    handover.Handover(busy).close(busy)
+    assert busy.queued() == ["waits", "later"]
+
+
+def test_the_open_read_from_redis_ends_before_the_tasks_go_back(busy):
+    busy.channel._in_poll = busy.channel._brpop_read = read = Mock(side_effect=Empty)
+    handover.Handover(busy).close(busy)
+    assert (read.call_count, busy.queued()) == (1, ["waits"])
+
+
+def test_a_failed_handover_does_not_break_off_the_stop(busy, caplog):
+    busy.consumer.task_consumer.cancel = Mock(side_effect=ConnectionError)
+    busy._persistence = Mock(**{"save.side_effect": OSError})
+    handover.Handover(busy).close(busy)
+    handover.Handover(busy).stop(busy)
+    assert [each.exc_info[0] for each in caplog.records] == [ConnectionError, OSError]
+    assert not busy.waiting[0].acknowledged
+
+
+@pytest.fixture
+def listed(busy, tmp_path, monkeypatch, clock, threads):
+    """Stop the worker, and return a function that lets its report go on, and reads its files."""
+    monkeypatch.setenv(MARKER, str(tmp_path))
+    monkeypatch.setattr(finishing, "threading", threads)
+    monkeypatch.setattr(finishing, "time", clock)
+    handover.Handover(busy).stop(busy)
+
+    def listed():
+        clock.pauses_of(threads.started[0], 2)
+        reports = [json.loads(each.read_text()) for each in tmp_path.iterdir()]
+        return [[task["uuid"] for task in each["tasks"]] for each in reports]
+
+    return listed
+
+
+def test_the_list_of_last_tasks_follows_the_pool(busy, listed):
+    busy.waiting[0]._apply_result = Mock()
+    assert listed() == [["runs", "waits"]]
+    busy.pool.finish()
+    assert listed() == [["waits"]]
+
+
+def test_a_full_disk_leaves_no_outdated_list(busy, listed, monkeypatch):
+    monkeypatch.setattr(Path, "replace", Mock(side_effect=OSError))
+    assert listed() == [["runs"]]
+    busy.pool.finish()
+    assert listed() == []
+
+
+@pytest.mark.parametrize(("error", "tries"), [(RuntimeError, 2), (KeyError, 1)])
+def test_the_report_sends_waiting_events_until_a_lasting_error(busy, listed, error, tries):
+    busy.events._outbound_buffer, busy.events.flush = ["event"], Mock(side_effect=error)
+    listed()
+    assert busy.events.flush.mock_calls == [call(groups=False)] * tries
+
+
+def test_the_last_events_do_not_pause_for_their_broker(busy, listed):
+    connect = busy.pretend_transport("amqp").ensure_connection
+    busy.events.producer.publish("event")
+    connect.assert_called_once_with(max_retries=1, interval_start=0, interval_step=0)

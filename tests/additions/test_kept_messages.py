@@ -6,10 +6,13 @@ from unittest.mock import Mock
 
 import kombu.transport.redis
 import pytest
+from celery.backends.base import Backend
+from kombu import Exchange, Queue
 
 from cyme.inside.worker import failed_tasks, refused_messages
 from cyme.worker_protocol import local_channel
 from cyme.worker_protocol.failed_tasks import ROUTE_HEADER
+from cyme.worker_protocol.workflows import UNLOCK_TASK
 
 ADDITIONS = failed_tasks.install, refused_messages.install
 
@@ -145,3 +148,83 @@ def test_an_item_that_is_no_message_is_kept_under_a_new_id(worker, kept, text):
     assert copy["id"] == copy["properties"]["correlation_id"] == failed["uuid"]
     assert text.encode() in copy["body"]
     assert "the properties that Kombu adds" in failed["exception"]
+
+
+CALLBACK = {"task": "total", "kwargs": {}, "options": {"task_id": "c"}}
+CHORD = {"group": "g", "callback": ["c"], "is_group": False}
+
+
+def test_the_copy_of_a_chords_member_names_what_waits_for_it(worker, kept):
+    worker.start(*ADDITIONS)
+    run(worker, "t1", "fail", group_id="g", chord=CALLBACK)
+    run(worker, "t2", "fail", group_id="g")
+    found = [(it["is_in_chord"], it.get("chords"), it.get("later")) for it in kept()]
+    assert found == [(True, [CHORD], ["c"]), (False, None, None)]
+
+
+@pytest.mark.parametrize("has_failed", [False, True])
+def test_the_task_that_polls_a_chord_is_kept_when_the_chord_fails(
+    worker, kept, monkeypatch, has_failed
+):
+    def unlock(task, *_, **__):
+        if has_failed:
+            task.backend.chord_error_from_stack(CALLBACK)
+
+    monkeypatch.setattr(Backend, "chord_error_from_stack", Mock())
+    monkeypatch.setattr(type(worker.app.tasks[UNLOCK_TASK]), "run", unlock)
+    worker.start(*ADDITIONS)
+    run(worker, "t1", "g", CALLBACK, name=UNLOCK_TASK, kwargs={"result": [[["a", None], None]]})
+    found = [(each["is_in_chord"], each["chords"]) for each in kept()]
+    assert found == [(False, [{**CHORD, "members": ["a"]}])] * has_failed
+
+
+def test_a_broadcast_is_not_kept(worker, kept):
+    kinds = {"a": "topic", "c": "direct", "b": "fanout"}
+    worker.app.conf.task_queues = [Queue(it, Exchange(it, kind), it) for it, kind in kinds.items()]
+    worker.start(*ADDITIONS)
+    for name in kinds:
+        run(worker, name, "fail", queue=name)
+    assert (worker.ran, [each["id"] for each in kept()]) == (["a", "c", "b"], ["a", "c"])
+
+
+@pytest.mark.parametrize(
+    ("driver_type", "reason"),
+    [
+        (None, "sends no events"),
+        ("memory", "not kept on a memory broker"),
+        ("sqs", "not kept on a sqs broker"),
+        ("amqp", "PermissionError"),
+    ],
+)
+def test_a_worker_that_can_keep_nothing_says_why_and_works_on(worker, caplog, driver_type, reason):
+    connection = Mock(
+        **{"transport.driver_type": driver_type, "channel.side_effect": PermissionError}
+    )
+    worker.events.connection = driver_type and connection
+    worker.start(*ADDITIONS)
+    for uuid in "ab":
+        run(worker, uuid, "fail")
+    assert (worker.ran, caplog.text.count("logged only once")) == (["a", "b"], 1)
+    assert reason in caplog.text
+
+
+@pytest.mark.parametrize("excess", [0, 1])
+def test_the_log_names_a_message_beyond_the_bound(worker, kept, caplog, excess):
+    caplog.set_level("INFO", failed_tasks.__name__)
+    worker.start(*ADDITIONS)
+    worker.receive_raw(bytes(failed_tasks.SPOOLED_BYTES_MAX + excess), headers=PAY)
+    assert (len(kept()), caplog.text.count("t1 is too large")) == (1 - excess, excess)
+
+
+def test_the_event_of_a_refused_task_has_what_its_headers_tell(worker):
+    worker.start(refused_messages.install)
+    worker.receive("t1", 7, name="gone", group_id="g")
+    (event,) = worker.events.of("task-received")
+    assert (event["name"], event["args"], event["group_id"]) == ("gone", "(7,)", "g")
+
+
+def test_a_refusal_that_cannot_be_reported_does_not_end_the_worker(worker, caplog):
+    worker.start(refused_messages.install)
+    worker.events.send = Mock(side_effect=TypeError)
+    worker.receive_raw([], headers=PAY)
+    assert (worker.unacknowledged(), "could not be reported" in caplog.text) == ([], True)

@@ -6,6 +6,7 @@ from unittest.mock import MagicMock
 import pytest
 from amqp.exceptions import AccessRefused, PreconditionFailed
 from kombu import Queue
+from kombu.common import Broadcast
 
 from cyme.inside.worker import queues
 from cyme.inside.worker.rabbitmq import GlobalQos
@@ -37,3 +38,20 @@ def test_each_queue_is_tried_first(worker, monkeypatch, error, is_declared):
     assert GlobalQos.is_refused is (error in {None, PreconditionFailed})
     found = consumed["orders"]
     assert (found.exchange.name, found.routing_key, found.max_priority) == ("orders", "new", 4)
+
+
+@pytest.mark.parametrize("name", ["all", "mail", "new"])
+def test_a_queue_is_added_and_cancelled_by_its_alias_as_by_its_name(worker, name):
+    broadcast = Broadcast("all")
+    worker.app.conf.task_queues = [Queue("celery"), Queue("mail"), broadcast]
+    worker.app.amqp.queues.select(["celery"])
+    worker.start(queues.install)
+    worker.channel._in_listen = worker.channel._subscribe = subscribe = MagicMock()  # as on Redis
+    tasks = worker.consumer.task_consumer
+    worker.consumer.add_task_queue(name)
+    assert [it.name for it in tasks.queues] == ["celery", broadcast.name if name == "all" else name]
+    subscribe.assert_called_once()
+    worker.consumer.cancel_task_queue(name)
+    assert (
+        [it.name for it in tasks.queues] == list(worker.app.amqp.queues.consume_from) == ["celery"]
+    )

@@ -7,6 +7,7 @@ from decimal import Decimal
 from functools import wraps
 from logging.handlers import WatchedFileHandler
 from types import SimpleNamespace
+from unittest.mock import Mock, call
 
 import pytest
 from amqp import serialization
@@ -15,12 +16,13 @@ from amqp.exceptions import RecoverableConnectionError, UnexpectedFrame
 from amqp.transport import TCPTransport
 from celery.app.defaults import DEFAULT_PROCESS_LOG_FMT
 from celery.app.trace import LOG_RECEIVED
+from celery.concurrency.asynpool import AsynPool, ResultHandler
 from celery.utils.log import ColorFormatter
 from hypothesis import example, given
 from hypothesis import strategies as st
 
 from cyme.inside.worker.read_ahead import take_frame
-from cyme.inside.worker.shortcuts import log_lines
+from cyme.inside.worker.shortcuts import addition, log_lines
 from cyme.inside.worker.shortcuts.frames import acknowledge, read_headers
 from cyme.inside.worker.shortcuts.log_lines import USUAL_LINES, DirectLines
 
@@ -40,6 +42,21 @@ VALUES = st.recursive(
 def test_headers_are_read_as_by_py_amqp(headers):
     data = b"..." + serialization.dumps("F", [headers]) + b"..."
     assert read_headers(serialization.loads, "F", data, 3) == serialization.loads("F", data, 3)
+
+
+def test_usual_headers_need_no_help_of_py_amqp():
+    headers = {"task": "pay", "eta": None, "id": "größe", "root": None, "retries": 3, "stamps": {}}
+    for offset in range(8):
+        data = bytes(offset) + serialization.dumps("F", [headers])
+        assert read_headers(None, "F", data, offset) == ([headers], len(data))
+
+
+@pytest.mark.parametrize(
+    ("layout", "data"),
+    [("B", bytes(4)), ("L", bytes(4)), ("F", memoryview(bytes(4))), ("F", b"\0\0\0\7\1a")],
+)
+def test_other_fields_and_a_broken_table_are_left_to_py_amqp(layout, data):
+    assert read_headers(lambda *_: "by py-amqp", layout, data, 0) == "by py-amqp"
 
 
 @pytest.mark.parametrize("arguments", [(1,), (2**40, True)])
@@ -155,3 +172,55 @@ def test_a_library_that_replaces_a_function_of_logging_ends_it(log, monkeypatch,
     monkeypatch.setattr(owner, name, wraps(original)(lambda *args: original(*args)))  # noqa: PLW0108
     log.begin_busy_second()
     assert not log.write()
+
+
+def test_a_quiet_worker_has_no_shortcut(log):
+    for seconds in (1, -3):  # the clock may be set back
+        for _ in range(2 * USUAL_LINES):
+            log.now += seconds
+            assert not log.write()
+    log.begin_busy_second()
+    log.now += 0.875
+    assert log.write()
+    assert ",937: INFO" in log.path.read_text("utf-8")
+
+
+def test_a_line_that_stays_in_the_buffer_is_not_logged_twice(log, monkeypatch):
+    with monkeypatch.context() as full:
+        full.setattr(log.handler, "flush", Mock(side_effect=OSError))
+        assert [log.write(), log.write()] == [True, False]
+
+
+@pytest.mark.parametrize("is_direct", [False, True])
+def test_each_line_of_a_task_takes_one_way(worker, monkeypatch, caplog, is_direct):
+    caplog.set_level("INFO")
+    monkeypatch.setattr(DirectLines, "write", write := Mock(return_value=is_direct))
+    worker.start(addition.install)
+    worker.receive("t1")
+    worker.work()
+    assert [each.args[1]["id"] for each in write.mock_calls] == ["t1", "t1"]
+    assert [each.module for each in caplog.records] == ([] if is_direct else ["strategy", "trace"])
+
+
+# --- pipes ---------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(("jobs", "writers"), [([], {}), (["job"], {}), ([], {5: "writer"})])
+def test_the_pool_updates_its_pipes_only_with_something_to_write(
+    worker, monkeypatch, jobs, writers
+):
+    monkeypatch.setattr(AsynPool, "_create_write_handlers", Mock())
+    worker.install(addition.install)
+    pool = Mock(outbound_buffer=jobs, on_poll_start=(update := Mock()))
+    AsynPool._create_write_handlers(pool, Mock(writers=writers))
+    pool.on_poll_start()
+    assert update.called is bool(jobs or writers)
+
+
+def test_the_reader_of_results_is_added_only_where_it_is_missing(worker, monkeypatch):
+    monkeypatch.setattr(ResultHandler, "_make_process_result", lambda _, hub: hub.add_reader)
+    worker.install(addition.install)
+    add_reader = ResultHandler._make_process_result(None, hub := Mock(readers={5: (print, (5,))}))
+    for fd in (5, 6):
+        add_reader(fd, print, fd)
+    assert hub.add_reader.mock_calls == [call(6, print, 6)]

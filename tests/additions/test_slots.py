@@ -5,10 +5,12 @@ from unittest.mock import Mock, call
 
 import pytest
 from celery.worker import state
+from celery.worker.autoscale import Autoscaler
 from kombu import Queue
 from kombu.common import QoS
 
 from cyme.inside.worker import slots
+from cyme.worker_protocol.commands import REQUESTED_LIMITS_KEY
 from tests.additions.worker import Pool
 
 
@@ -119,3 +121,89 @@ def test_a_pool_of_greenlets_always_has_its_full_size(worker):
         [(3, 1), (3, 2), (2, 2)],
         [call.grow(1), call.shrink(1)],
     )
+
+
+def test_an_applications_own_autoscaler_alone_decides_on_the_pool(worker):
+    worker.autoscaler_cls, worker.autoscale = type("Own", (Autoscaler,), {}), [2, 1]
+    worker.autoscaler = start(worker)
+    (step := worker.step("worker")).start(worker)
+    assert step.info(worker) == {REQUESTED_LIMITS_KEY: {"max": 2, "min": 1}}
+    worker.ask("autoscale", max=1, min=None)
+    assert step.info(worker) == {REQUESTED_LIMITS_KEY: {"max": 1, "min": 1}}
+    assert submit(worker, "ab") == 2
+
+
+def test_a_pool_within_its_limit_gets_a_task_at_once(worker):
+    start(worker)
+    worker.receive("t1")
+    worker.process_task(worker.waiting[0])
+    assert len(worker.pool.jobs) == 1
+
+
+def test_held_tasks_fill_all_slots_that_become_free_and_no_more(worker):
+    scaler = start(worker)
+    worker.pool.limit = 4
+    scaler.update(max=3)
+    assert submit(worker, "abcdefg") == 3
+    scaler.update(max=2)
+    assert submit(worker, "h") == 3
+    worker.pool.finish()
+    assert submit(worker, "i") == 2
+
+
+def test_a_running_task_that_a_reconnect_has_unreserved_still_needs_its_process(worker):
+    scaler = start(worker)
+    scaler.update(max=9)
+    submit(worker, "a")
+    state.reserved_requests.clear()
+    for uuid in "bcd":
+        worker.receive(uuid)
+    assert scaler.qty == 4
+
+
+def test_a_pool_of_one_size_shrinks_to_that(worker):
+    scaler = start(worker)
+    scaler.update(max=1)
+    scaler.scale_down = Mock()
+    scaler.maybe_scale()
+    scaler.scale_down.assert_called_once_with(1)
+
+
+def test_a_shrinking_pool_spares_the_process_of_a_task_that_it_has_forgotten(worker):
+    class Billiard:
+        def _worker_active(self, process):
+            return process.pid == 3
+
+    start(worker)
+    submit(worker, "ab")
+    forgotten, tracked = worker.waiting
+    forgotten.worker_pid, tracked.worker_pid = 1, 2
+    forgotten._apply_result, tracked._apply_result = Mock(), Mock()
+    worker.pool._pool = processes = Billiard()
+    processes._cache = {1: tracked._apply_result()}
+    worker.consumer.on_close()
+    assert [processes._worker_active(Mock(pid=pid)) for pid in (1, 2, 3)] == [True, False, True]
+
+
+@pytest.mark.filterwarnings("ignore::celery.exceptions.CPendingDeprecationWarning")
+@pytest.mark.parametrize(("is_reduced", "count"), [(True, 4), (False, 8)])
+def test_a_full_worker_still_prefetches_after_a_reconnect(worker, is_reduced, count):
+    worker.app.conf.worker_enable_prefetch_count_reduction = is_reduced
+    start(worker)
+    submit(worker, "ab")
+    consumer, step = worker.consumer, worker.step("consumer")
+    consumer.connection = Mock()
+    consumer.on_connection_error_after_connected(ConnectionError())
+    assert (consumer.initial_prefetch_count, consumer.max_prefetch_count) == (count, 8)
+    assert consumer._maximum_prefetch_restored, "Celery must not raise the count too"
+    step.start(consumer)
+    step.stop(consumer)
+    assert worker.timer.cancel.called is is_reduced
+
+
+def test_a_worker_without_its_broker_takes_a_new_limit(worker):
+    scaler = start(worker)
+    worker.consumer.task_consumer = worker.consumer.connection = None
+    scaler.update(max=3)
+    worker.consumer.perform_pending_operations()
+    assert (worker.consumer.qos.value, worker.consumer.qos.callback.called) == (12, False)

@@ -1,10 +1,14 @@
 """Copies and events reach the broker within their bounds."""
 
 import json
+from pathlib import Path
 from unittest.mock import MagicMock, Mock
 
 import pytest
 from amqp.exceptions import ChannelError
+from celery import signals
+from celery.concurrency import solo
+from redis import ResponseError
 
 from cyme.inside.worker import event_batches
 from cyme.inside.worker.spool import Spool
@@ -120,3 +124,139 @@ def test_a_busy_worker_sends_all_its_events_in_order(worker, clock, monkeypatch,
         step.stop(consumer)
     assert [uuid for each in batches for uuid in each] == list(range(140))
     assert list(map(len, batches)) == [1] * 29 + [100, 11]
+
+
+@pytest.mark.parametrize(
+    ("sizes", "counts"),
+    [([3, 2, 1], [2, 1]), ([9, 5, 0, 1, 1], [1, 2, 2]), ([], [])],
+)
+def test_the_texts_of_events_bound_their_batch(monkeypatch, sizes, counts):
+    monkeypatch.setattr(event_batches, "CHARS_MAX", 10)
+    events = [{"args": "x" * size, "result": "x" * size, "kwargs": None} for size in sizes]
+    assert list(map(len, event_batches.batches_of(events))) == counts
+
+
+@pytest.fixture
+def batching(worker, clock, monkeypatch):
+    """A consumer with a pool of processes, whose event loop has yet to make a pass."""
+    monkeypatch.setattr(event_batches, "time", clock)
+    consumer = Mock(event_dispatcher=worker.app.events.Dispatcher(worker.connection))
+    consumer.pool.is_green = False
+    consumer.event_dispatcher._publish = consumer.publish
+    consumer.step = event_batches.EventBatches(consumer)
+    return consumer
+
+
+@pytest.mark.parametrize("is_solo", [False, True])
+@pytest.mark.parametrize("kind", ["task-started", "task-succeeded"])
+def test_an_event_waits_for_the_loop_unless_its_task_will_block_that(batching, is_solo, kind):
+    if is_solo:
+        batching.pool = solo.TaskPool()
+    batching.step.start(batching)
+    batching.event_dispatcher.send(kind)
+    assert batching.publish.called is (is_solo and kind == "task-started")
+    signals.heartbeat_sent.send(None)
+    assert batching.publish.call_count == 1, "no heartbeat overtakes it"
+
+
+def test_a_worker_that_stays_busy_sets_the_next_timer(batching):
+    batching.hub.call_soon = lambda call, *arguments: call(*arguments)
+    batching.step.start(batching)
+    for timers in (1, 2):
+        for _ in range(event_batches.BUSY_EVENTS):
+            batching.event_dispatcher.send("task-received")
+        assert batching.timer.call_after.call_count == timers
+        batching.timer.call_after.call_args.args[1]()
+
+
+def test_a_worker_without_events_has_no_batches(batching):
+    batching.event_dispatcher = None
+    batching.step.start(batching)
+    batching.step.stop(batching)
+    batching.publish.assert_not_called()
+
+
+@pytest.fixture
+def redis(clock, monkeypatch):
+    """A server on which a branch has not read its events for long."""
+    server = Mock(used_bytes=MIB, client_bytes=None, budget_bytes=lambda _: 0)
+    server.memory.return_value = server
+    server.client_list.return_value = [{"id": 7, "name": "cyme-b-events", "omem": 1, "idle": 9}]
+    monkeypatch.setattr("redis.Redis", lambda **_: server)
+    for module in (unread_events, redis_copies):
+        monkeypatch.setattr(module, "Storage", lambda *_: server)
+        monkeypatch.setattr(module, "time", clock)
+    return server
+
+
+def unread_on(driver_type):
+    return unread_events.UnreadEvents(MagicMock(**{"transport.driver_type": driver_type}))
+
+
+@pytest.mark.parametrize("driver_type", ["amqp", "redis", "sqs"])
+def test_only_redis_is_checked_and_only_after_many_events(redis, clock, driver_type):
+    events = unread_on(driver_type)
+    redis.memory.side_effect = ConnectionError
+    for checks in range(2):
+        events.on_sent(unread_events.CHECK_EVENTS - 1)
+        assert redis.memory.call_count == checks * (driver_type == "redis")
+        events.on_sent(1)
+        clock.sleep(9)
+    assert redis.memory.call_count == 2 * (driver_type == "redis")
+
+
+def test_growth_while_all_branches_read_is_not_held_against_them(redis, clock):
+    events, behind = unread_on("redis"), redis.client_list()
+    for used_mib, clients, closed in ((1, [], 0), (5, [], 0), (6, behind, 0), (7, behind, 1)):
+        redis.used_bytes, redis.client_list.return_value = used_mib * MIB, clients
+        events.on_sent(unread_events.CHECK_EVENTS)
+        clock.sleep(9)
+        assert redis.client_kill_filter.call_count == closed
+
+
+@pytest.mark.parametrize(("client_bytes", "lists"), [(0, 0), (MIB, 0), (2 * MIB, 1)])
+def test_clients_are_listed_only_with_a_reason_and_until_that_is_refused(
+    redis, clock, client_bytes, lists
+):
+    events = unread_on("redis")
+    redis.client_bytes, redis.client_list.side_effect = client_bytes, ResponseError
+    for _ in range(2):
+        events.on_sent(unread_events.CHECK_EVENTS)
+        clock.sleep(9)
+    assert redis.client_list.call_count == lists
+
+
+def test_one_thread_writes_the_copies_and_each_loss_is_reported(redis, threads, clock, monkeypatch):
+    monkeypatch.setattr(redis_copies, "threading", threads)
+    monkeypatch.setattr(redis_copies, "WAITING_BYTES_MAX", 1)
+    redis.keep.side_effect, warnings = ConnectionError, []
+    copies = redis_copies.RedisCopies(
+        lambda _, **more: warnings.append((redis.keep.call_count, more))
+    )
+    for uuid in "ab":
+        copies.add(Copy(uuid, "pay", 0, b"x"), MagicMock())
+    copies.flush(0)
+    (thread,) = threads.started
+    assert clock.pauses_of(thread, 9) == list(redis_copies.PAUSES_S)
+    assert warnings == [(0, {}), (len(redis_copies.PAUSES_S), {"exc_info": True})]
+
+
+@pytest.mark.parametrize("failing", ["write_bytes", "rename"])
+def test_a_failed_write_leaves_nothing_in_a_spool(tmp_path, monkeypatch, failing):
+    monkeypatch.setenv(local_channel.VARIABLE, str(tmp_path))
+    monkeypatch.setattr(Path, failing, Mock(side_effect=OSError("disk full")))
+    with pytest.raises(OSError, match="disk full"):
+        Spool("", files_max=9, bytes_max=9).add(b"t1")
+    assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.parametrize(("files_max", "bytes_max"), [(128, 9999), (9999, 256)])
+def test_a_large_spool_is_measured_at_the_start_and_then_seldom(
+    monkeypatch, tmp_path, files_max, bytes_max
+):
+    monkeypatch.setenv(local_channel.VARIABLE, str(tmp_path))
+    monkeypatch.setattr(Path, "iterdir", measure := Mock(return_value=[]))
+    spool = Spool("", files_max=files_max, bytes_max=bytes_max)
+    for count in (1, 1, 1, 2):
+        spool.add(b"t1")
+        assert (spool.trim(), measure.call_count) == (0, count)

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 from cyme.inside.worker import stored_rules
-from cyme.worker_protocol.additions import RULES_ADDITION
+from cyme.worker_protocol.additions import APP_VARIABLE, RULES_ADDITION
 from cyme.worker_protocol.stored_rules.documents import (
     CANCELLED_DOCUMENT,
     limits_document,
@@ -108,3 +108,47 @@ def test_a_new_worker_waits_longer_for_the_rules_than_one_that_reconnects(rules,
         assert clock.now - began == pytest.approx(timeout_s, abs=0.1)
         rules._follow()
         clock.sleep(1)
+
+
+def test_a_worker_connects_with_the_rules_of_its_app_and_one_thread(
+    worker, store, clock, threads, monkeypatch
+):
+    monkeypatch.setattr(stored_rules, "threading", threads)
+    monkeypatch.setattr(stored_rules, "FAILED_PAUSE_S", 0)
+    monkeypatch.setenv(APP_VARIABLE, "shop")
+    worker.pretend_transport("redis")
+    worker.start(stored_rules.install)
+    rules = stored_rules.rules_of(worker)
+    rules.limits = Mock()
+
+    def run_thread():
+        store.subscribe.side_effect = [ConnectionError, None, SystemExit]
+        with pytest.raises(SystemExit):
+            threads.started[0]()
+
+    for _ in range(2):
+        assert len(clock.pauses_of(worker.consumer.connect, 9, run_thread)) == 1
+        clock.sleep(1)
+    assert (len(threads.started), rules.limits.replace.call_count) == (1, 1)
+
+
+def test_a_relayed_broker_stores_no_rules(worker):
+    worker.install(stored_rules.install)
+    assert stored_rules.rules_of(worker) is None
+
+
+def test_a_version_that_another_reader_hides_is_asked_for_again_at_once(rules, store):
+    store.version = Mock(side_effect=[None, "1", None, None, "1", "1"])
+    rules._follow()
+    assert (store.version.call_count, store.reads) == (6, 3)
+
+
+def test_the_log_has_the_limited_tasks_and_each_outage(rules, store, caplog):
+    caplog.set_level("INFO")
+    for _ in range(2):
+        rules._follow()
+    rules.await_current()
+    assert caplog.messages == [
+        "Cyme: the app shop limits pay.",
+        *["Cyme: the worker cannot use cyme.rules.* at its broker: ConnectionError()"] * 2,
+    ]

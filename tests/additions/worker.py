@@ -2,8 +2,9 @@
 
 import threading
 from contextlib import suppress
+from functools import partial
 from types import SimpleNamespace
-from unittest.mock import Mock
+from unittest.mock import MagicMock, Mock, patch
 
 import celery
 from celery.concurrency.base import BasePool
@@ -13,6 +14,10 @@ from celery.worker import state
 from celery.worker.control import Panel
 
 from cyme.inside.worker.hooks import Hooks, Points
+
+
+class _Interrupted(BaseException):
+    """Ends the endless loop of a thread."""
 
 
 class Clock:
@@ -27,6 +32,42 @@ class Clock:
 
     def sleep(self, seconds):
         self.now += seconds
+
+    def pauses_of(self, loop, count, meanwhile=lambda: None):
+        """Run a loop until it ends or has slept so often, and return the length of each sleep."""
+        pauses = []
+
+        def sleep(seconds):
+            if len(pauses) == count:
+                raise _Interrupted
+            pauses.append(seconds)
+            self.now += seconds
+            meanwhile()
+
+        with patch.object(self, "sleep", sleep), suppress(_Interrupted):
+            loop()
+        return pauses
+
+
+class Threads:
+    """Takes the place of ``threading``. The test runs what is ``started``."""
+
+    def __init__(self):
+        self.started = []
+
+    def __getattr__(self, name):
+        return getattr(threading, name)
+
+    def Thread(self, target, args=(), *, daemon, name=None):  # noqa: N802 - as in threading
+        assert daemon, "the thread would keep a stopped worker alive"
+        return Mock(start=lambda: self.start_new_thread(target, args))
+
+    def start_new_thread(self, target, args):
+        self.started.append(partial(target, *args))
+
+    def native(self, module, name):
+        """Take the place of ``native_threads.native``."""
+        return getattr(self if name == "start_new_thread" else module, name)
 
 
 class Job(SimpleNamespace):
@@ -133,6 +174,20 @@ class Worker:
         consumer.task_consumer.consume()
         for step in self.app.steps["consumer"]:
             step(consumer).start(consumer)
+
+    def step(self, blueprint):
+        """Return the one boot step that the additions have given the worker or its consumer."""
+        (step,) = self.app.steps[blueprint]
+        return step(self)
+
+    def pretend_transport(self, driver_type, channel_class=None):
+        """Make each new connection the same double of another broker, and return that."""
+        connection = MagicMock(transport_options={}, alt=[])
+        connection.__enter__.return_value = connection
+        connection.transport = SimpleNamespace(driver_type=driver_type, Channel=channel_class)
+        connection.get_transport_cls.return_value = connection.transport
+        self.app.connection_for_read = Mock(return_value=connection)
+        return connection
 
     def receive(self, uuid, *args, name="pay", **options):
         self.app.send_task(name, args, task_id=uuid, connection=self.connection, **options)

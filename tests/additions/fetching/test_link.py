@@ -56,3 +56,59 @@ def test_only_a_lasting_refusal_counts_as_one(ends, reply, error):
     with pytest.raises(error):
         link.open()
     link._connection.disconnect.assert_called_once()
+
+
+@pytest.fixture
+def opened(ends):
+    link, redis, _ = ends
+    redis.sendall(HELLO)
+    link.open()
+    redis.recv(999)
+    return link, redis
+
+
+@pytest.mark.parametrize("name", ["BRPOP", "PUBLISH"])
+def test_only_a_script_is_shortened(opened, name):
+    link, redis = opened
+    for _ in range(2):
+        link.post((name, "größe"), print)
+        assert redis.recv(999).split()[2:] == [name.encode(), b"$7", "größe".encode()]
+
+
+def test_a_link_is_silent_since_its_oldest_open_command_or_its_last_reply(
+    opened, clock, monkeypatch
+):
+    link, redis = opened
+    monkeypatch.setattr("cyme.inside.worker.fetching.link.time", clock)
+    clock.now = began = 1e12
+    for _ in range(3):
+        link.send(["PING"])
+        clock.sleep(1)
+    assert link.silent_since == began
+    redis.sendall(b"+PONG\r\n")
+    link.read(link.receive())
+    assert link.silent_since == began + 3
+
+
+def test_a_timeout_is_a_lost_connection_and_nothing_follows_half_a_command():
+    sock = Mock(**{"recv.side_effect": [HELLO, TimeoutError]})
+    link = Link(Mock(connection_class=Mock, connection_kwargs={"_sock": sock}))
+    link.open()
+    sock.sendall.side_effect = TimeoutError
+    link.post(["PING"], print)
+    sock.shutdown.assert_called_once_with(socket.SHUT_RDWR)
+    with pytest.raises(ConnectionError):
+        link.receive()
+
+
+@pytest.mark.parametrize("is_readable", [False, True])
+@pytest.mark.parametrize("has_poll", [False, True])
+def test_the_wait_for_a_reply_has_its_length_also_under_eventlet(
+    opened, monkeypatch, has_poll, is_readable
+):
+    link, select = opened[0], Mock(["poll", "POLLIN"] if has_poll else ["select"])
+    monkeypatch.setattr("cyme.inside.worker.fetching.link.select", select)
+    wait, found = select.poll().poll if has_poll else select.select, [link.fd] * is_readable
+    wait.return_value = found if has_poll else (found, [], [])
+    assert link.is_readable(2) is is_readable
+    assert wait.call_args.args[-1] == (2000 if has_poll else 2)

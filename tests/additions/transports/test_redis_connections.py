@@ -1,0 +1,208 @@
+"""The short commands of a worker take turns on one connection to Redis."""
+
+import os
+from types import SimpleNamespace
+from unittest.mock import Mock, call
+
+import pytest
+from celery.worker.pidbox import gPidbox
+from kombu.exceptions import OperationalError
+
+from cyme.inside.worker import connections, green_control
+from cyme.inside.worker.connections import TakingTurns
+from cyme.inside.worker.redis_pools import POOL_CONNECT_TIMEOUT_S, private_pool
+
+
+def connection_to(password="a", **options):
+    return Mock(
+        as_uri=lambda include_password: f"redis://:{password * include_password}@box",
+        transport_options=options,
+    )
+
+
+class Channel:
+    """Kombu's channel, which uses its own pool unless it gets a client."""
+
+    QoS = SimpleNamespace(append=print)
+
+    def __init__(self, connection):
+        self.connection = SimpleNamespace(client=connection)
+        self.async_pool, self._pool = Mock(), connection.pool
+        connection.ping(self)
+
+    def _create_client(self):
+        return SimpleNamespace(connection_pool=self._pool)
+
+    def conn_or_acquire(self, client=None):
+        return client
+
+
+class Consumer:
+    on_connection_error_after_connected = Mock()
+
+    def __init__(self):
+        self.pid, self.connection = os.getpid(), connection_to()
+
+    def connect(self):
+        self.connection.default_channel = Channel(self.connection)
+        return self.connection
+
+
+@pytest.fixture
+def consumer(worker):
+    worker.pretend_transport("redis", Channel)
+    worker.consumer_cls = Consumer
+    worker.install(connections.install)
+    worker.consumer = worker.consumer_cls()
+    worker.consumer.connect()
+    return worker.consumer
+
+
+@pytest.mark.parametrize("driver_type", ["amqp", "sqs"])
+def test_another_broker_is_left_alone(worker, driver_type):
+    worker.pretend_transport(driver_type)
+    worker.install(connections.install)
+    assert worker.consumer_cls == worker.app.conf.worker_consumer
+
+
+def test_the_channels_of_a_worker_share_the_pool_of_its_consumer(consumer):
+    tasks, events = consumer.connection.default_channel, Channel(connection_to())
+    assert events.conn_or_acquire() is tasks.conn_or_acquire()
+    assert events.conn_or_acquire().connection_pool.reset is consumer.connection.pool.reset
+    assert events.conn_or_acquire("a pipeline") == "a pipeline"
+    assert [each.async_pool.disconnect.called for each in (tasks, events)] == [False, True]
+
+
+@pytest.mark.parametrize("other", [{"password": "b"}, {"global_keyprefix": "shop"}])
+def test_a_channel_with_another_login_or_other_options_shares_nothing(consumer, other):
+    assert Channel(connection_to(**other)).conn_or_acquire() is None
+
+
+@pytest.mark.parametrize("distance", [-1, 1])
+def test_a_process_of_the_pool_shares_nothing(consumer, monkeypatch, distance):
+    monkeypatch.setattr(connections, "os", Mock(getpid=lambda: consumer.pid + distance))
+    inherited, new = consumer.connection.default_channel, Channel(connection_to())
+    assert (inherited.conn_or_acquire(), new.conn_or_acquire()) == (None, None)
+    new.async_pool.disconnect.assert_not_called()
+
+
+def test_a_task_sends_over_one_connection_of_its_own(consumer, monkeypatch):
+    monkeypatch.setattr(connections, "current_task", "pay")
+    channel = Channel(consumer.connection)
+    assert (channel.conn_or_acquire(), channel.async_pool.disconnect.called) == (None, True)
+
+
+def test_a_reconnect_closes_the_shared_connection_and_keeps_its_client(consumer):
+    first, consumer.connection = consumer.connection, connection_to()
+    client = first.default_channel.conn_or_acquire()
+    consumer.on_connection_error_after_connected(ConnectionError())
+    assert consumer.connect().default_channel.conn_or_acquire() is client
+    assert first.pool.disconnect.call_count == 2
+
+
+def test_a_channel_that_fails_to_open_lets_go_of_its_connection(consumer):
+    connection = Mock(**{"ping.side_effect": ConnectionError})
+    with pytest.raises(ConnectionError):
+        Channel(connection)
+    assert connection.ping.call_args.args[0].connection is None
+
+
+# --- turns ---------------------------------------------------------------------------------------
+
+
+@pytest.fixture
+def steps(monkeypatch):
+    """Records the calls of the lock ``turn`` and of the ``pool``, by the thread 7."""
+    steps = Mock()
+    monkeypatch.setattr(
+        connections, "threading", Mock(RLock=lambda: steps.turn, get_ident=lambda: 7)
+    )
+    return steps
+
+
+def names_of(steps):
+    return [name for name, *_ in steps.method_calls]
+
+
+@pytest.mark.parametrize("exempt", [6, 8])
+def test_a_caller_has_the_turn_for_as_long_as_the_connection(steps, exempt):
+    pool = TakingTurns(steps.pool, exempt)
+    pool.release(pool.get_connection())
+    assert names_of(steps) == [
+        "turn.acquire",
+        "pool.get_connection",
+        "pool.release",
+        "turn.release",
+    ]
+
+
+def test_a_failed_connect_ends_the_turn(steps):
+    steps.pool.get_connection.side_effect = ConnectionError
+    with pytest.raises(ConnectionError):
+        TakingTurns(steps.pool).get_connection()
+    steps.turn.release.assert_called_once()
+
+
+def test_the_consumer_waits_for_no_turn(steps):
+    steps.turn.release.side_effect = RuntimeError
+    pool = TakingTurns(steps.pool, exempt=7)
+    pool.release(pool.get_connection())
+    steps.turn.acquire.assert_not_called()
+
+
+def test_a_caller_waits_for_as_long_as_others_get_their_turns(steps):
+    pool, waits = TakingTurns(steps.pool), []
+
+    def wait_in_vain(timeout):
+        waits.append(timeout)
+        if len(waits) < 3:
+            steps.turn.acquire = lambda timeout: True
+            pool.release(pool.get_connection())  # another caller
+            steps.turn.acquire = wait_in_vain
+        return False
+
+    steps.turn.acquire = wait_in_vain
+    assert pool.get_connection() is steps.pool.get_connection()
+    assert waits == [connections.SHARED_CONNECTION_WAIT_S] * 3
+
+
+# --- connections that are not shared -------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("timeout_s", "timeouts"), [(None, [1, 1]), (60, [60, POOL_CONNECT_TIMEOUT_S])]
+)
+def test_a_private_pool_sends_no_pings_and_may_have_its_own_timeouts(timeout_s, timeouts):
+    names = ["health_check_interval", "socket_timeout", "socket_connect_timeout"]
+    channel = Mock(_get_pool=lambda: Mock(connection_kwargs=dict.fromkeys(names, 1)))
+    options = private_pool(channel, timeout_s).connection_kwargs
+    assert [options[name] for name in names] == [0, *timeouts]
+    options["redis_connect_func"](connection := Mock())
+    assert (connection.lib_name, connection.method_calls) == (None, [call.on_connect()])
+
+
+@pytest.mark.parametrize(
+    ("version", "added"), [((4, 6, 0), []), ((5, 0, 0), ["redis_connect_func"])]
+)
+def test_a_private_pool_gets_no_option_that_its_connections_lack(monkeypatch, version, added):
+    monkeypatch.setattr("redis.VERSION", version)
+    channel = Mock(_get_pool=lambda: Mock(connection_kwargs={}))
+    assert list(private_pool(channel, 60).connection_kwargs) == added
+
+
+@pytest.mark.parametrize(
+    ("stops_in_pause", "stops_in_connect", "subscriptions"),
+    [(False, False, 2), (True, False, 1), (False, True, 1)],
+)
+def test_a_pool_of_greenlets_subscribes_again_when_redis_is_back(
+    worker, monkeypatch, stops_in_pause, stops_in_connect, subscriptions
+):
+    monkeypatch.setattr(gPidbox, "loop", listen := Mock(side_effect=[ConnectionError, None]))
+    connect = worker.pretend_transport("redis").ensure_connection
+    connect.side_effect = [OperationalError, None]
+    worker.install(green_control.install)
+    stop = Mock(wait=Mock(side_effect=[False, stops_in_pause]), is_set=lambda: stops_in_connect)
+    consumer = Mock(app=worker.app, connection_errors=(ConnectionError,))
+    gPidbox.loop(Mock(_node_shutdown=stop), consumer)
+    assert listen.call_count == subscriptions
+    connect.assert_called_with(max_retries=0, interval_start=0)

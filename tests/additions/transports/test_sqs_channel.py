@@ -1,0 +1,326 @@
+"""The additions for SQS as they are installed, on doubles of Kombu's classes."""
+
+import errno
+from queue import Empty
+from types import SimpleNamespace
+from unittest.mock import MagicMock, Mock, call
+
+import pytest
+
+from cyme.inside.worker import handle_journal, sqs, sqs_visibility
+from cyme.worker_protocol.handles import HIDDEN_S_MAX, HIDES_KEY, Journal
+from cyme.worker_protocol.local_channel import HANDLES, REJECTED, VARIABLE
+
+METHODS = (
+    *("queue_declare", "basic_consume", "_create_queue", "_restore"),
+    *("_get_bulk", "_get_async", "_on_messages_ready", "_messages_to_python"),
+)
+
+
+class AccessDenied(Exception):
+    pass
+
+
+@pytest.fixture
+def kombu():
+    """Gets the calls that reach Kombu's own methods."""
+    return Mock()
+
+
+@pytest.fixture
+def channel(worker, kombu, monkeypatch, clock, tmp_path):
+    """The channel of a consumer of ``mail`` and ``orders``."""
+
+    def class_with(*names):
+        return type(
+            "Double",
+            (SimpleNamespace,),
+            {"__hash__": object.__hash__} | {it: getattr(kombu, it) for it in names},
+        )
+
+    channel_class = class_with(*METHODS)
+    channel_class.QoS = class_with("ack", "reject")
+    channel_class.Client = class_with("_on_list_ready", "get_pool", "_setup_request")
+    worker.pretend_transport("sqs")
+    monkeypatch.setenv(VARIABLE, str(tmp_path))
+    monkeypatch.setattr(sqs, "symbol_by_name", lambda _: channel_class.Client)
+    for module in (sqs, sqs_visibility):
+        monkeypatch.setattr(module, "time", clock)
+        monkeypatch.setattr(module, "get_transport_cls", lambda _: Mock(Channel=channel_class))
+    channel = channel_class(
+        closed=False,
+        wait_time_seconds=10,
+        visibility_timeout=1800,
+        hub=Mock(),
+        qos=Mock(_delivered={}),
+        _loop1=Mock(),
+        _new_queue="url/{}".format,
+        _message_to_python=lambda *_: {"headers": {"id": "t1", "task": "pay"}},
+        _active_queues=["mail", "orders"],
+        _noack_queues=[],
+    )
+    worker.consumer = Mock(task_consumer=Mock(channel=channel))
+    return channel
+
+
+def test_a_forbidden_direct_queue_is_asked_for_only_once(worker, channel, kombu):
+    worker.install(sqs.install)
+    channel.basic_consume("dq.w1")
+    kombu.queue_declare.side_effect = AccessDenied
+    for _ in range(2):
+        channel.queue_declare("dq.w1")
+    with pytest.raises(AccessDenied):
+        channel.queue_declare("celery")
+    channel.basic_consume("celery")
+    assert (kombu.queue_declare.call_count, kombu.basic_consume.call_count) == (2, 2)
+
+
+@pytest.mark.parametrize(
+    ("version", "queue", "brings_task", "polls"),
+    [
+        ((5, 5, 4), "dq.w1", False, 1),
+        ((5, 5, 4), "dq.w1", True, 2),
+        ((5, 5, 4), "celery", False, 2),
+        ((5, 6, 0), "dq.w1", False, 2),
+    ],
+)
+def test_an_empty_direct_queue_rests_where_its_poll_blocks_the_event_loop(
+    worker, channel, kombu, monkeypatch, version, queue, brings_task, polls
+):
+    monkeypatch.setattr("kombu.VERSION", version)
+    worker.install(sqs.install)
+    if brings_task:
+        kombu._get_async.side_effect = lambda *_: channel.qos._delivered.update(tag="message")
+    for _ in range(2):
+        channel._get_async(queue)
+        channel._on_messages_ready("url", queue, {})
+    assert kombu._get_async.call_count == polls
+
+
+def test_a_poll_without_an_answer_is_repeated_after_its_wait(worker, channel, kombu, clock):
+    worker.install(sqs.install)
+    for _ in range(3):
+        channel._get_async("orders")
+        clock.sleep((channel.wait_time_seconds + sqs.SQS_REPLY_MARGIN_S) / 2)
+    assert kombu._get_async.call_count == 2
+
+
+def test_a_message_that_cannot_be_returned_does_not_end_the_worker(worker, channel, kombu, caplog):
+    worker.install(sqs.install)
+    channel.sqs, channel.canonical_queue_name = Mock(side_effect=AccessDenied), str
+    channel._on_messages_ready("url", "gone", {"Messages": [{"ReceiptHandle": "r"}]})
+    assert (kombu.method_calls, "could not be returned" in caplog.text) == ([], True)
+
+
+def test_an_outage_is_logged_once_when_it_counts_as_one(worker, channel, caplog, clock):
+    installed, seen = [], []
+    worker.install(lambda hooks: installed.append(sqs.install(hooks)))
+    for _ in range(4):
+        channel._on_messages_ready("url", "orders", [])
+        clock.sleep(sqs.FAILURE_KEPT_S)
+        seen.append((installed[0](), len(caplog.records)))
+    assert seen == [(True, 0), (True, 0), (False, 1), (False, 1)]
+
+
+@pytest.mark.parametrize("status", [499, 500, 599])
+def test_a_server_error_is_no_throttling(worker, channel, kombu, status):
+    worker.install(sqs.install)
+    response = Mock(status=status, read=str if status == 499 else None)
+    assert channel.Client()._on_list_ready("ReceiveMessage", response) is kombu._on_list_ready()
+
+
+def test_a_throttled_worker_polls_again_after_a_pause(worker, channel, kombu, clock, caplog):
+    worker.install(sqs.install)
+    for _ in range(2):
+        assert channel.Client()._on_list_ready("ReceiveMessage", Mock(status=429)) == {}
+        clock.sleep(sqs.FAILED_POLL_PAUSE_S)
+        channel._get_async("orders")
+        clock.sleep(sqs.FAILURE_KEPT_S + 1)
+    assert (kombu._get_async.call_count, len(caplog.records)) == (2, 2)
+
+
+@pytest.mark.parametrize(
+    ("operation", "code", "raised"),
+    [
+        ("ReceiveMessage", "RequestThrottled", Empty),
+        ("ReceiveMessage", "AccessDenied", OSError),
+        ("DeleteMessage", "RequestThrottled", OSError),
+        ("SendMessage", "RequestThrottled", OSError),
+    ],
+)
+def test_only_a_throttled_blocking_poll_counts_as_empty(
+    worker, channel, kombu, operation, code, raised
+):
+    worker.install(sqs.install)
+    kombu._get_bulk.side_effect = error = OSError(code)
+    error.operation_name = operation
+    with pytest.raises(raised):
+        channel._get_bulk("orders")
+
+
+@pytest.mark.parametrize("info_after", ["same", None, {"request": "the next"}])
+def test_only_a_request_that_stays_open_is_given_up(worker, channel, info_after):
+    worker.install(sqs.install)
+    client, timers, waited_s, request = Mock(), [], 0, object()
+    client.hub.call_later = lambda *timer: timers.append(timer)
+    channel.Client._setup_request(client, curl := Mock(info={"request": request}), request)
+    if info_after != "same":
+        curl.info = info_after
+    while timers and waited_s <= sqs.REQUEST_TIMEOUT_S:
+        seconds, function, argument = timers.pop()
+        waited_s += seconds
+        function(argument)
+    errors = [(waited_s, each.args[1]) for each in client._process.mock_calls]
+    assert errors == [(sqs.REQUEST_TIMEOUT_S, errno.ETIMEDOUT)] * (info_after == "same")
+
+
+def test_a_blocking_request_has_a_timeout(worker, channel, kombu, monkeypatch):
+    monkeypatch.setattr("kombu.VERSION", (5, 5, 4))
+    worker.install(sqs.install)
+    kombu.get_pool().connection_pool_kw = {}
+    assert channel.Client().get_pool(None).connection_pool_kw == {"timeout": sqs.REQUEST_TIMEOUT_S}
+
+
+@pytest.mark.parametrize(
+    ("has_backoff", "policies", "stays"),
+    [
+        ("older Kombu", {"url": (False, 0)}, True),
+        (True, {"url": (False, 0)}, True),
+        (False, {"url": (True, 0)}, True),
+        (False, {}, True),
+        (False, {"url": (False, 0)}, False),
+    ],
+)
+def test_the_branch_learns_of_a_rejected_task_that_stays_at_sqs(
+    worker, channel, kombu, tmp_path, has_backoff, policies, stays
+):
+    (tmp_path / REJECTED).mkdir()
+    worker.install(sqs.install)
+    message = Mock(headers={"task": "pay", "id": "a/b"}, delivery_info={"sqs_queue": "url"})
+    qos = channel.QoS(get={"tag": message}.get, channel=Mock(_redrive_policies=policies))
+    if has_backoff != "older Kombu":
+        qos.is_backoff_task = lambda _: has_backoff
+    qos.reject("tag")
+    assert [each.name[-6:] for each in (tmp_path / REJECTED).iterdir()] == ["-a%2Fb"] * stays
+    kombu.reject.assert_called_once_with(qos, "tag", requeue=False)
+
+
+def test_a_requeued_message_returns_without_a_backoff(worker, channel, kombu):
+    worker.install(sqs.install)
+    channel.QoS.reject(qos := MagicMock(), "tag", requeue=True)
+    assert (qos.channel._restore_at_beginning.called, kombu.reject.called) == (True, False)
+
+
+# --- visibility ----------------------------------------------------------------------------------
+
+
+@pytest.fixture
+def amazon(worker, channel, monkeypatch, clock, threads, tmp_path):
+    """Gets the requests of a worker that keeps its messages hidden. A queue's timeout is 60 s."""
+    amazon = Mock(**{"read.return_value": {"VisibilityTimeout": 60}, "extend.return_value": {}})
+    monkeypatch.setattr(sqs_visibility, "numbers_of", amazon.read)
+    monkeypatch.setattr(sqs_visibility, "change_visibility", amazon.extend)
+    monkeypatch.setattr(sqs_visibility, "native", threads.native)
+    monkeypatch.setattr(handle_journal, "time", Mock(time=clock.time, time_ns=lambda: 1))
+    monkeypatch.setattr(handle_journal.os, "fsync", Mock())
+    worker.install(sqs_visibility.install)
+    (path,) = (tmp_path / HANDLES).glob("[!.]*")
+    amazon.journal = lambda: Journal.from_bytes(path.read_bytes())
+    return amazon
+
+
+def receive(channel, queue, *receipts):
+    channel._get_bulk(queue)
+    channel._messages_to_python([{"ReceiptHandle": it, "MessageId": it} for it in receipts], queue)
+
+
+@pytest.mark.parametrize("driver_type", ["sql", "zookeeper"])
+def test_other_relayed_brokers_have_no_journal(worker, channel, tmp_path, driver_type):
+    worker.pretend_transport(driver_type)
+    worker.install(sqs_visibility.install)
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_the_journal_has_each_open_poll_and_each_task(worker, channel, amazon, clock):
+    clock.time = lambda: clock.now + 5000
+    receive(channel, "mail", "r1")
+    channel._get_async("orders")
+    channel._on_messages_ready("url", "orders", {"Other": 1})
+    (handle,) = amazon.journal().handles
+    assert (handle.uuid, handle.name, handle.url, handle.until) == ("t1", "pay", "url/mail", 6060)
+    assert amazon.journal().polls == {"orders": clock.now + 10}
+
+    (gate,) = worker.points.gates
+    request = SimpleNamespace(message=Mock(delivery_tag="r1"), id="t1", name="pay")
+    assert gate.admit(request)
+    gate.on_ended(request)
+    assert amazon.journal().handles == [handle]
+
+
+@pytest.mark.parametrize("case", ["of a task", "no consumer", "cancelled", "no_ack"])
+def test_messages_that_celery_will_not_settle_are_not_kept(worker, channel, kombu, amazon, case):
+    if case in {"of a task", "no consumer"}:
+        worker.consumer.task_consumer = Mock() if case == "of a task" else None
+    channel._noack_queues = ["mail"] * (case == "no_ack")
+    receive(channel, "gone" if case == "cancelled" else "mail", "r1")
+    assert (amazon.journal().handles, len(kombu._messages_to_python.call_args.args[1])) == ([], 1)
+
+
+@pytest.mark.parametrize(
+    ("found", "after_s", "length_s"),
+    [
+        ({"VisibilityTimeout": 60}, 30, 60),
+        ({"VisibilityTimeout": 1}, 0.5, sqs_visibility.EXTENSION_S_MIN),
+        ({"VisibilityTimeout": 0}, 0.5, 1800),
+        (AccessDenied, sqs_visibility.DEFAULT_TIMEOUT_S / 2, 1800),
+    ],
+)
+def test_an_extension_follows_the_timeout_of_its_queue(
+    channel, amazon, clock, threads, found, after_s, length_s
+):
+    amazon.read.side_effect = [found]
+    receive(channel, "mail", "r1")
+    began = clock.now
+    clock.pauses_of(threads.started[0], after_s / sqs_visibility.DUE_CHECK_PERIOD_S)
+    assert [each.args[1:] for each in amazon.extend.mock_calls] == [
+        ("mail", "url/mail", {"r1": length_s})
+    ]
+    assert amazon.journal().handles[0].until == began + after_s + length_s
+
+
+def test_the_timeout_of_a_queue_is_read_seldom(channel, amazon, clock):
+    for reads in (1, 1, 1, 2):
+        receive(channel, "mail")
+        assert amazon.read.call_count == reads
+        clock.sleep(sqs_visibility.TIMEOUT_KEPT_S / 2)
+
+
+def test_denied_extensions_are_reported_and_tried_more_slowly(
+    worker, channel, amazon, clock, threads, caplog
+):
+    for queue in ("mail", "orders"):
+        receive(channel, queue, queue)
+    (thread,), step = threads.started, worker.step("worker")
+    assert step.info(worker) == {HIDES_KEY: HIDDEN_S_MAX}
+    clock.sleep(30)
+    amazon.extend.side_effect = AccessDenied
+    assert clock.pauses_of(thread, 10) == [0.5, 1, 1, 2, 2, 4, 4, 8, 8, 8]
+    assert (step.info(worker), len(caplog.records)) == ({}, 2)
+
+    amazon.extend.side_effect = None
+    assert (clock.pauses_of(thread, 1), step.info(worker)) == ([0.5], {HIDES_KEY: HIDDEN_S_MAX})
+    clock.sleep(30)
+    amazon.extend.side_effect = TimeoutError
+    clock.pauses_of(thread, 0)
+    assert (step.info(worker), len(caplog.records)) == ({HIDES_KEY: HIDDEN_S_MAX}, 4)
+
+
+def test_extensions_have_one_connection_that_never_retries(worker, channel, amazon, clock, threads):
+    worker.app.conf.broker_transport_options = {"client-config": {"user_agent": "shop"}}
+    receive(channel, "mail", *map(str, range(11)))
+    clock.sleep(30)
+    clock.pauses_of(threads.started[0], 0)
+    connect = worker.app.connection_for_read
+    config = connect.call_args.kwargs["transport_options"]["client-config"]
+    assert (config["user_agent"], config["retries"]) == ("shop", {"total_max_attempts": 1})
+    assert connect().ensure_connection.mock_calls == [call(max_retries=0)]
