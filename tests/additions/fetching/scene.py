@@ -3,7 +3,7 @@
 import json
 from math import inf
 from types import SimpleNamespace
-from unittest.mock import MagicMock, Mock, create_autospec
+from unittest.mock import MagicMock, Mock
 
 from kombu.transport import virtual
 from kombu.utils.scheduling import round_robin_cycle
@@ -29,7 +29,7 @@ class Scene:
 
     def __init__(self, app):
         self.sent, self.delivered, self.links = [], [], []
-        self.store = create_autospec(SessionStore, instance=True, extension_period_s=600)
+        self.store = MagicMock(SessionStore, extension_period_s=600)
         self.store.keys_of.return_value = KEYS
         self.store.renew.return_value = True, None
         self.channel = channel = MagicMock(
