@@ -1,6 +1,7 @@
 """A cancelled task is either begun or discarded, and no other task is touched."""
 
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 from celery.worker import state
@@ -159,3 +160,47 @@ def test_the_worker_lists_the_tasks_that_have_not_ended(worker, monkeypatch):
     }
     monkeypatch.setattr(held_tasks, "TASKS_MAX", 1)
     assert worker.ask(HELD_COMMAND)["unlisted"] == 2
+
+
+def test_a_worker_without_a_file_knows_no_cancelled_task():
+    ids = cancelled_tasks.CancelledIds(None)
+    ids.refresh()
+    assert not ids
+
+
+@pytest.mark.parametrize(("ids", "stored"), [("a", 1), ("ab", 2), ("abc", 0)])
+def test_only_a_small_cancel_stores_its_results_at_once(worker, monkeypatch, ids, stored):
+    monkeypatch.setattr(cancelled_tasks, "STORED_AT_ONCE_MAX", 2)
+    cancel(worker, *ids)
+    assert len(state.revoked) == stored
+
+
+def test_a_running_task_is_ended_only_on_request(worker, monkeypatch):
+    monkeypatch.setattr(cancelled_tasks.Terminations, "begin", begin := Mock())
+    for uuid in "ab":
+        worker.receive(uuid)
+    worker.begin()
+    cancel(worker, "a")
+    worker.ask("revoke", task_id=["b"], terminate=True, **{FROM_BRANCH: True})
+    assert [each.id for call in begin.call_args_list for each in call.args[1]] == ["b"]
+
+
+def test_a_task_is_discarded_once_although_its_result_cannot_be_stored(worker, caplog):
+    worker.receive("t1")
+    (request,) = worker.waiting
+    request.revoked = Mock(side_effect=ConnectionError)
+    cancel(worker, "t1")
+    assert worker.points.gates[0].admit(request) is False
+    assert (worker.unacknowledged(), caplog.text.count("without a result")) == ([], 1)
+
+
+def test_a_cancelled_countdown_does_not_use_up_a_rate_limit(worker):
+    worker.ask("rate_limit", task_name="pay", rate_limit="1/h")
+    for uuid in "ab":
+        worker.receive(uuid, countdown=60)
+    cancel(worker, "a")
+    worker.consumer.qos.decrement_eventually.assert_called_once()
+    for call in worker.consumer.timer.call_at.call_args_list:
+        _, on_due, arguments = call.args
+        on_due(*arguments)
+    assert [each.id for each in worker.waiting] == ["b"]

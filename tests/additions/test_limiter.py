@@ -8,6 +8,7 @@ from celery.worker import state
 from kombu import Exchange, Queue
 
 from cyme.inside.worker.limits import limiter, lines, permits, turns
+from cyme.inside.worker.slots import FullPrefetch
 from cyme.worker_protocol.limits.definitions import Limit, Limits
 from cyme.worker_protocol.limits.session import Call, NotParked, Outcome
 
@@ -277,3 +278,129 @@ def test_a_broadcast_to_this_worker_alone_never_waits(shop, worker, is_own, plac
     )
     shop.settle()
     assert shop.places() == places
+
+
+@pytest.fixture
+def gate(shop, worker):
+    return worker.points.gates[0]
+
+
+@pytest.mark.parametrize(("limits", "applies"), [([ONE], 1), ([Limit("shop", "pay")], 0), ([], 0)])
+def test_only_a_limit_delays_the_first_connect_and_keeps_tasks_out_of_a_full_pool(
+    shop, worker, monkeypatch, limits, applies
+):
+    monkeypatch.setattr(permits.Permits, "await_grants", waits := Mock())
+    monkeypatch.setattr(limiter, "new_alarm", pipes := Mock())
+    shop.limits.replace(limits)
+    gate = limiter.Limiter(worker.app, shop.limits)
+    assert gate.on_message(worker.consumer, Mock()) is False
+    for _ in range(2):
+        gate.start(worker.consumer)
+        gate.stop()
+        assert (waits.call_count, pipes.call_count) == (applies, 1)
+    assert gate.needs_free_process(Mock(task=worker.app.tasks["pay"])) == applies
+
+
+def test_a_called_message_with_too_few_deliveries_passes_its_queue_again(shop, worker):
+    shop.broker.lacks_deliveries = Mock(side_effect=[True, False])
+    worker.receive("a")
+    assert (len(worker.waiting), shop.broker.lacks_deliveries.call_count) == (1, 2)
+
+
+@pytest.mark.parametrize("task", ["pay", ["no name"]])
+def test_an_unreadable_message_is_left_to_celery(shop, worker, gate, task):
+    shop.receive("ab")
+    message = Mock(headers={"id": "c", "task": task}, payload=None, delivery_info={})
+    assert gate.on_message(worker.consumer, message) is False
+
+
+def test_a_countdown_passes_before_its_task_joins_the_line(shop, worker):
+    shop.receive("ab")
+    worker.receive("c", countdown=60)
+    shop.settle()
+    assert (shop.places(), worker.unacknowledged()) == (("a", "b"), ["c"])
+
+
+def test_a_new_task_of_a_removed_limit_does_not_wait(shop):
+    shop.receive("ab")
+    shop.limits.replace([Limit("shop", "pay")])
+    shop.receive("c")
+    assert shop.places() == ("ac", "b")
+
+
+@pytest.mark.parametrize(
+    ("strategy", "queues", "in_order"),
+    [("round_robin", "ba", False), ("priority", "ba", True), ("sorted", "ab", True)],
+)
+def test_tasks_are_called_in_the_applications_order_of_queues(
+    shop, worker, monkeypatch, strategy, queues, in_order
+):
+    monkeypatch.setattr(lines.Lines, "call", call := Mock())
+    worker.channel.queue_order_strategy = strategy
+    worker.consumer.task_consumer.queues = [Queue("b"), Queue("a")]
+    shop.wait(0.25)
+    call.assert_called_once_with({ONE.name: ONE}, list(queues), 2, in_order=in_order)
+
+
+def test_a_full_pool_calls_one_task_for_each_that_ends(shop, worker, gate):
+    shop.receive("ab")
+    worker.autoscaler = Mock(max_concurrency=0)
+    shop.broker.call = call = Mock(return_value=(0, Outcome.MORE))
+    shop.wait(0.25)
+    gate.on_slot_free()
+    gate.on_slot_free()
+    shop.wait(0.25)
+    shop.wait(0.25)
+    assert [each.args[2] for each in call.call_args_list] == [0, 2, 0]
+
+
+def test_the_rounds_are_most_frequent_while_a_task_waits(shop, clock):
+    def pause_s():
+        shop.wait(0.25)
+        return pytest.approx(shop.timers[0][0] - clock.now)
+
+    assert pause_s() == limiter.IDLE_PERIOD_S
+    shop.receive("ab")
+    assert pause_s() == lines.ROOM_POLL_S
+    shop.limits.replace([])
+    assert (pause_s(), pause_s()) == (limiter.IDLE_PERIOD_S, limiter.UNLIMITED_S)
+
+
+def test_the_broker_learns_of_each_change_of_the_prefetch_count_at_once(shop, worker):
+    consumer = worker.consumer
+    consumer.__class__ = type("Consumer", (type(consumer), FullPrefetch), {})
+    consumer.apply_prefetch = consumer.qos.apply
+    shop.broker.is_full = True
+    shop.receive("ab")
+    shop.wait(limiter.STUCK_S + 1)
+    shop.broker.is_full = False
+    shop.wait(1)
+    assert [(name, *args) for name, args, _ in consumer.qos.method_calls] == [
+        ("increment_eventually", 1),
+        ("apply",),
+        ("decrement_eventually", 1),
+        ("apply",),
+    ]
+
+
+@pytest.mark.parametrize(("has_processes", "places"), [(True, ("b", "")), (False, ("", "b"))])
+def test_a_task_that_no_process_has_accepted_loses_its_permit_when_celery_drops_it(
+    shop, worker, has_processes, places
+):
+    shop.receive("ab")
+    worker.pool.uses_semaphore = has_processes
+    state.active_requests.pop().time_start = None
+    shop.wait(2)
+    assert shop.places() == places
+
+
+def test_a_limit_for_an_argument_that_the_task_lacks_is_logged_once(shop, worker, caplog):
+    @worker.app.task(name="mail", shared=False, lazy=False)
+    def mail(address):
+        """It has no argument ``user``."""
+
+    shop.limits.replace(ONE._replace(task=name, per="user") for name in ("mail", "pay", "unknown"))
+    shop.wait(1)
+    assert caplog.messages == [
+        "The task mail has no argument 'user', so all its calls share one limit"
+    ]

@@ -61,3 +61,30 @@ def test_a_killed_greenlet_is_no_success(scene):
     assert scene.terminations.on_success(scene.request, {}) is False
     scene.request._announce_revoked.assert_called_once_with("terminated", True, SIGTERM, False)
     assert scene.terminations.on_success(Mock(), {}) is True
+
+
+def terminate_another(scene, **request):
+    consumer = Mock(pool=SimpleNamespace(is_green=False, terminate_job=None))
+    scene.terminations.begin(consumer, [Mock(id="t2", time_start=None, **request)])
+    return scene.terminations.outcome()
+
+
+@pytest.mark.parametrize(("share", "ending"), [(0.9, ["t1"]), (1.1, [])])
+def test_a_termination_is_remembered_for_a_while(scene, clock, share, ending):
+    clock.sleep(share * termination.REMEMBERED_S)
+    assert terminate_another(scene)["ending"] == ending
+
+
+def test_a_task_is_terminated_although_its_result_cannot_be_stored(scene):
+    assert scene.terminations.on_success(scene.request, {})
+    outcome = terminate_another(scene, terminate=Mock(side_effect=ConnectionError))
+    assert outcome == {"terminated": ["t2"], "ending": [], "with_children": []}
+
+
+def test_an_ended_greenlet_is_named_if_its_processes_may_be_left(scene):
+    class Greenlets:
+        is_green, terminate_job = True, Mock()
+
+    termination.os.getpid.return_value = 10
+    scene.terminations.begin(Mock(pool=Greenlets()), [scene.request])
+    assert scene.terminations.outcome()["with_children"] == ["t1"]
