@@ -1,0 +1,90 @@
+"""Which failed tasks a retry may take, and on which brokers it looks for them."""
+
+from dataclasses import replace
+from unittest.mock import Mock
+
+import pytest
+
+from cyme.brokers.task_interfaces import FailedTask
+from cyme.features.retrying.facts import RetryFacts, Selection
+from cyme.models.records import Broker
+from cyme.models.tasks import KeptDetails
+from cyme.models.unmanaged_workers import Announcement
+from cyme.monitoring.task_filter import TaskFilter
+from cyme.monitoring.vitals import TaskSighting
+from cyme.reports.tasks import SELECTED_MAX
+from cyme.worker_protocol.workflows import UNLOCK_TASK
+from tests.controller.house import BROKER
+
+EVERY = TaskFilter(limit=SELECTED_MAX)
+OTHER = Broker("redis://127.0.0.1:7001/0")
+KEEPING = Announcement(additions=frozenset({"failed-tasks"}))
+
+
+@pytest.fixture
+def reports():
+    return Mock()
+
+
+@pytest.fixture
+def workers():
+    return Mock(is_watched_app=lambda app: app == "shop")
+
+
+@pytest.fixture
+def facts(house, reports, workers):
+    house.declare("orders")
+    house.cancelled.add({"cancelled": house.clock.wall()})
+    service = house.service
+    return RetryFacts(service.context, reports, service.telemetry, house.cancelled, workers)
+
+
+def test_a_cancelled_task_or_group_is_not_selected(facts, reports):
+    groups = {"a": None, "cancelled": None, "member": "cancelled"}
+    reports.matching.return_value = [TaskSighting(uuid=it, group=groups[it]) for it in groups]
+    assert facts.select(EVERY) == Selection({"a"}, cancelled=2, note="")
+    assert facts.select(TaskFilter(states=("SUCCESS",))) == Selection(set(), cancelled=0, note="")
+
+
+@pytest.mark.parametrize(
+    ("changes", "matches"),
+    [
+        ({}, True),
+        ({"name": "add"}, True),
+        ({"queue": "of another cluster"}, False),
+        ({"group": "cancelled"}, False),
+        ({"name": UNLOCK_TASK}, False),
+        ({"name": ""}, False),
+    ],
+)
+def test_a_task_without_events_is_judged_by_its_message(facts, changes, matches):
+    details = replace(KeptDetails(name="pay", queue="orders"), **changes)
+    task = FailedTask("a", 1.0, None)
+    assert facts.message_matches(EVERY, facts.plans_on(BROKER), task, details) is matches
+
+
+def test_a_task_that_fails_during_a_retry_is_not_part_of_it(facts, reports):
+    reports.sightings.return_value, reports.without_news.return_value = {}, {"certain"}
+    failed_at = {"certain": 8.0, "in doubt": 9.0, "at the start": 10.0, "later": 11.0}
+    tasks = [FailedTask(uuid, at, None) for uuid, at in failed_at.items()]
+    assert facts.unreported(10.0, tasks) == {"certain": True, "in doubt": False}
+
+
+@pytest.mark.parametrize(
+    ("announced", "is_explained"),
+    [([], True), ([KEEPING, Announcement()], True), ([KEEPING], False)],
+)
+def test_a_plain_worker_explains_why_a_message_is_missing(facts, workers, announced, is_explained):
+    workers.announcements.return_value = dict(enumerate(announced))
+    assert ("A plain worker" in facts.why_not_kept(EVERY)) is is_explained
+    assert facts.why_not_kept(TaskFilter(apps=("blog",))) == ""
+
+
+def test_a_filter_is_narrowed_to_the_apps_that_use_a_broker(house, facts):
+    assert facts.narrowed(EVERY, BROKER) == EVERY
+    house.declare(app="blog")
+    house.admin.apps.put("post", {"broker": OTHER})
+    house.put("w1", broker=OTHER)
+    assert sorted(facts.narrowed(EVERY, OTHER).apps) == ["post", "shop"]
+    assert facts.narrowed(TaskFilter(apps=("blog", "post")), OTHER).apps == ("post",)
+    assert facts.brokers_of(TaskFilter(apps=("post",))) == [OTHER]

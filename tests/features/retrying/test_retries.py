@@ -1,0 +1,108 @@
+"""How a retry ends, how long its request waits, and what an earlier release is asked."""
+
+from unittest.mock import Mock
+
+import gevent
+import pytest
+
+from cyme.errors import BrokerUnavailable, Conflict, DeadlineExceeded, NotSupported
+from cyme.features.retrying import use_cases
+from cyme.features.retrying.rules import RetryState, TaskRetry
+from cyme.models.records import Broker
+from cyme.monitoring.task_filter import TaskFilter
+from cyme.testing.tasks import FakeFailedTasks
+from tests.controller.house import BROKER
+
+
+@pytest.fixture
+def house(town):
+    town["b1"].admin.instances.put("shop", "w1", {}, branch="b1")
+    return town["b1"]
+
+
+@pytest.fixture
+def kept(house):
+    return house.tasks.failed.setdefault(BROKER.url, FakeFailedTasks("a", "b"))
+
+
+@pytest.fixture
+def retries(house, kept):
+    return house.operator.task_retries
+
+
+def test_requests_and_sent_tasks_are_recorded_and_counts_are_not(house, retries):
+    before = len(house.kinds())
+    retries.retry_all(TaskFilter(), rate=50.0, dry_run=True)
+    house.clock.advance(1)
+    retries.ask_leaders(TaskFilter(), uuid="a", rate=50.0)
+    house.clock.advance(1)
+    retries.retry_all(TaskFilter(), rate=50.0, dry_run=False)
+    assert house.kinds()[before:] == ["tasks.retried", "tasks.retry-asked"]
+    assert [(each.dry_run, each.sent) for each in retries.retries()] == [(0, 0), (0, 1), (1, 0)]
+
+
+@pytest.mark.parametrize(
+    ("fault", "reason"),
+    [
+        (BrokerUnavailable("it is away"), "it is away"),
+        (KeyError("hush"), "an internal error; see the branch's log"),
+    ],
+)
+def test_a_failed_retry_says_why_and_leaves_the_broker_to_the_next(house, retries, fault, reason):
+    house.tasks.failure = fault
+    (retry,) = retries.ask_leaders(TaskFilter(), uuid="a", rate=50.0)
+    assert (retry.state, retry.reason) == (RetryState.FAILED, reason)
+    with pytest.raises((BrokerUnavailable, Conflict), match=reason):
+        retries.retry_chosen(BROKER, ["a"], list, rate=50.0)
+
+
+def test_only_the_chosen_tasks_are_sent(retries, kept):
+    choose = Mock(return_value=["a"])
+    retry = retries.retry_chosen(BROKER, ["a", "b", "gone"], choose, rate=50.0)
+    assert list(choose.call_args.args[0]) == ["a", "b"]
+    assert (retry.state, retry.reason, kept.resent) == (RetryState.DONE, "", ["a"])
+
+
+def test_a_choice_that_takes_too_long_sends_nothing(retries, kept, monkeypatch):
+    monkeypatch.setattr(use_cases, "CHOICE_PART", 0.0001)
+    with pytest.raises(DeadlineExceeded, match="nothing was sent"):
+        retries.retry_chosen(BROKER, ["a"], lambda _: gevent.sleep(1), rate=50.0)
+    assert kept.resent == []
+
+
+def test_a_request_waits_for_half_of_its_time_and_not_for_a_long_retry(retries, monkeypatch):
+    monkeypatch.setattr(use_cases, "gevent", waits := Mock(wraps=gevent))
+    retries.ask_leaders(TaskFilter(), uuid="a", rate=50.0, timeout_s=7.0)
+    retries.ask_leaders(TaskFilter(), rate=50.0)
+    assert [each.kwargs for each in waits.joinall.call_args_list] == [{"timeout": 3.5}]
+
+
+def test_a_broker_that_this_branch_does_not_know_yet_is_retried_too(retries):
+    new = Broker("redis://127.0.0.1:7001/0")
+    (retry,) = retries.retry_on_broker_here(new, TaskFilter(), "a", 50.0)
+    assert retry.broker == new.masked_url
+
+
+@pytest.mark.parametrize(
+    ("failure", "call"), [(None, "retry_tasks_here"), ("f1", "retry_failure_here")]
+)
+def test_an_earlier_release_is_asked_once_for_the_brokers_that_it_leads(town, failure, call):
+    house, urls = town["b1"], [f"redis://127.0.0.1:{port}/0" for port in (1, 2, 3)]
+    for app, url, branch in zip("abc", urls, ("b2", "b2", "b1"), strict=True):
+        house.admin.apps.put(app, {"broker": Broker(url)})
+        house.admin.instances.put(app, app, {}, branch=branch)
+    town.gossip()
+    begun = {"id": "r", "branch": "b2", "by": "otto", "dry_run": True, "rate": 0, "began_at": 0}
+    calls = []
+
+    def earlier_release(branch, name, arguments):
+        if name == "retry_on_broker_here":
+            raise NotSupported("There is no such call.")
+        if not name.startswith("retry_"):
+            return town.carry(branch, name, arguments)
+        calls.append(name)
+        return tuple(TaskRetry(broker=url, **begun) for url in urls[:2])
+
+    house.members.answer = earlier_release
+    retries = house.operator.task_retries.ask_leaders(TaskFilter(failure=failure), rate=0.0)
+    assert ([each.broker for each in retries], calls) == (urls, [call])

@@ -1,0 +1,143 @@
+"""A schedule is stored only with a message that can be sent, and no change overwrites another."""
+
+from dataclasses import replace
+from unittest.mock import Mock
+
+import pytest
+
+from cyme.errors import Conflict, InvalidRequest, NotFound, TooLarge
+from cyme.features.schedules import use_cases
+from cyme.models.application import Application
+from cyme.models.branches import BranchInfo
+from cyme.models.prepared_tasks import Preparation, Sending
+from tests.controller.house import House
+
+EACH_MINUTE = {"task": "report", "every_s": 60.0}
+
+
+@pytest.fixture
+def house():
+    house = House(BranchInfo(id="b1"))
+    house.code.there["shop"] = Application(tasks=("report",))
+    for app in ("blog", "shop"):
+        house.admin.apps.put(app, {"celery_app": "shop"})
+    yield house
+    house.stop()
+
+
+@pytest.fixture
+def schedules(house):
+    """The app ``shop`` has the schedule ``s``."""
+    house.operator.schedules.put("shop", "s", EACH_MINUTE)
+    return house.operator.schedules
+
+
+def test_each_change_is_reported_as_what_it_is(house, schedules):
+    changes = [EACH_MINUTE, {}, {"is_enabled": False}, {"every_s": 5.0}, {"is_enabled": True}]
+    written = [schedules.put("blog", "s", each) for each in changes]
+    assert [(it.created, it.changed, it.record.version) for it in written] == [
+        (True, True, 1),
+        (False, False, 1),
+        *((False, True, version) for version in (2, 3, 4)),
+    ]
+    assert [each.reason for each in house.journal.recent(4)] == [
+        f"schedule 's' {done} by otto" for done in ("created", "paused", "changed", "resumed")
+    ]
+    assert (schedules.all("blog"), len(schedules.all())) == ([written[-1].record], 2)
+
+
+@pytest.mark.parametrize(("changes", "is_new"), [({"args": [1]}, True), ({"every_s": 5.0}, False)])
+def test_the_message_is_made_again_only_if_its_content_changes(house, schedules, changes, is_new):
+    house.tasks.routing_key = "elsewhere"
+    assert ("elsewhere" in schedules.put("shop", "s", changes).record.message) is is_new
+
+
+@pytest.mark.parametrize(
+    ("prepared", "error", "words"),
+    [
+        (Preparation(parameter="name", why="is unknown"), InvalidRequest, "task: is unknown"),
+        (Preparation(parameter="args", why="do not fit"), InvalidRequest, "args: do not fit"),
+        (Preparation(parameter="queue", why="is closed"), InvalidRequest, "queue: is closed"),
+        (Preparation(message="null"), Conflict, "Upgrade the branches"),
+    ],
+)
+def test_a_task_without_a_message_is_refused(house, schedules, prepared, error, words):
+    house.tasks.prepare_by_application = Mock(return_value=[prepared])
+    with pytest.raises(error, match=words):
+        schedules.put("shop", "new", EACH_MINUTE)
+
+
+def test_a_mistyped_queue_is_refused(schedules):
+    with pytest.raises(NotFound):
+        schedules.put("shop", "s", {"queue": "tpyo"})
+
+
+def test_schedules_are_bounded_in_number_and_size(house, schedules, monkeypatch):
+    monkeypatch.setattr(use_cases, "SCHEDULES_PER_APP_MAX", 2)
+    monkeypatch.setattr(use_cases, "MESSAGE_CHARS_MAX", len(schedules.get("shop", "s").message))
+    schedules.put("shop", "second", EACH_MINUTE)
+    with pytest.raises(TooLarge):
+        schedules.put("shop", "third", EACH_MINUTE)
+    house.tasks.routing_key += "2"
+    with pytest.raises(InvalidRequest, match="too large"):
+        schedules.put("shop", "s", {"args": [1]})
+
+
+@pytest.fixture
+def paused_meanwhile(house, schedules):
+    def prepare(*arguments, original=house.tasks.prepare_by_application, **options):
+        schedules.put("shop", "s", {"is_enabled": False})
+        return original(*arguments, **options)
+
+    house.tasks.prepare_by_application, house.tasks.routing_key = prepare, "elsewhere"
+
+
+def test_a_slow_change_does_not_undo_a_pause(schedules, paused_meanwhile):
+    with pytest.raises(Conflict, match="just changed"):
+        schedules.put("shop", "s", {"args": [1]})
+
+
+def test_a_renewed_message_does_not_undo_a_pause(house, schedules, paused_meanwhile):
+    schedules.renew(house.records.app("shop"))
+    assert not schedules.get("shop", "s").is_enabled
+
+
+def test_only_unchanged_schedules_take_the_rhythm_of_their_replicas(house, schedules):
+    schedules.put("blog", "s", EACH_MINUTE)
+    aligned = [replace(each, since=7.0, stamp=replace(each.stamp)) for each in schedules.all()]
+    paused = schedules.put("blog", "s", {"is_enabled": False}).record
+    before = len(house.kinds())
+    schedules.align(aligned)
+    assert (schedules.get("blog", "s"), schedules.get("shop", "s").since) == (paused, 7.0)
+    assert (house.kinds()[before:], house.last_event().app) == (["schedule.changed"], "shop")
+
+
+def test_an_app_follows_its_beat_until_the_last_such_schedule_is_deleted(house, schedules):
+    changed = house.service.context.writes.next_version
+    for name in "ab":
+        made = schedules.put("shop", name, EACH_MINUTE).record
+        house.records.apply([changed(made, source="application")])
+    house.records.apply([changed(house.records.app("shop"), follows_beat=True)])
+    for name, follows in (("a", True), ("s", True), ("b", False)):
+        schedules.delete("shop", name)
+        assert house.records.app("shop").follows_beat is follows
+    with pytest.raises(NotFound):
+        schedules.get("shop", "s")
+
+
+@pytest.mark.parametrize(
+    ("app", "is_reached", "way"),
+    [
+        ("shop", True, "send_stored"),
+        ("shop", False, "send_by_application"),
+        ("plain", False, "send_stored"),
+    ],
+)
+def test_the_application_sends_a_run_by_hand_if_its_broker_is_elsewhere(
+    house, schedules, monkeypatch, app, is_reached, way
+):
+    house.declare("tasks", app="plain")
+    schedules.put("plain", "s", {**EACH_MINUTE, "queue": "tasks"})
+    monkeypatch.setattr(type(house.service.context.embedded), "reaches", lambda *_: is_reached)
+    monkeypatch.setattr(house.service.application_runs, way, lambda *_: Sending(id="sent"))
+    assert schedules.run_now(app, "s") == "sent"
