@@ -1,0 +1,138 @@
+"""When a branch judges attached workers, and what a caller who waits for the verdict is told."""
+
+from dataclasses import replace
+from math import inf
+from unittest.mock import Mock
+
+import pytest
+
+from cyme.features.releases.attached import duty, use_cases
+from cyme.features.releases.attached.duty import WORKERS_RECONNECT_S, AttachedReleases
+from cyme.features.releases.attached.use_cases import VERDICT_POLL_S, Judgement, Verdicts
+from cyme.features.releases.rules.noticing import REPLACED_S, AttachedWorker
+from cyme.features.releases.writer import ReleaseWriter
+from cyme.models.records import ReleaseState
+from cyme.models.releases import Verdict
+from tests.controller.house import BROKER
+from tests.features.shop import NOW
+
+WORKER = AttachedWorker(node="w@h", label="v1", began_at=NOW)
+
+
+@pytest.fixture
+def facts(shop):
+    shop.admin.instances.delete("w1")
+    return Mock(**{"workers.return_value": [WORKER], "broker_back_s.return_value": inf})
+
+
+@pytest.fixture
+def watched():
+    return Mock(watched_broker=BROKER, watched_app_on=lambda _broker: "shop")
+
+
+@pytest.fixture
+def writer(shop):
+    return ReleaseWriter(shop.context, shop.service.statuses)
+
+
+@pytest.fixture
+def telemetry():
+    return Mock()
+
+
+@pytest.fixture
+def step(shop, facts, writer, watched, telemetry):
+    trial_tasks = Mock(default_watch_s=lambda _app: 60.0)
+    return AttachedReleases(shop.context, facts, writer, trial_tasks, watched, telemetry).step
+
+
+@pytest.fixture
+def wait(shop, facts, writer, watched, monkeypatch):
+    monkeypatch.setattr(use_cases, "gevent", Mock(sleep=shop.clock.advance))
+    verdicts = Verdicts(shop.context, facts, writer, watched)
+    return lambda label="v1", wait_s=0: verdicts.wait("shop", label, is_strict=True, wait_s=wait_s)
+
+
+def test_the_runs_of_a_new_release_get_its_number_at_once(step, telemetry):
+    step()
+    telemetry.attached_runs.learn.assert_called_with({"w@h": "v1"}, {"v1": 1}, NOW)
+
+
+@pytest.mark.parametrize("obstacle", ["fenced", "not leading", "broker away", "own instances"])
+def test_a_branch_that_is_not_responsible_or_sees_nothing_writes_nothing(
+    shop, facts, step, obstacle
+):
+    if obstacle == "own instances":
+        shop.put()
+    shop.members.fenced = obstacle == "fenced"
+    shop.set_leaders(is_here=lambda _broker: obstacle != "not leading")
+    facts.broker_back_s.return_value = 0 if obstacle == "broker away" else inf
+    step()
+    assert shop.records.release("shop") is None
+
+
+@pytest.mark.parametrize(
+    ("seen_s", "back_s", "label"),
+    [
+        (REPLACED_S, WORKERS_RECONNECT_S, "v1"),
+        (2 * REPLACED_S, inf, "v1"),
+        (REPLACED_S / 2, inf, "v2"),
+        (2 * REPLACED_S, WORKERS_RECONNECT_S - 1, "v2"),
+    ],
+)
+def test_missing_workers_are_a_rollback_only_after_they_could_be_found(
+    shop, facts, step, seen_s, back_s, label
+):
+    shop.release(1, label="v1")
+    shop.release(2, label="v2")
+    shop.clock.advance(seen_s)
+    facts.broker_back_s.return_value = back_s
+    step()
+    assert shop.records.release("shop").label == label
+
+
+@pytest.mark.parametrize(("seen_s", "back_s", "age_s"), [(20, 50, 60), (50, 20, 60), (50, 60, 20)])
+def test_a_trial_counts_only_the_time_in_which_it_was_watched(
+    shop, facts, step, monkeypatch, seen_s, back_s, age_s
+):
+    shop.clock.advance(seen_s)
+    now = shop.clock.wall()
+    release = shop.release(label="v1", state=ReleaseState.FIRST, created_at=now - age_s)
+    monkeypatch.setattr(duty, "next_step", rule := Mock(return_value=replace(release)))
+    facts.broker_back_s.return_value = back_s
+    step()
+    assert rule.call_args.kwargs == {"watched_s": 20, "now": now, "back_at": now - back_s}
+    assert shop.records.release("shop") == release
+
+
+def test_an_open_verdict_is_awaited_for_as_long_as_the_caller_wants(shop, wait):
+    notes = {"doubts": ("slow",), "unseen": ("pay",)}
+    shop.release(label="v1", state=ReleaseState.FIRST, reason="begun", waits_for="tasks", **notes)
+    assert wait(wait_s=6.5 * VERDICT_POLL_S) == Judgement(Verdict.PENDING, "tasks", 1, **notes)
+    assert shop.clock.wall() == NOW + 6.5 * VERDICT_POLL_S
+
+
+@pytest.mark.parametrize(
+    ("changes", "verdict", "start"),
+    [
+        ({"has_passed": True}, Verdict.FAILED, "slow. That is a doubt"),
+        ({"state": ReleaseState.FAILED}, Verdict.FAILED, "own reason"),
+        ({"is_declared": True}, Verdict.UNKNOWN, "branch b1 runs Cyme 0.4"),
+    ],
+)
+def test_a_final_verdict_comes_at_once_with_its_reason(shop, wait, changes, verdict, start):
+    shop.release(label="v1", reason="own reason", doubts=("slow", "late"), **changes)
+    judgement = wait(wait_s=60)
+    assert (judgement.verdict, shop.clock.wall()) == (verdict, NOW)
+    assert judgement.reason.startswith(start)
+
+
+def test_an_absent_release_is_explained(shop, wait, watched):
+    assert "has not begun its trial" in wait("v1").reason
+    assert (
+        wait("v0").reason == wait("v2").reason == "no worker has announced it; the workers run v1"
+    )
+    watched.is_watched_app.return_value = False
+    assert "does not watch shop" in wait().reason
+    shop.put()
+    assert "'cyme deploy' judges" in wait().reason

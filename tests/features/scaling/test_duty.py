@@ -1,0 +1,177 @@
+"""When the scaler looks at an app, and what it reports."""
+
+from unittest.mock import Mock, call
+
+import gevent
+import pytest
+from gevent.event import Event
+
+from cyme.errors import BrokerUnavailable, DeadlineExceeded, NotSupported, Unavailable
+from cyme.features.scaling.duty import ASKED_S, BUSY_PERIOD_S, IDLE_PERIOD_S, ScalingStatus
+from cyme.models.records import ReleaseState
+from cyme.models.scaling import WorkerLoad
+from tests.features.shop import NOW, RABBIT
+
+
+@pytest.fixture
+def scaler(shop):
+    shop.load.workers["w1"] = WorkerLoad(queues=("orders",))
+    shop.load.close = Mock()
+    return shop.service.scaler
+
+
+def status(scaler, **question):
+    return scaler.status("shop", timeout_s=5.0, **question)
+
+
+def test_a_policy_wakes_the_scaler_at_once_and_a_mark_or_its_app_in_time(shop, scaler):
+    scaler.duty = Mock()
+    scaler.start()
+    shop.admin.apps.put("blog", {})
+    shop.operator.scaling.put("shop", {"max": 3})
+    shop.operator.scaling.pause("shop")
+    shop.mark("w1", concurrency=2)
+    shop.operator.queues.pause("shop", "mail")
+    at_once, in_time = call("shop", at_once=True), call("shop", at_once=False)
+    assert scaler.duty.watch.call_args_list == [at_once, at_once, in_time, call("shop")]
+
+
+def test_an_app_without_a_policy_is_measured_for_a_while_after_a_question(shop, scaler):
+    assert not scaler.duty.is_due("shop")
+    status(scaler)
+    for passed_s, is_due in ((1, True), (ASKED_S - 1, True), (1, False)):
+        shop.clock.advance(passed_s)
+        assert scaler.duty.is_due("shop") is is_due
+    assert list(scaler.findings()) == []
+    shop.operator.scaling.put("shop", {"max": 3})
+    assert scaler.duty.is_due("shop")
+
+
+def test_a_busy_app_is_looked_at_more_often(shop, scaler):
+    shop.operator.scaling.put("shop", {"max": 1})
+    assert scaler.duty.step("shop") == IDLE_PERIOD_S
+    shop.load.queues["orders"] = 5
+    shop.clock.advance(2)
+    assert scaler.duty.step("shop") == BUSY_PERIOD_S
+
+
+@pytest.mark.parametrize("end", ["on_standby", "on_done", "stop"])
+def test_a_branch_that_stops_deciding_closes_its_connection(shop, scaler, end):
+    status(scaler)
+    if end == "stop":
+        scaler.stop(1.0)
+    else:
+        getattr(scaler.duty, end)("shop")
+    assert (shop.load.close.call_count, list(scaler.statuses_here())) == (1, [])
+
+
+def test_the_connection_lasts_until_the_app_has_another_broker(shop, scaler):
+    status(scaler)
+    scaler.scale("shop")
+    assert not shop.load.close.called
+    shop.admin.instances.delete("w1")
+    shop.admin.apps.put("shop", {"broker": RABBIT})
+    scaler.scale("shop")
+    assert shop.load.close.called
+
+
+def test_a_repeated_question_gets_the_last_look_and_a_new_one_a_fresh_look(shop, scaler):
+    status(scaler, wait_under_s=10.0)
+    shop.clock.advance(1)
+    assert status(scaler, wait_under_s=10.0).as_of == NOW
+    assert status(scaler, wait_under_s=20.0).as_of == NOW + 1
+
+
+def test_queues_that_were_asked_about_stay_measured_and_raise_no_alert(shop, scaler):
+    shop.load.queues = {"mail": 3, "orders": 3}
+    for queue in ("mail", "spare", "mail"):
+        groups = status(scaler, queue=queue).groups
+    assert {each.queues: "no worker answers" in each.obstacle for each in groups} == {
+        ("orders",): False,
+        ("mail",): True,
+        ("spare",): False,
+    }
+    shop.load.failure = BrokerUnavailable("Away.")
+    scaler.scale("shop")
+    assert list(scaler.findings()) == []
+    shop.operator.scaling.put_group("shop", ("orders",), {"max": 2})
+    assert [each.observation for each in scaler.findings()] == ["its load is not known: Away."]
+    shop.load.failure = None
+    assert len(status(scaler).groups) == 3
+
+
+def test_a_question_does_not_wait_for_a_slow_look_beyond_its_timeout(shop, scaler):
+    shop.operator.scaling.put("shop", {"max": 3})
+    shop.load.depths = lambda *_, **__: Event().wait()
+    looking = gevent.spawn(scaler.duty.step, "shop")
+    gevent.sleep(0)
+    with pytest.raises(DeadlineExceeded):
+        scaler.scaling_status_here("shop", None, None, None, timeout_s=0.001)
+    looking.kill()
+
+
+def test_a_question_a_fenced_branch_and_an_outdated_look_add_no_worker(shop, scaler):
+    shop.operator.scaling.put("shop", {"min": 3, "max": 3})
+    assert [each.wanted for each in status(scaler).groups] == [3]
+    shop.members.fenced = True
+    scaler.scale("shop")
+    with pytest.raises(Unavailable):
+        scaler.check_scales_here("shop")
+    shop.members.fenced = False
+    shop.load.depths = lambda *_, **__: shop.operator.scaling.pause("shop") or {"orders": 0}
+    scaler.scale("shop")
+    assert shop.service.instances.names("shop") == ["w1"]
+
+
+def test_an_app_without_a_queue_is_told_so_unless_it_is_paused(shop, scaler):
+    shop.admin.apps.put("blog", {})
+    shop.operator.scaling.put("blog", {"max": 3})
+    scaler.scale("blog")
+    assert "it has no queue" in scaler.status("blog", timeout_s=5.0).obstacle
+    shop.operator.scaling.pause("blog")
+    assert scaler.status("blog", timeout_s=5.0).obstacle == ""
+
+
+@pytest.mark.parametrize("is_paused", [False, True])
+@pytest.mark.parametrize(("state", "retirements"), [("first", 0), ("done", 1)])
+def test_an_added_worker_without_a_policy_retires_once_but_not_in_a_release(
+    shop, scaler, is_paused, state, retirements
+):
+    shop.operator.scaling.put_group("shop", ("mail",), {"min": 0, "max": 2})
+    if is_paused:
+        shop.operator.scaling.pause("shop")
+    shop.load.workers["w1"] = WorkerLoad(queues=("orders",), active=1)
+    shop.mark("w1", is_added=True)
+    shop.release(state=ReleaseState(state))
+    for _ in range(2):
+        scaler.scale("shop")
+    assert shop.kinds().count("scaling.down") == retirements
+
+
+def test_a_temporary_instance_retires_at_its_end_without_a_policy(shop, scaler):
+    shop.mark("w1", until=NOW)
+    scaler.scale("shop")
+    assert shop.last_event().kind == "scaling.down"
+
+
+@pytest.mark.parametrize(
+    ("actions", "is_blind", "is_outdated"),
+    [
+        ([], False, False),
+        (["pause"], False, True),
+        (["pause"], True, False),
+        (["pause", "resume"], False, False),
+    ],
+)
+def test_an_earlier_branch_is_outdated_only_if_it_ignores_something(
+    shop, scaler, actions, is_blind, is_outdated
+):
+    policy = shop.operator.scaling.put("shop", {"max": 3}).record
+    for action in actions:
+        getattr(shop.operator.scaling, action)("shop")
+    shop.members.change("b2")
+    scaler.duty = Mock(in_charge=lambda _app: "b2")
+    reply = ScalingStatus(branch="b2", as_of=NOW, is_blind=is_blind)
+    shop.members.answer = Mock(side_effect=[NotSupported("Too old."), reply])
+    assert status(scaler).is_outdated is is_outdated
+    assert shop.members.forwarded[-1][2]["policy"] == policy
