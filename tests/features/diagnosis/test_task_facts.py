@@ -312,3 +312,17 @@ def test_only_the_question_about_everything_examines_the_steps_of_workflows(
     assert examined == []
     progress()
     assert len(examined) == 3
+
+
+def test_a_slow_look_into_one_queue_leaves_only_the_next_ones_unread(shop, progress):
+    def waiting(*_, timeout_s, **__):
+        shop.clock.advance(timeout_s + 1)
+        return [named("send")]
+
+    shop.queue_monitor.waiting = waiting
+    both = ("orders", "mail")
+    worker = replace(
+        THROTTLED, queues=frozenset(both), answer=replace(THROTTLED.answer, queues=both)
+    )
+    facts = progress(worker, orders=2, mail=2)
+    assert [facts.progress[each].next_names for each in both] == [{"send"}, None]

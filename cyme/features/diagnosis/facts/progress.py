@@ -54,10 +54,11 @@ class ProgressFactFinder(UseCases):
         deadline = self._deadlines.after(PEEK_S)
         for queue in facts.queues:
             case = Case.of(facts, queue)
+            left_s = max(0.0, deadline - self._clock.monotonic())
             progress[queue.name] = replace(
                 progress[queue.name],
                 backlog=self._backlog(asked, case),
-                next_names=self._next_names(asked, case, self._deadlines.left_s(deadline)),
+                next_names=self._next_names(asked, case, left_s),
             )
         facts = replace(
             facts,
