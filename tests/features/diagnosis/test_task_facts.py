@@ -103,7 +103,7 @@ def test_the_latest_receipts_show_which_names_fill_a_queue(shop, names, monkeypa
         ({"state": ReleaseState.FIRST}, False, False),
         ({"undoes": 1}, False, False),
         ({"label": "v2"}, True, False),
-        ({"label": "v2", "tried": ("x@h",)}, True, True),
+        ({"label": "v2", "tried": ("pod",)}, True, True),
     ],
 )
 def test_only_a_release_that_can_be_undone_is_a_suspect(
