@@ -2,13 +2,17 @@
 
 from contextlib import nullcontext
 from itertools import count
+from unittest.mock import Mock
 from uuid import uuid4
 
 import pytest
 
-from cyme.errors import BrokerRefused
+from cyme.errors import BrokerRefused, BrokerUnavailable
+from cyme.features.cancelling.file import CANCELLED_RETENTION_S
+from cyme.features.mirroring import duty
 from cyme.models.limits import TaskLimit
 from cyme.models.names import WATCHED_APP as APP
+from cyme.models.records import Broker
 from cyme.models.unmanaged_workers import Announcement, WorkerProfile
 from cyme.worker_protocol.stored_rules.documents import (
     CANCELLED_DOCUMENT,
@@ -196,3 +200,106 @@ def test_the_warning_of_a_limit_names_the_workers_that_would_run_its_task(new_br
     branch.surveys.workers = {"old@a": WorkerProfile(registered=("pay",)), "b@b": WorkerProfile()}
     branch.service.unmanaged_workers.list()
     assert branch.service.limits.warning(APP, "pay").startswith("old@a ignores the limit")
+
+
+def store_limit(store, at, **fields):
+    entry = TaskLimit(task="pay", **fields).for_workers(APP) | {"rate": None, "at": at}
+    store.replace(limits_document(APP), (), packed({"pay": entry}))
+
+
+def announce(branch, app=""):
+    announcement = Announcement(app, additions=frozenset({"rules"}))
+    branch.surveys.workers = {"pod@a": WorkerProfile(announcement=announcement)}
+    branch.service.unmanaged_workers.list()
+
+
+def test_each_stored_change_is_recorded_once_with_its_own_time(store, new_branch):
+    branch = new_branch()
+    for at, at_once in ((500, None), (1500, 1), (2500, 2), (3500, None)):
+        store_limit(store, at, at_once=at_once)
+        settle(store, branch)
+    assert branch.kinds()[1:] == ["limit.created", "limit.changed", "limit.deleted"]
+    assert [each.updated_at for each in branch.records.policies_of(APP)] == [3.5]
+
+
+def test_a_watch_takes_limits_over_without_a_worker_but_not_while_fenced(store, new_branch):
+    store.documents.clear()
+    store_limit(store, 5, at_once=1)
+    branch = new_branch()
+    for is_fenced in (True, False):
+        branch.members.fenced = is_fenced
+        assert branch.service.mirroring.store(BROKER) == ""
+        assert bool(branch.service.limits.all(APP)) is not is_fenced
+
+
+def test_the_limits_of_an_unwatched_app_are_taken_over_once_a_worker_names_it(store, new_branch):
+    store_limit(store, 5, at_once=1)
+    limit(branch := new_branch(watched_app=None), "own", at_once=1)
+    settle(store, branch)
+    assert len(branch.service.limits.all(APP)) == 1
+    announce(branch)
+    settle(store, branch)
+    assert len(branch.service.limits.all(APP)) == 2
+
+
+@pytest.mark.parametrize(
+    ("error", "is_repeated"), [(BrokerUnavailable, True), (BrokerRefused, False)]
+)
+def test_a_changed_limit_is_stored_after_an_outage_but_not_after_a_refusal(
+    store, new_branch, monkeypatch, error, is_repeated
+):
+    monkeypatch.setattr(duty, "PeriodicTask", Mock(return_value=(rounds := Mock())))
+    store.documents.clear()
+    branch = new_branch(watched_app=None)
+    mirroring = branch.service.mirroring
+    mirroring.start()
+    branch.admin.apps.put("blog", {})
+    branch.operator.scaling.put(APP, {"max": 1})
+    settle(store, branch)
+    assert (rounds.wake.called, store.connections) == (False, 0)
+    mirroring.store(BROKER)
+    store.error = error("No.")
+    limit(branch, at_once=1)
+    mirroring.step()
+    store.error, store.connections = None, 0
+    settle(store, branch)
+    assert (rounds.wake.called, store.connections) == (True, is_repeated)
+
+
+def test_a_failed_round_is_logged_where_workers_are_attached(store, new_branch, caplog):
+    settle(store, branch := new_branch())
+    assert "cannot store" not in caplog.text
+    store.error = BrokerUnavailable("It is away.")
+    settle(store, branch)
+    assert "misses the latest changes. It is away." in caplog.text
+
+
+def test_a_loss_that_the_version_hides_is_repaired_at_the_next_comparison(store, new_branch):
+    store.version = lambda _document: "same"
+    ids = cancel(branch := new_branch(), 1)
+    branch.service.mirroring.step()
+    quiet_s = duty.QUIET_MIRROR_PERIOD_S
+    for passed_s, expected in (
+        (duty.COMPARE_PERIOD_S - quiet_s, set()),
+        (quiet_s, ids),
+        (9999, ids),
+    ):
+        store.documents.clear()
+        branch.clock.advance(passed_s)
+        branch.service.mirroring.step()
+        assert stored_ids(store) == expected
+
+
+def test_only_ids_with_a_believable_time_are_taken_over_and_a_later_one_renews(store, new_branch):
+    [own] = cancel(branch := new_branch(), 1)
+    now = branch.clock.wall()
+    valid = {own: now + 0.5, "recent": now - CANCELLED_RETENTION_S + 60}
+    invalid = {"old": now - CANCELLED_RETENTION_S - 1, "ahead": now + duty.CANCEL_AHEAD_S_MAX + 1}
+    ids = {name: round(at * 1000) for name, at in (valid | invalid).items()}
+    store.replace(CANCELLED_DOCUMENT, (), packed(ids))
+    branch.service.mirroring.step()
+    assert dict(branch.cancelled.moments) == valid
+
+
+def test_a_broker_that_cannot_keep_rules_is_left_alone(store, new_branch):
+    assert (new_branch().service.mirroring.store(Broker("sqs://")), store.connections) == ("", 0)

@@ -6,13 +6,21 @@ from unittest.mock import Mock
 import pytest
 from gevent.event import AsyncResult
 
-from cyme.errors import BrokerUnavailable, Conflict, Forbidden, InvalidRequest, WorkerStartFailed
+from cyme.errors import (
+    BrokerUnavailable,
+    Conflict,
+    Forbidden,
+    InvalidRequest,
+    Overloaded,
+    WorkerStartFailed,
+)
 from cyme.features.planning import use_cases
 from cyme.features.planning.rules import SharedQueues
 from cyme.models.application import Application, Declaration
-from cyme.models.bundles import StepState
+from cyme.models.bundles import Build, StepState
 from cyme.models.records import Broker
 from tests.controller.house import BROKER
+from tests.features.shop import named
 
 ORDERS = Declaration(name="orders", exchange="orders", exchange_type="direct", routing_key="orders")
 SHOP = {"celery_app": "shop", "env": {"API_KEY": "hush-hush-hush"}}
@@ -109,3 +117,51 @@ def test_a_slow_plan_is_made_once_unless_it_is_outdated(house, monkeypatch, paus
 def test_a_load_that_hangs_fails_the_plan(house):
     house.code.hangs = AsyncResult()
     assert "still loading" in house.admin.plans.make("shop", SHOP, start_timeout_s=0.01).detail
+
+
+@pytest.mark.parametrize(("state", "step"), [(StepState.FAILED, "build"), (StepState.DONE, "load")])
+def test_a_bundle_is_built_before_it_is_loaded(house, state, step):
+    house.service.builder.build_ahead = lambda _app: Build("b1", state)
+    house.known.check_for = Mock(side_effect=WorkerStartFailed("No."))
+    assert house.admin.plans.make("shop", {**SHOP, "bundle": "a" * 16}).failed_step == step
+
+
+def test_a_plan_under_way_is_never_outdated_and_too_many_are_refused(house, monkeypatch):
+    house.code.hangs = AsyncResult()
+    monkeypatch.setattr(use_cases, "PLAN_WAIT_S", 0.0)
+    for number in (*range(use_cases.PLANS_MAX), 0):
+        house.clock.advance(use_cases.PLAN_KEPT_S)
+        assert house.admin.plans.make("shop", SHOP, queues=(f"q{number}",)).state == "running"
+    with pytest.raises(Overloaded):
+        house.admin.plans.make("shop", SHOP)
+
+
+@pytest.mark.parametrize(
+    ("host", "has_others", "warns"),
+    [("localhost", True, True), ("localhost", False, False), ("redis.invalid", True, False)],
+)
+def test_a_local_broker_gets_a_warning_in_a_cluster_of_machines(house, host, has_others, warns):
+    house.service.context.embedded.has_other_machines = lambda: has_others
+    plan = house.admin.plans.make("shop", {**SHOP, "broker": Broker(f"redis://{host}:7001/0")})
+    assert ("each machine would use its own" in str(plan.warnings)) is warns
+
+
+def test_periodic_tasks_are_read_from_the_new_code_or_are_unknown(house):
+    house.code.there["shop"] = Application(beat_entries=())
+    beat = Mock(refusal="", source="database", entries=[named("hourly", why="")])
+    house.tasks.beat_schedule = read = Mock(side_effect=[beat, Conflict("No table.")])
+    plans = [house.admin.plans.make("shop", SHOP, start_timeout_s=50) for _ in range(2)]
+    assert [each.periodic_tasks for each in plans] == [("hourly",), None]
+    assert read.call_args.kwargs == {"is_new": True, "is_dry_run": True, "timeout_s": 100}
+
+
+def test_only_the_other_apps_are_compared_and_only_by_the_queues_of_their_workers(house):
+    house.admin.apps.put("shop", {"celery_app": "broken"})
+    house.admin.apps.put("zoo", {"celery_app": "broken"})
+    for app in ("blog", "wiki"):
+        house.admin.apps.put(app, SHOP)
+    house.declare("posts", app="blog")
+    house.put(app="blog", queues=("posts",))
+    plan = house.admin.plans.make("shop", SHOP)
+    assert plan.shared == (SharedQueues("wiki", ("orders",)),)
+    assert "the queues with zoo:" in plan.warnings[-1]
