@@ -9,7 +9,7 @@ from kombu import Exchange, Queue, binding
 from kombu.common import Broadcast
 
 from cyme.inside.worker import events
-from cyme.inside.worker.deliveries import fields_of, groups_of, queue_of
+from cyme.inside.worker.deliveries import fields_of, groups_of, note_queues, queue_of
 from cyme.inside.worker.workflows import describe, outline_of
 from cyme.worker_protocol.commands import IGNORED_EVENT
 from cyme.worker_protocol.workflows import UNLOCK_TASK
@@ -203,3 +203,11 @@ def test_the_task_that_polls_a_chord_lists_its_members(protocol):
         {"group": "g", "callback": ["c"], "is_group": False, "members": ["a", "b"]},
         {"group": "outer", "callback": ["d"], "is_group": False},
     ]
+
+
+def test_on_redis_a_message_that_reaches_two_queues_is_known_in_each(worker):
+    shop = Exchange("shop", "topic")
+    worker.app.conf.task_queues = [Queue(name, shop, "new") for name in ("audit", "orders")]
+    worker.start(note_queues, note_queues, events.install)
+    worker.receive("t1", queue="orders")
+    assert sorted(it["queue"] for it in worker.events.of("task-received")) == ["audit", "orders"]

@@ -9,6 +9,7 @@ from kombu import Queue
 from kombu.common import Broadcast
 
 from cyme.inside.worker import queues
+from cyme.inside.worker.aliases import AliasedQueues
 from cyme.inside.worker.rabbitmq import GlobalQos
 
 
@@ -55,3 +56,13 @@ def test_a_queue_is_added_and_cancelled_by_its_alias_as_by_its_name(worker, name
     assert (
         [it.name for it in tasks.queues] == list(worker.app.amqp.queues.consume_from) == ["celery"]
     )
+
+
+@pytest.mark.parametrize(("name", "passed"), [("all", "bcast.1"), ("unknown", "unknown")])
+def test_an_older_celery_gets_the_name_of_a_queue_to_cancel(worker, name, passed):
+    class Consumer:
+        app, cancel_task_queue = worker.app, MagicMock()
+
+    worker.app.conf.task_queues = [Queue("bcast.1", alias="all")]
+    type("Extended", (AliasedQueues, Consumer), {})().cancel_task_queue(name)
+    Consumer.cancel_task_queue.assert_called_once_with(passed)

@@ -1,8 +1,9 @@
 """A worker knows the release of its code where its surroundings tell it."""
 
 import pytest
+from celery.worker import state
 
-from cyme.inside.worker.release import PLATFORMS, release_of
+from cyme.inside.worker.release import PLATFORMS, install, release_of
 
 COMMIT = "4b825dc642cb6eb9a060e54bf8d69288fbee4904"
 
@@ -52,3 +53,10 @@ def test_what_the_environment_says_counts(tmp_path, monkeypatch):
     assert release_of(tmp_path) == "shop@1.4"
     monkeypatch.setenv("CYME_RELEASE", "v42")
     assert release_of(tmp_path) == "v42"
+
+
+def test_the_heartbeats_carry_it(worker, monkeypatch):
+    monkeypatch.setattr(state, "SOFTWARE_INFO", {})
+    monkeypatch.setenv("CYME_RELEASE", "v42")
+    worker.install(install)
+    assert state.SOFTWARE_INFO == {"release": "v42"}

@@ -7,6 +7,7 @@ from celery.worker import state
 from celery.worker.consumer import Mingle
 
 from cyme.inside.worker import revokes
+from cyme.worker_protocol.commands import ANSWER_IN
 
 
 @pytest.fixture
@@ -48,3 +49,12 @@ def test_a_worker_with_the_same_ids_does_not_answer(worker, is_of_cyme, more, an
     own = {revokes.EXPIRED: []} if is_of_cyme else {}
     node.dispatch("hello", {"revoked": [*state.revoked, *more], **own})
     assert hello.called is answers
+
+
+def test_a_new_worker_names_its_format_and_reconnects_if_its_hello_is_cut_off(worker):
+    worker.app.control.mailbox.serializer = "pickle"
+    worker.consumer.connection_errors = (ConnectionError,)
+    worker.app.control.broadcast = broadcast = Mock(side_effect=ConnectionError)
+    with pytest.raises(ConnectionError):
+        Mingle.send_hello(None, worker.consumer)
+    assert broadcast.call_args.args[1][ANSWER_IN] == "pickle"

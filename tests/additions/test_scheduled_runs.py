@@ -132,3 +132,14 @@ def test_retries_and_other_tasks_run_as_ever(request_class):
     other = request_class()
     del other.request_dict["cyme_due"]
     assert runs(other)
+
+
+def test_only_the_oldest_run_is_forgotten(request_class, monkeypatch):
+    monkeypatch.setattr(scheduled_runs, "BEGUN_MAX", 2)
+    assert all(runs(request_class(uuid)) for uuid in "abc")
+    assert [runs(request_class(uuid)) for uuid in "cba"] == [False, False, True]
+
+
+def test_a_run_is_no_repeat_of_itself(request_class):
+    assert runs(request := request_class())
+    assert not request.revoked()

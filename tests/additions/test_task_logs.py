@@ -9,8 +9,9 @@ from types import SimpleNamespace
 
 import celery
 import pytest
-from celery.app.defaults import DEFAULT_TASK_LOG_FMT
+from celery.app.defaults import DEFAULT_PROCESS_LOG_FMT, DEFAULT_TASK_LOG_FMT
 from celery.app.log import TaskFormatter
+from celery.app.trace import LOG_RECEIVED
 
 from cyme.inside.worker import task_logs
 from cyme.inside.worker.hooks import Hooks, Points
@@ -79,3 +80,22 @@ def test_the_notes_are_bounded(worker, monkeypatch):
     noted = worker.noted("a")
     assert noted[-1] == "line 99"
     assert 5 < len(noted) < 20
+
+
+def test_only_the_lines_that_a_search_would_miss_are_noted(worker):
+    def work():
+        worker.logger.warning(LOG_RECEIVED, {"name": "call", "id": "b"})
+        worker.logger.warning("unnamed")
+        worker.logger.warning(KeyError(7))
+        worker.logger.warning(LOG_RECEIVED, {"name": "two\nlines", "id": "a"})
+
+    worker.logger.handlers[0].setFormatter(logging.Formatter(DEFAULT_PROCESS_LOG_FMT))
+    worker.run("a", work)
+    texts = [each.partition("] ")[2] for each in worker.noted("a")]
+    assert texts == ["unnamed", "7", "Task two\nlines[a] received"]
+
+
+def test_a_long_line_is_cut(worker, monkeypatch):
+    monkeypatch.setattr(task_logs, "PIECE_CHARS_MAX", 5)
+    worker.run("a", lambda: [worker.logger.warning(each) for each in ("1234", "1234567")])
+    assert worker.noted("a") == ["1234", "12345 ... (cut here)"]

@@ -1,13 +1,17 @@
 """The last event of a task has the processor time and the memory that the kernel has counted."""
 
-from resource import RUSAGE_SELF
+import json
+import os
+from resource import RUSAGE_SELF, getpagesize
 from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
 from celery.concurrency import solo
 
-from cyme.inside.worker import task_usage
+from cyme.inside.other_user import MARKER
+from cyme.inside.worker import fresh_memory, task_usage
+from tests.additions.worker import Pool
 
 MIB = 1024
 
@@ -51,3 +55,54 @@ def test_the_figures_of_a_task(worker, monkeypatch, earlier_peak, can_reset, use
     worker.begin()
     usages = [each["cyme_usage"] for each in worker.events.of("task-succeeded")]
     assert usages == [(1_500_000, peak_kib, kept) for kept in (None, None, None, used)]
+
+
+def usages_in(worker, pool, count=1):
+    """Run tasks in a pool that counts as one of Celery's, and return their figures."""
+    worker.pool_cls = type("TaskPool", (Pool,), {"__module__": f"celery.concurrency.{pool}"})
+    worker.start(task_usage.install)
+    for number in range(count):
+        worker.receive(f"t{number}")
+    for request in worker.waiting:
+        request.execute_using_pool(worker.pool)
+        request.worker_pid = os.getpid()
+    worker.pool.finish()
+    return [each.get("cyme_usage") for each in worker.events.of("task-succeeded")]
+
+
+def test_a_task_in_a_thread_has_only_its_processor_time(worker, monkeypatch):
+    times_ns = Mock(side_effect=[2_000_000, 7_000_999])
+    monkeypatch.setattr(task_usage, "time", Mock(thread_time_ns=times_ns))
+    assert usages_in(worker, "thread") == [(5000, None, None)]
+
+
+@pytest.mark.parametrize(("pool", "start_method"), [("gevent", "fork"), ("prefork", "spawn")])
+def test_greenlets_and_spawned_processes_have_no_figures(worker, pool, start_method):
+    worker.pool_start_method = start_method
+    assert usages_in(worker, pool) == [None]
+
+
+@pytest.mark.parametrize(
+    ("after", "kept_kib"),
+    [(b"99 25 8 1", 15 * getpagesize() // 1024), (b"", None), (b"a b c", None), (OSError, None)],
+)
+def test_the_kept_memory_is_the_growth_in_resident_pages(worker, monkeypatch, after, kept_kib):
+    count = task_usage.WARM_UP_RUNS + 2
+    reads = Mock(side_effect=[b"90 10 7 1", after] * count)
+    usage = SimpleNamespace(ru_utime=0, ru_stime=0, ru_maxrss=0)
+    monkeypatch.setattr(os, "pread", lambda _file, _size, offset: reads() if offset == 0 else b"")
+    monkeypatch.setattr(task_usage, "getrusage", lambda _: usage)
+    assert usages_in(worker, "prefork", count)[-1] == (0, kept_kib, kept_kib)
+
+
+def test_the_memory_of_a_fresh_worker_is_recorded_only_before_its_first_task(
+    worker, tmp_path, monkeypatch
+):
+    monkeypatch.setenv(MARKER, str(tmp_path))
+    worker.start(fresh_memory.install)
+    worker.receive("t1")
+    file = tmp_path / "worker.fresh"
+    assert "Pss:" in json.loads(file.read_text())[str(os.getpid())]
+    file.unlink()
+    worker.receive("t2")
+    assert not file.exists()
