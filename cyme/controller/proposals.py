@@ -88,7 +88,9 @@ class Judge:
         spec = bundles.with_one_place(before, spec_with(before, changes))
         self.check_versions(before, spec)
         if spec.application_name is None:
-            return replace(spec, broker=spec.broker or self._default_broker)
+            # An app that came with an instance leaves the broker to that instance's application.
+            is_left = not (before.broker or before.application_name or "broker" in changes)
+            return spec if is_left else replace(spec, broker=spec.broker or self._default_broker)
         gets_application = before.application_name is None and "broker" not in changes
         # Another branch may have created the app, with the embedded broker of its machine.
         if gets_application and spec.broker and self._is_default(spec.broker):

@@ -144,3 +144,12 @@ def test_the_check_of_a_broker_runs_code_only_for_an_administrator(house):
     house.service.apps.check_broker("shop", {"celery_app": "broken"}, caller=ADMIN)
     house.service.apps.check_broker("shop", {"celery_app": "shop"}, caller=ADMIN)
     assert [each.celery_app for each in house.code.loaded] == ["shop"]
+
+
+def test_a_change_of_an_implied_app_leaves_its_worker_on_the_broker_of_the_application(house):
+    house.code.there["shop"] = Application(broker_url="redis://shop/3")
+    instance = house.put(celery_app="shop")
+    house.known.load_for(instance.spec)
+    assert house.service.find.broker_of(instance).url == "redis://shop/3"
+    house.admin.apps.put("shop", {"max_concurrency": 2})
+    assert house.service.find.broker_of(instance).url == "redis://shop/3"
