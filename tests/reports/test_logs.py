@@ -1,12 +1,15 @@
 """Logs of workers, read and followed through one branch of several."""
 
 import time
+from dataclasses import replace
+from unittest.mock import Mock
 
 import gevent
 import pytest
 
 from cyme.branch.offline.stand_ins import unsupported
-from cyme.errors import NotFound, NotSupported, Overloaded, OwnerUnreachable
+from cyme.errors import NotFound, NotSupported, Overloaded, OwnerUnreachable, Unavailable
+from cyme.models.worker_log import PIECE_BYTES_MAX
 from cyme.reports import logs
 from cyme.reports.logs import LogReading
 from tests.controller.town import put
@@ -209,3 +212,103 @@ def test_chunks_follow_a_worker_that_moves(town):
     second = after(first.cursor)
     assert second.text.decode() == f"2 b\n-- cyme: w1 runs on branch b2 now --\n{fresh}\n"
     assert after(second.cursor).text == b""
+
+
+def chunk(town, cursor=None):
+    return town["b3"].service.logs.chunk("w1", lines=None, since=None, cursor=cursor)
+
+
+def test_a_long_log_comes_in_chunks_of_a_bounded_size(town):
+    town["b1"].logs.write("w1", *["x" * 99] * 4_000)
+    first = chunk(town)
+    second = chunk(town, first.cursor)
+    assert (len(first.text), first.has_more, second.has_more) == (logs.CHUNK_BYTES, True, False)
+    assert first.text + second.text == town["b1"].logs.texts["w1"]
+
+
+@pytest.mark.parametrize("excess", [0, 1])
+def test_a_chunk_after_a_move_names_what_it_leaves_out_and_has_the_new_start(town, excess):
+    cursor = chunk(town).cursor
+    town["b1"].logs.texts["w1"] = b"x" * (PIECE_BYTES_MAX + logs.CHUNK_BYTES + excess)
+    town["b2"].logs.write("w1", f"{cursor.read_at - 3600} stale", f"{cursor.read_at - 5} ready")
+    town["b1"].give_away("w1", "b2")
+    with pytest.raises(Unavailable, match="is moving"):
+        chunk(town, cursor)
+    town.gossip()
+    assert chunk(town, cursor).text.decode().lstrip("x").splitlines() == [
+        *["-- cyme: the last lines on branch b1 are left out --"] * excess,
+        "-- cyme: w1 runs on branch b2 now --",
+        f"{cursor.read_at - 5} ready",
+    ]
+
+
+def test_the_owner_masks_the_secrets_that_only_it_still_knows(town):
+    put(town, branch="b1", env={"API_KEY": "the-present-key"})
+    town["b1"].logs.given["w1"] = ["the-replaced-key", "the-present-key"]
+    town["b1"].logs.write("w1", "1 u7 tries the-replaced-key and the-present-key")
+    (of_task,) = town["b2"].service.logs.of_task("w1", "u7")
+    for text in (read(town["b2"]).rest(), of_task):
+        assert "the-replaced-key" not in text
+        assert "the-present-key" in text, "the caller masks this one, according to the role"
+
+
+def test_an_earlier_cyme_has_no_log_of_a_task(town):
+    town["b2"].members.answer = Mock(side_effect=NotSupported("It is too old."))
+    assert town["b2"].service.logs.of_task("w1", "u7") == ()
+
+
+@pytest.mark.parametrize("follow", [False, True])
+def test_an_unfinished_line_is_withheld_only_from_a_follower(town, follow):
+    begin = town["b1"].logs.begin = Mock(wraps=town["b1"].logs.begin)
+    read(town["b2"], follow=follow)
+    assert begin.call_args.kwargs["whole"] is not follow
+
+
+# --- waiting for more ----------------------------------------------------------------------------
+
+
+@pytest.fixture
+def sleep(monkeypatch):
+    """Replaces the pauses of those who wait for a log."""
+    monkeypatch.setattr(logs, "gevent", Mock())
+    return logs.gevent.sleep
+
+
+def test_the_owner_answers_as_soon_as_there_is_more(town, sleep):
+    owner, position = town["b1"], None
+    sleep.side_effect = lambda _seconds: owner.logs.write("w1", "1 a")
+    for _ in ("before the log exists", "at its end"):
+        piece = owner.viewer.logs.log_here("w1", position=position, wait_s=2.0)
+        position = piece.position
+        assert piece.text == b"1 a\n"
+    assert owner.viewer.logs.log_here("w1", wait_s=2.0).text == b"1 a\n1 a\n"
+    assert sleep.call_count == 2
+
+
+def test_a_wait_ends_in_time_and_leaves_its_place_to_the_next(town, sleep, monkeypatch):
+    monkeypatch.setattr(logs, "WAITING_MAX", 1)
+
+    def wait(_seconds=None):
+        return town["b1"].viewer.logs.log_here("w1", wait_s=2.5 * logs.POLL_PERIOD_S).text
+
+    sleep.side_effect = wait  # others come meanwhile, and find no place
+    assert (wait(), wait(), sleep.call_count) == (b"", b"", 6)
+
+
+def test_only_a_follower_waits_for_more(town, sleep):
+    cursor = chunk(town).cursor
+    assert read(town["b2"]).rest() == ""
+    town["b2"].records.apply([town["b1"].give_away("w1", "b2")])
+    assert read(town["b3"]).rest() == ""
+    town.gossip()
+    chunk(town, cursor)
+    sleep.assert_not_called()
+
+
+def test_lines_that_were_rotated_away_are_reported(town):
+    files = town["b1"].logs
+    files.write("w1", "1 a")
+    cursor = chunk(town).cursor
+    piece = files.read("w1", cursor.position, whole=False)
+    files.read = Mock(return_value=replace(piece, lost=True))
+    assert b"lines of w1 were rotated away" in chunk(town, cursor).text

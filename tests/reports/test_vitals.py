@@ -1,11 +1,18 @@
 """How everything does, gathered from all branches."""
 
+from dataclasses import replace
+from unittest.mock import Mock
+
 import gevent
 import pytest
 
-from cyme.errors import BrokerUnavailable, Conflict, NotFound
+from cyme.brokers.keys import broker_key
+from cyme.errors import BrokerUnavailable, Conflict, DeadlineExceeded, NotFound
 from cyme.models.alerts import Alert, AlertKind
+from cyme.models.application import Application
 from cyme.models.branches import BranchState
+from cyme.models.broker import BrokerStorage
+from cyme.models.records import Broker, BrokerOptions
 from cyme.models.tasks import WaitingTask
 from cyme.monitoring.vitals import InstanceVitals, QueueVitals
 from tests.controller.house import BROKER
@@ -155,3 +162,95 @@ def test_only_operators_see_waiting_arguments_and_only_if_the_app_allows_it(hous
     assert house.viewer.vitals.waiting_tasks("shop", "mails", count=1) == (bare,)
     shown = house.operator.vitals.waiting_tasks("shop", "mails", count=1)
     assert shown == (whole if is_allowed else bare,)
+
+
+def test_expired_vitals_are_gathered_again_once(town):
+    vitals = town["b1"].service.vitals
+    before = vitals.cluster()
+    vitals.expire()
+    after = vitals.cluster()
+    town["b1"].clock.advance(1.0)
+    assert before is not after
+    assert vitals.cluster() is after
+
+
+def alert_of(kind=AlertKind.QUEUE_DEEP, subject="mails", app="shop"):
+    return Alert(id=f"{kind} {subject}", kind=kind, subject=subject, app=app, reason="", since=1.0)
+
+
+def test_newer_kinds_of_alerts_travel_in_fields_that_an_earlier_cyme_ignores(town):
+    kinds = AlertKind.QUEUE_DEEP, AlertKind.RELEASE_FAILED, AlertKind.PARTITION
+    old, newer, latest = town["b2"].alerts = tuple(map(alert_of, kinds))
+    share = town["b2"].service.vitals.vitals_share_here()
+    assert (share.alerts, share.newer_alerts, share.latest_alerts) == ((old,), (newer,), (latest,))
+    assert {each.kind for each in town["b1"].service.vitals.cluster().alerts} == set(kinds)
+
+
+def test_an_earlier_cyme_is_believed_about_a_relayed_broker_only_for_its_own_instances(town):
+    sqs, old, asked = Broker("sqs://key:hush@127.0.0.1:7000"), town["b2"], town["b1"]
+    asked.admin.apps.put("blog", {"broker": sqs})
+    old.queue_monitor.queue_vitals = ROW, replace(ROW, app="blog")
+    old.alerts = (
+        alert_of(),
+        alert_of(subject="posts", app="blog"),
+        alert_of(AlertKind.RELEASE_FAILED, sqs.masked_url, app=None),
+    )
+
+    def reported():
+        asked.service.vitals.expire()
+        vitals = asked.service.vitals.cluster()
+        return [each.app for each in vitals.queues], {each.app for each in vitals.alerts}
+
+    assert reported() == (["blog", "shop"], {"blog", "shop", None})
+    town.change("b2", version="0.2.0")
+    assert reported() == (["shop"], {"shop"})
+    asked.admin.instances.put("blog", "w9", {}, branch="b1")
+    asked.give_away("w9")
+    assert reported() == (["shop"], {"blog", "shop", None})
+
+
+def test_a_worker_is_as_busy_as_its_heartbeat_reports(unwatched):
+    unwatched.supervisor.instance_vitals = [InstanceVitals(name=each) for each in ("w1", "w2")]
+    unwatched.beats("w1@b1", active=3)
+    unwatched.leaves("w2@b1")
+    instances = unwatched.service.vitals.cluster().instances
+    assert {name: each.busy for name, each in instances.items()} == {"w1": 3, "w2": None}
+
+
+@pytest.mark.parametrize("error", [BrokerUnavailable, DeadlineExceeded])
+def test_the_storage_of_a_silent_broker_is_a_note(house, error):
+    house.declare()
+    house.queue_monitor.failure = error("It is silent.")
+    assert house.viewer.vitals.storage("shop") == BrokerStorage(note="It is silent.")
+
+
+def test_the_leader_purges_at_the_named_broker_with_the_options_of_its_application(house):
+    own = Broker("redis://shop/3", BrokerOptions(transport="{'global_keyprefix': 'shop:'}"))
+    house.code.there["shop"] = Application(broker_url=own.url, broker_options=own.options)
+    house.admin.apps.put("shop", {"celery_app": "shop"})
+    house.declare("mails")
+    purge = house.queue_monitor.purge = Mock(return_value=0)
+
+    def purged_at(url, app="shop"):
+        house.operator.vitals.purge_queue_here(Broker(url), app, "mails", 9)
+        return purge.call_args.args[0]
+
+    assert purged_at(own.url) == own
+    assert purged_at(own.url, app="unheard") == Broker(own.url)
+    for other in ("redis://shop/2", "redis://shop/4"):
+        assert purged_at(other) == Broker(other)
+
+
+def test_the_running_workers_of_a_broker_are_named(house):
+    other = Broker("redis://127.0.0.1:7001/0")
+    house.put("pending")
+    for name, broker in (("w1", BROKER), ("w2", other)):
+        house.put(name, broker=broker)
+        house.supervisor.runs(name)
+    assert list(house.service.vitals.nodes_running({broker_key(BROKER)})) == ["w1@b1"]
+
+
+def test_a_worker_should_run_unless_its_instance_is_disabled_moved_or_deleted(town):
+    town["b1"].put("w1", is_enabled=False)
+    nodes = ("w1@b1", "w2@b1", "w2@b2", "w2@b3", "w9@b1", "celery@pod")
+    assert list(filter(town["b1"].service.vitals.is_to_run, nodes)) == ["w2@b2", "celery@pod"]

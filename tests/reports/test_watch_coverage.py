@@ -1,13 +1,17 @@
 """Surveys back off from workers that cannot read commands, and name what they miss."""
 
+import pytest
+
 from cyme.models.unmanaged_workers import MailboxName, WorkerProfile
 from cyme.reports.watch_coverage import (
     BACKOFF_S,
     BACKOFF_S_MAX,
+    SHARED_NODE_NAME_S_MAX,
     SURVEY_PERIOD_S,
     WATCH_SURVEY_PERIOD_S,
     WatchCoverage,
 )
+from tests.reports.fleet import ATTACHED
 
 NOBODY = frozenset()
 
@@ -72,3 +76,62 @@ def test_a_name_that_two_workers_keep_using_is_named():
     assert "w@box, as several workers answer under one name" in spots(coverage)
     coverage.note_shared(2 * WATCH_SURVEY_PERIOD_S, NOBODY)
     assert not spots(coverage)
+
+
+def test_the_time_of_a_shared_name_counts_from_its_first_sign():
+    coverage = WatchCoverage()
+    for after_s in (0.0, SHARED_NODE_NAME_S_MAX - 1, SHARED_NODE_NAME_S_MAX):
+        assert not spots(coverage)
+        coverage.note_shared(1000.0 + after_s, {"w@box"})
+    assert spots(coverage)
+
+
+@pytest.mark.parametrize(
+    ("after_s", "counts"), [(0.0, False), (1.0, False), (SURVEY_PERIOD_S, True), (-0.5, True)]
+)
+def test_a_second_miss_counts_after_a_pause_or_a_step_of_the_clock(after_s, counts):
+    coverage = WatchCoverage()
+    for now in (1000.0, 1000.0 + after_s):
+        coverage.note(now, {"w@box"}, NOBODY, {})
+    assert ("w@box" in coverage.deaf) is counts
+
+
+def test_nothing_is_claimed_before_the_first_survey():
+    coverage = WatchCoverage()
+    assert (coverage.is_empty, coverage.is_complete, coverage.is_in_doubt) == (False, False, False)
+
+
+@pytest.mark.parametrize(
+    ("attached", "plain", "heard", "shared", "with_counts", "without_counts"),
+    [
+        ("ab", "", "ab", "", False, False),
+        ("a", "b", "ab", "", True, False),
+        ("", "ab", "ab", "", True, True),
+        ("ab", "", "a", "", True, True),
+        ("a", "", "ab", "", True, True),
+        ("ab", "", "ab", "a", True, True),
+    ],
+)
+def test_surveys_are_frequent_where_they_may_find_more_than_events_show(
+    attached, plain, heard, shared, with_counts, without_counts
+):
+    """Each letter is a worker."""
+    profiles = dict.fromkeys(attached, WorkerProfile(announcement=ATTACHED))
+    profiles |= dict.fromkeys(plain, WorkerProfile())
+    coverage = WatchCoverage()
+    coverage.note(0.0, set(heard), set(profiles), profiles)
+    coverage.note_shared(0.0, set(shared))
+    assert coverage.needs_frequent_surveys(shows_deliveries=True) is with_counts
+    assert coverage.needs_frequent_surveys(shows_deliveries=False) is without_counts
+
+
+def test_a_worker_is_no_longer_named_once_its_events_arrive():
+    coverage, workers = WatchCoverage(), {"w@box"}
+    for taken, heard, is_named in (
+        (0, NOBODY, False),
+        (1, NOBODY, True),
+        (2, NOBODY, True),
+        (3, workers, False),
+    ):
+        coverage.note(0.0, heard, workers, {"w@box": WorkerProfile(taken=taken)})
+        assert bool(spots(coverage)) is is_named
