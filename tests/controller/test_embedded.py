@@ -1,6 +1,7 @@
 """An app on an embedded broker stays on one machine."""
 
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -108,3 +109,63 @@ def test_each_machine_reads_the_events_of_its_own_broker(house, monkeypatch, oth
     house.admin.instances.put("shop", "w2", {})
     house.give_away("w2", other)
     assert house.service.telemetry.collecting.leaders() == {"b1"}
+
+
+def host(house, name="shop"):
+    return house.service.context.embedded.host(house.records.app(name))
+
+
+def test_a_task_is_sent_from_the_machine_of_the_workers(house):
+    house.put()
+    rules, app = house.service.context.embedded, house.records.app("shop")
+    rules.check_reached(app)
+    house.give_away("w1")
+    with pytest.raises(Conflict, match=r"branch 'b2'.*Send this request to that branch"):
+        rules.check_reached(app)
+    house.peers.ask = lambda branch, *_, **__: branch
+    assert house.admin.applications.at(app, Mock()) == "b2"
+
+
+def test_a_new_instance_goes_where_the_last_one_has_left_its_tasks(house):
+    house.put()
+    house.records.apply([house.service.context.writes.tombstone(house.give_away("w1"))])
+    assert (host(house), places(house)) == ("b2", {"b2", "b3"})
+
+
+def test_an_instance_of_a_deleted_branch_binds_no_app(house):
+    house.put()
+    house.give_away("w1", "b3")
+    house.members.delete("b3")
+    assert (host(house), places(house)) == ("b1", {"b1"})
+
+
+@pytest.mark.parametrize(
+    ("own", "bound"),
+    [
+        ({"env": {"OWN": "1"}}, "b2"),
+        ({"celery_app": "unloaded"}, "b1"),
+        ({"broker": Broker("redis://cache/0")}, "b1"),
+    ],
+)
+def test_an_instance_binds_its_app_unless_it_may_have_another_broker(house, own, bound):
+    house.admin.instances.put("shop", "w1", own, branch="b1")
+    house.give_away("w1")
+    assert host(house) == bound
+
+
+def test_an_app_with_the_password_of_this_machine_is_bound_to_it(house):
+    house.admin.apps.put("foreign", {"broker": embedded()})
+    for app in ("own", "foreign"):
+        house.put(app, app=app)
+        house.give_away(app)
+    assert (host(house, "own"), host(house, "foreign")) == ("b1", "b2")
+
+
+def test_the_bond_is_a_doubt_only_in_a_cluster_of_several_machines(house):
+    def is_doubted(app):
+        return "only on that machine" in "".join(house.admin.applications.get(app).doubts)
+
+    house.admin.apps.put("blog", {"celery_app": "blog"})
+    assert (is_doubted("shop"), is_doubted("blog")) == (True, False)
+    house.members.change("b1", address="tcp://m2:7701")
+    assert not is_doubted("shop")

@@ -2,11 +2,16 @@
 
 from unittest.mock import Mock
 
+import gevent
 import pytest
 
+from cyme.application.launch import BROKER_VARIABLE, OWN_APP
+from cyme.brokers.keys import channel_name
 from cyme.brokers.relay import BrokerLate
+from cyme.controller import relay
 from cyme.controller.relay import CHECK_PERIOD_S, BrokerRelay
-from cyme.errors import BrokerUnavailable, WorkerStartFailed
+from cyme.errors import BrokerUnavailable, DeadlineExceeded, WorkerStartFailed
+from cyme.models.application import Application
 from cyme.models.records import Broker
 from tests.controller.town import TIMEOUT_S, put
 
@@ -84,3 +89,81 @@ def test_the_broker_is_blamed_only_while_all_workers_are_silent(town, broker):
         poll({})
     assert poll({"w1@b2": ["pong"]})
     house.interpreter.assert_called_once()
+
+
+def test_a_broker_is_checked_once_a_period_until_it_is_back(town, broker):
+    house = town["b2"]
+    house.channels.ask.return_value = {}
+    house.interpreter.side_effect = [{"unavailable": "no route"}, {"answer": []}]
+
+    def is_blamed_after(seconds):
+        gevent.idle()
+        house.clock.advance(seconds)
+        try:
+            house.relay.ask_workers(broker, None, [("ping", {})], 5.0)
+        except BrokerUnavailable:
+            return True
+        return False
+
+    pauses = (0, CHECK_PERIOD_S, CHECK_PERIOD_S - 1, 1, 0)
+    assert list(map(is_blamed_after, pauses)) == [False, False, True, True, False]
+
+
+def test_the_branch_of_a_worker_has_more_time_than_the_worker(town, broker):
+    forward = town["b1"].members.forward = Mock(wraps=town["b1"].members.forward)
+    town["b1"].relay.ask_workers(broker, None, [("ping", {})], 5.0)
+    assert forward.call_args.kwargs == {"timeout_s": 5.0 + relay.DETOUR_S}
+
+
+@pytest.mark.parametrize("silence", [{}, {"refused": ""}])
+def test_a_late_answer_has_the_reason_of_the_last_failure(town, broker, silence):
+    replies = [
+        {"unavailable": "no route"},
+        silence,
+        {},
+        {"answer": 1},
+        {},
+        DeadlineExceeded("Late."),
+    ]
+    town["b2"].interpreter.side_effect = replies
+
+    def outcome():
+        try:
+            return town["b1"].relay.at_broker(broker, "depths", [], timeout_s=10.0)
+        except BrokerUnavailable as exc:
+            return type(exc)
+
+    assert [outcome() for _ in replies][2:] == [BrokerUnavailable, 1, BrokerLate, BrokerLate]
+
+
+def test_the_files_of_a_worker_are_reached_through_its_branch(town, broker, monkeypatch):
+    files, here, place = town["b2"].channels, town["b1"].relay, (broker, "b2", "failed")
+    files.names.return_value, files.read.return_value = ["old", "mid", "new"], {"old": b"task"}
+    assert (here.names(*place), here.read(*place)) == (["old", "mid", "new"], {"old": b"task"})
+    monkeypatch.setattr(relay, "FILE_BYTES_MAX", len("mid new"))
+    assert here.names(*place) == ["new"], "a name that may be cut is left out"
+    here.remove(*place, ["old"])
+    files.remove.assert_called_once_with(channel_name(broker), "failed", ["old"])
+
+
+def code_for(house, record):
+    """Return the code whose interpreter reaches the broker of an app or an instance."""
+    house.relay.at_broker_here(house.service.find.broker_of(record), "depths", "[]", timeout_s=30.0)
+    return house.interpreter.call_args.args[0]
+
+
+def test_an_app_without_an_application_reaches_its_broker_with_that_of_cyme(town, broker):
+    source = code_for(town["b2"], town["b2"].records.app("shop")).source
+    assert (source.celery_app, dict(source.env)[BROKER_VARIABLE]) == (OWN_APP, broker.url)
+
+
+def test_the_broker_of_an_instance_is_reached_with_its_own_present_code(town):
+    house, codes = town["b2"], []
+    instance = house.admin.instances.put("blog", "w2", {"celery_app": "own"}, branch="b2").record
+    for changed_at in (1, 2):
+        files = (("own.py", changed_at),)
+        house.code.there["own"] = Application(broker_url="sqs://k:s@127.0.0.1:7001", files=files)
+        house.known.load_for(instance.spec)
+        codes.append(code_for(house, instance))
+    assert {(each.source.celery_app, each.source.env) for each in codes} == {("own", ())}
+    assert codes[0].version != codes[1].version
