@@ -98,3 +98,27 @@ def test_what_is_deleted_and_what_is_in_it_do_not_cross(house, there, first, sec
     writing.get(timeout=30.0)
     with pytest.raises(error, match=why):
         crossing.get(timeout=30.0)
+
+
+def test_no_change_is_lost_when_many_write_one_app(house):
+    house.declare("a", "b")
+    house.store.before_write = lambda _records: gevent.idle()
+    writes = [
+        *(gevent.spawn(house.operator.queues.pause, "shop", name) for name in "ab"),
+        gevent.spawn(house.operator.apps.put, "shop", {"pool": "threads"}),
+        gevent.spawn(house.operator.apps.put, "shop", {"max_concurrency": 2}),
+    ]
+    gevent.joinall(writes, timeout=30.0, raise_error=True)
+    app = house.records.app("shop")
+    assert (app.paused_queues, app.spec.pool, app.spec.max_concurrency) == (
+        ("a", "b"),
+        "threads",
+        2,
+    )
+
+
+def test_of_two_apps_that_take_the_name_of_an_instance_at_once_one_is_refused(house):
+    house.store.before_write = lambda _records: gevent.idle()
+    writes = [gevent.spawn(house.put, "w1", app) for app in ("shop", "blog")]
+    gevent.joinall(writes, timeout=30.0)
+    assert sorted(isinstance(each.exception, Conflict) for each in writes) == [False, True]

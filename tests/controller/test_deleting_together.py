@@ -121,3 +121,25 @@ def test_what_another_branch_has_consume_from_a_queue_while_it_is_deleted_does_n
     eventually(lambda: there.service.consumers.of("shop", "w1") == [])
     assert there.last_event().reason == "consumer of 'tasks' cancelled with its queue by branch b1"
     put(town, branch=None, pool="solo")  # which would be refused with a queue that is not there
+
+
+def test_after_the_deletion_of_an_app_each_branch_removes_only_its_own_leftovers(three):
+    for branch, house in three.houses.items():
+        house.declare(branch)
+        house.admin.schedules.put("shop", branch, {"task": "t", "queue": "mail", "every_s": 5.0})
+    three.gossip()
+    records = three["b2"].records
+    records.merge([three["b1"].service.context.writes.tombstone(records.app("shop"))], 5.0)
+    eventually(lambda: records.instance("w2") is None)
+    assert [each.name for each in records.instances_of("shop")] == ["w1", "w3"]
+    assert [each.name for each in records.queues_of("shop")] == ["b1", "b3", "mail", "tasks"]
+    assert [each.name for each in records.schedules_of("shop")] == ["b1", "b3"]
+
+
+def test_after_the_deletion_of_a_queue_each_branch_cancels_only_its_own_consumers(three):
+    records = three["b2"].records
+    records.merge(
+        [three["b1"].service.context.writes.tombstone(records.queue("shop", "mail"))], 5.0
+    )
+    eventually(lambda: records.instance("w2").queues == ("tasks",))
+    assert [each.name for each in records.instances() if "mail" in each.queues] == ["w1", "w3"]

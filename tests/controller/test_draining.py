@@ -350,3 +350,21 @@ def test_what_is_pinned_to_a_failed_branch_can_be_moved(failed):
     moved = move("w5", branch="b3").record
     assert (moved.owner, moved.home, moved.pinned) == ("b3", "b3", True)
     assert failed.owner("w5") == "b3"
+
+
+def test_a_branch_that_only_the_file_of_another_one_names_is_forgotten_there(town):
+    town["b3"].members.of_last_life = {"b9"}
+    assert town["b1"].operator.draining.delete_branch("b9") == ()
+    assert town["b3"].members.remembered() == []
+
+
+# --- moving some instances -----------------------------------------------------------------------
+
+
+def test_instances_move_to_the_given_branches_unless_they_are_pinned_or_this_one_stops(town):
+    create(town, "b1", "w0", pinned=True)
+    use_cases, instances = town["b1"].operator.draining, town["b1"].records.instances_owned()
+    moved = use_cases.move_to({"b3"}, instances[:3])
+    assert [each.name for each in moved] == owned(town, "b3") == ["w1", "w2"]
+    use_cases.stop()
+    assert use_cases.move_to({"b3"}, instances[3:]) == []

@@ -1,8 +1,16 @@
 """Where new instances go, by what the branches tell of their machines."""
 
 from collections import Counter
+from dataclasses import replace
 
-from cyme.errors import NotSupported
+import pytest
+
+from cyme.brokers.keys import broker_key
+from cyme.errors import Conflict, NotSupported
+from cyme.models.placement import Needs, Resources
+from cyme.models.records import Broker, WorkerSpec
+from cyme.monitoring.vitals import InstanceVitals
+from tests.controller.house import BROKER
 from tests.controller.town import put
 
 
@@ -35,3 +43,62 @@ def test_a_branch_of_an_earlier_version_is_no_better_than_the_others(three, monk
 
     monkeypatch.setattr(three["b3"].service.branches, "resources_here", refuse)
     assert placed(three, 6) == {"b1": 2, "b2": 2, "b3": 2}
+
+
+def test_a_branch_that_reports_nothing_counts_as_the_busiest_of_the_others(three):
+    def refuse(**_):
+        raise NotSupported("It is too old.")
+
+    three["b3"].service.branches.resources_here = refuse
+    three["b1"].machine.size, three["b1"].load_average = 2, 0.0
+    for processors, load, busiest in ((7, 3, "b2"), (9, 3, "b1"), (1, 0, "b2")):
+        three["b2"].machine.size, three["b2"].load_average = processors, load
+        found = {it.branch: it.resources for it in three["b1"].service.branches.candidates_for([])}
+        assert found["b3"] == found[busiest]
+
+
+def test_only_branches_with_room_are_asked_and_only_if_there_is_a_choice(three):
+    def asked():
+        three.asked.clear()
+        three["b1"].service.branches.place("w1", WorkerSpec(broker=BROKER), wanted=None)
+        return [branch for branch, _ in three.asked]
+
+    three.change("b2", instances_max=1)
+    for closed in ({"drained": True}, {"drained": False, "instances_max": 0}):
+        three.change("b3", **closed)
+        assert asked() == ["b2"]
+    three.change("b1", drained=True)
+    assert asked() == []
+    assert {sent["needs"] for _, _, sent in three["b1"].members.forwarded} == {(Needs(),)}
+
+
+def test_a_branch_that_is_cut_off_from_the_broker_of_the_app_gets_no_instance(town):
+    town["b1"].admin.apps.put("shop", {"celery_app": "shop"})
+    town["b1"].service.telemetry.collecting.note_cut("b1", [broker_key(BROKER)], (), for_s=60.0)
+    assert placed(town) == {"b2": 4}
+
+
+@pytest.mark.parametrize(
+    ("spec", "what"),
+    [
+        (WorkerSpec(bundle="0123456789abcdef"), "run shipped code"),
+        (WorkerSpec(broker=Broker("sqs://k:s@127.0.0.1:7000")), "use this kind of broker"),
+    ],
+)
+def test_a_branch_gets_nothing_that_its_version_cannot_run(town, spec, what):
+    town.change("b2", version="0.2.0")
+    branches, why = town["b1"].service.branches, f"it has Cyme 0.2.0, which cannot {what}"
+    with pytest.raises(Conflict, match=why):
+        branches.place("w1", spec, wanted="b2")
+    candidates = branches.candidates_for([replace(town["b1"].put(), spec=spec)])
+    assert [list(each.missing.values()) for each in candidates] == [[], [why]]
+
+
+def test_a_worker_that_has_not_reported_its_slots_counts_as_one(house):
+    house.supervisor.instance_vitals = [
+        InstanceVitals(name="w1", slots=4),
+        InstanceVitals(name="w2"),
+    ]
+    assert house.service.branches.resources_here(()) == Resources(
+        processors=4, load=2, memory_bytes=house.machine.free_bytes, slots=5
+    )

@@ -136,3 +136,34 @@ def test_queues_that_an_application_declares_are_known_without_a_record(house):
     for put in (admin.instances.put, functools.partial(tried, branch=None)):
         with pytest.raises(InvalidRequest, match="no queue 'other'"):
             put("shop", "w2", {"queues": ["other"]})
+
+
+@pytest.mark.parametrize(("usual", "named"), [(("orders",), ": orders"), ((), "")])
+def test_an_instance_that_loses_its_last_queue_is_named_with_what_it_takes_then(
+    house, usual, named
+):
+    house.find_application.answer_with(lambda *_: Application(consumed=usual))
+    house.declare("a", "b", "c")
+    house.put("w1", celery_app="shop", queues=["a", "b", "c"])
+    house.put("plain", queues=["c"])
+    cancel = functools.partial(house.operator.consumers.cancel, "shop")
+    assert cancel("w1", "b") == cancel("w1", "a") == cancel("plain", "c") == ""
+    assert (
+        cancel("w1", "c") == f"Without 'c', w1 consumes from the queues of the application{named}."
+    )
+    assert "(its last; it now consumes" in house.last_event().reason
+    assert house.service.consumers.all()["w1"] == list(usual)
+
+
+def test_each_queue_is_paused_by_itself_up_to_a_limit(house, monkeypatch):
+    monkeypatch.setattr(queues, "QUEUES_PAUSED_MAX", 3)
+    house.declare(*"abcd")
+    for name in "bac":
+        house.operator.queues.pause("shop", name)
+    assert house.last_event().reason == "queue 'c' paused by otto"
+    with pytest.raises(TooLarge):
+        house.operator.queues.pause("shop", "d")
+    house.operator.queues.delete("shop", "d")
+    house.operator.queues.delete("shop", "b")
+    app = house.records.app("shop")
+    assert (app.paused_queues, app.version) == (("a", "c"), 5)

@@ -83,3 +83,11 @@ def test_an_instance_may_repeat_a_url_that_an_administrator_has_chosen(house, au
     write = house.operator.instances.put
     assert unconfirmed(write("shop", "w1", THEIRS).record.spec) == noted
     assert unconfirmed(write("shop", "w2", {"broker": BROKER}).record.spec) == []
+
+
+def test_an_operator_cannot_make_shipped_code_run_as_the_user_of_the_branch(house):
+    shipped = {"celery_app": "shop", "bundle": "0123456789abcdef", "arguments": "--uid=shop"}
+    house.admin.apps.put("shop", shipped)
+    house.operator.apps.put("shop", {"max_concurrency": 2})
+    with pytest.raises(Forbidden, match="the user that shipped code runs as"):
+        house.operator.apps.put("shop", {"arguments": None})

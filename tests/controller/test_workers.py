@@ -1,7 +1,10 @@
+from unittest.mock import Mock
+
 import pytest
 
 from cyme.application.launch import WorkerDefaults, launch_of
-from cyme.errors import Conflict, InvalidRequest
+from cyme.errors import Conflict, InvalidRequest, NotFound
+from tests.controller.town import put
 
 
 @pytest.mark.parametrize(
@@ -35,3 +38,35 @@ def test_statistics_come_from_the_running_worker(house):
     house.clock.advance(5.0)
     assert stats("shop", "w1")["pool"]
     assert house.controls.calls == [("stats", "w1@b1")]
+
+
+def test_only_a_running_worker_is_asked_for_its_tasks(house):
+    house.put("w1")
+    control = Mock()
+    house.controls.control = lambda _broker: control
+    assert house.service.workers.running_tasks("w1", "shop") is None
+    house.supervisor.runs("w1")
+    assert house.service.workers.running_tasks("w1", "shop") is control.running_tasks.return_value
+
+
+def test_a_deleted_instance_is_not_mistaken_for_one_that_does_not_answer(town):
+    put(town)
+    town["b2"].admin.instances.delete("w1")
+    with pytest.raises(NotFound):
+        town["b1"].service.workers.running_tasks("w1", None)
+    town.cut.add("b2")
+    assert town["b1"].service.workers.running_tasks("w1", None) is None
+
+
+def test_the_stop_of_a_deleted_instance_is_limited_while_its_worker_is_there(town):
+    put(town)
+    operator, owner = town["b1"].operator, town["b2"]
+    operator.instances.delete("w1")
+    for name, app in (("w9", None), ("w1", "blog")):
+        with pytest.raises(NotFound):
+            operator.workers.limit_stop(name, app, within_s=3.0)
+    operator.workers.limit_stop("w1", "shop", within_s=3.0)
+    assert owner.supervisor.limited == [("w1", 3.0)]
+    owner.supervisor.limit_stop = Mock(return_value=False)
+    operator.workers.limit_stop("w1", within_s=1.0)
+    assert owner.last_event().reason == "its tasks were given 3 s to finish if it stops by otto"
