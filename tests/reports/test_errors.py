@@ -79,3 +79,19 @@ def test_an_answer_is_bounded_and_has_the_names_with_errors(leader, monkeypatch)
     leader.service.telemetry.errors.adopt(story.record)
     answer = leader.service.error_reports.error_record_here("shop", 0.0)
     assert (len(answer) <= 2000, decoded(answer)[0].name) == (True, "pay")
+
+
+def test_the_second_half_of_an_answer_has_only_totals(house, monkeypatch):
+    story, reports = Story(), house.service.error_reports
+    for number in range(5):
+        story.old("." * 20, name=f"job{number}")
+    house.service.telemetry.errors.adopt(story.record)
+    monkeypatch.setattr(errors, "ANSWER_BYTES_MAX", len(reports.error_record_here("shop", 0.0)))
+    records = reports.of_app("shop", since=0.0)
+    assert [len(each.periods) > 1 for each in records] == [True, True, True, False, False]
+
+
+def test_the_totals_of_an_app_have_one_period_for_each_release(house):
+    house.service.telemetry.errors.adopt(Story().old("...").new("..").record)
+    (pay,) = house.service.error_reports.totals(["blog", "shop", "wiki"])
+    assert [(each.release, each.succeeded) for each in pay.periods] == [(0, 3), (2, 2)]
