@@ -59,6 +59,12 @@ def test_a_listener_whose_clock_is_behind_leaves_no_gap(keeping):
     assert missing(keeping) == []
 
 
+def test_a_listener_under_another_name_of_the_broker_leaves_no_gap(keeping):
+    keeping["b1"].namespace_of.answer_with(lambda _key: broker_key(BROKER))
+    history(keeping["b2"]).note_span(span(0, 500, broker=OTHER))
+    assert missing(keeping) == []
+
+
 def test_a_gap_is_explained_by_a_branch_that_is_too_old_to_report(keeping):
     keeping["b1"].members.answer = Mock(side_effect=NotSupported("It is too old."))
     assert missing(keeping) == [(0, 500, "earlier-version")]

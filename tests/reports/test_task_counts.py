@@ -1,7 +1,10 @@
 """Counts and selections of tasks whose rows are spread over several branches."""
 
+from unittest.mock import Mock
+
 import pytest
 
+from cyme.errors import NotFound
 from cyme.monitoring.failure_groups import failure_id
 from cyme.monitoring.periods import minutes_of
 from cyme.monitoring.task_filter import TaskCount, TaskFilter
@@ -50,6 +53,30 @@ def test_a_task_with_rows_of_two_leaders_counts_once_in_its_last_state(shop):
     assert reports.count(TaskFilter()) == reports.count(TaskFilter(names=("add",))) == TaskCount(7)
     assert reports.count(TaskFilter(since=WALL_S + 5, until=WALL_S + 12)) == TaskCount(2)
     assert reports.find("a").state == "SUCCESS"
+
+
+def test_a_failure_that_the_next_leader_saw_succeed_is_no_longer_listed(shop):
+    write(shop, *(task_event("failed", uuid, name="add", exception="KeyError()") for uuid in "ab"))
+    hand_over(shop)
+    write(shop, task_event("succeeded", "a", 10))
+    house = shop["b2"]
+    assert pages(house, states=("FAILURE",)) == pages(house, text="KeyError") == [["b"]]
+    (newest,) = house.service.task_reports.recent(TaskFilter(limit=1))
+    assert (newest.uuid, newest.name) == ("a", "add")
+
+
+def test_a_single_branch_searches_its_tasks_only_once(unwatched):
+    unwatched.reports("failed", name="add")
+    look_up = unwatched.service.telemetry.find = Mock(return_value=[])
+    assert pages(unwatched, states=("FAILURE",)) == [["a"]]
+    look_up.assert_not_called()
+
+
+def test_the_two_rounds_of_a_search_by_id_share_its_time(house):
+    ask = house.peers.ask_all = Mock(return_value={})
+    with pytest.raises(NotFound):
+        house.service.task_reports.find("a", timeout_s=5.0)
+    assert [each.kwargs["timeout_s"] for each in ask.mock_calls] == [2.5, 2.5]
 
 
 def test_an_answer_without_one_branch_is_known_to_be_incomplete(shop):

@@ -96,6 +96,14 @@ def test_a_second_miss_counts_after_a_pause_or_a_step_of_the_clock(after_s, coun
     assert ("w@box" in coverage.deaf) is counts
 
 
+def test_a_broker_is_empty_from_the_first_survey_after_its_last_worker():
+    coverage = WatchCoverage()
+    pauses(coverage, 1, {"w@box"}, {"w@box"})
+    assert not coverage.is_empty
+    pauses(coverage, 1, start=1)
+    assert coverage.is_empty
+
+
 def test_nothing_is_claimed_before_the_first_survey():
     coverage = WatchCoverage()
     assert (coverage.is_empty, coverage.is_complete, coverage.is_in_doubt) == (False, False, False)
