@@ -22,6 +22,7 @@ from cyme.features.diagnosis.rules.inputs import (
 )
 from cyme.models.application import Application
 from cyme.models.inspection import DeliveredTask, Failure, HeldTask, Inspection
+from cyme.models.limits import LimitUsage
 from cyme.models.stacks import StackFrame, Thread
 from cyme.models.status import InstanceState
 from cyme.monitoring.missing_periods import Reason, Span
@@ -307,3 +308,25 @@ def test_an_earlier_branch_reports_its_result_backend_in_words(shop, reason, fau
     shop.members.answer = Mock(side_effect=[NotSupported("Too old."), reason])
     finder = BackendFactFinder(shop.context, shop.inspections, RESULTS)
     assert [each.fault for each in finder.faults([shop.give_away("w1")])] == faults
+
+
+def test_a_retiring_worker_is_expected_only_at_its_direct_queue(shop, gather):
+    shop.mark("w1", is_added=True, is_retiring=True)
+    facts = gather()
+    assert (facts.workers[0].queues, facts.sizes) == ({"dq.w1"}, {})
+
+
+def test_a_limit_is_among_the_facts_of_the_queues_that_wait_for_it(shop, gather):
+    shop.admin.limits.put("shop", "pay", {"at_once": 1})
+    usage = LimitUsage(task="pay", waiting={"mail": 4})
+    shop.service.parts.limit_reader.usage.return_value = [usage]
+    assert [each.usage for each in gather("mail").limits] == [usage]
+    assert gather("orders").limits == ()
+
+
+def test_a_relayed_app_sees_only_its_own_tasks(shop, finder):
+    shop.put("w2", app="blog")
+    for node, app in (("w1@b1", ""), ("w2@b1", ""), ("x@h", "blog")):
+        shop.hear(node, "received started succeeded", node, name=node, app=app, runtime_s=1.0)
+    relayed = replace(BROKER, options=replace(BROKER.options, app="shop"))
+    assert finder.gather(shop.question(broker=relayed), timeout_s=60.0).longest_s == {"w1@b1": 1}

@@ -241,3 +241,21 @@ def test_a_busy_cluster_is_diagnosed_each_time_but_seldom_thoroughly(shop, work)
         monitor.look()
     calls = diagnoses.diagnose_led.call_args_list
     assert [each.kwargs["is_thorough"] for each in calls] == [True, False, True]
+
+
+def test_a_queue_and_its_schedule_show_only_the_troubles_of_their_own_workers(shop, diagnoses):
+    shop.put("w2", queues=("mail",))
+    shop.supervisor.runs("w2")
+    shop.records.apply([schedule(queue="orders")])
+    shop.findings = [observed(Cause.MEMORY_GROWING, name, "so", "shop") for name in ("w1", "w2")]
+    for subject in ("orders", "s"):
+        assert [each.instances for each in diagnoses.why(subject).findings] == [("w1",)]
+
+
+def test_an_undeclared_queue_is_listed_beside_other_findings_and_is_news_once(shop, diagnoses):
+    shop.queue_monitor.depths = {"mail": 3, "outbox": 2}
+    shop.queue_monitor.watch_also, shop.service.vitals.expire = watch, expire = Mock(), Mock()
+    for subject in ("outbox", "mail"):
+        diagnoses.why(subject)
+    assert list(watch.call_args.args[0].values()) == [{"outbox": ("shop",)}]
+    assert expire.call_count == 1

@@ -260,3 +260,17 @@ def test_a_queue_has_the_maximum_of_its_group_or_else_of_its_app(shop, finder):
     assert maximums() == [(5, ""), (2, "orders")]
     shop.operator.scaling.pause("shop")
     assert maximums() == [(None, ""), (None, "")]
+
+
+def test_an_undeclared_queue_is_remembered_only_if_it_had_tasks(shop, server, finder, search):
+    server.has(row("filled", 2), row("mail", 2))
+    finder.first_look(shop.question("filled", "empty", "mail"), ())
+    later = search(shop.question(broker=RABBIT, is_thorough=False))
+    assert (later.guesses, later.queues) == (("filled",), ())
+
+
+def test_a_queue_that_cyme_declares_has_the_arguments_of_its_record(shop, finder):
+    options = json.dumps({"queue_arguments": {"x-max-length": 7}})
+    mail = shop.records.queue("shop", "mail")
+    shop.records.apply([replace(mail, options=options, stamp=shop.records.next_stamp())])
+    assert finder.first_look(shop.question("mail", broker=RABBIT), ())[0].length_max == 7

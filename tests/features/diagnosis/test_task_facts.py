@@ -26,7 +26,7 @@ from cyme.models.application import Application
 from cyme.models.inspection import HeldTask, Holding
 from cyme.models.limits import LimitUsage
 from cyme.models.records import ReleaseState, Revision
-from cyme.models.task_events import TaskEventKind
+from cyme.models.task_events import Follower, TaskEventKind
 from cyme.models.unmanaged_workers import Presence
 from cyme.monitoring.periods import Minutes
 from cyme.monitoring.recent_tasks import SeenTask
@@ -326,3 +326,17 @@ def test_a_slow_look_into_one_queue_leaves_only_the_next_ones_unread(shop, progr
     )
     facts = progress(worker, orders=2, mail=2)
     assert [facts.progress[each].next_names for each in both] == [{"send"}, None]
+
+
+def test_a_broken_workflow_is_judged_by_the_errors_of_its_app(shop, outcomes, monkeypatch):
+    monkeypatch.setattr(outcome_facts, "fails_now_and_then", lambda record: record.app == "shop")
+    shop.hear("t1", "received failed", exception="KeyError(1)", followers=(Follower("t2", "ship"),))
+    assert [it.is_usual for it in outcomes.not_run(shop.question(), shop.ledger.outcomes)] == [True]
+
+
+def test_the_tasks_of_another_app_are_no_progress_of_a_relayed_one(shop, progress):
+    shop.put("w2", app="blog")
+    for node in ("w1@b1", "w2@b1"):
+        shop.hear(node, "received started succeeded", node)
+    relayed = replace(BROKER, options=replace(BROKER.options, app="shop"))
+    assert progress(asked=shop.question(broker=relayed), orders=0).ended == 1

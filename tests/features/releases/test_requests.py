@@ -45,7 +45,8 @@ def test_only_an_admin_runs_a_command_before_a_release(shop):
 
 def test_only_an_admin_undoes_parameters_of_a_later_version(shop):
     later = Revision(spec=WorkerSpec(unknown=((999, b"\x01"),)))
-    shop.release(state=ReleaseState.FIRST, before=Revision(spec=WorkerSpec()), after=later)
+    release = shop.release(state=ReleaseState.FIRST, before=Revision(spec=WorkerSpec()))
+    shop.records.apply([replace(release, after=later, version=2)])
     with pytest.raises(Forbidden, match="does not know"):
         shop.operator.releases.roll_back("shop")
 
