@@ -11,12 +11,16 @@ from cyme.cluster.keyring import Keyring
 from cyme.errors import (
     Conflict,
     Forbidden,
+    InvalidRequest,
     NotAuthenticated,
+    NotSupported,
     OwnerUnreachable,
     StorageUnavailable,
     Unavailable,
 )
 from cyme.features.joining import use_cases as joining
+from cyme.features.joining.cluster_address import ClusterAddress
+from cyme.features.rotation import use_cases as rotation
 from cyme.features.rotation.use_cases import SIGNS_AWAITED_S
 from cyme.models.access import Role
 from cyme.models.branches import BranchState
@@ -168,3 +172,92 @@ def test_the_secret_stays_unless_all_have_stored_the_new_one(town, house, fault,
     assert with_first_secret(town) == ["b1", "b2", "b3"]
     assert [len(each.service.rotation.findings()) for each in town] == [1, 0, 0]
     assert house.admin.rotation.plan().is_unfinished
+
+
+def test_a_branch_without_tls_invites_nobody(three):
+    plain = three["b1"].admin.joining
+    three["b1"].service.cluster_tokens.step()
+    plain.set_address(None)
+    assert (plain.authority(), three["b1"].kinds()) == (None, [])
+    with pytest.raises(Conflict, match="serves no TLS"):
+        plain.invite_person("pat", Role.VIEWER, life_s=600)
+    with pytest.raises(Conflict, match="serves no TLS"):
+        plain.set_address("cyme")
+    with pytest.raises(NotAuthenticated):
+        plain.examine("mistyped", None)
+
+
+def test_each_change_of_the_lasting_address_is_recorded_once(house):
+    house.service.joining._address = ClusterAddress(None, house.peers)
+    for text in ("cyme", "cyme:8443", "api:443", None):
+        house.admin.joining.set_address(text)
+    with pytest.raises(InvalidRequest, match="address"):
+        house.admin.joining.set_address("no host")
+    assert [each.reason for each in house.journal.recent(9)] == [
+        f"the cluster's address {what} by anna"
+        for what in ("set to cyme:8443", "set to api:443", "removed")
+    ]
+
+
+def test_an_expired_join_token_is_not_listed(house):
+    invite(house)
+    house.clock.advance(601)
+    assert house.admin.joining.join_tokens() == []
+
+
+def test_a_branch_has_time_to_report_a_port_that_never_answers(house, applicant):
+    token, house.peers.ask_all = invite(house), Mock(wraps=house.peers.ask_all)
+    house.service.joining.examine(token, applicant)
+    assert house.peers.ask_all.call_args.kwargs["timeout_s"] > joining.CALL_BACK_S
+
+
+def test_a_branch_of_an_earlier_version_prevents_a_rotation(house):
+    house.members.answer = Mock(side_effect=NotSupported("There is no such call."))
+    with pytest.raises(Conflict, match="earlier runs on b2 and b3"):
+        house.admin.rotation.rotate(())
+
+
+def test_a_rotation_under_way_blocks_another_and_is_no_finding(town, house):
+    def store(offer, original=town["b2"].keyring.store):
+        with pytest.raises(Unavailable, match="in progress"):
+            house.admin.rotation.rotate(())
+        assert house.service.rotation.findings() == []
+        original(offer)
+
+    town["b2"].keyring.store = store
+    assert house.admin.rotation.rotate(()).stale_files == {}
+
+
+def test_an_offer_names_the_endpoint_of_its_proposer_first(town):
+    for name in ("b1", "b2"):
+        town.change(name, address=f"tcp://{name}:1")
+    town["b3"].keyring.store = Mock(side_effect=OwnerUnreachable("It has failed."))
+    with pytest.raises(Unavailable):
+        town["b2"].admin.rotation.rotate(())
+    assert [each.endpoints for each in town["b1"].keyring.offers] == [("tcp://b2:1", "tcp://b1:1")]
+
+
+def test_a_rotation_that_another_overtakes_waits_for_that_one(town, house, monkeypatch):
+    def overtaken(_own):
+        theirs = town["b2"].keyring.propose("b2", [])
+        for name in ("b1", "b3"):
+            town[name].keyring.store(theirs)
+        return False
+
+    def follow(_seconds):
+        house.keyring.follow(house.keyring.offers[-1])
+
+    house.keyring.decide = overtaken
+    monkeypatch.setattr(rotation, "gevent", MagicMock(sleep=follow))
+    assert (house.admin.rotation.rotate(()).unconfirmed, with_first_secret(town)) == ([], [])
+    assert "secret.rotated" not in house.kinds()
+
+
+def test_a_new_branch_asks_each_other_one_for_the_earlier_authorities_until_it_answers(town, house):
+    house.service.rotation.learn_chain()
+    assert town.asked == []
+    house.service.rotation._given = Mock(lacks_chain=True)
+    for town.cut, asked in (({"b3"}, ["b2", "b3"]), (set(), ["b3"]), (set(), [])):
+        town.asked.clear()
+        house.service.rotation.learn_chain()
+        assert sorted(dict(town.asked)) == asked

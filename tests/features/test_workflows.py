@@ -208,3 +208,25 @@ def test_a_workflow_whose_callback_may_be_dropped_is_not_listed_as_running(town)
         other.service.workflows.show("G", members=3),
     )
     assert (listed.state, shown.state, shown.is_whole) == ("UNKNOWN", "UNKNOWN", False)
+
+
+@pytest.mark.parametrize(
+    ("uuid", "cancelled", "resent"),
+    [("m0", "other", ["m0"]), ("G", "other", ["m0"]), ("m1", "other", []), ("m0", "G", [])],
+)
+def test_a_retry_continues_a_chord_that_waits_only_for_it(town, uuid, cancelled, resent):
+    leader, other = collector(town)
+    chord(leader, 2)
+    kept = leader.tasks.failed[BROKER.url] = FakeFailedTasks("m0")
+    kept.described["m0"] = KeptDetails(is_in_chord=True, chords=(KeptChord(group="G"),))
+    leader.cancelled.add({cancelled: WALL_S})
+    retry = other.operator.workflows.continue_if_awaited(uuid)
+    assert (kept.resent, retry is not None) == (resent, bool(resent))
+
+
+def test_a_workflow_lasts_from_its_first_task_to_its_last(town):
+    leader, other = collector(town)
+    run(leader, "a", at=WALL_S - 30, group="G")
+    run(leader, "b", at=WALL_S - 20, group="G")
+    shown = other.service.workflows.show("G", members=3)
+    assert (shown.state, shown.began_at, shown.ended_at) == ("SUCCESS", WALL_S - 30, WALL_S - 19)
