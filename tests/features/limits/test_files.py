@@ -47,3 +47,13 @@ def test_a_failed_write_is_repeated(house, tmp_path, monkeypatch):
         house.admin.limits.put("shop", "pay", {"at_once": 2})
         eventually(lambda: full_disk.called)
     eventually(lambda: limits_in(tmp_path) == [2])
+
+
+def test_nothing_is_repeated_or_woken_without_a_change_of_a_limit(house, tmp_path):
+    files = duty.LimitFiles(tmp_path / "new", house.records)
+    files.wake = Mock()
+    files.start()
+    files.stop(5.0)
+    house.declare(app="tours")
+    assert (files.wake.called, files._period_s()) == (False, None)
+    assert limits_in(tmp_path / "new") == [1]

@@ -5,7 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from cyme.errors import Conflict, InvalidRequest, NotFound, TooLarge
+from cyme.errors import Conflict, DeadlineExceeded, InvalidRequest, NotFound, TooLarge
 from cyme.features.schedules import use_cases
 from cyme.models.application import Application
 from cyme.models.branches import BranchInfo
@@ -141,3 +141,33 @@ def test_the_application_sends_a_run_by_hand_if_its_broker_is_elsewhere(
     monkeypatch.setattr(type(house.service.context.embedded), "reaches", lambda *_: is_reached)
     monkeypatch.setattr(house.service.application_runs, way, lambda *_: Sending(id="sent"))
     assert schedules.run_now(app, "s") == "sent"
+
+
+def test_a_pause_does_not_wait_for_the_application(house, schedules):
+    house.service.applications.insist_on = Mock(side_effect=Conflict("It does not load."))
+    schedules.put("shop", "s", {"is_enabled": False})
+    with pytest.raises(Conflict, match="does not load"):
+        schedules.put("shop", "s", {"every_s": 5.0})
+
+
+def test_a_run_does_not_create_the_queue_of_a_watched_app():
+    house = House(BranchInfo(id="b1"), watched_app="shop")
+    house.tasks.prepare = prepare = Mock(wraps=house.tasks.prepare)
+    for app in ("blog", "shop", "tours"):
+        house.declare("tasks", app=app)
+        house.operator.schedules.put(app, "s", {**EACH_MINUTE, "queue": "tasks"})
+    house.stop()
+    queues = [each.kwargs["queue"] for each in prepare.call_args_list]
+    assert [each.app for each in queues if each == use_cases.undeclared(each)] == ["shop"]
+
+
+def test_a_change_under_way_holds_up_those_of_the_whole_app(house, schedules, monkeypatch):
+    monkeypatch.setattr(use_cases, "ALIGN_TIMEOUT_S", 0.001)
+    context = house.service.context
+    with context.writes.holding("schedule", "shop", "s", context.deadlines.after(5.0)):
+        with pytest.raises(DeadlineExceeded):
+            schedules.delete("shop", "s", timeout_s=0.001)
+        with pytest.raises(DeadlineExceeded):
+            schedules.renew(house.records.app("shop"), timeout_s=0.001)
+        with pytest.raises(DeadlineExceeded):
+            schedules.align(schedules.all())
