@@ -1,7 +1,9 @@
 """Waiting, until it is so or never will be."""
 
 import json
+import time
 from itertools import count
+from unittest.mock import Mock
 
 import pytest
 
@@ -70,7 +72,8 @@ def test_a_change_that_no_worker_can_take_up_is_not_waited_for(cli, branch, on_r
 def test_a_change_of_an_app_is_given_time_to_be_seen(cli, branch, monkeypatch):
     branch.supervisor.runs("w1")
     slept = []
-    monkeypatch.setattr("cyme.cli.commands.wait.time.sleep", slept.append)
+    # Celery's greenlets of earlier tests would spin for ever on a replaced ``time.sleep``.
+    monkeypatch.setattr("cyme.cli.commands.wait.time", Mock(wraps=time, sleep=slept.append))
     cli("wait app shop")
     cli("set app shop pool=threads")
     cli("wait app shop")

@@ -3,6 +3,7 @@
 import json
 import time
 from datetime import UTC, datetime, timedelta
+from unittest.mock import Mock
 
 import kombu
 import pytest
@@ -232,7 +233,9 @@ def test_a_lost_connection_is_opened_anew(proxy, url, probe_of):
     assert depths(probe, name) == [1]
 
 
-def test_queues_that_there_was_no_time_for_are_left_out(url, probe):
+def test_queues_that_there_was_no_time_for_are_left_out(url, probe, monkeypatch):
+    # A busy machine looks like a distant broker, whose poll gets time for all queues.
+    monkeypatch.setattr("cyme.brokers.queues.probe.latency_of", lambda _: Mock(round_trip_s=0.0))
     names = [unique("q") for _ in range(300)]
     probe.poll(names[:1], timeout_s=T)
 
