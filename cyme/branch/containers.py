@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterable
-from pathlib import Path
+
+import psutil
 
 from cyme.models.status import InstanceState
 from cyme.settings import Settings
@@ -66,6 +67,6 @@ def is_first_of_container(pid: int, parent: int, first: str) -> bool:
 
 def _name_of_first() -> str:
     try:
-        return Path("/proc/1/comm").read_text(encoding="utf-8").strip()
-    except OSError:
+        return psutil.Process(1).name()
+    except psutil.Error:
         return ""

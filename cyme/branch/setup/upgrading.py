@@ -10,10 +10,10 @@ import os
 import signal
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from pathlib import Path
 from typing import Any
 
 import click
+import psutil
 
 from cyme.branch.options import options, split
 from cyme.branch.setup.machine import Machine, wait_for
@@ -92,8 +92,8 @@ def _check(machine: Machine) -> None:
 
 def _is_in_foreground(pid: int) -> bool:
     try:
-        return b"--ready-fd" not in Path(f"/proc/{pid}/cmdline").read_bytes()
-    except OSError:  # the system has no /proc
+        return "--ready-fd" not in " ".join(psutil.Process(pid).cmdline())
+    except psutil.Error:
         return False
 
 
