@@ -29,7 +29,7 @@ _GLOBAL_OPTIONS = ("--config=", "--loader=")
 
 #: A worker imports these late in its start.
 _WORKER_MODULES = (
-    *("billiard.popen_fork", "billiard.sharedctypes", "billiard.synchronize"),
+    *("billiard.pool", "billiard.popen_fork", "billiard.sharedctypes", "billiard.synchronize"),
     *("celery.app.builtins", "celery.events.dispatcher", "celery.worker.strategy"),
     *("dbm.dumb", "encodings.idna"),
 )

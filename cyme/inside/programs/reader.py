@@ -410,10 +410,10 @@ def has_own_tasks() -> bool:
 def missing_additions() -> dict[str, str]:
     """Return the additions that this Celery cannot have, each with the reason."""
     try:
-        from cyme.inside.worker.additions import ALL, lack_of  # noqa: PLC0415 - it needs Celery
+        from cyme.inside.worker.additions import lacks  # noqa: PLC0415 - it needs Celery
     except Exception as exc:  # noqa: BLE001 - its failure must not fail the application
         return dict.fromkeys(ADDITIONS, f"importing it raises {type(exc).__name__}: {exc}")
-    return {each.name: lack for each in ALL if (lack := lack_of(each))}
+    return lacks()
 
 
 def failure(exc: BaseException) -> dict[str, Any]:

@@ -293,6 +293,11 @@ def _install_all(sender: Any, additions: Sequence[Addition]) -> None:
     report.apply()
 
 
+def lacks() -> dict[str, str]:
+    """Return the additions that the installed Celery cannot have, each with the reason."""
+    return {each.name: lack for each in ALL if (lack := lack_of(each))}
+
+
 def lack_of(addition: Addition) -> str:
     """Return why the installed Celery cannot have an addition; empty if it can."""
     lacking = [

@@ -89,6 +89,8 @@ def _load(
     with hazards.traced(), head_start.traced():
         app = preload(run)
     close_connections()
+    if additions := sys.modules.get("cyme.inside.worker.additions"):
+        additions.lacks()  # fills a cache, for which each worker would read Celery's code
     gc.collect()
     found_hazards = hazards.all()
     inheritance, code = Inheritance(app, hazards.files()), LoadedCode()
