@@ -44,8 +44,10 @@ PROCESSOR_TIME_S = 300
 #: With Python's 700, the garbage collector takes a twentieth of the time of the quick tests.
 ALLOCATIONS_PER_COLLECTION = 50_000
 
-#: Each commit runs one of this many parts of the tests that take turns.
+#: Each commit runs one of this many parts of the tests with the marker "in_turn".
 TURNS = 6
+#: The same for "seldom", whose tests take minutes each.
+SELDOM_TURNS = 30
 #: The rare tests of these folders start real workers, and take most of the time of a whole run.
 STORY_FOLDERS = tuple(f"{TESTS / name}/" for name in ("inside", "parity", "system"))
 
@@ -77,6 +79,8 @@ def pytest_itemcollected(item):
     """Give a test with real processes its marker and a wall-clock limit, and decide on its turn."""
     if item.get_closest_marker("in_turn"):
         item.add_marker("rare" if has_turn(item.nodeid, commit_number()) else "soak")
+    elif item.get_closest_marker("seldom"):
+        item.add_marker("rare" if has_turn(item.nodeid, commit_number(), SELDOM_TURNS) else "soak")
     elif is_rare_story(item):
         turns = int(os.environ.get("CYME_TESTS_STORY_TURNS", "1"))
         if not has_turn(item.nodeid, commit_number(), turns):

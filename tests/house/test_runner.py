@@ -217,6 +217,18 @@ def test_the_tests_that_take_turns_are_split_among_the_commits():
     assert sorted(each for part in parts for each in part) == tests
 
 
+@pytest.mark.parametrize(("marker", "runs"), [("in_turn", 5), ("seldom", 1)])
+def test_a_long_test_runs_for_some_of_thirty_commits(monkeypatch, marker, runs):
+    marks = {marker: getattr(pytest.mark, marker)}
+    item = Mock(nodeid="test_it", path=plugin.TESTS / "test_it.py", fixturenames=())
+    item.iter_markers, item.get_closest_marker = marks.values, marks.get
+    for commit in range(30):
+        monkeypatch.setattr(plugin, "commit_number", Mock(return_value=commit))
+        plugin.pytest_itemcollected(item)
+    assert item.add_marker.call_args_list.count(call("rare")) == runs
+    assert item.add_marker.call_args_list.count(call("soak")) == 30 - runs
+
+
 @pytest.mark.parametrize(
     ("folder", "markers", "turns", "runs"),
     [

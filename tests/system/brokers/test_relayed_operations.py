@@ -145,7 +145,7 @@ def test_an_app_grows_from_zero_and_shrinks_again():
         assert shop.runs().total() == 12
 
 
-@pytest.mark.soak
+@pytest.mark.seldom
 def test_an_app_that_has_shrunk_to_zero_makes_at_most_ten_requests_a_minute():
     with on_sqs(COUNT_REQUESTS) as shop:
         shop.python("mail.delay('first')")
@@ -172,7 +172,7 @@ def test_an_instance_is_taken_over_when_its_machine_dies():
         shop.reaches(shop.cyme("send shop mail after --queue dq.w1"), "SUCCESS")
 
 
-@pytest.mark.soak
+@pytest.mark.seldom
 def test_one_worker_remains_when_a_killed_branch_returns_after_a_takeover():
     with on_sqs() as shop:
         start_movable(shop, "w1")

@@ -11,7 +11,7 @@ from tests.waiting import eventually
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(700)]
 
 
-@pytest.mark.soak
+@pytest.mark.seldom
 @pytest.mark.postgres
 def test_a_worker_whose_connection_hangs_is_replaced():
     with servers.postgres_database() as url:

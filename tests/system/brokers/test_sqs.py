@@ -20,7 +20,7 @@ from tests.waiting import eventually
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 
 
-@pytest.mark.soak
+@pytest.mark.seldom
 @pytest.mark.parametrize("kombu", ["5.2.4", "5.3.7", "5.4.2", "5.5.4", "5.6.2"])
 def test_an_earlier_kombu_takes_tasks_from_both_queues_through_a_restart(kombu):
     with on_sqs() as shop:
@@ -106,7 +106,7 @@ def test_a_worker_outlives_server_errors_and_is_silent_while_they_last():
         assert shop.branch.main_pid("shop", "w1") == pid
 
 
-@pytest.mark.soak
+@pytest.mark.seldom
 @pytest.mark.parametrize("pool", ["prefork", "threads", "gevent"])
 @pytest.mark.parametrize("fault", [None, (503, {})], ids=["silence", "error"])
 def test_a_worker_whose_request_went_wrong_takes_tasks_again(fault, pool):
@@ -126,7 +126,7 @@ def test_a_worker_whose_request_went_wrong_takes_tasks_again(fault, pool):
     "pool",
     [
         pytest.param("prefork", marks=pytest.mark.rare),
-        pytest.param("threads", marks=pytest.mark.soak),
+        pytest.param("threads", marks=pytest.mark.seldom),
     ],
 )
 def test_a_throttled_worker_polls_slowly_and_goes_on(pool):
@@ -310,7 +310,7 @@ def test_a_task_that_outlasts_the_visibility_timeout_of_its_queue_is_a_finding()
         assert "VisibilityTimeout of the queue celery" in shop.cyme("why", None)
 
 
-@pytest.mark.soak
+@pytest.mark.seldom
 def test_a_paused_worker_is_replaced_and_a_broken_release_goes_back():
     with on_sqs(timer_factor=1) as shop:
         shop.start("w1")
@@ -328,7 +328,7 @@ def test_a_paused_worker_is_replaced_and_a_broken_release_goes_back():
         assert back_s < 60
 
 
-@pytest.mark.soak
+@pytest.mark.seldom
 @pytest.mark.parametrize("is_silent", [False, True])
 def test_an_outage_is_reported_and_restarts_no_worker(is_silent):
     with on_sqs(timer_factor=1) as shop:

@@ -17,7 +17,7 @@ from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 
-rare, soak = pytest.mark.rare, pytest.mark.soak
+rare, seldom = pytest.mark.rare, pytest.mark.seldom
 
 #: The visibility timeout of the queue, and a task that outlasts it and its first extension.
 SHORT_S, LONG_S = 6, 20
@@ -61,8 +61,8 @@ def releases(shop):
     [
         pytest.param("solo", None, marks=rare),
         pytest.param("gevent", None, marks=rare),
-        *(pytest.param(each, None, marks=soak) for each in ("prefork", "threads", "eventlet")),
-        *(pytest.param("prefork", each, marks=soak) for each in ("5.2.4", "5.5.4", "5.6.2")),
+        *(pytest.param(each, None, marks=seldom) for each in ("prefork", "threads", "eventlet")),
+        *(pytest.param("prefork", each, marks=seldom) for each in ("5.2.4", "5.5.4", "5.6.2")),
     ],
 )
 def test_a_blocked_worker_keeps_its_messages_while_its_branch_is_away(pool, kombu):
@@ -106,7 +106,7 @@ def test_the_tasks_of_a_killed_worker_return_once_its_branch_is_back():
         eventually(lambda: shop.branch.get(f"/cluster/tasks/{uuid}/")["returned"], 60)
 
 
-@soak
+@seldom
 @pytest.mark.parametrize("pool", ["prefork", "threads", "solo", "gevent"])
 def test_the_task_of_a_killed_worker_runs_again_within_ten_seconds(pool):
     with on_sqs("task_acks_late=True", lambda _: {"wait_time_seconds": 10}, timer_factor=1) as shop:
@@ -154,7 +154,7 @@ def test_a_solo_worker_does_not_run_what_returned_while_its_answer_lay_unread():
         assert shop.runs()["next"] == 1
 
 
-@soak
+@seldom
 def test_a_countdown_runs_once_and_a_backoff_follows_an_extension():
     def options(port):
         with_timeout(SHORT_S)(port)

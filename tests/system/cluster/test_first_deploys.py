@@ -16,7 +16,7 @@ from tests.system.shipped import company as open_company
 from tests.waiting import eventually
 
 pytestmark = [
-    pytest.mark.soak,
+    pytest.mark.seldom,
     pytest.mark.redis,
     pytest.mark.timeout(1200),
     pytest.mark.parametrize("driver", [1, 2, 3]),

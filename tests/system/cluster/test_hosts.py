@@ -309,7 +309,7 @@ def silence_s(observer, branch):
 # --- minutes ------------------------------------------------------------------------------------
 
 
-@pytest.mark.soak
+@pytest.mark.seldom
 def test_a_branch_that_stood_still_for_two_minutes_goes_on(site):
     branches = site.three()
     one, two, three = branches
