@@ -222,6 +222,10 @@ class KnownApplications:
 
     # --- other branches -------------------------------------------------------------------------
 
+    def is_like_its_app(self, instance: Instance) -> bool:
+        """Return whether the answers for the app of an instance also serve that instance."""
+        return self._code.is_like_its_app((instance.app, instance.name))
+
     def is_due(self, instance: Instance | None, app: App) -> bool:
         """Return whether other branches should be asked for the application of an instance."""
         desired_spec = wanted_spec(self._records, instance, app)

@@ -138,6 +138,11 @@ class LastGoodCode:
             return None
         return good
 
+    def is_like_its_app(self, user: User) -> bool:
+        """Return whether a user should run the code of its app, and has that as its last good."""
+        good, wanted = self.good.get(user), self._wanted.get(user)
+        return good is not None and good.spec == wanted == self._wanted.get((user[0], ""))
+
     def answering_for(self, source: ApplicationSource) -> LastGood | None:
         """Return that code itself if it is good for any user, else the code that it replaces."""
         if self._by_source is None:

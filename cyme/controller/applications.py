@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from itertools import chain
+from itertools import chain, filterfalse
 from typing import Any, TypeVar
 
 import gevent
@@ -146,7 +146,7 @@ class Applications(UseCases):
         for app in self._records.apps():
             instances = self._records.instances_of(app.name)
             self._ask_others(app, None, instances)
-            for instance in instances:
+            for instance in filterfalse(self._known.is_like_its_app, instances):
                 self._ask_others(app, instance, [instance])
 
     def learn_unknown(self) -> None:
