@@ -11,6 +11,7 @@ from cyme.models.application import Application
 from cyme.models.branches import BranchInfo
 from cyme.models.records import BranchId, Broker
 from tests.controller.house import House
+from tests.controller.town import create
 
 HOSTS = {"b1": "m1", "b2": "m2", "b3": "m2"}
 
@@ -169,3 +170,37 @@ def test_the_bond_is_a_doubt_only_in_a_cluster_of_several_machines(house):
     assert (is_doubted("shop"), is_doubted("blog")) == (True, False)
     house.members.change("b1", address="tcp://m2:7701")
     assert not is_doubted("shop")
+
+
+def test_only_an_unknown_application_on_several_machines_leaves_the_place_undecided(house):
+    is_undecided, shop = house.service.context.embedded.is_undecided, house.records.app("shop")
+    named = house.admin.apps.put("blog", {"celery_app": "blog", "broker": embedded()}).record
+    assert (is_undecided(shop), is_undecided(named)) == (True, False)
+    house.members.change("b1", address="tcp://m2:7701")
+    assert not is_undecided(shop)
+
+
+def test_a_branch_on_another_machine_refuses_an_instance_that_is_placed_on_it(house):
+    house.put()
+    house.give_away("w1")
+    with pytest.raises(Conflict, match="only on that machine"):
+        create({"b1": house}, "b1", "w2")
+
+
+def test_a_bound_app_without_any_able_branch_is_refused_for_that_reason(house):
+    house.put()
+    with pytest.raises(Conflict, match="No available branch has the label"):
+        house.put("w2", labels={"gpu": "1"})
+
+
+def test_a_slow_application_leaves_half_of_the_time_to_the_write(house):
+    load = Mock(side_effect=lambda _app, timeout_s: house.clock.advance(timeout_s))
+    house.service.applications.insist_on = load
+    house.admin.instances.put("shop", "w1", {}, branch="b1", timeout_s=5.0)
+    assert [each.args[1] for each in load.mock_calls] == [2.5, 1.25]
+
+
+def test_a_drain_moves_an_instance_to_another_branch_on_its_machine(house):
+    house.put()
+    house.give_away("w1")
+    assert [each.target for each in house.admin.draining.drain("b2", dry_run=True)] == ["b3"]

@@ -326,3 +326,24 @@ def test_a_branch_that_would_ignore_a_worker_command_gets_no_such_instance(house
     house.members.change("b2", version="0.2.0", instances_max=100, state=BranchState.ALIVE)
     with pytest.raises(Conflict, match=r"cannot run the instance.*lacks the parameter"):
         _put(house, branch="b2")
+
+
+def test_a_key_does_not_keep_a_named_instance_from_changing(house):
+    _put(house, idempotency_key="k")
+    assert _put(house, changes={"pool": "solo"}, idempotency_key="k").changed
+
+
+def test_an_event_names_only_the_parameters_that_differ(house):
+    house.declare("tasks")
+    house.put(queues=["tasks"])
+    assert house.last_event().data["changed"] == ["queues"]
+    house.put(queues=["tasks"], env={"A": "1"})
+    assert house.last_event().reason == "env changed by anna"
+
+
+def test_a_worker_is_not_restarted_while_the_machine_lacks_something_for_the_next(house):
+    _put(house)
+    house.supervisor.obstacles["w1"] = "its directory is missing"
+    with pytest.raises(Conflict, match="its directory is missing"):
+        house.operator.instances.restart("w1")
+    assert house.supervisor.restarted == []

@@ -1,4 +1,5 @@
 from dataclasses import replace
+from unittest.mock import Mock
 
 import gevent
 import pytest
@@ -16,6 +17,7 @@ from cyme.errors import (
 )
 from cyme.models.branches import BranchState
 from cyme.models.records import BranchId, Broker
+from cyme.models.status import InstanceState
 from tests.controller.town import TIMEOUT_S, create
 from tests.waiting import eventually
 
@@ -244,3 +246,10 @@ def test_an_instance_that_moved_meanwhile_is_asked_for_where_it_is(town):
     assert town.asked == [("b2", "take_here"), ("b3", "move_instance_here"), ("b2", "take_here")]
     assert town.owner("w1") == "b2"
     assert town["b2"].service.find.instance("w1").epoch == 3
+
+
+def test_a_move_waits_half_of_its_time_for_a_worker_that_has_not_started_yet(town):
+    wait = town["b2"].supervisor.wait_for = Mock()
+    town["b2"].operator.moves.take_here(town["b1"].records.instance("w1"), context=())
+    settled = set(InstanceState) - {InstanceState.PENDING, InstanceState.STARTING}
+    wait.assert_called_once_with("w1", settled, TIMEOUT_S / 2)

@@ -102,3 +102,9 @@ def test_a_worker_that_has_not_reported_its_slots_counts_as_one(house):
     assert house.service.branches.resources_here(()) == Resources(
         processors=4, load=2, memory_bytes=house.machine.free_bytes, slots=5
     )
+
+
+def test_an_instance_with_its_own_broker_is_placed_by_that(town):
+    own = Broker("redis://127.0.0.1:7001/0")
+    town["b1"].service.telemetry.collecting.note_cut("b1", [broker_key(own)], (), for_s=60.0)
+    assert placed(town, broker=own) == {"b2": 4}

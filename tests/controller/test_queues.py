@@ -6,6 +6,9 @@ import pytest
 from cyme.controller import consumers, queues
 from cyme.errors import Conflict, InvalidRequest, NotFound, TooLarge
 from cyme.models.application import Application, Declaration
+from cyme.models.policies import policy_name
+from cyme.models.scaling import MARK, Mark
+from cyme.store.scaling import mark_of
 from tests.controller.house import ADMIN
 
 
@@ -167,3 +170,29 @@ def test_each_queue_is_paused_by_itself_up_to_a_limit(house, monkeypatch):
     house.operator.queues.delete("shop", "b")
     app = house.records.app("shop")
     assert (app.paused_queues, app.version) == (("a", "c"), 5)
+
+
+def test_queues_are_listed_for_one_app_or_all(house):
+    house.declare("mails")
+    house.declare("posts", app="blog")
+    assert house.service.queues.names("shop") == ["mails"]
+    assert [each.name for each in house.service.queues.all()] == ["posts", "mails"]
+
+
+def test_a_deleted_queue_retires_only_the_workers_that_were_added_for_it_alone(house):
+    house.declare("a", "b")
+    writes, app = house.service.context.writes, house.records.app("shop")
+    workers = {"alone": (["a"], True), "both": (["a", "b"], True), "own": (["a"], False)}
+    for name, (consumed, is_added) in workers.items():
+        mark = replace(Mark.blank(house.put(name, queues=consumed)), is_added=is_added)
+        house.records.apply([writes.policy_with(app, policy_name(MARK, name), mark)])
+    house.operator.queues.delete("shop", "a", force=True)
+    marks = [mark_of(house.records, each) for each in house.records.instances()]
+    assert [each.instance for each in marks if each.is_retiring] == ["alone"]
+
+
+def test_a_late_cleanup_spares_a_queue_that_was_declared_again(house):
+    house.declare("mails")
+    house.put("w1", queues=["mails"])
+    house.admin.queues.cancel_left("shop", "mails", by=ADMIN)
+    assert house.service.consumers.of("shop", "w1") == ["mails"]
