@@ -57,6 +57,7 @@ def path(tmp_path):
 def disk(monkeypatch):
     write = Mock(wraps=lambda path, text: path.write_text(text))
     monkeypatch.setattr(shared_list, "replace_file", write)
+    monkeypatch.setattr(shared_list, "in_thread", lambda work: work())
     return write
 
 
