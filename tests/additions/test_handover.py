@@ -173,3 +173,9 @@ def test_the_last_events_do_not_pause_for_their_broker(busy, listed):
     connect = busy.pretend_transport("amqp").ensure_connection
     busy.events.producer.publish("event")
     connect.assert_called_once_with(max_retries=1, interval_start=0, interval_step=0)
+
+
+def test_a_worker_without_events_sends_none_as_it_stops(busy):
+    busy.events.enabled = False
+    handover.Handover(busy).stop(busy)
+    assert not hasattr(busy.events, "producer")

@@ -140,7 +140,15 @@ def test_a_message_of_the_first_protocol_runs(worker, headers):
     assert ([each.id for each in worker.waiting], worker.events.of("task-failed")) == (["t1"], [])
 
 
-@pytest.mark.parametrize("text", ["plain", "{}", '{"properties": {"delivery_info": {}}}'])
+@pytest.mark.parametrize(
+    "text",
+    [
+        "plain",
+        "{}",
+        '{"properties": {"delivery_info": {}}}',
+        '{"properties": {"delivery_info": {"routing_key": "a"}}}',
+    ],
+)
 def test_an_item_that_is_no_message_is_kept_under_a_new_id(worker, kept, text):
     worker.start(*ADDITIONS)
     worker.connection.transport._deliver(kombu.transport.redis.loads(text), "celery")

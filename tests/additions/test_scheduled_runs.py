@@ -143,3 +143,12 @@ def test_only_the_oldest_run_is_forgotten(request_class, monkeypatch):
 def test_a_run_is_no_repeat_of_itself(request_class):
     assert runs(request := request_class())
     assert not request.revoked()
+
+
+@pytest.mark.parametrize("has_ended", [False, True])
+def test_a_redelivery_is_acknowledged_at_once_unless_its_run_is_under_way(request_class, has_ended):
+    first, again = (request_class(acks_late=True, channel=number) for number in (1, 2))
+    assert runs(first)
+    if has_ended:
+        first.time_start, first.acknowledged = 1.0, True
+    assert (runs(again), again.acknowledged) == (False, True)

@@ -142,6 +142,7 @@ def test_an_unusual_line_is_left_to_logging(log, name):
         lambda log: log.handler.addFilter(bool),
         lambda log: log.logger.addHandler(logging.Handler()),
         lambda log: log.root.addHandler(logging.Handler()),
+        lambda log: setattr(log.logger, "isEnabledFor", lambda _: False),
         lambda log: log.handler.setLevel(logging.ERROR),
         lambda log: log.handler.setFormatter(logging.Formatter("%(message)s")),
         lambda log: log.handler.setFormatter(logging.Formatter(DEFAULT_PROCESS_LOG_FMT, "%H")),

@@ -207,3 +207,12 @@ def test_a_worker_without_its_broker_takes_a_new_limit(worker):
     scaler.update(max=3)
     worker.consumer.perform_pending_operations()
     assert (worker.consumer.qos.value, worker.consumer.qos.callback.called) == (12, False)
+
+
+def test_a_worker_that_prefetches_one_task_a_slot_follows_each_step(worker):
+    worker.prefetch_multiplier = 1
+    scaler = start(worker)
+    worker.consumer.qos.value = 2
+    for limit in (3, 2):
+        scaler.update(max=limit)
+        assert worker.consumer.qos.value == limit

@@ -28,7 +28,7 @@ def test_a_flood_of_one_task_pushes_no_other_out_of_rabbitmq(clock, monkeypatch)
     type(channel).basic_publish = lambda *arguments: queues.append(arguments[-1])
     copies.connect(connection)
     for name in ("flood", "flood", "flood", "rare"):
-        copies.add(name, bytes(amqp_copies.ALLOWANCE_BYTES // 2))
+        copies.add(name, bytes(amqp_copies.ALLOWANCE_BYTES // 2 + 1))
     connection.connection.on_blocked("low on memory")
     copies.add("rare", b"")
     connection.connection.on_unblocked()
@@ -260,3 +260,26 @@ def test_a_large_spool_is_measured_at_the_start_and_then_seldom(
     for count in (1, 1, 1, 2):
         spool.add(b"t1")
         assert (spool.trim(), measure.call_count) == (0, count)
+
+
+def test_the_thread_lingers_for_more_copies_unless_the_worker_ends(redis, threads, monkeypatch):
+    def wait_for(is_over, _timeout_s):
+        waits.append(not is_over())
+
+    threads.Condition = lambda: MagicMock(wait_for=wait_for)
+    monkeypatch.setattr(redis_copies, "threading", threads)
+    redis.keep.return_value, copies = [], redis_copies.RedisCopies(Mock())
+    for ends in (True, False):
+        waits = []
+        copies.add(Copy("t1", "pay", 0, b"x"), MagicMock())
+        if ends:
+            copies.flush(0)
+        threads.started.pop()()
+        assert waits == [False, not ends]
+
+
+def test_a_large_copy_ends_its_batch():
+    backlog = redis_copies.Backlog()
+    for size in (1, 1, redis_copies.BATCH_BYTES, 1):
+        backlog.add(Copy("t1", "pay", 0, bytes(size)))
+    assert [len(backlog.take_batch()) for _ in range(2)] == [3, 1]

@@ -152,3 +152,8 @@ def test_the_log_has_the_limited_tasks_and_each_outage(rules, store, caplog):
         "Cyme: the app shop limits pay.",
         *["Cyme: the worker cannot use cyme.rules.* at its broker: ConnectionError()"] * 2,
     ]
+
+
+def test_a_reconnect_of_the_consumer_replaces_the_connection_at_once(rules, store):
+    store.changes = [rules.await_current]
+    assert (rules._follow(), stored_rules.drop.call_count) == (0, 1)

@@ -106,3 +106,12 @@ def test_the_memory_of_a_fresh_worker_is_recorded_only_before_its_first_task(
     file.unlink()
     worker.receive("t2")
     assert not file.exists()
+
+
+def test_a_job_with_another_tracer_is_not_measured(worker):
+    usages_in(worker, "prefork", 0)
+    worker.receive("t1")
+    accept, results = worker.waiting[0].on_accepted, []
+    worker.pool.apply_async(tuple, accept_callback=accept, callback=results.append)
+    worker.pool.finish()
+    assert results == [()]

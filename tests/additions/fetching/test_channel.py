@@ -200,3 +200,8 @@ def test_a_record_that_is_repaired_during_its_acknowledgement_goes_again(scene):
     scene.store.record_all_again.side_effect = acknowledge
     scene.messages.finish()
     scene.store.settle.assert_called_once_with(tag, requeue=False)
+
+
+def test_another_channel_keeps_kombus_brpop(scene):
+    scene.fetching.register_brpop(scene.kombu, "poller", "of a task")
+    scene.kombu.assert_called_once_with("poller", "of a task")

@@ -112,3 +112,12 @@ def test_the_wait_for_a_reply_has_its_length_also_under_eventlet(
     wait.return_value = found if has_poll else (found, [], [])
     assert link.is_readable(2) is is_readable
     assert wait.call_args.args[-1] == (2000 if has_poll else 2)
+
+
+def test_a_drain_gives_up_on_a_silent_redis(opened):
+    link, redis = opened
+    link.post(["PING"], on_reply := Mock())
+    link.is_readable = lambda _: False
+    redis.sendall(b"+too late\r\n")
+    link.drain(2)
+    on_reply.assert_not_called()

@@ -106,3 +106,5 @@ def test_only_a_fifo_queue_gets_the_attributes_of_one(channel):
     channel.transport_options = {"sqs-creation-attributes": given}
     assert sqs._create_queue(create, channel, "dq-w1", {}) == {"KmsMasterKeyId": "key"}
     assert sqs._create_queue(create, channel, "orders.fifo", {}) == given
+    given["RedrivePolicy"] = "dead"
+    assert sqs._create_queue(create, channel, "dq-w1", {})["RedrivePolicy"] == "dead"
