@@ -9,7 +9,7 @@ from gevent.event import Event
 from cyme.errors import BrokerUnavailable, DeadlineExceeded, NotSupported, Unavailable
 from cyme.features.scaling.duty import ASKED_S, BUSY_PERIOD_S, IDLE_PERIOD_S, ScalingStatus
 from cyme.models.records import ReleaseState
-from cyme.models.scaling import WorkerLoad
+from cyme.models.scaling import SCALING, Bounds, Scaling, WorkerLoad
 from tests.features.shop import NOW, RABBIT
 
 
@@ -175,3 +175,10 @@ def test_an_earlier_branch_is_outdated_only_if_it_ignores_something(
     shop.members.answer = Mock(side_effect=[NotSupported("Too old."), reply])
     assert status(scaler).is_outdated is is_outdated
     assert shop.members.forwarded[-1][2]["policy"] == policy
+
+
+def test_the_policy_that_an_earlier_branch_sends_with_its_question_applies(shop, scaler):
+    scaling = Scaling(standing=Bounds(min=3, max=3))
+    policy = shop.context.writes.policy_with(shop.records.app("shop"), SCALING, scaling)
+    reply = scaler.scaling_status_here("shop", policy, None, None, timeout_s=5.0)
+    assert [each.wanted for each in reply.groups] == [3]
