@@ -14,6 +14,7 @@ from cyme.testing.playing.replay import Recording
 
 @pytest.mark.processes
 @pytest.mark.slow
+@pytest.mark.long
 def test_real_workers_their_replay_and_their_simulation_agree(run, tmp_path):
     kind = TaskKind(name=RARE, queues=("q0",), median_s=0.01)
     errors = ((ErrorKind("TimeoutError", "call_provider"), 0.4),)

@@ -218,7 +218,7 @@ def test_the_tests_that_take_turns_are_split_among_the_commits():
 
 
 @pytest.mark.parametrize(("marker", "runs"), [("in_turn", 5), ("seldom", 1)])
-def test_a_long_test_runs_for_some_of_thirty_commits(monkeypatch, marker, runs):
+def test_a_test_that_takes_turns_runs_for_some_of_thirty_commits(monkeypatch, marker, runs):
     marks = {marker: getattr(pytest.mark, marker)}
     item = Mock(nodeid="test_it", path=plugin.TESTS / "test_it.py", fixturenames=())
     item.iter_markers, item.get_closest_marker = marks.values, marks.get

@@ -41,6 +41,7 @@ def test_workers_of_all_pools_share_a_limit_whatever_brings_a_task(url, tmp_path
 
 
 @pytest.mark.parametrize("url", [REDIS, RABBITMQ], indirect=True)
+@pytest.mark.long
 def test_a_blocked_tenant_blocks_nobody_and_a_changed_limit_applies(url, tmp_path):
     with opened(url, tmp_path, worker_prefetch_multiplier=1, task_acks_late=True) as shop:
         shop.set_limit(at_once=1, per="tenant")

@@ -28,6 +28,7 @@ rare = pytest.mark.rare
         pytest.param("redis-7.0", 39, id="large messages and a restart", marks=rare),
     ],
 )
+@pytest.mark.long
 def test_no_run_is_lost_doubled_early_or_out_of_order(broker, seed, tmp_path):
     program(*SERVERS[broker])
     report, celery = tmp_path / "report.json", ".".join(metadata.version("celery").split(".")[:2])

@@ -38,6 +38,7 @@ def gateway(rabbitmq_url):
 
 # That of threads runs the tasks in the tests of the gateway.
 @pytest.mark.parametrize("pool", ["prefork", rare("solo"), rare("gevent"), rare("eventlet")])
+@pytest.mark.long
 def test_every_other_pool_requests_urls_and_consumes_from_declared_queues(
     gateway, rabbitmq_url, target, tmp_path, pool
 ):

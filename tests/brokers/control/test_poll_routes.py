@@ -84,6 +84,7 @@ def broadcasts(url):
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_other_workers_do_not_read_the_polls(url, tmp_path):
     with polled(url, tmp_path, ("prefork", "gevent")) as (nodes, poll):
         with broadcasts(url) as read:

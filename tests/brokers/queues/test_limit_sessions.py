@@ -81,6 +81,7 @@ def test_only_the_tasks_that_can_start_are_called_and_a_refused_one_keeps_its_po
     assert [worker.next() for _ in range(3)] == ["all-1", "all-2", "all-3"]
 
 
+@pytest.mark.long
 def test_values_take_turns_and_a_blocked_one_delays_none(url, stack):
     worker = Worker(url, stack, at_once=1, per="tenant")
     worker.park("busy-1", "a-1", "a-2", "a-3", "b-1", "b-2")

@@ -41,6 +41,7 @@ def test_the_small_wheel_needs_only_celery_and_shares_no_file_with_the_other(sit
     assert Distribution.at(next(site.glob("*.dist-info"))).requires == ["celery>=5.3"]
 
 
+@pytest.mark.long
 def test_the_small_wheel_attaches_a_worker_without_the_other(url, tmp_path, site):
     variables = {"PYTHONPATH": str(site), "CYME_APP": "shop", "SENTRY_RELEASE": "v7"}
     code = "import sys; sys.modules['cyme'] = None"

@@ -52,6 +52,7 @@ def age_health_file(directory):
 
 
 @pytest.mark.parametrize("pool", ["prefork", rare("gevent")])
+@pytest.mark.long
 def test_a_connected_worker_that_takes_nothing_fails_once_a_task_waits(url, tmp_path, pool):
     with attached_worker(url, tmp_path, "-P", pool, code=QUICK) as worker:
         worker.ask("deafen")

@@ -72,6 +72,7 @@ def test_a_subscriber_gets_a_change_from_before_its_wait_once(url):
         assert waited_s(20, lambda: True) < 10
 
 
+@pytest.mark.long
 def test_a_worker_has_the_rules_of_its_app_before_its_first_task(url, tmp_path):
     app, queue, unwanted = unique("app"), unique("q"), unique("id")
     store_limit(url, app, "note", starts=2, period_s=3600)

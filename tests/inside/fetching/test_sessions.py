@@ -113,6 +113,7 @@ def test_tasks_arrive_in_the_order_of_brpop(url, tmp_path, strategy):
 
 
 @pytest.mark.parametrize("pool", ["gevent", *map(rare, ("solo", "eventlet"))])
+@pytest.mark.long
 def test_a_blocked_worker_keeps_its_tasks_against_a_plain_one(url, client, tmp_path, pool):
     options = {"broker_transport_options": {"visibility_timeout": 1}, "task_acks_late": True}
     with opened(url, tmp_path, BLOCKING, **options) as shop:

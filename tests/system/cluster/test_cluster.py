@@ -107,6 +107,7 @@ def test_an_instance_moves_without_a_moment_without_a_worker(three):
     assert copies(three, "mover") == ["branch2"]
 
 
+@pytest.mark.long
 def test_the_instances_of_a_dead_machine_run_elsewhere_until_it_is_back_but_for_pinned_ones(three):
     one, two, other = three
     for name in ("guest", "pinned"):

@@ -59,6 +59,7 @@ def causes(branch):
         return [each["cause"] for each in client.why()["findings"]]
 
 
+@pytest.mark.long
 def test_a_rolling_update_of_the_watch_sends_each_run_once(watch, room, empty_broker_url):
     old = watch("old", empty_broker_url)  # it must not create the queue without its priorities
     with attached_worker(empty_broker_url, room, "-Q", "ticks", code=CODE) as worker:

@@ -28,6 +28,7 @@ def _as_the_user_of_the_branches(room, monkeypatch):
 
 
 @pytest.mark.timeout(240)
+@pytest.mark.long
 def test_a_user_runs_workers_on_two_branches(start_branch, room, target):
     one, two = start_branch(name="branch1"), start_branch(name="branch2")
     cyme = Cyme()

@@ -56,6 +56,7 @@ def secret(room):
     return path
 
 
+@pytest.mark.long
 def test_a_log_is_followed_wherever_its_worker_runs_and_trouble_is_reported(
     start_branch, target, secret
 ):

@@ -47,6 +47,7 @@ def test_a_branch_and_its_workers_see_the_same_processes(room):
     assert (deep / "socket").is_socket()
 
 
+@pytest.mark.long
 def test_dev_runs_tasks_reloads_and_leaves_nothing(room):
     dev = Dev(room)
     dev.options["env"] |= MACOS

@@ -12,6 +12,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
 
 
 @pytest.mark.parametrize("broker", BROKERS)
+@pytest.mark.long
 def test_waiting_tasks_are_shown_explained_cancelled_and_released(open_post, broker):
     post = open_post(broker, max_concurrency=3)
 

@@ -149,6 +149,7 @@ def test_four_faults_of_a_release_are_found_and_measured_as_the_tasks_measure(sh
         pytest.param("gevent", None, False, marks=pytest.mark.rare),
     ],
 )
+@pytest.mark.long
 def test_a_pool_reports_only_what_it_can_attribute_to_a_failed_task(shop, pool, cpu_s, has_memory):
     shop.start("w1", pool=pool)
     shop.sender.send_task("fails", ["x" * 4 * MIB], argsrepr="ballast")
@@ -164,6 +165,7 @@ def test_a_pool_reports_only_what_it_can_attribute_to_a_failed_task(shop, pool, 
         assert cpu_s <= figures.cpu_s.mean < cpu_s + 0.15
 
 
+@pytest.mark.long
 def test_a_temporary_block_is_no_kept_memory(shop):
     shop.start("w1", min_concurrency=2, max_concurrency=2)
     for _ in range(16):

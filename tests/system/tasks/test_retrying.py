@@ -65,6 +65,7 @@ def test_failures_run_again_by_cause_by_group_and_without_events(post, monkeypat
 
 
 @pytest.mark.redis
+@pytest.mark.long
 def test_copies_give_way_to_the_application_and_a_retry_reports_that(open_post):
     post = open_post("redis")
     for number in range(3):

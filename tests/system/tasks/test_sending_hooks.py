@@ -71,6 +71,7 @@ def events(branch, kind):
     return branch.get(f"/events/?follow=0&kind={kind}")
 
 
+@pytest.mark.long
 def test_the_application_sends_each_run_once_whichever_branch_dies(start_branch, room, broker_url):
     def more_runs(count):
         wanted = len(noted(room / "runs")) + count

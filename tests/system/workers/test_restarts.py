@@ -134,6 +134,7 @@ def test_a_successor_that_cannot_get_a_lock_is_not_given_up(branches, tmp_path, 
 
 
 @pytest.mark.parametrize("pool", ["prefork", rare("threads"), rare("gevent")])
+@pytest.mark.long
 def test_an_earlier_worker_shows_its_tasks_and_can_be_ended(branches, tmp_path, rabbitmq_url, pool):
     dam = Dam(branches[1], pool, tmp_path, rabbitmq_url, pool=pool)
     old, hung, slow = dam.pid, dam.hold("hung"), dam.hold("slow")

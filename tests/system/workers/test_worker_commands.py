@@ -72,6 +72,7 @@ def own_worker(room):
 
 
 @pytest.mark.parametrize("preload", [False, pytest.param(True, marks=pytest.mark.rare)])
+@pytest.mark.long
 def test_each_worker_runs_inside_its_command(start_branch, room, redis_url, preload):
     write_server(room, redis_url, "hello")
     branch = start_branch()
