@@ -53,7 +53,8 @@ POOLS = ("prefork", "threads", "gevent")
 SLOTS = 8
 
 SHOP = """
-import os, time
+import json, os, time
+import redis
 from celery import Celery
 
 app = Celery("shop", broker={broker!r})
@@ -67,6 +68,10 @@ def work(number, seconds):
 
 app.task(name="work")(work)
 app.task(name="limited")(work)
+
+def print_records():
+    records = redis.from_url({broker!r}, decode_responses=True).hgetall("unacked")
+    print(json.dumps(records))
 
 def send(count, per_s):
     from cyme.testing.days import Flow, Span, TaskKind, Traffic
@@ -119,7 +124,8 @@ class PlainHost:
     def __init__(self, host, pool, room):
         command = [sys.executable, "-m", "celery", "-A", "shop", "worker", f"-n{host.name}"]
         self.host, self.room = host, room
-        self._command = host.command(*command, f"-P{pool}", f"-c{SLOTS}")
+        # Celery applies gevent's patches for this spelling, and not for ``-Pgevent``.
+        self._command = host.command(*command, f"--pool={pool}", f"-c{SLOTS}")
         self._process = None
 
     def processes(self):
@@ -236,8 +242,8 @@ class Run:
                 run = next(each for each in runs[int(number)] if each[::2] == [int(worker), inf])
                 run[2] = float(at)
         ended = {number: sum(run[2] < inf for run in each) for number, each in runs.items()}
-        code = f"import redis; print(redis.from_url({self.site.broker!r}).hlen('unacked'))"
-        stranded = int(self.python(code, stdout=subprocess.PIPE).communicate()[0])
+        reader = self.python("import shop; shop.print_records()", stdout=subprocess.PIPE)
+        stranded = json.loads(reader.communicate()[0])
         return {
             "faults": len(self.faults),
             "never ended": TASKS - sum(map(bool, ended.values())),
@@ -265,7 +271,7 @@ def test_no_task_is_lost_or_stranded_and_only_a_death_repeats_one():
         run.go()
         result = run.result()
     print("Cyme:", json.dumps(result))  # noqa: T201 - the figures
-    assert (result["never ended"], result["stranded"]) == (0, 0)
+    assert (result["never ended"], result["stranded"]) == (0, {})
     assert result["repeated without a death"] == {}
 
 
@@ -276,6 +282,7 @@ def test_the_same_faults_strand_tasks_of_plain_workers():
         run.machines = [PlainHost(*each, site.room) for each in zip(hosts, POOLS, strict=True)]
         run.go()
         result = run.result()
-    result["repeated without a death"] = len(result["repeated without a death"])
+    for name in ("stranded", "repeated without a death"):
+        result[name] = len(result[name])
     print("Plain Celery:", json.dumps(result))  # noqa: T201 - the figures
     assert result["stranded"] > 0
