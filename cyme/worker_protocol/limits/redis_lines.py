@@ -26,24 +26,41 @@ LINES_MAX = 100
 CHECK_MS = 250
 #: Each further script of a call gets the keys of so many more lines than it may call tasks.
 SPARE_LINES = (5, LINES_MAX)
+#: TCP gives up on a request before this many seconds have passed.
+DELAY_S_MAX = 1200
 
 _CALLED = "cyme-call"
 
 #: This treats Kombu's record of the message as ``redis._PARK`` does. The end of a session of the
 #: reliable fetch also puts messages back, and a worker that was cut off learns of that only later.
-_STORE = """
-local line, list, turns = KEYS[3], KEYS[4], KEYS[5]
+#:
+#: A worker repeats this script if it gets no answer. The first try has then stored the message if
+#: only the session still lists its tag. That try may also arrive later, and finds ``repeated``.
+_STORE = f"""
+local line, list, turns, records, times, closed, taken, repeated = unpack(KEYS, 3)
 local entry, turn, message, tag, is_first = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[6] == 'first'
-local is_closed = ARGV[5] == 'closed' or KEYS[8] and redis.call('EXISTS', KEYS[8]) == 1
-if is_closed and redis.call('HEXISTS', KEYS[6], tag) == 0 then return end
-redis.call('SADD', list, entry)
-if is_first then redis.call('ZADD', turns, 0, turn)
-else redis.call('ZADD', turns, 'NX', time[1] * 1000000 + time[2], turn) end
-redis.call(is_first and 'RPUSH' or 'LPUSH', line, message)
-if tag ~= '' then
-    redis.call('HDEL', KEYS[6], tag)
-    redis.call('ZREM', KEYS[7], tag)
+local is_repeat = repeated and ARGV[7] == 'repeat'
+
+local function has_moved()
+    if tag == '' or redis.call('HEXISTS', records, tag) == 1 then return false end
+    if ARGV[5] == 'closed' or closed and redis.call('EXISTS', closed, repeated) > 0 then
+        return true
+    end
+    local is_listed = is_repeat and redis.call('HEXISTS', taken, tag) == 1
+    return is_listed and not redis.call('ZSCORE', times, tag)
 end
+
+if not has_moved() then
+    redis.call('SADD', list, entry)
+    if is_first then redis.call('ZADD', turns, 0, turn)
+    else redis.call('ZADD', turns, 'NX', time[1] * 1000000 + time[2], turn) end
+    redis.call(is_first and 'RPUSH' or 'LPUSH', line, message)
+    if tag ~= '' then
+        redis.call('HDEL', records, tag)
+        redis.call('ZREM', times, tag)
+    end
+end
+if is_repeat then redis.call('SET', repeated, '', 'EX', {DELAY_S_MAX}) end
 """
 
 #: The turns are in microseconds. The names in ``each`` lack the key at their end.
@@ -163,14 +180,16 @@ class RedisLines(RepairingSession):
 
     def store(self, waiters: Sequence[Waiter]) -> list[bool]:
         for waiter in waiters:
+            attempt = "repeat" if hasattr(waiter.message, "cyme_is_parking") else ""
             line, (delivery, records) = self._line_of(waiter), record_of(waiter.message)
             raw = waiter.message._raw  # noqa: SLF001 - as Kombu keeps what is not acknowledged
             # With the same tag, this worker's acknowledgement could remove the next one's record.
             copy = {**raw, "properties": {**raw["properties"], "delivery_tag": new_tag(line)}}
             keys = [line.name, list_of(line.limit), self._turns_of(line), *records]
-            keys += _closed_key_of(waiter.message) if records else ()
+            keys += _delivery_keys_of(waiter.message) if records else ()
             position = "first" if waiter.is_first else ""
-            self._run(_STORE, keys, line.entry, _turn_of(line), dumps(copy), *delivery, position)
+            arguments = (line.entry, _turn_of(line), dumps(copy), *delivery, position, attempt)
+            self._run(_STORE, keys, *arguments)
         return [True] * len(waiters)
 
     def survey(self, limit: Limit, queues: Collection[str]) -> list[str]:
@@ -273,10 +292,11 @@ class RedisLines(RepairingSession):
         return f"{line.limit}.turns.{digest(line.queue)}.{self._channel.priority(line.rank)}"
 
 
-def _closed_key_of(message: Any) -> tuple[str, ...]:
-    """Return the key ``closed`` of a message's session (``sessions.scripts``), if it has one."""
-    session_id = message.delivery_tag.rpartition(":")[0]
-    return (f"{message.channel.unacked_key}.cyme.{session_id}.closed",) if session_id else ()
+def _delivery_keys_of(message: Any) -> tuple[str, ...]:
+    """Return the last keys of ``_STORE``, if a message has a session (``sessions.scripts``)."""
+    session_id, _, number = message.delivery_tag.rpartition(":")
+    taken = f"{message.channel.unacked_key}.cyme.{session_id}"
+    return (f"{taken}.closed", taken, f"{taken}.repeated.{number}") if session_id else ()
 
 
 def _keys_of(limit: Limit, line: Line) -> list[str]:

@@ -1,6 +1,7 @@
 """Sessions park and call tasks on real brokers. The tests play the part of the worker."""
 
 from contextlib import ExitStack, nullcontext
+from unittest.mock import patch
 
 import pytest
 from kombu import Connection, Queue
@@ -8,6 +9,7 @@ from kombu import Connection, Queue
 from cyme.worker_protocol.limits import amqp, amqp_lines
 from cyme.worker_protocol.limits.definitions import Limit
 from cyme.worker_protocol.limits.session import Outcome, Waiter, session_on
+from cyme.worker_protocol.sessions.store import SessionStore
 from tests.brokers.tasks.ground import unique
 from tests.redis_scripts import only_declared_keys
 from tests.waiting import eventually
@@ -178,3 +180,28 @@ def test_on_redis_a_message_that_its_closed_channel_has_put_back_is_not_stored(r
     worker.session.store([Waiter(worker.limit, worker.queue, "all", message)])
     assert worker.lines() == {}
     assert worker.queue.get().decode() == "all-1"
+
+
+@pytest.mark.parametrize("first_try", ["unanswered", "lost", "delayed", "forgotten by Redis"])
+def test_on_redis_a_repeated_try_stores_a_task_once(redis_url, stack, first_try):
+    worker = Worker(redis_url, stack, at_once=1)
+    worker.send("all-1")
+    message = eventually(lambda: worker.queue.get(no_ack=True), 10)
+    message.delivery_tag = tag = f"{unique('session')}:1"
+    records = SessionStore(message.channel, message.channel.pool)
+    records.record(tag, worker.queue.name, worker.queue.name, "{}")
+    waiters, run = [Waiter(worker.limit, worker.queue, "all", message)], worker.session._run
+    with (
+        patch.object(worker.session, "_run", side_effect=TimeoutError) as sent,
+        pytest.raises(TimeoutError),
+    ):
+        worker.session.store(waiters)
+    if first_try == "unanswered":
+        run(*sent.call_args.args)
+    elif first_try == "forgotten by Redis":
+        records.settle(tag, requeue=False)
+    assert worker.session.store(waiters) == [True]
+    records.settle(tag, requeue=False)
+    if first_try == "delayed":
+        run(*sent.call_args.args)
+    assert list(worker.lines().values()) == [1]
