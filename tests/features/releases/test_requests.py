@@ -156,3 +156,9 @@ def test_no_release_begins_while_the_content_of_its_app_is_written(
         pytest.raises(DeadlineExceeded),
     ):
         getattr(releases, action)("shop", *arguments, timeout_s=0.001)
+
+
+def test_the_release_of_a_stopped_app_waits_for_its_command(shop, releases):
+    shop.admin.apps.put("shop", {"is_enabled": False})
+    release = releases.deploy("shop", {"bundle": "a" * 16}, RolloutOptions(before="migrate"))
+    assert (release.state, release.version) == (ReleaseState.CHECKING, 1)
