@@ -3,6 +3,8 @@
 import time
 from typing import TypeVar
 
+import gevent
+
 T = TypeVar("T")
 
 #: The pause between two tries is a part of the time waited so far, within these bounds in seconds.
@@ -58,3 +60,13 @@ def millisecond():
         return time.process_time() - began
 
     return max(0.001, min(seconds() for _ in range(10)))
+
+
+def replace_own_sleep(monkeypatch, instead):
+    """Replace ``gevent.sleep`` for the calling greenlet. Any other one would spin without it."""
+    own, sleep = gevent.getcurrent(), gevent.sleep
+
+    def chosen(*args, **kwargs):
+        return (instead if gevent.getcurrent() is own else sleep)(*args, **kwargs)
+
+    monkeypatch.setattr(gevent, "sleep", chosen)

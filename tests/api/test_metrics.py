@@ -4,7 +4,6 @@ import re
 import time
 from dataclasses import replace
 
-import gevent
 import pytest
 from prometheus_client.openmetrics.parser import text_string_to_metric_families as openmetrics
 from prometheus_client.parser import text_string_to_metric_families
@@ -23,7 +22,7 @@ from cyme.monitoring.vitals import InstanceVitals, QueueVitals
 from tests.api.branch import TOKENS, client_of
 from tests.api.routing import quick_app
 from tests.promql import TARGET_LABELS, named
-from tests.waiting import millisecond
+from tests.waiting import millisecond, replace_own_sleep
 
 BROKER = Broker("redis://:hush@127.0.0.1:7000/0")
 KEY = "redis://127.0.0.1:7000/0"
@@ -278,7 +277,7 @@ def test_however_many_samples_there_are_others_have_their_turn(filled, ledger, m
     def rounds():
         pauses = []
         with monkeypatch.context() as patched:
-            patched.setattr(gevent, "sleep", pauses.append)
+            replace_own_sleep(patched, pauses.append)
             filled.get("/metrics")
         return len(pauses)
 

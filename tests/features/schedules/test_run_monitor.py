@@ -18,6 +18,7 @@ from cyme.testing import FakeClock, MemoryStore
 from cyme.testing.clock import WALL_S
 from tests.features.schedules.test_broker_schedules import schedule
 from tests.features.schedules.test_scheduler import app
+from tests.waiting import replace_own_sleep
 
 HOURLY = schedule(every_s=3600.0)
 BROKER = Broker("redis://127.0.0.1:1/0")
@@ -199,7 +200,7 @@ def test_what_does_not_run_any_more_is_not_late(watched, change):
 def test_a_schedule_that_changes_while_the_others_are_taken_in_is_known_as_it_is(monkeypatch):
     monkeypatch.setattr(run_monitor, "TAKEN_IN_MAX", 1)
     watched = Watched()
-    monkeypatch.setattr(run_monitor.gevent, "sleep", lambda _: watched.change(every_s=60.0))
+    replace_own_sleep(monkeypatch, lambda _: watched.change(every_s=60.0))
     watched.records.apply([schedule("a"), HOURLY])
     assert ("schedule-late", "its last run was not sent") in watched.wait(60 + RUN_LATE_AFTER_S)
 

@@ -6,7 +6,7 @@ import pytest
 from cyme.monitoring.deliveries import outbox
 from cyme.monitoring.deliveries.http_sender import NotTaken
 from cyme.monitoring.deliveries.outbox import Outbox
-from tests.waiting import eventually
+from tests.waiting import eventually, replace_own_sleep
 
 REFUSED = NotTaken("it answers 404", is_final=True)
 FAILED = NotTaken("it answers 500")
@@ -127,7 +127,7 @@ def test_the_end_waits_a_while_for_what_is_under_way(target, pauses, caplog):
 
 def test_pauses_grow_and_differ_by_chance(target, monkeypatch):
     slept = []
-    monkeypatch.setattr(gevent, "sleep", slept.append)
+    replace_own_sleep(monkeypatch, slept.append)
     target.answers = [FAILED] * 11
     chances = iter([0.0, 1.0] * 10)
     monkeypatch.setattr(outbox.random, "random", lambda: next(chances))
@@ -139,7 +139,7 @@ def test_pauses_grow_and_differ_by_chance(target, monkeypatch):
 
 def test_retry_after_counts_up_to_a_limit(target, monkeypatch):
     slept = []
-    monkeypatch.setattr(gevent, "sleep", slept.append)
+    replace_own_sleep(monkeypatch, slept.append)
     target.answers = [NotTaken("it answers 429", retry_after_s=each) for each in (40.0, 1e9)]
     box = Outbox(target, keeps_order=False)
     box.put("a", b"")
