@@ -38,7 +38,6 @@ def fail():
 @pytest.mark.slow
 @pytest.mark.redis
 @pytest.mark.parametrize("name", [NEEDED[0], *map(rare, NEEDED[1:])])
-@pytest.mark.long
 def test_a_worker_runs_its_tasks_and_names_what_it_lacks(name, redis_url, tmp_path):
     (tmp_path / "shop.py").write_text(APPLICATION)
     limit = '"app": "shop", "task": "note", "at_once": 1, "period_s": 0'

@@ -155,7 +155,6 @@ def test_every_event_of_a_busy_worker_arrives_once_and_in_order(scene, pool):
 
 
 @on(rare("rabbitmq", "prefork"), ("redis", "gevent"))
-@pytest.mark.long
 def test_only_a_busy_worker_waits_and_it_sends_the_rest_as_it_stops(scene, pool):
     with scene.running(pool, NEVER_S):
         lone = scene.run(1)

@@ -242,7 +242,6 @@ def test_an_answer_names_the_additions_that_are_disabled(stats):
     assert answer_of({"stats": stats}).disabled_additions == ("limits",)
 
 
-@pytest.mark.long
 def test_a_distant_broker_gets_more_time(proxy, node):
     proxy.delay_s = 0.1
     broker, inspections = Broker(proxy.url), CeleryInspections("test")

@@ -94,7 +94,6 @@ def test_other_workers_do_not_read_the_polls(url, tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.redis
-@pytest.mark.long
 def test_workers_subscribe_again_after_a_lost_connection(own_redis, tmp_path):
     url = own_redis
     with polled(url, tmp_path, ("prefork", "gevent")) as (nodes, poll):
@@ -108,7 +107,6 @@ def test_workers_subscribe_again_after_a_lost_connection(own_redis, tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.redis
-@pytest.mark.long
 def test_polls_stay_broadcasts_if_redis_allows_only_the_topics_of_celery(own_redis, tmp_path):
     url, topics = own_redis, ("celery.pidbox", "celeryev/*", "celeryev/worker.*")
     with redis.Redis.from_url(url) as client:

@@ -140,7 +140,6 @@ def test_a_spare_permit_is_exchanged_for_that_of_another_value(url, stack):
     assert session.running(limit) == 1
 
 
-@pytest.mark.long
 def test_streams_of_starts_get_the_whole_rate_and_no_more(url, stack):
     first, second = (Worker(url, stack, starts=300, period_s=3600.0) for _ in range(2))
     sessions = [first.session, second.session] * 170

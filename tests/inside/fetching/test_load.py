@@ -31,7 +31,6 @@ def run_one(shop, **options):
 
 
 @pytest.mark.parametrize(("pool", "priorities"), [("prefork", [6]), rare("gevent", [0, 3, 9])])
-@pytest.mark.long
 def test_a_worker_takes_turns_with_a_plain_one(url, tmp_path, pool, priorities):
     with opened(url, tmp_path, FIRST_IS_PLAIN) as shop:
         shop.start("prefork", pool)

@@ -93,7 +93,6 @@ def test_an_acknowledgement_that_is_lost_is_repeated(url, client, tmp_path, pool
 
 
 @pytest.mark.parametrize("strategy", ["round_robin", rare("priority"), rare("sorted")])
-@pytest.mark.long
 def test_tasks_arrive_in_the_order_of_brpop(url, tmp_path, strategy):
     def order_in(place, more):
         place.mkdir()

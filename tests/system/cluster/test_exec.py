@@ -26,7 +26,6 @@ except KeyboardInterrupt:
 """
 
 
-@pytest.mark.long
 def test_a_command_runs_once_in_the_code_of_an_app(start_branch, redis_url, tmp_path):
     near, far = (start_branch("--broker", redis_url, name=name) for name in ("near", "far"))
     eventually(lambda: near.states().get("far") == "alive", 60)

@@ -40,7 +40,6 @@ def busy(open_post):
 
 
 @pytest.mark.parametrize("fate", ["runs", rare("is dead"), rare("dies meanwhile")])
-@pytest.mark.long
 def test_a_task_finishes_before_the_embedded_broker_stops(busy, room, fate):
     broker = EmbeddedBroker(room / "state", "default")
     if fate == "is dead":
