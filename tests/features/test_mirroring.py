@@ -2,6 +2,7 @@
 
 from contextlib import nullcontext
 from itertools import count
+from random import Random
 from unittest.mock import Mock
 from uuid import uuid4
 
@@ -10,6 +11,7 @@ import pytest
 from cyme.errors import BrokerRefused, BrokerUnavailable
 from cyme.features.cancelling.file import CANCELLED_RETENTION_S
 from cyme.features.mirroring import duty
+from cyme.features.mirroring.entries import fitting
 from cyme.models.limits import TaskLimit
 from cyme.models.names import WATCHED_APP as APP
 from cyme.models.records import Broker
@@ -303,3 +305,10 @@ def test_only_ids_with_a_believable_time_are_taken_over_and_a_later_one_renews(s
 
 def test_a_broker_that_cannot_keep_rules_is_left_alone(store, new_branch):
     assert (new_branch().service.mirroring.store(Broker("sqs://")), store.connections) == ("", 0)
+
+
+def test_the_ids_that_fit_do_not_depend_on_their_order():
+    chance = Random(1)
+    ids = [(chance.randbytes(16).hex(), 1000 + number // 100) for number in range(1000)]
+    shuffled = chance.sample(ids, len(ids))
+    assert fitting(dict(shuffled), 10_000) == fitting(dict(ids), 10_000)

@@ -45,6 +45,8 @@ def task_limit_of(task: str, entry: Mapping[str, Any]) -> TaskLimit | None:
 
 def fitting(ids: dict[str, int], room_bytes: int) -> tuple[dict[str, int], bytes]:
     """Return the latest ids that fit into a snapshot of some size, and that snapshot."""
+    # The order changes the compressed size, and another result would cause another write.
+    ids = dict(sorted(ids.items(), key=lambda each: (-each[1], each[0])))
     while len(snapshot := packed(ids)) > room_bytes and ids:
         ids = merged_ids([ids], int(_FILLED_PART * len(ids) * room_bytes / len(snapshot)))
     return ids, snapshot
