@@ -27,6 +27,7 @@ from tests.waiting import eventually
 pytestmark = [pytest.mark.soak, pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(3600)]
 
 TASKS = int(os.environ.get("CYME_TEST_TASKS", "100000"))
+SEED = int(os.environ.get("CYME_TEST_SEED", "1"))
 FAULTS = TASKS // 2000
 TASKS_PER_S = 100
 
@@ -73,7 +74,7 @@ def print_records():
     records = redis.from_url({broker!r}, decode_responses=True).hgetall("unacked")
     print(json.dumps(records))
 
-def send(count, per_s):
+def send(count, per_s, seed):
     from cyme.testing.days import Flow, Span, TaskKind, Traffic
 
     def flow(share, name="work", median_s=0.02, **kind):
@@ -81,7 +82,7 @@ def send(count, per_s):
         return Flow(kind, share * per_s)
 
     rare = flow(0.01, countdown=Span(10, 20)), flow(0.002, median_s=10)
-    traffic = Traffic(seed=1, flows=(flow(0.888), flow(0.1, "limited"), *rare))
+    traffic = Traffic(seed=seed, flows=(flow(0.888), flow(0.1, "limited"), *rare))
     began = time.monotonic()
     for number, job in zip(range(count), traffic.jobs()):
         time.sleep(max(0, began + job.at_s - time.monotonic()))
@@ -170,11 +171,11 @@ class Run:
         return subprocess.Popen(command, cwd=self.site.room, **options)
 
     def go(self):
-        chance = random.Random(1)
+        chance = random.Random(SEED)
         kinds = [KINDS[number % len(KINDS)] for number in range(FAULTS)]
         chance.shuffle(kinds)
         supervising = gevent.spawn(self._supervise)
-        sender = self.python(f"import shop; shop.send({TASKS}, {TASKS_PER_S})")
+        sender = self.python(f"import shop; shop.send({TASKS}, {TASKS_PER_S}, {SEED})")
         try:
             hits = []
             for kind, seconds in kinds:
