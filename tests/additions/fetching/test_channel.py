@@ -1,12 +1,15 @@
 """The reliable fetch serves the consumer's channel, and leaves all else to Kombu."""
 
 import os
+from contextlib import closing
 from unittest.mock import Mock, call
 
 import pytest
 from celery.concurrency.asynpool import AsynPool
 from celery.worker import state
+from kombu.asynchronous import Hub
 from kombu.transport import redis, virtual
+from vine import promise
 
 from cyme.inside.worker.fetching import addition, fetcher
 from cyme.inside.worker.fetching.replies import Refused
@@ -187,6 +190,22 @@ def test_a_reconnect_returns_a_begun_task_that_celery_will_never_settle(scene, f
     )
     scene.connect()
     assert list(scene.store.close_own.call_args.args[1]) == [request.message.delivery_tag] * stays
+
+
+@pytest.mark.parametrize("way", ["on_ack", "on_reject"])
+@pytest.mark.parametrize("fate", ["dropped", "waiting", "made"])
+def test_after_a_reconnect_the_deferred_call_of_a_task_is_made_once(scene, way, fate):
+    scene.gate.admit(request := request_of(scene))
+    with closing(Hub()) as hub:  # it makes its calls as it closes
+        scene.consumer.hub = Mock(call_soon=hub.call_soon)
+        setattr(request, way, deferral := promise(hub.call_soon, (settle := Mock(),)))
+        request.acknowledged, call = True, deferral()
+        if fate != "waiting":
+            hub._ready.clear()
+        if fate == "made":
+            call()
+        scene.connect()
+    settle.assert_called_once_with()
 
 
 def test_a_record_that_is_repaired_during_its_acknowledgement_goes_again(scene):

@@ -28,6 +28,27 @@ from celery.concurrency.asynpool import AsynPool
 AsynPool.flush = lambda pool: (pool._cache.clear(), pool._busy_workers.clear())
 """
 
+#: Kombu's loop drops all deferred calls behind one that raises. This one precedes the first ack.
+FAILING_CALL = """
+from celery.worker.request import Request
+from kombu.asynchronous import get_event_loop
+
+def fail():
+    raise ConnectionResetError
+
+def acknowledge(request, original=Request.acknowledge):
+    Request.acknowledge, hub = original, get_event_loop()
+    original(request)
+
+    def pop_ready():
+        del hub._pop_ready
+        return [fail, *hub._pop_ready()]
+
+    hub._pop_ready = pop_ready
+
+Request.acknowledge = acknowledge
+"""
+
 
 def fill(shop, pool="prefork"):
     """Start a worker with one running task and two reserved ones."""
@@ -170,6 +191,17 @@ def test_a_running_task_outlasts_a_pool_that_forgets_its_jobs(url, client, tmp_p
         shop.open()
         shop.until(lambda: len(shop.names("end")) >= 3 and is_settled(client))
         assert shop.names("start") == ["low", "reserved", "running"]
+
+
+@pytest.mark.rare
+@pytest.mark.parametrize("is_late", [True, False])
+def test_an_acknowledgement_that_the_loop_has_dropped_is_repeated(url, client, tmp_path, is_late):
+    with opened(url, tmp_path, FAILING_CALL, task_acks_late=is_late) as shop:
+        shop.start("prefork", options=["-c1"])
+        shop.send("once")
+        shop.until(lambda: shop.output().count("Connected to") == 2)
+        shop.until(lambda: shop.names("end") and is_settled(client))
+        assert shop.names("start") == ["once"]
 
 
 @pytest.mark.rare

@@ -54,7 +54,8 @@ Why a task runs twice only if its worker died with it, or counted as dead:
 6. The time of a record is in the future, and the worker *extends* it before it has passed. Kombu
    goes by that time, so no worker finds the record older than its visibility timeout.
 7. A worker that reconnects keeps the messages of its running tasks, and starts no other task of the
-   earlier session. It repeats an acknowledgement until Redis has confirmed it.
+   earlier session. It repeats an acknowledgement until Redis has confirmed it, also one that
+   the event loop has dropped.
 
 Points 4 and 5 depend on time, because Redis cannot distinguish a dead worker from an unreachable
 one. A worker that has counted as dead finds its session closed, and reconnects. That drops the

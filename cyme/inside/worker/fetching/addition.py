@@ -21,6 +21,7 @@ from celery import bootsteps
 from celery.worker import state
 from kombu.transport import virtual
 from kombu.utils.scheduling import CYCLE_ALIASES
+from vine import promise
 
 from cyme.inside.worker.deliveries import fields_of, note_queues, queue_of
 from cyme.inside.worker.fetching.events import Events
@@ -193,7 +194,9 @@ class Fetching:
         self._pops_until = fetcher.pops_until
 
     def _goes_on(self, request: Any) -> bool:
-        if request.acknowledged:  # the event loop is about to settle it
+        if request.acknowledged:
+            if hub := self._consumer.hub:
+                _defer_again(hub, request)
             return True
         pool = self._consumer.pool
         is_cancelled = getattr(request, "_already_cancelled", False)
@@ -322,6 +325,19 @@ class Fetching:
             for tag in list(filter(self._messages.owns, qos._delivered)):  # noqa: SLF001
                 del qos._delivered[tag]  # noqa: SLF001 - Kombu returns all of these
         return original(qos, *args, **kwargs)
+
+
+def _defer_again(hub: Any, request: Any) -> None:
+    """Make sure that the event loop still has the call that settles a request's message.
+
+    If one deferred call meets a lost connection, Kombu drops the others of that pass. Its calls are
+    a set, so none is made twice.
+    """
+    for deferral in (request.on_ack, request.on_reject):
+        if isinstance(deferral, promise) and deferral.ready:
+            (call,), _ = deferral.value
+            if isinstance(call, promise) and not call.ready:
+                hub.call_soon(call)
 
 
 def _is_stopping() -> bool:
