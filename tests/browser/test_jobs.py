@@ -200,7 +200,11 @@ def shop(branch, tmp_path):
 
 
 @pytest.fixture
-def begin(branch, open_page):
+def begin(branch, request):
+    if "shop" in request.fixturenames:
+        request.getfixturevalue("shop")  # so the page closes first, and asks for no deleted app
+    open_page = request.getfixturevalue("open_page")
+
     def begin_job(role=None, **looks):
         page = open_page(branch, **looks)
         if role:
