@@ -22,6 +22,7 @@ from gevent.monkey import get_original
 
 from cyme.errors import SettingsError
 from cyme.text.urls import MASK, masked_in
+from cyme.worker_protocol import system
 
 logger = logging.getLogger(__name__)
 
@@ -110,7 +111,7 @@ def _opened_without_waiting(stream: TextIO) -> int | None:
         number = stream.fileno()
         if not (stream.isatty() or stat.S_ISFIFO(os.fstat(number).st_mode)):
             return None
-        return os.open(f"/proc/self/fd/{number}", os.O_WRONLY | os.O_NONBLOCK | os.O_NOCTTY)
+        return system.reopen(number, os.O_WRONLY | os.O_NONBLOCK | os.O_NOCTTY)
     except (OSError, ValueError):
         return None
 

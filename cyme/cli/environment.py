@@ -9,7 +9,6 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Mapping
-from pathlib import Path
 from typing import IO
 
 _WIDTH_MIN = 20
@@ -55,11 +54,3 @@ def width_of(stream: IO[str]) -> int | None:
 def may_ask() -> bool:
     """Return whether the command can prompt the user."""
     return is_terminal(sys.stdin) and is_terminal(sys.stderr)
-
-
-def boot_id() -> str | None:
-    """Return the id that the kernel gave this machine at its start; None if it is not Linux."""
-    try:
-        return Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
-    except OSError:
-        return None

@@ -13,7 +13,9 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from functools import lru_cache
+from mmap import PAGESIZE
 from pathlib import Path
 from typing import NamedTuple
 
@@ -23,6 +25,7 @@ PS_TIMEOUT_S = 10.0
 #: distinguishes the processes of different boots by itself.
 _UNKNOWN = "unknown"
 _ENDED = "ZXx"
+_RESET_PEAK = b"5"
 _MONTHS = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")
 
 
@@ -110,6 +113,39 @@ def processors() -> int:
     if hasattr(os, "sched_getaffinity"):
         return len(os.sched_getaffinity(0))
     return os.cpu_count() or 1
+
+
+def memory_rollup(pid: int) -> str | None:
+    """Return a process's ``smaps_rollup``; None if it has ended, or the kernel hides that."""
+    try:
+        return Path(f"/proc/{pid}/smaps_rollup").read_text(encoding="ascii")
+    except OSError:
+        return None
+
+
+def resident_kib() -> int | None:
+    """Return the resident size of this process, cheaply enough for each task."""
+    try:
+        return int(os.pread(_statm(os.getpid()), 64, 0).split(None, 2)[1]) * PAGESIZE // 1024
+    except (IndexError, OSError, ValueError):  # there is no /proc, or a task has closed the file
+        return None
+
+
+@lru_cache(maxsize=1)
+def _statm(_pid: int) -> int:
+    """Open the sizes of this process once. A forked process needs a descriptor of its own."""
+    return os.open("/proc/self/statm", os.O_RDONLY | os.O_CLOEXEC)
+
+
+def reset_peak() -> None:
+    """Set the peak memory of this process to its present size, if the kernel allows that."""
+    with suppress(OSError):
+        Path("/proc/self/clear_refs").write_bytes(_RESET_PEAK)
+
+
+def reopen(descriptor: int, flags: int) -> int:
+    """Open a file again with flags of its own, unlike ``dup``. Raises ``OSError`` on macOS."""
+    return os.open(f"/proc/self/fd/{descriptor}", flags)
 
 
 def probe_when_idle(connection: socket.socket, idle_s: int) -> None:

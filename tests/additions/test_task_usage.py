@@ -37,17 +37,16 @@ def test_the_figures_of_a_task(worker, monkeypatch, earlier_peak, can_reset, use
             usage["ru_utime"] += 0.5
             usage["ru_stime"] += 0.25
 
-    def reset_peak(_):
-        if not can_reset:
-            raise PermissionError
-        own["ru_maxrss"] = own["size"]
+    def reset_peak():
+        if can_reset:
+            own["ru_maxrss"] = own["size"]
 
     def getrusage(who):
         return SimpleNamespace(**(own if who == RUSAGE_SELF else children))
 
     monkeypatch.setattr(task_usage, "getrusage", getrusage)
-    monkeypatch.setattr(task_usage, "_resident_kib", lambda: own["size"])
-    monkeypatch.setattr(task_usage, "Path", lambda _: Mock(write_bytes=reset_peak))
+    monkeypatch.setattr(task_usage.system, "resident_kib", lambda: own["size"])
+    monkeypatch.setattr(task_usage.system, "reset_peak", reset_peak)
     worker.pool_cls = solo.TaskPool
     worker.start(task_usage.install)
     for uuid in "abcd":

@@ -2,7 +2,6 @@
 
 import pytest
 
-from cyme.cli import environment
 from cyme.features.adoption.rules.steps import Adoption, AdoptionState
 from cyme.models.workers import Process
 
@@ -41,5 +40,5 @@ def test_the_command_adopts_the_very_process_that_it_has_shown(cli, asked):
 def test_a_worker_of_another_machine_is_named_as_such_first(cli, monkeypatch, words):
     before, *_ = cli(f"adopt {words}").err.partition(" as shop/w")
     assert "w@web1 (pid 4711) runs on another machine: that of the branch web1." in before
-    monkeypatch.setattr(environment, "boot_id", lambda: "boot")
+    monkeypatch.setattr("cyme.worker_protocol.system.boot_id", lambda: "boot")
     assert "machine" not in cli(f"adopt {words}").err

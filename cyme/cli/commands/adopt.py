@@ -9,7 +9,6 @@ from typing import Any
 
 import click
 
-from cyme.cli import environment
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.files import read_variables
 from cyme.cli.kinds import ResourceKind
@@ -19,6 +18,7 @@ from cyme.cli.session import AWAY, Session, present
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.columns import column, number
 from cyme.client.replies.workers import AdoptionInfo, CandidateInfo
+from cyme.worker_protocol import system
 
 _ADOPTION_POLL_S = 0.5
 
@@ -105,7 +105,7 @@ def adopt(
 
 
 def _warn_of_other_machines(session: Session, plans: Sequence[AdoptionInfo]) -> None:
-    here = environment.boot_id()
+    here = system.boot_id()
     for plan in plans:
         worker, branch = f"{plan.node} (pid {plan.pid})", plan.branch
         if "boot_id" not in plan:  # an earlier Cyme does not report it

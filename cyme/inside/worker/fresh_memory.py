@@ -9,13 +9,13 @@ from __future__ import annotations
 import json
 import os
 from contextlib import suppress
-from pathlib import Path
 from typing import Any
 
 from celery.signals import task_received
 
 from cyme.inside.other_user import own_file
 from cyme.inside.worker.hooks import Hooks
+from cyme.worker_protocol import system
 
 
 def install(hooks: Hooks) -> None:
@@ -24,9 +24,7 @@ def install(hooks: Hooks) -> None:
 
 def _on_first_task(sender: Any, **_: object) -> None:
     task_received.disconnect(_on_first_task)
-    rollups = {}
-    for pid in dict.fromkeys((os.getpid(), *sender.pool.info.get("processes", ()))):
-        with suppress(OSError):  # the process has ended, or the kernel hides its figures
-            rollups[pid] = Path(f"/proc/{pid}/smaps_rollup").read_text(encoding="ascii")
+    pids = dict.fromkeys((os.getpid(), *sender.pool.info.get("processes", ())))
+    rollups = {pid: text for pid in pids if (text := system.memory_rollup(pid)) is not None}
     with suppress(OSError):  # the branch then uses its own measurement
         own_file("worker.fresh").write_text(json.dumps(rollups), "ascii")

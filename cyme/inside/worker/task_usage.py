@@ -18,13 +18,10 @@ events have no kept memory.
 
 from __future__ import annotations
 
-import os
 import time
 from collections.abc import Callable
-from contextlib import suppress
-from functools import lru_cache, partial
-from pathlib import Path
-from resource import RUSAGE_CHILDREN, RUSAGE_SELF, getpagesize, getrusage, struct_rusage
+from functools import partial
+from resource import RUSAGE_CHILDREN, RUSAGE_SELF, getrusage, struct_rusage
 from typing import TYPE_CHECKING, Any
 
 from celery.app.trace import fast_trace_task, trace_task_ret
@@ -33,6 +30,7 @@ from celery.worker.request import Request
 
 from cyme.inside.worker.hooks import Hooks
 from cyme.inside.worker.kept_memory import KeptMemory
+from cyme.worker_protocol import system
 
 if TYPE_CHECKING:
     #: Processor time in microseconds, then the peak and the kept memory in KiB. None is unknown.
@@ -46,8 +44,6 @@ SLACK_KIB = 1024
 #: after its first use, and keeps it after the second.
 WARM_UP_RUNS = 3
 
-_PAGE_KIB = getpagesize() // 1024
-_RESET_PEAK = b"5"
 _ENDS = ("task-succeeded", "task-failed", "task-retried")
 
 
@@ -121,7 +117,7 @@ def _in_thread(trace: Callable[..., Any], *args: Any, **kwargs: Any) -> tuple[An
 def _in_process(trace: Callable[..., Any], args: Any, kwargs: Any) -> tuple[Any, Usage]:
     request = args[2]
     arguments = request.get("args"), request.get("kwargs")
-    size_before = _resident_kib()
+    size_before = system.resident_kib()
     before = _with_fresh_peak(size_before)
     cpu_before_s = _cpu_s(before)
 
@@ -131,7 +127,7 @@ def _in_process(trace: Callable[..., Any], args: Any, kwargs: Any) -> tuple[Any,
     request["args"], request["kwargs"] = arguments
     after = getrusage(RUSAGE_SELF)
     cpu_us = round((_cpu_s(after) - cpu_before_s) * 1e6)
-    size_after = _resident_kib()
+    size_after = system.resident_kib()
     if size_before is None or size_after is None:
         return result, (cpu_us, None, None)
     kept_kib, peak_kib = size_after - size_before, None
@@ -147,24 +143,10 @@ def _with_fresh_peak(size_kib: int | None) -> struct_rusage:
     usage = getrusage(RUSAGE_SELF)
     if size_kib is None or usage.ru_maxrss <= size_kib + SLACK_KIB:
         return usage
-    with suppress(OSError):
-        Path("/proc/self/clear_refs").write_bytes(_RESET_PEAK)
+    system.reset_peak()
     return getrusage(RUSAGE_SELF)
 
 
 def _cpu_s(own: struct_rusage) -> float:
     children = getrusage(RUSAGE_CHILDREN)
     return own.ru_utime + own.ru_stime + children.ru_utime + children.ru_stime
-
-
-def _resident_kib() -> int | None:
-    try:
-        return int(os.pread(_statm(os.getpid()), 64, 0).split(None, 2)[1]) * _PAGE_KIB
-    except (IndexError, OSError, ValueError):  # there is no /proc, or a task has closed the file
-        return None
-
-
-@lru_cache(maxsize=1)
-def _statm(_pid: int) -> int:
-    """Open the sizes of this process once. A forked process needs a descriptor of its own."""
-    return os.open("/proc/self/statm", os.O_RDONLY | os.O_CLOEXEC)

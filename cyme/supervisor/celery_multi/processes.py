@@ -273,9 +273,8 @@ def _start_of(process: psutil.Process) -> int:
 
 def _pages(pid: int) -> Pages | None:
     """Return the memory of a process, its RSS where the kernel hides more; None if it is gone."""
-    with suppress(OSError):
-        if pages := pages_in(_read(f"/proc/{pid}/smaps_rollup").decode()):
-            return pages
+    if pages := pages_in(system.memory_rollup(pid) or ""):
+        return pages
     seen = _sample(pid)
     return None if seen is None else Pages(proportional=seen.memory_bytes)
 
