@@ -1,5 +1,6 @@
 """Settings of all tests, and the fixtures of the real servers."""
 
+import logging
 import os
 import signal
 
@@ -81,3 +82,17 @@ def _no_service_of_this_machine():
         url = f"http://127.0.0.1:{closed.getsockname()[1]}"
         monkeypatch.setattr("cyme.cli.discovery.DEFAULT_URL", url)
         yield
+
+
+@pytest.fixture(autouse=True)
+def _log_levels_end_with_the_test():
+    """Undo the levels that a test sets, as they would hide records from the tests after it."""
+
+    def levels():
+        loggers = [logging.root, *logging.root.manager.loggerDict.values()]
+        return {each: each.level for each in loggers if getattr(each, "level", None)}
+
+    before = levels()
+    yield
+    for logger, _ in before.items() ^ levels().items():
+        logger.setLevel(before.get(logger, logging.NOTSET))

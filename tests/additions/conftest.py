@@ -39,6 +39,7 @@ def worker(monkeypatch):
         signal.sender_receivers_cache.clear()
     worker = Worker()
     monkeypatch.setattr(_state._tls, "current_app", worker.app)
+    monkeypatch.setattr(_state, "default_app", _state.default_app)
     yield worker
     worker.connection.release()
     state.reset_state()
