@@ -229,6 +229,7 @@ class House:
 
     def stop(self):
         self.service.telemetry.stop(1.0)
+        self.service.release_driver.stop(5.0)  # a gate would poll through all later tests
         self.service.stop(5.0)
         self.alert_targets.stop(0.1)
 
