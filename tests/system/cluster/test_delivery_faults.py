@@ -11,6 +11,7 @@ import signal
 import subprocess
 import sys
 import time
+from ast import literal_eval
 from collections import defaultdict
 from contextlib import suppress
 from dataclasses import dataclass
@@ -20,6 +21,7 @@ import gevent
 import psutil
 import pytest
 
+from cyme.worker_protocol.sessions.returns import DEATHS_MAX
 from tests.system.branches import clean_environment
 from tests.system.cluster.test_hosts import new_site
 from tests.waiting import eventually
@@ -157,6 +159,11 @@ def send_signal(processes, number):
             each.send_signal(number)
 
 
+def number_in(record):
+    message, *_ = json.loads(record)
+    return literal_eval(message["headers"]["argsrepr"])[0]
+
+
 class Run:
     def __init__(self, site):
         self.site, self.faults, self.machines = site, [], []
@@ -244,11 +251,14 @@ class Run:
                 run[2] = float(at)
         ended = {number: sum(run[2] < inf for run in each) for number, each in runs.items()}
         reader = self.python("import shop; shop.print_records()", stdout=subprocess.PIPE)
-        stranded = json.loads(reader.communicate()[0])
+        records = json.loads(reader.communicate()[0])
+        # After three deaths during its runs, a task is meant to wait for the visibility timeout.
+        delayed = {tag: number_in(records[tag]) for tag in records if tag.startswith("delayed-")}
         return {
             "faults": len(self.faults),
-            "never ended": TASKS - sum(map(bool, ended.values())),
-            "stranded": stranded,
+            "never ended": TASKS - len({*filter(ended.get, ended), *delayed.values()}),
+            "delayed": {number: runs[number] for number in delayed.values()},
+            "stranded": {tag: records[tag] for tag in records if tag not in delayed},
             "ended twice": sum(count > 1 for count in ended.values()),
             "repeated without a death": {
                 number: each for number, each in runs.items() if self._unexcused(each) > 1
@@ -274,6 +284,7 @@ def test_no_task_is_lost_or_stranded_and_only_a_death_repeats_one():
     print("Cyme:", json.dumps(result))  # noqa: T201 - the figures
     assert (result["never ended"], result["stranded"]) == (0, {})
     assert result["repeated without a death"] == {}
+    assert all(len(runs) >= DEATHS_MAX for runs in result["delayed"].values())
 
 
 def test_the_same_faults_strand_tasks_of_plain_workers():
