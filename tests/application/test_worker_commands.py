@@ -100,6 +100,7 @@ open("beside", "w").write(str(beside.pid))
         ),
     ],
 )
+@pytest.mark.long
 def test_a_command_that_cannot_work_is_refused_with_its_reason(tmp_path, command, code, why):
     with pytest.raises(WorkerStartFailed, match=why):
         load(tmp_path, code, command)

@@ -105,6 +105,7 @@ def test_the_tables_have_every_command():
 
 
 @pytest.mark.parametrize("name", OF_AN_APP)
+@pytest.mark.long
 def test_the_app_option_chooses_the_app(name, scene, cli, monkeypatch):
     requests, ask = [], Calls.ask
     monkeypatch.setattr(Calls, "ask", lambda *a, **k: requests.append((a, k)) or ask(*a, **k))
@@ -116,6 +117,7 @@ def test_the_app_option_chooses_the_app(name, scene, cli, monkeypatch):
 
 
 @pytest.mark.parametrize("name", [name for name in ARGUMENTS if name not in FAILING])
+@pytest.mark.long
 def test_a_command_warns_of_exactly_the_options_without_an_effect(name, scene, cli):
     has_output = any("--output" in each.opts for each in dict(commands())[name].params)
     has_output &= name not in {"wait", "branches get"}  # one prints only a task; -a filters a table
@@ -227,6 +229,7 @@ def one_of_each(scene, cli, branch, monkeypatch, tmp_path):
 
 
 @pytest.mark.parametrize("kind", kinds.KINDS, ids=lambda kind: kind.plural)
+@pytest.mark.long
 def test_each_object_that_get_lists_can_be_described(kind, one_of_each, cli, monkeypatch):
     monkeypatch.setenv("CYME_APP", "shop")
     names = cli(f"get {kind.plural} -o name").lines

@@ -66,6 +66,7 @@ def forget(url):
         rare("redis", "gevent"),
     ],
 )
+@pytest.mark.long
 def test_what_fails_for_good_is_kept_as_it_was_sent(request, broker, pool, tmp_path):
     broker_url = request.getfixturevalue(f"{broker}_url")
     forget(broker_url)

@@ -32,6 +32,7 @@ def echo(self, text):
 
 @pytest.mark.slow
 @pytest.mark.rabbitmq
+@pytest.mark.long
 def test_a_worker_runs_logs_and_acknowledges_each_task_once(rabbitmq_url, tmp_path):
     """Some arguments and results are larger than a pipe, and the pool replaces its processes."""
     (tmp_path / "shop.py").write_text(APPLICATION)

@@ -76,6 +76,7 @@ def test_a_program_has_the_surroundings_of_all_and_leaves_no_process(directory, 
 
 
 @each_user
+@pytest.mark.long
 def test_a_load_that_times_out_leaves_no_process(directory, use, monkeypatch):
     monkeypatch.setattr(application, "LOAD_S_MAX", 0.0)
     directory.write(HANGS)

@@ -13,6 +13,7 @@ from tests.simulation.test_rules import SettlesTwice
 
 
 @pytest.mark.parametrize("salt", ["1", "2"])
+@pytest.mark.long
 def test_a_run_does_not_depend_on_the_process_that_it_is_in(salt):
     # Sets of names have another order in every process that salts its hashes.
     program = "from cyme.testing.simulation.run import simulate; print(simulate(11).digest)"

@@ -94,6 +94,7 @@ def test_other_workers_do_not_read_the_polls(url, tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.redis
+@pytest.mark.long
 def test_workers_subscribe_again_after_a_lost_connection(own_redis, tmp_path):
     url = own_redis
     with polled(url, tmp_path, ("prefork", "gevent")) as (nodes, poll):

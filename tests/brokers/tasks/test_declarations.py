@@ -12,6 +12,7 @@ from tests.brokers.tasks.ground import Worker, celery_app, queue, running, uniqu
 pytestmark = [pytest.mark.slow, pytest.mark.rabbitmq, pytest.mark.redis]
 
 
+@pytest.mark.long
 def test_a_declared_queue_is_reached_and_consumed_from(gateway, url, target, tmp_path_factory):
     is_amqp = url.startswith("amqp")
     queues = [

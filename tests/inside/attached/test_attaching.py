@@ -55,6 +55,7 @@ def test_the_small_wheel_attaches_a_worker_without_the_other(url, tmp_path, site
 
 
 @pytest.mark.redis
+@pytest.mark.long
 def test_several_imports_attach_once(redis_url, tmp_path, site):
     code = "import cyme.inside.keep_failed_tasks, cyme_worker.attach, cyme.attach"
     with attached_worker(redis_url, tmp_path, code=code, PYTHONPATH=str(site)) as worker:

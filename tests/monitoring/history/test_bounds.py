@@ -41,6 +41,7 @@ FILLERS = {
 
 
 @pytest.mark.parametrize("filler", FILLERS)
+@pytest.mark.long
 def test_the_newest_tasks_stay_whole(tmp_path, filler):
     history = writer(tmp_path, bytes_max=SIZE)
     for first in range(0, 6_000, 50):

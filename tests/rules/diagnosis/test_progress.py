@@ -192,6 +192,7 @@ def rejecting(shop):
 @pytest.mark.parametrize("is_named", [True, False])
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("fault", [deaf, overloaded, killed_again_and_again, rejecting])
+@pytest.mark.long
 def test_a_fault_is_found_without_its_cause_and_opens_and_closes_once(
     monkeypatch, fault, seed, is_named
 ):

@@ -156,6 +156,7 @@ def start_nginx(room):
         each.wait(10)
 
 
+@pytest.mark.long
 def test_the_recipe_for_single_sign_on_gives_each_group_its_role(start_nginx, start_branch, room):
     branch, port = (
         start_branch("--require-token", "--allowed-host", "cyme.example.com"),

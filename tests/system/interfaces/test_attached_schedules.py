@@ -71,6 +71,7 @@ def test_a_rolling_update_of_the_watch_sends_each_run_once(watch, room, empty_br
     assert {round(later - earlier, 3) for earlier, later in pairwise(due)} == {1.0}
 
 
+@pytest.mark.long
 def test_a_cluster_of_another_name_is_reported(watch, room, redis_url):
     with attached_worker(redis_url, room, "-Q", "ticks", code=CODE):
         ours, _ = watch("ours", redis_url), watch("theirs", redis_url, "another")

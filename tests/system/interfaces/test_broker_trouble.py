@@ -26,6 +26,7 @@ def comes_to(branch, subject, cause):
 
 
 @pytest.mark.redis
+@pytest.mark.long
 def test_a_redis_that_is_full_takes_no_clients_or_is_away(start_branch, tmp_path):
     port = free_port()
     client = redis.Redis(port=port)

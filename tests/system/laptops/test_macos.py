@@ -85,6 +85,7 @@ def test_dev_runs_a_worker_command_and_its_branch_stops_when_it_is_killed(room):
 
 
 @pytest.mark.redis
+@pytest.mark.long
 def test_watch_finds_a_worker(room, redis_url):
     cyme, env = [sys.executable, "-m", "cyme.cli"], clean_environment(room) | MACOS
     state = ("--state-dir", room / "state")
