@@ -66,6 +66,7 @@ def reversals(plant):
 def test_a_day_is_served_without_flapping(seed, runtime_s, prefetch):
     plant, mean_size = simulated_day(seed, runtime_s, prefetch)
     waits = sorted(wait_s for _, wait_s in plant.waits)
+    print(f"{len(waits)} tasks, longest wait {waits[-1]:.0f} s, {mean_size:.1f} workers")  # noqa: T201 - the figures
     assert reversals(plant) == 0
     assert len(plant.times(ScalingAction.ADD)) <= 20
     assert waits[math.ceil(0.99 * len(waits))] < 30
