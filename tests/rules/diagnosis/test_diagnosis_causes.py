@@ -302,6 +302,17 @@ WELL = {
 }  # fmt: skip
 
 
+@pytest.mark.parametrize(
+    "unlisting",
+    [worker(answers=False), worker(has={"registered": ()}), down(InstanceState.STARTING)],
+)
+@pytest.mark.parametrize(("state_s", "is_named"), [(5.0, False), (90.0, True)])
+def test_a_restart_revives_no_unknown_task_of_earlier_code(unlisting, state_s, is_named):
+    seen = idle(replace(unlisting, state_s=state_s), not_run=(unrun(UNKNOWN, "bill", at_s=60.0),))
+    causes = {each.cause for each in diagnose(seen).findings}
+    assert (Cause.TASK_NOT_REGISTERED in causes) == is_named
+
+
 @pytest.mark.parametrize("name", WELL)
 def test_nothing_is_found_where_all_is_well(name):
     assert diagnose(WELL[name]).findings == ()

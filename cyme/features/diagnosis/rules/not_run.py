@@ -86,6 +86,8 @@ def _unknown(facts: Facts, worker: WorkerFacts, tasks: Sequence[UnrunTask]) -> F
     task = tasks[0]
     if task.name in worker.registered:
         return None  # it was restarted with the code that it lacked
+    if not worker.registered and worker.state_s < task.at_s:
+        return None  # it may run other code by now, and a deploy would take the blame
     queues = {task.queue} if task.queue else worker.queues
     knowing = [
         each
