@@ -35,6 +35,9 @@ AWAY_S_MAX = 5.0
 #: No run comes later, unless its broker was away, in seconds.
 LATE_S_MAX = 15.0
 
+#: A fault also hits a run that was due this many seconds before it, and is still being sent.
+SENDING_S = 0.5
+
 #: What writes down each run as it comes.
 RUNS = """
 import json, os, time
@@ -332,7 +335,7 @@ def judge(rows, given, faults):
     assert not [run for run, times in given.items() if times > 1]
 
     def under_way(moment):
-        return [fault for fault in faults if fault[2] <= moment < fault[3]]
+        return [fault for fault in faults if fault[2] - SENDING_S <= moment < fault[3]]
 
     def is_excused(moment):
         """Tell whether the broker was away for so long that the run was missed."""
