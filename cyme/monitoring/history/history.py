@@ -57,7 +57,7 @@ from cyme.monitoring.workflows import Leads, Tally, Ties, WorkflowTask
 
 logger = logging.getLogger(__name__)
 
-#: Seconds between two writes, and the maximum number of tasks in a batch.
+#: Seconds between two writes, and the maximum number of tasks in a batch. A full one does not wait.
 WRITE_PERIOD_S: Final = 2.0
 BATCH_MAX: Final = 5_000
 
@@ -242,6 +242,8 @@ class TaskHistory:
             self.note_loss(Span(now - IN_FLIGHT_S, now, Reason.DROPPED.value))
             return
         self._runs.append(run)
+        if len(self._runs) == BATCH_MAX:  # a pause would only let more tasks pile up in memory
+            self._writing.wake()
         if task is not None and task.is_unlisted:
             self._unlisted.append((task.queue, run))
 

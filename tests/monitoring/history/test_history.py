@@ -8,12 +8,14 @@ from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.monitoring.history import history as keeping
 from cyme.monitoring.history import search
 from cyme.monitoring.history.history import TaskHistory
+from cyme.monitoring.performance.runs import Run, Series
 from cyme.monitoring.recent_tasks import RecentTasks
 from cyme.monitoring.task_charts import ChartFilter
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.vitals import QueueVitals
 from cyme.testing import WALL_S, FakeClock
 from tests.monitoring.history.tasks import writer
+from tests.waiting import eventually
 
 QUEUES = (
     QueueVitals(app="shop", name="orders", broker="b", depth=7, oldest_s=3.0),
@@ -54,6 +56,20 @@ def recorder(tmp_path, monkeypatch):
     recorder = Recorder(tmp_path)
     recorder.history.start()
     yield recorder
+    recorder.history.stop(5.0)
+
+
+def test_a_full_batch_is_written_without_a_pause(tmp_path, monkeypatch):
+    monkeypatch.setattr(keeping, "WRITE_PERIOD_S", 3600.0)
+    monkeypatch.setattr(keeping, "BATCH_MAX", 2)
+    recorder = Recorder(tmp_path)
+    recorder.history.start()
+    for uuid in "ab":
+        gevent.idle()
+        assert recorder.listed() == {}
+        recorder.hear("succeeded", uuid, name="add")
+        recorder.history.note_run(Run(Series("shop", "add", 0), uuid, WALL_S))
+    eventually(lambda: recorder.listed() == {"a": "SUCCESS", "b": "SUCCESS"})
     recorder.history.stop(5.0)
 
 
