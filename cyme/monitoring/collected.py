@@ -17,7 +17,7 @@ from cyme.models.task_events import REFUSALS, TaskEvent, WorkerEvent, exception_
 from cyme.monitoring.history.history import TaskHistory
 from cyme.monitoring.missing_periods import IN_FLIGHT_S, Reason, Span
 from cyme.monitoring.performance.runs import ENDS
-from cyme.monitoring.recent_tasks import OPEN_MAX, SeenTask
+from cyme.monitoring.recent_tasks import OPEN_MAX, SeenTask, alike
 from cyme.monitoring.successes import WAITING_MAX, Detail, Success, Successes, affordable_detail
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.text.masking import masked_text
@@ -47,9 +47,12 @@ LastEvents = list[tuple[str, str, float]]
 #: Called with a task and its latest event. It must neither wait nor raise.
 TaskFollower = Callable[[SeenTask, TaskEvent], None]
 
-#: Likewise, but with only the last event of a ``Success``. It also gets the present time, and
-#: whether successes are being dropped.
-TaskRecorder = Callable[[SeenTask, TaskEvent, float, bool], None]
+#: Tasks that are ``alike``, each with its latest event. These events are of one kind.
+Reported = Sequence[tuple[SeenTask, TaskEvent]]
+
+#: Like a follower, but it gets only the last event of a ``Success``. It also gets the present time,
+#: and whether successes are being dropped.
+TaskRecorder = Callable[[Reported, float, bool], None]
 
 
 @dataclass(eq=False, repr=False)
@@ -123,27 +126,37 @@ class Collected:
         if events:
             self._taken_until = events[-1].at
 
-    def enter(self, events: Iterable[Success | TaskEvent | WorkerEvent]) -> None:
+    def enter(self, events: Iterable[list[Success] | TaskEvent | WorkerEvent]) -> None:
         """Add events that no other branch has taken."""
         now, ledger = self.clock.wall(), self.ledger
         omits_rows, is_biased = self._detail is Detail.COUNTS, self._detail is Detail.NOTHING
         for each in events:
-            if isinstance(each, list):
-                if is_biased:
-                    ledger.note_skipped(each, now)
-                    continue
-                task = ledger.take_success(each, now)
-                # Without the row of one step, a workflow would seem stuck.
-                task.is_unlisted = omits_rows and not (task.plan or task.group or task.outer_group)
-                self._announce(task, each, now, is_biased)
-            elif isinstance(each, TaskEvent):
+            if isinstance(each, TaskEvent):
                 self._enter_event(each, now, is_biased)
-            else:
+            elif isinstance(each, WorkerEvent):
                 ledger.take(each, now)
+            elif is_biased:
+                for success in each:
+                    ledger.note_skipped(success, now)
+            else:
+                self._enter_successes(each, now, omits_rows)
         if is_biased:
             self._note_loss(Reason.EVENTS_DROPPED, now)
         elif omits_rows and self.history.has_unlisted:
             self._note_loss(Reason.ROWS_DROPPED, now)
+
+    def _enter_successes(self, successes: Sequence[Success], now: float, omits_rows: bool) -> None:
+        tasks = self.ledger.take_successes(successes, now)
+        for task in tasks if omits_rows else ():
+            # Without the row of one step, a workflow would seem stuck.
+            task.is_unlisted = not (task.plan or task.group or task.outer_group)
+        ends = {events[-1].uuid: events[-1] for events in successes}
+        for some in alike(tasks):
+            self.record([(task, ends[task.uuid]) for task in some], now, False)
+        for follow in self.followers:
+            for task, events in zip(tasks, successes, strict=True):
+                for event in events:
+                    follow(task, event)
 
     def _enter_event(self, event: TaskEvent, now: float, is_biased: bool) -> None:
         if event.exception:  # every caller may read it, so it must not show the worker's secrets
@@ -153,7 +166,9 @@ class Collected:
             if event.uuid in aside:
                 self.ledger.recents.adopt(aside.pop(event.uuid))
         if task := self.ledger.take(event, now):
-            self._announce(task, [event], now, is_biased)
+            self.record([(task, event)], now, is_biased)
+            for follow in self.followers:
+                follow(task, event)
             if not task.name and self._ends_evicted_task(event):
                 since = now - self.lag_s - IN_FLIGHT_S
                 self.history.note_loss(Span(since, now, Reason.DROPPED.value, self.key))
@@ -162,14 +177,6 @@ class Collected:
         # A worker reports no receipt of a message that it refuses, so that never had a name.
         was_received = exception_class(unnamed.exception) not in REFUSALS
         return self.ledger.recents.has_overflowed and unnamed.kind in ENDS and was_received
-
-    def _announce(
-        self, task: SeenTask, events: list[TaskEvent], now: float, is_biased: bool
-    ) -> None:
-        self.record(task, events[-1], now, is_biased)
-        for follow in self.followers:
-            for event in events:
-                follow(task, event)
 
     def _knows(self, uuid: str) -> bool:
         is_aside = uuid in self._adopted or uuid in self._doubted

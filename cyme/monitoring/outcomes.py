@@ -7,7 +7,7 @@ as long as the diagnosis needs them.
 from __future__ import annotations
 
 from array import array
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from math import log
 from typing import Final
@@ -132,15 +132,19 @@ class Outcomes:
         if task.name and (count := self._counters.get(kind)):
             count(self.by_name.get(task.name) or self._of(task.name), task, now)
 
-    def take_success(self, task: SeenTask, now: float) -> None:
-        """Record the receipt, the start and the success of a task."""
-        self.not_run.pop(task.uuid, None)
-        self.failed.pop(task.uuid, None)
-        if task.name:
-            stats = self._of(task.name)
-            self._received(stats, task, now)
-            self._started(stats, task, now)
-            self._succeeded(stats, task, now)
+    def take_successes(self, tasks: Sequence[SeenTask], now: float) -> None:
+        """Record the receipts, the starts and the successes of tasks that are ``alike``."""
+        for task in tasks:
+            if task.uuid in self.not_run or task.uuid in self.failed:
+                self.not_run.pop(task.uuid, None)
+                self.failed.pop(task.uuid, None)
+        if name := tasks[0].name:
+            stats = self._of(name)
+            self._received(stats, tasks[-1], now)
+            stats.arrivals += len(tasks) - 1
+            for task in tasks:
+                self._started(stats, task, now)
+            self._all_succeeded(stats, tasks, now)
 
     def extend(self, earlier: Iterable[NameFigures]) -> None:
         """Add the tasks from before ``began_at`` to the references."""
@@ -163,30 +167,34 @@ class Outcomes:
             stats.wait_s.measure(task.started_at - since, now, margin=WAIT_MARGIN_S)
 
     def _succeeded(self, stats: NameOutcomes, task: SeenTask, now: float) -> None:
-        stats.succeeded += 1
+        self._all_succeeded(stats, [task], now)
+
+    def _all_succeeded(self, stats: NameOutcomes, tasks: Sequence[SeenTask], now: float) -> None:
+        stats.succeeded += len(tasks)
         stats.succeeded_at = now
-        if task.runtime_s is not None:
-            stats.run_s.measure(task.runtime_s, now, margin=RUN_MARGIN_S)
-            self._add_run(task, task.runtime_s, now)
+        if runs_s := [task.runtime_s for task in tasks if task.runtime_s is not None]:
+            for run_s in runs_s:
+                stats.run_s.measure(run_s, now, margin=RUN_MARGIN_S)
+            self._add_runs(tasks[0], runs_s, now)
 
     def _failed(self, stats: NameOutcomes, task: SeenTask, now: float) -> None:
         self.failed[task.uuid] = task.name, now, stats.succeeded
         stats.last, stats.failed_at = task, now
-        self._add_run(task, FAILED, now)
+        self._add_runs(task, [FAILED], now)
 
     def _retried(self, stats: NameOutcomes, task: SeenTask, now: float) -> None:
         # A retry without an exception is how a task waits for something.
         if task.retries >= RETRIES_MIN and task.exception not in {"", "None"}:
             stats.last, stats.failed_at = task, now
 
-    def _add_run(self, task: SeenTask, run_s: float, now: float) -> None:
+    def _add_runs(self, task: SeenTask, runs_s: Sequence[float], now: float) -> None:
         key = task.name, task.queue, task.worker
         runs = self.by_worker.get(key)
         if runs is None or runs.pid != task.pid:  # a restart may have cured the worker
             runs = self.by_worker[key] = WorkerRuns(task.pid)
         self.by_worker.move_to_end(key)
         runs.at = now
-        runs.runs_s.append(run_s)
+        runs.runs_s.extend(runs_s)
         del runs.runs_s[:-RUNS_MAX]
 
     def _of(self, name: str) -> NameOutcomes:

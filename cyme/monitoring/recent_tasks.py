@@ -16,10 +16,11 @@ Laws:
 
 from __future__ import annotations
 
-from collections import OrderedDict
-from collections.abc import Callable, Iterator
+from collections import OrderedDict, defaultdict
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from itertools import chain
+from operator import attrgetter
 from typing import Any, Final
 
 from msgspec import Struct, structs
@@ -342,6 +343,17 @@ class SeenTask(Struct, eq=False, gc=False):
         )
 
 
+_likeness: Final = attrgetter("name", "queue", "app", "worker", "pid")
+
+
+def alike(tasks: Iterable[SeenTask]) -> Iterable[list[SeenTask]]:
+    """Group the tasks that have the same name, queue, app and worker, and so the same counters."""
+    groups: defaultdict[object, list[SeenTask]] = defaultdict(list)
+    for task in tasks:
+        groups[_likeness(task)].append(task)
+    return groups.values()
+
+
 class RecentTasks:
     """The tasks with the most recent events.
 
@@ -374,10 +386,12 @@ class RecentTasks:
         self._keep(task)
         return task if is_news else None
 
-    def take_success(self, events: Success) -> SeenTask:
+    def take_success(self, events: Success, now: float) -> SeenTask:
         task = SeenTask(events[0].uuid, events[0].kind)
         task.take_success(events)
-        self.awaited.pop(task.uuid, None)
+        task.uncounted, task.heard_at = tuple(events), now
+        if self.awaited:
+            self.awaited.pop(task.uuid, None)
         self._keep(task)
         return task
 
@@ -431,7 +445,8 @@ class RecentTasks:
         """Store a task as the most recently updated among the open or the ended tasks."""
         self._heard += 1
         task.heard = self._heard
-        self._queued.pop(task.uuid, None)
+        if self._queued:
+            self._queued.pop(task.uuid, None)
         if task.kind in _OVER:
             self._ended[task.uuid] = task
             if len(self._ended) > ENDED_MAX:

@@ -2,13 +2,14 @@
 
 Most tasks are received, started and ended by one worker at their first try. Such a *success* is
 also what a branch gives up first when it falls behind: it can drop the whole task, and leaves no
-task half recorded. All other events pass unchanged, and those of one task keep their order.
+task half recorded. Successes that follow each other pass as one list, so that the ledger can count
+them together. All other events pass unchanged, and those of one task keep their order.
 """
 
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 from enum import IntEnum
 from typing import Final
 
@@ -54,8 +55,24 @@ class Successes:
 
     def join(
         self, events: Iterable[TaskEvent | WorkerEvent], released_max: int
-    ) -> Iterator[Success | TaskEvent | WorkerEvent]:
+    ) -> Iterator[list[Success] | TaskEvent | WorkerEvent]:
         """Yield successes and other events. Up to ``released_max`` unfinished tasks pass too."""
+        joined: dict[str, Success] = {}
+        for each in self._join(events, released_max, joined):
+            if isinstance(each, list):
+                joined[each[0].uuid] = each
+                continue
+            # No failure may overtake a success, or the failures would seem to come in a row.
+            if joined:
+                yield list(joined.values())
+                joined.clear()
+            yield each
+        if joined:
+            yield list(joined.values())
+
+    def _join(
+        self, events: Iterable[TaskEvent | WorkerEvent], released_max: int, joined: Container[str]
+    ) -> Iterator[Success | TaskEvent | WorkerEvent]:
         waiting = self._waiting
         for event in events:
             if isinstance(event, WorkerEvent):
@@ -72,7 +89,7 @@ class Successes:
                 earlier = waiting[uuid] = self._before_gap.pop(uuid)
             if earlier is None:
                 is_first = (kind is RECEIVED or kind is SENT) and _is_first_try(event)
-                if is_first and not self._is_known(uuid):
+                if is_first and uuid not in joined and not self._is_known(uuid):
                     waiting[uuid] = [event]
                 else:
                     yield event

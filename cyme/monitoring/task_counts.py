@@ -72,23 +72,23 @@ class TaskCounts:
         self._has_workers = True
         self._forgotten: Counter[TaskEventKind] = Counter()
 
-    def add(self, key: RowKey, real_queue: str) -> None:
-        """Count an event. The key has ``other`` in place of a queue beyond the limit."""
+    def add(self, key: RowKey, real_queue: str, count: int) -> None:
+        """Count equal events. The key has ``other`` in place of a queue beyond the limit."""
         name, worker, queue, kind, exception = key
         if kind is not SENT:
             if (own := self.by_worker.get(worker)) is None:
                 own = self.by_worker[worker] = WorkerCounts()
-            own.events += 1
+            own.events += count
             if kind is RECEIVED:
                 fits = real_queue in own.received or len(own.received) < WORKER_QUEUES_MAX
-                own.received[real_queue if fits else ""] += 1
+                own.received[real_queue if fits else ""] += count
             elif kind is FAILED:
-                own.failures[exception] += 1
+                own.failures[exception] += count
         if not self._has_workers:
             key = (name, OTHER, queue, kind, exception)
         if len(self._rows) >= ROWS_MAX and key not in self._rows:
             key = (OTHER, OTHER, OTHER, kind, OTHER if exception else "")
-        self._rows[key] += 1
+        self._rows[key] += count
         if self._has_workers and len(self._rows) > ROWS_WITH_WORKERS_MAX:
             self._give_up_workers()
 

@@ -11,8 +11,8 @@ Laws:
 
 from __future__ import annotations
 
-from collections import Counter, deque
-from collections.abc import Mapping, Set
+from collections import Counter, defaultdict, deque
+from collections.abc import Mapping, Sequence, Set
 from dataclasses import replace
 from itertools import chain
 from typing import Final
@@ -27,6 +27,7 @@ from cyme.models.task_events import (
     STARTED,
     SUCCEEDED,
     TaskEvent,
+    TaskEventKind,
     WorkerEvent,
     exception_class,
 )
@@ -41,7 +42,7 @@ from cyme.monitoring.histogram import Histogram
 from cyme.monitoring.lost_tasks import ORDER_MARGIN_S
 from cyme.monitoring.outcomes import Outcomes
 from cyme.monitoring.performance.counters import UsageCounters
-from cyme.monitoring.recent_tasks import RecentTasks, SeenTask
+from cyme.monitoring.recent_tasks import RecentTasks, SeenTask, alike
 from cyme.monitoring.successes import Success
 from cyme.monitoring.task_counts import OTHER, TaskCount, TaskCounts
 from cyme.monitoring.throughput import TaskSeries
@@ -153,7 +154,7 @@ class TaskLedger:
         if task is not None:
             task.uncounted += (event,)
             if task.queue or event.kind is SENT:
-                self._count(task)
+                self._count([task])
             elif len(task.uncounted) == 1:
                 self._unplaced.append((now, task))
             self._series.note(event.kind, now)
@@ -166,22 +167,25 @@ class TaskLedger:
                 self._record_active(task, event, now)
         return task
 
-    def take_success(self, events: Success, now: float) -> SeenTask:
-        """Record all events of a new task, with the same result as ``take`` for each."""
-        self.events += len(events)
+    def take_successes(self, successes: Sequence[Success], now: float) -> list[SeenTask]:
+        """Record all events of new tasks, with the same result as ``take`` for each."""
+        self.events += sum(map(len, successes))
         if self._unplaced:
             self._count_unplaced(now)
-        task, end = self.recents.take_success(events), events[-1]
-        task.uncounted, task.heard_at = tuple(events), now
-        if task.queue:
-            self._count(task)
-        else:
-            self._unplaced.append((now, task))
-        self._series.note(SUCCEEDED, now)
-        self.outcomes.take_success(task, now)
-        self.clocks.note(end.node, end.at, now)
-        self._record_active(task, end, now)
-        return task
+        tasks = [self.recents.take_success(events, now) for events in successes]
+        self._series.note(SUCCEEDED, now, len(tasks))
+        for some in alike(tasks):
+            first = some[0]
+            self.clocks.note(first.worker, first.at, now)
+            self._record_active(first, first.uncounted[-1], now)
+            for task in some:
+                task.release = first.release
+            if first.queue:
+                self._count(some)
+            else:
+                self._unplaced.extend((now, task) for task in some)
+            self.outcomes.take_successes(some, now)
+        return tasks
 
     def remove_open_tasks(self) -> list[SeenTask]:
         """Remove and return the unfinished tasks, because their ends may have been dropped."""
@@ -197,29 +201,43 @@ class TaskLedger:
             if 0 <= now - since < QUEUE_NAME_WAIT_S and len(self._unplaced) <= UNPLACED_MAX:
                 break
             self._unplaced.popleft()
-            self._count(late)
+            self._count([late])
 
-    def _count(self, task: SeenTask) -> None:
-        events, task.uncounted = task.uncounted, ()
-        name = self._label("name", task.name or UNKNOWN, NAMES_MAX)
-        queue = self._label("queue", task.queue, QUEUES_MAX)
-        for event in events:
-            exception = ""
-            if event.kind is FAILED:
-                exception = self._label(
-                    "exception", exception_class(event.exception), EXCEPTIONS_MAX
-                )
-            who = _sender(event.node) if event.kind is SENT else event.node
-            self.counters.add((name, who, queue, event.kind, exception), task.queue)
-            if event.usage is not None:
-                self._usage_of(name).add(event.usage)
-            if event.kind is SUCCEEDED and event.runtime_s is not None:
-                _measure(self.runtimes, (name, queue), event.runtime_s)
-            elif event.kind is STARTED and task.due_at is not None:
-                # The clocks of the sender and the worker may differ.
-                _measure(self.waits, (name, queue), max(0.0, event.at - task.due_at))
-            elif event.kind is SENT and task.started_at and _reveals_wait(task, events):
-                _measure(self.waits, (name, queue), max(0.0, task.started_at - event.at))
+    def _count(self, tasks: Sequence[SeenTask]) -> None:
+        """Count the uncounted events of tasks that are ``alike``."""
+        name = self._label("name", tasks[0].name or UNKNOWN, NAMES_MAX)
+        queue = self._label("queue", tasks[0].queue, QUEUES_MAX)
+        self._measure(tasks, name, queue)
+        counts: defaultdict[tuple[str, TaskEventKind, str], int] = defaultdict(int)
+        for task in tasks:
+            for event in task.uncounted:
+                counts[event.node, event.kind, event.exception] += 1
+            task.uncounted = ()
+        for (node, kind, exception), count in counts.items():
+            who = _sender(node) if kind is SENT else node
+            error = self._error_label(exception) if kind is FAILED else ""
+            self.counters.add((name, who, queue, kind, error), tasks[0].queue, count)
+
+    def _measure(self, tasks: Sequence[SeenTask], name: str, queue: str) -> None:
+        usages, runtimes_s, waits_s = [], [], []
+        for task in tasks:
+            for event in task.uncounted:
+                if event.usage is not None:
+                    usages.append(event.usage)
+                if event.kind is SUCCEEDED and event.runtime_s is not None:
+                    runtimes_s.append(event.runtime_s)
+                elif event.kind is STARTED and task.due_at is not None:
+                    # The clocks of the sender and the worker may differ.
+                    waits_s.append(max(0.0, event.at - task.due_at))
+                elif event.kind is SENT and task.started_at and _reveals_wait(task):
+                    waits_s.append(max(0.0, task.started_at - event.at))
+        if usages:
+            self._usage_of(name).add(usages)
+        _observe(self.runtimes, (name, queue), runtimes_s)
+        _observe(self.waits, (name, queue), waits_s)
+
+    def _error_label(self, exception: str) -> str:
+        return self._label("exception", exception_class(exception), EXCEPTIONS_MAX)
 
     def _usage_of(self, name: str) -> UsageCounters:
         if name not in self.usage and len(self.usage) >= NAMES_MAX:
@@ -361,15 +379,18 @@ def _sender(node: str) -> str:
     return host if is_process else node
 
 
-def _reveals_wait(task: SeenTask, events: tuple[TaskEvent, ...]) -> bool:
+def _reveals_wait(task: SeenTask) -> bool:
     """Return whether a late ``sent`` event belongs to a start that was counted without a wait."""
+    events = task.uncounted
     is_sent_again = events[0].at > (task.started_at or 0.0) + QUEUE_NAME_WAIT_S
     return len(events) == 1 and not (task.retries or task.has_eta or is_sent_again)
 
 
-def _measure(durations: Durations, key: tuple[str, str], took_s: float) -> None:
+def _observe(durations: Durations, key: tuple[str, str], took_s: Sequence[float]) -> None:
+    if not took_s:
+        return
     if key not in durations and len(durations) >= RUNTIME_ROWS_MAX:
         key = (OTHER, OTHER)
     if key not in durations:
         durations[key] = Histogram(RUNTIME_BUCKETS_S)
-    durations[key].observe(took_s)
+    durations[key].observe(*took_s)

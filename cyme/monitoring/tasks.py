@@ -24,8 +24,8 @@ from cyme.models.application import FindApplication
 from cyme.models.clock import Clock
 from cyme.models.records import BranchId, Broker
 from cyme.models.records.tombstones import is_old
-from cyme.models.task_events import LOST, SENT, SentTask, TaskEvent
-from cyme.monitoring.collected import TaskFollower
+from cyme.models.task_events import LOST, SENT, SUCCEEDED, SentTask
+from cyme.monitoring.collected import Reported, TaskFollower
 from cyme.monitoring.collector import Collecting
 from cyme.monitoring.errors.endings import ENDINGS, ending_of_event
 from cyme.monitoring.errors.record import ErrorRecord
@@ -35,7 +35,7 @@ from cyme.monitoring.history.copying import HistoryCopies
 from cyme.monitoring.history.history import TaskHistory
 from cyme.monitoring.history.writer import HistoryWriter
 from cyme.monitoring.performance.attached_runs import AttachedRuns, UnnumberedRun
-from cyme.monitoring.performance.runs import ENDS, FIRST_CODE, ended_run
+from cyme.monitoring.performance.runs import ENDS, FIRST_CODE, Series, ended_run
 from cyme.monitoring.performance.worker_releases import release_of
 from cyme.monitoring.positions import first_position, position_of
 from cyme.monitoring.recent_tasks import SeenTask
@@ -189,39 +189,48 @@ class TaskMonitor:
         """Register a callback for every task event that this branch collects."""
         self._followers.append(follower)
 
-    def _record(self, task: SeenTask, event: TaskEvent, now: float, is_biased: bool) -> None:
-        """Enter a task into the history, and the end of its run into the figures."""
-        self.history.note(task, event)
+    def _record(self, reported: Reported, now: float, is_biased: bool) -> None:
+        """Enter tasks into the history, and the ends of their runs into the figures."""
+        for task, event in reported:
+            self.history.note(task, event)
+        task, event = reported[0]
         if event.kind is SENT:
             return
         # A worker keeps the release of its first event, while the records go on to the next one.
         worker = event.node, event.pid
         if worker not in self._worker_releases or event.kind is LOST:  # no pid
             self._worker_releases[worker] = self._present_release(event.node)
-        if event.kind in ENDINGS:
-            app, release = self._worker_releases[worker]
-            if release is None:
-                release = self.attached_runs.number_of(event.node, task.release)
-            if release is None:
-                enter = partial(self._count, copy(task), event, app, is_biased=is_biased)
-                self.attached_runs.put_off(UnnumberedRun(event.node, task.release, now, enter))
-            else:
-                self._count(task, event, app, release, now, is_biased=is_biased)
+        if event.kind not in ENDINGS:
+            return
+        app, release = self._worker_releases[worker]
+        if release is None:
+            release = self.attached_runs.number_of(event.node, task.release)
+        if release is not None:
+            self._count(reported, app, release, now, is_biased=is_biased)
+            return
+        for task, event in reported:
+            enter = partial(self._count, [(copy(task), event)], app, is_biased=is_biased)
+            self.attached_runs.put_off(UnnumberedRun(event.node, task.release, now, enter))
 
     def _count(
-        self,
-        task: SeenTask,
-        event: TaskEvent,
-        app: str,
-        release: int,
-        now: float,
-        *,
-        is_biased: bool,
+        self, reported: Reported, app: str, release: int, now: float, *, is_biased: bool
     ) -> None:
+        first, first_event = reported[0]
         if not is_biased:  # without the successes, all tasks would seem to fail
+            self._enter_endings(reported, app, release, now)
+        if first_event.kind in ENDS and first.name:
+            series = Series(first.app or app, first.name, release)
+            for task, event in reported:
+                self.history.note_run(ended_run(task, event, series), task)
+
+    def _enter_endings(self, reported: Reported, app: str, release: int, now: float) -> None:
+        first, first_event = reported[0]
+        if first_event.kind is SUCCEEDED:
+            uuids = [task.uuid for task, _ in reported]
+            self.errors.take_successes(Series(app, first.name, release), first.queue, uuids, now)
+            return
+        for task, event in reported:
             self.errors.take(ending_of_event(task, event, app, release), now)
-        if event.kind in ENDS and task.name:
-            self.history.note_run(ended_run(task, event, task.app or app, release), task)
 
     def _present_release(self, node: str) -> tuple[str, int | None]:
         """Return the app and the release of a worker. A watched worker names its own release."""

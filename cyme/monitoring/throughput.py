@@ -28,13 +28,13 @@ class TaskSeries:
     def __init__(self) -> None:
         self._steps: dict[int, Counter[TaskEventKind]] = {}
 
-    def note(self, kind: TaskEventKind, now: float) -> None:
+    def note(self, kind: TaskEventKind, now: float, count: int = 1) -> None:
         step = int(now // STEP_S)
         if step not in self._steps:
             # Drop distant steps in both directions, so that a clock change leaves none behind.
             self._steps = {at: old for at, old in self._steps.items() if abs(step - at) < STEPS}
             self._steps[step] = Counter()
-        self._steps[step][kind] += 1
+        self._steps[step][kind] += count
 
     def totals(self, now: float) -> TaskTotals:
         latest = int(now // STEP_S)

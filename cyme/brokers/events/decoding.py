@@ -8,7 +8,6 @@ Laws:
 
 from __future__ import annotations
 
-import binascii
 import math
 import re
 from collections.abc import Callable
@@ -108,12 +107,14 @@ class _Properties(msgspec.Struct):
 class Envelope(msgspec.Struct, rename={"content_type": "content-type"}):
     """A message of kombu's virtual transports: body and headers in one JSON object."""
 
-    body: str
+    body: msgspec.Raw
     content_type: str = "application/json"
     properties: _Properties = msgspec.field(default_factory=_Properties)
 
 
 _envelope = msgspec.json.Decoder(Envelope)
+_plain_body = msgspec.json.Decoder(str)
+_base64_body = msgspec.json.Decoder(bytes)  # it takes half the time of ``binascii``
 
 #: Two decoders: for an event or a list of events, and for a field that the first left raw.
 _Decoders = tuple[Callable[[Any], RawEvent | list[RawEvent]], Callable[[Any], Any]]
@@ -138,10 +139,8 @@ def events_in_envelope(
     if len(data) > 2 * MESSAGE_BYTES_MAX:
         raise ValueError(f"a message of {len(data)} bytes")
     envelope = _read(_envelope.decode, data)
-    body: str | bytes = envelope.body
-    if envelope.properties.body_encoding == "base64":
-        body = binascii.a2b_base64(body)
-    return events_in(body, envelope.content_type, now, shows_arguments)
+    decoder = _base64_body if envelope.properties.body_encoding == "base64" else _plain_body
+    return events_in(decoder.decode(envelope.body), envelope.content_type, now, shows_arguments)
 
 
 def events_in(
@@ -197,7 +196,7 @@ def _event(
         at,
         runtime_s=_positive(raw.runtime),
         retries=None if raw.retries is None else min(max(0, raw.retries), RETRIES_MAX),
-        exception=_exception(raw)[:EXCEPTION_CHARS_MAX],
+        exception=_exception(raw)[:EXCEPTION_CHARS_MAX] if raw.exception or raw.expired else "",
         traceback=frames_of(raw.traceback) if raw.traceback else "",
         group=(raw.group_id or "")[:UUID_CHARS_MAX],
         pid=raw.pid,

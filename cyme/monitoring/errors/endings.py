@@ -6,7 +6,6 @@ from typing import Final
 
 from cyme.models.task_events import (
     STATES,
-    SUCCEEDED,
     TaskEvent,
     TaskEventKind,
     call_in,
@@ -27,8 +26,6 @@ _IMPLIED: Final = {"FAILURE": "Exception()", "REJECTED": REJECTED, "LOST": LOST}
 
 
 def ending_of_event(task: SeenTask, event: TaskEvent, app: str, release: int) -> Ending:
-    if event.kind is SUCCEEDED:
-        return Ending(Series(app, task.name, release), task.uuid, event.node, task.queue)
     state = STATES[event.kind]
     return Ending(
         Series(app, task.name or unregistered_name(event.exception), release),

@@ -12,7 +12,7 @@ The values are stored, and sent to other branches, as arrays. A new field goes l
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from math import inf
 from typing import Final, NamedTuple
 
@@ -196,6 +196,14 @@ class ErrorRecord:
 
     def of(self, app: str, name: str) -> NameRecord:
         return self._names.get((app, name)) or NameRecord(app, name)
+
+    def take_successes(self, series: Series, queue: str, uuids: Sequence[str], now: float) -> None:
+        """Record successful runs, with the same result as ``take`` for each."""
+        retried = [uuid for uuid in uuids[1:] if uuid in self._retrying]
+        for uuid in (uuids[0], *retried):
+            self.take(Ending(series, uuid, queue=queue), now)
+        if series.name and (others := len(uuids) - 1 - len(retried)):
+            self.of(series.app, series.name).period_at(now, series.release).succeeded += others
 
     def take(self, ending: Ending, now: float) -> None:
         if ending.is_retried and ending.exception in {"", "None"}:

@@ -277,7 +277,7 @@ WORKFLOW_COLUMNS: Final = """
 
 _HASH_BYTES: Final = 8
 
-_UUID: Final = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+_UUID: Final = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
 
 #: A task in one of these states may still change.
 _UNDER_WAY: Final = frozenset(state.value for state in TaskState if not state.is_final)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
 from cyme.models.task_events import Usage
@@ -19,10 +20,8 @@ class UsageCounters:
         self.peak_bytes = Histogram(PEAK_BOUNDS_BYTES)
         self.kept_bytes: int | None = None
 
-    def add(self, usage: Usage) -> None:
-        if usage.cpu_s is not None:
-            self.cpu_s.observe(usage.cpu_s)
-        if usage.peak_bytes is not None:
-            self.peak_bytes.observe(usage.peak_bytes)
-        if usage.kept_bytes is not None:
-            self.kept_bytes = (self.kept_bytes or 0) + usage.kept_bytes
+    def add(self, usages: Sequence[Usage]) -> None:
+        self.cpu_s.observe(*[it.cpu_s for it in usages if it.cpu_s is not None])
+        self.peak_bytes.observe(*[it.peak_bytes for it in usages if it.peak_bytes is not None])
+        if kept := [it.kept_bytes for it in usages if it.kept_bytes is not None]:
+            self.kept_bytes = (self.kept_bytes or 0) + sum(kept)

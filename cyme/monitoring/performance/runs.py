@@ -55,7 +55,7 @@ class Run(Struct, frozen=True, array_like=True, gc=False):
     is_wait_whole: bool = False
 
 
-def ended_run(task: SeenTask, event: TaskEvent, app: str, release: int) -> Run:
+def ended_run(task: SeenTask, event: TaskEvent, series: Series) -> Run:
     """Return the run that one of the ``ENDS`` reports."""
     due_at, received_at, started_at = task.run_times
     ready_at, wait_s = (
@@ -66,7 +66,7 @@ def ended_run(task: SeenTask, event: TaskEvent, app: str, release: int) -> Run:
         wait_s = max(0.0, started_at - ready_at)
     usage = event.usage or Usage()
     return Run(
-        Series(app, task.name, release),
+        series,
         task.uuid,
         event.at,
         event.kind is FAILED,

@@ -5,6 +5,7 @@ import pytest
 from cyme.monitoring import handover, positions
 from cyme.monitoring.history import history as keeping
 from cyme.monitoring.missing_periods import Reason
+from cyme.monitoring.performance.spans import Selection
 from cyme.monitoring.task_charts import ChartFilter
 from cyme.monitoring.task_filter import TaskFilter
 from tests.controller.house import BROKER
@@ -56,6 +57,28 @@ def test_the_rows_of_successes_go_first_and_their_counts_reach_the_copy(town, si
     town.lose(town.leader)
     town.settle()
     assert sum(each.ended for each in town.leader.service.task_reports.series(ChartFilter())) == 6
+
+
+def test_successes_of_one_message_count_each_under_their_own_name(town, sink):
+    names = ["add", "mul", "add", "add", "mul"]
+    followed = []
+    town.leader.service.telemetry.follow(lambda task, event: followed.append((task.uuid, event)))
+    events = [
+        task_event(kind, f"u{number}", 0.01 * number, **more)
+        for number, name in enumerate(names)
+        for kind, more in (
+            ("received", {"name": name, "queue": "q"}),
+            ("started", {}),
+            ("succeeded", {"runtime_s": number + 1.0}),
+        )
+    ]
+    sink.take(events)
+    assert listed(town) == {f"u{number}": "SUCCESS" for number in range(5)}
+    assert followed == [(each.uuid, each) for each in events]
+    telemetry = town.leader.service.telemetry
+    assert {each.name: each.succeeded for each in telemetry.errors} == {"add": 3, "mul": 2}
+    totals = telemetry.history.totals_by_name(Selection(since=0), 9, timeout_s=30.0)
+    assert {name: its.run_s.total for _, name, its in totals} == {"add": 8.0, "mul": 7.0}
 
 
 def test_failures_outlast_the_counts_and_do_not_look_like_an_outage(town, sink):

@@ -11,6 +11,7 @@ from cyme.monitoring.errors.endings import ending_of_event, ending_of_row
 from cyme.monitoring.errors.kinds import LOST, Nature, nature_of
 from cyme.monitoring.errors.periods import PERIODS_MAX
 from cyme.monitoring.failure_groups import grouped, release_behind
+from cyme.monitoring.performance.runs import Series
 from cyme.monitoring.performance.worker_releases import rejected, release_at, release_of
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.vitals import TaskSighting
@@ -37,6 +38,16 @@ def test_ever_new_kinds_workers_and_queues_stay_bounded():
     assert (len(pay.kinds), len(pay.queues)) == (record.KINDS_MAX, record.QUEUES_MAX)
     assert pay.streak.tasks.keys() == pay.kinds.keys()
     assert len(pay.kinds[pay.streak.kind].workers) == record.WORKERS_MAX
+
+
+@pytest.mark.parametrize("name", ["pay", ""])
+@pytest.mark.parametrize("uuids", ["a", "abc", "rab", "arb"])
+def test_successes_count_the_same_together_as_one_by_one(name, uuids):
+    single, together = (Story().old(".K", name=name).old("k", name=name, uuid="r") for _ in "12")
+    for uuid in uuids:
+        single.old(".", every_s=0.0, name=name, uuid=uuid, queue="q")
+    together.record.take_successes(Series("shop", name, 0), "q", uuids, together.now)
+    assert list(together.record) == list(single.record)
 
 
 def test_a_retry_without_an_exception_is_no_run():

@@ -39,7 +39,7 @@ def heard(*events):
     for kind, at, fields in events:
         event = TaskEvent(TaskEventKind(kind), "u", "w1@b1", at, name="export", **fields)
         task = recents.take(event)
-    return ended_run(task, event, "shop", 1)
+    return ended_run(task, event, Series("shop", task.name, 1))
 
 
 def test_a_run_waits_from_its_sending_and_has_the_usage_of_its_last_event():

@@ -14,16 +14,16 @@ LIFE = ("received", "started", "succeeded")
 BEAT = WorkerEvent("w1", 9.0, online=True, active=1)
 
 
-def life(kinds=LIFE, uuid="u", **more):
+def life(kinds=LIFE, uuid="u", node="w1", **more):
     first = {"name": "add", "args": "[1]", "root": "r", "parent": "p", "plan": "[]", "call": 3}
     fields = {
         "sent": first | more,
         "received": first | {"outer_group": "o"} | more,
         "started": {"group": "g"},
-        "succeeded": {"runtime_s": 0.5, "usage": Usage(0.1, 1024, 0)},
+        "succeeded": {"runtime_s": 0.5, "usage": Usage(0.1, 1024, 512)},
     }
     return [
-        TaskEvent(TaskEventKind(kind), uuid, "w1", at, pid=7, **fields.get(kind, {}))
+        TaskEvent(TaskEventKind(kind), uuid, node, at, pid=7, **fields.get(kind, {}))
         for at, kind in enumerate(kinds, 1)
     ]
 
@@ -31,15 +31,24 @@ def life(kinds=LIFE, uuid="u", **more):
 def state_after(events, *, is_joined):
     ledger = TaskLedger()
     for each in Successes(ledger.recents.find).join(events, 99) if is_joined else events:
-        (ledger.take_success if isinstance(each, list) else ledger.take)(each, 10.0)
+        (ledger.take_successes if isinstance(each, list) else ledger.take)(each, 10.0)
     ledger.take(WorkerEvent("w2", 20.0, online=True), 20.0)
+    by_name = ledger.outcomes.by_name
     return (
         {each.uuid: asdict(each) | {"heard": 0} for each in ledger.recents},
         set(ledger.counts()),
         ledger.totals(20.0),
         ledger.workers(20.0),
-        [(it.arrivals, it.succeeded, it.run_s) for it in ledger.outcomes.by_name.values()],
-        [each.up_to() for each in ledger.runtimes.values()],
+        {name: (it.arrivals, it.succeeded, it.run_s, it.wait_s) for name, it in by_name.items()},
+        dict(ledger.outcomes.by_worker),
+        dict(ledger.outcomes.failed),
+        ledger.counters.by_worker,
+        {key: (it.up_to(), it.total) for key, it in ledger.runtimes.items()},
+        {key: (it.up_to(), it.total) for key, it in ledger.waits.items()},
+        {
+            name: (it.cpu_s.up_to(), it.peak_bytes.up_to(), it.kept_bytes)
+            for name, it in ledger.usage.items()
+        },
     )
 
 
@@ -54,10 +63,41 @@ def test_the_ledger_is_the_same_with_joined_events(more, kinds):
     assert state_after(events, is_joined=True) == state_after(events, is_joined=False)
 
 
+@given(
+    st.lists(
+        st.fixed_dictionaries(
+            {
+                "kinds": st.sampled_from([LIFE, ("sent", *LIFE), (*LIFE[:2], "failed")]),
+                "name": st.sampled_from(["add", "mul"]),
+                "queue": st.sampled_from(["", "q", "r"]),
+                "node": st.sampled_from(["w1", "w2"]),
+            }
+        ),
+        max_size=25,
+    )
+)
+def test_the_ledger_is_the_same_with_successes_that_are_counted_together(tasks):
+    events = [BEAT, WorkerEvent("w2", 9.0, online=True, release="v2")]
+    events += [
+        event for number, task in enumerate(tasks) for event in life(uuid=str(number), **task)
+    ]
+    assert state_after(events, is_joined=True) == state_after(events, is_joined=False)
+
+
+def test_successes_pass_together_but_never_across_a_failure():
+    a, b, c, bad = *(life(uuid=each) for each in "abc"), life((*LIFE[:2], "failed"), "bad")
+    assert list(Successes(lambda _: False).join(a + b + bad + c, 0)) == [[a, b], *bad, [c]]
+
+
+def test_a_second_run_of_a_task_is_not_joined_with_the_first():
+    first, again = life(), life()[:1]
+    assert list(Successes(lambda _: False).join(first + again, 0)) == [[first], *again]
+
+
 def test_a_task_waits_for_its_end_only_while_none_is_released():
     joining, events = Successes(lambda _: False), life()
     assert list(joining.join([*events[:2], BEAT], 0)) == [BEAT]
-    assert list(joining.join(events[2:], 0)) == [events]
+    assert list(joining.join(events[2:], 0)) == [[events]]
     assert list(joining.join([*events[:2], BEAT], 9)) == [*events[:2], BEAT]
 
 
@@ -75,7 +115,7 @@ def test_after_a_gap_only_a_further_event_lets_a_task_pass(monkeypatch):
     a, b, c, d, e = (life(uuid=each) for each in "abcde")
     assert list(joining.join([a[0], b[0], c[0]], 0)) == [a[0]]
     joining.note_gap()
-    assert list(joining.join(b[1:], 9)) == [b]
+    assert list(joining.join(b[1:], 9)) == [[b]]
     assert list(joining.join([d[0], e[0]], 0)) == []
     joining.note_gap()
     assert list(joining.join(c[1:], 9)) == c[1:]
