@@ -15,6 +15,7 @@ import json
 import sqlite3
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
+from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
@@ -98,10 +99,11 @@ def _remove_expired(db: sqlite3.Connection, now: float) -> None:
 
 def _add_runs(db: sqlite3.Connection, runs: Iterable[Run], now: float) -> None:
     coarser, kept_since = spans.coarser_steps(now), spans.kept_since(now)
+    step_of = cache(lambda second: spans.step_of(second, coarser))
     steps: defaultdict[Step, list[Run]] = defaultdict(list)
     for run in runs:
         if run.at >= kept_since:
-            steps[run.series, spans.step_of(run.at, coarser)].append(run)
+            steps[run.series, step_of(int(run.at))].append(run)
     for step, some in steps.items():
         _add(db, step, [summary_of(some)])
 

@@ -15,7 +15,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import partial
 from heapq import nlargest
 from math import ceil, inf, sqrt
-from operator import attrgetter
+from operator import attrgetter, itemgetter, mul
 from typing import Final, NamedTuple
 
 from cyme.monitoring.performance.runs import Run
@@ -127,13 +127,13 @@ def summary_of(runs: Sequence[Run]) -> Summary:
         values = [value for value in column if value is not None]
         if not values:
             continue
-        squares = sum(value * value for value in values)
+        squares = sum(map(mul, values, values))
         sums[measure] = Sums(len(values), float(sum(values)), float(squares), float(max(values)))
         if measure in DISTRIBUTED:
             histograms[measure] = Counter(map(_bucket_of, values))
         if measure in RANKED:
             each_run = zip(column, columns["at"], columns["uuid"], strict=True)
-            highest = nlargest(EXTREMES_MAX, (each for each in each_run if each[0]))
+            highest = nlargest(EXTREMES_MAX, filter(itemgetter(0), each_run))
             extremes[measure] = [Extreme(*each) for each in highest]
     if whole_waits := sum(columns["is_wait_whole"]):
         histograms[WHOLE_WAITS] = Counter({0: whole_waits})
