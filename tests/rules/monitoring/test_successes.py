@@ -5,7 +5,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 from msgspec.structs import asdict
 
-from cyme.models.task_events import TaskEvent, TaskEventKind, Usage, WorkerEvent
+from cyme.models.task_events import EXPIRED, TaskEvent, TaskEventKind, Usage, WorkerEvent
 from cyme.monitoring import successes
 from cyme.monitoring.successes import Detail, Successes, affordable_detail
 from cyme.monitoring.task_stats import TaskLedger
@@ -82,6 +82,17 @@ def test_the_ledger_is_the_same_with_successes_that_are_counted_together(tasks):
         event for number, task in enumerate(tasks) for event in life(uuid=str(number), **task)
     ]
     assert state_after(events, is_joined=True) == state_after(events, is_joined=False)
+
+
+def test_a_success_ends_the_failure_and_the_wait_of_its_id():
+    ledger = TaskLedger()
+    failure = TaskEvent(TaskEventKind.FAILED, "u", "w1", 0.0, name="add", exception=EXPIRED)
+    ledger.take(failure, 1.0)
+    ledger.recents.expect("u")
+    outcomes = ledger.outcomes
+    assert [*outcomes.failed, *outcomes.not_run, *ledger.recents.awaited] == ["u"] * 3
+    ledger.take_successes([life(uuid="other"), life()], 2.0)
+    assert [*outcomes.failed, *outcomes.not_run, *ledger.recents.awaited] == []
 
 
 def test_successes_pass_together_but_never_across_a_failure():
