@@ -21,7 +21,6 @@ from cyme.features.diagnosis.duty import DiagnosisMonitor
 from cyme.features.diagnosis.rules.findings import Cause, Finding
 from cyme.features.diagnosis.rules.observations import observed
 from cyme.features.reachability import brokers as reachability
-from cyme.features.releases.attached.duty import NOTICE_PERIOD_S
 from cyme.features.schedules.beat import FOLLOW_S
 from cyme.features.schedules.duty import Scheduler
 from cyme.features.schedules.run_monitor import RunMonitor
@@ -229,8 +228,8 @@ def _start_following_workers(base: Base, service: Service) -> None:
             )
         )
         run(PeriodicTask(step, period_s=service.watching.pause_s, what="watching workers"))
-        judge = service.attached_releases.step
-        run(PeriodicTask(judge, period_s=NOTICE_PERIOD_S, is_due=True, what="judging releases"))
+        judge = service.attached_releases
+        run(PeriodicTask(judge.step, period_s=judge.pause_s, is_due=True, what="judging releases"))
 
 
 def _start_following_tasks(base: Base, service: Service) -> None:

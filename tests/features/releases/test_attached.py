@@ -86,6 +86,20 @@ def test_a_release_whose_tasks_succeed_is_good_after_its_trial(platform):
     assert platform.judgement("v2", is_strict=True).verdict is Verdict.GOOD
 
 
+def test_many_workers_lengthen_the_pause_except_during_a_trial(platform, monkeypatch):
+    pause_s = platform.service.attached_releases.pause_s
+    assert pause_s() == duty.NOTICE_PERIOD_S
+    monkeypatch.setattr(duty, "NOTICE_PERIOD_S_EACH", 6.0)
+    platform.run(STEP_S)
+    assert pause_s() == 6.0
+    platform.start("v2")
+    for _ in range(2):
+        platform.run(STEP_S)
+        assert pause_s() == duty.NOTICE_PERIOD_S
+    platform.run(120)
+    assert pause_s() == duty.NOTICE_PERIOD_S_MAX
+
+
 def test_a_release_whose_tasks_fail_has_failed(platform):
     platform.start("v2", TaskEventKind.FAILED)
     platform.run(120)

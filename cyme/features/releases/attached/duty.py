@@ -26,7 +26,11 @@ from cyme.monitoring.tasks import TaskMonitor
 from cyme.reports.unmanaged_workers import UnmanagedWorkers
 from cyme.timers import timer_s
 
+#: Seconds between two steps. A step reads every worker, also those that have left. So outside a
+#: trial, each of them adds to the pause. The longest pause is well below ``UNNUMBERED_S``.
 NOTICE_PERIOD_S: Final = 1.0
+NOTICE_PERIOD_S_EACH: Final = 0.01
+NOTICE_PERIOD_S_MAX: Final = 10.0
 #: Workers are back this many seconds after an outage. Celery pauses for up to 32 between attempts.
 WORKERS_RECONNECT_S: Final = 40.0
 
@@ -41,8 +45,13 @@ class AttachedReleases(UseCases):
     def __post_init__(self) -> None:
         super().__post_init__()
         self._blind_at = self._clock.monotonic()  # when this branch last did not see the workers
+        self._pause_s = NOTICE_PERIOD_S
+
+    def pause_s(self) -> float:
+        return self._pause_s
 
     def step(self) -> None:
+        self._pause_s = NOTICE_PERIOD_S
         broker = self._unmanaged_workers.watched_broker
         app = self._records.app(self._unmanaged_workers.watched_app_on(broker))
         if app is None:
@@ -60,6 +69,9 @@ class AttachedReleases(UseCases):
             self._judge(app, latest, workers)
         if any(each.label for each in workers) and self._notice(app, workers):
             self._number_runs(app, workers)
+        elif latest is None or latest.state not in OPEN:
+            pause_s = max(NOTICE_PERIOD_S, NOTICE_PERIOD_S_EACH * len(workers))
+            self._pause_s = min(pause_s, NOTICE_PERIOD_S_MAX)
 
     @property
     def _seen_s(self) -> float:
