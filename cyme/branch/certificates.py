@@ -9,12 +9,11 @@ corrected clock. Its key is never on a disk.
 
 from __future__ import annotations
 
-import fcntl
 import os
 import ssl
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -27,6 +26,7 @@ from cyme.cluster.sockets.endpoints import EVERYWHERE
 from cyme.http.server import context_of
 from cyme.settings import Settings
 from cyme.text.urls import CLUSTER_SERVER_NAME
+from cyme.worker_protocol import linux
 
 #: A certificate is valid for this long, and is renewed after half of that time, in seconds.
 LIFE_S = 30 * 86_400.0
@@ -101,8 +101,8 @@ def _readable(text: str) -> Iterator[Path]:
     try:
         with os.fdopen(sender, "w") as file:
             # A long chain must fit, because nobody reads yet.
-            if hasattr(fcntl, "F_SETPIPE_SZ"):  # a pipe of macOS grows by itself
-                fcntl.fcntl(file, fcntl.F_SETPIPE_SZ, len(text))
+            with suppress(AttributeError):  # a pipe of macOS grows by itself
+                linux.resize_pipe(sender, len(text))
             file.write(text)
         yield Path(f"/dev/fd/{receiver}")
     finally:

@@ -153,9 +153,9 @@ def become(uid: int | None, gid: int | None) -> None:
             else:
                 os.setgroups([])
         if group is not None:
-            os.setresgid(group, group, group)
+            os.setregid(group, group)
         if uid is not None:
-            os.setresuid(uid, uid, uid)
+            os.setreuid(uid, uid)  # it sets the saved id too, so there is no way back
     except OSError as exc:
         raise SettingsError(
             f"--uid/--gid: this process may not become {uid if uid is not None else '-'}:"

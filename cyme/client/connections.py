@@ -34,6 +34,7 @@ from cyme.client.messages import Deadline, Reply, Request
 from cyme.errors import Remedy
 from cyme.text.urls import CLUSTER_SERVER_NAME
 from cyme.windows import IS_WINDOWS
+from cyme.worker_protocol import system
 
 if TYPE_CHECKING:
     from typing_extensions import Buffer
@@ -275,8 +276,8 @@ class _BranchConnection(HTTPConnection):
         self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         # A log may be silent for days. Only keepalive detects that the other machine is gone.
         self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        with suppress(AttributeError, OSError):  # the system's default of hours then applies
-            self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEPALIVE_IDLE_S)
+        with suppress(OSError):  # the system's default of hours then applies
+            system.probe_when_idle(self.sock, KEEPALIVE_IDLE_S)
         if tls is not None:
             self.sock = tls.wrap_socket(self.sock, server_hostname=self._server_name)
 

@@ -14,6 +14,7 @@ import os
 from pathlib import Path
 from typing import Any
 
+from cyme.worker_protocol import linux
 from cyme.worker_protocol.other_user import (
     FILES_VARIABLE,
     MARKER,
@@ -21,8 +22,6 @@ from cyme.worker_protocol.other_user import (
     OWN_FILES,
 )
 from cyme.worker_protocol.user_files import open_files
-
-_PR_SET_DUMPABLE = 4
 
 
 def has_branch() -> bool:
@@ -65,19 +64,16 @@ def change_user(options: dict[str, Any]) -> dict[str, Any]:
 
 
 def _become(uid: int, gid: int | None) -> None:
-    import ctypes
-
     from celery.platforms import maybe_drop_privileges
     from click import ClickException
 
     open_files(uid)
     is_in_workdir = not Path(os.environ[MARKER]).samefile(".")
     maybe_drop_privileges(uid=uid, gid=gid)
-    # After a change of user, the kernel closes /proc/PID/fd even to the process's children.
-    ctypes.CDLL(None).prctl(_PR_SET_DUMPABLE, *map(ctypes.c_ulong, (1, 0, 0, 0)))
     for needed in (os.__file__, __file__, *([str(Path.cwd())] if is_in_workdir else [])):
         if not os.access(needed, os.R_OK):
             raise ClickException(f"--uid: the user {uid} may not read {needed}")
+    linux.show_own_files()
 
 
 def _options_of_user() -> dict[str, Any]:

@@ -233,9 +233,9 @@ def _fork_pool_processes() -> None:
     """On macOS a pool spawns its processes, which would lack what the command has prepared."""
     import billiard
 
-    from cyme.worker_protocol import system
+    from cyme.worker_protocol import linux
 
-    if not system.HAS_PROC:
+    if not linux.HAS_PROC:
         billiard.set_start_method("fork", force=True)
 
 

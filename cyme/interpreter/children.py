@@ -20,11 +20,11 @@ import gevent
 from gevent.event import AsyncResult
 
 from cyme.interpreter.libc_spawn import spawn_in_session
+from cyme.worker_protocol import linux
 
-_SHELL = "/bin/sh"
+SHELL = "/bin/sh"
 _GO_AND_BECOME = 'cd -- "$0" && exec "$@"'
 _STDERR = 2
-_PR_SET_CHILD_SUBREAPER = 36
 
 # Python ignores these signals, but a child expects their default handlers.
 _RESTORED_SIGNALS = (signal.SIGPIPE, signal.SIGXFSZ)
@@ -57,13 +57,6 @@ class Child:
                 os.kill(self.pid, signal.SIGKILL)
 
 
-def inherit_orphans(*, is_on: bool) -> None:
-    """Set whether this process becomes the parent of descendants whose parent ends (prctl(2))."""
-    import ctypes  # noqa: PLC0415 - only a branch with a fork server needs it
-
-    ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, *map(ctypes.c_ulong, (is_on, 0, 0, 0)))
-
-
 def spawn(
     command: Sequence[str],
     *,
@@ -85,12 +78,12 @@ def spawn(
         for number, fd in enumerate((input_fd, output_fd, error_fd))
     ]
     actions = [*standard_files, *((os.POSIX_SPAWN_CLOSE, fd) for fd in _inheritable_files())]
-    words = [_SHELL, "-c", _GO_AND_BECOME, cwd, *command]
+    words = [SHELL, "-c", _GO_AND_BECOME, cwd, *command]
     loop: Any = gevent.get_hub().loop
     loop.install_sigchld()  # else the signal of a first child that ends at once is lost
     try:
         pid = os.posix_spawn(
-            _SHELL, words, dict(env), file_actions=actions, setsid=True, setsigdef=_RESTORED_SIGNALS
+            SHELL, words, dict(env), file_actions=actions, setsid=True, setsigdef=_RESTORED_SIGNALS
         )
     except NotImplementedError:
         pid = spawn_in_session(words, env, actions, _RESTORED_SIGNALS)
@@ -99,10 +92,8 @@ def spawn(
 
 def output_file() -> BinaryIO:
     """Return a file without a name for a child's output; in memory, if this Python can do that."""
-    try:
-        return os.fdopen(os.memfd_create("output"), "rb")
-    except (AttributeError, OSError):  # some builds of Python and some sandboxes lack it
-        return TemporaryFile()
+    descriptor = linux.open_in_memory("output")
+    return TemporaryFile() if descriptor is None else os.fdopen(descriptor, "rb")
 
 
 def _inheritable_files() -> list[int]:

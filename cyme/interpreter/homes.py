@@ -27,6 +27,7 @@ from cyme.greenlets.threads import in_thread
 from cyme.interpreter import as_user
 from cyme.models import bundles
 from cyme.models.records import WorkerSpec
+from cyme.worker_protocol import linux
 from cyme.worker_protocol.other_user import NEEDS_ROOT, USER_DIR_PREFIX
 
 T = TypeVar("T")
@@ -116,18 +117,11 @@ def as_owner(home: Path | None, work: Callable[[], T]) -> T:
     """Do work in a native thread, with the access to files that the user of a home has."""
     if home is None:
         return in_thread(work)
-    import ctypes  # noqa: PLC0415 - few branches have a home
-
-    libc, owner = ctypes.CDLL(None), home.stat()
+    owner = home.stat()
 
     def restricted() -> T:
-        # Unlike seteuid, these calls change only this thread: see setfsuid(2).
-        gid, uid = libc.setfsgid(owner.st_gid), libc.setfsuid(owner.st_uid)
-        try:
+        with linux.file_access_of(owner.st_uid, owner.st_gid):
             return work()
-        finally:
-            libc.setfsuid(uid)
-            libc.setfsgid(gid)
 
     return in_thread(restricted)
 

@@ -13,7 +13,6 @@ Laws:
 
 from __future__ import annotations
 
-import fcntl
 import os
 import signal
 import time
@@ -29,6 +28,7 @@ from gevent.pool import Group
 from cyme.errors import WorkerStartFailed
 from cyme.interpreter import homes
 from cyme.interpreter.children import Child, spawn
+from cyme.interpreter.lifeline import Lifeline
 from cyme.models import bundles
 from cyme.models.application import ApplicationSource
 from cyme.worker_protocol.other_user import HOME_VARIABLE, LATER_PREFIX
@@ -180,7 +180,7 @@ class Program:
         self._child = child
         self._is_gone, self._is_released = Event(), Event()
         try:
-            self._lifeline = _lifeline(child.pid)
+            self._lifeline = Lifeline.of(child.pid)
         except OSError:
             child.abandon()
             raise
@@ -195,10 +195,7 @@ class Program:
         """Let the process and its group outlive the branch, as a worker does."""
         if not self.ended.ready():
             self._is_released.set()
-            for fd in self._lifeline:
-                fcntl.fcntl(fd, fcntl.F_SETFL, 0)
-            for fd in self._lifeline:
-                os.close(fd)
+            self._lifeline.release()
         return self._child
 
     def watch(self) -> None:
@@ -219,23 +216,8 @@ class Program:
                     gevent.sleep(GROUP_EXIT_POLL_S)
                     os.killpg(self.pid, 0)
         finally:
-            for fd in self._lifeline:
-                os.close(fd)
+            self._lifeline.cut()
             self._is_gone.set()
-
-
-def _lifeline(group: int) -> tuple[int, int]:
-    """Return a pipe whose closing kills a process group. A killed branch closes it too.
-
-    When one end of a pipe closes, the kernel sends a signal to the owner of the other end: see
-    ``O_ASYNC``, ``F_SETOWN`` and ``F_SETSIG`` in fcntl(2). Either end may close first.
-    """
-    ends = os.pipe()
-    for fd in ends:
-        fcntl.fcntl(fd, fcntl.F_SETOWN, -group)
-        fcntl.fcntl(fd, fcntl.F_SETSIG, signal.SIGKILL)
-        fcntl.fcntl(fd, fcntl.F_SETFL, os.O_ASYNC)
-    return ends
 
 
 def _inheritable(inherited: Mapping[str, str]) -> dict[str, str]:

@@ -1,7 +1,7 @@
-"""What only Linux has, with a substitute for macOS.
+"""Facts about processes and this machine that both Linux and macOS can give.
 
 An application's interpreter has no psutil, so ``ps`` lists the processes where ``/proc`` is
-missing. A feature without a substitute, such as the fork server, checks ``HAS_PROC``.
+missing.
 """
 
 from __future__ import annotations
@@ -18,6 +18,8 @@ from functools import lru_cache
 from mmap import PAGESIZE
 from pathlib import Path
 from typing import NamedTuple
+
+from cyme.worker_protocol import linux
 
 PS_TIMEOUT_S = 10.0
 
@@ -37,17 +39,14 @@ class LivingProcess(NamedTuple):
 
 def _from_proc(pid: int | str) -> LivingProcess | None:
     try:
-        stat = Path(f"/proc/{pid}/stat").read_bytes()
+        stat = linux.stat(pid)
     except OSError:
         return None
-    # The command's name is in parentheses and may contain anything, even parentheses (proc(5)).
-    fields = stat.rpartition(b")")[2].decode().split()
-    if not fields or fields[0] in _ENDED:
+    if stat[linux.STATE].decode() in _ENDED:
         return None
-    return LivingProcess(int(stat.split()[0]), int(fields[1]), int(fields[19]))
-
-
-HAS_PROC = _from_proc("self") is not None
+    return LivingProcess(
+        int(stat[linux.PID]), int(stat[linux.PARENT]), int(stat[linux.START_TICKS])
+    )
 
 
 def _from_ps(*selection: str) -> Iterator[LivingProcess]:
@@ -68,21 +67,19 @@ def _from_ps(*selection: str) -> Iterator[LivingProcess]:
 
 def process(pid: int) -> LivingProcess | None:
     """Return the process with a pid; None if there is none or it is a zombie."""
-    return _from_proc(pid) if HAS_PROC else next(_from_ps("-p", str(pid)), None)
+    return _from_proc(pid) if linux.HAS_PROC else next(_from_ps("-p", str(pid)), None)
 
 
 def own_start() -> int:
-    # /proc may be that of another namespace, where this process has another pid.
-    own = _from_proc("self") or process(os.getpid())
+    own = _from_proc(linux.SELF) or process(os.getpid())
     assert own is not None
     return own.started
 
 
 def descendants(parents: list[int], since: float = 0) -> list[LivingProcess]:
     """Return the descendants that have started since a ``start_before``, parents first."""
-    if HAS_PROC:
-        pids = [each.name for each in Path("/proc").iterdir() if each.name.isdecimal()]
-        living = list(filter(None, map(_from_proc, pids)))
+    if linux.HAS_PROC:
+        living = list(filter(None, map(_from_proc, linux.pids())))
     else:
         living = list(_from_ps("-A"))
     family: list[LivingProcess] = []
@@ -94,31 +91,30 @@ def descendants(parents: list[int], since: float = 0) -> list[LivingProcess]:
 
 def start_before(ago_s: float) -> float:
     """Return the lowest ``started`` of a process of this age. The system rounds a start down."""
-    if HAS_PROC:
-        return (time.clock_gettime(time.CLOCK_BOOTTIME) - ago_s) * os.sysconf("SC_CLK_TCK") - 2
+    if linux.HAS_PROC:
+        return (linux.since_boot_s() - ago_s) * os.sysconf("SC_CLK_TCK") - 2
     return time.time() - ago_s - 2
 
 
 def boot_id() -> str:
-    path = Path("/proc/sys/kernel/random/boot_id")
-    return path.read_text(encoding="ascii").strip() if HAS_PROC else _UNKNOWN
+    return linux.boot_id() if linux.HAS_PROC else _UNKNOWN
 
 
 def pid_namespace() -> str:
-    return os.readlink("/proc/self/ns/pid") if HAS_PROC else _UNKNOWN  # noqa: PTH115 - Python 3.8
+    return os.readlink(linux.proc_path(linux.SELF, "ns/pid")) if linux.HAS_PROC else _UNKNOWN  # noqa: PTH115 - Python 3.8
 
 
 def processors() -> int:
     """Return the number of processors that this process may use."""
-    if hasattr(os, "sched_getaffinity"):
-        return len(os.sched_getaffinity(0))
+    with suppress(AttributeError):  # macOS and some builds of Python lack the call
+        return linux.allowed_processors()
     return os.cpu_count() or 1
 
 
 def memory_rollup(pid: int) -> str | None:
     """Return a process's ``smaps_rollup``; None if it has ended, or the kernel hides that."""
     try:
-        return Path(f"/proc/{pid}/smaps_rollup").read_text(encoding="ascii")
+        return linux.read_proc(pid, "smaps_rollup").decode("ascii")
     except OSError:
         return None
 
@@ -134,18 +130,18 @@ def resident_kib() -> int | None:
 @lru_cache(maxsize=1)
 def _statm(_pid: int) -> int:
     """Open the sizes of this process once. A forked process needs a descriptor of its own."""
-    return os.open("/proc/self/statm", os.O_RDONLY | os.O_CLOEXEC)
+    return os.open(linux.proc_path(linux.SELF, "statm"), os.O_RDONLY | os.O_CLOEXEC)
 
 
 def reset_peak() -> None:
     """Set the peak memory of this process to its present size, if the kernel allows that."""
     with suppress(OSError):
-        Path("/proc/self/clear_refs").write_bytes(_RESET_PEAK)
+        Path(linux.proc_path(linux.SELF, "clear_refs")).write_bytes(_RESET_PEAK)
 
 
 def reopen(descriptor: int, flags: int) -> int:
     """Open a file again with flags of its own, unlike ``dup``. Raises ``OSError`` on macOS."""
-    return os.open(f"/proc/self/fd/{descriptor}", flags)
+    return os.open(linux.proc_path(linux.SELF, f"fd/{descriptor}"), flags)
 
 
 def probe_when_idle(connection: socket.socket, idle_s: int) -> None:
@@ -157,10 +153,10 @@ def probe_when_idle(connection: socket.socket, idle_s: int) -> None:
 @contextmanager
 def short_path(directory: str) -> Iterator[str]:
     """Yield a path of a directory that is short enough for the address of a socket."""
-    if HAS_PROC:
+    if linux.HAS_PROC:
         descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
         try:
-            yield f"/proc/self/fd/{descriptor}"
+            yield linux.proc_path(linux.SELF, f"fd/{descriptor}")
         finally:
             os.close(descriptor)
     else:

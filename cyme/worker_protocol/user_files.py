@@ -18,6 +18,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
+from cyme.worker_protocol import linux
 from cyme.worker_protocol.other_user import (
     FILES_VARIABLE,
     MARKER,
@@ -33,8 +34,8 @@ def open_files(uid: int) -> list[int]:
     descriptors: list[int] = []
 
     def opened(directory: Path) -> Path:
-        descriptors.append(os.open(directory, os.O_PATH | os.O_DIRECTORY))
-        return Path(f"/proc/{os.getpid()}/fd/{descriptors[-1]}")
+        descriptors.append(linux.open_as_path(directory))
+        return Path(linux.proc_path(os.getpid(), f"fd/{descriptors[-1]}"))
 
     directory = Path(os.environ[MARKER])
     os.environ[FILES_VARIABLE] = str(opened(directory) / _prepare(directory, uid))

@@ -1,20 +1,62 @@
-"""Code that runs on macOS or Windows reaches ``/proc`` only through a module with a substitute."""
+"""Only one module names the files and the calls that Linux has and macOS lacks."""
 
 import re
+import subprocess
+import sys
+
+import pytest
 
 from tests.house.checkout import ROOT
+from tests.system.laptops import MACOS
 
-#: The first needs only the standard library. The supervisor's module falls back to psutil.
-WITH_SUBSTITUTE = {"worker_protocol/system.py", "supervisor/celery_multi/processes.py"}
-#: Adoption, the fork server and workers of another user exist only on Linux.
-LINUX_ONLY = ("features/adoption/", "inside/programs/fork_server/", "worker_protocol/user_files.py")
+LINUX = "cyme/worker_protocol/linux.py"
+SYSTEM_MODULES = ("_socket", "errno", "fcntl", "os", "posix", "resource", "select", "signal",
+                  "socket", "termios", "time")  # fmt: skip
+IMPORTS = f"import {', '.join(SYSTEM_MODULES)}"
 
 
-def test_portable_code_names_no_path_in_proc():
-    package = ROOT / "cyme"
-    readers = {
-        path.relative_to(package).as_posix()
-        for path in package.rglob("*.py")
-        if re.search(rb'"/proc\b', path.read_bytes())
+@pytest.fixture(scope="module")
+def sources():
+    return {
+        path.relative_to(ROOT).as_posix(): path.read_text() for path in ROOT.glob("cyme/**/*.py")
     }
-    assert {each for each in readers if not each.startswith(LINUX_ONLY)} == WITH_SUBSTITUTE
+
+
+@pytest.fixture(scope="module")
+def absent_on_macos(sources, tmp_path_factory):
+    """Return the names of the standard library that Cyme uses and mypy finds on Linux only."""
+    pattern = rf"(?<![\w.])(?:{'|'.join(SYSTEM_MODULES)})\.[A-Za-z]\w*"
+    lines = [IMPORTS, *sorted(set(re.findall(pattern, "\n".join(sources.values()))))]
+    room = tmp_path_factory.mktemp("mypy")
+
+    def unknown_on(platform):
+        command = [sys.executable, "-m", "mypy", "--platform", platform, "-c", "\n".join(lines)]
+        done = subprocess.run(command, cwd=room, capture_output=True, text=True, check=False)
+        return {lines[int(number) - 1] for number in re.findall(r":(\d+): error", done.stdout)}
+
+    return unknown_on("darwin") - unknown_on("linux")
+
+
+def files_with(pattern, sources):
+    return {name for name, text in sources.items() if re.search(pattern, text)}
+
+
+def test_one_module_names_the_files_of_the_kernel(sources):
+    assert files_with(r'"/(proc|sys)\b', sources) == {LINUX}
+
+
+@pytest.mark.long
+@pytest.mark.processes
+def test_one_module_uses_the_names_that_macos_lacks(sources, absent_on_macos):
+    users = {name: files_with(rf"{re.escape(name)}\b", sources) for name in absent_on_macos}
+    assert "fcntl.F_SETSIG" in users
+    assert users == {name: {LINUX} for name in absent_on_macos}
+
+
+@pytest.mark.long
+@pytest.mark.processes
+def test_the_imitation_of_macos_lacks_these_names(absent_on_macos):
+    checks = [
+        "assert not hasattr({0}, {1!r}), {1!r}".format(*name.split(".")) for name in absent_on_macos
+    ]
+    subprocess.run([sys.executable, "-c", "\n".join([IMPORTS, *checks])], env=MACOS, check=True)

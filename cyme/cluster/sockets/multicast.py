@@ -13,6 +13,7 @@ from gevent import socket as green
 
 from cyme.cluster.sockets.endpoints import EVERYWHERE
 from cyme.text.urls import is_loopback
+from cyme.worker_protocol import linux
 
 #: Groups in the organization-local range (RFC 2365) and the link-local range (RFC 4291).
 GROUP = "239.255.99.121"
@@ -24,11 +25,6 @@ INTERFACES_MAX = 64
 
 #: Datagrams never leave the link.
 _HOPS = 1
-
-# By default, Linux delivers the multicast of all the machine's memberships to a socket (ip(7),
-# ipv6(7)). The socket module lacks the names of the options that turn this off.
-_IP_MULTICAST_ALL = 49
-_IPV6_MULTICAST_ALL = 29
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,16 +104,16 @@ def _opened(interface: Interface) -> socket.socket:
     udp: socket.socket = green.socket(interface.family, socket.SOCK_DGRAM)
     try:
         udp.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        if linux.HAS_PROC:
+            linux.receive_own_groups_only(udp)
         if interface.family == socket.AF_INET:
             packed = socket.inet_aton(interface.address)
-            udp.setsockopt(socket.IPPROTO_IP, _IP_MULTICAST_ALL, 0)
             udp.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_TTL, _HOPS)
             udp.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, packed)
             group = socket.inet_aton(GROUP) + packed
             udp.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, group)
             udp.bind((GROUP, PORT))
         else:
-            udp.setsockopt(socket.IPPROTO_IPV6, _IPV6_MULTICAST_ALL, 0)
             udp.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
             udp.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_HOPS, _HOPS)
             udp.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_IF, interface.index)

@@ -31,6 +31,7 @@ from cyme.interpreter.programs import COMMAND
 from cyme.models.command_lines import PYTHON, WORKER, celery_words, read_command
 from cyme.models.workers import Process
 from cyme.supervisor.celery_multi.processes import Processes
+from cyme.worker_protocol import linux
 
 WORKERS_MAX: Final = 200
 _ANCESTORS_MAX: Final = 16
@@ -143,7 +144,7 @@ def _sources(pid: int, pattern: str) -> list[str]:
     """Return the beginnings of the files that match a pattern, as a process sees them."""
     base = "root" if pattern.startswith("/") else "cwd/"
     texts = []
-    for path in filter(os.path.isfile, glob.glob(f"/proc/{pid}/{base}{pattern}")):  # noqa: PTH207 - it is absolute
+    for path in filter(os.path.isfile, glob.glob(linux.proc_path(pid, base + pattern))):  # noqa: PTH207 - it is absolute
         with Path(path).open("rb") as file:
             texts.append(os.fsdecode(file.read(_SOURCE_BYTES_MAX)))
     return texts
@@ -151,7 +152,7 @@ def _sources(pid: int, pattern: str) -> list[str]:
 
 def _text(pid: int, name: str) -> str:
     try:
-        return os.fsdecode(Path(f"/proc/{pid}/{name}").read_bytes())
+        return os.fsdecode(linux.read_proc(pid, name))
     except OSError:
         return ""
 
@@ -190,7 +191,7 @@ def _ancestors(pid: int) -> Iterator[Ancestor]:
 
 def _has_other_root(pid: int) -> bool:
     try:
-        return not Path(f"/proc/{pid}/root").samefile("/")
+        return not Path(linux.proc_path(pid, "root")).samefile("/")
     except OSError:
         return False
 
@@ -204,7 +205,7 @@ def _user(number: int) -> str:
 
 def _workdir(pid: int, env: Mapping[str, str]) -> str | None:
     """Return the directory of a process, by the link that it was entered through if known."""
-    link = Path(f"/proc/{pid}/cwd")
+    link = Path(linux.proc_path(pid, "cwd"))
     for name in (env.get("PWD", ""), ""):
         with suppress(OSError):
             path = Path(name) if name else link.readlink()
@@ -215,7 +216,7 @@ def _workdir(pid: int, env: Mapping[str, str]) -> str | None:
 
 def _interpreter(pid: int, program: str, workdir: str | None, env: Mapping[str, str]) -> str | None:
     """Return the interpreter as it was called: ``exe`` leads out of a virtual environment."""
-    exe = Path(f"/proc/{pid}/exe")
+    exe = Path(linux.proc_path(pid, "exe"))
     bases = [env.get("PWD"), workdir] if "/" in program else env.get("PATH", "").split(":")
     called = [Path(base, program) for base in bases if base and program]
     if program.startswith("/") and Path(program).exists():

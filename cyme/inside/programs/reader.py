@@ -25,7 +25,7 @@ from cyme.inside.programs.loaded_files import LoadedFiles, own_packages
 from cyme.inside.programs.zone_names import name_of_zone
 from cyme.inside.strategies import has_own_strategy
 from cyme.inside.worker_command import UnusableCommand
-from cyme.worker_protocol import system
+from cyme.worker_protocol import linux, system
 from cyme.worker_protocol.additions import ADDITIONS
 from cyme.worker_protocol.built_in_tasks import CELERY_TASKS
 from cyme.worker_protocol.signatures import signature_of
@@ -326,12 +326,7 @@ def beat_entries(app: Any) -> dict[str, str]:
 
 
 def has_children() -> bool:
-    if not hasattr(os, "waitid"):  # macOS before Python 3.13
-        return bool(system.descendants([os.getpid()]))
-    try:
-        return os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT) is None
-    except ChildProcessError:
-        return False
+    return linux.has_running_child() if linux.HAS_PROC else bool(system.descendants([os.getpid()]))
 
 
 def check_result_backend(app: Any) -> None:

@@ -32,13 +32,13 @@ from gevent.pool import Group
 from cyme.application.environment import MARKER, command_line
 from cyme.errors import WorkerStartFailed
 from cyme.inside.programs.fork_server import FLAG, HEAD_START, RESERVE, TITLE_BYTES_MAX
-from cyme.interpreter.children import Child, inherit_orphans, output_file
+from cyme.interpreter.children import Child, output_file
 from cyme.interpreter.programs import ForkedSender, Interpreter, Program
 from cyme.models.application import ApplicationSource
 from cyme.models.pools import PATCHING_POOLS
 from cyme.models.workers import CodeVersion, Launch
 from cyme.text.masking import masked_text, secrets_of
-from cyme.worker_protocol import system
+from cyme.worker_protocol import linux
 from cyme.worker_protocol.other_user import HOME_VARIABLE
 
 logger = logging.getLogger(__name__)
@@ -347,7 +347,7 @@ class ForkServers:
     def head_start(self, guess: Launch, source: ApplicationSource) -> Iterator[None]:
         """Start a server that ``fork`` may complete within a block."""
         is_full = len(self._head_starts) >= SERVERS_MAX
-        can_fork = system.HAS_PROC and HOME_VARIABLE not in guess.env
+        can_fork = linux.HAS_PROC and HOME_VARIABLE not in guess.env
         if source in self._head_starts or is_full or not can_fork:
             yield
             return
@@ -373,7 +373,7 @@ class ForkServers:
         Raises:
             NotForked: No server can fork the worker, or become it.
         """
-        if not system.HAS_PROC:
+        if not linux.HAS_PROC:
             raise NotForked("a fork server needs Linux")
         if HOME_VARIABLE in launch.env:  # only root could open the directory of each new worker
             raise NotForked("shipped code with --uid has no fork server")
@@ -434,13 +434,13 @@ class ForkServers:
         return server
 
     def _run(self, server: _Server, guess: _Shared | None) -> None:
-        inherit_orphans(is_on=True)
+        linux.inherit_orphans(is_on=True)
         try:
             server.run(guess, " " * (len(os.fsencode(self._root)) + _MARKER_EXTRA_BYTES))
         finally:
             if self._servers.get(server.shared) is server:
                 del self._servers[server.shared]
-            inherit_orphans(is_on=len(self._greenlets) > 1)
+            linux.inherit_orphans(is_on=len(self._greenlets) > 1)
 
 
 def _masked(why: str, launch: Launch) -> str:

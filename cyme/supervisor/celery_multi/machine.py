@@ -5,8 +5,6 @@ from __future__ import annotations
 import os
 import re
 import time
-from collections.abc import Iterator
-from contextlib import suppress
 from pathlib import Path
 
 import psutil
@@ -14,14 +12,7 @@ import psutil
 from cyme.application import locations
 from cyme.models.records import Targets, WorkerSpec
 from cyme.models.releases import CodeLocation
-from cyme.worker_protocol import system
-
-#: The files in which a container sees how much memory it may use, and does use: of version 2 of
-#: control groups, and of version 1.
-_LIMITS = (
-    (Path("/sys/fs/cgroup"), "memory.max", "memory.current"),
-    (Path("/sys/fs/cgroup/memory"), "memory.limit_in_bytes", "memory.usage_in_bytes"),
-)
+from cyme.worker_protocol import linux, system
 
 #: A worker counts its uptime from the end of its imports, which may take this long, in seconds.
 _START_S = 120.0
@@ -36,7 +27,7 @@ class LocalMachine:
 
     def memory_bytes(self) -> int:
         available: int = psutil.virtual_memory().available
-        return min([available, *_left_in_container()])
+        return min([available, *linux.memory_left_in_container()])
 
     def runs_beat(self, pid: int, uptime_s: float) -> bool:
         try:
@@ -65,15 +56,3 @@ class LocalMachine:
 
     def place_of_worker(self, pid: int) -> CodeLocation | None:
         return locations.location_of_worker(pid)
-
-
-def _left_in_container() -> Iterator[int]:
-    """Yield how many bytes a container may still use, if this is one with a limit."""
-    for group, limit, used in _LIMITS:
-        with suppress(OSError, ValueError):  # there is no such group, or no limit ("max")
-            allowed, taken = (int((group / name).read_text()) for name in (limit, used))
-            statistics = dict(
-                line.split() for line in (group / "memory.stat").read_text().splitlines()
-            )
-            # Inactive page cache can be reclaimed, so it counts as free.
-            yield max(0, allowed - taken + int(statistics.get("inactive_file", 0)))

@@ -10,7 +10,6 @@ Without ``/proc``, as on macOS, psutil supplies the same facts.
 from __future__ import annotations
 
 import os
-import platform
 import signal
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -22,29 +21,20 @@ from pathlib import Path
 import gevent
 import psutil
 from gevent.lock import BoundedSemaphore
-from gevent.monkey import get_original
 
 from cyme.greenlets.threads import in_thread
 from cyme.models.workers import Process, ProcessState
 from cyme.supervisor.rules.worker_memory import Pages, pages_in, sizes_of
-from cyme.worker_protocol import system
+from cyme.worker_protocol import linux, system
 
 #: At most this many processes of a worker's tree are followed.
 TREE_PROCESSES_MAX = 10_000
 #: The number of searches for processes that were forked while others were killed.
 KILL_ROUNDS_MAX = 50
 KILL_ROUND_S = 0.02
-READ_BYTES = 65_536
-
-#: gevent's ``close`` first looks for greenlets that wait for the file, which is slow.
-_close: Callable[[int], None] = get_original("os", "close")
 
 _TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
-
-#: epoll_wait, epoll_pwait and epoll_pwait2, by which event loops wait; each kind of machine has its
-#: own numbers (syscalls(2)).
-_EVENT_CALLS = {"x86_64": (232, 281, 441), "aarch64": (22, 441)}.get(platform.machine(), ())
 
 #: The letters of the states that are not simply alive.
 _STATES = {
@@ -115,19 +105,16 @@ class Processes:
         return sizes_of({pid: each for pid, each in pages.items() if each is not None})
 
     def waits_for_events(self, pid: int) -> bool:
-        try:
-            return int(_read(f"/proc/{pid}/syscall").split()[0]) in _EVENT_CALLS
-        except (OSError, ValueError, IndexError):  # it runs, or is none of ours
-            return False
+        return linux.waits_for_events(pid)
 
     def variable(self, pid: int, name: str) -> str | None:
         """Return a variable of a process's environment, None if it is not set or not readable."""
-        if not system.HAS_PROC:
+        if not linux.HAS_PROC:
             with suppress(psutil.Error, OSError):
                 return psutil.Process(pid).environ().get(name)
             return None
         try:
-            block = _read(f"/proc/{pid}/environ")
+            block = linux.read_proc(pid, "environ")
         except OSError:
             return None
         # Search before splitting, because few processes have the variable.
@@ -164,24 +151,12 @@ class Processes:
         Raises:
             PermissionError: The process belongs to somebody else.
         """
-        try:
-            descriptor = os.pidfd_open(process.pid)
-        except ProcessLookupError:
-            return False
-        except (AttributeError, OSError):
-            # Some Python builds, kernels and sandboxes lack pidfds.
-            return self.is_alive(process) and _kill(process.pid, signum)
-        # A pidfd refers to one process. If the start time matches now, it is the right process, and
-        # pid reuse cannot change that.
-        try:
-            if not self.is_alive(process):
-                return False
-            signal.pidfd_send_signal(descriptor, signum)
-        except ProcessLookupError:
-            return False
-        finally:
-            os.close(descriptor)
-        return True
+        with suppress(ProcessLookupError), linux.signal_sender(process.pid) as send:
+            # If the start time matches now, the sender has the right process.
+            if self.is_alive(process):
+                send(signum)
+                return True
+        return False
 
     def kill_all(self, search: Callable[[], Iterable[Process]]) -> int:
         """Kill what ``search`` finds, search again until it finds nothing, and return how many.
@@ -203,14 +178,6 @@ class Processes:
         return len(killed)
 
 
-def _kill(pid: int, signum: int) -> bool:
-    try:
-        os.kill(pid, signum)
-    except ProcessLookupError:
-        return False
-    return True
-
-
 def _lives_in(session: int, pid: int) -> bool:
     with suppress(OSError):
         if os.getsid(pid) != session:  # much cheaper than a sample
@@ -221,29 +188,27 @@ def _lives_in(session: int, pid: int) -> bool:
 
 def _sample(pid: int) -> ProcessSample | None:
     """Return a sample of a process; None if there is none or it is a zombie."""
-    if not system.HAS_PROC:
+    if not linux.HAS_PROC:
         return _sample_by_psutil(pid)
     try:
-        stat = _read(f"/proc/{pid}/stat")
+        stat = linux.stat(pid)
     except OSError:
         return None
-    # The command's name is in parentheses and may contain anything, even parentheses.
-    fields = stat[stat.rindex(b")") + 2 :].split()
-    state = _STATES.get(fields[0][0], ProcessState.ALIVE)
+    state = _STATES.get(stat[linux.STATE][0], ProcessState.ALIVE)
     if state is ProcessState.GONE:
         return None
-    started = float(fields[19])
+    started = float(stat[linux.START_TICKS])
     # The ``stat`` line has all these fields. Only smaps_rollup separates shared pages, and it makes
     # the kernel walk all pages, which takes a millisecond or more.
     return ProcessSample(
         pid,
         started,
         state,
-        int(fields[3]),
-        sum(map(int, fields[11:15])) / _TICKS_PER_S,
-        int(fields[21]) * _PAGE_BYTES,
-        max(0.0, time.clock_gettime(time.CLOCK_BOOTTIME) - started / _TICKS_PER_S),
-        int(fields[17]),
+        int(stat[linux.SESSION]),
+        sum(map(int, stat[linux.CPU_TICKS])) / _TICKS_PER_S,
+        int(stat[linux.RESIDENT_PAGES]) * _PAGE_BYTES,
+        max(0.0, linux.since_boot_s() - started / _TICKS_PER_S),
+        int(stat[linux.THREADS]),
     )
 
 
@@ -284,27 +249,14 @@ def _children(pid: int, threads: int) -> list[int]:
     pids: list[int] = []
     try:
         # Each thread lists its own children. A single thread has the process's id.
-        for thread in (pid,) if threads == 1 else os.listdir(f"/proc/{pid}/task"):  # noqa: PTH208 - pathlib takes thrice as long, and this runs every second
-            pids += map(int, _read(f"/proc/{pid}/task/{thread}/children").split())
+        for thread in (pid,) if threads == 1 else linux.threads(pid):
+            pids += linux.children(pid, thread)
     except FileNotFoundError:
         # The process or the thread is gone, or the kernel was built without CONFIG_PROC_CHILDREN.
-        own_listing = Path(f"/proc/self/task/{os.getpid()}/children")
-        if not pids and not (system.HAS_PROC and own_listing.exists()):
+        own_listing = Path(linux.proc_path(linux.SELF, f"task/{os.getpid()}/children"))
+        if not pids and not (linux.HAS_PROC and own_listing.exists()):
             with suppress(psutil.Error):
                 return [child.pid for child in psutil.Process(pid).children()]
     except OSError:
         pass
     return pids
-
-
-def _read(path: str) -> bytes:
-    """Return the content of a file in ``/proc``, where files report no size."""
-    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        content = os.read(descriptor, READ_BYTES)
-        if content:  # a read may be partial; only an empty one means the end
-            while more := os.read(descriptor, READ_BYTES):
-                content += more
-        return content
-    finally:
-        _close(descriptor)

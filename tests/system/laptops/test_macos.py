@@ -20,10 +20,10 @@ PROCESSES = """
 import os, socket, subprocess, sys
 from cyme.supervisor.celery_multi.own_workers import LocalOwnWorkers
 from cyme.supervisor.celery_multi.processes import Processes
-from cyme.worker_protocol import system
+from cyme.worker_protocol import linux, system
 from cyme.worker_protocol.sessions.identity import Identity
 
-assert not system.HAS_PROC
+assert not linux.HAS_PROC
 assert LocalOwnWorkers("b").lives(Identity.of_this_process("w@b"))
 began, processes = system.start_before(0), Processes()
 pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}

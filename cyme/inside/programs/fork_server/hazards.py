@@ -29,6 +29,7 @@ from typing import Any, NamedTuple
 
 from cyme import inside
 from cyme.inside.programs.fork_server.identity import UUID
+from cyme.worker_protocol import linux
 
 _STANDARD = (sysconfig.get_path("stdlib"), "<frozen")
 _CYME = os.path.dirname(inside.__path__[0]) + os.sep
@@ -199,33 +200,32 @@ def _cheap_resources() -> set[tuple[str, str]]:
 
 
 def _threads() -> set[tuple[str, str]]:
-    return {("thread", name) for name in os.listdir("/proc/self/task")}
+    return {("thread", str(each)) for each in linux.threads(linux.SELF)}
 
 
 def _name_of_thread(native_id: str) -> str:
-    with suppress(OSError), open(f"/proc/self/task/{native_id}/comm") as file:
-        return file.read().strip()
+    with suppress(OSError):
+        return os.fsdecode(linux.read_proc(linux.SELF, f"task/{native_id}/comm")).strip()
     return ""
 
 
 def _children() -> set[tuple[str, str]]:
     try:
-        with open(f"/proc/self/task/{os.getpid()}/children", "rb", buffering=0) as file:
-            return {("process", pid.decode()) for pid in file.read().split()}
+        return {("process", str(pid)) for pid in linux.children(linux.SELF, os.getpid())}
     except FileNotFoundError:  # the kernel was built without CONFIG_PROC_CHILDREN
         return set()
 
 
 def _open_files() -> set[tuple[str, str]]:
     files = set()
-    for fd in os.listdir("/proc/self/fd"):
+    for fd in os.listdir(linux.proc_path(linux.SELF, "fd")):
         with suppress(OSError):  # the descriptor of the listing itself
-            files.add((fd, os.readlink(f"/proc/self/fd/{fd}")))
+            files.add((fd, os.readlink(linux.proc_path(linux.SELF, f"fd/{fd}"))))
     return files
 
 
 def _shared_memory() -> set[tuple[str, str]]:
-    with open("/proc/self/maps", "rb") as file:
+    with open(linux.proc_path(linux.SELF, "maps"), "rb") as file:
         return {("memory", line.split()[0].decode()) for line in file if b" rw-s " in line}
 
 
@@ -242,7 +242,7 @@ def _file_hazard(fd: int, target: str) -> Hazard | None:
     if not target.startswith("/") or stat.S_ISFIFO(file_stat.st_mode):
         kind = "an event loop" if target in _LOOP_FILES else target
         return Hazard(f"opens {'a pipe' if target.startswith('pipe:') else kind}", _OPEN_LATER)
-    with open(f"/proc/self/fdinfo/{fd}", "rb") as file:
+    with open(linux.proc_path(linux.SELF, f"fdinfo/{fd}"), "rb") as file:
         locks = [line for line in file if line.startswith(b"lock:")]
     if locks:
         is_exclusive = any(b" WRITE " in line for line in locks)

@@ -19,6 +19,7 @@ from contextlib import suppress
 from typing import Any, NamedTuple
 
 from cyme.inside.programs.fork_server import RESERVE
+from cyme.worker_protocol import linux
 
 #: At most this much of the output of loading is repeated in the log of each worker.
 OUTPUT_BYTES_MAX = 65_536
@@ -26,8 +27,6 @@ OUTPUT_BYTES_MAX = 65_536
 UUID = re.compile(r"[0-9a-f]{8}(?:-?[0-9a-f]{4}){3}-?[0-9a-f]{12}")
 
 _MARKER = "CYME_WORKER"
-#: The positions of ``arg_start`` and ``env_start`` in ``/proc/self/stat``; each end follows.
-_ARGUMENTS, _ENVIRONMENT = 48, 50
 
 
 class Identity(NamedTuple):
@@ -103,7 +102,7 @@ class Inheritance:
 
 def _reopen(fd: int) -> None:
     """Give a file that is open for reading a position of its own."""
-    path = f"/proc/self/fd/{fd}"
+    path = linux.proc_path(linux.SELF, f"fd/{fd}")
     is_read_only = fcntl.fcntl(fd, fcntl.F_GETFL) & os.O_ACCMODE == os.O_RDONLY
     if is_read_only and os.path.isfile(path):
         own = posix.open(path, os.O_RDONLY)
@@ -116,29 +115,23 @@ def set_title(title: str) -> None:
     """Set the command line that ``ps`` shows, or raise ``OSError``."""
     if "setproctitle" in sys.modules:
         sys.modules["setproctitle"].getproctitle()  # it needs the original once, to find the room
-    start, end = stat_field(_ARGUMENTS), stat_field(_ARGUMENTS + 1)
+    stat = linux.stat(linux.SELF)
+    start, end = int(stat[linux.ARGUMENTS_START]), int(stat[linux.ARGUMENTS_END])
     text = os.fsencode(title)[: end - start - 2]
     # If the last byte is not zero, the kernel shows the text up to its first zero.
     _overwrite(start, text.ljust(end - start - 1, b"\0") + b" ")
 
 
 def _show_marker(value: str) -> None:
-    with open("/proc/self/environ", "rb") as file:
-        block = b"\0" + file.read()
+    block = b"\0" + linux.read_proc(linux.SELF, "environ")
     reserve = f"\0{RESERVE}=".encode()
     at = block.index(reserve)
     size = block.index(b"\0", at + 1) - at - 1
     entries = os.fsencode(f"{_MARKER}={value}") + reserve
     assert len(entries) <= size
-    _overwrite(stat_field(_ENVIRONMENT) + at, entries.ljust(size))
+    _overwrite(int(linux.stat(linux.SELF)[linux.ENVIRONMENT_START]) + at, entries.ljust(size))
 
 
 def _overwrite(address: int, content: bytes) -> None:
-    with open("/proc/self/mem", "r+b", buffering=0) as memory:
+    with open(linux.proc_path(linux.SELF, "mem"), "r+b", buffering=0) as memory:
         os.pwrite(memory.fileno(), content, address)
-
-
-def stat_field(position: int) -> int:
-    """Return a number of ``/proc/self/stat`` by its position in proc(5)."""
-    with open("/proc/self/stat", "rb") as file:
-        return int(file.read().rpartition(b")")[2].split()[position - 3])

@@ -11,10 +11,9 @@ import sys
 import time
 from typing import Any
 
-from cyme.inside.programs.fork_server.identity import stat_field
+from cyme.worker_protocol import linux
 
 _SUFFIXES = (".py", ".so", ".pth", ".dist-info", ".egg-info", ".egg-link")
-_START_TIME = 22  # its position in /proc/self/stat
 
 
 class LoadedCode:
@@ -97,5 +96,5 @@ def _importable(directory: str) -> frozenset[str]:
 
 def _started_ns() -> int:
     """Return when this process started, in nanoseconds since 1970."""
-    since_boot_s = stat_field(_START_TIME) / os.sysconf("SC_CLK_TCK")
-    return time.time_ns() - int(1e9 * (time.clock_gettime(time.CLOCK_BOOTTIME) - since_boot_s))
+    started_s = int(linux.stat(linux.SELF)[linux.START_TICKS]) / os.sysconf("SC_CLK_TCK")
+    return time.time_ns() - int(1e9 * (linux.since_boot_s() - started_s))

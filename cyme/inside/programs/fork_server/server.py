@@ -7,7 +7,6 @@ instead, so that it never runs an event loop that its workers would inherit.
 from __future__ import annotations
 
 import _socket
-import array
 import gc
 import json
 import os
@@ -26,12 +25,11 @@ from cyme.inside.programs.fork_server.head_start import HeadStart
 from cyme.inside.programs.fork_server.identity import Identity, Inheritance, set_title
 from cyme.inside.programs.fork_server.loaded_code import LoadedCode
 from cyme.inside.programs.fork_server.side_processes import SideProcesses
+from cyme.worker_protocol import linux
 from cyme.worker_protocol.worker_command import COMMAND_VARIABLE
 
 #: A refusal names at most this many hazards.
 NAMED_MAX = 8
-
-_FD_BYTES = array.array("i").itemsize
 
 
 def main(run: Callable[[], Any]) -> NoReturn:
@@ -134,7 +132,7 @@ def _described(hazards: Sequence[Hazard]) -> str:
 def _await_request(branch: _socket.socket, code: LoadedCode, *, may_fork: bool) -> _socket.socket:
     """Return the socket of a request: in a child, or here if this process may not fork."""
     while True:
-        if (fd := _receive_file(branch)) is None:
+        if (fd := linux.receive_descriptor(branch)) is None:
             _end(0)
         worker = _socket.socket(fileno=fd)
         worker.setblocking(True)
@@ -160,7 +158,9 @@ def _become_worker(branch: _socket.socket, inheritance: Inheritance, *, is_forke
     with closing(branch):
         try:
             _send(branch, pid=os.getpid())
-            if (fd := _receive_file(branch)) is None or (order := _receive(branch)) is None:
+            if (fd := linux.receive_descriptor(branch)) is None or (
+                order := _receive(branch)
+            ) is None:
                 return False
         except ConnectionError:
             return False
@@ -200,12 +200,6 @@ def _receive(peer: _socket.socket) -> Any:
 
 def _send(peer: _socket.socket, **message: object) -> None:
     peer.sendall(json.dumps(message).encode() + b"\n")
-
-
-def _receive_file(peer: _socket.socket) -> int | None:
-    """Return the descriptor that arrives next; None if the peer has closed the socket."""
-    _, attached, _, _ = peer.recvmsg(1, _socket.CMSG_SPACE(_FD_BYTES), _socket.MSG_CMSG_CLOEXEC)
-    return array.array("i", attached[0][2])[0] if attached else None
 
 
 def _end(status: int) -> NoReturn:

@@ -5,13 +5,15 @@ import errno
 import fcntl
 import os
 import select
+import signal
 import socket
 import sys
 import time
 
 for module, names in {
     os: "O_PATH fdatasync memfd_create pidfd_open pipe2 sched_getaffinity setresuid waitid",
-    fcntl: "F_SETPIPE_SZ",
+    fcntl: "F_SETPIPE_SZ F_SETSIG",
+    signal: "pidfd_send_signal",
     select: "POLLRDHUP epoll",
     socket: "MSG_CMSG_CLOEXEC TCP_KEEPIDLE",
     _socket: "MSG_CMSG_CLOEXEC TCP_KEEPIDLE",

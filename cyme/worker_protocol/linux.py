@@ -1,0 +1,246 @@
+"""The files and the system calls that only Linux has. No other module names them.
+
+Code that also runs on macOS uses ``cyme.worker_protocol.system``, or checks ``HAS_PROC`` and has a
+substitute. Adoption, the fork server and workers of another user have none.
+
+Every system can import this module. A worker may do so before its pool has patched the standard
+library.
+"""
+
+# ruff: noqa: PLC0415 - few processes need ctypes, and Windows lacks fcntl
+
+from __future__ import annotations
+
+import _socket
+import os
+import signal
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+#: Stands for the pid of this process, which may have another pid in the namespace of ``/proc``.
+SELF = "self"
+
+#: Positions in the result of ``stat``, as proc(5) numbers them.
+PID, STATE, PARENT, SESSION, THREADS, START_TICKS, RESIDENT_PAGES = 1, 3, 4, 6, 20, 22, 24
+CPU_TICKS = slice(14, 18)
+ARGUMENTS_START, ARGUMENTS_END, ENVIRONMENT_START = 48, 49, 50
+
+#: epoll_wait, epoll_pwait and epoll_pwait2, by which event loops wait; each kind of machine has its
+#: own numbers (syscalls(2)).
+_EVENT_CALLS = {"x86_64": (232, 281, 441), "aarch64": (22, 441)}
+
+#: The files in which a container sees how much memory it may use, and does use: of version 2 of
+#: control groups, and of version 1.
+_MEMORY_LIMITS = (
+    (Path("/sys/fs/cgroup"), "memory.max", "memory.current"),
+    (Path("/sys/fs/cgroup/memory"), "memory.limit_in_bytes", "memory.usage_in_bytes"),
+)
+
+# Python lacks the names of these options of prctl(2), ip(7) and ipv6(7).
+_PR_SET_DUMPABLE, _PR_SET_CHILD_SUBREAPER = 4, 36
+_IP_MULTICAST_ALL, _IPV6_MULTICAST_ALL = 49, 29
+
+
+# --- /proc and /sys ------------------------------------------------------------------------------
+
+
+def proc_path(pid: int | str, name: str) -> str:
+    return f"/proc/{pid}/{name}"
+
+
+def read_proc(pid: int | str, name: str) -> bytes:
+    """Return a file of a process in ``/proc``, or raise ``OSError``."""
+    with open(proc_path(pid, name), "rb", buffering=0) as file:
+        return file.readall()
+
+
+def stat(pid: int | str) -> list[bytes]:
+    """Return the fields of a process's ``stat`` from position 1 on, or raise ``OSError``."""
+    if not (line := read_proc(pid, "stat")):
+        raise ProcessLookupError(pid)
+    # The command's name is in parentheses and may contain anything, even parentheses.
+    number, _, rest = line.partition(b" (")
+    name, _, fields = rest.rpartition(b")")
+    return [b"", number, name, *fields.split()]
+
+
+def _has_proc() -> bool:
+    try:
+        return bool(stat(SELF))
+    except OSError:
+        return False
+
+
+HAS_PROC = _has_proc()
+
+
+def pids() -> list[int]:
+    return [int(name) for name in os.listdir("/proc") if name.isdecimal()]
+
+
+def threads(pid: int | str) -> list[int]:
+    """Return the native ids of a process's threads, or raise ``OSError``."""
+    return list(map(int, os.listdir(proc_path(pid, "task"))))
+
+
+def children(pid: int | str, thread: int) -> list[int]:
+    """Return the processes that one thread has started.
+
+    Raises:
+        FileNotFoundError: The thread is gone, or the kernel lacks ``CONFIG_PROC_CHILDREN``.
+    """
+    return list(map(int, read_proc(pid, f"task/{thread}/children").split()))
+
+
+def waits_for_events(pid: int) -> bool:
+    """Return whether the main thread of a process waits in an event loop."""
+    try:
+        call = int(read_proc(pid, "syscall").split()[0])
+    except (OSError, ValueError, IndexError):  # it runs, or is none of ours
+        return False
+    return call in _EVENT_CALLS.get(os.uname().machine, ())
+
+
+def boot_id() -> str:
+    return Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
+
+
+def memory_left_in_container() -> Iterator[int]:
+    """Yield how many bytes a container may still use, if this is one with a limit."""
+    for group, limit, used in _MEMORY_LIMITS:
+        with suppress(OSError, ValueError):  # there is no such group, or no limit ("max")
+            allowed, taken = (int((group / name).read_text()) for name in (limit, used))
+            statistics = dict(
+                line.split() for line in (group / "memory.stat").read_text().splitlines()
+            )
+            # Inactive page cache can be reclaimed, so it counts as free.
+            yield max(0, allowed - taken + int(statistics.get("inactive_file", 0)))
+
+
+# --- processes -----------------------------------------------------------------------------------
+
+
+def since_boot_s() -> float:
+    """Return the time on the clock of ``START_TICKS``, which goes on while the machine sleeps."""
+    return time.clock_gettime(time.CLOCK_BOOTTIME)
+
+
+def allowed_processors() -> int:
+    return len(os.sched_getaffinity(0))
+
+
+def has_running_child() -> bool:
+    """Return whether this process has a child, and none has ended. No child is reaped."""
+    try:
+        return os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT) is None
+    except ChildProcessError:
+        return False
+
+
+@contextmanager
+def signal_sender(pid: int) -> Iterator[Callable[[int], None]]:
+    """Yield a function that signals the process that has this pid now, and no later one.
+
+    Some builds of Python, kernels and sandboxes lack pidfds. The function then signals the pid.
+
+    Raises:
+        ProcessLookupError: The process is gone.
+    """
+    try:
+        descriptor = os.pidfd_open(pid)
+    except ProcessLookupError:
+        raise
+    except (AttributeError, OSError):
+        yield lambda number: os.kill(pid, number)
+        return
+    try:
+        yield lambda number: signal.pidfd_send_signal(descriptor, number)
+    finally:
+        os.close(descriptor)
+
+
+def kill_at_close(end: int, group: int) -> None:
+    """Make the kernel kill a process group when the other end of a pipe closes (fcntl(2))."""
+    import fcntl
+
+    fcntl.fcntl(end, fcntl.F_SETOWN, -group)
+    fcntl.fcntl(end, fcntl.F_SETSIG, signal.SIGKILL)
+    fcntl.fcntl(end, fcntl.F_SETFL, os.O_ASYNC)
+
+
+def spare_at_close(end: int) -> None:
+    """Undo ``kill_at_close``."""
+    import fcntl
+
+    fcntl.fcntl(end, fcntl.F_SETFL, 0)
+
+
+def inherit_orphans(*, is_on: bool) -> None:
+    """Set whether this process becomes the parent of descendants whose parent ends."""
+    _prctl(_PR_SET_CHILD_SUBREAPER, is_on)
+
+
+def show_own_files() -> None:
+    """Open ``/proc/PID/fd`` again, which a change of user closes even to the process's children."""
+    _prctl(_PR_SET_DUMPABLE, 1)
+
+
+def _prctl(option: int, value: int) -> None:
+    import ctypes
+
+    ctypes.CDLL(None).prctl(option, *map(ctypes.c_ulong, (value, 0, 0, 0)))
+
+
+# --- files and sockets ---------------------------------------------------------------------------
+
+
+def open_in_memory(name: str) -> int | None:
+    """Open a new file in memory; None in the builds of Python and the sandboxes that cannot."""
+    try:
+        return os.memfd_create(name)
+    except (AttributeError, OSError):
+        return None
+
+
+def open_as_path(directory: Path) -> int:
+    """Return a descriptor that leads to a directory, and gives no right to list it."""
+    return os.open(directory, os.O_PATH | os.O_DIRECTORY)
+
+
+def resize_pipe(end: int, size_bytes: int) -> None:
+    import fcntl
+
+    fcntl.fcntl(end, fcntl.F_SETPIPE_SZ, size_bytes)
+
+
+def receive_descriptor(peer: _socket.socket) -> int | None:
+    """Return the descriptor that arrives next; None if the peer has closed the socket."""
+    from array import array
+
+    room = _socket.CMSG_SPACE(array("i").itemsize)
+    _, attached, _, _ = peer.recvmsg(1, room, _socket.MSG_CMSG_CLOEXEC)
+    return array("i", attached[0][2])[0] if attached else None
+
+
+def receive_own_groups_only(udp: _socket.socket) -> None:
+    """By default, Linux delivers the multicast of all the machine's memberships to a socket."""
+    if udp.family == _socket.AF_INET:
+        udp.setsockopt(_socket.IPPROTO_IP, _IP_MULTICAST_ALL, 0)
+    else:
+        udp.setsockopt(_socket.IPPROTO_IPV6, _IPV6_MULTICAST_ALL, 0)
+
+
+@contextmanager
+def file_access_of(uid: int, gid: int) -> Iterator[None]:
+    """Give this thread alone the access to files that a user has (setfsuid(2))."""
+    import ctypes
+
+    libc = ctypes.CDLL(None)
+    own_gid, own_uid = libc.setfsgid(gid), libc.setfsuid(uid)
+    try:
+        yield
+    finally:
+        libc.setfsuid(own_uid)
+        libc.setfsgid(own_gid)
