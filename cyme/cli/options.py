@@ -165,7 +165,7 @@ def kept(spelling: str, text: str, **settings: Any) -> Decorator:
 
 _TIMEOUT_RANGE_S = click.FloatRange(0.1, 86400)
 _DIRECTORY, _FILE = click.Path(file_okay=False), click.Path(dir_okay=False)
-_LEVEL = click.Choice(("DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL"), case_sensitive=False)
+LEVEL = click.Choice(("DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL"), case_sensitive=False)
 _REPLY = click.Choice(("pretty", "json"))
 
 APP = kept("-a, --app APP", "The app to work on.", type=APP_NAME)
@@ -187,7 +187,7 @@ LOCAL = (
     ),
     kept("-b, --broker URL", "The broker to use when an app is created."),
     kept("-F, --format", "Print the API's reply as JSON.", type=_REPLY),
-    kept("-l, --loglevel LEVEL", "The log level for requests.  [default: WARNING]", type=_LEVEL),
+    kept("-l, --loglevel LEVEL", "The log level for requests.  [default: WARNING]", type=LEVEL),
     kept("-f, --logfile FILE", "The log file.  [default: standard error]", type=_FILE),
 )
 OUTPUT = kept(

@@ -86,6 +86,41 @@ def test_marks_the_lines_of_several(cli):
     assert "no instance" in cli("logs nope", code=Exit.NOT_FOUND).err
 
 
+@pytest.mark.parametrize(
+    "form",
+    [
+        "[2026-03-01 10:00:00,123: {0}/MainProcess] no ERROR or INFO",
+        "\x1b[1;31m[2026-03-01 10:00:00,123: {0}/MainProcess] text\x1b[0m",
+        "2026-03-01T10:00:00Z shop.tasks {0} text",
+        "{0}:shop:text",
+        '{{"event": "no ERROR", "level": "{1}"}}',
+        "at=2026-03-01T10:00:00Z level={1} msg=text",
+    ],
+)
+def test_a_level_chooses_records_with_their_tracebacks(cli, branch, form):
+    for level in ("INFO", "ERROR", "WARNING", "CRITICAL", *["DEBUG"] * 60):
+        branch.logs.write("w1", form.format(level, level.lower()), f"  level=info, after {level}")
+    lines = cli("logs w1 --level error").lines
+    assert len(lines) == 6
+    assert lines[:2] == ["1 first of w1", "2 last of w1"]  # their level is unknown
+    assert lines[3::2] == ["  level=info, after ERROR", "  level=info, after CRITICAL"]
+
+
+def test_a_level_hides_no_line_that_it_cannot_judge(cli, branch, interrupted_after):
+    unknown = ["-- cyme: lines were rotated away --", "2026-03-01 10:00:00 has no level"]
+    branch.logs.write("w1", "INFO hidden", *unknown)
+    branch.logs.write(SECOND.name, "INFO hidden")
+    assert "1 first of w1" in cli("logs --level warning --no-prefix").lines
+    interrupted_after(1, "has no level")
+    assert cli("logs w1 -f --level warning", code=Exit.INTERRUPTED).lines[2:] == unknown
+
+
+def test_a_search_that_reaches_the_limit_of_lines_warns(cli, monkeypatch):
+    assert cli("logs w1 --level error").err == ""
+    monkeypatch.setattr(logs_command, "TAIL_MAX", 2)
+    assert "w1: Only the last 2 lines were read." in cli("logs w1 --level error").err
+
+
 def test_some_logs_that_cannot_be_had_are_reported(cli, branch):
     branch.give_away("w1", "gone")
     ran = cli("logs -a shop", code=Exit.PARTLY)

@@ -21,11 +21,12 @@ import click
 from cyme.cli import kinds
 from cyme.cli.exits import CommandFailed, Exit
 from cyme.cli.moments import When, since
-from cyme.cli.options import FOLLOW, INSTANCE, command, on_branch, option, selector
+from cyme.cli.options import FOLLOW, INSTANCE, LEVEL, command, on_branch, option, selector
 from cyme.cli.reading import rows_of
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.session import AWAY, Session
 from cyme.cli.text.clean import log_line, one_line
+from cyme.cli.text.log_levels import LevelFilter
 from cyme.cli.text.paint import hue
 from cyme.client.errors import ClientError, NotFound
 from cyme.client.instances import Instance
@@ -67,6 +68,7 @@ class Source(NamedTuple):
     cyme logs w1                                its last hundred lines
     cyme logs w1 -f                             and those to come, until Ctrl-C
     cyme logs -a shop --since 10m               of all its instances, in order of time
+    cyme logs --level error --since 1h          only errors, with their tracebacks
     cyme logs --branch branch2 -f --tail 0
     """,
 )
@@ -74,10 +76,12 @@ class Source(NamedTuple):
 @FOLLOW
 @option(
     "--tail N",
-    "Show this many of the last lines.  [default: 100; of several instances 20]",
+    "Read this many of the last lines.  [default: 100; of several instances 20; with --since or "
+    f"--level {TAIL_MAX}]",
     type=click.IntRange(0, TAIL_MAX),
 )
 @since("lines")
+@option("--level LEVEL", "Show only this level and higher ones, such as error.", type=LEVEL)
 @on_branch("Show only instances on this branch.")
 @selector("Show only instances with this label.")
 @option("--no-prefix", "Do not prefix lines with their instance.")
@@ -87,6 +91,7 @@ def logs(
     follow: bool,
     tail: int | None,
     since: When,
+    level: str | None,
     branch: str | None,
     labels: Mapping[str, str],
     no_prefix: bool,
@@ -100,8 +105,9 @@ def logs(
     log_sources = sources()
     is_one = len(names) == 1
     if tail is None:
-        tail = TAIL_MAX if since is not None else _TAIL_OF_ONE if is_one else _TAIL_OF_MANY
-    printer = LogPrinter(session, with_names=not is_one and not no_prefix)
+        is_search = since is not None or level is not None
+        tail = TAIL_MAX if is_search else _TAIL_OF_ONE if is_one else _TAIL_OF_MANY
+    printer = LogPrinter(session, with_names=not is_one and not no_prefix, level=level)
     if follow:
         session.given.warn_of_unread()
         followed = Followed(session, printer, tail)
@@ -119,21 +125,28 @@ def logs(
 class LogPrinter:
     """Prints lines. With ``with_names``, each starts with its instance's name in its own colour."""
 
-    def __init__(self, session: Session, *, with_names: bool) -> None:
+    def __init__(self, session: Session, *, with_names: bool, level: str | None = None) -> None:
         self._session = session
         self._with_names = with_names
         self._names: list[str] = []
+        self._level = level
+        self._filters: dict[Source, LevelFilter] = {}
 
     def expect(self, sources: Sequence[Source]) -> None:
         """Register instances, so that the prefix is wide enough for their names."""
         self._names += [source.name for source in sources if source.name not in self._names]
+        if self._level:
+            self._filters |= {source: LevelFilter(self._level) for source in sources}
 
     def line(self, source: Source, text: str) -> None:
+        text = log_line(text.rstrip("\r"))
+        if self._level and not self._filters[source].passes(text):
+            return
         prefix = ""
         if self._with_names:
             name = f"{one_line(source.name):{max(map(len, self._names))}} |"
             prefix = hue(self._names.index(source.name), name, colour=self._session.colour) + " "
-        self._session.out(prefix + log_line(text.rstrip("\r")))
+        self._session.out(prefix + text)
 
 
 def _show(
@@ -156,6 +169,9 @@ def _show(
         logs = list(zip(sources, pool.map(read, sources), strict=True))
     for source, line in in_order([(s, each) for s, each in logs if isinstance(each, list)]):
         printer.line(source, line)
+    for source, each in logs:
+        if isinstance(each, list) and len(each) >= TAIL_MAX:
+            session.warn(f"{source.name}: Only the last {TAIL_MAX} lines were read.")
     failed = [(source, each) for source, each in logs if isinstance(each, ClientError)]
     for source, error in failed:
         session.warn(f"{source.name}: {error.detail}")

@@ -1,0 +1,33 @@
+"""Finds the level in a line of a worker's log. The page does the same in ``log-lines.js``."""
+
+from __future__ import annotations
+
+import logging
+import re
+
+_LEVELS = logging.getLevelNamesMapping()
+_NAME = r"(CRITICAL|FATAL|ERROR|WARNING|WARN|INFO|DEBUG)"
+
+#: The level comes first or soon after a timestamp, or it is a field of JSON or logfmt.
+_FORMS = (
+    re.compile(rf"(?:\[|\[?\d{{4}}-\d\d-\d\d[T ].{{0,50}}?)?\b{_NAME}\b"),
+    re.compile(rf'(?!\s).*?\b(?:level(?:name)?|severity)(?:": ?"|="?)(?ai:{_NAME})\b'),
+)
+_TIMESTAMP = re.compile(r"\[?\d{4}-\d\d-\d\d[T ]")
+_NOTE_OF_CYME = "-- cyme: "
+
+
+class LevelFilter:
+    """Chooses the records of one log that have at least a level, or whose level is unknown."""
+
+    def __init__(self, least: str) -> None:
+        self._least = _LEVELS[least]
+        self._passes = True
+
+    def passes(self, line: str) -> bool:
+        """Judge the next line. The lines of a traceback follow the record before them."""
+        if match := next(filter(None, (form.match(line) for form in _FORMS)), None):
+            self._passes = _LEVELS[match[1].upper()] >= self._least
+        elif _TIMESTAMP.match(line):
+            self._passes = True
+        return self._passes or line.startswith(_NOTE_OF_CYME)
