@@ -114,7 +114,7 @@ OVERVIEW: Mapping[str, Mapping[str, str]] = {
         "get, describe": "List apps, queues, tasks and more, or show one.",
         "create, set, delete": "Change apps, instances, queues and schedules.",
         "start, stop, restart": "Start, stop or restart workers.",
-        "scale": "Set the number of workers, or scale by waiting time.",
+        "scale, limit": "Set the number of workers, or limit a task's rate.",
         "send, retry, cancel": "Send a task, run failed ones again, or cancel some.",
         "pause, resume, purge": "Pause, resume or empty a queue.",
         "rollback": "Undo the last deploy.",

@@ -106,6 +106,8 @@ def when(row: ScheduleInfo) -> str:
         return f"every {duration_text(row.every)}"
     if row.at:
         return f"once, {row.at}"
+    if row.cron and row.timezone not in {None, "", "UTC"}:  # the next run is shown in local time
+        return f"{row.cron} ({row.timezone})"
     return str(row.cron or row.solar or "")
 
 

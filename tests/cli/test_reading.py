@@ -16,7 +16,7 @@ from cyme.features.diagnosis.facts.cluster import ClusterFactFinder
 from cyme.models.alerts import Alert, AlertKind
 from cyme.models.application import Application, Declaration
 from cyme.models.branches import BranchState
-from cyme.models.task_events import TaskEvent, TaskEventKind
+from cyme.models.task_events import TaskEvent, TaskEventKind, frames_of
 from cyme.monitoring.vitals import QueueVitals
 from cyme.testing import WALL_S
 from tests.api.branch import ADMIN, BRANCH_ID
@@ -146,9 +146,10 @@ def test_a_failure_is_described_with_the_traceback_of_its_example(branch, cli):
     details = {"exception": "KeyError(1)", "traceback": traceback}
     event = TaskEvent(TaskEventKind.FAILED, "u1", "w1@branch1", WALL_S + 1, "add", **details)
     branch.send_task_events("shop", event)
-    branch.keep_traceback(traceback)
+    branch.keep_traceback(frames_of(traceback))
     (failure,) = cli("get failures -o name").lines
-    assert "prices[name]" in cli(f"describe {failure}").out
+    for name in (failure, "task/u1"):
+        assert "prices[name]\n    KeyError(1)\n" in cli(f"describe {name}").out
 
 
 def test_a_queue_on_two_brokers_is_shown_as_the_fuller(cli, branch):

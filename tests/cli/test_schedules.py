@@ -77,6 +77,7 @@ def test_runs_are_shown_by_the_clocks_of_the_zone_and_of_the_reader(cli, here):
     here("Europe/Vienna")
     cli("set schedule sync -a shop 'cron=0 9 * * *'")
     assert next_runs()[:2] == ["HERE", "2011-08-16 09:00:00"]
+    assert "0 9 * * * (europe/vienna)" in cli("get schedules").out
 
 
 @pytest.mark.parametrize(

@@ -106,6 +106,9 @@ _MOMENTS = frozenset(
         "since",
         "at",
         "began_at",
+        "sent_at",
+        "received_at",
+        "started_at",
         "ended_at",
         "first_at",
         "last_at",
@@ -224,6 +227,8 @@ def _in_words(row: TypedInfo) -> Row:
         shown.pop("at", None)  # "when" already shows it
     elif isinstance(row, ReleaseInfo):
         shown.update(changes=release_changes(row))
+    elif isinstance(row, TaskDetailsInfo):
+        shown.update(_traceback(row))
     elif isinstance(row, InstanceInfo) and row.scaling:
         shown.update(scaling=scaling.mark_text(row.scaling))
     if hint := inheritance.env_hint(InstanceInfo(row)):  # the row of a worker may be an instance
@@ -256,8 +261,14 @@ def _sections(session: Session, kind: kinds.ResourceKind[Any], row: TypedInfo) -
 
 def _example(session: Session, failure: FailureGroupInfo) -> Iterator[str]:
     with suppress(NotFound):  # the history may have dropped the task meanwhile
-        if traceback := session.client.task(failure.example).traceback:
-            yield from _members(session, {"traceback": traceback.rstrip()})
+        yield from _members(session, _traceback(session.client.task(failure.example)))
+
+
+def _traceback(task: TaskDetailsInfo) -> Row:
+    """Return a task's traceback with the exception at its end; the history keeps the two apart."""
+    if not task.traceback:
+        return {}
+    return {"traceback": f"{task.traceback.rstrip()}\n{task.exception or ''}".rstrip()}
 
 
 def _relatives(session: Session, row: SeenTaskInfo | ListedWorkflowInfo) -> Iterator[str]:

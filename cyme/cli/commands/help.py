@@ -11,6 +11,10 @@ from cyme.cli.exits import BadUsage, Exit
 from cyme.cli.options import command, option
 from cyme.cli.session import Session
 
+_POSITION = """\
+--app, --url, --context, --state-dir and --timeout may also follow the command. Write the other
+options before it.
+"""
 _WHERE = """\
 The command talks to the branch that --url or CYME_URL names, or else to the current context, or
 else to a branch of yours on this machine. 'cyme context show' shows which branch that is, and why.
@@ -52,8 +56,9 @@ def _everything(ctx: click.Context) -> str:
             rows = [(_with_aliases(name), entry.summary) for name, entry in entries.items()]
             formatter.write_dl(rows, col_max=16)
     click.Command.format_options(ctx.command, ctx, formatter)
-    formatter.write_paragraph()
-    formatter.write_text(_WHERE)
+    for text in (_POSITION, _WHERE):
+        formatter.write_paragraph()
+        formatter.write_text(text)
     with formatter.section("Exit codes"):
         formatter.write_dl([(str(int(code)), code.meaning) for code in Exit], col_max=6)
     return formatter.getvalue().rstrip("\n")
