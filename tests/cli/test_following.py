@@ -90,7 +90,7 @@ def test_marks_the_lines_of_several(cli):
     "form",
     [
         "[2026-03-01 10:00:00,123: {0}/MainProcess] no ERROR or INFO",
-        "\x1b[1;31m[2026-03-01 10:00:00,123: {0}/MainProcess] text\x1b[0m",
+        r"\x1b[1;31m[2026-03-01 10:00:00,123: {0}/MainProcess] text\x1b[0m",
         "2026-03-01T10:00:00Z shop.tasks {0} text",
         "{0}:shop:text",
         '{{"event": "no ERROR", "level": "{1}"}}',

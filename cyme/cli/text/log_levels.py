@@ -13,6 +13,8 @@ _FORMS = (
     re.compile(rf"(?:\[|\[?\d{{4}}-\d\d-\d\d[T ].{{0,50}}?)?\b{_NAME}\b"),
     re.compile(rf'(?!\s).*?\b(?:level(?:name)?|severity)(?:": ?"|="?)(?ai:{_NAME})\b'),
 )
+#: Terminal colour codes (ECMA-48, SGR). Branches send the escape character as text.
+_COLOURS = re.compile(r"\\x1b\[[\d;:]*m")
 _TIMESTAMP = re.compile(r"\[?\d{4}-\d\d-\d\d[T ]")
 _NOTE_OF_CYME = "-- cyme: "
 
@@ -26,6 +28,7 @@ class LevelFilter:
 
     def passes(self, line: str) -> bool:
         """Judge the next line. The lines of a traceback follow the record before them."""
+        line = _COLOURS.sub("", line)
         if match := next(filter(None, (form.match(line) for form in _FORMS)), None):
             self._passes = _LEVELS[match[1].upper()] >= self._least
         elif _TIMESTAMP.match(line):
