@@ -142,6 +142,19 @@ def _set_directories(
     service.notes.append(
         "It ran in a container. Its workers need the code and its packages on the machine itself."
     )
+    if moved := _moved_mounts(service.mounts, service.workdir):
+        service.notes.append(f"Nothing is mounted at {', '.join(moved)}; link what it needs there.")
+
+
+def _moved_mounts(mounts: Mapping[str, str], workdir: str) -> list[str]:
+    """Return the mounts beside the code whose files this machine has in another place."""
+    code = max((each for each in mounts if Path(workdir).is_relative_to(each)), key=len, default="")
+
+    def on_machine(target: Path) -> Path:
+        is_in_code = code and target.is_relative_to(code)
+        return mounts[code] / target.relative_to(code) if is_in_code else target
+
+    return sorted(each for each in mounts if on_machine(Path(each)) != Path(mounts[each]))
 
 
 def _limits(service: Service, definition: Definition) -> None:

@@ -21,6 +21,9 @@ _SECRET_WORDS = (
 #: Shells and sessions set these to paths. Their names only look like those of secrets.
 _PATHS = frozenset({"PWD", "OLDPWD", "SSH_AUTH_SOCK", "XAUTHORITY"})
 
+#: Variables such as ``REMAP_SIGTERM`` have these values, and only look like signatures.
+_SIGNALS = frozenset({"SIGHUP", "SIGINT", "SIGKILL", "SIGQUIT", "SIGTERM"})
+
 #: Transport options whose text values are not secret. Numbers are never secret.
 _HARMLESS = frozenset(
     {"confirm_publish", "fanout_prefix", "global_keyprefix", "master_name", "queue_name_prefix",
@@ -35,7 +38,8 @@ def is_secret_name(name: str) -> bool:
 
 def is_secret(name: str, value: str) -> bool:
     """Return whether a variable is likely a secret. ``PWD`` is one unless it is a path."""
-    return is_secret_name(name) and not (name in _PATHS and value.startswith("/"))
+    is_path = name in _PATHS and value.startswith("/")
+    return is_secret_name(name) and not is_path and value not in _SIGNALS
 
 
 def secrets_of(env: Mapping[str, str], urls: Iterable[str | None] = ()) -> frozenset[str]:

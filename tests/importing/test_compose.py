@@ -124,6 +124,22 @@ def test_settings_without_a_counterpart_are_named(imported):
     assert "It ran as shop" in notes
 
 
+def test_mounts_that_lead_elsewhere_are_named(imported):
+    over = """
+        services:
+          mails:
+            working_dir: /app/shop
+            volumes: [".:/app", "./.env:/app/.env", "./prod.yml:/app/config.yml", "/srv/a:/srv/a",
+                      "/mnt/share:/out:ro"]
+    """
+    assert "Nothing is mounted at /app/config.yml, /out;" in mails(imported, over).notes
+
+
+def test_the_signal_that_celery_remaps_is_no_secret(imported):
+    over = "services: {mails: {environment: {REMAP_SIGTERM: SIGQUIT}}}"
+    assert 'REMAP_SIGTERM = "SIGQUIT"' in mails(imported, over).text
+
+
 @pytest.mark.parametrize(
     ("text", "why"),
     [
