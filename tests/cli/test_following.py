@@ -101,18 +101,28 @@ def test_a_level_chooses_records_with_their_tracebacks(cli, branch, form):
     for level in ("INFO", "ERROR", "WARNING", "CRITICAL", *["DEBUG"] * 60):
         branch.logs.write("w1", form.format(level, level.lower()), f"  level=info, after {level}")
     lines = cli("logs w1 --level error").lines
-    assert len(lines) == 6
-    assert lines[:2] == ["1 first of w1", "2 last of w1"]  # their level is unknown
-    assert lines[3::2] == ["  level=info, after ERROR", "  level=info, after CRITICAL"]
+    assert len(lines) == 4
+    assert lines[1::2] == ["  level=info, after ERROR", "  level=info, after CRITICAL"]
 
 
-def test_a_level_hides_no_line_that_it_cannot_judge(cli, branch, interrupted_after):
-    unknown = ["-- cyme: lines were rotated away --", "2026-03-01 10:00:00 has no level"]
-    branch.logs.write("w1", "INFO hidden", *unknown)
-    branch.logs.write(SECOND.name, "INFO hidden")
-    assert "1 first of w1" in cli("logs --level warning --no-prefix").lines
+@pytest.mark.parametrize(
+    "shown",
+    [
+        ["-- cyme: lines were rotated away --", "2026-03-01 10:00:00 has no level"],
+        ["Traceback (most recent call last):", "ImportError: has no level"],
+    ],
+)
+def test_a_level_hides_no_crash_and_no_unknown_record(cli, branch, interrupted_after, shown):
+    for source in (FIRST, SECOND):
+        branch.logs.write(source.name, "INFO hidden", *shown)
+    assert sorted(cli("logs --level error --no-prefix").lines) == sorted(2 * shown)
     interrupted_after(1, "has no level")
-    assert cli("logs w1 -f --level warning", code=Exit.INTERRUPTED).lines[2:] == unknown
+    assert cli("logs w1 -f --level error", code=Exit.INTERRUPTED).lines == shown
+
+
+def test_a_log_without_levels_gets_a_warning(cli, branch):
+    branch.logs.write("w1", *["text"] * 300)
+    assert cli("logs w1 --level error").err.count("have no level") == 1
 
 
 def test_a_search_that_reaches_the_limit_of_lines_warns(cli, monkeypatch):

@@ -42,6 +42,8 @@ _RECONNECT_PAUSE_S = 1.0
 _RECONNECT_PAUSE_S_MAX = 15.0
 #: Warn after this many failures, so that a brief disconnection goes unreported.
 _FAILURES_BEFORE_WARNING = 2
+#: If a log begins with this many lines without a level, its format probably has none.
+_BANNER_LINES_MAX = 100
 
 #: A timestamp at the start of Celery's lines, or as the first value of a JSON or logfmt line.
 _MOMENT = re.compile(
@@ -140,13 +142,22 @@ class LogPrinter:
 
     def line(self, source: Source, text: str) -> None:
         text = log_line(text.rstrip("\r"))
-        if self._level and not self._filters[source].passes(text):
+        if self._level and not self._passes(source, text):
             return
         prefix = ""
         if self._with_names:
             name = f"{one_line(source.name):{max(map(len, self._names))}} |"
             prefix = hue(self._names.index(source.name), name, colour=self._session.colour) + " "
         self._session.out(prefix + text)
+
+    def _passes(self, source: Source, text: str) -> bool:
+        levels = self._filters[source]
+        passes = levels.passes(text)
+        if levels.lines_before_records == _BANNER_LINES_MAX:
+            self._session.warn(
+                f"{source.name}: Its first lines have no level, so they count as INFO."
+            )
+        return passes
 
 
 def _show(

@@ -16,21 +16,31 @@ _FORMS = (
 #: Terminal colour codes (ECMA-48, SGR). Branches send the escape character as text.
 _COLOURS = re.compile(r"\\x1b\[[\d;:]*m")
 _TIMESTAMP = re.compile(r"\[?\d{4}-\d\d-\d\d[T ]")
+#: A worker that crashes writes these without its logger.
+_CRASHES = ("Traceback (most recent call last)", "Fatal Python error", "Error:")
 _NOTE_OF_CYME = "-- cyme: "
 
 
 class LevelFilter:
-    """Chooses the records of one log that have at least a level, or whose level is unknown."""
+    """Chooses the records of one log that have at least a level, or whose level is unknown.
+
+    Attributes:
+        lines_before_records: The number of lines so far, or 0 once a record has been found.
+    """
 
     def __init__(self, least: str) -> None:
         self._least = _LEVELS[least]
-        self._passes = True
+        self._level: int | None = None
+        self.lines_before_records = 0
 
     def passes(self, line: str) -> bool:
         """Judge the next line. The lines of a traceback follow the record before them."""
         line = _COLOURS.sub("", line)
         if match := next(filter(None, (form.match(line) for form in _FORMS)), None):
-            self._passes = _LEVELS[match[1].upper()] >= self._least
+            self._level = _LEVELS[match[1].upper()]
         elif _TIMESTAMP.match(line):
-            self._passes = True
-        return self._passes or line.startswith(_NOTE_OF_CYME)
+            self._level = self._least
+        elif line.startswith(_CRASHES):
+            self._level = max(self._level or 0, logging.ERROR)
+        self.lines_before_records = self.lines_before_records + 1 if self._level is None else 0
+        return (self._level or logging.INFO) >= self._least or line.startswith(_NOTE_OF_CYME)
