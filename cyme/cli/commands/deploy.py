@@ -55,9 +55,9 @@ RELEASE_OPTIONS = together(
 @click.argument("words", nargs=-1, metavar="APP [PARAMETER=VALUE]...", type=APP_NAME)
 @option(
     "--from PATH",
-    "Ship this checkout, directory or archive to the branches, which build its environment. The "
-    "first deploy creates the app and a worker. [tool.cyme] in its pyproject.toml has the defaults "
-    "of these options.",
+    "Ship this checkout, directory or archive to the branches, which build its environment "
+    "from its lock or requirements; python=PATH names an existing one. The first deploy creates "
+    "the app and a worker. [tool.cyme] in its pyproject.toml has the defaults of these options.",
     name="source",
     type=click.Path(exists=True),
 )

@@ -94,6 +94,7 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
     cyme get limits                             limits on tasks: how many run, how many wait
     cyme get policies                           how apps and groups of queues scale
     cyme get releases -a shop                   what changed, who did it, and how it went
+    cyme get tasks --state STARTED              those that are running now
     cyme get tasks --state FAILURE --since 2d --until 1d
     cyme get tasks --state FAILURE --limit 1    the latest; 'cyme describe task' has its traceback
     cyme get earlier-workers                    those that still finish tasks after a restart

@@ -16,7 +16,8 @@ from cyme.cli.session import Session
     "invite",
     "Print the line that gives a colleague a role, or that joins a machine to the cluster. A "
     "colleague's line works once. A machine's line works on any number of machines, and gives each "
-    "of them the cluster's secret. 'cyme token revoke' revokes both kinds.",
+    "of them the cluster's secret. 'cyme token revoke' revokes both kinds. The branch must serve "
+    "TLS; without it, use 'cyme token create'.",
     """
     cyme invite ann --role viewer               prints: cyme login TOKEN
     cyme invite bob -a shop                     for the app shop alone
