@@ -21,8 +21,8 @@ _SECRET_WORDS = (
 #: Shells and sessions set these to paths. Their names only look like those of secrets.
 _PATHS = frozenset({"PWD", "OLDPWD", "SSH_AUTH_SOCK", "XAUTHORITY"})
 
-#: Variables such as ``REMAP_SIGTERM`` have these values, and only look like signatures.
-_SIGNALS = frozenset({"SIGHUP", "SIGINT", "SIGKILL", "SIGQUIT", "SIGTERM"})
+#: This variable of Celery names a signal, and no signature.
+_SIGNAL_VARIABLE = "REMAP_SIGTERM"
 
 #: Transport options whose text values are not secret. Numbers are never secret.
 _HARMLESS = frozenset(
@@ -33,13 +33,12 @@ _HARMLESS = frozenset(
 
 def is_secret_name(name: str) -> bool:
     """Return whether a variable of this name is likely to contain a secret."""
-    return any(word in name.lower() for word in _SECRET_WORDS)
+    return name != _SIGNAL_VARIABLE and any(word in name.lower() for word in _SECRET_WORDS)
 
 
 def is_secret(name: str, value: str) -> bool:
     """Return whether a variable is likely a secret. ``PWD`` is one unless it is a path."""
-    is_path = name in _PATHS and value.startswith("/")
-    return is_secret_name(name) and not is_path and value not in _SIGNALS
+    return is_secret_name(name) and not (name in _PATHS and value.startswith("/"))
 
 
 def secrets_of(env: Mapping[str, str], urls: Iterable[str | None] = ()) -> frozenset[str]:
