@@ -7,6 +7,7 @@ some their broker.
 
 import itertools
 import json
+import re
 import threading
 import time
 from contextlib import ExitStack, suppress
@@ -79,7 +80,7 @@ BROKEN = {
     ),
     "hanging reports": (
         {"report": "while not os.path.exists(__file__ + '.end'): time.sleep(1)"},
-        "hangs",
+        "hangs|slots are busy with report",
     ),
 }
 #: The queue, the pool and the branch of each instance.
@@ -181,7 +182,7 @@ class Shop:
         )
         (self.directory / version / "shop.py.end").touch()
         assert (release.state == "done") == (kind is None), release.reason
-        assert cause in release.reason
+        assert re.search(cause, release.reason)
         self.good = self.good if kind else version
         self.check_versions(version)
 
