@@ -15,6 +15,7 @@ import _socket
 import os
 import signal
 import time
+from array import array
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -217,8 +218,6 @@ def resize_pipe(end: int, size_bytes: int) -> None:
 
 def receive_descriptor(peer: _socket.socket) -> int | None:
     """Return the descriptor that arrives next; None if the peer has closed the socket."""
-    from array import array
-
     room = _socket.CMSG_SPACE(array("i").itemsize)
     _, attached, _, _ = peer.recvmsg(1, room, _socket.MSG_CMSG_CLOEXEC)
     return array("i", attached[0][2])[0] if attached else None

@@ -158,9 +158,8 @@ def _become_worker(branch: _socket.socket, inheritance: Inheritance, *, is_forke
     with closing(branch):
         try:
             _send(branch, pid=os.getpid())
-            if (fd := linux.receive_descriptor(branch)) is None or (
-                order := _receive(branch)
-            ) is None:
+            fd = linux.receive_descriptor(branch)
+            if fd is None or (order := _receive(branch)) is None:
                 return False
         except ConnectionError:
             return False
