@@ -207,20 +207,22 @@ class Shop:
         """Return the tasks that have not run, and whose failure Cyme does not show either."""
         ran = {key for key, _ in self.notes()}
         answers = {
-            uuid: self.branches[0].ask("GET", f"/cluster/tasks/{uuid}/")
+            key: self.branches[0].ask("GET", f"/cluster/tasks/{uuid}/")
             for key, uuid in self.sent.items()
             if key not in ran
         }
-        return [
-            uuid
-            for uuid, each in answers.items()
+        return {
+            key: each.json
+            for key, each in answers.items()
             if each.status != 200 or each.json["state"] != "FAILURE"
-        ]
+        }
 
     def end(self):
         self.is_over.set()
         self.sender.join()
-        eventually(lambda: not self.lost(), 60)
+        with suppress(AssertionError):  # the next line names the tasks
+            eventually(lambda: not self.lost(), 60)
+        assert self.lost() == {}
         show("tasks", len(self.sent), "sent")
 
 
