@@ -9,11 +9,13 @@ from __future__ import annotations
 
 import os
 import re
+import secrets
 import shlex
 import socket
 import subprocess
 import sys
 import urllib.request
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from urllib.error import URLError
@@ -125,7 +127,8 @@ class Stage:
         with (self.directory / "branch.log").open("ab") as log:
             branch = subprocess.Popen([*_CYME, f":{port}", *options], stdout=log, stderr=log)
         self._branches.append(branch)
-        eventually(lambda: _is_ready(port), READY_TIMEOUT_S)
+        eventually(lambda: branch.poll() is not None or _is_ready(port), READY_TIMEOUT_S)
+        assert branch.poll() is None, (self.directory / "branch.log").read_text()
 
     def _real_address(self, found):
         return f"localhost:{self._ports[found[1]]}"
@@ -166,8 +169,11 @@ def _bare(text):
 
 
 def _free_port():
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        return probe.getsockname()[1]
+    """Return a port that the kernel gives to no other socket while the branch starts."""
+    while True:
+        port = 10_000 + secrets.randbelow(10_000)
+        with suppress(OSError), socket.create_server(("127.0.0.1", port)):
+            return port
 
 
 def _is_ready(port):
