@@ -1,5 +1,6 @@
 """The one way in which tests wait, and what they measure time by."""
 
+import cProfile
 import time
 from typing import TypeVar
 
@@ -52,6 +53,8 @@ def millisecond():
     """Return how long this machine takes now for what a good one does in a millisecond.
 
     Limits of processor time are multiples of it: machines differ, and neighbours slow them down.
+    The speed can halve between this call and the measured code, so a test without a second try
+    uses ``calls_in``.
     """
 
     def seconds():
@@ -60,6 +63,13 @@ def millisecond():
         return time.process_time() - began
 
     return max(0.001, min(seconds() for _ in range(10)))
+
+
+def calls_in(act):
+    """Return how many functions an act calls, which measures its work alike on every machine."""
+    profile = cProfile.Profile()
+    profile.runcall(act)
+    return sum(each.callcount for each in profile.getstats())
 
 
 def replace_own_sleep(monkeypatch, instead):

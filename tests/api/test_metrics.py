@@ -1,7 +1,6 @@
 """Metrics of a branch: what is told, within which bounds, and a dashboard that asks for it."""
 
 import re
-import time
 from dataclasses import replace
 
 import pytest
@@ -22,7 +21,7 @@ from cyme.monitoring.vitals import InstanceVitals, QueueVitals
 from tests.api.branch import TOKENS, client_of
 from tests.api.routing import quick_app
 from tests.promql import TARGET_LABELS, named
-from tests.waiting import millisecond, replace_own_sleep
+from tests.waiting import calls_in, replace_own_sleep
 
 BROKER = Broker("redis://:hush@127.0.0.1:7000/0")
 KEY = "redis://127.0.0.1:7000/0"
@@ -254,7 +253,7 @@ def test_departed_workers_do_not_displace_a_live_one(branch, filled, ledger):
     assert up(filled)["pod@new"] == 1
 
 
-def test_a_scrape_of_a_thousand_instances_is_quick(branch, filled, ledger):
+def test_a_scrape_of_a_thousand_instances_does_little_work_for_each(branch, filled, ledger):
     names = [f"w{number}" for number in range(1000)]
     (record,), (first,) = branch.records.instances_owned(), branch.supervisor.instance_vitals
     branch.records.apply([replace(record, name=name) for name in names])
@@ -263,14 +262,11 @@ def test_a_scrape_of_a_thousand_instances_is_quick(branch, filled, ledger):
     for name in names:
         ledger.take(WorkerEvent(f"{name}@b1", now, online=True), now)
 
-    def scrape_s():
-        began = time.process_time()
+    def scrape():
         assert filled.get("/metrics").text.count("\ncyme_instance_memory_bytes{") == 1000
-        return time.process_time() - began
 
-    # Of the processor's time, and the least of several, as others are at work on the machine; what
-    # measures the coverage takes three times as long.
-    assert min(scrape_s() for _ in range(5)) < 150 * millisecond()
+    scrape()  # the first one imports the exporter
+    assert calls_in(scrape) < 500 * len(names)
 
 
 def test_however_many_samples_there_are_others_have_their_turn(filled, ledger, monkeypatch):

@@ -11,7 +11,6 @@ from functools import partial
 from itertools import chain
 from pathlib import Path
 
-import gevent
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
@@ -27,7 +26,7 @@ from cyme.errors import (
 )
 from cyme.models.access import Caller, Role
 from cyme.store.token_secrets import check_secret
-from tests.waiting import eventually, millisecond
+from tests.waiting import calls_in, eventually
 
 CHANCE = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQ"
 
@@ -232,18 +231,15 @@ def test_a_first_start_that_was_cut_short_is_made_good(file, path):
     assert file.authenticate(secret.read_text().strip())
 
 
-def test_asking_costs_microseconds(file):
+def test_asking_neither_reads_the_file_nor_tries_each_token(file):
     for number in range(50):
         token = file.create(f"t{number}", Role.VIEWER)
 
-    def duration_s():
-        gevent.idle()
-        started = time.process_time()
+    def ask():
         for _ in range(2000):
-            file.authenticate(token)
-        return time.process_time() - started
+            assert file.authenticate(token)
 
-    assert min(duration_s() for _ in range(5)) < 100 * millisecond()
+    assert calls_in(ask) < 20 * 2000
 
 
 @pytest.mark.parametrize(

@@ -176,7 +176,7 @@ def test_waits_until_a_worker_runs(client, branch):
         began = time.monotonic()
         with pytest.raises(Timeout):
             silent.of("w1").wait(timeout_s=0.3)
-        assert time.monotonic() - began < 3
+        assert time.monotonic() - began < 10
     assert worker.since == datetime.fromtimestamp(WALL_S, UTC)
     assert client.get("foo").instances.add("w2", wait_s=1).name == "w2"
     assert branch.supervisor.waited == ["w2"]

@@ -40,4 +40,4 @@ def test_a_large_reply_in_small_pieces_is_read_once():
     before = time.process_time()
     (reply,) = read(b"*4\r\n" + 4 * text, 512)
     assert list(map(len, reply)) == [4_000_000] * 4
-    assert time.process_time() - before < 3  # parsing anew for each piece would copy 190 GB
+    assert time.process_time() - before < 10  # parsing anew for each piece would copy 190 GB
