@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from cyme.cli.last_queue import application_of
 from cyme.cli.rows import QueueRow, TokenRow
 from cyme.cli.text import figures
 from cyme.cli.text.columns import text_of
@@ -21,7 +22,7 @@ from cyme.client.replies.tasks import (
     SeenTaskInfo,
     WorkflowProgressInfo,
 )
-from cyme.client.replies.workers import WorkerInfo
+from cyme.client.replies.workers import InstanceInfo, WorkerInfo
 
 
 def queue_rate(index: int, title: str, **options: Any) -> Column[QueueRow]:
@@ -41,6 +42,11 @@ def concurrency(row: WorkerInfo) -> str:
     if most is None or least is None or least == most:
         return text_of(most if most is not None else least)
     return f"{least}-{most}"
+
+
+def instance_queues(row: InstanceInfo) -> str:
+    """Return the queues of an instance. If it names none, it consumes from its application's."""
+    return "(default)" if application_of(row) and not row.queues else text_of(row.queues)
 
 
 def progress_text(progress: WorkflowProgressInfo) -> str:

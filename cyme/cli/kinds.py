@@ -74,7 +74,7 @@ INSTANCES: ResourceKind[InstanceInfo] = ResourceKind(
         column("APP", lambda it: it.app, flexible=True),
         state(lambda it: it.state),
         column("BRANCH", lambda it: it.branch, flexible=True),
-        column("QUEUES", lambda it: it.queues, flexible=True),
+        Column("QUEUES", cells.instance_queues, flexible=True),
         Column("CONC", cells.concurrency, right=True),
         number("RESTARTS", lambda it: it.restarts),
         number("CRASHES", lambda it: it.crashes, wide=True),

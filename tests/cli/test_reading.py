@@ -399,6 +399,9 @@ def test_a_worker_without_queues_is_found_by_those_of_its_application(cli, branc
     )
     branch.closed.simulate_put("/news/", json={"celery_app": "news"}, headers=ADMIN)
     cli("create instance n1 -a news")
+    queues = [line.split()[4] for line in cli("get instances n1 w1 w3 --no-headers").lines]
+    assert queues == ["(default)", "orders", "-"]
+    assert re.search(r"^  queues +\(default\)$", cli("describe instance n1").out, re.MULTILINE)
     assert cli("get instances --queue celery -o name").lines == ["instance/n1"]
     assert cli("get instances -a news --queue orders -o name").lines == []
     for options in ("-a news", "--queue celery"):

@@ -17,7 +17,7 @@ from cyme.cli import (
     storage,
     workflows,
 )
-from cyme.cli.cells import release_changes, when
+from cyme.cli.cells import instance_queues, release_changes, when
 from cyme.cli.completing import typed_words
 from cyme.cli.exits import BadUsage
 from cyme.cli.given import warn_of_ignored
@@ -231,6 +231,8 @@ def _in_words(row: TypedInfo) -> Row:
         shown.update(_traceback(row))
     elif isinstance(row, InstanceInfo) and row.scaling:
         shown.update(scaling=scaling.mark_text(row.scaling))
+    if isinstance(row, InstanceInfo) and not row.queues:
+        shown.update(queues=instance_queues(row))
     if hint := inheritance.env_hint(InstanceInfo(row)):  # the row of a worker may be an instance
         shown.update(unset_env=f"* ({hint})")
     return shown
