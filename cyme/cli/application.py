@@ -68,8 +68,8 @@ def lines_of(session: Session, app: str) -> Iterator[str]:
     yield from table(session, _SETTINGS, application.settings, indent="  ")
     if application.queues:
         yield "queues of the application"
-        consumed: Column[QueueInfo] = column("CONSUMED", lambda it: it.name in application.consumed)
-        yield from table(session, [*_QUEUES, consumed], application.queues, indent="  ")
+        default: Column[QueueInfo] = column("DEFAULT", lambda it: it.name in application.consumed)
+        yield from table(session, [*_QUEUES, default], application.queues, indent="  ")
     if application.tasks:
         yield f"tasks of the application, which runs with Celery {application.celery}"
         yield from (f"  {one_line(name)}" for name in application.tasks)

@@ -58,7 +58,8 @@ def move(session: Session, name: str, branch: str | None) -> None:
 
 @command(
     "drain",
-    "Move all instances off a branch, and give it no new ones.",
+    "Move all instances off a branch, and give it no new ones. Each earlier worker finishes its "
+    "running tasks, and returns the others to their queues.",
     """
     cyme drain branch2 --dry-run                what can move, and what cannot
     cyme drain branch2                          before its machine is serviced
