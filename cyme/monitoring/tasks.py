@@ -15,7 +15,7 @@ from typing import Final
 
 from cyme.brokers.keys import NamespaceOf, broker_key
 from cyme.brokers.task_interfaces import ListenerOf
-from cyme.errors import CymeError
+from cyme.errors import CymeError, Unavailable
 from cyme.events.feed import Feed
 from cyme.greenlets.part import Part
 from cyme.greenlets.periodic_task import PeriodicTask
@@ -366,8 +366,17 @@ class TaskMonitor:
             wanted = replace(wanted, cursor=position_of(last.at, last.uuid))
 
     def find(self, uuids: Sequence[str], *, timeout_s: float) -> list[TaskSighting]:
-        """Return the full records of tasks. Tasks that this branch does not know are left out."""
-        sightings = {task.uuid: task for task in self.history.find(uuids, timeout_s=timeout_s)}
+        """Return the full records of tasks. Tasks that this branch does not know are left out.
+
+        Raises:
+            Unavailable: None is in memory, and the history did not answer in time.
+        """
+        try:
+            sightings = {task.uuid: task for task in self.history.find(uuids, timeout_s=timeout_s)}
+        except Unavailable:
+            if not any(map(self.seen, uuids)):
+                raise
+            sightings = {}
         for ledger in self.collecting.ledgers().values():
             for seen in filter(None, map(ledger.recents.find, uuids)):
                 latest, written = self.sighting(seen), sightings.get(seen.uuid)

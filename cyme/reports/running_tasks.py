@@ -216,10 +216,7 @@ class RunningTasks(UseCases):
 
     def _runner_of(self, uuid: str) -> str:
         """Return the instance that has a task, or the node name of a worker that has none."""
-        try:
-            sighting = self._task_reports.find(uuid)
-        except NotFound:
-            sighting = None
+        sighting = self._task_reports.sighting(uuid)
         if sighting is not None and sighting.instance:
             return sighting.instance
         if sighting is not None and sighting.state == TaskState.STARTED:

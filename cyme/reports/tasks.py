@@ -17,7 +17,7 @@ from typing import Final, TypeVar
 import gevent
 
 from cyme.controller.use_cases import UseCases
-from cyme.errors import NotFound
+from cyme.errors import NotFound, NotSupported, Unavailable
 from cyme.events.event import Event, EventFilter
 from cyme.events.feed import Feed
 from cyme.models.records import App, BranchId, Instance
@@ -42,6 +42,7 @@ from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.throughput import merged_totals
 from cyme.monitoring.vitals import TaskSighting, TaskTotals
 from cyme.peers.remote import remote
+from cyme.text.words import listed
 
 #: Timeouts for all branches to answer, in seconds: in general, and with the figures of a period.
 TASK_QUERY_TIMEOUT_S: Final = 2.0
@@ -272,14 +273,22 @@ class TaskReports(UseCases):
         )
 
     def find(self, uuid: str, *, timeout_s: float = TASK_QUERY_TIMEOUT_S) -> TaskSighting:
+        """Return what the branches know of a task.
+
+        Raises:
+            NotFound: No branch knows it.
+            Unavailable: A branch that may know it did not answer in time.
+        """
         collecting = self._telemetry.collecting
-        sources = collecting.sources()
-        others = [branch for branch in self._members.ids() if branch not in sources]
         seen: list[TaskSighting] = []
-        for branches in (sorted(sources), others):  # most requests are for a task of the last hour
+        answered: set[BranchId] = set()
+        # Most requests are for a task of the last hour. A source that is slow is asked again.
+        for branches in (collecting.sources(), set(self._members.ids())):
+            asked = sorted(branches - answered)
             answers = self._peers.ask_all(
-                branches, self.task_sighting_here, timeout_s=timeout_s / 2, uuid=uuid
+                asked, self.task_sighting_here, timeout_s=timeout_s / 2, uuid=uuid
             )
+            answered |= answers.keys() | answers.failed_with(NotSupported)
             seen = sorted([*seen, *filter(None, answers.values())], key=_age)
             if any(each.name for each in seen) and (
                 seen[-1].state == TaskState.SUCCESS or collecting.knows_sources_since(seen[-1].at)
@@ -287,6 +296,12 @@ class TaskReports(UseCases):
                 break
         if seen:
             return reduce(lambda earlier, each: completed(each, earlier), seen)
+        if silent := sorted(set(self._peers.present()) - answered):
+            raise Unavailable(
+                f"It is not known whether there is a task {uuid!r}, because the task history of "
+                f"{listed(silent)} did not answer in time. Try again.",
+                retry_after_s=TASK_QUERY_TIMEOUT_S,
+            )
         raise NotFound.of(
             "task",
             uuid,
@@ -294,6 +309,13 @@ class TaskReports(UseCases):
             "'cyme get tasks' names the periods that the history lacks. The "
             "result of a queued URL is at /<app>/query/<uuid>/result/.",
         )
+
+    def sighting(self, uuid: str) -> TaskSighting | None:
+        """Return a task as ``find`` does, or None. It is for actions that work without it too."""
+        try:
+            return self.find(uuid)
+        except (NotFound, Unavailable):
+            return None
 
     def sightings(
         self, uuids: Sequence[str], *, timeout_s: float = TASK_QUERY_TIMEOUT_S

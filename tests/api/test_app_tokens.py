@@ -1,12 +1,14 @@
 """The token of one app: every route is tried with it, beside an app that it must never see."""
 
 import re
+from unittest.mock import Mock
 
 import pytest
 
 from cyme.api.app import create_app
 from cyme.api.scopes.table import RULES
 from cyme.api.streaming import rows
+from cyme.errors import Unavailable
 from cyme.models.access import Caller, Role
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from tests.api.branch import ADMIN, OPERATOR, TOKENS, client_of
@@ -127,6 +129,13 @@ def test_no_route_reaches_an_instance_or_a_task_of_another_app(branch, client):
                 path
             )
     assert records_of_payroll(branch) == before
+
+
+def test_a_slow_history_opens_no_result_of_another_app(branch, client):
+    branch.service.telemetry.find = Mock(side_effect=Unavailable("The history is slow."))
+    for question in ("state", "result", "wait"):
+        reply = client.get(f"/shop/query/payroll-task/{question}/", headers=CI)
+        assert (reply.status_code, reply.headers["Retry-After"]) == (503, "2")
 
 
 def test_parameters_reach_no_other_app(client):

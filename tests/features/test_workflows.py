@@ -71,7 +71,7 @@ def test_any_id_leads_to_the_whole_workflow_on_disk_and_in_memory(town, monkeypa
     assert not other.service.workflows.show("G", members=3).is_whole
     monkeypatch.setattr(keeping.search, "tied", Mock(side_effect=sqlite3.OperationalError))
     assert not other.service.workflows.relatives(TaskSighting(uuid="unwritten")).is_whole
-    with pytest.raises(NotFound):
+    with pytest.raises(NotFound, match="a branch that did not answer"):
         other.service.workflows.show("unknown", members=3)
 
 

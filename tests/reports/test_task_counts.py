@@ -1,16 +1,18 @@
 """Counts and selections of tasks whose rows are spread over several branches."""
 
+import sqlite3
 from unittest.mock import Mock
 
 import pytest
 
-from cyme.errors import NotFound
+from cyme.errors import DeadlineExceeded, NotFound, NotSupported, Unavailable
 from cyme.monitoring.failure_groups import failure_id
+from cyme.monitoring.history import search
 from cyme.monitoring.periods import minutes_of
 from cyme.monitoring.task_filter import TaskCount, TaskFilter
 from cyme.testing import WALL_S
 from tests.controller.house import BROKER
-from tests.monitoring.collecting import collector, task_event
+from tests.monitoring.collecting import collector, gone, task_event
 from tests.reports.test_task_search import hand_over, hear, pages, town  # noqa: F401 - a fixture
 
 
@@ -73,10 +75,48 @@ def test_a_single_branch_searches_its_tasks_only_once(unwatched):
 
 
 def test_the_two_rounds_of_a_search_by_id_share_its_time(house):
-    ask = house.peers.ask_all = Mock(return_value={})
+    ask = house.peers.ask_all = Mock(wraps=house.peers.ask_all)
     with pytest.raises(NotFound):
         house.service.task_reports.find("a", timeout_s=5.0)
     assert [each.kwargs["timeout_s"] for each in ask.mock_calls] == [2.5, 2.5]
+
+
+@pytest.mark.parametrize("fault", ["cut", "slow"])
+def test_a_task_of_a_silent_branch_is_not_reported_as_unknown(shop, fault):
+    hear(shop, 1)
+    leader, other = collector(shop)
+    reports, silent = other.service.task_reports, leader.records.branch_id
+    getattr(shop, fault).add(silent)
+    with pytest.raises(Unavailable, match=f"history of {silent} did not answer"):
+        reports.find("u1")
+    assert reports.sighting("u1") is None
+    gone(shop, leader)
+    with pytest.raises(NotFound, match="periods that the history lacks"):
+        reports.find("u1")
+
+
+def test_a_branch_that_was_slow_is_asked_once_more_for_a_task(shop):
+    telemetry = hear(shop, 1).service.telemetry
+    found = telemetry.find(["u1"], timeout_s=5.0)
+    telemetry.find = Mock(side_effect=[DeadlineExceeded("The request timed out."), found])
+    assert collector(shop)[1].service.task_reports.find("u1").state == "SUCCESS"
+
+
+def test_a_branch_that_is_too_old_for_a_search_by_id_is_not_waited_for(shop):
+    leader, other = collector(shop)
+    leader.service.telemetry.find = Mock(side_effect=NotSupported("It lacks the call."))
+    with pytest.raises(NotFound):
+        other.service.task_reports.find("u1")
+
+
+def test_a_slow_history_hides_no_task_in_memory_and_denies_no_other(shop, monkeypatch):
+    hear(shop, 1)
+    monkeypatch.setattr(search, "find", Mock(side_effect=sqlite3.OperationalError("interrupted")))
+    leader, other = collector(shop)
+    assert other.service.task_reports.find("u1").state == "SUCCESS"
+    leader.service.telemetry.collecting._collected.clear()
+    with pytest.raises(Unavailable, match="not known whether there is a task 'u1'"):
+        other.service.task_reports.find("u1")
 
 
 def test_an_answer_without_one_branch_is_known_to_be_incomplete(shop):

@@ -262,7 +262,7 @@ def _sections(session: Session, kind: kinds.ResourceKind[Any], row: TypedInfo) -
 
 
 def _example(session: Session, failure: FailureGroupInfo) -> Iterator[str]:
-    with suppress(NotFound):  # the history may have dropped the task meanwhile
+    with suppress(NotFound, Unavailable):  # the history may have dropped the task, or be slow
         yield from _members(session, _traceback(session.client.task(failure.example)))
 
 

@@ -18,7 +18,7 @@ from cyme.brokers.monitor import Brokers
 from cyme.brokers.surveys import WorkerSurveys
 from cyme.controller.applications import Applications
 from cyme.controller.use_cases import UseCases
-from cyme.errors import Conflict, CymeError, InvalidRequest, NotFound
+from cyme.errors import Conflict, CymeError, InvalidRequest
 from cyme.features.cancelling.file import CancelledTasks
 from cyme.features.cancelling.report import Cancelled, combined, remark, shortfall
 from cyme.features.cancelling.run import UNDER_WAY, CancelRun, is_task_id
@@ -80,9 +80,8 @@ class TaskCancelling(UseCases):
         require(caller, Role.OPERATOR, "cancel tasks")
         _check_id("uuid", uuid)
         request = CancelRequest(uuid=uuid, terminate=terminate)
-        try:
-            seen = self._task_reports.find(uuid)
-        except NotFound:
+        seen = self._task_reports.sighting(uuid)
+        if seen is None:
             members = TaskFilter(group=uuid, limit=SELECTED_MAX)
             if self._is_group(members, caller, timeout_s):
                 request = CancelRequest(wanted=members, terminate=terminate)

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Protocol
 
 from cyme.controller.use_cases import UseCases
-from cyme.errors import Conflict, NotFound
+from cyme.errors import Conflict
 from cyme.features.cancelling.file import CancelledTasks
 from cyme.features.retrying import rules
 from cyme.features.retrying.facts import RetryFacts
@@ -47,7 +47,7 @@ class RetriesById(UseCases):
             raise Conflict(
                 f"The task {uuid!r} was cancelled, and workers discard it. Send it as a new task."
             )
-        seen = self._sighting(uuid)
+        seen = self._task_reports.sighting(uuid)
         members = TaskFilter(group=uuid, limit=SELECTED_MAX)
         if seen is None and self._has_any(members):
             return self._retries.retry_all(
@@ -67,12 +67,6 @@ class RetriesById(UseCases):
         if rules.is_accepted(retries):
             return retries
         raise rules.refusal(uuid, seen, retries, partial(self._facts.why_not_kept, task_filter))
-
-    def _sighting(self, uuid: str) -> TaskSighting | None:
-        try:
-            return self._task_reports.find(uuid)
-        except NotFound:
-            return None
 
     def _has_any(self, task_filter: TaskFilter) -> bool:
         return bool(self._task_reports.recent(replace(task_filter, limit=1)))

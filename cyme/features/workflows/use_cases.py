@@ -109,6 +109,8 @@ class Workflows(UseCases):
         gathered = self._facts.gather(uuid, limit=SELECTED_MAX, timeout_s=WORKFLOW_TIMEOUT_S)
         if not gathered.tasks:
             why = "Use the id of a group, or of a task that a worker has reported."
+            if not gathered.is_whole:
+                why = "It may be in the history of a branch that did not answer."
             raise NotFound.of("workflow", uuid, why)
         return shape_of(gathered.tasks.values()), gathered.is_whole
 

@@ -382,12 +382,21 @@ class TaskHistory:
         return list(latest_by_id(self.rows(uuids, timeout_s=timeout_s)).values())
 
     def rows(self, uuids: Sequence[str], *, timeout_s: float) -> list[TaskSighting]:
-        """Return the records of tasks as they are. Several volumes may have one of a task."""
+        """Return the records of tasks as they are. Several volumes may have one of a task.
+
+        Raises:
+            Unavailable: None is found, and a file did not answer in time.
+        """
         waiting = [self._row(self._unwritten[uuid]) for uuid in uuids if uuid in self._unwritten]
         named = {task.uuid for task in waiting if task.name}
-        if rest := [uuid for uuid in uuids if uuid not in named]:
-            return list(chain(*self._read(search.find, rest, timeout_s=timeout_s)[0], waiting))
-        return waiting
+        rest = [uuid for uuid in uuids if uuid not in named]
+        if not rest:
+            return waiting
+        parts, is_whole = self._read(search.find, rest, timeout_s=timeout_s)
+        rows = list(chain(*parts, waiting))
+        if not (rows or is_whole):
+            self._raise_if_slow()
+        return rows
 
     def without_news(self, since: Mapping[str, float], *, timeout_s: float) -> list[str]:
         """Return the tasks that certainly had no end and no other event here after given times.
@@ -450,9 +459,14 @@ class TaskHistory:
     def _read_whole(self, read: Callable[..., T], *arguments: object, timeout_s: float) -> list[T]:
         """Read like ``_read``. A history that is usable but slow raises ``Unavailable``."""
         parts, is_whole = self._read(read, *arguments, timeout_s=timeout_s)
-        if not is_whole and self.is_well:
-            raise Unavailable("The task history did not answer in time. Try again.")
+        if not is_whole:
+            self._raise_if_slow()
         return parts
+
+    def _raise_if_slow(self) -> None:
+        """Raise after a read that was not whole, unless the branch works without its file."""
+        if self.is_well:
+            raise Unavailable("The task history did not answer in time. Try again.")
 
     def _read(
         self, read: Callable[..., T], *arguments: object, timeout_s: float
