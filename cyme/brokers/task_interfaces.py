@@ -264,7 +264,10 @@ class TaskGateway(Protocol):
 
 
 class EventSink(Protocol):
-    """Receives the events of a broker's workers. Its methods must neither wait nor raise."""
+    """Receives the events of a broker's workers. Its methods must not raise.
+
+    Only ``on_connected`` and ``on_lost`` may wait, for a few seconds.
+    """
 
     def shows_arguments(self, node: str) -> bool:
         """Return whether users may see the arguments of a worker's tasks, by its node name."""

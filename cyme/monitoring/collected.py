@@ -299,6 +299,11 @@ class Collected:
         self._held = [each for each in self._held if not self._was_taken(each)]
         self.is_holding = False
 
+    def skip_taken_events(self) -> None:
+        """Skip the events that were taken so far, because a second listener has some of them."""
+        self._skipped = dict(self._last)
+        self._skips_until = self.clock.monotonic() + SKIPPING_S
+
     def _was_taken(self, event: TaskEvent | WorkerEvent) -> bool:
         if isinstance(event, WorkerEvent):
             return False

@@ -25,10 +25,11 @@ from cyme.models.clock import Clock
 from cyme.models.records import PLAIN, BranchId, Broker, Record
 from cyme.models.task_events import TaskEvent
 from cyme.monitoring.collected import Collected, TaskFollower, TaskRecorder
-from cyme.monitoring.handover import HANDOVER_TIMEOUT_S, Handover
+from cyme.monitoring.handover import HANDOVER_TIMEOUT_S, OVERLAP_S, Handover
 from cyme.monitoring.history.history import TaskHistory
 from cyme.monitoring.leader import brokers_in_use, leader_of
 from cyme.monitoring.missing_periods import Reason, Span
+from cyme.monitoring.standby import StandbySink
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.peers.failures import Failures
 from cyme.peers.peers import Peers
@@ -119,7 +120,7 @@ class Collecting(PeriodicTask):
         self._collected: dict[str, Collected] = {}
         self.handover = Handover(self.peers, self.history, self._sink_of, self.wake)
         self._failures = Failures(self.peers)
-        self._changing: dict[str, gevent.Greenlet] = {}  # the handovers under way, by their keys
+        self._changing: dict[str, gevent.Greenlet] = {}  # handovers and replacements, by key
         self._listeners: dict[_Source, tuple[Broker, Part]] = {}
         self._seen_collecting: dict[BranchId, float] = {}
         self._brokers: Mapping[Access, Broker] = {}
@@ -286,13 +287,7 @@ class Collecting(PeriodicTask):
         """Start and stop listeners. Only a running branch waits for the other leader."""
         self._changing = {key: each for key, each in self._changing.items() if not each.dead}
         before = self.listening()
-        for source, (broker, _) in list(self._listeners.items()):
-            key = source[0]
-            if key in of_others and self.is_running:
-                if key not in self._changing:
-                    self._changing[key] = gevent.spawn(self._hand_over, key)
-            elif mine.get(source) != broker and (source in mine or not self._is_reading()):
-                self._leave(source)
+        self._review_listeners(mine, of_others)
         for source in mine.keys() - self._listeners.keys():
             if source[0] in before or source[0] not in self._changing:
                 self._listen(source, mine[source])
@@ -302,6 +297,50 @@ class Collecting(PeriodicTask):
             if self.is_running and (formers := self._possible_formers()):
                 self._collected[key].hold()
                 self._changing[key] = gevent.spawn(self._take_over, key, formers)
+
+    def _review_listeners(self, mine: Mapping[_Source, Broker], of_others: Collection[str]) -> None:
+        """Hand over, stop or replace the listeners that are not as they should be."""
+        for source, (broker, _) in list(self._listeners.items()):
+            key = source[0]
+            if key in of_others and self.is_running:
+                if key not in self._changing:
+                    self._changing[key] = gevent.spawn(self._hand_over, key)
+            elif source not in mine:
+                if not self._is_reading():
+                    self._leave(source)
+            elif mine[source] != broker:
+                self._change_settings(source, mine[source])
+
+    def _change_settings(self, source: _Source, broker: Broker) -> None:
+        """Replace the listener of a source, as a new password or a release may demand."""
+        key, collected = source[0], self._collected[source[0]]
+        # Events in files wait for the next listener, and a broker that is away has none.
+        if not (self.is_running and collected.is_listening and broker.kind.carries_events):
+            self._leave(source)
+        elif key not in self._changing:
+            _, former = self._listeners[source]
+            standby = StandbySink(collected)
+            listener = self.listener_of(broker, standby)
+            self._listeners[source] = broker, listener
+            self._changing[key] = gevent.spawn(self._replace, source, former, standby)
+            listener.start()
+
+    def _replace(self, source: _Source, former: Part, standby: StandbySink) -> None:
+        """Stop a listener once the next one has tried to connect, and let that one go on."""
+        collected, new = self._collected[source[0]], self._listeners.get(source)
+        try:
+            if standby.has_tried.wait(HANDOVER_TIMEOUT_S) and standby.is_connected:
+                gevent.sleep(OVERLAP_S)
+                self.handover.await_backlog(collected)
+        finally:
+            former.stop(LISTENER_STOP_S)
+        if new is not None and self._listeners.get(source) is new:
+            collected.use(new[0])
+            collected.skip_taken_events()
+            if not standby.is_connected:
+                collected.end_span(self.clock.wall())
+        standby.may_go_on.set()
+        self.wake()
 
     def _possible_formers(self) -> list[BranchId]:
         """Return the branches that may still listen. One that is leaving cannot be asked."""

@@ -2,9 +2,10 @@
 
 import json
 from http.client import HTTPException
-from threading import Thread
+from threading import Event, Thread
 
 import pytest
+from celery import Celery
 
 from tests.system.branches import free_port
 from tests.system.clusters import know_each_other
@@ -117,3 +118,32 @@ def test_how_tasks_go_is_seen_on_every_branch_and_after_the_collector_died(start
     eventually(lambda: second.log.read_text().count(LISTENS) > before, FAILED_S)
     uuid = queue_url(second, f"{target.url}/after")
     eventually(lambda: states(second).get(uuid) == "SUCCESS")
+
+
+@pytest.mark.long
+def test_a_new_url_of_the_broker_loses_no_event_and_doubles_none(start_branch, broker_url):
+    branch = start_branch()
+    branch.put("/foo/", broker=broker_url)
+    eventually(lambda: LISTENS in branch.log.read_text())
+    missing, sent, is_over = branch.get("/cluster/tasks/missing/"), [], Event()
+
+    def fail_tasks():
+        celery = Celery(broker=broker_url, set_as_current=False)
+        with celery, celery.events.default_dispatcher("plain@host") as events:
+            while not is_over.wait(0.005):
+                sent.append(f"task-{len(sent)}")
+                events.send("task-received", uuid=sent[-1], name="report")
+                events.send("task-failed", uuid=sent[-1], exception="KeyError()")
+
+    failing = Thread(target=fail_tasks, daemon=True)
+    failing.start()
+    try:
+        for number in range(2, 5):
+            branch.put("/foo/", broker=";".join([broker_url] * number))  # a list for failover
+            eventually(lambda count=number: branch.log.read_text().count(LISTENS) == count)
+    finally:
+        is_over.set()
+        failing.join()
+    eventually(lambda: branch.member("/cluster/tasks/count/?name=report", "count") == len(sent))
+    eventually(lambda: totals(branch) == (0, len(sent)))
+    assert branch.get("/cluster/tasks/missing/") == missing
