@@ -27,6 +27,7 @@ from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.inspection import StrayQueue, StraySearch
 from cyme.models.records import Broker
 from cyme.models.unmanaged_workers import MailboxName
+from cyme.worker_protocol.sessions.store import is_inbox
 
 #: Limits on the Redis databases searched, the keys scanned in the broker's own database, and the
 #: lists read.
@@ -41,7 +42,7 @@ _USUAL_DATABASES: Final = (0, 1, 2, 3)
 _DEFAULT_HOST: Final = "/"
 
 #: Tasks wait for a limit in lists with this in their names.
-_OF_LIMITS: Final = b"cyme.limit."
+_OF_LIMITS: Final = "cyme.limit."
 
 #: A list of a priority, with kombu's own separator or with that of Celery's documentation.
 _PRIORITY: Final = re.compile(r"(?P<queue>.+)(?P<sep>\x06\x16|:)(?P<step>\d)")
@@ -203,14 +204,18 @@ def _task_in(message: bytes | None) -> str:
 
 
 def _lists(client: Any) -> list[str]:
-    """Return the keys of lists that a bounded scan finds."""
-    cursor, list_keys = 0, list[bytes]()
+    """Return the keys of lists that a bounded scan finds, and that may be queues."""
+    cursor, list_keys = 0, list[str]()
     for _ in range(_SCANS_MAX):
         cursor, keys = client.scan(cursor, count=_KEYS_AT_ONCE, _type="list")
-        list_keys += (key for key in keys if not key.endswith(b".pidbox") and _OF_LIMITS not in key)
+        list_keys += filter(_may_be_queue, (key.decode(errors="replace") for key in keys))
         if not cursor:
             break
-    return [key.decode(errors="replace") for key in list_keys[:_LISTS_MAX]]
+    return list_keys[:_LISTS_MAX]
+
+
+def _may_be_queue(key: str) -> bool:
+    return not (key.endswith(".pidbox") or _OF_LIMITS in key or is_inbox(key))
 
 
 def _is_prefixed(key: str, queue: str) -> bool:

@@ -168,6 +168,7 @@ redis.call('EXPIRE', inboxes, {_INBOXES_S})
 """
 
 #: Returns the messages that were never claimed. The further keys are pairs of a list and its inbox.
+#: The session keeps its inboxes, because a wait may still fill one. The next call finds that.
 EMPTY_INBOXES = f"""{_PRELUDE}
 local count = 0
 for at = 1, #further, 2 do
@@ -176,7 +177,6 @@ for at = 1, #further, 2 do
         redis.call('RPUSH', further[at], message)
         count = count + 1
     end
-    redis.call('SREM', inboxes, further[at])
 end
 return count
 """
@@ -261,6 +261,7 @@ redis.call('ZADD', times, 'XX', unpack(members))
 CLOSE = f"""{_WRITING}
 if ARGV[1] and tonumber(redis.call('ZSCORE', marks, ARGV[1]) or 0) > now_ms() then return 0 end
 redis.call('SET', closed, '', 'EX', {_CLOSED_S})
+redis.pcall('EXPIRE', inboxes, {_CLOSED_S})
 return 1
 """
 

@@ -6,6 +6,7 @@ A method raises the errors of redis-py. After one, the caller may call it again.
 from __future__ import annotations
 
 import json
+import re
 import time
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
@@ -24,6 +25,8 @@ from cyme.worker_protocol.sessions.returns import (
 
 #: The sorted set of the sessions of limits (``cyme.worker_protocol.limits.redis``).
 _LIMIT_SESSIONS = "cyme.limit.sessions"
+
+_INBOX = re.compile(r"\.cyme\.[0-9a-f]+-\d+\.inboxes\.")
 
 #: In a record, this stands between the message and its queue.
 _ROUTE = b', "", '
@@ -296,6 +299,11 @@ class SessionStore:
 def session_of(tag: str) -> str:
     """Return the id of the session that a delivery tag names."""
     return tag.rpartition(":")[0]
+
+
+def is_inbox(key: str) -> bool:
+    """Return whether a key is the inbox of any session, under any prefix."""
+    return _INBOX.search(key) is not None
 
 
 def list_key(channel: Any, queue: str, priority: int) -> str:

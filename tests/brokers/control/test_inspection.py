@@ -17,6 +17,8 @@ from cyme.models.inspection import Holding, StraySearch, WorkerAnswer
 from cyme.models.records import Broker
 from cyme.supervisor.celery_multi.workers import CeleryMulti
 from cyme.worker_protocol.additions import DISABLED_KEY, MISSING_KEY
+from cyme.worker_protocol.sessions.identity import Identity, Session
+from cyme.worker_protocol.sessions.store import SessionStore
 from tests.launches import launch, unique
 from tests.own_servers import free_port, redis_server
 from tests.waiting import eventually
@@ -125,6 +127,15 @@ def test_tasks_are_found_in_other_databases_behind_other_prefixes_and_names(redi
     assert strays(other, name, queues=(name,)) == [
         (f"database {own} of the same server", 2, "mail")
     ]
+
+
+@pytest.mark.redis
+def test_a_task_on_its_way_to_a_worker_is_no_stray(redis_url):
+    queue, session = unique("q"), Session(1, Identity.of_this_process("w1@box"))
+    channel = kombu.Connection(redis_url).default_channel
+    inbox = SessionStore(channel, channel.pool).keys_of(session.id).inbox(queue)
+    channel.client.lpush(inbox, '{"headers": {"task": "mail"}, "properties": {}}')
+    assert strays(redis_url, queue, queues=(queue,)) == strays(redis_url, inbox) == []
 
 
 @pytest.mark.redis

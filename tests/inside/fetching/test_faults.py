@@ -6,8 +6,11 @@ import signal
 from base64 import b64decode
 
 import pytest
+from kombu import Connection
 
+from cyme.worker_protocol.sessions.identity import Identity, Session
 from cyme.worker_protocol.sessions.returns import ENDED
+from cyme.worker_protocol.sessions.store import SessionStore
 from tests.inside.fetching.ground import WITHOUT_KOMBU_TIMERS, is_settled, sessions_of, store_of
 from tests.inside.limited_shop import opened
 from tests.redis_scripts import only_declared_keys
@@ -20,6 +23,19 @@ from cyme.inside.worker.fetching import fetcher, keeper
 from cyme.worker_protocol.sessions import store
 fetcher.LOOK_PERIOD_S = keeper.KEEPER_ROUND_PERIOD_S = store._EXTENSION_PERIOD_MAX_S = 0.5
 fetcher.WAIT_TIMEOUT_S, fetcher.SILENT_LINK_S = 1, 3
+"""
+
+#: A stopping worker pauses after it has returned its messages, until the key ``returned`` is gone.
+PAUSE_AFTER_RETURN = """
+from cyme.inside.worker.fetching import fetcher
+from cyme.worker_protocol.sessions.store import SessionStore
+fetcher.WAIT_TIMEOUT_S = 60
+def return_all(store, *arguments, original=SessionStore.return_all):
+    original(store, *arguments)
+    store._client.set("returned", "")
+    while store._client.exists("returned"):
+        time.sleep(0.05)
+SessionStore.return_all = return_all
 """
 
 #: As up to Celery 5.5.
@@ -105,6 +121,37 @@ def test_a_stopping_worker_returns_the_tasks_that_only_it_has(url, client, tmp_p
         shop.open()
         shop.until(lambda: shop.workers[0].poll() is not None)
         assert waiting(shop, client) == [["reserved"], ["low"]]
+
+
+@pytest.mark.long
+def test_a_message_that_arrives_as_a_worker_stops_stays_in_its_queue(url, client, tmp_path):
+    with opened(url, tmp_path, PAUSE_AFTER_RETURN) as shop:
+        shop.start("prefork")
+        shop.send("first")
+        shop.until(lambda: shop.names("end") and is_settled(client))
+        shop.until(lambda: client.info("clients")["blocked_clients"])
+        shop.workers[0].terminate()
+        shop.until(lambda: client.exists("returned"))
+        client.script_flush()  # Redis also skips the claim if it finds the connection closed
+        shop.send("late")
+        client.delete("returned")
+        shop.until(lambda: shop.workers[0].poll() is not None)
+        assert waiting(shop, client) == [["late"], []]
+
+
+def test_each_end_of_a_session_empties_an_inbox_that_was_empty_before(url, client):
+    session = Session(1, Identity.of_this_process("w1@box"))
+    with Connection(url) as connection:
+        store = SessionStore(connection.default_channel, connection.default_channel.pool)
+        keys = store.keys_of(session.id)
+        client.sadd(keys.inboxes, "mails")
+        assert store.return_all(session, ()) == 0
+        client.lpush(keys.inbox("mails"), "late")
+        assert store.close_dead(session, ENDED) == 1
+        client.lpush(keys.inbox("mails"), "later")
+        store.close_own(session, ())
+    assert client.lrange("mails", 0, -1) == [b"late", b"later"]
+    assert 0 < client.ttl(keys.inboxes) <= client.ttl(keys.closed) + 1
 
 
 @pytest.mark.rare

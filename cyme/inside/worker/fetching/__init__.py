@@ -26,7 +26,7 @@ Why no message is lost:
    and in the session. So the message is safe even if the answer never arrives.
 2. A wait moves its message into an *inbox* of the session. The script that records it is sent
    together with the wait, so it needs nothing more from the worker. If it does not run, the end of
-   the session empties the inbox.
+   the session empties the inbox. A stopping worker also does that, after it has ended its waits.
 3. A record goes only when the worker acknowledges or rejects its message, or in the script that
    puts the message back into its list.
 4. A closed session takes no more messages. So a request that was delayed in the network cannot put

@@ -185,13 +185,18 @@ class Fetching:
         fetcher, self.fetcher = self.fetcher, None
         if fetcher is None:
             return
-        # After a lost connection, the next one takes care of both.
-        with suppress(*self._consumer.connection_errors, self._channel.ResponseError):
+        # After a lost connection, the next one or the end of the session does the rest.
+        errors = (*self._consumer.connection_errors, self._channel.ResponseError)
+        has_finished = False
+        with suppress(*errors):
             if _is_stopping():
                 fetcher.finish()
-                self._messages.finish()
+                has_finished = True
         fetcher.stop()
         self._pops_until = fetcher.pops_until
+        if has_finished:  # only now, because an open wait could still move a message into its inbox
+            with suppress(*errors):
+                self._messages.finish()
 
     def _goes_on(self, request: Any) -> bool:
         if request.acknowledged:
