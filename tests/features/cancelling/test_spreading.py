@@ -5,7 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from cyme.errors import Conflict, InvalidRequest, NotFound, NotSupported, Unavailable
+from cyme.errors import Conflict, InvalidRequest, NotSupported, Unavailable
 from cyme.features.cancelling import use_cases
 from cyme.features.cancelling.report import Cancelled, remark
 from cyme.features.cancelling.search import CancelRequest
@@ -41,7 +41,7 @@ def house(town):
     """It runs the worker ``w1``, and knows no events."""
     house = town["b1"]
     house.admin.instances.put("shop", "w1", {}, branch="b1")
-    house.reports = Mock(**{"find.side_effect": NotFound("No."), "recent.return_value": []})
+    house.reports = Mock(**{"sighting.return_value": None, "recent.return_value": []})
     house.store_at = Mock(return_value="")
     return house
 
@@ -62,7 +62,7 @@ def revoke_of(ids, *, terminate=False):
 
 
 def report(house, state, instance=None):
-    house.reports.find = lambda uuid: TaskSighting(uuid=uuid, state=state, instance=instance)
+    house.reports.sighting = lambda uuid: TaskSighting(uuid=uuid, state=state, instance=instance)
 
 
 @pytest.mark.parametrize(("reported", "held"), [(0, 0), (1, 0), (0, 1)])
