@@ -38,7 +38,7 @@ def broker(monkeypatch):
     """Its ``session`` is the latest one."""
     broker = Mock(session=None)
 
-    def session_on(_connection):
+    def session_on(_connection, _open_another):
         broker.session = Session()
         return broker.session
 

@@ -7,9 +7,9 @@ import pytest
 from celery.worker import state
 from kombu import Exchange, Queue
 
-from cyme.inside.worker.limits import limiter, lines, permits, turns
+from cyme.inside.worker.limits import departure, limiter, lines, permits, turns
 from cyme.inside.worker.slots import FullPrefetch
-from cyme.worker_protocol.limits.definitions import Limit, Limits
+from cyme.worker_protocol.limits.definitions import Limit, Limits, Line
 from cyme.worker_protocol.limits.session import Call, NotParked, Outcome
 
 ONE = Limit("shop", "pay", at_once=1)
@@ -27,6 +27,7 @@ class Broker:
     def __init__(self, channel):
         self.channel, self.permits, self.line, self.called = channel, {}, [], set()
         self.others, self.is_full, self.keep_alive = [], False, Mock()
+        self.served, self.is_served_by_others, self.has_alarm = set(), False, False
 
     def acquire(self, limit, key, spare=None):
         self.permits.pop(spare, None)
@@ -41,6 +42,8 @@ class Broker:
         del self.permits[handle]
 
     def store(self, waiters):
+        if self.has_alarm:
+            return [None] + [False] * (len(waiters) - 1)
         if self.is_full:
             raise NotParked("OOM")
         for each in waiters:
@@ -62,6 +65,26 @@ class Broker:
         if not self.line:
             return count, Outcome.EMPTY
         return count, Outcome.MORE if count < room else Outcome.FULL
+
+    def free(self, limit, key, wanted):
+        return min(wanted, limit.at_once - list(self.permits.values()).count(key))
+
+    def serve(self, served):
+        self.served = set(served)
+
+    def lines(self, limit, _queues):
+        return {Line(limit.name, "celery", "all"): len(self.line)}
+
+    def is_served(self, _line):
+        return bool(self.served) or self.is_served_by_others
+
+    def give_back(self, _line, queue):
+        if self.is_full:
+            raise NotParked("OOM")
+        if not self.line:
+            return 0
+        self.channel._put(queue.name, self.line.pop(0))
+        return 1
 
     def lacks_deliveries(self, _message):
         return False
@@ -116,7 +139,7 @@ def shop(worker, clock, monkeypatch):
     """A worker with two slots, whose app runs one task at a time."""
     shop = Shop(worker, clock)
 
-    def new_session(_connection):
+    def new_session(_connection, _open_another):
         shop.broker.permits.clear()
         return shop.broker
 
@@ -207,6 +230,57 @@ def test_messages_that_cannot_be_parked_stay_and_make_room_for_others(shop, work
     qos.increment_eventually.assert_called_once_with(2)
     qos.decrement_eventually.assert_called_once_with(2)
     assert caplog.text.count("OOM") == 1
+
+
+def test_a_message_that_cannot_be_parked_starts_when_its_limit_has_room(shop, worker):
+    shop.broker.is_full = True
+    shop.receive("abc")
+    for running in "bc":
+        shop.finish()
+        assert shop.places() == (running, "")
+    shop.finish()
+    assert (worker.ran, worker.unacknowledged()) == (list("abc"), [])
+
+
+def test_a_message_that_the_broker_may_still_store_does_not_start(shop, worker):
+    shop.broker.has_alarm = True
+    shop.receive("abc")
+    shop.finish()
+    shop.finish()
+    shop.wait(1)
+    assert (worker.ran, worker.unacknowledged()) == (list("ac"), ["b"])
+
+
+@pytest.fixture
+def leave(shop, gate, monkeypatch):
+    """Stop a worker that runs one task while two wait, and return the tasks left in the line."""
+    monkeypatch.setattr(departure, "pause", Mock())
+    monkeypatch.setattr(departure, "open_session", lambda _: (shop.broker, Mock()))
+    shop.receive("abc")
+    assert shop.broker.served == {(ONE.name, "celery")}
+
+    def leave():
+        gate.stop()
+        gate.begin_departure()
+        gate.finish_departure()
+        assert len(shop.broker.permits) == 1
+        return shop.places()[1]
+
+    return leave
+
+
+def test_the_last_worker_gives_the_waiting_tasks_back(leave, worker):
+    assert (leave(), worker.queued()) == ("", ["b", "c"])
+
+
+def test_a_line_stays_while_another_worker_serves_it(leave, shop):
+    shop.broker.is_served_by_others = True
+    assert leave() == "bc"
+
+
+def test_tasks_that_cannot_be_given_back_are_logged(leave, shop, caplog):
+    shop.broker.is_full = True
+    assert (leave(), "limit of pay stay outside their queue: OOM" in caplog.text) == ("bc", True)
 
 
 def test_a_removed_limit_is_forgotten_only_after_its_line_is_empty(shop, clock):

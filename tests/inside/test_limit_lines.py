@@ -1,5 +1,6 @@
 """A task that waited for a limit is the same task, and other tasks do not wait with it."""
 
+import signal
 from contextlib import contextmanager
 from urllib.parse import urlsplit
 
@@ -37,6 +38,32 @@ def hold(shop, **options):
     """Take the only permit until ``shop.open("holder")``."""
     shop.send("holder", "holder", held=True, options=options)
     shop.until(lambda: "holder" in started(shop))
+
+
+@pytest.mark.parametrize(
+    ("pool", "last_signal"),
+    [("prefork", signal.SIGTERM), pytest.param("gevent", signal.SIGQUIT, marks=pytest.mark.rare)],
+)
+def test_only_the_last_worker_gives_the_waiting_tasks_back(url, tmp_path, pool, last_signal):
+    with opened(url, tmp_path) as shop, shop.celery.connection_for_read() as connection:
+        shop.set_limit(at_once=1)
+        shop.start(pool)
+        hold(shop)
+        for name in "abc":
+            shop.send(name)
+        shop.until(lambda: shop.usage() == (1, 3))
+        shop.start(pool)
+        session = session_on(connection.ensure_connection())
+        (line,) = eventually(lambda: session.lines(shop.limit, None))
+        shop.workers[0].terminate()
+        shop.until(lambda: "Warm shutdown" in shop.output())
+        shop.stays(lambda: started(shop) == ["holder"], 1)
+        shop.until(lambda: shop.usage() == (1, 3) and session.is_served(line))
+        shop.workers[1].send_signal(last_signal)
+        shop.workers[1].wait(60)
+        assert shop.usage() == (1, 0)
+        queue = Queue(shop.name)(connection.channel())
+        assert sorted(queue.get(no_ack=True).decode()[0][0] for _ in "abc") == list("abc")
 
 
 #: A task must reach its line within this many seconds, also on a busy machine.

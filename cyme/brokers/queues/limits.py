@@ -21,7 +21,7 @@ from cyme.models.records import Broker
 
 # ``session_on`` imports one of these. They are loaded now, before an upgrade can replace the files.
 from cyme.worker_protocol.limits import amqp_lines, definitions, redis_lines  # noqa: F401
-from cyme.worker_protocol.limits.session import Session
+from cyme.worker_protocol.limits.session import NotParked, Session
 from cyme.worker_protocol.limits.usage import lines_of, pause, reading_session, usage_of
 
 _AMQP_NEEDS: Final = (
@@ -81,7 +81,7 @@ def _asking(broker: Broker, timeout_s: float) -> Iterator[None]:
     with answering(broker, timeout_s):
         try:
             yield
-        except (AccessRefused, ResponseError) as exc:
+        except (AccessRefused, NotParked, ResponseError) as exc:
             reason = reason_of(exc, broker.url)
             if not (missing_permission(exc) or "access to" in reason):
                 raise

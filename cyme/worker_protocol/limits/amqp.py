@@ -2,9 +2,13 @@
 
 * A *counter* is an empty queue, and its value the number of its consumers. RabbitMQ removes the
   consumers of a connection that ends. No message is held, so ``consumer_timeout`` does not apply.
-* The log of starts is a queue with one message for each start, which expires after the period. Far
-  from the limit, a stream of tasks logs several starts in advance. Those expire later by the time
+* A rate counts each start twice, and the higher count applies. The *log* is a queue with one
+  message for each start, which expires after the period; it outlasts the worker. The session also
+  stays in the counter of *recent* starts for the period; no policy and no alarm affects that. Far
+  from the limit, a stream of tasks counts several starts in advance. Those last longer by the time
   within which they must be used.
+* Workers before Cyme 0.6 have another log, which a policy can give a dead-letter exchange. They add
+  the counter of recent starts to it, and later workers add that log to their own count.
 * A line is a queue. AMQP cannot list queues, so each line has a *ticket* in the queue
   ``<limit>.lines``. One session at a time reads the tickets, and puts them back.
 
@@ -19,20 +23,21 @@ others. So this module uses only names that those have. ``amqp_lines`` has the r
 
 from __future__ import annotations
 
+import heapq
 import itertools
-import socket
 import time
-from collections.abc import Container, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Container, Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
-from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 from amqp import Message, spec
 from amqp.exceptions import ChannelError
 
+from cyme.worker_protocol.limits.amqp_publisher import Publisher, take_in
 from cyme.worker_protocol.limits.definitions import Limit, Line
 from cyme.worker_protocol.limits.session import ANSWER_S, NotParked
+from cyme.worker_protocol.queue_arguments import CLASSIC, EXPIRING
 from cyme.worker_protocol.rabbitmq import copy_of
 
 #: The header of a waiting message with the exchange and the routing key that it was sent to.
@@ -49,9 +54,14 @@ ADVANCE_S = 0.5
 ADVANCE_MAX = 32
 #: An unused one is lost for the period, so only this first part of a rate is logged in advance.
 ADVANCE_PART = 0.1
+#: A session has at most this many recent starts, because each is a consumer. The log has all.
+RECENT_STARTS_MAX = 1_000
+
+#: A session that adds to a line sends a new ticket this often, in seconds. So a policy that lets
+#: messages expire keeps the ticket about as long as the last task.
+TICKET_PERIOD_S = 2.0
 
 _PERSISTENT = 2
-_CLASSIC = {"x-queue-type": "classic"}  # the counts of other types are not exact
 
 
 @dataclass
@@ -60,7 +70,7 @@ class _Use:
 
     tag: str
     used_at: float
-    has_ticket: bool = False
+    ticket_at: float = float("-inf")
 
 
 @dataclass
@@ -72,11 +82,32 @@ class _Stream:
     logged_in_advance: int = 0
 
 
+class _Rate(NamedTuple):
+    """The queues that count the starts of a limit, or of one of its values.
+
+    Attributes:
+        logging: The counter of the sessions that are about to add to the log.
+    """
+
+    log: str
+    logging: str
+    recent: str
+    earlier_log: str
+    unused_s: float
+
+    @classmethod
+    def of(cls, limit: Limit, key: str) -> _Rate:
+        name = limit.window(key)
+        unused_s = limit.period_s + UNUSED_S
+        return cls(f"{name}.log", f"{name}.logging", f"{name}.starting", name, unused_s)
+
+
 class AmqpSession:
     """A permit maps the names of its counters to the tags of their consumers."""
 
-    def __init__(self, connection: Any) -> None:
+    def __init__(self, connection: Any, publishing: Any = None) -> None:
         self._connection = connection
+        self._publisher = Publisher(publishing or connection)
         connection.connection.sock.settimeout(ANSWER_S)
         # RabbitMQ closes a channel for a fault with a message. The permits must outlast that.
         self._counters = connection.channel()
@@ -84,8 +115,7 @@ class AmqpSession:
         self._unused_since: dict[Line, float] = {}
         #: The lines of each limit that had a ticket at the last reading, also the empty ones.
         self._listed: dict[str, set[Line]] = {}
-        self._returned: set[tuple[str, str]] = set()
-        self._refused: set[int] = set()
+        self._recent_starts: list[tuple[float, str]] = []  # a heap of their ends and tags
         self._streams: dict[tuple[Limit, str], _Stream] = {}
         self._tags = (f"cyme-{number}" for number in itertools.count())
         self._open_messages()
@@ -93,12 +123,6 @@ class AmqpSession:
     def _open_messages(self) -> None:
         self._messages = self._connection.channel()
         self._messages.auto_decode = False
-        self._messages.confirm_select()
-        self._messages.events["basic_return"].add(self._on_return)
-        self._messages.events["basic_ack"].add(self._on_confirm)
-        self._messages.events["basic_nack"].add(partial(self._on_confirm, is_refused=True))
-        self._published = 0
-        self._unconfirmed: set[int] = set()
         self._uses: dict[Line, _Use] = {}
         self._taken: dict[int, Line] = {}
 
@@ -109,18 +133,27 @@ class AmqpSession:
         permit = {each.name: spare.pop(each.name) for each in counters if each.name in spare}
         for tag in spare.values():
             self._leave_soon(tag)
-        for counter in counters:
-            if counter.name not in permit:
-                permit[counter.name], value = self._join_and_count(counter.name)
-                if counter.most is not None and value > counter.most:
-                    break
-        else:
-            if limit.starts is None or self._log_start(limit, key, limit.starts):
+        try:
+            if self._complete(permit, limit, key):
                 return permit
+        except ChannelError:
+            self.release(permit)
+            raise
         self.release(permit)
         return None
 
+    def _complete(self, permit: dict[str, str], limit: Limit, key: str) -> bool:
+        """Join the counters that a permit lacks, and count a start; return whether all had room."""
+        for counter in limit.counters(key):
+            if counter.name not in permit:
+                permit[counter.name], value = self._join_and_count(counter.name)
+                if counter.most is not None and value > counter.most:
+                    return False
+        return limit.starts is None or self._log_start(limit, key, limit.starts)
+
     def register(self, limit: Limit, key: str) -> dict[str, str]:
+        for counter in limit.counters(key):  # a refusal must come before the first is joined
+            self._ensure(counter.name)
         return {counter.name: self._join(counter.name) for counter in limit.counters(key)}
 
     def release(self, permit: Mapping[str, str]) -> None:
@@ -132,7 +165,7 @@ class AmqpSession:
             if counter.most is not None and wanted > 0:
                 wanted = min(wanted, counter.most - self._count(counter.name))
         if limit.starts is not None and wanted > 0:
-            wanted = min(wanted, limit.starts - self._started(limit, key))
+            wanted = min(wanted, self._starts_left(_Rate.of(limit, key), limit.starts))
         return max(0, wanted)
 
     def lines(self, limit: Limit, queues: Container[str] | None) -> Mapping[Line, int] | None:
@@ -160,10 +193,9 @@ class AmqpSession:
         return self._count(limit.in_use)
 
     def keep_alive(self) -> None:
-        with suppress(socket.timeout):
-            while True:
-                self._connection.drain_events(timeout=0.001)
-        self._connection.heartbeat_check()
+        take_in(self._connection)
+        self._publisher.keep_alive()
+        self._end_old_starts()
         now, busy = time.monotonic(), set(self._taken.values())
         for line, use in list(self._uses.items()):
             if line not in busy and now - use.used_at > LINE_IDLE_S_MAX:
@@ -207,21 +239,34 @@ class AmqpSession:
         self._declared_at[counter] = time.monotonic()
         return int(count)
 
-    def _join(self, counter: str, channel: Any = None) -> str:
+    def _ensure(self, counter: str) -> None:
         if time.monotonic() - self._declared_at.get(counter, float("-inf")) > LINE_IDLE_S_MAX:
             self._count(counter)
+
+    def _join(self, counter: str, channel: Any = None) -> str:
+        self._ensure(counter)
         consume = (channel or self._counters).basic_consume
         return str(consume(counter, no_ack=True, callback=lambda _: None))
 
     def _join_and_count(self, counter: str) -> tuple[str, int]:
         """Join a counter and read it, with one answer: a channel does its steps in order."""
-        if time.monotonic() - self._declared_at.get(counter, float("-inf")) > LINE_IDLE_S_MAX:
-            self._count(counter)
+        self._ensure(counter)
+        return self._join_soon(counter), self._recount(counter)
+
+    def _join_soon(self, counter: str) -> str:
+        """Join an existing counter without waiting for the answer."""
         tag = next(self._tags)
         # After the tag come no-local, no-ack, exclusive and no-wait.
         consume: tuple[object, ...] = (0, counter, tag, False, True, False, True, {})
         self._counters.send_method(spec.Basic.Consume, "BssbbbbF", consume)
-        return tag, int(self._counters.queue_declare(counter, passive=True).consumer_count)
+        return tag
+
+    def _recount(self, counter: str) -> int:
+        """Read an existing counter after all earlier steps with counters."""
+        try:
+            return int(self._counters.queue_declare(counter, passive=True).consumer_count)
+        except ChannelError as exc:
+            raise ConnectionError(f"RabbitMQ has closed the channel of the permits: {exc}") from exc
 
     def _leave_soon(self, tag: str) -> None:
         """Leave a counter without waiting for the answer."""
@@ -238,11 +283,23 @@ class AmqpSession:
             raise
         self._counters.basic_cancel(tag)
 
-    def _started(self, limit: Limit, key: str) -> int:
-        return int(self._declare(limit.window(key), limit.period_s + UNUSED_S).message_count)
+    # Rates
+
+    def _logged(self, rate: _Rate) -> int:
+        return int(self._declare(rate.log, rate.unused_s, EXPIRING).message_count)
+
+    def _logged_earlier(self, rate: _Rate) -> int:
+        return int(self._declare(rate.earlier_log, rate.unused_s).message_count)
+
+    def _starts_left(self, rate: _Rate, most: int) -> int:
+        self._end_old_starts()
+        logged = self._logged(rate)
+        if logged >= most:
+            return 0
+        return most - max(logged, self._count(rate.recent)) - self._logged_earlier(rate)
 
     def _log_start(self, limit: Limit, key: str, most: int) -> bool:
-        """Log a start if there is room for it and for those that others are about to log."""
+        """Count a start if there is room for it and for those that others are about to count."""
         now, stream = time.monotonic(), self._streams.get((limit, key))
         if stream is None or stream.until < now:
             stream = self._streams[limit, key] = _Stream(now)
@@ -250,20 +307,62 @@ class AmqpSession:
         if stream.logged_in_advance:
             stream.logged_in_advance -= 1
             return True
-        starting = f"{limit.window(key)}.starting"
-        tag, taken = self._join_and_count(starting)
-        taken += self._started(limit, key)
-        advance = min(stream.count // 4, ADVANCE_MAX, max(0, int(ADVANCE_PART * most) - taken))
-        life_ms = round((limit.period_s + (ADVANCE_S if advance else 0)) * 1000)
-        entry = Message(b"", expiration=str(life_ms), delivery_mode=_PERSISTENT)
-        entries = [("", limit.window(key), entry)] * (1 + advance)
-        has_room = taken <= most and all(self._publish_all(entries))
-        # Others have counted this session as one start. So it reads again after it has added.
-        if has_room and advance and self._count(starting) + self._started(limit, key) <= most:
-            stream.logged_in_advance = advance
+        self._end_old_starts()
+        granted = self._count_starts(limit, key, most, min(stream.count // 4, ADVANCE_MAX))
+        stream.logged_in_advance = max(0, granted - 1)
         stream.until = now + ADVANCE_S
-        self._leave_soon(tag)
-        return has_room
+        return granted > 0
+
+    def _count_starts(self, limit: Limit, key: str, most: int, advance: int) -> int:
+        """Count one start, and up to some more in advance; return how many may be used."""
+        rate = _Rate.of(limit, key)
+        tags: list[str] = []
+        with ExitStack() as joined:
+            joined.callback(self._leave_all, tags)
+            tag, recent = self._join_and_count(rate.recent)
+            tags.append(tag)
+            tag, logging = self._join_and_count(rate.logging)
+            joined.callback(self._leave_soon, tag)
+            logged = self._logged(rate)
+            earlier = self._logged_earlier(rate)
+            taken = max(recent, logging + logged) + earlier
+            if taken > most:
+                return 0
+            advance = min(advance, max(0, int(ADVANCE_PART * most) - taken))
+            life_s = limit.period_s + (ADVANCE_S if advance else 0)
+            if not self._add_to_log(rate, life_s, 1 + advance):
+                # The log may now have other starts than the counter has, so both count in full.
+                is_full = len(self._recent_starts) >= RECENT_STARTS_MAX
+                if is_full or recent + logged + earlier > most:
+                    return 0
+                advance = 0
+            tags += [self._join_soon(rate.recent) for _ in range(advance)]
+            # Others have counted this session as one start. So it reads again after it has added.
+            if advance and self._taken_starts(rate) > most:
+                advance = 0
+            while tags and len(self._recent_starts) < RECENT_STARTS_MAX:
+                heapq.heappush(self._recent_starts, (time.monotonic() + life_s, tags.pop()))
+        return 1 + advance
+
+    def _taken_starts(self, rate: _Rate) -> int:
+        recent = self._recount(rate.recent)
+        logged = self._recount(rate.logging) + self._logged(rate)
+        return max(recent, logged) + self._logged_earlier(rate)
+
+    def _add_to_log(self, rate: _Rate, life_s: float, count: int) -> bool:
+        entry = Message(b"", expiration=str(round(life_s * 1000)), delivery_mode=_PERSISTENT)
+        with suppress(NotParked):
+            return all(self._publisher.publish([("", rate.log, entry)] * count) or [False])
+        return False
+
+    def _end_old_starts(self) -> None:
+        now = time.monotonic()
+        while self._recent_starts and self._recent_starts[0][0] <= now:
+            self._leave_soon(heapq.heappop(self._recent_starts)[1])
+
+    def _leave_all(self, tags: list[str]) -> None:
+        for tag in tags:
+            self._leave_soon(tag)
 
     # Lines
 
@@ -281,14 +380,15 @@ class AmqpSession:
 
     def _open_line(self, line: Line) -> None:
         """Make sure that a line exists and is listed, before a message is added to it."""
-        use = self._enter(line)
+        self._publisher.check()
+        use, name = self._enter(line), list_of(line.limit)
         if use is None:
             raise NotParked("the line is being deleted")
-        if not use.has_ticket:
-            self._declare(list_of(line.limit))
-            use.has_ticket = self._publish(list_of(line.limit), Message(line.entry.encode()))
-        if not use.has_ticket:
-            raise NotParked(f"RabbitMQ has refused a message for the queue {list_of(line.limit)}")
+        if use.used_at - use.ticket_at > TICKET_PERIOD_S:
+            self._declare(name)
+            if not self._publish(name, Message(line.entry.encode())):
+                raise NotParked(f"RabbitMQ has refused a message for the queue {name}")
+            use.ticket_at = use.used_at
         self._listed.setdefault(line.limit, set()).add(line)
 
     def _waiting_copy(self, message: Any) -> Any:
@@ -299,15 +399,16 @@ class AmqpSession:
         return copy
 
     def _read_tickets(self, limit: Limit) -> dict[Line, int]:
-        """Take all tickets, and delete all but one for each line."""
+        """Take all tickets, and delete all but the newest of each line."""
         tickets: dict[Line, int] = {}
         for _ in range(self._declare(list_of(limit.name)).message_count):
             ticket = self._messages.basic_get(list_of(limit.name))
             if ticket is None:
                 break
             line = Line.of(limit, ticket.body)
-            if tickets.setdefault(line, ticket.delivery_tag) != ticket.delivery_tag:
-                self._messages.basic_ack(ticket.delivery_tag)
+            if line in tickets:
+                self._messages.basic_ack(tickets[line])
+            tickets[line] = ticket.delivery_tag
         return tickets
 
     def _delete_if_unused(self, line: Line) -> bool:
@@ -328,46 +429,23 @@ class AmqpSession:
 
     # Queues and messages
 
-    def _declare(self, queue: str, expires_s: float | None = None) -> Any:
+    def _declare(
+        self, queue: str, expires_s: float | None = None, arguments: Mapping[str, str] = CLASSIC
+    ) -> Any:
         expiry = {} if expires_s is None else {"x-expires": round(expires_s * 1000)}
-        arguments = {**_CLASSIC, **expiry}
         return self._messages.queue_declare(
-            queue, durable=True, auto_delete=False, arguments=arguments
+            queue, durable=True, auto_delete=False, arguments={**arguments, **expiry}
         )
 
     def _publish(self, queue: str, message: Any) -> bool:
         """Publish a message, and return whether RabbitMQ has it on disk."""
         message.properties["delivery_mode"] = _PERSISTENT
-        [is_stored] = self._publish_all([("", queue, message)])
-        if self._returned:
+        stored = self._publisher.publish([("", queue, message)])
+        if stored is None:
+            self._publisher.check()
+        if self._publisher.returned:
             self._declare(queue)  # somebody has deleted it
-        return is_stored
-
-    def _publish_all(self, messages: Sequence[tuple[str, str, Any]]) -> list[bool]:
-        """Publish to exchanges with routing keys; return whether a queue has each message."""
-        self._returned.clear()
-        self._refused.clear()
-        tags = range(self._published + 1, self._published + 1 + len(messages))
-        self._published += len(messages)
-        self._unconfirmed.update(tags)
-        for exchange, key, message in messages:
-            # Not basic_publish, which itself waits for the answer if the application asks for that.
-            self._messages._basic_publish(message, exchange, key, mandatory=True)  # noqa: SLF001
-        while self._unconfirmed:
-            self._connection.drain_events()
-        return [
-            tag not in self._refused and (exchange, key) not in self._returned
-            for tag, (exchange, key, _) in zip(tags, messages)  # noqa: B905 - Python 3.8
-        ]
-
-    def _on_confirm(self, tag: int, multiple: bool, *, is_refused: bool = False) -> None:
-        tags = {each for each in self._unconfirmed if each == tag or (multiple and each < tag)}
-        self._unconfirmed -= tags
-        if is_refused:
-            self._refused |= tags
-
-    def _on_return(self, _error: object, exchange: str, key: str, _message: object) -> None:
-        self._returned.add((exchange, key))
+        return stored == [True]
 
 
 def list_of(limit: str) -> str:

@@ -9,7 +9,7 @@ second line of its value, whose rank is lower by one.
 
 A called message passes through a fanout exchange that is bound to its queue alone. So it reaches no
 other queue, and keeps the routing key by which a dead-letter exchange routes it. The calls are
-counted as the starts are: by messages that expire.
+counted by messages that expire. The servers of a line are the consumers of a counter.
 """
 
 from __future__ import annotations
@@ -17,8 +17,9 @@ from __future__ import annotations
 import json
 import time
 from collections import Counter
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Container, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from functools import partial
 from typing import Any, NamedTuple
 
 from amqp import Message, spec
@@ -31,8 +32,9 @@ from cyme.worker_protocol.limits.amqp import (
     AmqpSession,
     list_of,
 )
-from cyme.worker_protocol.limits.definitions import SHARED, Limit, Line, digest
+from cyme.worker_protocol.limits.definitions import SHARED, Limit, Line, digest, servers_of
 from cyme.worker_protocol.limits.session import UNDER_WAY_S_MAX, Call, NotParked, Outcome, Waiter
+from cyme.worker_protocol.queue_arguments import EXPIRING
 
 #: The header of a waiting message with its ``_Past``.
 PAST_HEADER = "cyme_waited"
@@ -57,6 +59,10 @@ SHARED_CHECK_S = 0.25
 BACKLOG_S = 5.0
 #: Each delivery that is restored costs one more, so a higher count is cut to this.
 DELIVERIES_MAX = 100
+
+#: A stopping worker gives back this many tasks at a time, or fewer that have so many bytes.
+GIVEN_BACK_MAX = 100
+GIVEN_BACK_BYTES_MAX = 1024 * 1024
 
 _DELIVERY_COUNT = "x-delivery-count"
 
@@ -89,8 +95,8 @@ class _Called(NamedTuple):
 class AmqpLines(AmqpSession):
     """The ``Session`` port."""
 
-    def __init__(self, connection: Any) -> None:
-        super().__init__(connection)
+    def __init__(self, connection: Any, publishing: Any = None) -> None:
+        super().__init__(connection, publishing)
         #: By limit and queue: the lines that have messages, in the order of their turns, and when
         #: each is checked next.
         self._due: dict[tuple[str, str], dict[Line, float]] = {}
@@ -98,10 +104,39 @@ class AmqpLines(AmqpSession):
         self._was_shared = False
         self._exchanges: dict[str, tuple[str, float]] = {}
         self._backlog_since: dict[str, float] = {}
+        self._served: dict[tuple[str, str], str] = {}  # the tags of the consumers
+        #: The messages whose copies an alarm has held up, each with its outcome once it is known.
+        self._in_doubt: dict[Any, bool | None] = {}
+
+    # The queues of one limit may be out of reach. That ends no permit of another.
+
+    def acquire(
+        self, limit: Limit, key: str, spare: Mapping[str, str] | None = None
+    ) -> dict[str, str] | None:
+        with self._refusals():
+            return super().acquire(limit, key, spare)
+
+    def register(self, limit: Limit, key: str) -> dict[str, str]:
+        with self._refusals():
+            return super().register(limit, key)
+
+    def free(self, limit: Limit, key: str, wanted: int) -> int:
+        with self._refusals():
+            return super().free(limit, key, wanted)
+
+    def lines(self, limit: Limit, queues: Container[str] | None) -> Mapping[Line, int] | None:
+        with self._refusals():
+            return super().lines(limit, queues)
 
     # Parking
 
-    def store(self, waiters: Sequence[Waiter]) -> list[bool]:
+    def store(self, waiters: Sequence[Waiter]) -> Sequence[bool | None]:
+        messages = [each.message for each in waiters]
+        if self._in_doubt:
+            outcomes = [self._in_doubt.get(each, False) for each in messages]
+            if None not in self._in_doubt.values():
+                self._in_doubt = {}
+            return outcomes
         with self._refusals():
             copies, lines = [], []
             for waiter in waiters:
@@ -109,10 +144,19 @@ class AmqpLines(AmqpSession):
                 self._open_line(lines[-1])
                 self._due.setdefault(lines[-1][:2], {}).setdefault(lines[-1], 0.0)
                 copies.append(("", lines[-1].name, self._copy_with_past(waiter)))
-            stored = self._publish_all(copies)
-            for _, name in self._returned:
+            stored = self._publisher.publish(copies, partial(self._on_stored_late, messages, lines))
+            if stored is None:
+                self._in_doubt = dict.fromkeys(messages)
+                return [None] * len(messages)
+            for _, name in self._publisher.returned:
                 self._declare(name)  # somebody has deleted it
             return stored
+
+    def _on_stored_late(self, messages: list[Any], lines: list[Line], stored: list[bool]) -> None:
+        self._in_doubt = dict(zip(messages, stored))  # noqa: B905 - Python 3.8
+        with suppress(NotParked), self._refusals():
+            for line in set(lines):  # a long alarm outlasts an empty line's ticket
+                self._open_line(line)
 
     def must_yield(self, waiter: Waiter, *, is_full: bool) -> bool:
         # Called tasks wait behind a backlog, and the limit would stay unused meanwhile.
@@ -176,12 +220,14 @@ class AmqpLines(AmqpSession):
         due = self._due.setdefault((limit.name, queue), {})
         if limit.for_each is not None and ended:
             due.update((line, 0.0) for line in list(due) if line.key in ended)
+        self._publisher.check()
         with self._refusals():
-            under_way = self._calls(limit.calls())
+            under_way = self._calls(_calls_of(limit, ""))
             room = self.free(limit.over_all, SHARED, under_way + most + 1) - under_way
             exchange = self._exchange_to(queue) if due and room > 0 else ""
             called, has_more = self._take_turns(limit, due, min(room, most))
-            self._send(limit, queue, exchange, called)
+            counts = [name for each in called for name in _counts_of(limit, each.call)]
+            self._send(queue, exchange, called, counts)
         if len(called) >= room and (due or called or under_way):
             return len(called), Outcome.FULL
         if due:
@@ -226,7 +272,7 @@ class AmqpLines(AmqpSession):
         each, call = limit.for_each, Call("")
         if each is not None:
             call = Call(line.key)
-            needed = 1 + self._calls(limit.calls(line.key)) + _count_of(line.key, called)
+            needed = 1 + self._calls(_calls_of(limit, line.key)) + _count_of(line.key, called)
             if self.free(each, line.key, needed) < needed:
                 return Outcome.BLOCKED
         if self._enter(line) is None:
@@ -253,23 +299,39 @@ class AmqpLines(AmqpSession):
         # In a line that was read to its end, they are in nobody's way.
         moved = passed if raw is not None else []
         copies = [("", line.name, Message(each.body, **each.properties)) for each in moved]
-        self._settle(passed, self._publish_all(copies) or [False] * len(passed))
+        self._move(moved, copies)
+        self._settle(passed[len(moved) :], [False] * len(passed))
         return taken or (Outcome.BLOCKED if passed else Outcome.EMPTY)
 
-    def _send(self, limit: Limit, queue: str, exchange: str, called: Sequence[_Called]) -> None:
-        """Count the calls, and move the messages to their queue."""
-        counts = [name for each in called for name in _counts_of(limit, each.call)]
+    def _send(
+        self, queue: str, exchange: str, called: Sequence[_Called], counts: Sequence[str] = ()
+    ) -> int:
+        """Add to some counts of calls, and move the messages to their queue; return how many."""
         entry = {"expiration": str(round(UNDER_WAY_S_MAX * 1000))}
         messages = [("", name, Message(b"", **entry)) for name in counts]
         for each in called:
             _, key = each.raw.headers.get(ORIGIN_HEADER) or ("", queue)
             way = (exchange, key or "") if exchange else ("", queue)
             messages.append((*way, _called_copy(each, way)))
-        stored = self._publish_all(messages)[len(counts) :]
-        if self._returned:
-            self._exchanges.pop(queue, None)  # somebody has deleted the queue, or its binding
         # A full queue may refuse a message. Its call then makes the workers pause.
-        self._settle([each.raw for each in called], stored)
+        moved = self._move([each.raw for each in called], messages)
+        if self._publisher.returned:
+            self._exchanges.pop(queue, None)  # somebody has deleted the queue, or its binding
+        return moved
+
+    def _move(self, taken: Sequence[Any], messages: Sequence[tuple[str, str, Any]]) -> int:
+        """Publish messages that end with a copy of each taken one; return how many have moved."""
+        channel, first = self._messages, len(messages) - len(taken)
+
+        def settle(stored: Sequence[bool]) -> int:
+            if channel is self._messages:  # a closed one has put its messages back
+                self._settle(taken, stored[first:])
+            return sum(stored[first:])
+
+        if self._publisher.is_blocked:
+            return settle([False] * len(messages))
+        stored = self._publisher.publish(messages, settle)
+        return 0 if stored is None else settle(stored)
 
     def _settle(self, taken: Sequence[Any], copied: Sequence[bool]) -> None:
         """Delete the taken messages that have a copy. The others keep their positions."""
@@ -280,7 +342,7 @@ class AmqpLines(AmqpSession):
                 self._messages.basic_reject(raw.delivery_tag, requeue=True)
 
     def _calls(self, name: str) -> int:
-        count = int(self._declare(name, UNUSED_S).message_count)
+        count = int(self._declare(name, UNUSED_S, EXPIRING).message_count)
         self._declared_at[name] = time.monotonic()
         return count
 
@@ -329,14 +391,54 @@ class AmqpLines(AmqpSession):
                     self._calls(name)
                 self._messages.basic_get(name, no_ack=True)
 
+    # Leaving
+
+    def serve(self, served: Collection[tuple[str, str]]) -> None:
+        for each in self._served.keys() - served:
+            self._counters.basic_cancel(self._served.pop(each))
+        with self._refusals():
+            for each in set(served) - self._served.keys():
+                self._served[each] = self._join(servers_of(*each))
+
+    def is_served(self, line: Line) -> bool:
+        with suppress(NotParked), self._refusals():
+            return self._count(servers_of(line.limit, line.queue)) > 0
+        return False
+
+    def give_back(self, line: Line, queue: Any) -> int:
+        with self._refusals():
+            self._open_line(line)  # its ticket meets an alarm before any task does
+            exchange, room = self._exchange_to(line.queue), self._room_in(queue)
+            if room < 1 and self._declare(line.name).message_count:
+                raise NotParked(f"the queue {line.queue} is full")
+            taken: list[_Called] = []
+            size = 0
+            while size < GIVEN_BACK_BYTES_MAX and len(taken) < room:
+                if (raw := self._messages.basic_get(line.name)) is None:
+                    break
+                taken.append(_Called(raw, _Past.of(raw.headers, line.key), Call("")))
+                size += len(raw.body)
+            moved = self._send(line.queue, exchange, taken)
+        if moved < len(taken):
+            raise NotParked(f"RabbitMQ has refused a message for the queue {line.queue}")
+        return moved
+
+    def _room_in(self, queue: Any) -> int:
+        """Return how many tasks to give back at once. A full queue would drop its oldest."""
+        most = queue.max_length or (queue.queue_arguments or {}).get("x-max-length")
+        if not most:
+            return GIVEN_BACK_MAX
+        length = self._messages.queue_declare(queue.name, passive=True).message_count
+        return min(GIVEN_BACK_MAX, int(most - length))
+
     # Permissions
 
     def try_permissions(self, limit: Limit) -> None:
-        name = f"{limit.name}.check"
-        self._declare(name, UNUSED_S)
+        name = f"{limit.name}.trial"
+        self._declare(name, UNUSED_S, EXPIRING)
         self._messages.exchange_declare(name, "fanout", durable=True, auto_delete=True)
         self._messages.queue_bind(name, name)
-        self._publish_all([("", name, Message(b"", expiration="0"))])
+        self._publisher.publish([("", name, Message(b"", expiration="0"))])
 
     @contextmanager
     def _refusals(self) -> Iterator[None]:
@@ -375,8 +477,13 @@ def _count_of(key: str, called: Sequence[_Called]) -> int:
     return sum(each.past.key == key for each in called)
 
 
+def _calls_of(limit: Limit, key: str) -> str:
+    """Return a count of calls. Workers before Cyme 0.6 declare theirs with other arguments."""
+    return f"{limit.name}.calls.{key}"
+
+
 def _counts_of(limit: Limit, call: Call) -> list[str]:
-    return [limit.calls(), *([limit.calls(call.key)] if call.key else [])]
+    return [_calls_of(limit, key) for key in dict.fromkeys(("", call.key))]
 
 
 def _called_copy(called: _Called, way: tuple[str, str]) -> Any:

@@ -91,6 +91,11 @@ class Limit(NamedTuple):
         return f"{self.name}.started.{round(self.period_s * 1000)}.{key if self.per else SHARED}"
 
 
+def servers_of(limit: str, queue: str) -> str:
+    """Return the name of the count of workers that serve a limit's lines of one queue."""
+    return f"{limit}.servers.{digest(queue)}"
+
+
 class Line(NamedTuple):
     """The waiting tasks of one limit that came from one queue, and have one key and one rank.
 

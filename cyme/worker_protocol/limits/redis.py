@@ -6,6 +6,9 @@ ends, by the clock of Redis. A counter is a set of permits, the log of starts a 
 line a list like Kombu's queues. A script gets every key that it touches in ``KEYS``, also if an
 argument names it too.
 
+A host may refuse to count subscribers, or count none. A new session tries that on itself. If it
+fails, the session takes all others for connected, so a dead worker's permits last until their time.
+
 A running worker of Cyme 0.2 may import this module after an upgrade, beside its own versions of the
 others. So this module uses only names that those have. ``redis_lines`` has the rest of a session.
 """
@@ -20,7 +23,7 @@ from typing import Any, NamedTuple
 from uuid import uuid4
 
 from kombu.utils.json import dumps, loads
-from redis import Redis
+from redis import Redis, ResponseError
 
 from cyme.worker_protocol.limits.definitions import Limit, Line
 from cyme.worker_protocol.limits.session import SESSION_TIMEOUT_S
@@ -72,13 +75,19 @@ local function free(wanted, counters, maxima, window, starts, period)
 end
 """
 
+#: Follows the prelude if Redis does not show subscriptions.
+_WITHOUT_SUBSCRIBERS = "local function is_connected(name) return true end\n"
+
+#: A full Redis allows a script all writes after a removal. So workers can still empty it.
+WRITING = "redis.call('ZREM', sessions, '')\n"
+
 _CHECK = """
 if not redis.call('ZSCORE', sessions, session) or not is_connected(session) then
     return redis.error_reply('the session has ended')
 end
 """
 
-_BEGIN = f"redis.call('ZADD', sessions, now + {SESSION_TIMEOUT_S * 1000}, session)"
+_BEGIN = f"{WRITING}redis.call('ZADD', sessions, now + {SESSION_TIMEOUT_S * 1000}, session)"
 
 #: Returns the sessions that have ended.
 _KEEP_ALIVE = f"""{_CHECK}{_BEGIN}
@@ -107,7 +116,7 @@ if redis.call('EXISTS', KEYS[3], KEYS[4]) == 0 then redis.call('ZREM', sessions,
 
 _FREE = "return free(tonumber(ARGV[1]), unpack(cjson.decode(ARGV[2])))"
 
-_ACQUIRE = f"""{_CHECK}
+_ACQUIRE = f"""{_CHECK}{WRITING}
 local permit, must_ask = ARGV[1], ARGV[3] == 'ask'
 local counters, maxima, window, starts, period = unpack(cjson.decode(ARGV[2]))
 if ARGV[4] then release(session, ARGV[4], ARGV[5]) end
@@ -181,7 +190,19 @@ class RedisSession:
         self._is_used = True  # since the last renewal
         self._permits: set[_Permit] = set()
         self._taken: dict[str, tuple[str, ...]] = {}  # the keys for each tag
+        self._prelude = _PRELUDE
+        self._shows_subscribers = self._sees_itself()
+        if not self._shows_subscribers:
+            self._prelude += _WITHOUT_SUBSCRIBERS
         self._run(_BEGIN)
+
+    def _sees_itself(self) -> bool:
+        try:
+            return bool(self._run("return is_connected(session)"))
+        except ResponseError as exc:
+            if str(exc).startswith("BUSY"):
+                raise
+            return False
 
     def acquire(self, limit: Limit, key: str, spare: _Permit | None = None) -> _Permit | None:
         if spare and limit.starts is None and limit.counters(spare.key) == limit.counters(key):
@@ -303,7 +324,7 @@ class RedisSession:
     def _run(self, script: str, keys: Sequence[str] = (), *arguments: object) -> Any:
         self._is_used = True
         if script not in self._scripts:
-            self._scripts[script] = self._client.register_script(_PRELUDE + script)
+            self._scripts[script] = self._client.register_script(self._prelude + script)
         prefixed = [self._prefix + key for key in (SESSIONS, self._name, *keys)]
         return self._scripts[script](prefixed, arguments)
 

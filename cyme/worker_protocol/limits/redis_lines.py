@@ -4,19 +4,22 @@ Each value has its own line for each priority. A sorted set, the *turns*, has th
 and priority by the moment at which each is checked next. A line that was served goes to the end,
 and a line that waits for a rate goes to the moment at which it has room. No step reads all lines.
 
-A called message goes to the head of its queue. Its delivery tag names the call.
+A called message goes to the head of its queue. Its delivery tag names the call. The servers of a
+line are the subscribers of a channel.
 """
 
 from __future__ import annotations
 
 import json
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 from typing import Any
 
 from kombu.utils.json import dumps
+from redis import ResponseError
 
-from cyme.worker_protocol.limits.definitions import SHARED, Limit, Line, digest
-from cyme.worker_protocol.limits.redis import keys_of_terms, list_of, record_of
+from cyme.worker_protocol.limits.definitions import SHARED, Limit, Line, digest, servers_of
+from cyme.worker_protocol.limits.redis import WRITING, keys_of_terms, list_of, record_of
 from cyme.worker_protocol.limits.redis_repair import RepairingSession, new_tag
 from cyme.worker_protocol.limits.session import UNDER_WAY_S_MAX, Call, Outcome, Waiter
 
@@ -28,6 +31,9 @@ CHECK_MS = 250
 SPARE_LINES = (5, LINES_MAX)
 #: TCP gives up on a request before this many seconds have passed.
 DELAY_S_MAX = 1200
+#: One script gives back this many tasks, or fewer that have so many bytes.
+GIVEN_BACK_MAX = 1000
+GIVEN_BACK_BYTES_MAX = 4 * 1024 * 1024
 
 _CALLED = "cyme-call"
 
@@ -36,7 +42,7 @@ _CALLED = "cyme-call"
 #:
 #: A worker repeats this script if it gets no answer. The first try has then stored the message if
 #: only the session still lists its tag. That try may also arrive later, and finds ``repeated``.
-_STORE = f"""
+_STORE = f"""{WRITING}
 local line, list, turns, records, times, closed, taken, repeated = unpack(KEYS, 3)
 local entry, turn, message, tag, is_first = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[6] == 'first'
 local is_repeat = repeated and ARGV[7] == 'repeat'
@@ -66,7 +72,7 @@ if is_repeat then redis.call('SET', repeated, '', 'EX', {DELAY_S_MAX}) end
 #: The turns are in microseconds. The names in ``each`` lack the key at their end.
 #: The script stops at a line whose keys it lacks. If it has called no task by then, it also returns
 #: the first ``ARGV[2]`` turns that are due.
-_CALL = f"""
+_CALL = f"""{WRITING}
 local list, calls, numbers = KEYS[3], KEYS[4], KEYS[5]
 local task = cjson.decode(ARGV[1])
 local moment, called, checked = time[1] * 1000000 + time[2], 0, 0
@@ -165,6 +171,26 @@ local has_more = is_unread or called >= task.most or checked >= {LINES_MAX}
 return {{called, has_more and 'MORE' or 'BLOCKED'}}
 """
 
+#: The newest task goes first, so the oldest ends up at the head of the queue.
+_GIVE_BACK = f"""{WRITING}
+local line, list, turns, queue = unpack(KEYS, 3)
+local moved, bytes = 0, 0
+while moved < {GIVEN_BACK_MAX} and bytes < {GIVEN_BACK_BYTES_MAX} do
+    local message = redis.call('LINDEX', line, 0)
+    if not message then
+        redis.call('SREM', list, ARGV[1])
+        redis.call('ZREM', turns, ARGV[2])
+        break
+    end
+    redis.call('RPUSH', queue, message)
+    redis.call('LPOP', line)
+    moved, bytes = moved + 1, bytes + #message
+end
+return moved
+"""
+
+_SUBSCRIBERS = "return redis.call('PUBSUB', 'NUMSUB', ARGV[1])[2]"
+
 _END_CALL = "for at = 3, #KEYS do redis.call('ZREM', KEYS[at], ARGV[1]) end"
 
 _TRY = "redis.call('SADD', KEYS[3], '') redis.call('DEL', KEYS[3])"
@@ -177,6 +203,7 @@ class RedisLines(RepairingSession):
         super().__init__(connection)
         self._channel = connection.default_channel
         self._cursors: dict[str, int] = {}
+        self._served: set[tuple[str, str]] = set()
 
     def store(self, waiters: Sequence[Waiter]) -> list[bool]:
         for waiter in waiters:
@@ -262,6 +289,28 @@ class RedisLines(RepairingSession):
     def end_call(self, limit: Limit, call: Call) -> None:
         self._run(_END_CALL, (limit.calls(), limit.calls(call.key)), call.id)
 
+    def serve(self, served: Collection[tuple[str, str]]) -> None:
+        for each in self._served.symmetric_difference(served):
+            change = self._subscription.subscribe
+            if each in self._served:
+                change = self._subscription.unsubscribe
+            change(self._servers_of(*each))
+            self._subscription.parse_response()
+        self._served = set(served)
+
+    def is_served(self, line: Line) -> bool:
+        name = self._servers_of(line.limit, line.queue)
+        return self._shows_subscribers and self._run(_SUBSCRIBERS, (), name) > 0
+
+    def give_back(self, line: Line, queue: Any) -> int:  # noqa: ARG002 - a list has no bound
+        keys = (line.name, list_of(line.limit), self._turns_of(line), self._queue_of(line))
+        return int(self._run(_GIVE_BACK, keys, line.entry, _turn_of(line)))
+
+    def _servers_of(self, limit: str, queue: str) -> str:
+        """Return a channel. All databases of a server share their channels."""
+        database = self._channel.pool.connection_kwargs.get("db", 0)
+        return f"{self._prefix}{servers_of(limit, queue)}.{database}"
+
     def try_permissions(self, limit: Limit) -> None:
         self._run(_TRY, (f"{limit.name}.check",))
 
@@ -274,7 +323,8 @@ class RedisLines(RepairingSession):
         for line in adopted:
             turns.setdefault(self._turns_of(line), {})[_turn_of(line)] = 0
         for name, lines in turns.items():
-            self._client.zadd(self._prefix + name, lines, nx=True)
+            with suppress(ResponseError):  # Redis is full
+                self._client.zadd(self._prefix + name, lines, nx=True)
         return adopted
 
     def _line_of(self, waiter: Waiter) -> Line:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Container, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Mapping, Sequence
 from enum import Enum
 from typing import Any, NamedTuple, Protocol
 
@@ -21,7 +21,7 @@ BROKER_KINDS = ("amqp", "redis")
 
 
 class NotParked(Exception):
-    """The broker has refused a step with a line. The session goes on."""
+    """The broker has refused a step. The session goes on."""
 
 
 class Waiter(NamedTuple):
@@ -56,7 +56,7 @@ class Outcome(Enum):
 
 
 class Session(Protocol):
-    """One connection to the broker, for one caller at a time. Any other error ends it."""
+    """Serves one caller at a time. Any error but ``NotParked`` ends it."""
 
     # Permits
 
@@ -84,8 +84,11 @@ class Session(Protocol):
 
     # Lines
 
-    def store(self, waiters: Sequence[Waiter]) -> Sequence[bool]:
-        """Put a copy of each message into its line; return which of them the broker has stored."""
+    def store(self, waiters: Sequence[Waiter]) -> Sequence[bool | None]:
+        """Put a copy of each message into its line; return which of them the broker has stored.
+
+        None means that the broker may still store it. The caller keeps it, and passes it again.
+        """
 
     def survey(self, limit: Limit, queues: Collection[str]) -> Collection[str]:
         """Learn of the lines that others have filled; return the queues whose tasks wait.
@@ -116,6 +119,17 @@ class Session(Protocol):
     def end_call(self, limit: Limit, call: Call) -> None:
         """Note that a called task has started, waits again, or is discarded."""
 
+    # Leaving
+
+    def serve(self, served: Collection[tuple[str, str]]) -> None:
+        """Count as a server of just these lines, each named by its limit's name and its queue."""
+
+    def is_served(self, line: Line) -> bool:
+        """Return whether any session serves a line; False if the broker cannot tell."""
+
+    def give_back(self, line: Line, queue: Any) -> int:
+        """Move some tasks of a line to their ``kombu.Queue``; return how many, 0 at its end."""
+
     # For a branch
 
     def lines(self, limit: Limit, queues: Container[str] | None) -> Mapping[Line, int] | None:
@@ -139,7 +153,14 @@ def session_class(connection: Any) -> Any:
     return RedisLines
 
 
-def session_on(connection: Any) -> Session:
-    """Begin a session on a connected Kombu connection; it ends with that connection."""
-    session: Session = session_class(connection)(connection)
+def session_on(connection: Any, open_another: Callable[[], Any] | None = None) -> Session:
+    """Begin a session on a connected Kombu connection; it ends with that connection.
+
+    Args:
+        open_another: Returns a further connection, which the caller closes with the first. With
+            it, the permits work during an alarm of RabbitMQ.
+    """
+    needs_another = connection.transport.driver_type == "amqp"
+    others = [open_another()] if open_another and needs_another else []
+    session: Session = session_class(connection)(connection, *others)
     return session

@@ -4,13 +4,15 @@ from contextlib import ExitStack, nullcontext
 from unittest.mock import patch
 
 import pytest
+import redis
 from kombu import Connection, Queue
 
 from cyme.worker_protocol.limits import amqp, amqp_lines
 from cyme.worker_protocol.limits.definitions import Limit
-from cyme.worker_protocol.limits.session import Outcome, Waiter, session_on
+from cyme.worker_protocol.limits.session import NotParked, Outcome, Waiter, session_on
 from cyme.worker_protocol.sessions.store import SessionStore
 from tests.brokers.tasks.ground import unique
+from tests.own_servers import answers, free_port, redis_server
 from tests.redis_scripts import only_declared_keys
 from tests.waiting import eventually
 
@@ -23,7 +25,10 @@ class Worker:
     def __init__(self, url, stack, arguments=None, **numbers):
         self.limit = Limit(unique("shop"), "call", **numbers)
         connection, own = (stack.enter_context(Connection(url)) for _ in range(2))
-        self.session = session_on(own.ensure_connection())
+        self.session = session_on(
+            own.ensure_connection(),
+            lambda: stack.enter_context(Connection(url)).ensure_connection(),
+        )
         self.queue = Queue(unique("limited"), queue_arguments=arguments)(connection.channel())
         self.queue.declare()
         self._producer = connection.Producer()
@@ -128,6 +133,76 @@ def test_a_task_stays_in_its_line_while_its_queue_is_full(rabbitmq_url, stack):
     eventually(lambda: sum(worker.lines().values()) == 1, 10)
     assert worker.queue.get(no_ack=True).decode() == "other"
     assert worker.next() == "all-1"
+
+
+def test_a_line_has_a_server_until_that_leaves_and_its_tasks_go_back_in_order(url, stack):
+    worker, other = (Worker(url, stack, at_once=1) for _ in range(2))
+    worker.park("all-1", "all-2", "all-3")
+    (line,) = worker.lines()
+    other.session.serve([(line.limit, line.queue), (line.limit, "mail")])
+    assert worker.session.is_served(line)
+    other.session.serve([(line.limit, "mail")])
+    assert not worker.session.is_served(line)
+    assert [worker.session.give_back(line, worker.queue) for _ in range(2)] == [3, 0]
+    returned = [worker.queue.get(no_ack=True).decode() for _ in range(3)]
+    assert (returned, worker.lines()) == (["all-1", "all-2", "all-3"], {})
+
+
+def test_a_bounded_queue_gets_back_only_the_tasks_that_it_has_room_for(rabbitmq_url, stack):
+    worker = Worker(rabbitmq_url, stack, {"x-max-length": 2}, at_once=1)
+    worker.park("all-1", "all-2", "all-3")
+    (line,) = worker.lines()
+    assert worker.session.give_back(line, worker.queue) == 2
+    with pytest.raises(NotParked, match="is full"):
+        worker.session.give_back(line, worker.queue)
+    assert (worker.queue.get(no_ack=True).decode(), worker.lines()) == ("all-1", {line: 1})
+
+
+def test_a_rate_counts_the_starts_of_a_worker_that_has_ended(url, stack):
+    with ExitStack() as first:
+        ended = Worker(url, first, starts=2, period_s=3600.0)
+        assert ended.session.acquire(ended.limit, "all") is not None
+    session = Worker(url, stack).session
+    assert [session.acquire(ended.limit, "all") is None for _ in range(2)] == [False, True]
+
+
+def test_a_rate_shares_its_count_with_the_queues_of_earlier_workers(rabbitmq_url, stack):
+    worker = Worker(rabbitmq_url, stack, starts=3, period_s=3600.0)
+    session, log = worker.session, worker.limit.window("all")
+    assert session.acquire(worker.limit, "all")
+    worker.queue.channel.basic_publish_confirm(amqp.Message(b""), routing_key=log)
+    assert [session.acquire(worker.limit, "all") is None for _ in range(2)] == [False, True]
+    session.running(worker.limit)  # it answers after the refused start has left
+    declare = worker.queue.channel.queue_declare
+    eventually(lambda: declare(f"{log}.starting", passive=True).consumer_count == 2)
+
+
+def test_a_queue_out_of_reach_ends_no_permit_of_another_limit(rabbitmq_url, stack):
+    worker = Worker(rabbitmq_url, stack, at_once=1)
+    broken = Limit(unique("shop"), "call", at_once=1, starts=1, period_s=1.0)
+    worker.queue.channel.queue_declare(broken.window("all"), durable=True, auto_delete=False)
+    worker.session.acquire(worker.limit, "all")
+    with pytest.raises(NotParked):
+        worker.session.acquire(broken, "all")
+    assert (worker.session.running(worker.limit), worker.session.running(broken)) == (1, 0)
+
+
+@pytest.mark.parametrize(
+    "command", [("ACL", "SETUSER", "default", "-pubsub"), ("CONFIG", "SET", "maxmemory", 1)]
+)
+def test_a_limit_works_on_a_redis_that_hides_subscribers_or_is_full(tmp_path, stack, command):
+    port = free_port()
+    stack.enter_context(redis_server(tmp_path, port=port))
+    client = stack.enter_context(redis.Redis("127.0.0.1", port))
+    eventually(lambda: answers(client))
+    worker = Worker(f"redis://127.0.0.1:{port}/0", stack, at_once=1)
+    worker.park("all-1")
+    client.execute_command(*command)
+    session = session_on(stack.enter_context(Connection(f"redis://127.0.0.1:{port}/0")))
+    session.keep_alive()
+    assert [session.acquire(worker.limit, "all") is None for _ in range(2)] == [False, True]
+    (line,) = session.lines(worker.limit, None)
+    assert (session.is_served(line), session.give_back(line, worker.queue)) == (False, 1)
 
 
 def test_a_spare_permit_is_exchanged_for_that_of_another_value(url, stack):

@@ -45,10 +45,26 @@ Why a task that waited is the same task:
 Why no task is lost:
 
 1. A message leaves a queue or a line only after the broker has stored it in the other one. A
-   message that cannot be parked stays in the worker, unacknowledged.
+   message that cannot be parked stays in the worker, unacknowledged. It passes the gate again when
+   its limit has room, so a full broker does not keep the workers from emptying it.
 2. The broker lists every line that has messages, and all workers of its queue read that list.
    They restore it if Redis evicts it (``worker_protocol.limits.redis_repair``).
 3. A removed limit stays in the file without numbers, so the workers empty its lines.
 
+Why no task stays in a line when the last worker stops (``departure``):
+
+1. A worker that has found a line, and consumes from its queue, counts as its *server* at the
+   broker. That ends with its session.
+2. A stopping worker first parks its last messages, and stops being a server. Only then it reads the
+   lines and their servers. Of several workers that stop together, the last to withdraw reads none.
+3. It *gives back* the tasks of each line without a server: it moves them to their queue, as a call
+   does. It does so before its last tasks have ended, and stops when a server appears.
+4. To give back grants nothing. So a wrong count of servers exceeds no limit: a successor parks the
+   tasks again, and the stopping worker keeps its permits until its tasks end.
+
+A worker that is killed gives nothing back, and one that has lost power is a server until its
+session ends. Its lines stay until another worker with the limit has found them.
+
+Workers before Cyme 0.6 never count as servers, so they may have to park a task twice.
 Workers of Cyme 0.2 use the same counters, lines and lists. They run a task directly from its line.
 """

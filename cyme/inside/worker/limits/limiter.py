@@ -16,6 +16,7 @@ from kombu import Queue
 from cyme.inside.worker.deliveries import fields_of, note_queues, queue_of
 from cyme.inside.worker.gate import Gate
 from cyme.inside.worker.hooks import Hooks
+from cyme.inside.worker.limits.departure import Departure
 from cyme.inside.worker.limits.lines import ROOM_POLL_S, Lines
 from cyme.inside.worker.limits.permits import NoSession, Permits, key_of_request
 from cyme.inside.worker.limits.rounds import Rounds, new_alarm
@@ -69,6 +70,7 @@ def install(hooks: Hooks) -> None:
     hooks.connect(signals.task_revoked, limiter.on_revoked)
     hooks.before_start(limiter)
     hooks.add_step("consumer", ApplyLimits, limiter=limiter)
+    hooks.add_step("worker", LeaveLimits, limiter=limiter)
 
 
 class ApplyLimits(bootsteps.StartStopStep):  # type: ignore[misc]
@@ -84,6 +86,22 @@ class ApplyLimits(bootsteps.StartStopStep):  # type: ignore[misc]
     def stop(self, _consumer: Any) -> None:
         self.limiter.stop()
 
+    def shutdown(self, _consumer: Any) -> None:
+        """Celery calls this last, when the pool has ended."""
+        self.limiter.finish_departure()
+
+
+class LeaveLimits(bootsteps.StartStopStep):  # type: ignore[misc]
+    """A step of the worker. It stops after the consumer, and before the pool waits for tasks."""
+
+    requires = ("celery.worker.components:Pool",)
+    limiter: Limiter
+
+    def stop(self, _worker: Any) -> None:
+        self.limiter.begin_departure()
+
+    terminate = stop
+
 
 class Limiter(Gate):
     """The worker's gate for limits, and the owner of the rounds in which it serves the lines."""
@@ -92,6 +110,7 @@ class Limiter(Gate):
         self._app, self._limits = app, limits
         self._permits = Permits(app, limits)
         self._lines = Lines(self._permits)
+        self._departure = Departure(app, limits, self._lines)
         self._alarm: tuple[int, int] | None = None
         self._consumer: Any = None
         self._sessions: Any = None  # the class of the broker's sessions
@@ -124,6 +143,13 @@ class Limiter(Gate):
             with suppress(*self._consumer.connection_errors):
                 self._park(ANSWER_S)
         self._lines.forget()
+
+    def begin_departure(self) -> None:
+        if self._consumer is not None:
+            self._departure.begin()
+
+    def finish_departure(self) -> None:
+        self._departure.finish()
 
     # On receipt
 
@@ -240,11 +266,12 @@ class Limiter(Gate):
         strategy = getattr(consumer and consumer.channel, "queue_order_strategy", None)  # of Redis
         if strategy == "sorted":
             queues.sort()
+        room = self._room()
         try:
-            self._lines.call(
-                limits, queues, self._room(), in_order=strategy in {"priority", "sorted"}
-            )
+            self._lines.call(limits, queues, room, in_order=strategy in {"priority", "sorted"})
             self._lines.survey(limits, queues)
+            self._lines.serve(limits, queues)
+            self._receive_again(self._lines.take_startable(limits, room))
             self._retire(limits.values())
         except NoSession:
             self._quiet_since = {}
@@ -256,6 +283,12 @@ class Limiter(Gate):
     def _park(self, *round_s: float) -> bool:
         channel = getattr(self._consumer.task_consumer, "channel", None)
         return self._lines.park(self._limits_by_name(), channel, *round_s)
+
+    def _receive_again(self, messages: Iterable[Any]) -> None:
+        """Pass refused messages to Celery. Their queue would count a second delivery."""
+        for message in messages:
+            message.was_called = True
+            self._consumer.create_task_handler()(message)
 
     def _follow_stuck(self) -> None:
         """Raise the prefetch count for messages that cannot be parked, so that other tasks come."""

@@ -8,6 +8,7 @@ import time
 from collections import defaultdict, deque
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from itertools import islice
 from typing import Any
 
 from cyme.inside.worker.limits.permits import NoSession, Permits
@@ -36,12 +37,15 @@ IDLE_AFTER_S = 10.0
 ROUND_S = 0.02
 #: The broker confirms this many parked messages at a time.
 BATCH = 20
+#: Of the messages that cannot be parked, one round checks this many values among the oldest.
+STUCK_VALUES_MAX = 10
+STUCK_CHECKED_MAX = 1_000
 #: Refusals of the broker are logged at most this often, in seconds.
 WARNING_S = 60.0
 
 
 class Lines:
-    """The event loop calls ``park``, ``survey`` and ``call``. Any thread may call the others.
+    """The event loop calls the methods that get ``limits``. Any thread may call the others.
 
     Attributes:
         refused: The messages that are not parked yet, the oldest first.
@@ -53,6 +57,9 @@ class Lines:
         self.refused: deque[Waiter] = deque()
         self.stuck_since: float | None = None
         self._refused_keys: set[tuple[str, str]] = set()
+        self._in_doubt: set[Any] = set()  # the broker may still store these refused messages
+        self._served: set[tuple[str, str]] = set()
+        self._has_left = False
         #: What the last call found, by limit and queue, in the order of their turns.
         self._waiting: dict[tuple[str, str], Outcome] = {}
         self._poll_at = 0.0
@@ -74,7 +81,10 @@ class Lines:
         return bool(self._ended) or Outcome.MORE in self._waiting.copy().values()
 
     def has_waiting(self, limit: Limit) -> bool:
-        return self.is_busy and any(name == limit.name for name, _ in self._waiting.copy())
+        if not self.is_busy:
+            return False
+        stuck = self._refused_keys.copy() if self.stuck_since else ()
+        return any(name == limit.name for name, _ in (*self._waiting.copy(), *stuck))
 
     def must_yield(self, waiter: Waiter) -> bool:
         """Return whether a task belongs behind others that wait."""
@@ -127,6 +137,7 @@ class Lines:
         """Give up the refused messages, as Celery does with its own when its connection ends."""
         self.refused.clear()
         self._refused_keys.clear()
+        self._in_doubt.clear()
         self.stuck_since = None
 
     def park(self, limits: Mapping[str, Limit], channel: Any, round_s: float = ROUND_S) -> bool:
@@ -151,21 +162,63 @@ class Lines:
         for each in waiters:
             limit = limits.get(each.limit.name)
             # A removed limit needs no line, and the next delivery names an unknown queue.
-            if not each.queue.name or (self.stuck_since and (limit is None or limit.is_removed)):
+            is_free = self.stuck_since and (limit is None or limit.is_removed)
+            if not each.queue.name or (is_free and each.message not in self._in_doubt):
                 each.message.requeue()
             else:
                 parked.append(each)
-        stored: Collection[bool] = [False] * len(parked)
+        stored: Collection[bool | None] = [False] * len(parked)
         with suppress(NoSession), self._session() as session:
             stored = session.store(parked)
         left = []
+        self._in_doubt.clear()
         for each, is_stored in zip(parked, stored):  # noqa: B905 - Python 3.8
+            if is_stored is None:
+                self._in_doubt.add(each.message)
             if is_stored:
                 each.message.ack()
                 self._waiting.setdefault((each.limit.name, each.queue.name), Outcome.BLOCKED)
             else:
                 left.append(each)
         return left
+
+    def take_startable(self, limits: Mapping[str, Limit], most: int) -> list[Any]:
+        """Return at most so many messages that cannot be parked, and whose limit has room now."""
+        if self.stuck_since is None or not self._permits.may_grant:
+            return []
+        by_value: dict[tuple[str, str], list[Waiter]] = {}
+        oldest = list(islice(self.refused.copy(), STUCK_CHECKED_MAX))
+        for each in oldest:
+            # While the calls work, the room belongs to the older tasks in the line.
+            outcome = self._waiting.get((each.limit.name, each.queue.name), Outcome.BLOCKED)
+            is_free = outcome is Outcome.BLOCKED and each.message not in self._in_doubt
+            if is_free and each.limit.name in limits:
+                by_value.setdefault((each.limit.name, each.key), []).append(each)
+        taken: list[Waiter] = []
+        for (name, key), waiters in islice(by_value.items(), STUCK_VALUES_MAX):
+            with self._session() as session:
+                taken += waiters[: session.free(limits[name], key, most - len(taken))]
+        messages = [each.message for each in taken]
+        # Other threads add at the end meanwhile.
+        checked = [self.refused.popleft() for _ in oldest]
+        self.refused.extendleft(each for each in reversed(checked) if each.message not in messages)
+        if not self.refused:
+            self._refused_keys.clear()
+            self.stuck_since = None
+        return messages
+
+    def serve(self, limits: Mapping[str, Limit], queues: Collection[str]) -> None:
+        """Show stopping workers which lines this one has found, and will go on calling from."""
+        known = {*self._served, *self._waiting}
+        self._served = {each for each in known if each[0] in limits and each[1] in queues}
+        with self._session() as session:
+            session.serve(() if self._has_left else self._served)
+
+    def leave(self) -> None:
+        """Serve no line from now on."""
+        self._has_left = True
+        with self._session() as session:
+            session.serve(())
 
     def survey(self, limits: Mapping[str, Limit], queues: Collection[str]) -> None:
         """Learn of the tasks that other workers have parked."""

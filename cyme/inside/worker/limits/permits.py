@@ -13,8 +13,8 @@ from __future__ import annotations
 import logging
 import threading
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from typing import Any, NamedTuple
 
 from cyme.inside.private_connections import CONNECT_TIMEOUT_S, connect, drop, new_connection
@@ -55,7 +55,7 @@ class Permits:
         self._limits = limits
         self._lock = threading.RLock()
         self._thread: threading.Thread | None = None
-        self._connection: Any = None
+        self._close: Callable[[], object] | None = None  # the connections of the session
         self._session: Session | None = None
         self._grants_from = 0.0
         self._is_fault_logged = False
@@ -101,7 +101,7 @@ class Permits:
 
     def acquire(self, request: Any, limit: Limit, key: str) -> bool:
         """Return whether a task may start now."""
-        with suppress(NoSession), self.session() as session:
+        with suppress(NoSession, NotParked), self.session() as session:
             permit = self._ask(session, limit, key) if self.may_grant else None
             if permit is not None:
                 self._permits[request] = permit
@@ -161,26 +161,21 @@ class Permits:
             self._release_spares(session)
             self._count_running(session)
             return
-        connection = new_connection(self._app, SESSION_TIMEOUT_S // 2)
-        try:
-            connect(connection)
-            session = session_on(connection)
-        except BaseException:
-            drop(connection)
-            raise
-        self._replace(connection, session)
+        self._replace(*open_session(self._app))
 
-    def _replace(self, connection: Any, session: Session | None) -> None:
+    def _replace(self, session: Session | None, close: Callable[[], object] | None) -> None:
         """Count the running tasks in a new session, and only then end the old one."""
         with self._lock:
-            old, self._connection, self._session = self._connection, connection, session
+            close_old = self._close
+            self._close = close
+            self._session = session
             self._permits, self._spares = {}, []
             self._grants_from = time.monotonic() + NEW_SESSION_DELAY_S
             with suppress(NoSession), self.session() as new:
                 self._count_running(new)
                 self._is_fault_logged = False
-        if old is not None:
-            drop(old)
+        if close_old is not None:
+            close_old()
 
     def _count_running(self, session: Session) -> None:
         """Make the permits match the running tasks, under the limits as they are now."""
@@ -193,14 +188,29 @@ class Permits:
                 continue
             key, before = key_of_request(limit, request), self._permits.get(request)
             if before is None or _names(before.limit, before.key) != _names(limit, key):
-                self._permits[request] = _Permit(limit, key, session.register(limit, key))
-                if before is not None:
-                    session.release(before.handle)
+                with suppress(NotParked):  # no worker can use that counter; the next check asks
+                    self._permits[request] = _Permit(limit, key, session.register(limit, key))
+                    if before is not None:
+                        session.release(before.handle)
 
     def _log_fault(self, exc: BaseException) -> None:
         if not self._is_fault_logged:
             self._is_fault_logged = True
             logger.warning("Tasks with a limit wait until the broker can count them again: %r", exc)
+
+
+def open_session(app: Any) -> tuple[Session, Callable[[], None]]:
+    """Return a new session, and the function that ends it."""
+    with ExitStack() as connections:
+
+        def open_connection() -> Any:
+            connection = new_connection(app, SESSION_TIMEOUT_S // 2)
+            connections.callback(drop, connection)
+            connect(connection)
+            return connection
+
+        session = session_on(open_connection(), open_connection)
+        return session, connections.pop_all().close
 
 
 def key_of_request(limit: Limit, request: Any) -> str:
