@@ -43,6 +43,9 @@ class Store:
     def is_refusal(self, error):
         return isinstance(error, PermissionError)
 
+    def is_out_of_reach(self, error):
+        return isinstance(error, FileNotFoundError)
+
 
 @pytest.fixture
 def store(monkeypatch, clock):
@@ -99,6 +102,14 @@ def test_a_refusal_is_a_fault_until_a_read_succeeds(rules, store, clock, caplog)
     assert "consumes without" in caplog.text
     rules._follow()
     assert rules._faults == {}
+
+
+def test_a_new_worker_does_not_wait_for_rules_whose_node_is_down(rules, store, clock):
+    store.version = Mock(side_effect=FileNotFoundError)
+    rules._follow()
+    began = clock.now
+    rules.await_current()
+    assert (clock.now, RULES_ADDITION in rules._faults) == (began, True)
 
 
 def test_a_new_worker_waits_longer_for_the_rules_than_one_that_reconnects(rules, clock):

@@ -7,13 +7,15 @@ from contextlib import suppress
 from typing import Any, Final
 
 from amqp import Message
-from amqp.exceptions import NotFound
+from amqp.exceptions import NotFound, PreconditionFailed
 from redis import Redis
+
+from cyme.worker_protocol.queue_arguments import EXPIRING
 
 #: A sign lasts this long, in milliseconds.
 SIGN_MS: Final = 15_000
 
-_QUEUE: Final = {"x-queue-type": "classic", "x-message-ttl": SIGN_MS, "x-expires": 4 * SIGN_MS}
+_QUEUE: Final = {**EXPIRING, "x-message-ttl": SIGN_MS, "x-expires": 4 * SIGN_MS}
 
 
 def swapped(connection: Any, own: Sequence[str], wanted: Sequence[str]) -> Iterator[str]:
@@ -31,7 +33,9 @@ def swapped(connection: Any, own: Sequence[str], wanted: Sequence[str]) -> Itera
     # Named like the event queue. The sign is a message, because a reader renews the queue.
     prefix = "celeryev.cyme-sign."
     for sign in own:
-        channel.queue_declare(prefix + sign, durable=True, auto_delete=False, arguments=_QUEUE)
+        # A branch before Cyme 0.6 declares other arguments. A node that is down keeps its queue.
+        with suppress(NotFound, PreconditionFailed):
+            channel.queue_declare(prefix + sign, durable=True, auto_delete=False, arguments=_QUEUE)
         channel.basic_publish(Message(""), routing_key=prefix + sign)
     for sign in wanted:
         with suppress(NotFound):

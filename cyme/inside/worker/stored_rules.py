@@ -42,7 +42,7 @@ logger = logging.getLogger(__name__)
 RULES_POLL_S = 60.0
 #: A random pause of up to this many seconds follows each check, so that readers rarely meet again.
 CHECK_PAUSE_S_MAX = 0.5
-#: The pauses after a failure and after a refusal, in seconds.
+#: The pauses after a failure, and after a refusal or while a node is down, in seconds.
 FAILED_PAUSE_S = 1.0
 REFUSED_PAUSE_S = 15.0
 #: The worker reads a document this often although its version is the same, in seconds.
@@ -133,7 +133,7 @@ class StoredRules:
                 if not self._is_unsure:
                     store.wait(RULES_POLL_S, self._wanted.is_set)
         except Exception as exc:  # noqa: BLE001 - the top of a thread; it tries again
-            is_refused = store is not None and store.is_refusal(exc)
+            is_refused = store is not None and (store.is_refusal(exc) or store.is_out_of_reach(exc))
             self._note_fault(exc, is_refused=is_refused)
             return REFUSED_PAUSE_S if is_refused else FAILED_PAUSE_S
         finally:

@@ -21,8 +21,9 @@ Why a new worker exceeds no stored limit:
 Why a change reaches a running worker at once: the worker subscribes before it reads, and a writer
 notifies after it writes. A rare check covers a writer that dies in between.
 
-A worker starts without the rules only if the broker refuses the read, or fails it for a long time.
-Plain Celery would work there. The worker logs that, and leaves ``rules`` out of its announcement.
+A worker starts without the rules only if the broker refuses the read, reports that the node of a
+document is down, or fails the read for a long time. Plain Celery would work there. The worker logs
+that, and leaves ``rules`` out of its announcement.
 
 Why a loss at the broker ends no limit: a worker merges too, so it keeps its rules. It writes the
 limits back, and a branch writes both documents back. A worker that starts in between lacks them

@@ -20,7 +20,7 @@ from typing import Any
 from uuid import uuid4
 
 from amqp import Message
-from amqp.exceptions import AccessRefused, NotFound, PreconditionFailed
+from amqp.exceptions import AccessRefused, MessageNacked, NotFound, PreconditionFailed
 
 from cyme.worker_protocol.limits.session import ANSWER_S
 from cyme.worker_protocol.rabbitmq import is_absent
@@ -73,12 +73,9 @@ class AmqpRules:
         return self._read(document, removed=())
 
     def replace(self, document: str, ids: Collection[str], snapshot: bytes) -> None:
-        changes = _changes_of(document)
         _declare(self._channel, document)
         self._publish(document, snapshot)
-        if _declare(self._channel, changes).message_count >= CHANGES_COUNTED_MAX:
-            self._channel.queue_purge(changes)
-        self._publish(changes, b"")
+        self._count_change(_changes_of(document))
         if ids:
             self._read(document, removed=ids)
         self.notify()
@@ -107,6 +104,18 @@ class AmqpRules:
 
     def is_refusal(self, error: BaseException) -> bool:
         return isinstance(error, (AccessRefused, PreconditionFailed))
+
+    def is_out_of_reach(self, error: BaseException) -> bool:
+        return isinstance(error, NotFound) and not is_absent(error)
+
+    def _count_change(self, changes: str) -> None:
+        """Change the length of a queue. A policy may bound that length, and drop or refuse."""
+        before = _declare(self._channel, changes).message_count
+        if before < CHANGES_COUNTED_MAX:
+            with suppress(MessageNacked):
+                self._publish(changes, b"")
+        if _declare(self._channel, changes).message_count == before:
+            self._channel.queue_purge(changes)
 
     def _on_notification(self, _message: Any) -> None:
         self._is_notified = True

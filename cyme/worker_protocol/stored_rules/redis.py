@@ -102,3 +102,6 @@ class RedisRules:
 
     def is_refusal(self, error: BaseException) -> bool:
         return isinstance(error, ResponseError) and not str(error).startswith("BUSY")
+
+    def is_out_of_reach(self, error: BaseException) -> bool:  # noqa: ARG002 - one server has all
+        return False

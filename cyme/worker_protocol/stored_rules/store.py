@@ -54,6 +54,9 @@ class RuleStore(Protocol):
     def is_refusal(self, error: BaseException) -> bool:
         """Return whether an error is an answer of the broker that waiting will not change."""
 
+    def is_out_of_reach(self, error: BaseException) -> bool:
+        """Return whether a broker that otherwise works cannot reach a document for now."""
+
 
 def store_on(connection: Any) -> RuleStore:
     """Return the store on a connected Kombu connection. A worker may lack the other library."""

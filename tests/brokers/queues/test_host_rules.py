@@ -1,0 +1,104 @@
+"""Limits, stored rules and signs under the policies and the alarms of a RabbitMQ."""
+
+import json
+from contextlib import ExitStack, contextmanager
+
+import pytest
+from kombu import Connection, Exchange, Queue
+
+from cyme.brokers.control import signs
+from cyme.worker_protocol.limits import amqp_lines
+from cyme.worker_protocol.limits.session import NotParked, Waiter
+from cyme.worker_protocol.stored_rules.store import store_on
+from tests.brokers.queues.test_limit_sessions import Worker
+from tests.brokers.tasks.ground import unique
+from tests.own_servers import rabbitmq_server
+from tests.waiting import eventually
+
+pytestmark = [pytest.mark.slow, pytest.mark.long, pytest.mark.processes, pytest.mark.timeout(300)]
+
+
+class Host:
+    def __init__(self, url, control):
+        self.url, self._control = url, control
+
+    def set_policy(self, **rules):
+        definition = json.dumps({name.replace("_", "-"): it for name, it in rules.items()})
+        self._control("set_policy", "all", "^(cyme|celeryev)", definition, "--apply-to", "queues")
+
+    @contextmanager
+    def alarm(self):
+        self._control("set_vm_memory_high_watermark", "0.0001")
+        try:
+            yield
+        finally:
+            self._control("set_vm_memory_high_watermark", "0.6")
+
+
+@pytest.fixture(scope="module")
+def host(tmp_path_factory):
+    with rabbitmq_server(tmp_path_factory.mktemp("rabbitmq")) as server:
+        yield Host(*server)
+
+
+@pytest.fixture
+def stack():
+    with ExitStack() as opened:
+        yield opened
+
+
+def test_what_expires_by_design_is_no_dead_letter(host, stack, monkeypatch):
+    monkeypatch.setattr(amqp_lines, "UNDER_WAY_S_MAX", 0.01)
+    monkeypatch.setitem(signs._QUEUE, "x-message-ttl", 1)
+    host.set_policy(dead_letter_exchange="dead")
+    connection = stack.enter_context(Connection(host.url))
+    dead = Queue("dead", Exchange("dead", "fanout"))(connection.channel())
+    dead.declare()
+    worker = Worker(host.url, stack, starts=1, period_s=0.5)
+    worker.session.try_permissions(worker.limit)
+    list(signs.swapped(connection, ["sign"], []))
+    worker.park("all-1")
+    assert worker.call()[0] == 1
+    assert worker.session.acquire(worker.limit, "all")
+    eventually(lambda: worker.session.free(worker.limit, "all", 1))
+    assert dead.get() is None
+
+
+@pytest.mark.parametrize("policy", [{"max_length": 1}, {"message_ttl": 0}])
+def test_a_policy_that_shortens_the_log_changes_no_rate(host, stack, policy):
+    host.set_policy(**policy)
+    first, second = (Worker(host.url, stack, starts=5, period_s=3600.0) for _ in range(2))
+    sessions = [first.session, second.session] * 5
+    granted = sum(each.acquire(first.limit, "all") is not None for each in sessions)
+    assert 4 <= granted <= 5
+
+
+@pytest.mark.parametrize("overflow", ["drop-head", "reject-publish"])
+def test_each_change_of_a_document_shows_under_a_maximum_length(host, stack, overflow):
+    host.set_policy(max_length=2, overflow=overflow)
+    store = store_on(stack.enter_context(Connection(host.url)).ensure_connection())
+    document = unique("cyme.rules.")
+    for number in range(4):
+        before = store.version(document)
+        store.replace(document, store.read(document), b"%d" % number)
+        assert store.version(document) != before
+    assert list(store.read(document).values()) == [b"3"]
+
+
+def test_an_alarm_blocks_no_permit_and_doubles_no_task(host, stack):
+    host.set_policy(overflow="reject-publish")
+    worker = Worker(host.url, stack, at_once=2, starts=3, period_s=3600.0)
+    session, limit = worker.session, worker.limit
+    worker.send("all-2")
+    waiters = [Waiter(limit, worker.queue, "all", eventually(worker.queue.get))]
+    worker.park("all-1")
+    with host.alarm(), pytest.MonkeyPatch.context() as patch:
+        patch.setattr("cyme.worker_protocol.limits.amqp.TICKET_PERIOD_S", 3600)
+        assert session.store(waiters) == session.store(waiters) == [None]
+        for _ in range(3):
+            session.release(session.acquire(limit, "all"))
+        assert session.acquire(limit, "all") is None
+        with pytest.raises(NotParked, match="alarm"):
+            worker.call()
+    eventually(lambda: session.keep_alive() or session.store(waiters) == [True])
+    assert list(worker.lines().values()) == [2]
