@@ -68,6 +68,18 @@ def test_needs_neither_client_nor_config_nor_info(start):
     assert ids[broker] == ids[alias] != ids[other]
 
 
+def test_tracking_that_tracks_nothing_is_named(start, monkeypatch):
+    broker, _ = start()
+    assert CeleryInspections("b1").fetch_refusal(broker, timeout_s=T) == ""
+    send = redis.Connection.send_command
+
+    def opt_in(connection, *words, **options):
+        send(connection, *["OPTIN" if it == "NOLOOP" else it for it in words], **options)
+
+    monkeypatch.setattr(redis.Connection, "send_command", opt_in)
+    assert "no notification" in CeleryInspections("b1").fetch_refusal(broker, timeout_s=T)
+
+
 def test_each_part_has_one_named_connection_also_after_a_silent_worker(start):
     broker, client = start()
 

@@ -13,8 +13,13 @@ from kombu.utils.scheduling import CYCLE_ALIASES
 from cyme.brokers.interfaces import OwnWorkers, ReturnedTasks
 from cyme.worker_protocol.sessions.identity import Session
 from cyme.worker_protocol.sessions.returns import SILENT
-from cyme.worker_protocol.sessions.scripts import MARK_S
-from cyme.worker_protocol.sessions.store import Observer, SessionStore
+from cyme.worker_protocol.sessions.scripts import MARK_S, READ_KEY
+from cyme.worker_protocol.sessions.store import (
+    NO_NOTIFICATIONS,
+    NOTIFICATION_TIMEOUT_S,
+    Observer,
+    SessionStore,
+)
 
 #: The branch renews the mark of a living worker that has fewer seconds left than this.
 RENEW_BELOW_S: Final = MARK_S / 2
@@ -99,8 +104,8 @@ def fetch_refusal(connection: Connection) -> str:
             f"twice. Redis refuses a step of a script on the keys unacked.cyme*: {_first(exc)}."
         )
     try:
-        client: Any = redis.Redis(connection_pool=channel.pool)
-        client.execute_command("CLIENT", "TRACKING", "OFF")
+        if not _sends_notifications(channel.pool, store):
+            return f"{_MAY_LOSE} {NO_NOTIFICATIONS}."
     except redis.ResponseError as exc:
         return f"{_MAY_LOSE} Redis refuses CLIENT TRACKING: {_first(exc)}."
     if channel.queue_order_strategy not in CYCLE_ALIASES:
@@ -111,6 +116,22 @@ def fetch_refusal(connection: Connection) -> str:
             "queues or priorities with a plain worker. It could not take turns with that otherwise."
         )
     return ""
+
+
+def _sends_notifications(pool: Any, store: SessionStore) -> bool:
+    """Change a key that a second connection tracks, as a worker does when it connects."""
+    can_hear = redis.VERSION >= (5,)  # notifications need the protocol 3
+    options = {"protocol": 3} if can_hear else {}
+    tracking = pool.connection_class(**pool.connection_kwargs | options)
+    try:
+        tracking.send_command("CLIENT", "TRACKING", "ON", "NOLOOP")
+        tracking.read_response()
+        tracking.send_command("EVAL", READ_KEY, 1, store.checked_key)
+        tracking.read_response()
+        store.check()
+        return not can_hear or bool(tracking.can_read(NOTIFICATION_TIMEOUT_S))
+    finally:
+        tracking.disconnect()
 
 
 def _first(error: Exception) -> str:

@@ -92,6 +92,9 @@ redis.call('HKEYS', taken)
 forget('check')
 """
 
+#: Reads a key as ``TAKE`` reads a list, so that Redis tracks it.
+READ_KEY = "return redis.call('EXISTS', KEYS[1])"
+
 #: Takes messages of one rank from the further keys, which are sorted by rank. Further arguments:
 #: the prefix of tags, the first number of a tag, how many to take, and the rank and the queue (in
 #: JSON) of each list. Returns each message with its list's place, and the places of empty lists;

@@ -45,6 +45,10 @@ _EXTENSIONS = 6
 _EXTENSION_PERIOD_MIN_S = 60.0
 _EXTENSION_PERIOD_MAX_S = 3600.0
 
+#: Redis has this long to notify a client of a change, in seconds.
+NOTIFICATION_TIMEOUT_S = 1.0
+NO_NOTIFICATIONS = "CLIENT TRACKING answers OK, but no notification arrives"
+
 #: A longer time between two surveys may have been an outage of Redis, in milliseconds.
 GAP_MS = 30_000
 #: After a possible outage, living workers have this long to renew their marks, in milliseconds.
@@ -143,6 +147,11 @@ class SessionStore:
     def check(self) -> None:
         """Raise ``ResponseError`` if Redis refuses something that a session needs."""
         self._run(scripts.CHECK, "check")
+
+    @property
+    def checked_key(self) -> str:
+        """A key that ``check`` changes, so that a client can test its notifications."""
+        return self.keys_of("check").turn
 
     def popping_worker(self) -> str:
         """Return a worker that uses ``BRPOP`` because of a plain worker; empty if none does."""

@@ -22,6 +22,15 @@ def test_each_message_has_its_queue_and_the_tag_that_redis_has_recorded(scene):
     assert scene.kombu.method_calls == scene.store.settle.mock_calls == []
 
 
+def test_a_redis_that_tracks_nothing_leaves_the_taking_to_kombu(scene, monkeypatch, caplog):
+    link = scene.new_link(None)
+    link.is_notified.return_value = False
+    monkeypatch.setattr(fetcher, "Link", lambda *_: link)
+    scene.connect()
+    assert (scene.fetching.fetcher, scene.fetching.has_session) == (None, True)
+    assert (link.close.called, "no notification arrives" in caplog.text) == (True, True)
+
+
 def test_a_full_worker_takes_nothing(scene):
     scene.channel.qos.prefetch_count = 1
     scene.take()

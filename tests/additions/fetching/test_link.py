@@ -67,6 +67,13 @@ def opened(ends):
     return link, redis
 
 
+@pytest.mark.parametrize("push", [b"", b">1\r\n+invalidate\r\n"])
+def test_only_a_push_proves_that_redis_notifies(opened, push):
+    link, redis = opened
+    redis.sendall(b":0\r\n")
+    assert link.is_notified(("EXISTS", "key"), lambda: redis.sendall(push), 0.01) == bool(push)
+
+
 @pytest.mark.parametrize("name", ["BRPOP", "PUBLISH"])
 def test_only_a_script_is_shortened(opened, name):
     link, redis = opened

@@ -12,7 +12,8 @@ change, and it sends a *take*. ``rules`` decides on these requests, and ``fetche
 Why a free slot gets a waiting task at once:
 
 1. A list without a wait counts as empty only after a take has found it so. The same script makes
-   Redis track the list, so no message can arrive unnoticed in between.
+   Redis track the list, so no message can arrive unnoticed in between. At each connect, the worker
+   changes a tracked key, and uses ``BRPOP`` unless a notification arrives.
 2. Only the answer of a later take undoes a notification. An acknowledgement does not.
 3. The consumer's loop asks ``rules`` each time before it sleeps. Another thread or greenlet that
    makes room wakes the loop. No step waits for a timeout.

@@ -1,6 +1,6 @@
 """Connects the reliable fetch to Kombu's channel and to Celery's consumer.
 
-A Redis that refuses notifications leaves the taking to Kombu's ``BRPOP``, and the worker records
+A Redis that sends no notifications leaves the taking to Kombu's ``BRPOP``, and the worker records
 each message in a second step. One that refuses the sessions leaves everything to Kombu.
 """
 

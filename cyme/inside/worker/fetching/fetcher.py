@@ -37,7 +37,7 @@ from cyme.inside.worker.fetching.rules import (
 from cyme.inside.worker.fetching.waiting import WaitingLinks
 from cyme.inside.worker.redis_pools import private_pool
 from cyme.worker_protocol.sessions import scripts
-from cyme.worker_protocol.sessions.store import session_of
+from cyme.worker_protocol.sessions.store import NO_NOTIFICATIONS, NOTIFICATION_TIMEOUT_S, session_of
 
 #: A take has at most this many messages.
 TAKE_MAX = 16
@@ -106,6 +106,7 @@ class Fetcher:
     def start(self) -> None:
         """Connect. Raises ``Refused`` if this Redis sends no notifications."""
         self._open_link()
+        self._prove_notifications()
         self.loop.start(self.ask)
         self.loop.add(self._link.fd, self._read)
         self._waiting.open()
@@ -290,6 +291,18 @@ class Fetcher:
         link.open(("CLIENT", "TRACKING", "ON", "NOLOOP"))
         self._events.repeat(link)
         self._link = link
+
+    def _prove_notifications(self) -> None:
+        """Change a tracked key, because a server may accept tracking and track nothing."""
+        reading = ("EVAL", scripts.READ_KEY, 1, self._store.checked_key)
+        is_notified = False
+        try:
+            is_notified = self._link.is_notified(reading, self._store.check, NOTIFICATION_TIMEOUT_S)
+        finally:
+            if not is_notified:
+                self._link.close()
+        if not is_notified:
+            raise Refused(NO_NOTIFICATIONS)
 
     def _read(self) -> None:
         try:

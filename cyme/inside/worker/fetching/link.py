@@ -59,6 +59,7 @@ class Link:
         self._digests: dict[object, str] = {}  # of the scripts that Redis has
         self._heard_at = -inf
         self.fd = self.id = -1
+        self._has_pushed = False
 
     @property
     def silent_since(self) -> float:
@@ -86,6 +87,18 @@ class Link:
                 self.close()
                 raise ConnectionError(str(reply)) if str(reply).startswith(_PASSING) else reply
         self.id = dict(zip(replies[0][::2], replies[0][1::2])).get("id", -1)  # noqa: B905 - Python 3.8
+
+    def is_notified(
+        self, reading: Sequence[object], change: Callable[[], object], timeout_s: float
+    ) -> bool:
+        """Run a command, let another client change what it has read, and wait for a push."""
+        self.send(reading)
+        self.flush()
+        self.drain(LINK_TIMEOUT_S)
+        change()
+        while not self._has_pushed and self.is_readable(timeout_s):
+            self.read(self.receive())
+        return self._has_pushed
 
     def close(self) -> None:
         self._connection.disconnect()
@@ -138,6 +151,7 @@ class Link:
         """Pass on the replies that some received bytes complete."""
         for reply in self._replies.feed(data):
             if isinstance(reply, Push):
+                self._has_pushed = True
                 self._on_push(reply)
                 continue
             if not self._unanswered:  # a proxy may explain why it closes the connection
