@@ -6,6 +6,10 @@ ANSWER_IN = "answer_in"
 #: In a message: the reply may leave out what a branch does not read. Other workers ignore it.
 BRIEF = "brief"
 
+#: In a message: further commands, each with its arguments. The reply has the list of their answers
+#: under this key, beside the node name. Other workers ignore it.
+ALSO = "cyme_also"
+
 #: A brief reply to ``scheduled`` lists at most this many tasks. Its last item counts the others.
 SCHEDULED_LISTED_MAX = 200
 UNLISTED_KEY = "unlisted"

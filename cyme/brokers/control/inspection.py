@@ -30,6 +30,7 @@ from cyme.brokers.connection.serializers import (
     by_stock_serializer,
     no_decoder,
 )
+from cyme.brokers.control.batches import Batches
 from cyme.brokers.control.mailbox import (
     Mailbox,
     PendingCommand,
@@ -81,6 +82,7 @@ class CeleryInspections:
         self._serialize, self._decoder_of = serialize, decoder_of
         self._name = f"cyme-{branch_id}-why"
         self._reply_names = ReplyNames()
+        self._batches = Batches()
         self._turns: WeakValueDictionary[str, Any] = WeakValueDictionary()  # by URL
 
     def inspect(self, broker: Broker, nodes: Sequence[str], *, timeout_s: float) -> Inspection:
@@ -146,7 +148,7 @@ class CeleryInspections:
                 left_s = deadline + self.allowance_s(broker) - time.monotonic()
                 left_s = min(max(0.0, left_s), timeout_s)
                 with answering(broker, left_s + HANG_S):
-                    mailbox.ask(commands, left_s, left_s)
+                    self._batches.ask(mailbox, commands, left_s, left_s)
                 if then is None:
                     return None
                 # A silent worker uses up that time, which is not the broker's fault.

@@ -30,7 +30,7 @@ from cyme.brokers.connection.latency import latency_of
 from cyme.brokers.connection.redis_channels import ListReader
 from cyme.brokers.connection.serializers import Decode, Serialized, read, written
 from cyme.models.records import Broker
-from cyme.worker_protocol.commands import ANSWER_IN, BRIEF
+from cyme.worker_protocol.commands import ALSO, ANSWER_IN, BRIEF
 
 logger = logging.getLogger(__name__)
 
@@ -67,6 +67,8 @@ class PendingCommand:
         collects_all: Whether all workers are to answer, however many there are.
         is_brief: Whether Cyme's workers shorten their answers (``cyme.inside.worker.control``).
         routes: The ways that lead to its nodes alone (``poll_routes``); without any, a broadcast.
+        also: Commands for the same nodes that travel in this one's message (``batches``).
+        batching: The nodes whose reply shows that they read ``also``.
         answers: What came back, by node name.
         repeated: The node names that have answered more than once.
         asked_at: When it was asked (monotonic seconds).
@@ -80,6 +82,8 @@ class PendingCommand:
     is_brief: bool = False
     routes: frozenset[str] = frozenset()
     is_unsent: bool = False  # because the application that serializes it is still loading
+    also: Sequence[PendingCommand] | None = None
+    batching: set[str] = field(default_factory=set)
     answers: dict[str, object] = field(default_factory=dict)
     repeated: set[str] = field(default_factory=set)
     asked_at: float = field(default_factory=time.monotonic)
@@ -275,7 +279,7 @@ class Mailbox:
 
     def _send_command(self, ticket: str, pending: PendingCommand) -> None:
         # A destination that is empty would mean all workers of the broker.
-        body = {
+        body: dict[str, object] = {
             "method": pending.command,
             "arguments": dict(pending.arguments),
             "destination": None if pending.is_for_all else sorted(pending.nodes),
@@ -288,6 +292,8 @@ class Mailbox:
             ANSWER_IN: "json",
             BRIEF: pending.is_brief,
         }
+        if pending.also is not None:
+            body[ALSO] = [[each.command, dict(each.arguments)] for each in pending.also]
         message, routes = self._serialize(body), sorted(pending.routes)
         if routes and self.connection.transport.driver_type == "amqp":
             self._publish(message, "", routes[0], ticket, BCC=routes[1:])
@@ -315,6 +321,10 @@ class Mailbox:
             nodes = body.keys() if pending.collects_all else body.keys() & pending.nodes
             pending.repeated |= nodes & pending.answers.keys()
             pending.answers |= {node: body[node] for node in nodes}
+            if isinstance(further := body.get(ALSO), list):
+                pending.batching |= nodes
+                for each, answer in zip(pending.also or (), further, strict=False):
+                    each.answers |= dict.fromkeys(nodes, answer)
 
     def _body_of(self, message: Message) -> object:
         data = (

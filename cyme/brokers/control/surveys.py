@@ -1,11 +1,13 @@
 """The port ``WorkerSurveys`` over kombu.
 
 Each question has its own connection, so that a silent worker delays no poll of the supervisor.
+Connecting to RabbitMQ takes nine commands, so the surveys of watched workers keep one there.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence, Set
+from collections.abc import Callable, Mapping, Sequence, Set
+from contextlib import suppress
 from dataclasses import fields
 from typing import Any, TypeGuard
 
@@ -21,7 +23,12 @@ from cyme.brokers.answers import (
     tasks_begun,
 )
 from cyme.brokers.connection.calls import HANG_S, answering
-from cyme.brokers.connection.connections import CLOSE_TIMEOUT_S, connection_to, temporary_connection
+from cyme.brokers.connection.connections import (
+    CLOSE_TIMEOUT_S,
+    connection_to,
+    take_in,
+    temporary_connection,
+)
 from cyme.brokers.connection.serializers import (
     DecoderOf,
     Serialize,
@@ -29,6 +36,7 @@ from cyme.brokers.connection.serializers import (
     no_decoder,
     serializer_for,
 )
+from cyme.brokers.control.batches import Batches
 from cyme.brokers.control.listening import listening
 from cyme.brokers.control.mailbox import (
     Mailbox,
@@ -40,8 +48,8 @@ from cyme.brokers.control.mailbox import (
 from cyme.brokers.control.passages import Passages, deliveries
 from cyme.brokers.control.readiness import is_ready
 from cyme.brokers.control.strays import other_mailboxes
-from cyme.errors import still_loading
-from cyme.models.broker import REDIS
+from cyme.errors import BrokerUnavailable, still_loading
+from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.inspection import Holding
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
@@ -71,11 +79,17 @@ class CelerySurveys:
         self._name = f"cyme-{branch_id}-survey"
         self._reply_names = ReplyNames()
         self._passages: Passages | None = None  # a branch watches one broker
+        self._watched: Broker | None = None
+        self._kept: dict[Broker, Mailbox] = {}  # that of the watched broker, while it is idle
+        self._batches = Batches()
 
     def nodes(self, broker: Broker, *, wait_s: float) -> frozenset[str]:
         return self._ask_all(broker, "ping", wait_s).nodes
 
     def enable_events(self, broker: Broker, *, wait_s: float) -> RollCall:
+        self._watched = broker
+        for earlier in self._kept.keys() - {broker}:
+            self._kept.pop(earlier).close(CLOSE_TIMEOUT_S)
         return self._ask_all(broker, "enable_events", wait_s)
 
     def _ask_all(self, broker: Broker, command: str, wait_s: float) -> RollCall:
@@ -176,15 +190,33 @@ class CelerySurveys:
         return set()  # these brokers drop a rejected message
 
     def _ask(self, broker: Broker, commands: Sequence[PendingCommand], timeout_s: float) -> None:
+        if (kept := self._kept.pop(broker, None)) is not None:
+            with suppress(BrokerUnavailable):  # a proxy may have closed the idle connection
+                self._ask_with(kept, lambda: take_in(kept.connection), broker, commands, timeout_s)
+                return
         serialize, decode = serializer_for(broker, self._serialize), self._decoder_of(broker)
         connection = connection_to(broker, self._name)
         with self._reply_names.lend() as name:
             mailbox = Mailbox(connection, broker, name, serialize, decode)
-            try:
-                with answering(broker, timeout_s + BROKER_TIMEOUT_S + HANG_S):
-                    mailbox.open()
-                    mailbox.ask(commands, timeout_s, max(timeout_s, BROKER_TIMEOUT_S))
-            finally:
+            self._ask_with(mailbox, mailbox.open, broker, commands, timeout_s)
+
+    def _ask_with(
+        self,
+        mailbox: Mailbox,
+        prepare: Callable[[], None],
+        broker: Broker,
+        commands: Sequence[PendingCommand],
+        timeout_s: float,
+    ) -> None:
+        """Ask, and then keep or close the mailbox."""
+        try:
+            with answering(broker, timeout_s + BROKER_TIMEOUT_S + HANG_S):
+                prepare()
+                self._batches.ask(mailbox, commands, timeout_s, max(timeout_s, BROKER_TIMEOUT_S))
+            if broker == self._watched and broker.kind is RABBITMQ:
+                self._kept.setdefault(broker, mailbox)
+        finally:
+            if self._kept.get(broker) is not mailbox:
                 mailbox.close(CLOSE_TIMEOUT_S)
 
 

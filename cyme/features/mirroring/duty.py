@@ -52,7 +52,7 @@ logger = logging.getLogger(__name__)
 MIRROR_PERIOD_S: Final = timer_s(5.0)
 MIRROR_TIMEOUT_S: Final = 10.0
 #: While its rules and its workers are the same, a branch connects only this often, in seconds.
-QUIET_MIRROR_PERIOD_S: Final = timer_s(30.0)
+QUIET_MIRROR_PERIOD_S: Final = timer_s(60.0)
 #: The branch reads a document this often although nothing seems to have changed, in seconds.
 COMPARE_PERIOD_S: Final = 300.0
 #: The pause between equal warnings, in seconds.

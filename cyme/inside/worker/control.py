@@ -10,7 +10,8 @@ events, go to the broker from which the worker consumes.
 
 Celery lists waiting tasks with their arguments, which may have megabytes. With ``safe``, which only
 its command ``active`` knows, the worker leaves them out. A *brief* reply also leaves out the
-declarations of queues, and only counts the tasks that are due last.
+declarations of queues, and only counts the tasks that are due last. One message may also
+ask several questions, which saves the broker most commands of an idle branch.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from kombu import Producer
 
 from cyme.inside.worker.command_queue import SpareQueue
 from cyme.inside.worker.hooks import Hooks
-from cyme.worker_protocol.commands import ANSWER_IN, BRIEF, SCHEDULED_LISTED_MAX, UNLISTED_KEY
+from cyme.worker_protocol.commands import ALSO, ANSWER_IN, BRIEF, SCHEDULED_LISTED_MAX, UNLISTED_KEY
 
 #: Serializers of events that a branch reads.
 EVENT_SERIALIZERS = frozenset({"json", "msgpack"})
@@ -96,10 +97,15 @@ class Answering:
     channel: Any
     state: Any
     _answer_in: str | None = None
+    _further_answers: list[object] | None = None
 
     def dispatch(
         self, method: str, arguments: dict[str, Any] | None = None, **message: Any
     ) -> object:
+        also, brief = message.pop(ALSO, None), {BRIEF: message.get(BRIEF, False)}
+        # Without ``reply_to``, a command only returns its answer.
+        answers = None if also is None else [self.dispatch(*each, **brief) for each in also]
+        self._further_answers = answers
         self._answer_in = message.pop(ANSWER_IN, None)
         if method == "hello" and arguments:  # a worker can send nothing beside the arguments
             self._answer_in = arguments.pop(ANSWER_IN, None)
@@ -110,10 +116,13 @@ class Answering:
         return super().dispatch(method, arguments, **message)  # type: ignore[misc]
 
     def reply(
-        self, data: object, exchange: str, routing_key: str, ticket: str, **_: object
+        self, data: dict[str, object], exchange: str, routing_key: str, ticket: str, **_: object
     ) -> None:
         """Send a reply with the serializer that the message named."""
         is_elsewhere = self._answer_in and self.channel and _has_two_urls(self.state.app)
+        if self._further_answers is not None:
+            data = {**data, ALSO: self._further_answers}
+            self._further_answers = None
         self.mailbox._publish_reply(  # noqa: SLF001 - as kombu's own node does
             data,
             exchange,

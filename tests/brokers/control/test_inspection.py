@@ -3,6 +3,7 @@
 import os
 import time
 from contextlib import closing
+from unittest.mock import patch
 
 import kombu
 import pytest
@@ -11,6 +12,8 @@ from celery import Celery
 from cyme.brokers.answers import answer_of
 from cyme.brokers.control.control import CeleryControl
 from cyme.brokers.control.inspection import CeleryInspections
+from cyme.brokers.control.mailbox import Mailbox
+from cyme.brokers.control.surveys import CelerySurveys
 from cyme.errors import FailureKind, still_loading
 from cyme.interpreter.programs import Interpreter
 from cyme.models.inspection import Holding, StraySearch, WorkerAnswer
@@ -64,6 +67,18 @@ def inspection(url, node):
         )
 
     return eventually(look)
+
+
+def test_a_watch_keeps_its_connection_to_rabbitmq_and_replaces_a_broken_one(url, node):
+    surveys, broker = CelerySurveys("test"), Broker(url)
+    with patch.object(Mailbox, "open", autospec=True, side_effect=Mailbox.open) as opened:
+        surveys.enable_events(broker, wait_s=0.1)
+        assert node in surveys.profiles(broker, [node], timeout_s=5.0)
+        assert opened.call_count == (1 if url.startswith("amqp") else 2)
+        opened.call_args.args[0].connection.collect()
+        assert node in surveys.profiles(broker, [node], timeout_s=5.0)
+    for mailbox in surveys._kept.values():
+        mailbox.close(1.0)
 
 
 def test_a_worker_reports_what_it_does_and_knows_and_no_arguments(node, inspection):

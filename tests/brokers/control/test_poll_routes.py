@@ -9,6 +9,7 @@ import redis
 
 from cyme.brokers.control import poll_routes
 from cyme.brokers.control.control import CeleryControl
+from cyme.brokers.control.inspection import CeleryInspections
 from cyme.brokers.control.poll_routes import PollRoutes
 from cyme.interpreter.programs import Interpreter
 from cyme.models.records import Broker
@@ -62,6 +63,16 @@ def polled(url, directory, pools):
     finally:
         for each, process in zip(launches, started, strict=True):
             multi.signal(each.instance, process, "KILL")
+
+
+def test_a_known_worker_gets_all_questions_in_one_message(url, tmp_path):
+    inspections = CeleryInspections("test")
+    with polled(url, tmp_path, ["threads"]) as (nodes, _):
+        first = inspections.inspect(Broker(url), nodes, timeout_s=20.0).workers[nodes[0]]
+        with broadcasts(url) as read:
+            second = inspections.inspect(Broker(url), nodes, timeout_s=20.0).workers[nodes[0]]
+    assert len(read) == 1
+    assert (second.queues, second.registered) == (first.queues, first.registered)
 
 
 @contextmanager
