@@ -14,6 +14,7 @@ from cyme.branch.cluster_setup import ClusterSetup
 from cyme.branch.directory import CHANNELS_DIR, MOMENTS_FILE
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S
 from cyme.brokers.connection.serializers import DecoderOf, Serialize
+from cyme.brokers.control.batches import Batches
 from cyme.brokers.control.channels import PRUNE_PERIOD_S, ChannelDirectories
 from cyme.brokers.control.control import CeleryControl
 from cyme.brokers.control.inspection import CeleryInspections
@@ -122,6 +123,7 @@ def _direct(
 ) -> BrokerAccess:
     branch_id = base.branch_id
     probe_of = partial(KombuProbe, branch_id=branch_id)
+    batches = Batches()
     return BrokerAccess(
         control_of=partial(
             CeleryControl, branch_id=branch_id, serialize=serialize, decoder_of=decoder_of
@@ -131,8 +133,8 @@ def _direct(
         listener_of=listener_of,
         lease_of=partial(lease_of, base.settings.cluster, branch_id),
         route=direct_route(branch_id, base.database, base.clock),
-        inspections=CeleryInspections(branch_id, serialize, decoder_of),
-        surveys=CelerySurveys(branch_id, serialize, decoder_of),
+        inspections=CeleryInspections(branch_id, serialize, decoder_of, batches),
+        surveys=CelerySurveys(branch_id, serialize, decoder_of, batches),
         limit_reader=KombuLimitReader(branch_id),
     )
 

@@ -280,7 +280,10 @@ def test_a_line_stays_while_another_worker_serves_it(leave, shop):
 
 def test_tasks_that_cannot_be_given_back_are_logged(leave, shop, caplog):
     shop.broker.is_full = True
-    assert (leave(), "limit of pay stay outside their queue: OOM" in caplog.text) == ("bc", True)
+    assert (leave(), "limit of pay may stay outside their queue: OOM" in caplog.text) == (
+        "bc",
+        True,
+    )
 
 
 def test_a_removed_limit_is_forgotten_only_after_its_line_is_empty(shop, clock):

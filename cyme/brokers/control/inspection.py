@@ -78,11 +78,12 @@ class CeleryInspections:
         branch_id: str,
         serialize: Serialize = by_stock_serializer,
         decoder_of: DecoderOf = no_decoder,
+        batches: Batches | None = None,
     ) -> None:
         self._serialize, self._decoder_of = serialize, decoder_of
         self._name = f"cyme-{branch_id}-why"
         self._reply_names = ReplyNames()
-        self._batches = Batches()
+        self._batches = batches or Batches()
         self._turns: WeakValueDictionary[str, Any] = WeakValueDictionary()  # by URL
 
     def inspect(self, broker: Broker, nodes: Sequence[str], *, timeout_s: float) -> Inspection:

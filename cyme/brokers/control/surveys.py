@@ -74,6 +74,7 @@ class CelerySurveys:
         branch_id: str,
         serialize: Serialize = by_stock_serializer,
         decoder_of: DecoderOf = no_decoder,
+        batches: Batches | None = None,
     ) -> None:
         self._serialize, self._decoder_of = serialize, decoder_of
         self._name = f"cyme-{branch_id}-survey"
@@ -81,7 +82,7 @@ class CelerySurveys:
         self._passages: Passages | None = None  # a branch watches one broker
         self._watched: Broker | None = None
         self._kept: dict[Broker, Mailbox] = {}  # that of the watched broker, while it is idle
-        self._batches = Batches()
+        self._batches = batches or Batches()
 
     def nodes(self, broker: Broker, *, wait_s: float) -> frozenset[str]:
         return self._ask_all(broker, "ping", wait_s).nodes

@@ -32,7 +32,7 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from amqp import Message, spec
-from amqp.exceptions import ChannelError
+from amqp.exceptions import ChannelError, NotAllowed
 
 from cyme.worker_protocol.limits.amqp_publisher import Publisher, take_in
 from cyme.worker_protocol.limits.definitions import Limit, Line
@@ -104,6 +104,9 @@ class _Rate(NamedTuple):
 
 class AmqpSession:
     """A permit maps the names of its counters to the tags of their consumers."""
+
+    #: It is 0 for all later sessions, once a host has refused a further consumer on a channel.
+    recent_starts_max = RECENT_STARTS_MAX
 
     def __init__(self, connection: Any, publishing: Any = None) -> None:
         self._connection = connection
@@ -267,6 +270,10 @@ class AmqpSession:
             return int(self._counters.queue_declare(counter, passive=True).consumer_count)
         except ChannelError as exc:
             raise ConnectionError(f"RabbitMQ has closed the channel of the permits: {exc}") from exc
+        except NotAllowed as exc:
+            if "consumers per channel" in str(exc):
+                AmqpSession.recent_starts_max = 0
+            raise
 
     def _leave_soon(self, tag: str) -> None:
         """Leave a counter without waiting for the answer."""
@@ -329,18 +336,18 @@ class AmqpSession:
             if taken > most:
                 return 0
             advance = min(advance, max(0, int(ADVANCE_PART * most) - taken))
+            room = self.recent_starts_max - len(self._recent_starts)
             life_s = limit.period_s + (ADVANCE_S if advance else 0)
             if not self._add_to_log(rate, life_s, 1 + advance):
                 # The log may now have other starts than the counter has, so both count in full.
-                is_full = len(self._recent_starts) >= RECENT_STARTS_MAX
-                if is_full or recent + logged + earlier > most:
+                if room < 1 or recent + logged + earlier > most:
                     return 0
                 advance = 0
-            tags += [self._join_soon(rate.recent) for _ in range(advance)]
+            tags += [self._join_soon(rate.recent) for _ in range(min(advance, room - 1))]
             # Others have counted this session as one start. So it reads again after it has added.
             if advance and self._taken_starts(rate) > most:
                 advance = 0
-            while tags and len(self._recent_starts) < RECENT_STARTS_MAX:
+            while tags and room > 0:
                 heapq.heappush(self._recent_starts, (time.monotonic() + life_s, tags.pop()))
         return 1 + advance
 

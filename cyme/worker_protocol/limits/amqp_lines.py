@@ -60,6 +60,8 @@ BACKLOG_S = 5.0
 #: Each delivery that is restored costs one more, so a higher count is cut to this.
 DELIVERIES_MAX = 100
 
+#: A session is a server for this many limits and queues. Others may give back its further lines.
+SERVED_MAX = 50
 #: A stopping worker gives back this many tasks at a time, or fewer that have so many bytes.
 GIVEN_BACK_MAX = 100
 GIVEN_BACK_BYTES_MAX = 1024 * 1024
@@ -104,7 +106,7 @@ class AmqpLines(AmqpSession):
         self._was_shared = False
         self._exchanges: dict[str, tuple[str, float]] = {}
         self._backlog_since: dict[str, float] = {}
-        self._served: dict[tuple[str, str], str] = {}  # the tags of the consumers
+        self._served: dict[tuple[str, str], Any] = {}  # a channel each: hosts limit consumers
         #: The messages whose copies an alarm has held up, each with its outcome once it is known.
         self._in_doubt: dict[Any, bool | None] = {}
 
@@ -395,10 +397,12 @@ class AmqpLines(AmqpSession):
 
     def serve(self, served: Collection[tuple[str, str]]) -> None:
         for each in self._served.keys() - served:
-            self._counters.basic_cancel(self._served.pop(each))
+            self._served.pop(each).close()
         with self._refusals():
-            for each in set(served) - self._served.keys():
-                self._served[each] = self._join(servers_of(*each))
+            for each in [*set(served) - self._served.keys()][: SERVED_MAX - len(self._served)]:
+                self._ensure(servers_of(*each))
+                self._served[each] = self._connection.channel()
+                self._join(servers_of(*each), self._served[each])
 
     def is_served(self, line: Line) -> bool:
         with suppress(NotParked), self._refusals():

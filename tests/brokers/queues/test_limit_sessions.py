@@ -1,10 +1,11 @@
 """Sessions park and call tasks on real brokers. The tests play the part of the worker."""
 
 from contextlib import ExitStack, nullcontext
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 import pytest
 import redis
+from amqp.exceptions import NotAllowed
 from kombu import Connection, Queue
 
 from cyme.worker_protocol.limits import amqp, amqp_lines
@@ -175,6 +176,17 @@ def test_a_rate_shares_its_count_with_the_queues_of_earlier_workers(rabbitmq_url
     session.running(worker.limit)  # it answers after the refused start has left
     declare = worker.queue.channel.queue_declare
     eventually(lambda: declare(f"{log}.starting", passive=True).consumer_count == 2)
+
+
+def test_a_host_that_limits_consumers_keeps_a_rate_by_the_log(rabbitmq_url, stack, monkeypatch):
+    monkeypatch.setattr(amqp.AmqpSession, "recent_starts_max", amqp.RECENT_STARTS_MAX)
+    refused, worker = (Worker(rabbitmq_url, stack, starts=2, period_s=3600.0) for _ in range(2))
+    error = NotAllowed("reached maximum (10) of consumers per channel")
+    refused.session._counters.queue_declare = Mock(side_effect=error)
+    with pytest.raises(NotAllowed):
+        refused.session.acquire(refused.limit, "all")
+    granted = [worker.session.acquire(worker.limit, "all") is not None for _ in range(3)]
+    assert (granted, worker.session._recent_starts) == ([True, True, False], [])
 
 
 def test_a_queue_out_of_reach_ends_no_permit_of_another_limit(rabbitmq_url, stack):

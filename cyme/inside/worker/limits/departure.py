@@ -102,5 +102,5 @@ def _warning(limit: Limit) -> Iterator[None]:
         yield
     except NotParked as exc:
         logger.warning(
-            "Tasks that wait for the limit of %s stay outside their queue: %s", limit.task, exc
+            "Tasks that wait for the limit of %s may stay outside their queue: %s", limit.task, exc
         )
