@@ -25,6 +25,7 @@ from __future__ import annotations
 
 import heapq
 import itertools
+import logging
 import time
 from collections.abc import Container, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
@@ -39,6 +40,8 @@ from cyme.worker_protocol.limits.definitions import Limit, Line
 from cyme.worker_protocol.limits.session import ANSWER_S, NotParked
 from cyme.worker_protocol.queue_arguments import CLASSIC, EXPIRING
 from cyme.worker_protocol.rabbitmq import copy_of
+
+logger = logging.getLogger(__name__)
 
 #: The header of a waiting message with the exchange and the routing key that it was sent to.
 ORIGIN_HEADER = "cyme_origin"
@@ -272,6 +275,7 @@ class AmqpSession:
             raise ConnectionError(f"RabbitMQ has closed the channel of the permits: {exc}") from exc
         except NotAllowed as exc:
             if "consumers per channel" in str(exc):
+                logger.warning("Rates use only their log at this broker: %s", exc)
                 AmqpSession.recent_starts_max = 0
             raise
 
@@ -328,11 +332,11 @@ class AmqpSession:
             joined.callback(self._leave_all, tags)
             tag, recent = self._join_and_count(rate.recent)
             tags.append(tag)
-            tag, logging = self._join_and_count(rate.logging)
+            tag, adding = self._join_and_count(rate.logging)
             joined.callback(self._leave_soon, tag)
             logged = self._logged(rate)
             earlier = self._logged_earlier(rate)
-            taken = max(recent, logging + logged) + earlier
+            taken = max(recent, adding + logged) + earlier
             if taken > most:
                 return 0
             advance = min(advance, max(0, int(ADVANCE_PART * most) - taken))
