@@ -17,12 +17,10 @@ elif slowdown := int(os.environ.get("SLOWDOWN", "0")):
     # A worker under callgrind must do its periodic work for as many tasks as at full speed.
     from cyme.inside.worker import event_batches
     from cyme.inside.worker.limits import limiter
-    from cyme.inside.worker.shortcuts import log_lines
 
     event_batches.BUSY_WINDOW_S *= slowdown
     event_batches.BATCH_WAIT_S *= slowdown
     limiter.FILE_S *= slowdown
-    log_lines.USUAL_LINES = 1
 
 #: The size of this file is the number of tasks that have begun.
 _begun = os.open(DIRECTORY / f"{SIDE}.begun", os.O_WRONLY | os.O_APPEND | os.O_CREAT)

@@ -1,4 +1,4 @@
-"""A shortcut has the same result as the code of Celery, py-amqp or ``logging`` that it spares."""
+"""A pool with the shortcuts still delivers each task and each result."""
 
 import re
 from collections import Counter
@@ -10,19 +10,9 @@ from tests.waiting import eventually
 
 APPLICATION = """
 from celery import Celery
-from cyme.inside.worker.shortcuts import log_lines
 
 app = Celery("shop")
 app.conf.update(task_ignore_result=True, worker_max_tasks_per_child=25)
-log_lines.USUAL_LINES = 1
-write = log_lines.DirectLines.write
-
-def noted_write(self, template, values):
-    if is_direct := write(self, template, values):
-        open("direct-" + template.split()[2], "w").close()
-    return is_direct
-
-log_lines.DirectLines.write = noted_write
 
 @app.task(name="echo", bind=True, resultrepr_maxsize=10**6)
 def echo(self, text):
@@ -53,7 +43,3 @@ def test_a_worker_runs_logs_and_acknowledges_each_task_once(rabbitmq_url, tmp_pa
     assert re.findall(start + r"MainProcess\] Task echo\[(.+)\] received$", text) == ids
     results = re.findall(start + r"ForkPoolWorker-\d+\] Task echo\[(.+)\] succ.+ 'm(x+)'$", text)
     assert Counter(results) == Counter(zip(ids, texts, strict=True))
-    assert {each.name for each in tmp_path.glob("direct-*")} == {
-        "direct-received",
-        "direct-succeeded",
-    }

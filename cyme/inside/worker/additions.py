@@ -49,7 +49,7 @@ from cyme.inside.worker.fetching import addition as reliable_fetch
 from cyme.inside.worker.hooks import Hooks, Points
 from cyme.inside.worker.limits import limiter
 from cyme.inside.worker.probes import addition as probes
-from cyme.inside.worker.shortcuts import addition as shortcuts
+from cyme.inside.worker.shortcuts import pipes as shortcuts
 from cyme.worker_protocol.additions import (
     ANNOUNCEMENT_KEY,
     APP_VARIABLE,
@@ -184,7 +184,6 @@ ALL = (
         "shortcuts",
         shortcuts.install,
         (
-            {"amqp.serialization": "_read_item", "amqp.abstract_channel": "frame_writer"},
             {"celery.concurrency.asynpool": "_create_write_handlers _make_process_result"},
             {"celery.concurrency.asynpool": "outbound_buffer on_poll_start"},
         ),

@@ -31,7 +31,7 @@ from cyme.worker_protocol.task_logs import FILE, FILE_BYTES_MAX, OLDER_FILE, PIE
 _PRINTED = "celery.redirected"
 
 #: How Celery begins the two lines that it logs for every task.
-ABOUT_TASK = "Task %(name)s[%(id)s]"
+_ABOUT_TASK = "Task %(name)s[%(id)s]"
 
 
 def install(hooks: Hooks) -> None:
@@ -64,7 +64,7 @@ class _Notes:
             return text
         layout = getattr(handler.formatter, "_fmt", None)
         is_searched = layout in (DEFAULT_PROCESS_LOG_FMT, DEFAULT_TASK_LOG_FMT) and "\n" not in text
-        if is_searched and isinstance(record.msg, str) and record.msg.startswith(ABOUT_TASK):
+        if is_searched and isinstance(record.msg, str) and record.msg.startswith(_ABOUT_TASK):
             return text
         if (uuid := self._task_id()) and not (is_searched and f"[{uuid}]" in text):
             self._note(uuid, f"{text}\n")
@@ -94,10 +94,10 @@ class _Notes:
 def _on_setup(logger: logging.Logger, format: str, **_: object) -> None:  # noqa: A002 - Celery's name
     for handler in logger.handlers if format == DEFAULT_PROCESS_LOG_FMT else ():
         if type(handler.formatter) is ColorFormatter:
-            handler.setFormatter(NamingFormatter(handler.formatter))
+            handler.setFormatter(_NamingFormatter(handler.formatter))
 
 
-class NamingFormatter(logging.Formatter):
+class _NamingFormatter(logging.Formatter):
     def __init__(self, plain: Any) -> None:
         super().__init__(DEFAULT_PROCESS_LOG_FMT)
         self._plain = plain

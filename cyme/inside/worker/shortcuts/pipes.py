@@ -12,7 +12,7 @@ from cyme.inside.worker.hooks import Hooks
 _POOL = "celery.concurrency.asynpool"
 
 
-def shorten_pipes(hooks: Hooks) -> None:
+def install(hooks: Hooks) -> None:
     if get_implementation(hooks.worker.pool_cls).uses_semaphore:  # it is a pool of processes
         hooks.wrap(symbol_by_name(f"{_POOL}:AsynPool"), "_create_write_handlers", _create_writers)
         hooks.wrap(symbol_by_name(f"{_POOL}:ResultHandler"), "_make_process_result", _create_reader)
