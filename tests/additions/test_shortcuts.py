@@ -5,7 +5,7 @@ from unittest.mock import Mock, call
 import pytest
 from celery.concurrency.asynpool import AsynPool, ResultHandler
 
-from cyme.inside.worker.shortcuts import pipes as shortcuts
+from cyme.inside.worker import shortcuts
 
 
 @pytest.mark.parametrize(("jobs", "writers"), [([], {}), (["job"], {}), ([], {5: "writer"})])

@@ -49,7 +49,7 @@ from cyme.inside.worker.fetching import addition as reliable_fetch
 from cyme.inside.worker.hooks import Hooks, Points
 from cyme.inside.worker.limits import limiter
 from cyme.inside.worker.probes import addition as probes
-from cyme.inside.worker.shortcuts import pipes as shortcuts
+from cyme.inside.worker import shortcuts
 from cyme.worker_protocol.additions import (
     ANNOUNCEMENT_KEY,
     APP_VARIABLE,
