@@ -68,7 +68,7 @@ def test_the_installed_celery_has_all_that_they_need():
 def test_every_private_name_of_a_module_is_listed_by_an_addition_that_imports_it():
     listed = {}
     for addition in ALL:
-        for module in modules_of(addition.install.__module__, set()):
+        for module in modules_of(f"{package.__name__}.{addition.module}", set()):
             listed.setdefault(module, set()).update(name for _, name in needed_names(addition))
     unlisted = {
         module: foreign_private_names(tree_of(module)) - its for module, its in listed.items()
@@ -95,6 +95,18 @@ def test_only_the_hooks_assign_to_the_classes_and_modules_of_celery():
     assert faults == []
 
 
+@pytest.fixture
+def addition(monkeypatch):
+    """Makes an addition of a function."""
+
+    def make(name, install, needs=()):
+        module = SimpleNamespace(install=install)
+        monkeypatch.setitem(sys.modules, f"{package.__name__}.made_{name}", module)
+        return Addition(name, f"made_{name}", needs)
+
+    return make
+
+
 def missing_after_start(monkeypatch, *added):
     """Install some additions, and return the worker and its report."""
     monkeypatch.setenv(MARKER, "1")
@@ -105,7 +117,7 @@ def missing_after_start(monkeypatch, *added):
     return worker, report(worker).info(worker)[MISSING_KEY]
 
 
-def test_an_addition_that_fails_halfway_changes_nothing(monkeypatch):
+def test_an_addition_that_fails_halfway_changes_nothing(monkeypatch, addition):
     def install(hooks):
         hooks.add_command("cyme_half", print)
         hooks.on_message(print)
@@ -113,17 +125,17 @@ def test_an_addition_that_fails_halfway_changes_nothing(monkeypatch):
         hooks.wrap(Request, "renamed", print)
 
     before = dict(vars(Request))
-    worker, missing = missing_after_start(monkeypatch, Addition("cancel", install))
+    worker, missing = missing_after_start(monkeypatch, addition("cancel", install))
     assert "has no attribute 'renamed'" in missing["cancel"]
     assert (vars(Request), worker.consumer_cls) == (before, object)
     assert "cyme_half" not in Panel.data
 
 
-def test_a_disabled_addition_is_left_out_and_the_next_is_installed(monkeypatch):
+def test_a_disabled_addition_is_left_out_and_the_next_is_installed(monkeypatch, addition):
     monkeypatch.setenv(DISABLED_VARIABLE, "cancel,stacks")
     installed = []
     added = [
-        Addition(name, lambda _, name=name: installed.append(name)) for name in ("cancel", "limits")
+        addition(name, lambda _, name=name: installed.append(name)) for name in ("cancel", "limits")
     ]
     worker, missing = missing_after_start(monkeypatch, *added)
     (report,) = worker.app.steps["worker"]
@@ -135,11 +147,11 @@ def test_a_disabled_addition_is_left_out_and_the_next_is_installed(monkeypatch):
 
 
 @pytest.fixture
-def installed(monkeypatch):
+def installed(monkeypatch, addition):
     """The names of the installed additions, of one for each kind of worker and one for both."""
     names = []
     added = [
-        Addition(name, lambda _, name=name: names.append(name))
+        addition(name, lambda _, name=name: names.append(name))
         for name in ("probes", "queues", "stacks")
     ]
     monkeypatch.setattr(additions, "ALL", added)
@@ -172,19 +184,21 @@ def test_a_lacking_name_counts_from_the_version_that_should_have_it(
 ):
     monkeypatch.setattr(celery, "VERSION", version)
     names = ["_gone", "_maximum_prefetch_restored"]
-    lack = lack_of(Addition("slots", print, ({module: " ".join(names)},)))
+    lack = lack_of(Addition("slots", "slots", ({module: " ".join(names)},)))
     assert lack.split(", ") == [f"{module} has no {name}" for name in names[:count]]
 
 
-def test_a_worker_announces_what_works_and_warns_of_what_nobody_disabled(monkeypatch, caplog):
+def test_a_worker_announces_what_works_and_warns_of_what_nobody_disabled(
+    monkeypatch, caplog, addition
+):
     caplog.set_level("INFO")
     monkeypatch.setenv(DISABLED_VARIABLE, "cancel")
     worker, missing = missing_after_start(
         monkeypatch,
-        Addition("cancel", id),
-        Addition("slots", id, ({"celery.states": "_gone"},)),
-        Addition("limits", lambda hooks: hooks.points.faults.update(limits="refused")),
-        Addition("stacks", id),
+        addition("cancel", id),
+        addition("slots", id, ({"celery.states": "_gone"},)),
+        addition("limits", lambda hooks: hooks.points.faults.update(limits="refused")),
+        addition("stacks", id),
     )
     (report,) = worker.app.steps["worker"]
     report(worker).start(worker)

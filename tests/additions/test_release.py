@@ -1,8 +1,8 @@
 """A worker knows the release of its code where its surroundings tell it."""
 
 import pytest
-from celery.worker import state
 
+from cyme.inside.worker import release
 from cyme.inside.worker.release import PLATFORMS, install, release_of
 
 COMMIT = "4b825dc642cb6eb9a060e54bf8d69288fbee4904"
@@ -56,7 +56,8 @@ def test_what_the_environment_says_counts(tmp_path, monkeypatch):
 
 
 def test_the_heartbeats_carry_it(worker, monkeypatch):
-    monkeypatch.setattr(state, "SOFTWARE_INFO", {})
+    monkeypatch.setattr(release, "SOFTWARE_INFO", info := {})
     monkeypatch.setenv("CYME_RELEASE", "v42")
     worker.install(install)
-    assert state.SOFTWARE_INFO == {"release": "v42"}
+    assert info == {"release": "v42"}
+    assert worker.points.release == "v42"

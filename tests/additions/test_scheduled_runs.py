@@ -3,9 +3,9 @@
 from types import SimpleNamespace
 
 import pytest
-from celery.worker import state
+from celery.worker import request, state
 
-from cyme.inside.worker import hooks, scheduled_runs
+from cyme.inside.worker import scheduled_runs
 from tests.inside.installing import install
 
 
@@ -40,7 +40,7 @@ class Request:
 @pytest.fixture
 def request_class(monkeypatch):
     fresh = type("Request", (Request,), {})
-    for module in (hooks, scheduled_runs):
+    for module in (request, scheduled_runs):
         monkeypatch.setattr(module, "Request", fresh)
     install(scheduled_runs)
     yield fresh

@@ -1,5 +1,7 @@
 """A worker runs its tasks without an addition that its Celery does not allow."""
 
+import json
+import os
 import re
 import subprocess
 import sys
@@ -34,6 +36,20 @@ def fail():
     raise ValueError
 """
 
+WITHOUT_NAME = """
+import json, celery.apps.worker, celery.worker.consumer, celery.concurrency.prefork, {module}
+del {removed}
+import cyme.attach
+
+@celery.signals.worker_init.connect
+def report(sender, **_):
+    (step,) = (each for each in sender.app.steps["worker"] if each.__name__ == "Announcement")
+    print(json.dumps(step(sender).info(sender)["cyme_missing_additions"]), flush=True)
+    raise SystemExit
+
+celery.Celery(broker="memory://").Worker()
+"""
+
 
 @pytest.mark.slow
 @pytest.mark.redis
@@ -66,10 +82,33 @@ def test_a_worker_runs_its_tasks_and_names_what_it_lacks(name, redis_url, tmp_pa
         assert f"the addition {each} is missing" in worker.log.read_text()
 
 
+@pytest.mark.parametrize(
+    ("removed", "lacking"),
+    [
+        ("kombu.utils.scheduling.CYCLE_ALIASES", {"reliable-fetch"}),
+        ("celery.worker.autoscale.Autoscaler", {"slots"}),  # other additions import that module
+        rare("celery.worker.control.inspect_command", {"cancel", "stacks"}),  # for the hooks
+        rare("celery.worker.state.SOFTWARE_INFO", {"release"}),
+        rare("billiard.common.TERM_SIGNAL", {"cancel"}),
+    ],
+)
+def test_a_name_that_cannot_be_imported_costs_only_the_additions_that_use_it(
+    removed, lacking, tmp_path
+):
+    program = WITHOUT_NAME.format(module=removed.rpartition(".")[0], removed=removed)
+    env = {**os.environ, "CYME_PROBE_DIR": str(tmp_path), "CYME_RELEASE": "v1"}
+    output = subprocess.check_output([sys.executable, "-c", program], env=env, cwd=CHECKOUT)
+    missing = json.loads(output)
+    assert missing.keys() == lacking
+    assert all(removed.rpartition(".")[2] in reason for reason in missing.values())
+
+
 def test_the_additions_import_no_package_of_a_broker_that_the_application_may_lack():
     optional = ["redis", "boto3", "botocore", "sqlalchemy", "kombu.transport.redis"]
     program = (
-        f"import sys; sys.modules.update(dict.fromkeys({optional})); import {additions.__name__}"
+        f"import sys; sys.modules.update(dict.fromkeys({optional}))\n"
+        f"from {additions.__name__} import ALL, _imported\n"
+        "for each in ALL: _imported(each.module)"
     )
     ended = subprocess.run([sys.executable, "-c", program], capture_output=True, check=False)
     assert ended.returncode == 0, ended.stderr.decode()

@@ -1,66 +1,27 @@
 """The list of additions, with the names that each needs of Celery, and their installation.
 
+This module and ``hooks`` import no name of Celery. Each addition is imported by itself, so a name
+that a later Celery lacks costs only the additions that import it.
+
 Celery swallows an error in a handler of ``worker_init``, and has no log yet at that time. So the
 worker logs its missing additions later, and reports them in its answer to ``stats``.
 """
 
 from __future__ import annotations
 
-import logging
 import os
 import sys
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
+from importlib import import_module
 from importlib.util import find_spec
 from types import CodeType
 from typing import Any, NamedTuple
 
 import celery
-from celery import bootsteps
-from celery.worker import state
 
-from cyme.inside.worker import (
-    cancelled_tasks,
-    connections,
-    control,
-    destinations,
-    direct_polls,
-    event_batches,
-    event_heartbeats,
-    events,
-    failed_tasks,
-    fresh_memory,
-    handover,
-    local_channel,
-    queues,
-    read_ahead,
-    refused_messages,
-    release,
-    revokes,
-    scheduled_runs,
-    slots,
-    sqs_visibility,
-    stacks,
-    stored_rules,
-    task_logs,
-    task_usage,
-)
-from cyme.inside.worker.fetching import addition as reliable_fetch
 from cyme.inside.worker.hooks import Hooks, Points
-from cyme.inside.worker.limits import limiter
-from cyme.inside.worker.probes import addition as probes
-from cyme.inside.worker import shortcuts
-from cyme.worker_protocol.additions import (
-    ANNOUNCEMENT_KEY,
-    APP_VARIABLE,
-    DISABLED,
-    DISABLED_KEY,
-    DISABLED_VARIABLE,
-    MISSING_KEY,
-    described,
-)
-
-logger = logging.getLogger(__name__)
+from cyme.worker_protocol.additions import DISABLED, DISABLED_VARIABLE
 
 #: The variable that identifies the workers of a branch.
 MARKER = "CYME_WORKER"
@@ -70,11 +31,12 @@ class Addition(NamedTuple):
     """An addition.
 
     Attributes:
+        module: The module of this package that has its ``install(hooks)``.
         needs: The private and undocumented names that it uses, by the module that has them.
     """
 
     name: str
-    install: Callable[[Hooks], None]
+    module: str
     needs: tuple[Mapping[str, str], ...] = ()
 
 
@@ -91,22 +53,22 @@ _JOBS = {_REQUEST: "_apply_result", "celery.concurrency.base": "_pool", "billiar
 
 #: In the order in which they see a message, and in which a task passes their gates.
 ALL = (
-    Addition("probes", probes.install, (_ON_MESSAGE, {_REDIS: "_q_for_pri"})),
-    Addition("control", control.install, ({"kombu.pidbox": "_publish_reply"},)),
+    Addition("probes", "probes.addition", (_ON_MESSAGE, {_REDIS: "_q_for_pri"})),
+    Addition("control", "control", ({"kombu.pidbox": "_publish_reply"},)),
     Addition(
         "local-channel",
-        local_channel.install,
+        "local_channel",
         ({"celery.events.dispatcher": "_publish", "kombu.transport.virtual.base": "_get"},),
     ),
     Addition(
         "direct-polls",
-        direct_polls.install,
+        "direct_polls",
         ({_REDIS: "_subscribe _unsubscribe_from _receive_one _get_publish_topic"},),
     ),
-    Addition("revokes", revokes.install, ({"celery.worker.consumer.mingle": "send_hello"},)),
+    Addition("revokes", "revokes", ({"celery.worker.consumer.mingle": "send_hello"},)),
     Addition(
         "refused-messages",
-        refused_messages.install,
+        "refused_messages",
         (
             _ON_MESSAGE,
             _QUEUE_OF_MESSAGE,
@@ -115,10 +77,10 @@ ALL = (
         ),
     ),
     # It comes before the two additions that apply its rules.
-    Addition("rules", stored_rules.install, ({_REDIS: "async_pool"},)),
+    Addition("rules", "stored_rules", ({_REDIS: "async_pool"},)),
     Addition(
         "cancel",
-        cancelled_tasks.install,
+        "cancelled_tasks",
         (
             *(_ON_MESSAGE, _ON_EVENT, _QUEUE_OF_MESSAGE, _JOBS),
             {_CONSUMER: "apply_eta_task _limit_post_eta", _REQUEST: "_announce_revoked"},
@@ -127,17 +89,17 @@ ALL = (
     ),
     Addition(
         "event-details",
-        events.install,
+        "events",
         (_ON_EVENT, _QUEUE_OF_MESSAGE, _RAW_MESSAGE, {_CONSUMER: "update_strategies"}),
     ),
     Addition(
         "destinations",
-        destinations.install,
+        "destinations",
         ({"celery.app.amqp": "_create_task_sender send_task_message"},),
     ),
     Addition(
         "event-batches",
-        event_batches.install,
+        "event_batches",
         (
             {"celery.events.dispatcher": "_group_buffer _publish mutex"},
             {"celery.events.dispatcher": "buffer_group buffer_limit on_send_buffered"},
@@ -145,7 +107,7 @@ ALL = (
     ),
     Addition(
         "failed-tasks",
-        failed_tasks.install,
+        "failed_tasks",
         (
             *(_ON_MESSAGE, _ON_EVENT, _QUEUE_OF_MESSAGE, _RAW_MESSAGE),
             {"kombu.transport.virtual.base": "_deliver", "kombu.transport.redis": "_get_pool"},
@@ -153,7 +115,7 @@ ALL = (
     ),
     Addition(
         "handover",
-        handover.install,
+        "handover",
         (
             *(_QUEUE_OF_MESSAGE, _JOBS),
             {"celery.worker.components": "_persistence", "billiard.pool": "_write_to"},
@@ -163,7 +125,7 @@ ALL = (
     ),
     Addition(
         "slots",
-        slots.install,
+        "slots",
         (
             _JOBS,
             {_CONSUMER: "_update_prefetch_count _maximum_prefetch_restored"},
@@ -171,31 +133,29 @@ ALL = (
             {"celery.worker.worker": "_process_task", "billiard.pool": "_worker_active"},
         ),
     ),
-    Addition(
-        "heartbeat-reads", event_heartbeats.install, ({"celery.worker.loops": "_quick_drain"},)
-    ),
+    Addition("heartbeat-reads", "event_heartbeats", ({"celery.worker.loops": "_quick_drain"},)),
     Addition(
         "queues",
-        queues.install,
+        "queues",
         ({"celery.app.amqp": "_consume_from", _REDIS: "_in_listen _subscribe"},),
     ),
-    Addition("read-ahead", read_ahead.install, ({"amqp.transport": "_read_buffer"},)),
+    Addition("read-ahead", "read_ahead", ({"amqp.transport": "_read_buffer"},)),
     Addition(
         "shortcuts",
-        shortcuts.install,
+        "shortcuts",
         (
             {"celery.concurrency.asynpool": "_create_write_handlers _make_process_result"},
             {"celery.concurrency.asynpool": "outbound_buffer on_poll_start"},
         ),
     ),
-    Addition("release", release.install),
-    Addition("scheduled-runs", scheduled_runs.install, ({_REQUEST: "_on_ack"},)),
-    Addition("stacks", stacks.install),
-    Addition("task-logs", task_logs.install),
-    Addition("fresh-memory", fresh_memory.install),
+    Addition("release", "release"),
+    Addition("scheduled-runs", "scheduled_runs", ({_REQUEST: "_on_ack"},)),
+    Addition("stacks", "stacks"),
+    Addition("task-logs", "task_logs"),
+    Addition("fresh-memory", "fresh_memory"),
     Addition(
         "limits",
-        limiter.install,
+        "limits.limiter",
         (
             *(_ON_MESSAGE, _ON_EVENT, _QUEUE_OF_MESSAGE, _RAW_MESSAGE, _JOBS),
             {_REQUEST: "_on_reject", "amqp.channel": "_basic_publish"},
@@ -205,7 +165,7 @@ ALL = (
     ),
     Addition(
         "reliable-fetch",
-        reliable_fetch.install,
+        "fetching.addition",
         (
             *(_RAW_MESSAGE, _JOBS, _ON_MESSAGE),
             {_REDIS: "_register_BRPOP _queue_cycle _q_for_pri _get_pool _active_queues"},
@@ -219,7 +179,7 @@ ALL = (
     # It comes after the reliable fetch, to see the failure of that addition's record too.
     Addition(
         "connections",
-        connections.install,
+        "connections",
         (
             {_REDIS: "_create_client _pool async_pool conn_or_acquire"},
             {"celery.worker.pidbox": "_node_shutdown"},
@@ -227,14 +187,14 @@ ALL = (
     ),
     Addition(
         "sqs-visibility",
-        sqs_visibility.install,
+        "sqs_visibility",
         (
             {_SQS: "_get_async _on_messages_ready _message_to_python _messages_to_python _restore"},
             {_SQS: "_active_queues _get_bulk _new_queue _noack_queues _predefined_queue_clients"},
         ),
     ),
     # It comes last, so that its part of the pool sees Celery's tracer before a gate wraps that.
-    Addition("task-usage", task_usage.install, (_ON_EVENT,)),
+    Addition("task-usage", "task_usage", (_ON_EVENT,)),
 )
 
 #: These need a branch on the worker's machine, or make up for the way in which it starts workers.
@@ -273,27 +233,22 @@ def install_alone(worker: Any, name: str) -> None:
 
 def _install_all(sender: Any, additions: Sequence[Addition]) -> None:
     disabled = os.environ.get(DISABLED_VARIABLE, "").replace(",", " ").split()
-    points, missing = Points(), {}
+    # All imports come first, so that no addition imports a function that another has replaced.
+    reasons = {it.name: DISABLED if it.name in disabled else lack_of(it) for it in additions}
+    points = Points()
+    missing = {}
     for addition in additions:
-        if addition.name in disabled:
-            missing[addition.name] = DISABLED
-        elif reason := lack_of(addition) or _install(addition, Hooks(sender, points)):
+        if reason := reasons[addition.name] or _install(addition, Hooks(sender, points)):
             missing[addition.name] = reason
-    report = Hooks(sender, points)
     installed = [each.name for each in additions if each.name not in missing]
-    report.add_step(
-        "worker",
-        Announcement,
-        installed=installed,
-        missing=missing,
-        disabled=disabled,
-        faults=points.faults,
-    )
-    report.apply()
+
+    from cyme.inside.worker.announcement import announce  # noqa: PLC0415 - it needs boot steps
+
+    announce(Hooks(sender, points), installed, missing, disabled)
 
 
 def lacks() -> dict[str, str]:
-    """Return the additions that the installed Celery cannot have, each with the reason."""
+    """Import all additions, and return those that the Celery cannot have, with reasons."""
     return {each.name: lack for each in ALL if (lack := lack_of(each))}
 
 
@@ -304,7 +259,7 @@ def lack_of(addition: Addition) -> str:
         for module, name in needed_names(addition)
         if name not in _names_in(module) and celery.VERSION[:2] >= _SINCE.get(name, (0, 0))
     ]
-    return ", ".join(lacking)
+    return ", ".join(lacking) or _import_error(addition.module)
 
 
 def needed_names(addition: Addition) -> Iterator[tuple[str, str]]:
@@ -317,10 +272,23 @@ def needed_names(addition: Addition) -> Iterator[tuple[str, str]]:
 def _install(addition: Addition, hooks: Hooks) -> str:
     """Install an addition; return why that failed, or an empty text."""
     try:
-        addition.install(hooks)
+        _imported(addition.module).install(hooks)
         hooks.apply()
     except Exception as exc:  # noqa: BLE001 - the worker runs its tasks without the addition
         return f"its installation raised {type(exc).__name__}: {exc}"
+    return ""
+
+
+def _imported(module: str) -> Any:
+    return import_module(f"{__package__}.{module}")  # the small wheel renames the package
+
+
+def _import_error(module: str) -> str:
+    """Import an addition; return why that failed, or an empty text."""
+    try:
+        _imported(module)
+    except Exception as exc:  # noqa: BLE001 - a later Celery may raise anything
+        return f"importing it raises {type(exc).__name__}: {exc}"
     return ""
 
 
@@ -337,27 +305,3 @@ def _names_in(module: str) -> frozenset[str]:
         names.update(code.co_names)
         unread += [each for each in code.co_consts if isinstance(each, CodeType)]
     return frozenset(names)
-
-
-class Announcement(bootsteps.StartStopStep):  # type: ignore[misc]
-    """Reports the worker's app, release and additions, and why it lacks the other additions."""
-
-    installed: list[str]
-    missing: Mapping[str, str]
-    disabled: list[str]
-    faults: Mapping[str, str]
-
-    def start(self, _worker: Any) -> None:
-        for name, reason in self.missing.items():
-            level = logging.INFO if name in self.disabled else logging.WARNING
-            logger.log(level, "Cyme: %s", described(name, reason))
-
-    def info(self, _worker: Any) -> dict[str, object]:
-        disabled = [name for name in self.missing if name in self.disabled]
-        missing = {**self.missing, **self.faults}
-        announcement = {
-            "app": os.environ.get(APP_VARIABLE, ""),
-            "release": state.SOFTWARE_INFO.get("release", ""),
-            "additions": [name for name in self.installed if name not in missing],
-        }
-        return {ANNOUNCEMENT_KEY: announcement, MISSING_KEY: missing, DISABLED_KEY: disabled}

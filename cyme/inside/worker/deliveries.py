@@ -4,12 +4,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from kombu.transport.virtual import Transport
-
-if TYPE_CHECKING:
-    from cyme.inside.worker.hooks import Hooks
+from cyme.inside.worker.hooks import Hooks, look_up
 
 
 class _Delivered(dict):  # type: ignore[type-arg]
@@ -28,7 +25,7 @@ def note_queues(hooks: Hooks) -> None:
             raw.queue = queue
         return original(transport, raw, queue)
 
-    hooks.wrap(Transport, "_deliver", deliver)
+    hooks.wrap(look_up("kombu.transport.virtual:Transport"), "_deliver", deliver)
 
 
 def queue_of(consumer: Any, message: Any) -> str:

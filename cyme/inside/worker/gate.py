@@ -10,8 +10,6 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
-from celery.worker.request import Request
-
 _THREAD_POOL = "celery.concurrency.thread"
 
 
@@ -38,6 +36,7 @@ class GatedPool:
 
     gates: Sequence[Gate]
     worker: Any
+    request_class: type
     is_green: bool
     uses_semaphore: bool
     #: Called with the pool's result for each job that is no request.
@@ -70,7 +69,7 @@ class GatedPool:
     def apply_async(self, target: Any, *args: Any, **options: Any) -> Any:
         apply = super().apply_async  # type: ignore[misc]
         request = getattr(options.get("accept_callback"), "__self__", None)
-        if not isinstance(request, Request):  # a task's own Strategy may submit anything
+        if not isinstance(request, self.request_class):  # an own Strategy may submit anything
             result = apply(target, *args, **options)
             if self.on_strategy_job is not None:
                 self.on_strategy_job(result)

@@ -17,20 +17,22 @@ task failed         a request has an exception, also for a retry
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from functools import partial, wraps
+from functools import partial, reduce, wraps
+from importlib import import_module
 from typing import Any
 from weakref import ref
-
-from celery import signals
-from celery.concurrency import get_implementation
-from celery.utils.imports import symbol_by_name
-from celery.worker.control import Panel, inspect_command
-from celery.worker.request import Request
 
 from cyme.inside.worker.gate import Gate, GatedPool
 
 _RECEIVED = "task-received"
 _SOLO = "celery.concurrency.solo"
+
+# Every addition imports this module. So it looks up a name of Celery only for those that need it.
+_REQUEST = "celery.worker.request:Request"
+_COMMANDS = "celery.worker.control:Panel.data"
+_INSPECT_COMMAND = "celery.worker.control:inspect_command"
+_TASK_RECEIVED = "celery.signals:task_received"
+_GET_POOL = "celery.concurrency:get_implementation"
 
 
 class Points:
@@ -43,6 +45,8 @@ class Points:
         self.failures: list[Callable[[Any, Any], None]] = []
         #: The installed additions that do not work at the moment, each with the reason.
         self.faults: dict[str, str] = {}
+        #: The release of the worker's code; empty if it is unknown.
+        self.release = ""
 
 
 class Hooks:
@@ -61,19 +65,22 @@ class Hooks:
         self._changes: list[Callable[[], object]] = []
 
     @property
+    def pool_class(self) -> Any:
+        return look_up(_GET_POOL)(self.worker.pool_cls)
+
+    @property
     def is_solo(self) -> bool:
-        pool = get_implementation(self.worker.pool_cls)
-        return any(each.__module__ == _SOLO for each in pool.__mro__)
+        return any(each.__module__ == _SOLO for each in self.pool_class.__mro__)
 
     @property
     def can_tasks_block(self) -> bool:
         """Whether a task can keep the consumer from running, as in a solo or a greenlet pool."""
-        return self.is_solo or bool(get_implementation(self.worker.pool_cls).is_green)
+        return self.is_solo or bool(self.pool_class.is_green)
 
     @property
     def do_tasks_share_process(self) -> bool:
         """Whether tasks run in the consumer's process, as in any pool but one of processes."""
-        return not get_implementation(self.worker.pool_cls).uses_semaphore
+        return not self.pool_class.uses_semaphore
 
     def apply(self) -> None:
         for change in self._changes:
@@ -86,17 +93,22 @@ class Hooks:
         self._changes.append(partial(self._subscribe_to_messages, subscriber))
 
     def before_start(self, gate: Gate) -> None:
-        self._changes.append(partial(self._add_gate, gate))
+        look_up(_GET_POOL)
+        self._changes.append(partial(self._add_gate, look_up(_REQUEST), gate))
 
     def on_event(
         self, types: Iterable[str], subscriber: Callable[[Any, dict[str, Any]], bool | None]
     ) -> None:
         """Call ``subscriber(request, fields)``. It may change the fields; False drops the event."""
-        self._changes.append(partial(self._subscribe_to_events, types, subscriber))
+        types = tuple(types)
+        signal = look_up(_TASK_RECEIVED) if _RECEIVED in types else None
+        subscribe = partial(self._subscribe_to_events, look_up(_REQUEST), signal)
+        self._changes.append(partial(subscribe, types, subscriber))
 
     def on_failure(self, subscriber: Callable[[Any, Any], None]) -> None:
         """Call ``subscriber(request, exc_info)`` before Celery handles the exception."""
-        self._changes.append(partial(self._subscribe_to_failures, subscriber))
+        look_up(f"{_REQUEST}.on_failure")
+        self._changes.append(partial(self._subscribe_to_failures, look_up(_REQUEST), subscriber))
 
     # Celery's own ways to extend a worker
 
@@ -109,16 +121,18 @@ class Hooks:
         self._changes.append(partial(self.app.steps[blueprint].add, step))
 
     def add_command(self, name: str, answer: Callable[..., object]) -> None:
-        self._changes.append(partial(inspect_command(name=name, visible=False), answer))
+        self._changes.append(partial(look_up(_INSPECT_COMMAND)(name=name, visible=False), answer))
 
     def wrap_command(self, name: str, wrapper: Callable[..., object]) -> None:
         """Answer a command of Celery with ``wrapper(original, state, **arguments)``."""
-        self._changes.append(partial(Panel.data.update, {name: partial(wrapper, Panel.data[name])}))
+        commands = look_up(_COMMANDS)
+        self._changes.append(partial(commands.update, {name: partial(wrapper, commands[name])}))
 
     def extend_consumer(self, mixin: type, **attributes: object) -> None:
         self._changes.append(partial(_extend, self.worker, "consumer_cls", mixin, **attributes))
 
     def extend_pool(self, mixin: type, **attributes: object) -> None:
+        look_up(_GET_POOL)
         self._changes.append(partial(self._extend_pool, mixin, **attributes))
 
     def extend_autoscaler(self, mixin: type, **attributes: object) -> None:
@@ -146,34 +160,52 @@ class Hooks:
             _extend(self.worker, "consumer_cls", _Receiving, subscribers=self.points.messages)
         self.points.messages.append(subscriber)
 
-    def _add_gate(self, gate: Gate) -> None:
+    def _add_gate(self, request_class: type, gate: Gate) -> None:
         if not self.points.gates:
-            self._extend_pool(GatedPool, gates=self.points.gates, worker=self.worker)
+            self._extend_pool(
+                GatedPool, gates=self.points.gates, worker=self.worker, request_class=request_class
+            )
         self.points.gates.append(gate)
 
     def _extend_pool(self, mixin: type, /, **attributes: object) -> None:
-        self.worker.pool_cls = get_implementation(self.worker.pool_cls)
+        self.worker.pool_cls = self.pool_class
         _extend(self.worker, "pool_cls", mixin, **attributes)
 
-    def _subscribe_to_events(self, types: Iterable[str], subscriber: Any) -> None:
+    def _subscribe_to_events(
+        self, request_class: Any, signal: Any, types: Iterable[str], subscriber: Any
+    ) -> None:
         if not self.points.events:
-            Request.send_event = _with_subscribers(self.points, Request.send_event)
+            request_class.send_event = _with_subscribers(self.points, request_class.send_event)
         for each in types:
             if each == _RECEIVED and each not in self.points.events:
                 receipts = _Receipts(self.points)
-                signals.task_received.connect(receipts.on_received, weak=False)
+                signal.connect(receipts.on_received, weak=False)
                 _extend(self.worker, "consumer_cls", _Announcing, receipts=receipts)
             self.points.events.setdefault(each, []).append(subscriber)
 
-    def _subscribe_to_failures(self, subscriber: Any) -> None:
+    def _subscribe_to_failures(self, request_class: type, subscriber: Any) -> None:
         if not self.points.failures:
-            _wrap(Request, "on_failure", partial(_on_failure, self.points))
+            _wrap(request_class, "on_failure", partial(_on_failure, self.points))
         self.points.failures.append(subscriber)
+
+
+def look_up(path: str) -> Any:
+    """Return what ``module:name`` or ``module.name`` names, as Celery's settings write it.
+
+    A module that several additions import uses this for a name that only some of them need.
+    """
+    module, _, names = path.rpartition(":" if ":" in path else ".")
+    return reduce(getattr, names.split("."), import_module(module))
+
+
+def class_of(setting: Any) -> Any:
+    """Return the class that a setting has, or names."""
+    return look_up(setting) if isinstance(setting, str) else setting
 
 
 def _extend(owner: Any, name: str, mixin: type, /, **attributes: object) -> None:
     """Replace the class that an attribute names with a subclass, under the same name."""
-    base = symbol_by_name(getattr(owner, name))
+    base = class_of(getattr(owner, name))
     namespace = {"__module__": base.__module__, **attributes}
     setattr(owner, name, type(base)(base.__name__, (mixin, base), namespace))
 

@@ -7,9 +7,10 @@ that both name the same: in the environment, or as the commit that the working d
 from __future__ import annotations
 
 import os
+from functools import partial
 from pathlib import Path
 
-from celery.worker import state
+from celery.worker.state import SOFTWARE_INFO
 
 from cyme.inside.worker.hooks import Hooks
 
@@ -27,7 +28,8 @@ PLATFORMS = (
 
 def install(hooks: Hooks) -> None:
     if release := release_of(Path.cwd()):
-        hooks.after(lambda: state.SOFTWARE_INFO.update(release=release))
+        hooks.after(partial(SOFTWARE_INFO.update, release=release))
+        hooks.after(partial(setattr, hooks.points, "release", release))
 
 
 def release_of(directory: Path) -> str:

@@ -4,18 +4,15 @@ from __future__ import annotations
 
 from typing import Any
 
-from celery.concurrency import get_implementation
-from celery.utils.imports import symbol_by_name
-
-from cyme.inside.worker.hooks import Hooks
+from cyme.inside.worker.hooks import Hooks, look_up
 
 _POOL = "celery.concurrency.asynpool"
 
 
 def install(hooks: Hooks) -> None:
-    if get_implementation(hooks.worker.pool_cls).uses_semaphore:  # it is a pool of processes
-        hooks.wrap(symbol_by_name(f"{_POOL}:AsynPool"), "_create_write_handlers", _create_writers)
-        hooks.wrap(symbol_by_name(f"{_POOL}:ResultHandler"), "_make_process_result", _create_reader)
+    if hooks.pool_class.uses_semaphore:  # it is a pool of processes
+        hooks.wrap(look_up(f"{_POOL}:AsynPool"), "_create_write_handlers", _create_writers)
+        hooks.wrap(look_up(f"{_POOL}:ResultHandler"), "_make_process_result", _create_reader)
 
 
 def _create_writers(create: Any, pool: Any, hub: Any, *args: Any, **kwargs: Any) -> None:

@@ -24,13 +24,10 @@ from typing import Any
 from weakref import WeakSet
 
 from celery import bootsteps
-from celery.concurrency import get_implementation
-from celery.utils.imports import symbol_by_name
 from celery.worker import state
-from celery.worker.autoscale import Autoscaler
 
 from cyme.inside.worker.gate import Gate
-from cyme.inside.worker.hooks import Hooks
+from cyme.inside.worker.hooks import Hooks, class_of, look_up
 from cyme.worker_protocol.commands import REQUESTED_LIMITS_KEY
 
 #: How often the worker checks whether the tasks from before a reconnect have ended, in seconds.
@@ -42,11 +39,11 @@ HELD_TASK_CHECK_PERIOD_S = 0.2
 
 def install(hooks: Hooks) -> None:
     worker = hooks.worker
-    is_green = get_implementation(worker.pool_cls).is_green
+    is_green = hooks.pool_class.is_green
     if worker.prefetch_multiplier:  # 0 sets no limit
         hooks.extend_consumer(FullPrefetch)
         hooks.add_step("consumer", PrefetchCheck)
-    is_own = symbol_by_name(worker.autoscaler_cls) is not Autoscaler
+    is_own = class_of(worker.autoscaler_cls) is not look_up("celery.worker.autoscale:Autoscaler")
     if not is_green:
         hooks.extend_autoscaler(Admission, gates=hooks.points.gates, keeps_to_limit=not is_own)
     if is_own:

@@ -25,7 +25,6 @@ from resource import RUSAGE_CHILDREN, RUSAGE_SELF, getrusage, struct_rusage
 from typing import TYPE_CHECKING, Any
 
 from celery.app.trace import fast_trace_task, trace_task_ret
-from celery.concurrency import get_implementation
 from celery.worker.request import Request
 
 from cyme.inside.worker.hooks import Hooks
@@ -55,7 +54,7 @@ def install(hooks: Hooks) -> None:
 
 def _measures_of(hooks: Hooks) -> dict[object, Measure]:
     """Return the function that replaces each of Celery's tracers in the worker's pool."""
-    modules = {each.__module__ for each in get_implementation(hooks.worker.pool_cls).__mro__}
+    modules = {each.__module__ for each in hooks.pool_class.__mro__}
     is_forked = getattr(hooks.worker, "pool_start_method", "fork") == "fork"
     if hooks.is_solo or ("celery.concurrency.prefork" in modules and is_forked):
         return {fast_trace_task: measure_fast_trace, trace_task_ret: measure_trace}

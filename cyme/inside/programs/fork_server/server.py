@@ -88,7 +88,7 @@ def _load(
         app = preload(run)
     close_connections()
     if additions := sys.modules.get("cyme.inside.worker.additions"):
-        additions.lacks()  # fills a cache, for which each worker would read Celery's code
+        additions.lacks()  # or else each worker would import them, and read Celery's code
     gc.collect()
     found_hazards = hazards.all()
     inheritance, code = Inheritance(app, hazards.files()), LoadedCode()
