@@ -15,11 +15,11 @@ if SIDE.startswith("plain"):  # the branch must not spend time on these workers
     app.conf.update(event_exchange=f"{SIDE}-events", control_exchange=SIDE)
 elif slowdown := int(os.environ.get("SLOWDOWN", "0")):
     # A worker under callgrind must do its periodic work for as many tasks as at full speed.
-    from cyme.inside.worker import event_batches
     from cyme.inside.worker.limits import limiter
+    from cyme.inside.worker.outbox import addition as outbox
 
-    event_batches.BUSY_WINDOW_S *= slowdown
-    event_batches.BATCH_WAIT_S *= slowdown
+    outbox.BUSY_WINDOW_S *= slowdown
+    outbox.BATCH_WAIT_S *= slowdown
     limiter.FILE_S *= slowdown
 
 #: The size of this file is the number of tasks that have begun.

@@ -266,7 +266,7 @@ class QueueProbe(Protocol):
         """Return what Cyme keeps at the broker, and its budget."""
 
     def make_room(self, *, timeout_s: float) -> float:
-        """Remove what exceeds that budget, and return the seconds until this is due again."""
+        """Make that data give way as it must, and return the seconds until this is due again."""
 
     def close(self) -> None:
         """Close the connection; a later call opens a new one."""

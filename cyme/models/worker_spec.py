@@ -19,7 +19,7 @@ from cyme.models.unknown import UnknownFields, unknown_fields
 from cyme.models.variables import ALL_VARIABLES, merged_env
 from cyme.models.worker_options import read_arguments
 from cyme.text.masking import secrets_of
-from cyme.worker_protocol.additions import ADDITIONS
+from cyme.worker_protocol.additions import ADDITIONS, EARLIER_ADDITIONS
 
 #: Names and values, sorted.
 Pairs = tuple[tuple[str, str], ...]
@@ -252,7 +252,7 @@ class WorkerSpec:
             Kind.CHOICES,
             "Disabled additions",
             "The worker runs without these additions of Cyme to Celery, such as cancel, limits.",
-            choices=tuple(ADDITIONS),
+            choices=(*ADDITIONS, *EARLIER_ADDITIONS),
             usual="none",
             group=CODE,
             effect=Effect.RESTART,

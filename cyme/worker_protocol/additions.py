@@ -28,12 +28,12 @@ ADDITIONS = {
     "control": "an application that sends no JSON cannot be supervised",
     "destinations": "on RabbitMQ, Cyme misses a queue that a task chooses at run time",
     "direct-polls": "the polls of its branch wake all workers of the broker",
-    "event-batches": "task events cost more, and a solo worker reports a task only after its end",
+    "event-batches": "task events cost more",
     "event-details": "events name no queue, group, later task of a workflow or ignored task",
+    "event-outbox": "a broker that takes no events can block the worker, and events get lost",
     "failed-tasks": "failed tasks cannot be retried",
     "fresh-memory": "max_memory may overestimate a fresh worker",
     "handover": "a successor starts only after the last task of this worker",
-    "heartbeat-reads": "a pool of greenlets takes at most ten tasks a second on RabbitMQ",
     "limits": "the worker ignores limits",
     "local-channel": "a worker on a relayed broker, such as SQS, cannot be supervised",
     "probes": "the probes of an attached worker fail",
@@ -52,6 +52,9 @@ ADDITIONS = {
     "task-logs": "a task's screen shows only the lines that name the task",
     "task-usage": "the processor time and the memory of its tasks are unknown",
 }
+
+#: Only workers of earlier releases have these. An app may still name them as disabled.
+EARLIER_ADDITIONS = ("heartbeat-reads",)
 
 
 def described(name: str, reason: str) -> str:

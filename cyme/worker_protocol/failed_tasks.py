@@ -1,9 +1,26 @@
-"""Where workers keep failed messages; ``cyme.inside.worker.failed_tasks`` has the format."""
+"""Where workers keep failed messages; ``cyme.inside.worker.failed_tasks`` has the format.
 
-QUEUE = "cyme.failed"
-#: The copies of a task that fails often go here, where they displace none in ``QUEUE``.
-OVERFLOW_QUEUE = "cyme.failed.overflow"
-QUEUES = (QUEUE, OVERFLOW_QUEUE)
+RabbitMQ has two pairs of queues. The arguments of the present pair protect it from a host's
+policies. Cyme 0.5 knows only the earlier pair, and could not declare that with other arguments. So
+a branch reads both pairs, and shows that with an empty exchange, the *mark*. A worker uses the
+present pair only where it finds the mark.
+"""
+
+from typing import NamedTuple
+
+
+class QueuePair(NamedTuple):
+    """The copies of a task that fails often go to ``overflow``, and displace none in ``first``."""
+
+    first: str
+    overflow: str
+
+
+EARLIER_QUEUES = QueuePair("cyme.failed", "cyme.failed.overflow")
+PRESENT_QUEUES = QueuePair("cyme.failed.v2", "cyme.failed.v2.overflow")
+QUEUES = (*EARLIER_QUEUES, *PRESENT_QUEUES)
+READER_MARK = "cyme.failed.v2"
+
 MESSAGES = "cyme.failed"
 MOMENTS = "cyme.failed.at"
 

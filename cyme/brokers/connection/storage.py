@@ -13,7 +13,14 @@ from amqp.exceptions import AccessRefused, NotFound
 from redis import Redis, ResponseError
 
 from cyme.models.broker import BrokerStorage
-from cyme.worker_protocol.failed_tasks import BYTES_MAX, MESSAGES, MOMENTS, QUEUES
+from cyme.worker_protocol.failed_tasks import (
+    BYTES_MAX,
+    EARLIER_QUEUES,
+    MESSAGES,
+    MOMENTS,
+    PRESENT_QUEUES,
+    READER_MARK,
+)
 from cyme.worker_protocol.rabbitmq import is_absent
 from cyme.worker_protocol.storage.budget import LIMIT_OPTION, Memory, stated_limit
 from cyme.worker_protocol.storage.scripts import (
@@ -50,6 +57,12 @@ _RESULT_LABELS: Final = (f"[{RESULTS}\n", f"({RESULTS}\v")
 
 def storage_at(channel: Any) -> Storage:
     return Storage(Redis(connection_pool=channel.pool), channel.connection.client.transport_options)
+
+
+def mark_as_reader(channel: Any) -> None:
+    """Show the workers on RabbitMQ that a branch reads the present queues of failed tasks."""
+    with suppress(AccessRefused):  # they go on with the earlier queues
+        channel.exchange_declare(READER_MARK, "fanout", durable=True, auto_delete=False)
 
 
 # --- giving way ----------------------------------------------------------------------------------
@@ -188,12 +201,15 @@ def _note_on(memory: Memory, budget_bytes: int, options: dict[str, Any]) -> str:
 
 
 def amqp_storage(channel: Any) -> BrokerStorage:
-    counts = [_count_of(channel, queue) for queue in QUEUES]
+    earlier = [_count_of(channel, queue) for queue in EARLIER_QUEUES]
+    present = [_count_of(channel, queue) for queue in PRESENT_QUEUES]
+    counts = earlier + present
+    pairs_in_use = 2 if any(earlier) and any(present) else 1
     return BrokerStorage(
-        budget_bytes=BYTES_MAX * len(QUEUES),
+        budget_bytes=BYTES_MAX * len(PRESENT_QUEUES) * pairs_in_use,
         failed_tasks=None if None in counts else sum(filter(None, counts)),
         note="RabbitMQ shows its clients neither sizes nor limits, so the budget is fixed. A "
-        f"policy with max-length-bytes for {' and '.join(QUEUES)} lowers it.",
+        "policy with max-length-bytes for the queues cyme.failed* lowers it.",
     )
 
 

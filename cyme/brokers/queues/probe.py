@@ -19,7 +19,14 @@ from kombu import Connection
 from cyme.brokers.connection.calls import BrokerCalls
 from cyme.brokers.connection.connections import CLOSE_TIMEOUT_S, connection_to, leave, open_channel
 from cyme.brokers.connection.latency import latency_of
-from cyme.brokers.connection.storage import Sweeper, amqp_storage, redis_storage, storage_at
+from cyme.brokers.connection.storage import (
+    CALM_PERIOD_S,
+    Sweeper,
+    amqp_storage,
+    mark_as_reader,
+    redis_storage,
+    storage_at,
+)
 from cyme.brokers.interfaces import QueueStatus
 from cyme.brokers.queues.readers import statuses, waiting_tasks
 from cyme.errors import Conflict, NotSupported
@@ -39,6 +46,7 @@ class KombuProbe:
         self._channel: Any = None
         self._large: dict[str, float] = {}  # see ``statuses``
         self._sweeper = Sweeper()
+        self._has_marked = False  # over the present connection
 
     def poll(self, queues: Sequence[str], *, timeout_s: float) -> Mapping[str, QueueStatus]:
         def poll(deadline: float) -> Mapping[str, QueueStatus]:
@@ -78,12 +86,18 @@ class KombuProbe:
         return self._calls.make(lambda _: read(self._open()), timeout_s)
 
     def make_room(self, *, timeout_s: float) -> float:
+        if self._broker.kind is RABBITMQ:  # it enforces the bounds of the queues by itself
+            if not self._has_marked:
+                self._calls.make(lambda _: mark_as_reader(self._open()), timeout_s)
+                self._has_marked = True
+            return CALM_PERIOD_S
         if self._broker.kind is not REDIS:
-            return inf  # the broker enforces the bounds of its queues
+            return inf
         return self._calls.make(lambda _: self._sweeper.check(storage_at(self._open())), timeout_s)
 
     def close(self) -> None:
         connection, self._connection, self._channel = self._connection, None, None
+        self._has_marked = False
         if connection is not None:
             leave(connection, CLOSE_TIMEOUT_S)
 

@@ -1,4 +1,4 @@
-"""Failed tasks in the queue ``cyme.failed`` and its overflow queue.
+"""Failed tasks in the queues of ``cyme.worker_protocol.failed_tasks``.
 
 A kept message is acknowledged once the broker has confirmed its resent copy. All others stay
 unacknowledged, and the broker requeues them in order when the channel closes. Each consumer has a
@@ -23,7 +23,7 @@ from cyme.brokers.task_interfaces import FailedTask
 from cyme.brokers.tasks.kept_details import kept_details
 from cyme.brokers.tasks.messages import readdressed
 from cyme.models.tasks import KeptDetails
-from cyme.worker_protocol.failed_tasks import COUNT_MAX, OVERFLOW_QUEUE, QUEUE
+from cyme.worker_protocol.failed_tasks import COUNT_MAX, QUEUES
 from cyme.worker_protocol.rabbitmq import is_absent
 
 #: The prefetch count of each consumer.
@@ -73,23 +73,29 @@ class FailedTaskQueue:
         self._exchanges: dict[str, bool] = {"": True}
 
     def __iter__(self) -> Iterator[FailedTask]:
-        for queue in filter(self._has_queue, (QUEUE, OVERFLOW_QUEUE)):
+        for queue in self._readable_queues():
             yield from self._tasks_in(queue)
 
-    def _has_queue(self, queue: str) -> bool:
-        # A refusal closes its channel, which would requeue the messages that were read there.
-        try:
-            with self._connection.channel() as channel:
-                channel.queue_declare(queue, passive=True)
-        except NotFound as exc:
-            if is_absent(exc):
-                return False
-            raise  # the node that has it is down
-        except AccessRefused:
-            if queue == OVERFLOW_QUEUE:
-                return False  # workers cannot use it either
-            raise
-        return True
+    def _readable_queues(self) -> Iterator[str]:
+        """Yield the queues that exist. Raises if one is unreachable, or the user may read none."""
+        refusals = []
+        errors = []
+        for queue in QUEUES:
+            try:
+                # A refusal closes its channel, which would requeue the messages that it has read.
+                with self._connection.channel() as channel:
+                    channel.queue_declare(queue, passive=True)
+            except NotFound as exc:
+                if not is_absent(exc):
+                    errors.append(exc)  # its node is down, and the other queues may have the task
+            except AccessRefused as exc:
+                refusals.append(exc)  # workers of this user cannot use that queue either
+            else:
+                yield queue
+        if errors:
+            raise errors[0]
+        if len(refusals) == len(QUEUES):
+            raise refusals[0]
 
     def _tasks_in(self, queue: str) -> Iterator[FailedTask]:
         self._reading.basic_qos(0, WINDOW, False)

@@ -97,20 +97,14 @@ ALL = (
         "destinations",
         ({"celery.app.amqp": "_create_task_sender send_task_message"},),
     ),
-    Addition(
-        "event-batches",
-        "event_batches",
-        (
-            {"celery.events.dispatcher": "_group_buffer _publish mutex"},
-            {"celery.events.dispatcher": "buffer_group buffer_limit on_send_buffered"},
-        ),
-    ),
+    Addition("event-outbox", "outbox.addition"),
+    Addition("event-batches", "outbox.batches"),
     Addition(
         "failed-tasks",
         "failed_tasks",
         (
             *(_ON_MESSAGE, _ON_EVENT, _QUEUE_OF_MESSAGE, _RAW_MESSAGE),
-            {"kombu.transport.virtual.base": "_deliver", "kombu.transport.redis": "_get_pool"},
+            {"kombu.transport.virtual.base": "_deliver", _REDIS: "conn_or_acquire"},
         ),
     ),
     Addition(
@@ -119,7 +113,6 @@ ALL = (
         (
             *(_QUEUE_OF_MESSAGE, _JOBS),
             {"celery.worker.components": "_persistence", "billiard.pool": "_write_to"},
-            {"celery.events.dispatcher": "_outbound_buffer"},
             {_REDIS: "_fanout_to_queue _in_poll _brpop_read"},
         ),
     ),
@@ -133,7 +126,6 @@ ALL = (
             {"celery.worker.worker": "_process_task", "billiard.pool": "_worker_active"},
         ),
     ),
-    Addition("heartbeat-reads", "event_heartbeats", ({"celery.worker.loops": "_quick_drain"},)),
     Addition(
         "queues",
         "queues",
@@ -171,7 +163,6 @@ ALL = (
             {_REDIS: "_register_BRPOP _queue_cycle _q_for_pri _get_pool _active_queues"},
             {_REDIS: "async_pool conn_or_acquire", _REQUEST: "_already_cancelled"},
             {_REDIS: "_chan_to_sock _fd_to_chan _on_connection_disconnect _delivered"},
-            {_REDIS: "_put_fanout _get_publish_topic"},
             {"celery.concurrency.asynpool": "_busy_workers _write_to"},
             {"kombu.transport.virtual.base": "_deliver _get_message_priority"},
         ),

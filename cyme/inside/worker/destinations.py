@@ -4,8 +4,9 @@ RabbitMQ does not list its queues. A branch would therefore never measure a queu
 chooses at run time, and would miss that no worker consumes from it. On Redis, the event shows which
 app fills such a queue.
 
-The event describes no task, so it changes no history and no count. The process that has sent the
-task sends the event too, on the same channel, as Celery does with ``task-sent``.
+The event describes no task, so it changes no history and no count. Any process of the pool may send
+a task, and only the main process has the outbox. So the names travel there through a pipe, and a
+name that does not fit into it is left out.
 """
 
 from __future__ import annotations
@@ -13,11 +14,15 @@ from __future__ import annotations
 import logging
 import os
 import time
+from contextlib import suppress
 from functools import partial
 from math import inf
 from typing import Any
 
+from celery import bootsteps
+
 from cyme.inside.worker.hooks import Hooks
+from cyme.inside.worker.native_threads import native
 from cyme.worker_protocol import local_channel
 from cyme.worker_protocol.commands import DESTINATION_EVENT
 
@@ -27,12 +32,18 @@ logger = logging.getLogger(__name__)
 DESTINATION_REPORT_PERIOD_S = 30.0
 QUEUES_MAX = 20
 
+#: The main process reads the pipe this often, in seconds.
+PIPE_READ_PERIOD_S = 2.0
+_PIPE_BYTES = 64 * 1024
+
 
 def install(hooks: Hooks) -> None:
     app, worker = hooks.app, hooks.worker
     if local_channel.VARIABLE in os.environ or not worker.task_events:
         return  # a branch searches a relayed broker for no queues
-    send = _Destinations(app, worker.hostname).send
+    pipe = NamePipe()
+    hooks.add_step("consumer", ReportDestinations, pipe=pipe)
+    send = _Destinations(app, pipe).send
     # Celery builds its sender for the first task, from the settings of that moment.
     if "send_task_message" in vars(app.amqp):
         hooks.wrap(app.amqp, "send_task_message", send)
@@ -40,9 +51,54 @@ def install(hooks: Hooks) -> None:
         hooks.wrap(app.amqp, "_create_task_sender", lambda create: partial(send, create()))
 
 
+class NamePipe:
+    """Carries lines of text from any process of the worker. Neither of its ends waits."""
+
+    def __init__(self) -> None:
+        self._reading, self._writing = os.pipe()
+        os.set_blocking(self._reading, False)
+        os.set_blocking(self._writing, False)
+
+    def write(self, name: str) -> None:
+        with suppress(BlockingIOError):
+            native(os, "write")(self._writing, f"{name}\n".encode())  # eventlet's would wait
+
+    def read(self) -> list[str]:
+        """Return each name that was written since the last call, once."""
+        try:
+            data = native(os, "read")(self._reading, _PIPE_BYTES)
+        except BlockingIOError:
+            return []
+        return list(dict.fromkeys(data.decode(errors="replace").splitlines()))
+
+
+class ReportDestinations(bootsteps.StartStopStep):  # type: ignore[misc]
+    """A step of the consumer, which sends an event for each name in the pipe."""
+
+    requires = ("celery.worker.consumer.events:Events",)
+    pipe: NamePipe
+    _timer_entry: Any = None
+
+    def start(self, consumer: Any) -> None:
+        self._timer_entry = consumer.timer.call_repeatedly(
+            PIPE_READ_PERIOD_S, self._report, (consumer,)
+        )
+
+    def stop(self, consumer: Any) -> None:
+        if self._timer_entry is not None:
+            self._timer_entry.cancel()
+            self._timer_entry = None
+            self._report(consumer)
+
+    def _report(self, consumer: Any) -> None:
+        for name in self.pipe.read():
+            consumer.event_dispatcher.send(DESTINATION_EVENT, queue=name, blind=True)
+
+
 class _Destinations:
-    def __init__(self, app: Any, node: str) -> None:
-        self._app, self._node = app, node
+    def __init__(self, app: Any, pipe: NamePipe) -> None:
+        self._app = app
+        self._pipe = pipe
         self._named: set[str] = set()
         self._began_at = -inf
 
@@ -63,10 +119,7 @@ class _Destinations:
             return
         if _needs_consumer(queue, options) and self._is_own(producer.connection):
             self._named.add(name)
-            events = self._app.events.Dispatcher(
-                producer.connection, self._node, enabled=False, buffer_while_offline=False
-            )
-            events.publish(DESTINATION_EVENT, {"queue": name}, producer, blind=True)
+            self._pipe.write(name)
 
     def _is_own(self, connection: Any) -> bool:
         """Return whether a connection leads to the worker's broker. A task may open another."""

@@ -5,7 +5,7 @@ Laws:
 * an error here is logged once, and does not affect the task;
 * the body is kept byte for byte, and only the ids of its workflow are read from it;
 * a message is kept with its queue, because its exchange may also lead to queues where it succeeded;
-* the worker waits for no answer of the broker, and does not touch a body that is too large.
+* the worker only puts a copy into its outbox, and does not touch a body that is too large.
 
 On AMQP the copies are in queues, each as a line of JSON that describes how it was sent, and its
 body. On Redis each is one JSON object, within the budget of ``cyme.worker_protocol.storage``. On a
@@ -27,13 +27,21 @@ from functools import partial
 from typing import Any
 from urllib.parse import quote
 
-from celery import bootsteps, current_task, signals
+from celery import current_task
 from celery.backends.base import Backend
 from celery.exceptions import Reject
 from kombu.utils.json import dumps
 
 from cyme.inside.worker.deliveries import fields_of, note_queues, queue_of
 from cyme.inside.worker.hooks import Hooks
+from cyme.inside.worker.outbox.backlog import Backlog, Item, new_item
+from cyme.inside.worker.outbox.copies import (
+    COPIES_BYTES_MAX,
+    STUCK_COPIES_BYTES_MAX,
+    largest_share_first,
+)
+from cyme.inside.worker.outbox.outbox import outbox_of
+from cyme.inside.worker.outbox.sender import Route, Sender
 from cyme.inside.worker.spool import Spool
 from cyme.inside.worker.storage.amqp_copies import AmqpCopies
 from cyme.inside.worker.storage.redis_copies import RedisCopies
@@ -60,19 +68,14 @@ DECOMPRESSED_BYTES_MAX = 4 * MESSAGE_BYTES_MAX
 FILES_MAX = 5_000
 SPOOLED_BYTES_MAX = 192 * 1024
 
-#: After an error, no message is kept for this many seconds, so that the worker does not wait for
-#: its broker each time.
-REST_S = 5.0
-
-#: A worker that ends waits this many seconds for its last copies to be written.
-FLUSH_TIMEOUT_S = 3.0
+_ROUTES: dict[str, Callable[[Any], Route]] = {"amqp": AmqpCopies, "redis": RedisCopies}
 
 
 def install(hooks: Hooks) -> None:
     """Make a starting worker keep the messages of failed tasks, unless that is switched off."""
     if not _is_wanted(hooks.app):
         return
-    keeper = FailedTaskKeeper(hooks.app)
+    keeper = FailedTaskKeeper(hooks.worker)
 
     def on_failure(request: Any, exc_info: Any) -> None:
         exception = exc_info.exception
@@ -93,8 +96,8 @@ def install(hooks: Hooks) -> None:
     hooks.wrap(Backend, "chord_error_from_stack", _fail_chord)
     hooks.wrap(type(hooks.app.tasks[UNLOCK_TASK]), "run", _unlock)
     hooks.on_event(["task-succeeded"], on_success)
-    hooks.add_step("consumer", KeepFailedTasks, keeper=keeper)
-    hooks.connect(signals.worker_shutdown, lambda **_: keeper.flush())
+    hooks.extend_consumer(_Keeping, failed_task_keeper=keeper)
+    hooks.after(partial(setattr, outbox_of(hooks), "copies", keeper.sender))
     hooks.on_failure(on_failure)
     hooks.on_event(["task-failed"], on_final_failure)
 
@@ -114,47 +117,33 @@ def _is_wanted(app: Any) -> bool:
     return os.environ.get(VARIABLE) != "0" if own is None else bool(own)
 
 
-class KeepFailedTasks(bootsteps.StartStopStep):  # type: ignore[misc]
-    """A step that runs after each connect, which creates a new event dispatcher."""
+class _Keeping:
+    """A mixin for Celery's ``Consumer``, at which other additions find the keeper."""
 
-    requires = ("celery.worker.consumer.events:Events",)
-    keeper: FailedTaskKeeper
-
-    def start(self, consumer: Any) -> None:
-        """Prepare to keep messages now, because the connection may be in use later."""
-        self.keeper.connect(consumer.event_dispatcher, partial(queue_of, consumer))
-        consumer.failed_task_keeper = self.keeper
+    failed_task_keeper: FailedTaskKeeper
 
 
 class FailedTaskKeeper:
-    """Publishes messages to where they are kept, at the broker of the worker's events."""
+    """Makes the copies, for the broker to which the worker writes.
 
-    def __init__(self, app: Any) -> None:
-        self._app = app
+    Attributes:
+        sender: None if the copies are files, or if that broker keeps none.
+    """
+
+    def __init__(self, worker: Any) -> None:
+        self._worker = worker
+        self._app = worker.app
         self._has_warned = False
-        self._eventer: Any = None
-        self._queue_of: Callable[[Any], str] = lambda _: ""
-        self._amqp = AmqpCopies()
-        self._redis = RedisCopies(self._warn_once)
-        self._rests_until = 0.0
+        with self._app.connection_for_write() as connection:  # it is not opened
+            self._driver = connection.get_transport_cls().driver_type
+        self._backlog = Backlog(COPIES_BYTES_MAX, largest_share_first)
         self._spool: Spool | None = None
+        self.sender: Sender | None = None
         if local_channel.VARIABLE in os.environ:
             self._spool = Spool(local_channel.FAILED, files_max=FILES_MAX, bytes_max=BYTES_MAX)
-
-    def connect(self, eventer: Any, queue_of: Callable[[Any], str]) -> None:
-        """Prepare a new connection; never raises."""
-        self._eventer, self._queue_of = eventer, queue_of
-        connection = getattr(eventer, "connection", None)
-        if connection is None or connection.transport.driver_type != "amqp":
-            return
-        try:
-            self._amqp.connect(connection)
-        except Exception:  # noqa: BLE001 - the worker starts all the same
-            self._warn_once("Messages of failed tasks cannot be kept", exc_info=True)
-
-    def flush(self, timeout_s: float = FLUSH_TIMEOUT_S) -> None:
-        """Wait until the copies that are still in the worker have been written."""
-        self._redis.flush(timeout_s)
+        elif self._driver in _ROUTES:
+            route = _ROUTES[self._driver](self._app)
+            self.sender = Sender("copies of failed tasks", self._backlog, route)
 
     def keep(self, request: Any) -> None:
         """Keep the message of a request that has failed for good; never raises."""
@@ -166,42 +155,40 @@ class FailedTaskKeeper:
 
     def keep_message(self, task_id: str, message: Any) -> None:
         """Keep a message under the id of its task; never raises."""
-        if time.monotonic() < self._rests_until:
-            return
         try:
             self._keep(task_id, message)
         except Exception:  # noqa: BLE001 - the worker goes on all the same
-            self._rests_until = time.monotonic() + REST_S
             self._warn_once("The message of a failed task could not be kept", exc_info=True)
 
     def _keep(self, task_id: str, message: Any) -> None:
         exchange = message.delivery_info.get("exchange") or ""
         if self._exchange_type(exchange) == "fanout":
             return  # a retry would make all workers run it
-        connection = getattr(self._eventer, "connection", None)
-        if connection is None:
-            self._warn_once("A worker that sends no events keeps no messages of failed tasks")
-            return
-        kind = connection.transport.driver_type
         about = {
             "id": task_id,
-            "worker": getattr(self._eventer, "hostname", None),
-            "queue": self._queue_of(message),
+            "worker": self._worker.hostname,
+            "queue": queue_of(self._worker.consumer, message),
         }
+        name = self._name_of(message)
         if self._spool:
             if data := _described(about, message, SPOOLED_BYTES_MAX):
                 self._spool.add(data, suffix=quote(task_id, safe=""))
                 self._spool.trim()
-        elif kind == "amqp":
+        elif self._driver == "amqp":
             if data := _described(about, message, MESSAGE_BYTES_MAX):
-                with self._eventer.mutex:
-                    self._amqp.add(self._name_of(message), data)
-        elif kind == "redis":
+                self._put(new_item(name, task_id, data, len(data)))
+        elif self._driver == "redis":
             if data := _entry(about, message, self._exchange_type(exchange)):
-                copy = Copy(task_id, self._name_of(message), time.time(), data)
-                self._redis.add(copy, connection)
+                copy = Copy(task_id, name, time.time(), data)
+                self._put(new_item(name, task_id, copy, len(data)))
         else:
-            self._warn_once(f"Messages of failed tasks are not kept on a {kind} broker")
+            self._warn_once(f"Messages of failed tasks are not kept on a {self._driver} broker")
+
+    def _put(self, item: Item) -> None:
+        assert self.sender is not None
+        is_stuck = bool(self.sender.trouble.cause)
+        self._backlog.bytes_max = STUCK_COPIES_BYTES_MAX if is_stuck else COPIES_BYTES_MAX
+        self.sender.put(item)
 
     def _name_of(self, message: Any) -> str:
         """Return the name of a message's task. Unknown tasks share one, as their number is open."""

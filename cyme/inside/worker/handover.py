@@ -71,9 +71,8 @@ class Handover(bootsteps.StartStopStep):  # type: ignore[misc]
 
     def stop(self, worker: Any) -> None:
         """Release the state file and the pid file, so that another worker can start."""
-        report = FinishingReport(worker)
         try:
-            report.start()
+            FinishingReport().start()
             persistence = getattr(worker, "_persistence", None)
             if persistence is not None:
                 persistence.save()
@@ -84,7 +83,6 @@ class Handover(bootsteps.StartStopStep):  # type: ignore[misc]
                 lock.release()
         except Exception:  # another worker starts when this one has ended
             logger.exception("No other worker can start beside this one")
-        report.send_events_at_once()
 
 
 def _keep_sent_jobs(pool: Any) -> None:

@@ -34,23 +34,12 @@ from kombu.utils.json import dumps
 
 from cyme.inside.worker import sqs
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.spool import Spool
+from cyme.inside.worker.spool import EventSpool
 from cyme.worker_protocol.commands import ANSWER_IN
-from cyme.worker_protocol.local_channel import (
-    CONTROL,
-    DROPPED,
-    EVENTS,
-    FOLDERS,
-    RUN_COMMAND,
-    VARIABLE,
-)
+from cyme.worker_protocol.local_channel import CONTROL, FOLDERS, RUN_COMMAND, VARIABLE
 from cyme.worker_protocol.sockets import socket_address, socket_name
 
 logger = logging.getLogger(__name__)
-
-#: The events that wait for a branch, in all workers of an app on this machine.
-EVENT_FILES_MAX = 30_000
-EVENT_BYTES_MAX = 128 * 1024 * 1024
 
 #: The branch has this long to send a request, or to take an answer, in seconds.
 BRANCH_S = 1.0
@@ -96,16 +85,16 @@ class _Reads:
 
 
 class _Events:
+    """Serves Celery's own dispatchers: those of tasks, and that of a worker without an outbox."""
+
     def __init__(self, *, is_broadcast: bool) -> None:
         self._is_broadcast = is_broadcast
-        self._spool = Spool(EVENTS, files_max=EVENT_FILES_MAX, bytes_max=EVENT_BYTES_MAX)
+        self._spool = EventSpool()
         self._is_failing = False
 
     def publish(self, original: Any, dispatcher: Any, event: Any, *args: Any, **kwargs: Any) -> Any:
         try:
-            self._spool.add(dumps(event, default=repr).encode())
-            if dropped := self._spool.trim():
-                self._spool.add(str(dropped).encode(), prefix=DROPPED)
+            self._spool.write(event)
         except OSError as exc:  # tasks go on when the disk is full
             if not self._is_failing:
                 logger.warning("This worker cannot write its events: %s", exc)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from cyme.worker_protocol.storage.store import Storage
+
 #: A pool with its own timeout waits this many seconds for a connection.
 POOL_CONNECT_TIMEOUT_S = 5.0
 
@@ -26,6 +28,15 @@ def private_pool(channel: Any, timeout_s: float | None = None) -> Any:
     if VERSION >= (5,):
         options.setdefault("redis_connect_func", _log_in)
     return pool
+
+
+def storage_on(connection: Any) -> Storage:
+    """Return Cyme's storage over the pool of a Kombu connection that nobody else uses."""
+    from redis import Redis  # noqa: PLC0415 - a worker on RabbitMQ may lack it
+
+    # Kombu's own client would add the prefix to some keys once more.
+    with connection.default_channel.conn_or_acquire() as client:
+        return Storage(Redis(connection_pool=client.connection_pool), connection.transport_options)
 
 
 def _log_in(connection: Any) -> None:

@@ -8,7 +8,13 @@ from contextlib import suppress
 from itertools import count
 from pathlib import Path
 
-from cyme.worker_protocol.local_channel import DROPPED, VARIABLE
+from kombu.utils.json import dumps
+
+from cyme.worker_protocol.local_channel import DROPPED, EVENTS, VARIABLE
+
+#: The events that wait for a branch, in all workers of an app on this machine.
+EVENT_FILES_MAX = 30_000
+EVENT_BYTES_MAX = 128 * 1024 * 1024
 
 #: A folder is measured after this part of its bound was written, because that reads all its files.
 _MEASURED_PART = 0.02
@@ -49,3 +55,16 @@ class Spool:
                     path.unlink()
                     dropped += 1
         return dropped
+
+
+class EventSpool:
+    """The folder of events, in which the branch also learns how many files were dropped."""
+
+    def __init__(self) -> None:
+        self._spool = Spool(EVENTS, files_max=EVENT_FILES_MAX, bytes_max=EVENT_BYTES_MAX)
+
+    def write(self, events: object) -> None:
+        """Write an event, or a list of them. Raises ``OSError``."""
+        self._spool.add(dumps(events, default=repr).encode())
+        if dropped := self._spool.trim():
+            self._spool.add(str(dropped).encode(), prefix=DROPPED)

@@ -7,13 +7,11 @@ each message in a second step. One that refuses the sessions leaves everything t
 from __future__ import annotations
 
 import logging
-import os
 import sys
 import threading
 from contextlib import suppress
 from itertools import count
 from math import inf
-from operator import attrgetter
 from typing import Any
 from weakref import WeakSet
 
@@ -24,7 +22,6 @@ from kombu.utils.scheduling import CYCLE_ALIASES
 from vine import promise
 
 from cyme.inside.worker.deliveries import fields_of, note_queues, queue_of
-from cyme.inside.worker.fetching.events import Events
 from cyme.inside.worker.fetching.fetcher import Fetcher
 from cyme.inside.worker.fetching.keeper import Keeper
 from cyme.inside.worker.fetching.messages import Messages, record_of
@@ -39,8 +36,6 @@ from cyme.worker_protocol.sessions.store import SessionStore
 logger = logging.getLogger(__name__)
 
 _MAY_LOSE = "A message is lost if this worker dies while it takes that message"
-
-_server_of = attrgetter("hostname", "port", "virtual_host")
 
 
 def install(hooks: Hooks) -> None:
@@ -59,7 +54,6 @@ def install(hooks: Hooks) -> None:
         hooks.wrap(prefork.AsynPool, "flush", flush_unsent_jobs)
     hooks.before_start(Starts(messages, fetching, errors, is_solo=hooks.is_solo))
     hooks.on_message(_report_return)
-    hooks.wrap(kombu.Channel, "_put_fanout", fetching.put_fanout)
     hooks.wrap(kombu.QoS, "append", fetching.append)
     hooks.wrap(kombu.QoS, "ack", fetching.acknowledge)
     hooks.wrap(kombu.QoS, "reject", fetching.reject)
@@ -130,7 +124,7 @@ class Fetching:
 
     def __init__(self, kombu: Any, messages: Messages, *, can_block: bool) -> None:
         self._kombu, self._messages, self._can_block = kombu, messages, can_block
-        self._keeper, self._events = Keeper(messages), Events()
+        self._keeper = Keeper(messages)
         self._thread = 0  # or greenlet, of the consumer
         self._consumer: Any = None
         self._channel: Any = None  # it has the current session
@@ -168,7 +162,6 @@ class Fetching:
         fetcher = Fetcher(
             consumer,
             self._messages,
-            self._events,
             self._deliver,
             can_block=self._can_block,
             pops_until=self._pops_until,
@@ -264,24 +257,6 @@ class Fetching:
             return original(poller, fd, event)
         fetcher.loop.readers[fd]()
         return True
-
-    def put_fanout(
-        self, original: Any, channel: Any, exchange: str, message: Any, key: str, **options: Any
-    ) -> None:
-        fetcher = self.fetcher
-        if fetcher is None or _is_stopping() or not self._sends_events(channel):
-            original(channel, exchange, message, key, **options)
-            return
-        topic = channel._get_publish_topic(exchange, key)  # noqa: SLF001 - as the original does
-        fetcher.publish(channel.global_keyprefix + topic, message)
-
-    def _sends_events(self, channel: Any) -> bool:
-        """Return whether a channel carries the worker's events to the server of its tasks."""
-        consumer = self._consumer
-        own = getattr(consumer.event_dispatcher, "connection", None)
-        if channel.closed or own is not channel.connection.client or consumer.pid != os.getpid():
-            return False
-        return bool(_server_of(own) == _server_of(consumer.connection))
 
     # In place of Kombu's record of unacknowledged messages
 

@@ -17,7 +17,6 @@ from typing import Any
 
 from celery.worker import state
 
-from cyme.inside.worker.fetching.events import Events
 from cyme.inside.worker.fetching.link import Link
 from cyme.inside.worker.fetching.lists import Lists, Source
 from cyme.inside.worker.fetching.loop import Loop
@@ -74,7 +73,6 @@ class Fetcher:
         self,
         consumer: Any,
         messages: Messages,
-        events: Events,
         deliver: Callable[[str, str, str], None],
         *,
         can_block: bool,
@@ -82,7 +80,8 @@ class Fetcher:
     ) -> None:
         self._consumer, self._channel = consumer, consumer.task_consumer.channel
         self._messages, self._deliver, self._can_block = messages, deliver, can_block
-        self._store, self._prefix, self._events = messages.store, messages.prefix, events
+        self._store = messages.store
+        self._prefix = messages.prefix
         self._keys = self._store.keys_of(session_of(self._prefix))
         self._is_solo = can_block and not consumer.pool.is_green
         self._lists = Lists(self._channel, consumer.app.conf)
@@ -127,9 +126,6 @@ class Fetcher:
         self._link.close()
 
     # For any thread or greenlet
-
-    def publish(self, topic: str, event: object) -> None:
-        self._events.publish(self._link, topic, event)
 
     def acknowledge(self, tag: str) -> None:
         """Send an acknowledgement before the consumer waits again, or a task can block it."""
@@ -288,7 +284,6 @@ class Fetcher:
         link = Link(self._pool, self._on_push)
         # With NOLOOP, the worker's own takes cause no notification.
         link.open(("CLIENT", "TRACKING", "ON", "NOLOOP"))
-        self._events.repeat(link)
         self._link = link
 
     def _read(self) -> None:

@@ -9,15 +9,14 @@ too, for a subscription that has stopped reading.
 
 from __future__ import annotations
 
-import logging
 import re
 import time
+from contextlib import suppress
 from math import inf
 from typing import Any
 
+from cyme.inside.worker.redis_pools import storage_on
 from cyme.worker_protocol.storage.store import Storage
-
-logger = logging.getLogger(__name__)
 
 #: A worker checks after this many events, and at most once in this many seconds.
 CHECK_EVENTS = 300
@@ -31,33 +30,28 @@ _SUBSCRIPTION = re.compile(r"cyme-.+-events")
 
 
 class UnreadEvents:
-    """Checks the server of one connection of Kombu, if it is a Redis."""
+    """Checks the Redis to which a worker sends its events."""
 
-    def __init__(self, connection: Any) -> None:
-        self._connection = connection
+    def __init__(self) -> None:
         self._count = 0
         self._due_at = 0.0
         #: The least memory that the server has used since all subscriptions were up to date.
         self._least_bytes = inf
 
-    def on_sent(self, count: int) -> None:
-        """Count sent events; never raises. Nobody else may use the connection meanwhile."""
+    def on_sent(self, count: int, connection: Any) -> None:
+        """Count the events that were sent over a connection of Kombu; never raises."""
         self._count += count
         if self._count < CHECK_EVENTS or time.monotonic() < self._due_at:
             return
         self._count, self._due_at = 0, time.monotonic() + CHECK_PERIOD_S
-        try:
-            if self._connection.transport.driver_type == "redis":
-                self._check()
-        except Exception:  # the worker goes on all the same
-            logger.debug("The unread events could not be checked", exc_info=True)
+        with suppress(Exception):  # the events have arrived, and must not be sent again
+            self._check(storage_on(connection))
 
-    def _check(self) -> None:
-        from redis import Redis, ResponseError  # noqa: PLC0415 - only a worker on Redis has it
+    def _check(self, storage: Storage) -> None:
+        from redis import ResponseError  # noqa: PLC0415 - only a worker on Redis has it
 
-        with self._connection.default_channel.conn_or_acquire() as shared:
-            client: Any = Redis(connection_pool=shared.connection_pool)
-        memory = Storage(client, self._connection.transport_options).memory()
+        client = storage.client
+        memory = storage.memory()
         bytes_max = max(UNREAD_BYTES_MIN, memory.budget_bytes(0))
         used_bytes = memory.used_bytes or 0
         self._least_bytes = min(self._least_bytes, used_bytes)

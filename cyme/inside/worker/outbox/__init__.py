@@ -1,0 +1,34 @@
+"""The one way on which events and the copies of failed tasks leave a worker.
+
+A plain worker without events only consumes and acknowledges, so it goes on when its broker takes
+no messages. A worker with Cyme must do the same. This is why it does.
+
+Terms: an *item* is an event or a copy. It waits in a *backlog*. A *sender* is a thread that passes
+the items of one backlog to a *route*, which writes them to the broker. Events and copies each have
+a sender, so a queue of copies on a node that is down stops no event.
+
+1. **The worker does not wait for the broker.** The consumer and the tasks only add an item to a
+   backlog, under a lock that nobody holds during I/O. The sender is a native thread, so it needs
+   no turn of the event loop, and goes on while a task blocks all greenlets.
+2. **The broker cannot harm the worker.** A sender has a connection of its own, and catches every
+   error. So an alarm, a refusal or a closed channel reaches neither the consumer nor a task.
+3. **Memory is bounded.** A backlog has a bound in bytes, and so has each item. Past the bound, the
+   backlog gives up the items that matter least, and counts them. ``stats`` has the counts
+   (``cyme.worker_protocol.outbox``).
+4. **Nothing is lost in silence.** An item stays in its backlog until the broker has confirmed it.
+   After any error, the sender connects and declares again, and repeats the item. So an idle
+   connection that a proxy has closed costs nothing. An item arrives twice if only its confirmation
+   was lost.
+5. **No item holds up the others for good.** The sender gives up a large item that a reachable
+   broker refuses again and again, and an event that the application's serializer cannot write.
+6. **An alarm does not pile up connections.** RabbitMQ reads nothing from a blocked connection, not
+   even its end. So the sender keeps that connection, and waits for the alarm to end.
+
+The worker gives the senders time in two places, and only while the broker takes their items. An
+ending worker waits up to three seconds for its last items. And a quiet worker whose tasks run in
+its own process waits up to 20 ms for the event of a task's start, because C code in the task may
+keep the thread from running.
+
+A killed worker loses its backlogs. Locks of gevent and eventlet do not work between threads, so a
+sender shares only native locks with the worker, and the worker logs the sender's troubles.
+"""

@@ -1,0 +1,154 @@
+"""The addition ``event-outbox``: a dispatcher of events that has no connection.
+
+Laws:
+
+* an event has Celery's own fields, and events keep their order;
+* a quiet worker sends each event at once;
+* a busy worker sends an event within ``BATCH_WAIT_S``, because a message costs more than a task;
+* only the latest heartbeat waits, so no monitor gets a series of old ones.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import time
+from collections import deque
+from math import inf
+from typing import Any
+
+from celery.events import Event, EventDispatcher, group_from
+from celery.utils.time import utcoffset
+from celery.worker.consumer import Events
+
+from cyme.inside.worker.hooks import Hooks
+from cyme.inside.worker.outbox.backlog import Backlog, Item
+from cyme.inside.worker.outbox.event_routes import EventsToBroker, EventsToFiles
+from cyme.inside.worker.outbox.events import EVENTS_BYTES_MAX, item_of, successes_first
+from cyme.inside.worker.outbox.outbox import Outbox, outbox_of
+from cyme.inside.worker.outbox.sender import Route, Sender
+from cyme.inside.worker.spool import EventSpool
+from cyme.worker_protocol import local_channel
+
+logger = logging.getLogger(__name__)
+
+#: A worker is busy if it had this many task events within this many seconds. A task has three.
+BUSY_EVENTS = 30
+BUSY_WINDOW_S = 0.5
+
+#: The longest that an event of a busy worker waits for others, in seconds.
+BATCH_WAIT_S = 0.1
+
+#: The longest that a task which can block its worker waits for the event of its start, in seconds.
+START_EVENT_WAIT_S = 0.02
+
+
+def install(hooks: Hooks) -> None:
+    with hooks.app.connection_for_write() as connection:  # it is not opened
+        driver = connection.get_transport_cls().driver_type
+    # On any other broker, Cyme has not switched the events on.
+    if driver in {"amqp", "redis"} or local_channel.VARIABLE in os.environ:
+        start = _Start(outbox_of(hooks), driver, can_tasks_block=hooks.can_tasks_block)
+        hooks.wrap(Events, "start", start.on_connected)
+
+
+class _Start:
+    """Takes the place of Celery's boot step, which opens a connection for a new dispatcher."""
+
+    def __init__(self, outbox: Outbox, driver: str, *, can_tasks_block: bool) -> None:
+        self._outbox = outbox
+        self._driver = driver
+        self._can_tasks_block = can_tasks_block
+
+    def on_connected(self, _original: Any, _step: Any, consumer: Any) -> None:
+        if consumer.event_dispatcher is None:
+            consumer.event_dispatcher = self._new_dispatcher(consumer)
+        # The steps that start after each connect add their callbacks again.
+        consumer.event_dispatcher.on_enabled.clear()
+        consumer.event_dispatcher.on_disabled.clear()
+
+    def _new_dispatcher(self, consumer: Any) -> Any:
+        # The application's own class comes first, so it can still change or drop an event.
+        bases = (consumer.app.events.Dispatcher, OutboxDispatcher)
+        dispatcher = type("EventDispatcher", bases, {})(
+            hostname=consumer.hostname,
+            groups=None if consumer.controller.task_events else ["worker"],
+        )
+        wait_for_copies = self._outbox.wait_for_copies
+        self._outbox.events = [
+            Sender("events", Backlog(EVENTS_BYTES_MAX, successes_first), route, wait_for_copies)
+            for route in self._routes(consumer, dispatcher)
+        ]
+        dispatcher.cyme_timing = Timing(self._outbox, can_tasks_block=self._can_tasks_block)
+        return dispatcher
+
+    def _routes(self, consumer: Any, dispatcher: Any) -> list[Route]:
+        # Without batches, the routing keys are those of a plain worker.
+        sends_lists = self._outbox.does_batch or bool(consumer.hub)
+        to_broker = EventsToBroker(dispatcher, sends_lists=sends_lists)
+        if local_channel.VARIABLE not in os.environ:
+            return [to_broker]
+        to_files = EventsToFiles(EventSpool().write)
+        # On Redis, other monitors may listen.
+        return [to_files, to_broker] if self._driver == "redis" else [to_files]
+
+
+class OutboxDispatcher(EventDispatcher):  # type: ignore[misc]
+    """Lasts as long as the worker, so a task that outlasts a reconnect keeps its events."""
+
+    cyme_timing: Timing
+
+    def send(
+        self,
+        type: str,  # noqa: A002 - Celery's name
+        blind: bool = False,
+        retry: bool = False,  # noqa: ARG002 - the sender always retries
+        retry_policy: object = None,  # noqa: ARG002
+        **fields: Any,
+    ) -> None:
+        if not self.enabled or (self.groups and group_from(type) not in self.groups):
+            return
+        clock = None if blind else self.clock.forward()
+        event = Event(
+            type, hostname=self.hostname, utcoffset=utcoffset(), pid=self.pid, clock=clock, **fields
+        )
+        self.cyme_timing.put(event)
+
+
+class Timing:
+    """Puts events into the outbox, and decides how long each may wait there for others."""
+
+    def __init__(self, outbox: Outbox, *, can_tasks_block: bool) -> None:
+        self._outbox = outbox
+        self._can_tasks_block = can_tasks_block
+        self._moments = deque([-inf], maxlen=BUSY_EVENTS)
+        self._heartbeat: Item | None = None
+
+    def put(self, event: dict[str, Any]) -> None:
+        kind = event["type"]
+        senders = self._outbox.events
+        try:
+            item = item_of(event)
+        except Exception as exc:  # noqa: BLE001 - an application's event may contain anything
+            logger.warning("Cyme: an event %s cannot be sent: %r", kind, exc)
+            senders[0].give_up(kind)
+            return
+        if kind == "worker-heartbeat":
+            self._replace_heartbeat(item)
+        is_busy = kind.startswith("task-") and self._is_busy_with_one_more()
+        delay_s = BATCH_WAIT_S if is_busy and self._outbox.does_batch else 0.0
+        for sender in senders:
+            sender.put(item, delay_s=delay_s)
+        if self._can_tasks_block and kind == "task-started" and not is_busy:
+            senders[0].wait_for(item, START_EVENT_WAIT_S)
+
+    def _is_busy_with_one_more(self) -> bool:
+        now = time.monotonic()
+        self._moments.append(now)
+        return now - self._moments[0] <= BUSY_WINDOW_S
+
+    def _replace_heartbeat(self, item: Item) -> None:
+        if self._heartbeat is not None:
+            for sender in self._outbox.events:
+                sender.withdraw(self._heartbeat)
+        self._heartbeat = item

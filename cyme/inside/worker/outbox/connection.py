@@ -1,0 +1,151 @@
+"""A sender's connection to RabbitMQ or Redis, on which each wait has a deadline."""
+
+from __future__ import annotations
+
+import socket
+import time
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from amqp.exceptions import AccessRefused, NotFound
+
+from cyme.inside.private_connections import connect, drop
+from cyme.worker_protocol.rabbitmq import is_absent
+
+OUTBOX_CONNECT_TIMEOUT_S = 5.0
+#: The broker has this long for an answer, in seconds. It is long, because a Redis that stands still
+#: later counts each abandoned connection against ``maxclients``.
+OUTBOX_ANSWER_TIMEOUT_S = 30.0
+#: The same while RabbitMQ blocks the connection.
+BLOCKED_TIMEOUT_S = 900.0
+
+
+class BrokerRoute:
+    """The part of a ``Route`` that owns the connection.
+
+    Attributes:
+        channel: The channel of an open route.
+    """
+
+    #: Proxies close idle connections after a minute or more, and some tell neither side.
+    idle_s = 30.0
+
+    def __init__(self, app: Any) -> None:
+        self.app = app
+        self.is_blocked = False
+        self.connection: Any = None
+        self.channel: Any = None
+        self._refusals: tuple[type[Exception], ...] = ()
+        self._has_failed = False
+
+    @property
+    def is_amqp(self) -> bool:
+        return bool(self.connection.transport.driver_type == "amqp")
+
+    def open(self) -> None:
+        connection = self.connection = self._new_connection()
+        self._refusals = connection.channel_errors
+        connect(connection)
+        if self.is_amqp:
+            client = connection.connection
+            client.sock.settimeout(OUTBOX_ANSWER_TIMEOUT_S)
+            client.on_blocked = self._on_blocked
+            client.on_unblocked = self._on_unblocked
+            if self._has_failed:
+                self._wait_for_end_of_alarm()
+        self.channel = connection.default_channel
+
+    def is_refusal(self, error: Exception) -> bool:
+        is_node_down = isinstance(error, NotFound) and not is_absent(error)
+        return isinstance(error, self._refusals) and not is_node_down
+
+    def close(self, *, has_failed: bool) -> None:
+        connection = self.connection
+        self.connection = self.channel = None
+        self.is_blocked = False
+        self._has_failed = has_failed
+        if connection is None:
+            return
+        if not has_failed:
+            with suppress(Exception):  # the connection is dropped in any case
+                connection.release()
+        drop(connection)
+
+    def _new_connection(self) -> Any:
+        options = {
+            # Confirms are awaited here, where an alarm is known.
+            "confirm_publish": False,
+            "socket_connect_timeout": OUTBOX_CONNECT_TIMEOUT_S,
+            "socket_timeout": OUTBOX_ANSWER_TIMEOUT_S,
+            # The addition ``connections`` shares no connection with a channel of other options.
+            "cyme_outbox": True,
+        }
+        return self.app.connection_for_write(
+            connect_timeout=OUTBOX_CONNECT_TIMEOUT_S, heartbeat=0, transport_options=options
+        )
+
+    def _wait_for_end_of_alarm(self) -> None:
+        """Publish an empty message to no queue.
+
+        RabbitMQ announces an alarm only to a connection that publishes. A large message would not
+        fit into the socket then, so its write would fail before the announcement is read.
+        """
+        channel = self.connection.channel()
+        with suppress(AccessRefused):  # a broker that answers has no alarm
+            publish = partial(channel.basic_publish, channel.prepare_message(b""), "", "")
+            Confirms(self, channel).publish([publish])
+        channel.close()
+
+    def _on_blocked(self, _reason: str) -> None:
+        self.is_blocked = True
+
+    def _on_unblocked(self) -> None:
+        self.is_blocked = False
+
+
+class Confirms:
+    """Publisher confirms on one channel of RabbitMQ. They end if it refuses a request."""
+
+    def __init__(self, route: BrokerRoute, channel: Any) -> None:
+        self._route = route
+        self._count = 0
+        self._unconfirmed: set[int] = set()
+        self._rejected: set[int] = set()
+        channel.confirm_select()
+        channel.events["basic_ack"].add(self._on_ack)
+        channel.events["basic_nack"].add(self._on_nack)
+
+    def publish(self, publishes: Sequence[Callable[[], object]]) -> list[bool]:
+        """Call functions that each publish a message, and return which messages were accepted.
+
+        py-amqp raises if the broker refuses a message, or has no queue for a mandatory one.
+        """
+        first = self._count + 1
+        self._rejected = set()
+        for publish in publishes:
+            self._count += 1
+            self._unconfirmed.add(self._count)
+            publish()
+        self._wait()
+        return [tag not in self._rejected for tag in range(first, self._count + 1)]
+
+    def _wait(self) -> None:
+        deadline = time.monotonic() + BLOCKED_TIMEOUT_S
+        while self._unconfirmed:
+            try:
+                self._route.connection.drain_events(timeout=OUTBOX_ANSWER_TIMEOUT_S)
+            except socket.timeout:  # noqa: UP041 - before Python 3.10 it is no TimeoutError
+                if not self._route.is_blocked or time.monotonic() > deadline:
+                    raise
+
+    def _on_ack(self, tag: int, multiple: bool) -> None:
+        self._unconfirmed -= self._tags(tag, multiple)
+
+    def _on_nack(self, tag: int, multiple: bool) -> None:
+        self._rejected |= self._tags(tag, multiple)
+        self._unconfirmed -= self._rejected
+
+    def _tags(self, tag: int, multiple: bool) -> set[int]:
+        return {each for each in self._unconfirmed if each <= tag} if multiple else {tag}

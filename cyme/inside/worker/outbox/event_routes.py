@@ -1,0 +1,137 @@
+"""Sends events to the broker as Celery's dispatcher does, or into the local channel."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from functools import partial
+from itertools import takewhile
+from typing import Any
+
+from amqp.exceptions import AccessRefused
+from kombu import Producer, serialization
+from kombu.exceptions import EncodeError
+
+from cyme.inside.worker.outbox.backlog import Item, first_within
+from cyme.inside.worker.outbox.connection import BrokerRoute, Confirms
+from cyme.inside.worker.outbox.events import event_of, is_of_task
+from cyme.inside.worker.storage.unread_events import UnreadEvents
+
+#: The bound of a batch, unless it is one event. Monitors decode a message in one piece.
+EVENT_BATCH_BYTES = 128 * 1024
+
+#: Celery's routing key for a list of task events.
+BATCH_KEY = "task.multi"
+
+
+class EventsToBroker(BrokerRoute):
+    """The route of events to RabbitMQ or Redis.
+
+    Args:
+        dispatcher: Has the exchange, the serializer and the headers of the worker's events.
+        sends_lists: Whether task events travel in lists, and not each with its own routing key.
+    """
+
+    def __init__(self, dispatcher: Any, *, sends_lists: bool) -> None:
+        super().__init__(dispatcher.app)
+        self._dispatcher = dispatcher
+        self._sends_lists = sends_lists
+        self._producer: Any = None
+        self._confirms: Confirms | None = None
+        self._unread = UnreadEvents()
+
+    def open(self) -> None:
+        super().open()
+        exchange = self._dispatcher.exchange
+        with suppress(AccessRefused):  # the user may still be allowed to write to it
+            exchange(self.channel).declare()
+        self._producer = Producer(self.channel, exchange=exchange, auto_declare=False)
+        self._confirms = Confirms(self, self.channel) if self.is_amqp else None
+
+    def batch_of(self, items: Iterable[Item]) -> list[Item]:
+        batch = batch_of(items)
+        return batch if self._sends_lists else batch[:1]
+
+    def send(self, batch: list[Item]) -> list[Item]:
+        events = [event_of(item) for item in batch]
+        try:
+            self._publish(events)
+        except EncodeError:
+            return self._publish_mended(batch)
+        return []
+
+    def _publish_mended(self, batch: list[Item]) -> list[Item]:
+        """Send what the serializer can write of a batch, and return the other items."""
+        events, unsendable = [], []
+        for item in batch:
+            event = {name: _mended(value) for name, value in event_of(item).items()}
+            try:
+                serialization.dumps(event, self._dispatcher.serializer)
+            except EncodeError:
+                unsendable.append(item)
+            else:
+                events.append(event)
+        if events:
+            self._publish(events)
+        return unsendable
+
+    def _publish(self, events: list[dict[str, Any]]) -> None:
+        kind = events[0]["type"]
+        is_list = self._sends_lists and is_of_task(kind)
+        publish = partial(
+            self._producer.publish,
+            events if is_list else events[0],
+            routing_key=BATCH_KEY if is_list else kind.replace("-", "."),
+            serializer=self._dispatcher.serializer,
+            headers=self._dispatcher.headers,
+            delivery_mode=self._dispatcher.delivery_mode,
+        )
+        if self._confirms is None:
+            publish()
+            self._unread.on_sent(len(events), self.connection)
+        else:
+            # A full queue of one monitor rejects a message that all the others have received.
+            self._confirms.publish([publish])
+
+
+class EventsToFiles:
+    """The route of events into the local channel.
+
+    Args:
+        write: Writes a list of events into a file.
+    """
+
+    idle_s = 60.0
+    is_blocked = False
+
+    def __init__(self, write: Callable[[list[dict[str, Any]]], None]) -> None:
+        self._write = write
+
+    def open(self) -> None:
+        pass
+
+    def batch_of(self, items: Iterable[Item]) -> list[Item]:
+        return batch_of(items)
+
+    def send(self, batch: list[Item]) -> list[Item]:
+        self._write([event_of(item) for item in batch])
+        return []
+
+    def is_refusal(self, _error: Exception) -> bool:
+        return True
+
+    def close(self, *, has_failed: bool) -> None:
+        pass
+
+
+def batch_of(items: Iterable[Item]) -> list[Item]:
+    """Return the first task events, or the first event if it is of another group."""
+    batch = first_within(items, EVENT_BATCH_BYTES)
+    return list(takewhile(lambda item: is_of_task(item.kind), batch)) or batch[:1]
+
+
+def _mended(value: object) -> object:
+    """Replace the halves of surrogate pairs in a text, which msgpack cannot write."""
+    if not isinstance(value, str):
+        return value
+    return value.encode("utf-16", "surrogatepass").decode("utf-16", "replace")

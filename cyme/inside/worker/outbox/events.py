@@ -1,0 +1,72 @@
+"""Events as items: their bound, and the order in which they give way.
+
+An event waits as a pickle, which has a known size and takes a third of the memory of its ``dict``.
+The application's serializer writes it only when it is sent.
+"""
+
+from __future__ import annotations
+
+import pickle
+from typing import Any
+
+from cyme.inside.worker.outbox.backlog import Item, new_item
+
+#: The bound of the events that wait in a worker. That is about 2,000 tasks with short texts.
+EVENTS_BYTES_MAX = 4 * 1024 * 1024
+
+#: The texts of a larger event keep only their beginning and their end.
+EVENT_BYTES_MAX = 256 * 1024
+SHORTENED_CHARS = 16_000
+_TEXTS = ("args", "kwargs", "result", "exception", "traceback")
+
+FAILURES = frozenset({"task-failed", "task-retried", "task-rejected"})
+
+
+def item_of(event: dict[str, Any]) -> Item:
+    """Return an event as an item. Raises if it cannot be pickled, or shortened to its bound."""
+    data = pickle.dumps(event)
+    if len(data) > EVENT_BYTES_MAX:
+        texts = {name: event[name] for name in _TEXTS if isinstance(event.get(name), str)}
+        data = pickle.dumps({**event, **{name: _shortened(text) for name, text in texts.items()}})
+    if len(data) > EVENT_BYTES_MAX:
+        raise ValueError(f"an event of {len(data)} bytes")
+    return new_item(event["type"], str(event.get("uuid", "")), data, len(data))
+
+
+def event_of(item: Item) -> dict[str, Any]:
+    event: dict[str, Any] = pickle.loads(item.content)  # noqa: S301 - ``item_of`` has written it
+    return event
+
+
+def is_of_task(kind: str) -> bool:
+    return kind.startswith("task-")
+
+
+def successes_first(items: list[Item]) -> list[Item]:
+    """Return events in the order in which they give way, the oldest first within each rank.
+
+    Whole successes go first, because a monitor shows a task whose end it lacks as unfinished. A
+    failed task keeps its other events as long as its failure, because only they have its name.
+    """
+    received = {item.task_id for item in items if item.kind == "task-received"}
+    succeeded = {item.task_id for item in items if item.kind == "task-succeeded"}
+    failed = {item.task_id for item in items if item.kind in FAILURES}
+    first_numbers: dict[str, int] = {}
+    for item in items:
+        first_numbers.setdefault(item.task_id, item.number)
+
+    def rank(item: Item) -> tuple[int, int]:
+        if item.task_id in failed:
+            return 2, first_numbers[item.task_id]
+        if item.task_id in received and item.task_id in succeeded:
+            return 0, first_numbers[item.task_id]
+        return 1, item.number
+
+    return sorted(items, key=rank)
+
+
+def _shortened(text: str) -> str:
+    if len(text) <= SHORTENED_CHARS:
+        return text
+    half = SHORTENED_CHARS // 2
+    return f"{text[:half]} [{len(text) - 2 * half} characters left out] {text[-half:]}"
