@@ -24,7 +24,7 @@ DISABLED = "disabled_additions names it"
 #: Each addition, and what does not work in a worker that lacks it.
 ADDITIONS = {
     "cancel": "a cancelled task may still run",
-    "connections": "the worker uses eight or more connections to Redis, and not four",
+    "connections": "the worker uses eight or more connections to Redis, and not five",
     "control": "an application that sends no JSON cannot be supervised",
     "destinations": "on RabbitMQ, Cyme misses a queue that a task chooses at run time",
     "direct-polls": "the polls of its branch wake all workers of the broker",

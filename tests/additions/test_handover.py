@@ -58,25 +58,6 @@ def test_a_worker_without_a_branch_keeps_its_pid_file(busy):
     lock.release.assert_not_called()
 
 
-def test_the_last_events_avoid_an_idle_connection_and_a_silent_broker(busy, clock, monkeypatch):
-    def time_out(**_):
-        clock.sleep(4)
-        raise TimeoutError
-
-    monkeypatch.setattr(finishing, "time", clock)
-    busy.app.connection_for_read = connect = Mock()
-    handover.Handover(busy).stop(busy)
-    for pause_s, connections in ((0, 1), (4, 1), (4, 1), (6, 2)):
-        clock.sleep(pause_s)
-        busy.events.producer.publish("event")
-        assert connect.call_count == connections
-    connect().ensure_connection = time_out
-    for pause_s, error in ((6, TimeoutError), (3, ConnectionError), (2, TimeoutError)):
-        clock.sleep(pause_s)
-        with pytest.raises(error):
-            busy.events.producer.publish("event")
-
-
 def test_a_worn_message_is_acknowledged_only_after_rabbitmq_has_its_copy(monkeypatch):
     monkeypatch.setattr(rabbitmq, "is_worn", lambda message: message.delivery_tag != "fresh")
     monkeypatch.setattr(rabbitmq, "copy_of", lambda _, message: message.delivery_tag)
@@ -163,19 +144,7 @@ def test_a_full_disk_leaves_no_outdated_list(busy, listed, monkeypatch):
 
 
 @pytest.mark.parametrize(("error", "tries"), [(RuntimeError, 2), (KeyError, 1)])
-def test_the_report_sends_waiting_events_until_a_lasting_error(busy, listed, error, tries):
-    busy.events._outbound_buffer, busy.events.flush = ["event"], Mock(side_effect=error)
+def test_the_report_goes_on_until_a_lasting_error(listed, monkeypatch, error, tries):
+    monkeypatch.setattr(finishing, "sorted", sort := Mock(side_effect=error), raising=False)
     listed()
-    assert busy.events.flush.mock_calls == [call(groups=False)] * tries
-
-
-def test_the_last_events_do_not_pause_for_their_broker(busy, listed):
-    connect = busy.pretend_transport("amqp").ensure_connection
-    busy.events.producer.publish("event")
-    connect.assert_called_once_with(max_retries=1, interval_start=0, interval_step=0)
-
-
-def test_a_worker_without_events_sends_none_as_it_stops(busy):
-    busy.events.enabled = False
-    handover.Handover(busy).stop(busy)
-    assert not hasattr(busy.events, "producer")
+    assert sort.call_count == tries

@@ -10,6 +10,7 @@ from celery.backends.base import Backend
 from kombu import Exchange, Queue
 
 from cyme.inside.worker import failed_tasks, refused_messages
+from cyme.inside.worker.outbox.sender import Trouble
 from cyme.worker_protocol import local_channel
 from cyme.worker_protocol.failed_tasks import ROUTE_HEADER
 from cyme.worker_protocol.workflows import UNLOCK_TASK
@@ -79,28 +80,14 @@ def test_a_task_that_is_sent_again_sees_its_first_route(worker, kept):
 
 
 def test_redis_gets_the_message_as_kombu_stores_it(worker, monkeypatch):
-    monkeypatch.setattr(failed_tasks.RedisCopies, "add", add := Mock())
-    worker.events.connection = Mock(**{"transport.driver_type": "redis"})
+    monkeypatch.setattr(failed_tasks.Sender, "put", put := Mock())
+    worker.app.conf.broker_write_url = "redis://127.0.0.1:1"
     worker.start(*ADDITIONS)
     for uuid, more in (("fits", -200), ("too large", 0)):
         run(worker, uuid, "fail", kwargs={"text": "x" * (failed_tasks.MESSAGE_BYTES_MAX + more)})
-    uuid, name, _, data, _ = add.call_args.args[0]
+    uuid, name, _, data, _ = put.call_args.args[0].content
     assert (uuid, name, json.loads(data)["exchange_type"]) == ("fits", "pay", "direct")
     assert base64.b64decode(json.loads(data)["message"]["body"]).startswith(b'[["fail"]')
-
-
-def test_a_broker_that_refuses_copies_gets_a_rest(worker, clock, monkeypatch, caplog):
-    copies = Mock(**{"add.side_effect": OSError})
-    monkeypatch.setattr(failed_tasks, "AmqpCopies", lambda: copies)
-    monkeypatch.setattr(failed_tasks, "time", clock)
-    worker.events.connection = Mock(**{"transport.driver_type": "amqp"})
-    worker.start(*ADDITIONS)
-    for uuid in "abc":
-        run(worker, uuid, "fail")
-        clock.sleep(0.6 * failed_tasks.REST_S)
-    assert (copies.connect.call_count, copies.add.call_count) == (1, 2)
-    assert len(worker.events.of("task-failed")) == 3
-    assert caplog.text.count("could not be kept") == 1
 
 
 PAY = {"task": "pay", "id": "t1"}
@@ -195,25 +182,24 @@ def test_a_broadcast_is_not_kept(worker, kept):
     assert (worker.ran, [each["id"] for each in kept()]) == (["a", "c", "b"], ["a", "c"])
 
 
-@pytest.mark.parametrize(
-    ("driver_type", "reason"),
-    [
-        (None, "sends no events"),
-        ("memory", "not kept on a memory broker"),
-        ("sqs", "not kept on a sqs broker"),
-        ("amqp", "PermissionError"),
-    ],
-)
-def test_a_worker_that_can_keep_nothing_says_why_and_works_on(worker, caplog, driver_type, reason):
-    connection = Mock(
-        **{"transport.driver_type": driver_type, "channel.side_effect": PermissionError}
-    )
-    worker.events.connection = driver_type and connection
+def test_a_worker_that_can_keep_nothing_says_why_and_works_on(worker, caplog):
     worker.start(*ADDITIONS)
     for uuid in "ab":
         run(worker, uuid, "fail")
     assert (worker.ran, caplog.text.count("logged only once")) == (["a", "b"], 1)
-    assert reason in caplog.text
+    assert "not kept on a memory broker" in caplog.text
+
+
+@pytest.mark.parametrize(("cause", "count"), [("", 8), ("blocked", 2)])
+def test_fewer_copies_wait_while_the_broker_takes_none(worker, monkeypatch, cause, count):
+    monkeypatch.setattr(failed_tasks.Sender, "_wake_by", lambda *_: None)
+    monkeypatch.setattr(failed_tasks.Sender, "trouble", Trouble(cause))
+    worker.app.conf.broker_write_url = "amqp://127.0.0.1:1"
+    worker.start(*ADDITIONS)
+    for number in range(8):
+        run(worker, f"t{number}", "fail", kwargs={"text": "x" * 1_000_000})
+    assert worker.cyme_outbox.copies.waiting() == {"pay": count}
+    assert worker.cyme_outbox.report()["dropped_copies"] == 8 - count
 
 
 @pytest.mark.parametrize("excess", [0, 1])

@@ -126,6 +126,7 @@ class Worker:
     prefetch_multiplier = 4
     autoscaler = None
     use_eventloop = False
+    task_events = True
 
     def __init__(self):
         self.app = celery.Celery(broker="memory://", backend="disabled", set_as_current=False)

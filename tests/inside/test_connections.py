@@ -21,9 +21,7 @@ def answers(worker):
 
 @pytest.mark.rare
 @pytest.mark.parametrize("pool", ["gevent", "eventlet", "prefork", "threads", "solo"])
-def test_a_worker_uses_four_connections_or_five_with_threads_or_greenlets(
-    redis_url, tmp_path, pool
-):
+def test_a_worker_uses_five_connections_or_six_with_threads_or_greenlets(redis_url, tmp_path, pool):
     def count_while_it_runs(batch):
         seen = []
 
@@ -41,7 +39,7 @@ def test_a_worker_uses_four_connections_or_five_with_threads_or_greenlets(
         assert max(seen) <= max(counts) + 1  # the worker renews its mark over a brief connection
         eventually(lambda: worker.proxy.open_connections in counts)
 
-    slots, counts = (2, {4}) if pool in ("prefork", "solo") else (30, {4, 5})
+    slots, counts = (2, {5}) if pool in ("prefork", "solo") else (30, {5, 6})
     with started(redis_url, tmp_path, "-P", pool, "-c", str(slots), "-E") as worker:
         count_while_it_runs("a")
         worker.reconnect()
@@ -55,7 +53,7 @@ def test_a_pool_of_greenlets_answers_after_its_subscription_was_closed(redis_url
         eventually(lambda: answers(worker), WAIT_S)
         assert client.client_kill_filter(_type="pubsub")
         eventually(lambda: answers(worker), WAIT_S)
-        eventually(lambda: worker.proxy.open_connections in {4, 5})
+        eventually(lambda: worker.proxy.open_connections in {4, 5, 6})
 
 
 @pytest.mark.rare

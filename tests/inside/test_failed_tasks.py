@@ -8,7 +8,7 @@ import pytest
 from celery.worker import request as worker_request
 
 from cyme.brokers.tasks.failed_tasks import failed_tasks as reading
-from cyme.inside.worker import failed_tasks, hooks
+from cyme.inside.worker import failed_tasks
 from cyme.models.records import Broker
 from tests.brokers.tasks.ground import Worker, queue, running, unique
 from tests.inside.installing import install
@@ -116,7 +116,7 @@ def test_what_fails_for_good_is_kept_as_it_was_sent(request, broker, pool, tmp_p
     [("1", None, True), ("0", None, False), ("1", False, False), ("0", True, True)],
 )
 def test_the_branch_and_the_application_can_switch_it_off(monkeypatch, env, own, is_kept):
-    monkeypatch.setattr(hooks, "Request", type("Request", (worker_request.Request,), {}))
+    monkeypatch.setattr(worker_request, "Request", type("Request", (worker_request.Request,), {}))
     monkeypatch.setenv("CYME_KEEP_FAILED_TASKS", env)
     app = celery.Celery(set_as_current=False)
     if own is not None:
@@ -125,14 +125,14 @@ def test_the_branch_and_the_application_can_switch_it_off(monkeypatch, env, own,
 
 
 def test_a_fault_is_logged_once_and_harms_nobody(caplog, monkeypatch):
-    keeper = failed_tasks.FailedTaskKeeper(celery.Celery(broker="memory://", set_as_current=False))
+    app = celery.Celery(broker="memory://", set_as_current=False)
+    keeper = failed_tasks.FailedTaskKeeper(SimpleNamespace(app=app))
     tried = []
     monkeypatch.setattr(keeper, "_keep", lambda task_id, *_: tried.append(task_id) or 1 / 0)
     requests = [SimpleNamespace(id=number, message=Mock(payload=())) for number in range(3)]
     keeper.keep(requests[0])
     keeper.keep(requests[1])
-    monkeypatch.setattr(keeper, "_rests_until", 0.0)
     keeper.keep(requests[2])
     keeper.keep(requests[2])
-    assert tried == [0, 2]
+    assert tried == [0, 1, 2]
     assert len(caplog.records) == 1

@@ -1,9 +1,9 @@
 """Lets a worker use few connections to Redis, because small hosted plans allow only twenty.
 
-Kombu opens two for each channel, and a worker has four channels: for tasks, commands, replies and
-events. Only two connections ever block: one waits for tasks, and one for commands. All other
-commands of the worker are short, so they take turns on the third. The reliable fetch adds one for
-each list on which it waits.
+Kombu opens two for each channel, and a worker has channels for tasks, commands and replies. Only
+two connections ever block: one waits for tasks, and one for commands. All other commands of the
+worker are short, so they take turns on the third. The outbox adds one for the events, and the
+reliable fetch one for each list on which it waits.
 
 Laws:
 

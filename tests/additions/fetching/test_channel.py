@@ -1,6 +1,5 @@
 """The reliable fetch serves the consumer's channel, and leaves all else to Kombu."""
 
-import os
 from contextlib import closing
 from unittest.mock import Mock, call
 
@@ -101,27 +100,6 @@ def test_a_free_slot_wakes_the_loop_unless_that_is_about_to_pass(
     scene.fetching.fetcher.loop.wake = wake = Mock()
     scene.gate.on_slot_free()
     assert wake.called is wakes
-
-
-@pytest.mark.parametrize(
-    "case", ["own", "other server", "other connection", "closed", "forked", "stopping", "stopped"]
-)
-def test_only_the_workers_own_events_go_over_the_link(scene, monkeypatch, case):
-    consumer = scene.consumer
-    consumer.pid = os.getpid() - (case == "forked")
-    consumer.connection = Mock(hostname="box", port=1, virtual_host="0")
-    own = Mock(hostname="box", port=1 + (case == "other server"), virtual_host="0")
-    consumer.event_dispatcher.connection = own
-    channel = Mock(
-        closed=case == "closed", global_keyprefix="shop:", _get_publish_topic="{}/{}".format
-    )
-    channel.connection.client = Mock() if case == "other connection" else own
-    monkeypatch.setattr(state, "should_terminate", case == "stopping")
-    if case == "stopped":
-        scene.fetching.stop()
-    scene.fetching.put_fanout(scene.kombu, channel, "events", {}, "task")
-    assert [each[1] for each in scene.sent] == [["shop:events/task", "{}"]] * (case == "own")
-    assert scene.kombu.called is (case != "own")
 
 
 def test_a_message_that_needs_no_acknowledgement_loses_its_record_at_once(scene):

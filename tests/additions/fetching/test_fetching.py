@@ -202,11 +202,3 @@ def test_a_stopping_worker_returns_the_messages_that_celery_has_not_got(scene, m
     assert scene.sent[-1][:2] == (scripts.END_TURN, [scripts.LAST_TURN])
     assert scene.store.return_all.call_args.args[1] == {tag}
     assert [each.close.called for each in scene.links] == [True, True]
-
-
-def test_an_unconfirmed_event_is_sent_again(scene):
-    for event in ("lost", "confirmed"):
-        scene.fetching.fetcher.publish("topic", event)
-    scene.answer("PUBLISH", 1)
-    scene.connect()
-    assert [each[:2] for each in scene.sent] == [("PUBLISH", ["topic", '"lost"'])]

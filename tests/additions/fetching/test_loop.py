@@ -8,9 +8,8 @@ from unittest.mock import MagicMock, Mock, call
 import pytest
 from kombu.utils.scheduling import cycle_by_name
 
-from cyme.inside.worker.fetching import events, keeper, loop, waiting
+from cyme.inside.worker.fetching import keeper, loop, waiting
 from cyme.inside.worker.fetching.lists import Lists
-from cyme.inside.worker.fetching.replies import Refused
 from cyme.inside.worker.fetching.starts import flush_unsent_jobs
 from cyme.worker_protocol.sessions.returns import SILENT
 
@@ -179,23 +178,6 @@ def test_one_keeper_closes_silent_sessions_and_soon_repeats_a_failed_round(
     assert clock.pauses_of(thread, 3) == [usual_s, keeper.RETRY_S, usual_s]
     channel.store.close_dead.assert_called_once_with("dead", SILENT)
     assert channel._get_pool().disconnect.call_count == 3
-
-
-def test_only_the_latest_unconfirmed_events_are_kept(monkeypatch):
-    monkeypatch.setattr(events, "UNCONFIRMED_MAX", 2)
-    sender = events.Events()
-    for number in range(7):
-        sender.publish(Mock(), "topic", number)
-    sender.repeat(link := Mock())
-    assert [each.args[0][2] for each in link.post.mock_calls] == ["5", "6"]
-
-
-def test_each_reason_for_refused_events_is_logged_once(caplog):
-    sender, link = events.Events(), Mock()
-    for reply in (1, Refused("OOM"), Refused("OOM"), Refused("NOPERM")):
-        sender.publish(link, "topic", {})
-        link.post.call_args.args[1](reply)
-    assert [each.split()[-1] for each in caplog.messages] == ["OOM", "NOPERM"]
 
 
 def test_an_older_pool_keeps_its_running_jobs_at_a_reconnect():

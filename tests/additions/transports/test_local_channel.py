@@ -178,7 +178,7 @@ def test_an_event_becomes_a_file_and_only_redis_gets_it_too(worker, directory, d
 
 
 def test_the_branch_learns_how_many_events_were_dropped(worker, directory, monkeypatch):
-    monkeypatch.setattr(local_channel, "EVENT_FILES_MAX", 2)
+    monkeypatch.setattr("cyme.inside.worker.spool.EVENT_FILES_MAX", 2)
     worker.install(local_channel.install)
     for uuid in "abc":
         publish(worker, uuid)

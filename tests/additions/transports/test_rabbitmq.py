@@ -15,11 +15,10 @@ from amqp.exceptions import (
     RecoverableConnectionError,
     ResourceLocked,
 )
-from celery.worker import loops
 from kombu import Queue
 from kombu.exceptions import OperationalError
 
-from cyme.inside.worker import control, event_heartbeats, queues, rabbitmq, read_ahead
+from cyme.inside.worker import control, queues, rabbitmq, read_ahead
 from cyme.inside.worker.rabbitmq import GlobalQos
 
 NO_PAUSE = call(max_retries=1, interval_start=0, interval_step=0)
@@ -195,20 +194,6 @@ def test_commands_come_by_a_spare_queue_while_another_connection_has_the_usual_o
     node = worker.app.control.mailbox.Node("w1@box")
     (queue,) = node.Consumer(Mock(amqp.Channel)).queues
     assert (queue.name != "w1@box.celery.pidbox", node.hostname) == (is_spare, "w1@box")
-
-
-@pytest.mark.parametrize(("is_green", "reads"), [(True, 3), (False, 5)])
-def test_a_pool_of_greenlets_seldom_waits_for_a_heartbeat(
-    worker, clock, monkeypatch, is_green, reads
-):
-    monkeypatch.setattr(event_heartbeats, "time", clock)
-    monkeypatch.setattr(worker.pool_cls, "is_green", is_green)
-    worker.install(event_heartbeats.install)
-    connection = Mock()
-    for _ in range(5):
-        loops._quick_drain(connection)
-        clock.sleep(event_heartbeats.READ_PERIOD_S / 2)
-    assert connection.drain_events.call_count == reads
 
 
 # --- reading ahead -------------------------------------------------------------------------------

@@ -13,7 +13,6 @@ import redis
 from cyme.brokers.connection.storage import ALERT_PERIOD_S, Sweeper, mend_index
 from cyme.brokers.queues.probe import KombuProbe
 from cyme.brokers.tasks.failed_tasks import failed_tasks
-from cyme.inside.worker.storage import redis_copies
 from cyme.inside.worker.storage.unread_events import CHECK_EVENTS, UnreadEvents
 from cyme.models.records import Broker
 from cyme.tasks.results import _backend
@@ -22,7 +21,6 @@ from cyme.worker_protocol.storage import scripts
 from cyme.worker_protocol.storage.budget import memory_of
 from cyme.worker_protocol.storage.store import Copy, Storage
 from tests.own_servers import answers, free_port, redis_server
-from tests.proxy import FreezingProxy
 from tests.redis_scripts import only_declared_keys
 from tests.waiting import eventually
 
@@ -234,27 +232,6 @@ def test_scripts_declare_their_keys(start):
     assert server.client.keys() == [scripts.GAVE_WAY.encode()]
 
 
-def test_a_worker_does_not_wait_for_its_copies_and_bounds_them(start, monkeypatch):
-    monkeypatch.setattr(redis_copies, "WAITING_BYTES_MAX", MIB)
-    server, warnings = start(), []
-    proxy, copies = FreezingProxy(server.url), redis_copies.RedisCopies(warnings.append)
-    proxy.start()
-    with ExitStack() as stack:
-        stack.callback(proxy.stop)
-        connection = stack.enter_context(kombu.Connection(proxy.url))
-        assert connection.default_channel
-        opened = proxy.open_connections
-        proxy.freeze()
-        for number in range(30):
-            copies.add(copy(number, "pay" if number == 5 else "mail"), connection)
-        proxy.thaw()
-        copies.flush(30)
-        eventually(lambda: proxy.open_connections == opened)
-    assert {"5", "29"} <= set(server.kept())
-    assert "6" not in server.kept()
-    assert warnings
-
-
 def test_a_worker_closes_only_the_subscription_of_a_branch_that_does_not_read(start):
     server = start("--maxmemory", "60mb")
 
@@ -267,14 +244,15 @@ def test_a_worker_closes_only_the_subscription_of_a_branch_that_does_not_read(st
             sock = stack.enter_context(socket.create_connection(("127.0.0.1", server.port)))
             sock.sendall(f"CLIENT SETNAME {name}\r\nSUBSCRIBE {topic}\r\n".encode())
         eventually(lambda: names() == topics.keys())
-        events = UnreadEvents(stack.enter_context(kombu.Connection(server.url)))
-        events.on_sent(CHECK_EVENTS)
+        connection = stack.enter_context(kombu.Connection(server.url))
+        events = UnreadEvents()
+        events.on_sent(CHECK_EVENTS, connection)
         for _ in range(180):
             server.client.publish("events", "x" * 100_000)
         assert names() == topics.keys()
 
         def is_closed():
-            events.on_sent(CHECK_EVENTS)
+            events.on_sent(CHECK_EVENTS, connection)
             return "cyme-b1-events" not in names()
 
         eventually(is_closed)

@@ -1,8 +1,8 @@
 """What workers keep of failed tasks is sent again as it was, and the rest stays."""
 
+import json
 import time
 from contextlib import closing
-from threading import Lock
 from types import SimpleNamespace
 
 import celery
@@ -17,12 +17,15 @@ from cyme.errors import BrokerUnavailable, NotSupported
 from cyme.inside.worker.failed_tasks import FailedTaskKeeper
 from cyme.inside.worker.storage import amqp_copies
 from cyme.models.records import Broker
-from cyme.worker_protocol.failed_tasks import OVERFLOW_QUEUE, QUEUE
+from cyme.worker_protocol.failed_tasks import EARLIER_QUEUES, PRESENT_QUEUES, QUEUES, READER_MARK
 from cyme.worker_protocol.storage.scripts import KEYS
 from tests.brokers.tasks.ground import unique
+from tests.servers import rabbitmqctl
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.rabbitmq, pytest.mark.redis]
+
+QUEUE = EARLIER_QUEUES.first
 
 #: Whoever looks right after a message was sent, over another connection, finds it.
 CONFIRMED = {"confirm_publish": True}
@@ -38,10 +41,9 @@ class Shop:
         self.app.conf.task_default_queue = self.queue
         self.app.conf.broker_transport_options = CONFIRMED
         self.connection = kombu.Connection(url, transport_options=CONFIRMED)
-        self.worker = FailedTaskKeeper(self.app)
+        worker = SimpleNamespace(app=self.app, hostname="w1@box", consumer=self)
+        self.worker = FailedTaskKeeper(worker)
         self.failed_in = self.queue
-        eventer = SimpleNamespace(connection=self.connection, mutex=Lock())
-        self.worker.connect(eventer, lambda _: self.failed_in)
         self.taken = []
 
     def fail(self, *args, name="shop.charge", is_expired=False, **options):
@@ -53,8 +55,11 @@ class Shop:
             message.headers["expires"] = "2001-01-01T00:00:00+00:00"
             message.properties["expiration"] = "1"
         self.worker.keep(SimpleNamespace(id=uuid, message=message))
-        self.worker.flush(30)
+        self.flush()
         return uuid
+
+    def flush(self):
+        eventually(lambda: not self.worker.sender.waiting(), 30)
 
     def take(self):
         """Return the next message; None if there is none."""
@@ -78,17 +83,20 @@ class Shop:
 
 
 @pytest.fixture(params=["rabbitmq", "redis"])
-def shop(request):
+def shop(request, monkeypatch):
+    monkeypatch.setattr("cyme.inside.worker.failed_tasks.queue_of", lambda it, _: it.failed_in)
     url = request.getfixturevalue(f"{request.param}_url")
     with kombu.Connection(url) as connection:
         channel = connection.default_channel
         if request.param == "redis":
             channel.client.delete(*KEYS)
         else:
-            channel.queue_delete(QUEUE)
-            channel.queue_delete(OVERFLOW_QUEUE)
+            channel.exchange_delete(READER_MARK)
+            for queue in QUEUES:
+                channel.queue_delete(queue)
     shop = Shop(url)
     yield shop
+    shop.worker.sender.finish(time.monotonic() + 5)
     shop.connection.release()
 
 
@@ -213,7 +221,63 @@ def test_a_message_that_fails_in_two_queues_returns_to_both(shop):
     uuid = shop.fail()
     shop.failed_in = unique("other")
     shop.worker.keep_message(uuid, shop.taken[0])
-    shop.worker.flush(30)
+    shop.flush()
     shop.send(uuid)
     client = shop.connection.default_channel.client
     assert client.llen(shop.queue) == client.llen(shop.failed_in) == 1
+
+
+def count_in(shop, queue):
+    with shop.connection.channel() as channel:
+        return channel.queue_declare(queue, passive=True).message_count
+
+
+def lead(shop):
+    """Do what the event leader does at a broker."""
+    with closing(KombuProbe(shop.broker, "test")) as probe:
+        probe.make_room(timeout_s=10)
+
+
+@pytest.mark.parametrize("shop", ["rabbitmq"], indirect=True)
+def test_a_worker_uses_the_queues_of_0_5_until_a_branch_reads_the_others(shop, monkeypatch):
+    monkeypatch.setattr(amqp_copies, "READER_MARK_PERIOD_S", 0.0)
+    earlier = shop.fail()
+    as_in_0_5 = {
+        "x-queue-type": "classic",
+        "x-max-length": 50_000,
+        "x-max-length-bytes": 64 * 1024 * 1024,
+        "x-message-ttl": 7 * 24 * 3600 * 1000,
+    }
+    shop.connection.default_channel.queue_declare(
+        "cyme.failed", durable=True, auto_delete=False, arguments=as_in_0_5
+    )
+    lead(shop)
+    later = shop.fail()
+    assert (count_in(shop, "cyme.failed"), count_in(shop, PRESENT_QUEUES.first)) == (1, 1)
+    assert shop.send(earlier, later).sent == {earlier, later}
+
+
+@pytest.mark.parametrize("shop", ["rabbitmq"], indirect=True)
+def test_a_deleted_queue_is_declared_again(shop):
+    lead(shop)
+    shop.fail()
+    shop.connection.default_channel.queue_delete(PRESENT_QUEUES.first)
+    uuid = shop.fail()
+    assert shop.kept() == [uuid]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("shop", ["rabbitmq"], indirect=True)
+def test_a_policy_neither_refuses_the_latest_copy_nor_fills_the_dead_letters(shop, request):
+    host, dead = shop.connection.virtual_host, unique("dead")
+    kombu.Queue(dead, kombu.Exchange(dead, "fanout"), channel=shop.connection.channel()).declare()
+    policy = {"max-length": 2, "overflow": "reject-publish", "dead-letter-exchange": dead}
+    if not rabbitmqctl("set_policy", "-p", host, dead, "^cyme[.]failed", json.dumps(policy)):
+        pytest.skip("rabbitmqctl cannot set a policy")
+    request.addfinalizer(lambda: rabbitmqctl("clear_policy", "-p", host, dead))
+    earlier = [shop.fail() for _ in range(3)]
+    assert (shop.kept(), shop.worker.sender.given_up().total()) == (earlier[:2], 1)
+    lead(shop)
+    later = [shop.fail() for _ in range(4)]
+    assert shop.kept() == earlier[:2] + later[2:]
+    assert count_in(shop, dead) == 0

@@ -105,8 +105,11 @@ class Backlog:
             self.given_up[item.kind] += 1
 
     def _make_room(self) -> None:
+        last_task_id = None
         for item in self._least_first(list(self)):
-            if self.size <= self.bytes_max * KEPT_PART:
+            # The rest of a task's events would lack its name.
+            if self.size <= self.bytes_max * KEPT_PART and item.task_id != last_task_id:
                 return
             if item.number not in self._under_way:
                 self.give_up(item)
+                last_task_id = item.task_id or None

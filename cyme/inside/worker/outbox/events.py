@@ -19,6 +19,9 @@ EVENT_BYTES_MAX = 256 * 1024
 SHORTENED_CHARS = 16_000
 _TEXTS = ("args", "kwargs", "result", "exception", "traceback")
 
+#: This part of the waiting events counts as the latest.
+LATEST_PART = 0.1
+
 FAILURES = frozenset({"task-failed", "task-retried", "task-rejected"})
 
 
@@ -46,11 +49,13 @@ def successes_first(items: list[Item]) -> list[Item]:
     """Return events in the order in which they give way, the oldest first within each rank.
 
     Whole successes go first, because a monitor shows a task whose end it lacks as unfinished. A
-    failed task keeps its other events as long as its failure, because only they have its name.
+    failed task keeps its other events as long as its failure, because only they have its name. The
+    latest tasks that have not ended may still fail, so they go last.
     """
     received = {item.task_id for item in items if item.kind == "task-received"}
     succeeded = {item.task_id for item in items if item.kind == "task-succeeded"}
     failed = {item.task_id for item in items if item.kind in FAILURES}
+    latest = {item.number for item in items[-int(len(items) * LATEST_PART) - 1 :]}
     first_numbers: dict[str, int] = {}
     for item in items:
         first_numbers.setdefault(item.task_id, item.number)
@@ -60,7 +65,7 @@ def successes_first(items: list[Item]) -> list[Item]:
             return 2, first_numbers[item.task_id]
         if item.task_id in received and item.task_id in succeeded:
             return 0, first_numbers[item.task_id]
-        return 1, item.number
+        return 3 if item.number in latest else 1, item.number
 
     return sorted(items, key=rank)
 

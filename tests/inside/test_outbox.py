@@ -1,4 +1,4 @@
-"""A busy worker sends its task events in batches, which Celery's own receiver reads."""
+"""Celery's own receiver gets the events of a real worker, and no trouble with them harms it."""
 
 import signal
 from contextlib import ExitStack, contextmanager
@@ -8,9 +8,9 @@ import gevent
 import pytest
 from gevent.event import Event
 
-from cyme.inside.worker import event_batches
-from cyme.inside.worker.event_batches import batches_of
+from cyme.worker_protocol.outbox import OUTBOX_KEY
 from tests.brokers.tasks.ground import Worker, queue, running, unique
+from tests.own_servers import rabbitmq_server
 from tests.proxy import FreezingProxy
 from tests.system.marks import rare
 from tests.waiting import eventually
@@ -22,12 +22,13 @@ APP = """
 import os, time
 from celery import Celery
 from celery.worker.control import control_command
-from cyme.inside.worker import event_batches
+from cyme.inside.worker.outbox import addition
 
-event_batches.BUSY_WINDOW_S = 3600.0
-event_batches.BATCH_WAIT_S = float(os.environ["BATCH_WAIT_S"])
+addition.BUSY_WINDOW_S = 3600.0
+addition.BATCH_WAIT_S = float(os.environ["BATCH_WAIT_S"])
 app = Celery("theirs")
 app.conf.update(result_backend="disabled://", worker_prefetch_multiplier=16)
+app.conf.update(broker_write_url=os.environ.get("WRITE_URL"))
 
 @app.task(name="work")
 def work():
@@ -38,6 +39,11 @@ def work():
 def spin():
     while True:
         pass
+
+@app.task(name="fail")
+def fail(size=1):
+    work()
+    raise ValueError("x" * size)
 
 @control_command()
 def beat(state):
@@ -65,7 +71,7 @@ class Scene:
         self._url, self._directory, self._queue = url, directory, queue(unique("q"))
 
     @contextmanager
-    def running(self, pool, wait_s, worker_url=None):
+    def running(self, pool, wait_s, worker_url=None, **env):
         (self._directory / "theirs.py").write_text(APP)
         (self._directory / "ran").touch()
         self.worker = Worker(
@@ -74,7 +80,12 @@ class Scene:
             [self._queue],
             app="theirs",
             include="cyme.tasks",
-            env={"BATCH_WAIT_S": f"{wait_s}", "CYME_WORKER": str(self._directory)},
+            env={
+                "BATCH_WAIT_S": f"{wait_s}",
+                "CYME_WORKER": str(self._directory),
+                "CELERY_RESULT_BACKEND": "disabled://",
+                **env,
+            },
             events=True,
             pool=pool,
         )
@@ -112,8 +123,11 @@ class Scene:
         eventually(lambda: ran.stat().st_size >= goal, 60)
         return ids
 
-    def send(self, name):
-        return self.app.send_task(name, queue=self._queue.name).id
+    def send(self, name, *args):
+        return self.app.send_task(name, args, queue=self._queue.name).id
+
+    def count_runs(self):
+        return (self._directory / "ran").stat().st_size
 
     def kinds(self, uuid):
         return [each["type"] for each in self.events if each.get("uuid") == uuid]
@@ -145,10 +159,7 @@ def test_every_event_of_a_busy_worker_arrives_once_and_in_order(scene, pool):
         ids = scene.run(300)
         eventually(lambda: scene.has_all(ids))
     assert len(scene.events) == 3 * len(ids)
-    if pool in {"solo", "gevent"}:  # each start is sent at once, with the events before it
-        assert scene.messages < 1.5 * len(ids)
-    else:
-        assert scene.messages < 0.3 * len(ids)
+    assert scene.messages < 0.3 * len(ids)
     if pool != "threads":  # whose events take their clocks concurrently
         clocks = [each["clock"] for each in scene.events]
         assert clocks == sorted(clocks)
@@ -168,11 +179,10 @@ def test_only_a_busy_worker_waits_and_it_sends_the_rest_as_it_stops(scene, pool)
 @pytest.mark.rare
 @on(("rabbitmq", "solo"), ("redis", "gevent"))
 def test_a_task_that_blocks_its_worker_is_seen_to_start(scene, pool):
-    with scene.running(pool, NEVER_S):
+    with scene.running(pool, wait_s=1.0):
         ids = scene.run(20)
         blocking = scene.send("spin")
         eventually(lambda: scene.kinds(blocking) == KINDS[:2])
-        # A greenlet may end while that start is sent, and its last event then waits.
         assert all(scene.kinds(uuid)[:2] == KINDS[:2] for uuid in ids)
 
 
@@ -204,10 +214,44 @@ def test_events_that_wait_outlast_a_lost_connection(scene, pool, redis_url):
         assert "task-succeeded" not in scene.kinds(later[-1])
 
 
-def test_a_batch_is_bounded_by_its_events_and_by_their_texts():
-    small, large = {"result": None}, {"traceback": "x" * (event_batches.CHARS_MAX // 2)}
-    huge = {"exception": "x" * 2 * event_batches.CHARS_MAX}
-    assert [len(batch) for batch in batches_of([small] * 250)] == [100, 100, 50]
-    assert list(batches_of([large, small, large, large])) == [[large, small, large], [large]]
-    assert list(batches_of([small, huge, small])) == [[small], [huge], [small]]
-    assert list(batches_of([])) == []
+@on(("rabbitmq", "prefork"), rare("rabbitmq", "gevent"), rare("redis", "solo"))
+def test_tasks_go_on_while_the_way_out_is_frozen_or_cut(scene, pool, request, broker):
+    proxy = FreezingProxy(request.getfixturevalue(f"{broker}_url"))
+    proxy.start()
+    request.addfinalizer(proxy.stop)
+    with scene.running(pool, wait_s=0.1, WRITE_URL=proxy.url):
+        first = scene.run(1)
+        eventually(lambda: scene.has_all(first))
+        proxy.freeze()
+        failed = scene.send("fail", 20_000_000)
+        ids = scene.run(100)
+        proxy.cut()
+        proxy.thaw()
+        eventually(lambda: scene.has_all(ids) and "task-failed" in scene.kinds(failed), 60)
+
+
+@pytest.mark.rare
+@pytest.mark.slow
+@pytest.mark.processes
+@pytest.mark.timeout(300)
+def test_an_alarm_of_rabbitmq_stops_no_task_and_loses_no_failure(tmp_path):
+    with rabbitmq_server(tmp_path) as (url, control):
+        scene = Scene(url, tmp_path)
+        with scene.running("prefork", wait_s=0.1), scene.app:
+            scene.worker.process.send_signal(signal.SIGSTOP)
+            # More than fits into the buffers of a socket, and less than the outbox has.
+            failed = [scene.send("fail", 100_000) for _ in range(10)]
+            for _ in range(3_000):
+                scene.send("work")
+            control("set_vm_memory_high_watermark", "0.0001")
+            eventually(lambda: "memory" in control("eval", "rabbit_alarm:get_alarms()."), 60)
+            scene.worker.process.send_signal(signal.SIGCONT)
+            eventually(lambda: scene.count_runs() == 3_010, 120)
+            assert control("list_connections", "state").count("blocked") <= 4
+            control("set_vm_memory_high_watermark", "0.9")
+            eventually(lambda: all("task-failed" in scene.kinds(each) for each in failed), 60)
+            (stats,) = eventually(scene.app.control.inspect(limit=1, timeout=5).stats).values()
+    report = stats[OUTBOX_KEY]
+    assert (report["dropped_failures"], report["dropped_copies"]) == (0, 0)
+    assert report["dropped_events"] > 0
+    assert "has an alarm" in scene.worker.log.read_text()
