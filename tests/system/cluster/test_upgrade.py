@@ -1,4 +1,4 @@
-"""A cluster that Cyme 0.4 has made upgrades one machine at a time, and its tasks go on."""
+"""A cluster that Cyme 0.5 has made upgrades one machine at a time, and its tasks go on."""
 
 import shutil
 import subprocess
@@ -18,7 +18,7 @@ from tests.waiting import eventually
 
 pytestmark = [pytest.mark.rare, pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(900)]
 
-RELEASE_0_4 = "0de0cb1"
+RELEASE_0_5 = "df41bc8"
 
 SHOP = """
 import time
@@ -41,11 +41,11 @@ for number in itertools.count():
 
 @pytest.fixture
 def earlier(tmp_path):
-    """Return a directory with the package of Cyme 0.4."""
+    """Return a directory with the package of Cyme 0.5."""
     archive = tmp_path / "earlier.tar"
-    command = ["git", "-C", ROOT, "archive", "--output", archive, RELEASE_0_4, "cyme"]
+    command = ["git", "-C", ROOT, "archive", "--output", archive, RELEASE_0_5, "cyme"]
     if not shutil.which("git") or subprocess.run(command, check=False).returncode:
-        pytest.skip("the history of the repository lacks Cyme 0.4")
+        pytest.skip("the history of the repository lacks Cyme 0.5")
     subprocess.run(["tar", "-xf", archive, "-C", tmp_path], check=True)
     return tmp_path
 
@@ -91,7 +91,7 @@ def test_each_machine_needs_the_installation_and_one_command(earlier, tmp_path, 
             return sorted(each["version"].partition("+")[0] for each in laptop.items("branches"))
 
         before = workers()
-        assert (len(before), versions()) == (3, ["0.4.0"] * 3)
+        assert (len(before), versions()) == (3, ["0.5.0"] * 3)
         command = laptop.host.command(sys.executable, "-c", PRODUCER, office.broker, str(ledger))
         with subprocess.Popen(command) as producer:
             try:
@@ -99,7 +99,7 @@ def test_each_machine_needs_the_installation_and_one_command(earlier, tmp_path, 
                 for done, machine in enumerate(machines, 1):
                     printed = machine.output(install(machine, ROOT) / "cyme-branch", "upgrade")
                     assert ("run another version" in printed) == (done < 3)
-                    assert versions() == ["0.4.0"] * (3 - done) + [__version__] * done
+                    assert versions() == ["0.5.0"] * (3 - done) + [__version__] * done
                     eventually(lambda: laptop.run(cyme, "status").returncode == 0, 60)
             finally:
                 producer.terminate()
