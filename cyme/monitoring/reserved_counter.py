@@ -53,7 +53,13 @@ class ReservedCounter:
         self._silent_until = {node: at for node, at in self._silent_until.items() if at > now}
         seen = workers_seen(ledger.recents.held(), wall)
         idle = {each.node for each in ledger.workers(wall) if each.is_heard and not each.active}
-        unasked = (idle - seen.keys()) | self._silent_until.keys()
+        # A countdown may keep a task in an idle worker for days.
+        holding = {
+            node
+            for node, each in seen.items()
+            if any(task.holding is not Holding.SCHEDULED for task in each.tasks)
+        }
+        unasked = (idle - holding) | self._silent_until.keys()
         nodes = sorted(workers.keys() - unasked)[:WORKERS_MAX]
         if not nodes or self._inspections is None:
             return {}

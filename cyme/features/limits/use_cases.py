@@ -174,9 +174,9 @@ class AppLimits(UseCases):
         if not (limit.rate and limit.per and kind.has_costly_rates):
             return ""
         return (
-            f"On {kind.name}, a rate for each {limit.per} needs four durable queues for each value, "
-            "and one of them stays for the rate's period. For more than some hundred values, "
-            "limit the tasks at once instead, or use Redis as the broker."
+            f"On {kind.name}, a rate for each {limit.per} needs four durable queues for each "
+            "value, and three of them stay for the rate's period. For more than some hundred "
+            "values, limit the tasks at once instead, or use Redis as the broker."
         )
 
     def usage(self, app: str, *, timeout_s: float) -> Sequence[LimitUsage]:

@@ -92,7 +92,7 @@ def test_only_a_rate_for_each_value_on_rabbitmq_is_costly(house, limits):
     costly = TaskLimit(task="pay", at_once=1, rate="1/s", per="user")
     assert limits.cost_warning("shop", costly) == ""
     move(house, "amqp://127.0.0.1:1//")
-    assert "two durable queues" in limits.cost_warning("shop", costly)
+    assert "four durable queues" in limits.cost_warning("shop", costly)
     for cheap in (replace(costly, rate=None), replace(costly, per=None)):
         assert limits.cost_warning("shop", cheap) == ""
 
