@@ -60,8 +60,8 @@ def test_only_the_last_worker_gives_the_waiting_tasks_back(url, tmp_path, pool, 
         shop.stays(lambda: started(shop) == ["holder"], 1)
         shop.until(lambda: shop.usage() == (1, 3) and session.is_served(line))
         shop.workers[1].send_signal(last_signal)
+        shop.until(lambda: shop.usage() == (1, 0))  # whichever of the two withdraws last
         shop.workers[1].wait(60)
-        assert shop.usage() == (1, 0)
         queue = Queue(shop.name)(connection.channel())
         assert sorted(queue.get(no_ack=True).decode()[0][0] for _ in "abc") == list("abc")
 

@@ -241,6 +241,16 @@ def test_tasks_that_workers_have_taken_wait_too_and_idle_workers_are_not_asked(h
     assert house.inspections.asked[0] == ("w1@b1", "w2@b1")
 
 
+def test_an_idle_worker_is_not_asked_because_of_a_countdown(house):
+    house.declare("mails")
+    house.put("w1", queues=["mails"])
+    now = house.clock.wall()
+    house.ledger.take(WorkerEvent("w1@b1", now, online=True, active=0), now)
+    house.ledger.take(TaskEvent(TaskEventKind.RECEIVED, "u1", "w1@b1", now, has_eta=True), now)
+    house.poll()
+    assert (house.row("mails").reserved, house.inspections.asked) == (0, [])
+
+
 # --- who consumes, and what they take ---------------------------------------------------------
 
 
