@@ -102,7 +102,8 @@ class Answering:
     def dispatch(
         self, method: str, arguments: dict[str, Any] | None = None, **message: Any
     ) -> object:
-        also, brief = message.pop(ALSO, None), {BRIEF: message.get(BRIEF, False)}
+        also = message.pop(ALSO, None)
+        brief = {BRIEF: message.get(BRIEF, False)}
         # Without ``reply_to``, a command only returns its answer.
         answers = None if also is None else [self.dispatch(*each, **brief) for each in also]
         self._further_answers = answers

@@ -392,7 +392,8 @@ class AmqpSession:
     def _open_line(self, line: Line) -> None:
         """Make sure that a line exists and is listed, before a message is added to it."""
         self._publisher.check()
-        use, name = self._enter(line), list_of(line.limit)
+        use = self._enter(line)
+        name = list_of(line.limit)
         if use is None:
             raise NotParked("the line is being deleted")
         if use.used_at - use.ticket_at > TICKET_PERIOD_S:

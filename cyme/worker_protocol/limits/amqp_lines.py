@@ -64,7 +64,7 @@ DELIVERIES_MAX = 100
 SERVED_MAX = 50
 #: A stopping worker gives back this many tasks at a time, or fewer that have so many bytes.
 GIVEN_BACK_MAX = 100
-GIVEN_BACK_BYTES_MAX = 1024 * 1024
+BATCH_BYTES_MAX = 1024 * 1024
 
 _DELIVERY_COUNT = "x-delivery-count"
 
@@ -323,7 +323,8 @@ class AmqpLines(AmqpSession):
 
     def _move(self, taken: Sequence[Any], messages: Sequence[tuple[str, str, Any]]) -> int:
         """Publish messages that end with a copy of each taken one; return how many have moved."""
-        channel, first = self._messages, len(messages) - len(taken)
+        channel = self._messages
+        first = len(messages) - len(taken)
 
         def settle(stored: Sequence[bool]) -> int:
             if channel is self._messages:  # a closed one has put its messages back
@@ -412,16 +413,15 @@ class AmqpLines(AmqpSession):
     def give_back(self, line: Line, queue: Any) -> int:
         with self._refusals():
             self._open_line(line)  # its ticket meets an alarm before any task does
-            exchange, room = self._exchange_to(line.queue), self._room_in(queue)
+            exchange = self._exchange_to(line.queue)
+            room = self._room_in(queue)
             if room < 1 and self._declare(line.name).message_count:
                 raise NotParked(f"the queue {line.queue} is full")
             taken: list[_Called] = []
-            size = 0
-            while size < GIVEN_BACK_BYTES_MAX and len(taken) < room:
+            while len(taken) < room and sum(it.raw.body_size for it in taken) < BATCH_BYTES_MAX:
                 if (raw := self._messages.basic_get(line.name)) is None:
                     break
                 taken.append(_Called(raw, _Past.of(raw.headers, line.key), Call("")))
-                size += len(raw.body)
             moved = self._send(line.queue, exchange, taken)
         if moved < len(taken):
             raise NotParked(f"RabbitMQ has refused a message for the queue {line.queue}")
