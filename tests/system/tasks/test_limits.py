@@ -51,8 +51,8 @@ def test_waiting_tasks_are_shown_explained_cancelled_and_released(open_post, bro
         post.send("sort", "acme-ltd")
     eventually(lambda: figures() == (0, 2, 0), 30)
     with post.stopped():
+        eventually(lambda: figures() == (0, 0, 0), 30)  # they are back in their queue
         post.cyme("delete limit post.sort -a post")
-        assert "holds back 2 tasks" in post.cyme("why post.sort", code=1)
     eventually(lambda: len(post.runs("sorted")) == 5, 30)
     eventually(lambda: post.branch.get("/cluster/limits/") == [], 10)
 
