@@ -1,6 +1,6 @@
 """Releases the messages that dead workers of this branch had taken from SQS.
 
-``cyme.inside.worker.sqs_visibility`` writes the journals, and has the argument why this is safe.
+``cyme.inside.worker.sqs.visibility`` writes the journals, and has the argument why this is safe.
 
 Laws:
 

@@ -187,7 +187,7 @@ ALL = (
     ),
     Addition(
         "sqs-visibility",
-        "sqs_visibility",
+        "sqs.visibility",
         (
             {_SQS: "_get_async _on_messages_ready _message_to_python _messages_to_python _restore"},
             {_SQS: "_active_queues _get_bulk _new_queue _noack_queues _predefined_queue_clients"},

@@ -32,9 +32,9 @@ from kombu import serialization
 from kombu.message import Message
 from kombu.utils.json import dumps
 
-from cyme.inside.worker import sqs
 from cyme.inside.worker.hooks import Hooks
 from cyme.inside.worker.spool import Spool
+from cyme.inside.worker.sqs import channel as sqs
 from cyme.worker_protocol.commands import ANSWER_IN
 from cyme.worker_protocol.local_channel import (
     CONTROL,

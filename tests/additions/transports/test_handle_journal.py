@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from cyme.inside.worker import handle_journal
+from cyme.inside.worker.sqs import handle_journal
 from cyme.worker_protocol.handles import Handle
 
 

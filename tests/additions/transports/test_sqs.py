@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 from celery.exceptions import WorkerShutdown
 
-from cyme.inside.worker import sqs
+from cyme.inside.worker.sqs import channel as sqs
 
 
 @pytest.fixture

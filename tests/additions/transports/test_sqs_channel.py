@@ -7,7 +7,8 @@ from unittest.mock import MagicMock, Mock, call
 
 import pytest
 
-from cyme.inside.worker import handle_journal, sqs, sqs_visibility
+from cyme.inside.worker.sqs import channel as sqs
+from cyme.inside.worker.sqs import handle_journal, visibility
 from cyme.worker_protocol.handles import HIDDEN_S_MAX, HIDES_KEY, Journal
 from cyme.worker_protocol.local_channel import HANDLES, REJECTED, VARIABLE
 
@@ -44,7 +45,7 @@ def channel(worker, kombu, monkeypatch, clock, tmp_path):
     worker.pretend_transport("sqs")
     monkeypatch.setenv(VARIABLE, str(tmp_path))
     monkeypatch.setattr(sqs, "symbol_by_name", lambda _: channel_class.Client)
-    for module in (sqs, sqs_visibility):
+    for module in (sqs, visibility):
         monkeypatch.setattr(module, "time", clock)
         monkeypatch.setattr(module, "get_transport_cls", lambda _: Mock(Channel=channel_class))
     channel = channel_class(
@@ -218,12 +219,12 @@ def test_a_requeued_message_returns_without_a_backoff(worker, channel, kombu):
 def amazon(worker, channel, monkeypatch, clock, threads, tmp_path):
     """Gets the requests of a worker that keeps its messages hidden. A queue's timeout is 60 s."""
     amazon = Mock(**{"read.return_value": {"VisibilityTimeout": 60}, "extend.return_value": {}})
-    monkeypatch.setattr(sqs_visibility, "numbers_of", amazon.read)
-    monkeypatch.setattr(sqs_visibility, "change_visibility", amazon.extend)
-    monkeypatch.setattr(sqs_visibility, "native", threads.native)
+    monkeypatch.setattr(visibility, "numbers_of", amazon.read)
+    monkeypatch.setattr(visibility, "change_visibility", amazon.extend)
+    monkeypatch.setattr(visibility, "native", threads.native)
     monkeypatch.setattr(handle_journal, "time", Mock(time=clock.time, time_ns=lambda: 1))
     monkeypatch.setattr(handle_journal.os, "fsync", Mock())
-    worker.install(sqs_visibility.install)
+    worker.install(visibility.install)
     (path,) = (tmp_path / HANDLES).glob("[!.]*")
     amazon.journal = lambda: Journal.from_bytes(path.read_bytes())
     return amazon
@@ -237,7 +238,7 @@ def receive(channel, queue, *receipts):
 @pytest.mark.parametrize("driver_type", ["sql", "zookeeper"])
 def test_other_relayed_brokers_have_no_journal(worker, channel, tmp_path, driver_type):
     worker.pretend_transport(driver_type)
-    worker.install(sqs_visibility.install)
+    worker.install(visibility.install)
     assert list(tmp_path.iterdir()) == []
 
 
@@ -270,9 +271,9 @@ def test_messages_that_celery_will_not_settle_are_not_kept(worker, channel, komb
     ("found", "after_s", "length_s"),
     [
         ({"VisibilityTimeout": 60}, 30, 60),
-        ({"VisibilityTimeout": 1}, 0.5, sqs_visibility.EXTENSION_S_MIN),
+        ({"VisibilityTimeout": 1}, 0.5, visibility.EXTENSION_S_MIN),
         ({"VisibilityTimeout": 0}, 0.5, 1800),
-        (AccessDenied, sqs_visibility.DEFAULT_TIMEOUT_S / 2, 1800),
+        (AccessDenied, visibility.DEFAULT_TIMEOUT_S / 2, 1800),
     ],
 )
 def test_an_extension_follows_the_timeout_of_its_queue(
@@ -281,7 +282,7 @@ def test_an_extension_follows_the_timeout_of_its_queue(
     amazon.read.side_effect = [found]
     receive(channel, "mail", "r1")
     began = clock.now
-    clock.pauses_of(threads.started[0], after_s / sqs_visibility.DUE_CHECK_PERIOD_S)
+    clock.pauses_of(threads.started[0], after_s / visibility.DUE_CHECK_PERIOD_S)
     assert [each.args[1:] for each in amazon.extend.mock_calls] == [
         ("mail", "url/mail", {"r1": length_s})
     ]
@@ -292,7 +293,7 @@ def test_the_timeout_of_a_queue_is_read_seldom(channel, amazon, clock):
     for reads in (1, 1, 1, 2):
         receive(channel, "mail")
         assert amazon.read.call_count == reads
-        clock.sleep(sqs_visibility.TIMEOUT_KEPT_S / 2)
+        clock.sleep(visibility.TIMEOUT_KEPT_S / 2)
 
 
 def test_denied_extensions_are_reported_and_tried_more_slowly(

@@ -7,10 +7,10 @@ from unittest.mock import Mock
 
 import pytest
 
-from cyme.inside.worker import handle_journal, sqs_visibility
-from cyme.inside.worker.handle_journal import HandleJournal
 from cyme.inside.worker.native_threads import native
-from cyme.inside.worker.sqs_visibility import Extender, Taken, TakenMessages
+from cyme.inside.worker.sqs import handle_journal, visibility
+from cyme.inside.worker.sqs.handle_journal import HandleJournal
+from cyme.inside.worker.sqs.visibility import Extender, Taken, TakenMessages
 from cyme.worker_protocol.handles import HIDDEN_S_MAX, Handle, Journal
 
 TIMEOUT_S = 1800
@@ -53,8 +53,8 @@ class Ground:
 def ground(tmp_path, monkeypatch):
     made = Ground(tmp_path)
     clock = SimpleNamespace(monotonic=lambda: made.now, time=lambda: made.now)
-    monkeypatch.setattr(sqs_visibility, "time", clock)
-    monkeypatch.setattr(sqs_visibility, "change_visibility", made.change_visibility)
+    monkeypatch.setattr(visibility, "time", clock)
+    monkeypatch.setattr(visibility, "change_visibility", made.change_visibility)
     return made
 
 
@@ -100,7 +100,7 @@ def test_a_message_that_the_worker_no_longer_has_is_not_extended(ground, give_up
 
 def test_a_refused_handle_is_dropped_and_a_failed_request_is_repeated(ground):
     ground.take(1, 2)
-    ground.refused = {"r1": "MessageNotInflight", "r2": sqs_visibility.TRY_AGAIN}
+    ground.refused = {"r1": "MessageNotInflight", "r2": visibility.TRY_AGAIN}
     ground.at(1000)
     ground.on_request = Mock(side_effect=OSError("no route"))
     ground.at(1001)
@@ -157,18 +157,18 @@ def test_an_answer_that_lay_unread_loses_its_expired_messages(
     ground, monkeypatch, read_at, recorded
 ):
     """The queue hides a message for 60 s, and SQS answers the poll within 20 s."""
-    monkeypatch.setattr(sqs_visibility, "numbers_of", lambda *_: {"VisibilityTimeout": 60})
+    monkeypatch.setattr(visibility, "numbers_of", lambda *_: {"VisibilityTimeout": 60})
     channel = Mock(wait_time_seconds=20, _active_queues=["q"], _noack_queues=[])
     worker, kombu = Mock(**{"consumer.task_consumer.channel": channel}), Mock()
-    receiving = sqs_visibility._Receiving(worker, ground.taken, Mock())
+    receiving = visibility._Receiving(worker, ground.taken, Mock())
 
     def poll(queue):
         return receiving.on_poll(lambda *_: channel.wait_time_seconds, channel, queue)
 
     assert poll("q") == 20
-    ground.now, ground.refused = read_at, {"a": sqs_visibility.TRY_AGAIN, "b": "MessageNotInflight"}
+    ground.now, ground.refused = read_at, {"a": visibility.TRY_AGAIN, "b": "MessageNotInflight"}
     messages = [{"ReceiptHandle": each, "MessageId": each} for each in "ab"]
     receiving.on_answer(kombu, channel, "url", "q", {"Messages": messages})
     assert [each["ReceiptHandle"] for each in kombu.call_args.args[-1]["Messages"]] == [*recorded]
     assert {each.receipt: each.until for each in ground.recorded()} == recorded
-    assert (poll("q"), poll("other")) == (sqs_visibility.BUSY_LONG_POLL_S, 20)
+    assert (poll("q"), poll("other")) == (visibility.BUSY_LONG_POLL_S, 20)

@@ -8,7 +8,7 @@ from functools import partial
 
 import pytest
 
-from cyme.inside.worker.sqs_visibility import EXTENSION_S_MIN
+from cyme.inside.worker.sqs.visibility import EXTENSION_S_MIN
 from tests.system.branches import lives
 from tests.system.brokers.sqs_front import DENIED
 from tests.system.brokers.sqs_shop import call, on_sqs, python_with

@@ -44,9 +44,9 @@ from kombu.transport import get_transport_cls
 from cyme.inside.sqs_errors import is_denied
 from cyme.inside.sqs_requests import BATCH_MAX, TRY_AGAIN, change_visibility, numbers_of
 from cyme.inside.worker.gate import Gate
-from cyme.inside.worker.handle_journal import HandleJournal
 from cyme.inside.worker.hooks import Hooks
 from cyme.inside.worker.native_threads import native
+from cyme.inside.worker.sqs.handle_journal import HandleJournal
 from cyme.worker_protocol.handles import HIDDEN_S_MAX, HIDES_KEY, Handle
 from cyme.worker_protocol.local_channel import HANDLES, VARIABLE
 

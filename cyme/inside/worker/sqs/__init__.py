@@ -1,0 +1,1 @@
+"""What a worker on Amazon SQS gets: a sturdier channel, and messages that stay invisible."""
