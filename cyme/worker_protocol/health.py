@@ -19,6 +19,8 @@ TASK_RUNS, NO_TASK_RUNS = b"1", b"0"
 
 #: A fault fails the liveness probe once it has lasted this many seconds.
 FAULT_S = 60.0
+#: The code of a start or a stop may keep the worker from writing the file for this many seconds.
+BLOCKED_S = 3600.0
 
 ALIVE, READY = PROBES = ("alive", "ready")
 
@@ -31,15 +33,19 @@ class Health:
 
 
 STARTING = Health(b"s", "The worker is starting, and does not consume yet.", ALIVE)
+POOL_STARTING = Health(b"p", "No process of the worker's pool has got ready yet.", ALIVE)
 CONSUMING = Health(b"c", "The worker consumes.", ALIVE, READY)
 WAITING = Health(b"w", "The worker does not consume. It may wait for its broker.", ALIVE)
 STOPPING = Health(b"t", "The worker is stopping.", ALIVE)
 STUCK = Health(b"l", "The worker's loop has stopped, although its broker answers.")
 STALLED = Health(b"n", "The worker is idle and takes no task, although tasks wait in its queues.")
+POOL_STALLED = Health(b"o", "The worker has reserved tasks, and its pool starts none.")
+STOP_HANGS = Health(b"h", "The worker does not end its stop, although it runs no task.")
 FROZEN = Health(b"", "The worker's process does not respond.")
 ENDED = Health(b"", "No attached worker runs here.")
 
-_WRITTEN = {each.code: each for each in (STARTING, CONSUMING, WAITING, STOPPING, STUCK, STALLED)}
+_PASSING = (STARTING, POOL_STARTING, CONSUMING, WAITING, STOPPING)
+_WRITTEN = {each.code: each for each in (*_PASSING, STUCK, STALLED, POOL_STALLED, STOP_HANGS)}
 
 
 def health_directory() -> str:
@@ -67,12 +73,17 @@ def health_in(path: str) -> Health:
         if not _is_locked(file):
             return ENDED
         health = _WRITTEN.get(os.pread(file, 1, HEALTH_OFFSET), STARTING)
-        # A task, or the code of a start or a stop, can keep all other threads from running.
-        is_excused = os.pread(file, 1, TASK_OFFSET) == TASK_RUNS or health in (STARTING, STOPPING)
-        is_stale = time.time() - os.fstat(file).st_mtime > FAULT_S
-        return FROZEN if is_stale and not is_excused else health
+        runs_task = os.pread(file, 1, TASK_OFFSET) == TASK_RUNS
+        return aged(health, time.time() - os.fstat(file).st_mtime, runs_task=runs_task)
     finally:
         os.close(file)
+
+
+def aged(reported: Health, age_s: float, *, runs_task: bool) -> Health:
+    """Return the health of a worker whose last report is ``age_s`` seconds old."""
+    # A task, or the code of a start or a stop, can keep all other threads from running.
+    limit_s = BLOCKED_S if reported in (STARTING, STOPPING) else FAULT_S
+    return FROZEN if age_s > limit_s and not runs_task else reported
 
 
 def _is_locked(file: int) -> bool:

@@ -32,12 +32,15 @@ spec:
             httpGet: { path: /alive, port: 8089 }
             periodSeconds: 2
             failureThreshold: 150
+            terminationGracePeriodSeconds: 30
           readinessProbe:
             httpGet: { path: /ready, port: 8089 }
             periodSeconds: 2
           livenessProbe:
             httpGet: { path: /alive, port: 8089 }
+            periodSeconds: 5
             timeoutSeconds: 5
+            terminationGracePeriodSeconds: 30 # a worker that hangs does not get the pod's hour
 ---
 apiVersion: apps/v1
 kind: StatefulSet

@@ -3,9 +3,11 @@
 from unittest.mock import Mock, call
 
 import pytest
+from amqp.exceptions import AccessRefused, NotFound
 from kombu import Queue
+from redis.exceptions import NoPermissionError, ReadOnlyError
 
-from cyme.inside.worker.probes.broker_checks import has_waiting, shared_queues
+from cyme.inside.worker.probes.broker_checks import has_waiting
 
 CASES = pytest.mark.parametrize(
     ("queues", "waits", "writes"),
@@ -13,13 +15,42 @@ CASES = pytest.mark.parametrize(
 )
 
 
-def test_a_queue_that_serves_only_one_consumer_proves_nothing():
-    queues = [
-        Queue("plain"),
-        Queue("own", exclusive=True),
-        Queue("single", queue_arguments={"x-single-active-consumer": True}),
-    ]
-    assert shared_queues(queues) == ["plain"]
+SINGLE = {"x-single-active-consumer": True}
+
+
+@pytest.mark.parametrize(
+    ("queue", "consumers", "waits"),
+    [
+        (Queue("own", exclusive=True), 0, False),
+        (Queue("stream", queue_arguments={"x-queue-type": "stream"}), 0, False),
+        (Queue("single", queue_arguments=SINGLE), 1, False),
+        (Queue("single", queue_arguments=SINGLE), 0, True),
+        (Queue("plain"), 1, True),
+    ],
+)
+def test_messages_count_only_if_an_idle_consumer_would_get_them(worker, queue, consumers, waits):
+    channel = worker.pretend_transport("amqp").connect().channel()
+    channel.queue_declare.return_value = Mock(message_count=3, consumer_count=consumers)
+    assert has_waiting(worker.app, [queue]) is waits
+
+
+def test_a_missing_queue_and_a_forbidden_write_do_not_hide_waiting_tasks(worker):
+    channel = worker.pretend_transport("amqp").connect().channel()
+    channel.queue_declare.side_effect = [NotFound(), Mock(message_count=3)]
+    channel.basic_publish_confirm.side_effect = AccessRefused
+    assert has_waiting(worker.app, [Queue("gone"), Queue("full")])
+    channel.basic_publish_confirm.side_effect = TimeoutError  # as during an alarm
+    with pytest.raises(TimeoutError):
+        has_waiting(worker.app, [])
+
+
+def test_a_forbidden_write_is_an_answer_of_redis_and_a_failed_one_is_not(worker, monkeypatch):
+    worker.pretend_transport("redis").default_channel = Mock(global_keyprefix="")
+    client = Mock(delete=Mock(side_effect=[NoPermissionError, ReadOnlyError]))
+    monkeypatch.setattr("redis.Redis", lambda **_: client)
+    assert has_waiting(worker.app, []) is False
+    with pytest.raises(ReadOnlyError):
+        has_waiting(worker.app, [])
 
 
 @CASES
@@ -27,7 +58,7 @@ def test_rabbitmq_is_asked_without_declaring_a_queue(worker, queues, waits, writ
     client = worker.pretend_transport("amqp").connect()
     channel = client.channel()
     channel.queue_declare.side_effect = lambda name, **_: Mock(message_count=int(name == "full"))
-    assert has_waiting(worker.app, queues) is waits
+    assert has_waiting(worker.app, list(map(Queue, queues))) is waits
     assert channel.queue_declare.mock_calls == [call(each, passive=True) for each in queues]
     assert (channel.basic_publish_confirm.called, client.collect.called) == (writes, True)
 
@@ -41,9 +72,9 @@ def test_redis_is_asked_for_each_priority_under_the_prefix(
     )
     client = Mock(exists=lambda key, *more: "shop:full/3" in {key, *more})
     monkeypatch.setattr("redis.Redis", lambda **_: client)
-    assert has_waiting(worker.app, queues) is waits
+    assert has_waiting(worker.app, list(map(Queue, queues))) is waits
     assert client.delete.mock_calls == [call("shop:cyme.probe")] * writes
 
 
 def test_another_broker_is_not_checked(worker):
-    assert has_waiting(worker.app, ["celery"]) is None
+    assert has_waiting(worker.app, [Queue("celery")]) is None

@@ -29,7 +29,8 @@ from cyme.worker_protocol import health
 health.FAULT_S, evidence.SILENT_S, broker_checks.CHECK_TIMEOUT_S = 1, 3, 0.5
 addition.REPORT_PERIOD_S, addition.BROKER_CHECK_PERIOD_S = 0.05, 0.25
 addition.IDLE_CHECK_PERIOD_S = 0.75
-addition.suspicion_of = lambda seen: print("round") or evidence.suspicion_of(seen)
+addition.FAULTY_STOP_S = 1
+addition.suspicion_of = lambda *seen: print("round") or evidence.suspicion_of(*seen)
 
 @control_command()
 def deafen(state):
@@ -80,7 +81,27 @@ def test_a_loop_that_hangs_fails_only_while_the_broker_answers(url, tmp_path, po
         assert FAILS not in worker.log
         proxy.thaw()
         worker.await_line("loop has stopped")
-        assert worker.passed() == set()
+        eventually(lambda: worker.passed() == set(), 30)
+        worker.process.terminate()
+        assert worker.process.wait(30) == 1
+
+
+@pytest.mark.redis
+@pytest.mark.long
+def test_a_pool_that_never_starts_is_not_ready_then_not_alive_and_ends_at_term(redis_url, tmp_path):
+    code = f"""{QUICK}
+from celery.signals import worker_process_init
+evidence.TRANSITION_S = app.conf.worker_proc_alive_timeout = 2
+worker_process_init.connect(lambda **_: time.sleep(600), weak=False)
+"""
+    with attached_worker(redis_url, tmp_path, code=code) as worker:
+        eventually(lambda: "No process" in worker.probe("ready").stdout, 30)
+        assert worker.passed() == {"alive"}
+        worker.send("note", "a")
+        worker.await_line("its pool starts none")
+        eventually(lambda: worker.passed() == set(), 30)
+        worker.process.terminate()
+        worker.process.wait(30)
 
 
 @pytest.mark.rare

@@ -229,6 +229,10 @@ STUCK = {
         facts(worker("w1", has={"rate_limits": {"mail": "1/m"}}), kind=REDIS),
         Cause.CONSUMER_STALLED, "w1 takes nothing from orders", "cyme restart w1",
     ),
+    "a worker takes nothing, though its one countdown leaves room": (
+        facts(worker("w1", scheduled(900.0), took_s=60.0, has={"prefetch": 5})),
+        Cause.CONSUMER_STALLED, "w1 takes nothing from orders", "cyme restart w1",
+    ),
     "no worker knows the task": (
         facts(worker(), depth=0, not_run=(unrun("NotRegistered('mial')", "mial"),)),
         Cause.TASK_NOT_REGISTERED, "not know the task mial, and does not run it; it knows mail.",

@@ -104,7 +104,9 @@ class Pod:
                     probe.check()
                 self._report(is_ready=startup.passes and readiness.passes)
             elif kill_at is None and self.signal("TERM"):
-                kill_at = time.monotonic() + self._spec["terminationGracePeriodSeconds"]
+                failed = "startupProbe" if startup.has_failed else "livenessProbe"
+                spec = self._spec if self.is_deleted else self._spec | self._container[failed]
+                kill_at = time.monotonic() + spec["terminationGracePeriodSeconds"]
             time.sleep(_TURN_S)
         self.exit_codes.append(process.returncode)
         self._report(is_ready=False)

@@ -22,6 +22,7 @@ from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
 from cyme.monitoring.baselines import SAMPLES_MIN
 from cyme.text.words import counted, does, duration, fine_duration, listed
+from cyme.worker_protocol.workload import Obstacle, Workload, obstacle_of
 
 #: A task may hang if it has run ``LONGER`` times its usual time, ``LONGER_THAN_ALL`` times the
 #: longest recent run of its name, and at least ``LONG_S`` seconds.
@@ -136,6 +137,28 @@ def limited(worker: WorkerFacts, answer: WorkerAnswer) -> list[HeldTask]:
     ]
 
 
+def obstacle(facts: Facts, worker: WorkerFacts) -> Obstacle | None:
+    """Return why a worker begins no further task; None if it has not answered."""
+    answer = worker.answer
+    if answer is None:
+        return None
+    prefetch = answer.prefetch or inf
+    # No answer tells whether the worker has global QoS, so the count may be fixed on any RabbitMQ.
+    is_fixed = facts.kind.enforces_prefetch
+    # Events may miss some of the tasks that wait for a rate limit.
+    may_be_limited = limited(worker, answer) or (answer.rate_limits and not worker.is_heard)
+    workload = Workload(
+        running=len(answer.active),
+        unacknowledged=sum(not each.is_acknowledged for each in answer.active),
+        reserved=answer.reserved,
+        scheduled=answer.scheduled,
+        throttled=inf if may_be_limited else 0,
+        prefetch=prefetch,
+        fixed_prefetch=prefetch - answer.scheduled if is_fixed else inf,
+    )
+    return obstacle_of(workload)
+
+
 def prefetch_full(case: Case) -> Verdict:
     """Tasks that wait for their ETA, or for a rate limit, leave a worker no room for others."""
     for worker in case.consuming:
@@ -147,13 +170,14 @@ def prefetch_full(case: Case) -> Verdict:
             continue
         if sum(interval_s(answer.rate_limits[each.name]) for each in held) >= LIMITED_S:
             return _full_of_limited(case, worker, answer.rate_limits, held)
-        if _is_window_fixed_and_full(case, answer):
+        found = obstacle(case.facts, worker)
+        if found is Obstacle.FIXED_PREFETCH and _gets_nothing(case, answer):
             return _full_of_etas(case, worker, answer, is_fixed=True)
         if not case.waits:
             continue
-        if answer.prefetch and answer.scheduled >= answer.prefetch:
+        if found is Obstacle.ETAS:
             return _full_of_etas(case, worker, answer, is_fixed=False)
-        if held or (answer.rate_limits and not worker.is_heard and _idles(worker)):
+        if held or (found is Obstacle.THROTTLED and not worker.is_heard and _idles(worker)):
             return _full_of_limited(case, worker, answer.rate_limits, held)
     return "no worker is full of tasks that wait for their ETA or a rate limit"
 
@@ -174,23 +198,14 @@ def _delays_others(case: Case, limited_names: set[str]) -> bool:
     return sum(it.received for it in case.facts.names if it.name in limited_names) < SAMPLES_MIN
 
 
-def _is_window_fixed_and_full(case: Case, answer: WorkerAnswer) -> bool:
-    """Return whether RabbitMQ delivers nothing although the worker has raised its prefetch count.
-
-    Celery raises the count for each task with an ETA. Without global QoS, a consumer keeps the
-    count that it began with.
-    """
-    window = (answer.prefetch or 0) - answer.scheduled
-    if not case.facts.kind.enforces_prefetch or window <= 0 or answer.reserved:
-        return False
+def _gets_nothing(case: Case, answer: WorkerAnswer) -> bool:
+    """Return whether RabbitMQ delivers nothing although the worker has raised its count."""
     etas = [each.eta for each in answer.tasks if each.eta is not None]
     if min(etas, default=0.0) < case.facts.now + STALLED_AFTER_S:
         return False
     # Another worker may take the messages, and a message may have arrived a moment ago.
     depth, before = case.queue.depth or 0, case.queue.depth_before
-    if not (before and depth >= before and (case.waits or len(case.consuming) == 1)):
-        return False
-    return answer.scheduled + sum(not each.is_acknowledged for each in answer.active) >= window
+    return bool(before and depth >= before and (case.waits or len(case.consuming) == 1))
 
 
 def interval_s(limit: str) -> float:
@@ -261,27 +276,24 @@ def consumer_stalled(case: Case) -> Verdict:
     stalled = [
         each
         for each in case.consuming
-        if each.answer is not None
-        and _idles(each)
-        and not limited(each, each.answer)
-        and (each.is_heard or not each.answer.rate_limits)
+        if obstacle(case.facts, each) is Obstacle.NONE and _idles(each)
     ]
     if not stalled:
         return None
     count = case.queue.consumers
+    scheduled = stalled[0].answer.scheduled if stalled[0].answer else 0
+    has = f"has only {counted(scheduled, 'task')} with an ETA" if scheduled else "has no tasks"
     counts = () if count is None else (f"the broker counts {counted(count, 'consumer')}",)
     return Finding(
         cause=Cause.CONSUMER_STALLED,
         reason=f"{does(names(stalled), 'take')} nothing from {case.queue.name}, though idle.",
         evidence=case.evidence(
             f"{stalled[0].instance} answers, reports that it consumes from {case.queue.name}, and "
-            "has no tasks", *counts
+            f"{has}", *counts
         ),
         remedy=Remedy(RemedyAction.RESTART, app=stalled[0].app, instances=names(stalled)),
-        advice=(
-            "This happens to Celery workers after some lost connections. Cyme repairs it "
-            "automatically within about two minutes."
-        ),
+        advice="This happens to Celery workers after some lost connections."
+        + ("" if scheduled else " Cyme repairs it automatically within about two minutes."),
         instances=names(stalled),
     )  # fmt: skip
 
@@ -289,4 +301,4 @@ def consumer_stalled(case: Case) -> Verdict:
 def _idles(worker: WorkerFacts) -> bool:
     """Return whether a worker has been running but idle for a while."""
     took_s = worker.state_s if worker.took_s is None else worker.took_s
-    return worker.has_free_slot and not worker.tasks and took_s >= STALLED_AFTER_S
+    return worker.has_free_slot and not worker.active and took_s >= STALLED_AFTER_S

@@ -24,7 +24,7 @@ from cyme.features.diagnosis.rules.holding import (
     LONGER_THAN_ALL,
     blocks_limit,
     hangs,
-    limited,
+    obstacle,
     runs_text,
 )
 from cyme.features.diagnosis.rules.inputs import Facts, WorkerFacts
@@ -34,6 +34,7 @@ from cyme.models.inspection import HeldTask, WorkerAnswer
 from cyme.models.status import InstanceState
 from cyme.monitoring.reserved import queue_of
 from cyme.text.words import counted, does, duration, listed
+from cyme.worker_protocol.workload import Obstacle
 
 #: A slot counts as idle if it loses this many seconds between two tasks.
 BETWEEN_TASKS_S: Final = 0.5
@@ -232,9 +233,9 @@ def _deadlock(case: Case, running: _Running, *, is_certain: bool) -> Finding:
 def pool_stalled(case: Case) -> Verdict:
     """A worker has received tasks, and its pool starts none."""
     for worker in case.consuming:
-        is_idle = not worker.active and all(each.began_at is None for each in worker.seen)
+        is_idle = not worker.done_lately and all(each.began_at is None for each in worker.seen)
         has_waited = min(worker.took_s or 0.0, worker.state_s) >= SETTLED_S
-        if worker.answer and worker.reserved and is_idle and has_waited and not worker.done_lately:
+        if obstacle(case.facts, worker) is Obstacle.POOL and is_idle and has_waited:
             seen = f"it runs no task, and received its last one {duration(worker.took_s or 0)} ago"
             why = "its pool does not accept them"
             return _pool_stalled(case, worker, seen, why, RemedyAction.RESTART)
@@ -290,7 +291,7 @@ def _leaves_slots(case: Case, worker: WorkerFacts, answer: WorkerAnswer) -> bool
     """Return whether a worker's slots stay free for longer than the gap between two tasks."""
     queue, prefetch = case.queue, answer.prefetch
     is_filled = bool(queue.depth and queue.depth_before)
-    is_full_of_others = limited(worker, answer) or (prefetch and answer.scheduled >= prefetch)
+    is_full_of_others = obstacle(case.facts, worker) is not Obstacle.RUNNING
     if worker.state_s < SETTLED_S or is_full_of_others or not (is_filled or answer.reserved):
         return False
     unacknowledged = sum(not task.is_acknowledged for task in answer.tasks)

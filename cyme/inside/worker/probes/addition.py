@@ -3,45 +3,60 @@
 from __future__ import annotations
 
 import logging
+import mmap
+import os
 import threading
 import time
+from contextlib import suppress
 from math import inf
 from typing import Any
 
+from billiard import get_start_method
 from celery import bootsteps, signals
-from celery.worker import state
+from celery.worker.state import total_count
 
-from cyme.inside.strategies import has_own_strategy
 from cyme.inside.worker.gate import Gate
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.probes.broker_checks import has_waiting, shared_queues
+from cyme.inside.worker.probes.broker_checks import has_waiting
 from cyme.inside.worker.probes.evidence import (
+    Activity,
     Evidence,
-    Observation,
     Suspicion,
-    health_of,
+    apparent_health,
     suspicion_of,
 )
 from cyme.inside.worker.probes.health_file import HealthFile
 from cyme.inside.worker.probes.serving import Serving
+from cyme.inside.worker.probes.task_counts import TaskCounts
 from cyme.worker_protocol import health
+from cyme.worker_protocol.workload import Obstacle, obstacle_of
 
 logger = logging.getLogger(__name__)
 
 REPORT_PERIOD_S = 1.0
+START_REPORT_PERIOD_S = 0.1
 #: A worker that makes no progress checks its broker this often, in seconds.
 BROKER_CHECK_PERIOD_S = 20.0
 #: An idle worker for which no task waits checks only this often.
 IDLE_CHECK_PERIOD_S = 60.0
+#: A worker whose liveness fails has this many seconds for a stop, unless it runs a task.
+FAULTY_STOP_S = 15.0
+
+_PREFORK = "celery.concurrency.prefork"
+_STDERR = 2
+_HANGING = (health.STUCK, health.STALLED, health.POOL_STALLED)
 
 
 def install(hooks: Hooks) -> None:
     file = HealthFile()
-    monitor = Monitor(hooks.worker, file)
+    tasks = TaskCounts(hooks.worker, file)
+    monitor = Monitor(hooks.worker, file, tasks)
     serving = Serving(file, needs_process=hooks.do_tasks_share_process)
     hooks.extend_consumer(_Observed, monitor=monitor)
     hooks.add_step("worker", Probes, monitor=monitor)
     hooks.on_message(monitor.on_message)
+    tasks.install(hooks)
+    hooks.connect(signals.worker_process_init, monitor.note_process)
     hooks.connect(signals.celeryd_after_setup, serving.start)
     hooks.connect(signals.worker_shutting_down, monitor.note_stop)
     if hooks.do_tasks_share_process:
@@ -84,27 +99,34 @@ class _Observed:
 
 
 class Monitor(Gate):
-    """Owns two threads, which end when the worker stops. A slow check must not delay a report."""
+    """Owns two threads, which last as long as the process. A slow check must not delay a report."""
 
-    def __init__(self, worker: Any, file: HealthFile) -> None:
+    def __init__(self, worker: Any, file: HealthFile, tasks: TaskCounts) -> None:
         self._worker = worker
         self._file = file
+        self._tasks = tasks
         self._turned_at = -inf
         self._is_connected = self._is_stopping = False
-        self._messages = 0
-        self._found_empty_at = -inf
+        self._received = 0
+        #: A byte that the pool's processes share with this one. It is set once the pool is ready.
+        self._has_pool = mmap.mmap(-1, 1)
         self._evidence = Evidence()
+        self._found_empty_at = -inf
+        self._progress = (0, 0)
+        self._progressed_at = 0.0
+        self._reserved_id = ""
 
     def start(self) -> None:
-        tasks = self._worker.app.tasks.values()
-        self._has_own_strategy = any(map(has_own_strategy, tasks))
-        # A new process of the pool may take that long before it starts a task.
-        start_s = float(self._worker.app.conf.worker_proc_alive_timeout or 0)
-        self._fault_s = max(health.FAULT_S, start_s)
+        if not _forks_processes(self._worker.pool):
+            self.note_process()
         threading.Thread(target=self._keep_reporting, name="cyme-health", daemon=True).start()
         threading.Thread(target=self._keep_checking, name="cyme-checks", daemon=True).start()
 
     # What the worker does
+
+    def note_process(self, **_: object) -> None:
+        """A process of the pool calls this, after the application's ``worker_process_init``."""
+        self._has_pool[0] = 1
 
     def note_turn(self) -> None:
         self._turned_at = time.monotonic()
@@ -115,6 +137,7 @@ class Monitor(Gate):
 
     def note_disconnect(self) -> None:
         self._is_connected = False
+        self._tasks.note_disconnect()
 
     def note_stop(self, **_: object) -> None:
         self._is_stopping = True  # a signal handler calls this, so it takes no lock
@@ -124,7 +147,7 @@ class Monitor(Gate):
         wait()
 
     def on_message(self, _consumer: Any, _message: Any) -> bool:
-        self._messages += 1
+        self._received += 1
         self.note_turn()
         return False
 
@@ -136,67 +159,111 @@ class Monitor(Gate):
         self._turned_at = time.monotonic()  # the loop could not turn during the task
         self._file.count_tasks(-1)
 
-    def _observe(self) -> Observation:
-        return Observation(
+    def _activity(self) -> Activity:
+        return Activity(
             at=time.monotonic(),
             turned_at=self._turned_at,
             is_connected=self._is_connected,
             is_stopping=self._is_stopping,
             is_blocked=self._file.tasks > 0,
-            is_idle=self._is_connected and not (state.active_requests or self._may_be_full()),
-            progress=self._messages + state.all_total_count[0],
+            has_pool=bool(self._has_pool[0]),
+            received=self._received,
+            started=sum(total_count.values()),
         )
 
-    def _may_be_full(self) -> bool:
-        """Return whether messages that rightly wait in the worker may use up its prefetch count."""
-        consumer, settings = self._worker.consumer, self._worker.app.conf
-        is_pool_starting = bool(state.reserved_requests) and not state.all_total_count[0]
-        is_rate_limited = any(it and it.contents for it in tuple(consumer.task_buckets.values()))
-        # Celery raises the count for each task with an ETA, except on quorum queues.
-        is_count_fixed = settings.get("worker_eta_task_limit") or any(
-            (each.queue_arguments or {}).get("x-queue-type") == "quorum" for each in self._queues()
-        )
-        awaits_eta = is_count_fixed and consumer.qos.value > consumer.initial_prefetch_count
-        return bool(self._has_own_strategy or is_pool_starting or is_rate_limited or awaits_eta)
+    def _suspicion(self) -> Suspicion | None:
+        seen = self._activity()
+        if self._progress != (seen.received, seen.started):
+            self._progress = (seen.received, seen.started)
+            self._progressed_at = seen.at
+        start_s = float(self._worker.app.conf.worker_proc_alive_timeout or 0)
+        try:
+            obstacle = self._obstacle(seen)
+        except Exception as exc:  # noqa: BLE001 - the consumer's thread changes what is counted
+            logger.debug("Cyme: the worker's tasks cannot be counted: %r", exc)
+            return None
+        return suspicion_of(seen, obstacle, self._reserved_id, start_s)
 
-    def _queues(self) -> list[Any]:
-        return getattr(self._worker.consumer.task_consumer, "queues", [])
+    def _obstacle(self, seen: Activity) -> Obstacle | None:
+        if seen.is_stopping or not seen.is_connected:  # its prefetch count has no meaning
+            return Obstacle.RUNNING if self._tasks.running() else None
+        scaler = self._worker.autoscaler
+        if not (scaler.max_concurrency if scaler else self._worker.pool.num_processes):
+            return None  # an operator has taken all of its slots
+        reserved = self._tasks.reserved_ids()
+        if self._reserved_id not in reserved:
+            self._reserved_id = min(reserved, default="")
+        return obstacle_of(self._tasks.workload(seen.at - self._progressed_at))
 
     # The threads
 
     def _report(self) -> health.Health:
-        current = health_of(self._observe(), self._evidence, self._fault_s)
+        evidence = self._evidence
+        is_proved = evidence.fault is not None and evidence.suspicion == self._suspicion()
+        current = (is_proved and evidence.fault) or apparent_health(self._activity())
         self._file.report(current)
         return current
 
     def _keep_reporting(self) -> None:
-        before = health.STARTING
-        while (current := self._report()) is not health.STOPPING:
-            if current is not before and health.ALIVE not in current.passes:
-                logger.error("Cyme: the liveness probe fails. %s", current.detail)
-            before = current
+        """It never logs, because a thread that hangs may have the lock of the log."""
+        current = health.STARTING
+        while not (self._is_stopping and current in _HANGING):
+            current = self._report()
+            is_starting = current in (health.STARTING, health.POOL_STARTING)
+            time.sleep(START_REPORT_PERIOD_S if is_starting else REPORT_PERIOD_S)
+        self._end_faulty_worker(current)
+
+    def _end_faulty_worker(self, fault: health.Health) -> None:
+        """End a worker that would hang in its stop until the platform's grace period is over."""
+        time.sleep(FAULTY_STOP_S)
+        while self._runs_task():
+            self._file.report(health.STOPPING)
             time.sleep(REPORT_PERIOD_S)
+        line = f"Cyme: ending the worker, because it does not stop. {fault.detail}\n"
+        with suppress(OSError):
+            os.write(_STDERR, line.encode())
+        os._exit(1)
+
+    def _runs_task(self) -> bool:
+        try:
+            return self._tasks.running() > 0
+        except RuntimeError:  # the pool has just changed its jobs
+            return True
 
     def _keep_checking(self) -> None:
         before = None
-        while not self._is_stopping:
-            suspicion = suspicion_of(self._observe())
+        while True:
+            suspicion = self._suspicion()
+            known = self._evidence.fault
             if suspicion and suspicion == before and self._is_supported(suspicion):
                 self._evidence = self._evidence.supported(suspicion, time.monotonic())
             else:
                 self._evidence = Evidence()
+            if (fault := self._evidence.fault) and fault is not known:
+                logger.error("Cyme: the liveness probe fails. %s", fault.detail)
             before = suspicion
             time.sleep(BROKER_CHECK_PERIOD_S)
 
     def _is_supported(self, suspicion: Suspicion) -> bool:
-        app, is_stalled = self._worker.app, suspicion.fault is health.STALLED
+        """Return whether the broker does not explain what the worker is suspected of."""
+        if suspicion.fault in (health.POOL_STALLED, health.STOP_HANGS):
+            return True
+        is_stalled = suspicion.fault is health.STALLED
         if is_stalled and time.monotonic() - self._found_empty_at < IDLE_CHECK_PERIOD_S:
             return False
         try:
-            waiting = has_waiting(app, shared_queues(self._queues()) if is_stalled else ())
+            queues = list(self._worker.consumer.task_consumer.queues) if is_stalled else []
+            waiting = has_waiting(self._worker.app, queues)
         except Exception as exc:  # noqa: BLE001 - each transport has its own errors
             logger.debug("Cyme: the broker does not answer a check: %s", type(exc).__name__)
             return False
         if is_stalled and not waiting:
             self._found_empty_at = time.monotonic()
         return bool(waiting) if is_stalled else waiting is not None
+
+
+def _forks_processes(pool: Any) -> bool:
+    """Return whether a pool has processes that inherit the handlers of this one's signals."""
+    if not any(each.__module__ == _PREFORK for each in type(pool).__mro__):
+        return False
+    return bool(pool.num_processes) and get_start_method() == "fork"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import atexit
 import os
 import threading
+import time
 from contextlib import suppress
 from pathlib import Path
 from uuid import uuid4
@@ -20,15 +21,23 @@ class HealthFile:
         _remove_abandoned()
         self.path = Path(health.health_directory(), health.FILE_PREFIX + uuid4().hex).absolute()
         self.tasks = 0  # that run in this process
-        self.current = health.STARTING
+        self._reported = health.STARTING
+        self._reported_at = time.monotonic()
         self._pid = os.getpid()
         self._lock = threading.Lock()
-        self._file = self._create(self.current)
+        self._file = self._create(self._reported)
         atexit.register(self._remove)
+
+    @property
+    def current(self) -> Health:
+        """What a probe finds in the file."""
+        age_s = time.monotonic() - self._reported_at
+        return health.aged(self._reported, age_s, runs_task=self.tasks > 0)
 
     def report(self, current: Health) -> None:
         with self._lock, suppress(OSError):  # the next report tries again
-            self.current = current
+            self._reported = current
+            self._reported_at = time.monotonic()
             os.pwrite(self._file, current.code, health.HEALTH_OFFSET)
             if not self.path.exists():  # a task has emptied the directory
                 removed, self._file = self._file, self._create(current)
