@@ -9,12 +9,13 @@ from types import SimpleNamespace
 
 import celery
 import pytest
+from celery.worker import state
 from celery.worker.control import Panel
 from celery.worker.request import Request
 
 from cyme.inside import worker as package
 from cyme.inside.worker import additions
-from cyme.inside.worker.additions import ALL, MARKER, Addition, lack_of, needed_names
+from cyme.inside.worker.additions import ALL, MARKER, Addition, checked_names, lack_of, needed_names
 from cyme.worker_protocol.additions import (
     ADDITIONS,
     ANNOUNCEMENT_KEY,
@@ -25,10 +26,11 @@ from cyme.worker_protocol.additions import (
 )
 
 PRIVATE = re.compile(r"_[a-z]\w*[a-z]")
-#: Those of named tuples are documented. A formatter without ``_fmt`` only costs a note of its line.
-OF_PYTHON = {"_asdict", "_fields", "_replace", "_fmt", "_current_frames"}
-#: Kombu itself does not work without this name of redis-py.
-OF_REDIS = {"_sock"}
+#: Those of named tuples and ``os`` are documented. Without ``_fmt``, a line only costs a note.
+OF_PYTHON = {"_asdict", "_fields", "_replace", "_fmt", "_current_frames", "_exit", "_thread"}
+
+#: Lower this number when an addition gives up a name. It never rises.
+UNDOCUMENTED_NAMES = 86
 
 
 def tree_of(module):
@@ -42,19 +44,26 @@ def modules_of(module, found):
         for node in ast.walk(tree_of(module)):
             if isinstance(node, ast.ImportFrom) and node.module.startswith("cyme."):
                 modules_of(node.module, found)
+                is_package = find_spec(node.module).submodule_search_locations
+                for name in (f"{node.module}.{each.name}" for each in node.names):
+                    if is_package and find_spec(name):
+                        modules_of(name, found)
     return found
 
 
 def foreign_private_names(tree):
-    """Return the private names that code reads or writes on other objects than its own."""
+    """Return the private names that code uses on other objects, and those of Celery's state."""
     names = set()
+    of_state = set()
     for node in ast.walk(tree):
         match node:
             case ast.Attribute(value=ast.Name(id="self")):
                 pass
+            case ast.Attribute(value=ast.Name(id="state"), attr=name) if hasattr(state, name):
+                of_state.add(name)
             case ast.Attribute(attr=name) | ast.Constant(value=str(name)):
                 names.add(name)
-    return set(filter(PRIVATE.fullmatch, names)) - OF_PYTHON - OF_REDIS
+    return of_state | set(filter(PRIVATE.fullmatch, names)) - OF_PYTHON
 
 
 def test_the_branch_knows_the_name_of_every_addition():
@@ -69,11 +78,25 @@ def test_every_private_name_of_a_module_is_listed_by_an_addition_that_imports_it
     listed = {}
     for addition in ALL:
         for module in modules_of(f"{package.__name__}.{addition.module}", set()):
-            listed.setdefault(module, set()).update(name for _, name in needed_names(addition))
+            listed.setdefault(module, set()).update(name for _, name in checked_names(addition))
+            listed[module].update(addition.on_sqs.split())
     unlisted = {
         module: foreign_private_names(tree_of(module)) - its for module, its in listed.items()
     }
     assert {module: names for module, names in unlisted.items() if names} == {}
+
+
+def test_the_undocumented_names_do_not_grow_in_number():
+    names = {name for each in ALL for _, name in needed_names(each)}
+    names.update(*(each.on_sqs.split() for each in ALL))
+    assert len(names) == UNDOCUMENTED_NAMES
+    manual = (Path(package.__file__).parents[3] / "docs/reference/workers.rst").read_text()
+    assert f"{UNDOCUMENTED_NAMES} undocumented names" in manual
+
+
+def test_the_names_that_do_not_count_are_documented():
+    uncounted = {it for each in ALL for it in set(checked_names(each)) - set(needed_names(each))}
+    assert {name for _, name in uncounted} <= set(state.__all__)
 
 
 def test_only_the_hooks_assign_to_the_classes_and_modules_of_celery():

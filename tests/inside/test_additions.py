@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from cyme.inside.worker import additions
-from cyme.inside.worker.additions import ALL, needed_names
+from cyme.inside.worker.additions import ALL, checked_names, needed_names
 from cyme.worker_protocol.additions import (
     MISSING_KEY,
 )
@@ -74,7 +74,7 @@ def test_a_worker_runs_its_tasks_and_names_what_it_lacks(name, redis_url, tmp_pa
             eventually(lambda: sorted(re.findall(r"ran (\w)", worker.log.read_text())) == words, 60)
             ask = app.control.inspect([f"{worker.name}@test"], timeout=30, limit=1)
             (stats,) = ask.stats().values()
-    lacking = {each.name for each in ALL if name in {its for _, its in needed_names(each)}}
+    lacking = {each.name for each in ALL if name in {its for _, its in checked_names(each)}}
     lacking -= additions.ATTACHED_ONLY
     assert stats[MISSING_KEY].keys() == lacking
     for each in lacking:

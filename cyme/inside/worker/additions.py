@@ -33,15 +33,18 @@ class Addition(NamedTuple):
     Attributes:
         module: The module of this package that has its ``install(hooks)``.
         needs: The private and undocumented names that it uses, by the module that has them.
+        on_sqs: Those that it uses only on SQS. Its ``install`` looks for them there.
     """
 
     name: str
     module: str
     needs: tuple[Mapping[str, str], ...] = ()
+    on_sqs: str = ""
 
 
 _REQUEST = "celery.worker.request"
 _CONSUMER = "celery.worker.consumer.consumer"
+_STATE = "celery.worker.state"
 _REDIS = "kombu.transport.redis"
 _SQS = "kombu.transport.SQS"
 
@@ -49,6 +52,7 @@ _ON_MESSAGE = {_CONSUMER: "create_task_handler"}
 _ON_EVENT = {_REQUEST: "send_event"}
 _QUEUE_OF_MESSAGE = {"kombu.messaging": "_active_tags"}
 _RAW_MESSAGE = {"kombu.transport.virtual.base": "_raw"}
+_REQUESTS = {_STATE: "requests"}
 _JOBS = {_REQUEST: "_apply_result", "celery.concurrency.base": "_pool", "billiard.pool": "_cache"}
 
 #: In the order in which they see a message, and in which a task passes their gates.
@@ -59,11 +63,13 @@ ALL = (
         "local-channel",
         "local_channel",
         ({"celery.events.dispatcher": "_publish", "kombu.transport.virtual.base": "_get"},),
+        on_sqs="_active_queues _create_queue _delivered _get_async _get_bulk _loop1 "
+        "_on_list_ready _on_messages_ready _redrive_policies",
     ),
     Addition(
         "direct-polls",
         "direct_polls",
-        ({_REDIS: "_subscribe _unsubscribe_from _receive_one _get_publish_topic"},),
+        ({_REDIS: "_subscribe _unsubscribe_from _receive_one _get_publish_topic _sock"},),
     ),
     Addition("revokes", "revokes", ({"celery.worker.consumer.mingle": "send_hello"},)),
     Addition(
@@ -90,7 +96,7 @@ ALL = (
     Addition(
         "event-details",
         "events",
-        (_ON_EVENT, _QUEUE_OF_MESSAGE, _RAW_MESSAGE, {_CONSUMER: "update_strategies"}),
+        (_ON_EVENT, _QUEUE_OF_MESSAGE, _RAW_MESSAGE, _REQUESTS, {_CONSUMER: "update_strategies"}),
     ),
     Addition(
         "destinations",
@@ -129,7 +135,6 @@ ALL = (
         (
             _JOBS,
             {_CONSUMER: "_update_prefetch_count _maximum_prefetch_restored"},
-            {"celery.worker.autoscale": "_update_consumer_prefetch_count"},
             {"celery.worker.worker": "_process_task", "billiard.pool": "_worker_active"},
         ),
     ),
@@ -149,7 +154,7 @@ ALL = (
         ),
     ),
     Addition("release", "release"),
-    Addition("scheduled-runs", "scheduled_runs", ({_REQUEST: "_on_ack"},)),
+    Addition("scheduled-runs", "scheduled_runs", (_REQUESTS, {_REQUEST: "_on_ack"})),
     Addition("stacks", "stacks"),
     Addition("task-logs", "task_logs"),
     Addition("fresh-memory", "fresh_memory"),
@@ -158,7 +163,7 @@ ALL = (
         "limits.limiter",
         (
             *(_ON_MESSAGE, _ON_EVENT, _QUEUE_OF_MESSAGE, _RAW_MESSAGE, _JOBS),
-            {_REQUEST: "_on_reject", "amqp.channel": "_basic_publish"},
+            {_STATE: "should_stop", "amqp.channel": "_basic_publish"},
             {"kombu.connection": "_default_channel", _REDIS: "_pool _q_for_pri"},
             {"kombu.transport.virtual.base": "_deliver _get_message_priority"},
         ),
@@ -167,7 +172,8 @@ ALL = (
         "reliable-fetch",
         "fetching.addition",
         (
-            *(_RAW_MESSAGE, _JOBS, _ON_MESSAGE),
+            *(_RAW_MESSAGE, _JOBS, _ON_MESSAGE, _REQUESTS),
+            {_STATE: "should_stop should_terminate", _REDIS: "_sock"},
             {_REDIS: "_register_BRPOP _queue_cycle _q_for_pri _get_pool _active_queues"},
             {_REDIS: "async_pool conn_or_acquire", _REQUEST: "_already_cancelled"},
             {_REDIS: "_chan_to_sock _fd_to_chan _on_connection_disconnect _delivered"},
@@ -206,6 +212,20 @@ SUPERVISED_ONLY = frozenset(
 )
 #: A branch does the work of these for its own workers.
 ATTACHED_ONLY = frozenset({"probes", "rules"})
+
+#: The documented names of ``celery.worker.state`` that additions read only while the worker runs.
+#: No import would notice that one is missing.
+_HELD = "active_requests reserved_requests"
+_READS_OF_STATE = {
+    "cancel": f"{_HELD} revoked task_ready",
+    "handover": _HELD,
+    "limits": f"{_HELD} task_ready",
+    "reliable-fetch": _HELD,
+    "revokes": "revoked",
+    "rules": "maybe_shutdown",
+    "scheduled-runs": "reserved_requests",
+    "slots": _HELD,
+}
 
 #: Earlier versions of Celery lack these names, and the additions work there without them.
 _SINCE = {"_maximum_prefetch_restored": (5, 3)}
@@ -248,7 +268,7 @@ def _install_all(sender: Any, additions: Sequence[Addition]) -> None:
 
 
 def lacks() -> dict[str, str]:
-    """Import all additions, and return those that the Celery cannot have, with reasons."""
+    """Import all additions, and return those that this Celery cannot have, with reasons."""
     return {each.name: lack for each in ALL if (lack := lack_of(each))}
 
 
@@ -256,14 +276,20 @@ def lack_of(addition: Addition) -> str:
     """Return why the installed Celery cannot have an addition; empty if it can."""
     lacking = [
         f"{module} has no {name}"
-        for module, name in needed_names(addition)
+        for module, name in checked_names(addition)
         if name not in _names_in(module) and celery.VERSION[:2] >= _SINCE.get(name, (0, 0))
     ]
     return ", ".join(lacking) or _import_error(addition.module)
 
 
+def checked_names(addition: Addition) -> Iterator[tuple[str, str]]:
+    """Yield the module and the name of everything that a worker looks for in Celery's code."""
+    yield from needed_names(addition)
+    yield from ((_STATE, name) for name in _READS_OF_STATE.get(addition.name, "").split())
+
+
 def needed_names(addition: Addition) -> Iterator[tuple[str, str]]:
-    """Yield the module and the name of everything that an addition needs."""
+    """Yield the module and the name of everything undocumented that an addition needs."""
     for group in addition.needs:
         for module, names in group.items():
             yield from ((module, name) for name in names.split())

@@ -318,6 +318,7 @@ class Admission:
 class GreenletScaling:
     """A mixin for Celery's ``Autoscaler``, which would add one greenlet a second to a full pool."""
 
+    worker: Any
     pool: Any
     mutex: Any
     max_concurrency: int
@@ -338,7 +339,8 @@ class GreenletScaling:
                     self.pool.grow(change)
                 elif change < 0:
                     self.pool.shrink(-change)
-                self._update_consumer_prefetch_count(max)  # type: ignore[attr-defined]
+                if change:
+                    self.worker.consumer._update_prefetch_count(change)  # noqa: SLF001 - as Celery's
                 self.pool.limit = self.max_concurrency = max
             if min is not None:
                 self.min_concurrency = min

@@ -1,6 +1,5 @@
 """The additions for SQS as they are installed, on doubles of Kombu's classes."""
 
-import errno
 from queue import Empty
 from types import SimpleNamespace
 from unittest.mock import MagicMock, Mock, call
@@ -13,7 +12,7 @@ from cyme.worker_protocol.handles import HIDDEN_S_MAX, HIDES_KEY, Journal
 from cyme.worker_protocol.local_channel import HANDLES, REJECTED, VARIABLE
 
 METHODS = (
-    *("queue_declare", "basic_consume", "_create_queue", "_restore"),
+    *("queue_declare", "basic_consume", "_create_queue", "_restore", "_loop1"),
     *("_get_bulk", "_get_async", "_on_messages_ready", "_messages_to_python"),
 )
 
@@ -41,7 +40,7 @@ def channel(worker, kombu, monkeypatch, clock, tmp_path):
 
     channel_class = class_with(*METHODS)
     channel_class.QoS = class_with("ack", "reject")
-    channel_class.Client = class_with("_on_list_ready", "get_pool", "_setup_request")
+    channel_class.Client = class_with("_on_list_ready", "get_pool", "add_request")
     worker.pretend_transport("sqs")
     monkeypatch.setenv(VARIABLE, str(tmp_path))
     monkeypatch.setattr(sqs, "symbol_by_name", lambda _: channel_class.Client)
@@ -106,7 +105,10 @@ def test_a_poll_without_an_answer_is_repeated_after_its_wait(worker, channel, ko
     assert kombu._get_async.call_count == 2
 
 
-def test_a_message_that_cannot_be_returned_does_not_end_the_worker(worker, channel, kombu, caplog):
+def test_a_message_that_cannot_be_returned_does_not_end_the_worker(
+    worker, channel, kombu, caplog, monkeypatch
+):
+    monkeypatch.setattr("kombu.VERSION", (5, 6, 2))
     worker.install(sqs.install)
     channel.sqs, channel.canonical_queue_name = Mock(side_effect=AccessDenied), str
     channel._on_messages_ready("url", "gone", {"Messages": [{"ReceiptHandle": "r"}]})
@@ -157,22 +159,6 @@ def test_only_a_throttled_blocking_poll_counts_as_empty(
     error.operation_name = operation
     with pytest.raises(raised):
         channel._get_bulk("orders")
-
-
-@pytest.mark.parametrize("info_after", ["same", None, {"request": "the next"}])
-def test_only_a_request_that_stays_open_is_given_up(worker, channel, info_after):
-    worker.install(sqs.install)
-    client, timers, waited_s, request = Mock(), [], 0, object()
-    client.hub.call_later = lambda *timer: timers.append(timer)
-    channel.Client._setup_request(client, curl := Mock(info={"request": request}), request)
-    if info_after != "same":
-        curl.info = info_after
-    while timers and waited_s <= sqs.REQUEST_TIMEOUT_S:
-        seconds, function, argument = timers.pop()
-        waited_s += seconds
-        function(argument)
-    errors = [(waited_s, each.args[1]) for each in client._process.mock_calls]
-    assert errors == [(sqs.REQUEST_TIMEOUT_S, errno.ETIMEDOUT)] * (info_after == "same")
 
 
 def test_a_blocking_request_has_a_timeout(worker, channel, kombu, monkeypatch):

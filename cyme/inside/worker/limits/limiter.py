@@ -318,6 +318,6 @@ class Limiter(Gate):
 def _withdraw(request: Any) -> None:
     """Make Celery forget a request, and leave its message alone."""
     request.send_event(PARKED_EVENT)
-    request._on_reject = request.send_event = lambda *_, **__: None  # noqa: SLF001 - its hook
+    request.on_reject = request.send_event = lambda *_, **__: None
     request.reject(requeue=True)
     state.task_ready(request)

@@ -18,7 +18,6 @@
 
 from __future__ import annotations
 
-import errno
 import logging
 import time
 from collections.abc import Callable
@@ -78,13 +77,15 @@ def blocks_event_loop() -> bool:
 def install(hooks: Hooks) -> Callable[[], bool]:
     """Return a function that shows whether the worker reaches SQS."""
     channel = get_transport_cls("sqs").Channel
+    if not hasattr(channel, "_loop1"):  # nothing else would notice that before a poll fails
+        raise AttributeError("the channel of SQS has no _loop1")
     direct = _DirectQueue(f"dq.{hooks.worker.hostname.partition('@')[0]}")
     hooks.wrap(channel, "queue_declare", direct.declare)
     hooks.wrap(channel, "basic_consume", direct.consume)
     hooks.wrap(channel, "_get_bulk", direct.read)
     hooks.wrap(channel, "_create_queue", _create_queue)
     hooks.wrap(channel.QoS, "reject", _Rejections().reject)
-    if not hasattr(channel, "_release_messages"):
+    if kombu.VERSION < (5, 7):
         hooks.wrap(channel, "_on_messages_ready", _deliver_or_release)
     polls = _OpenPolls()
     hooks.wrap(channel, "_get_async", polls.begin)
@@ -100,7 +101,7 @@ def install(hooks: Hooks) -> Callable[[], bool]:
     if blocks_event_loop():
         hooks.wrap(symbol_by_name(_URLLIB3_CLIENT), "get_pool", _with_timeout)
     else:
-        hooks.wrap(symbol_by_name(_CURL_CLIENT), "_setup_request", _with_countdown)
+        hooks.wrap(symbol_by_name(_CURL_CLIENT), "add_request", _with_countdown)
     return failures.is_connected
 
 
@@ -153,25 +154,28 @@ def _with_timeout(original: Any, client: Any, request: Any) -> Any:
     return pools
 
 
-def _with_countdown(original: Any, client: Any, curl: Any, request: Any, *args: Any) -> None:
+def _with_countdown(original: Any, client: Any, request: Any) -> Any:
     """Give up a request after ``REQUEST_TIMEOUT_S`` in which the event loop ran.
 
     The timeout of curl would also count the time in which a solo worker runs a task. It would then
     discard an answer that has arrived, and SQS would hide those messages.
     """
+    from pycurl import TIMEOUT_MS  # noqa: PLC0415 - only this client needs it
 
-    def count_down(left_s: int) -> None:
+    def begin(curl: Any) -> None:
+        curl.setopt(TIMEOUT_MS, 0)  # the client uses each handle again
+        count_down(curl, REQUEST_TIMEOUT_S)
+
+    def count_down(curl: Any, left_s: int) -> None:
         if not curl.info or curl.info["request"] is not request:
             return
         if left_s:
-            client.hub.call_later(1, count_down, left_s - 1)
-            return
-        client._pop_from_hub()  # noqa: SLF001 - as for a request that curl gives up
-        client._process(curl, errno.ETIMEDOUT, "SQS does not answer")  # noqa: SLF001
-        client._timeout_check()  # noqa: SLF001
+            client.hub.call_later(1, count_down, curl, left_s - 1)
+        else:
+            curl.setopt(TIMEOUT_MS, 1)  # Kombu lets curl check its timeouts every second
 
-    original(client, curl, request, *args)
-    count_down(REQUEST_TIMEOUT_S)
+    request.on_prepare = begin
+    return original(client, request)
 
 
 class _DirectQueue:
