@@ -22,6 +22,7 @@ from cyme.models.restart_order import RestartOrder
 
 #: ``cyme describe app`` waits this many seconds for a broker that hangs.
 STORAGE_TIMEOUT_S = 3.0
+VERSIONS_TIMEOUT_S = 1.0
 
 
 class SettingReply(msgspec.Struct, frozen=True, kw_only=True):
@@ -146,6 +147,7 @@ class AppsResource(Resource):
                 *self._service.links.doubts(app),
                 *in_use.doubts,
                 *self._service.applications.broker_doubts(app),
+                *self._service.celery_versions.doubts(app, timeout_s=VERSIONS_TIMEOUT_S),
             ],
             error=in_use.error,
             load_failures=in_use.load_failures,

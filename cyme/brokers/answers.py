@@ -8,6 +8,7 @@ from functools import lru_cache
 
 from cyme.brokers.interfaces import Control
 from cyme.brokers.moments import moment_of
+from cyme.models.celery_versions import VERSION_CHARS_MAX
 from cyme.models.inspection import TASKS_MAX, HeldTask, Holding, WorkerAnswer
 from cyme.models.unmanaged_workers import Announcement, release_name
 from cyme.worker_protocol.additions import ANNOUNCEMENT_KEY, DISABLED_KEY, KEEPS_KEY, MISSING_KEY
@@ -95,8 +96,9 @@ def limits(stats: object) -> tuple[int, int] | None:
 
 def announcement(stats: object) -> Announcement:
     match stats.get(ANNOUNCEMENT_KEY) if isinstance(stats, Mapping) else None:
-        case {"app": str(app), "release": str(release), "additions": list(names)}:
-            return Announcement(app, release_name(release), frozenset(map(str, names)))
+        case {"app": str(app), "release": str(release), "additions": list(names), **later}:
+            celery = str(later.get("celery", ""))[:VERSION_CHARS_MAX]
+            return Announcement(app, release_name(release), frozenset(map(str, names)), celery)
     return Announcement()
 
 

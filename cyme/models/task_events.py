@@ -171,6 +171,7 @@ class WorkerEvent:
     release: str = ""  # the release of the code that it runs; empty if it does not report one
     load: tuple[float, ...] = ()  # the load averages of its machine
     is_start: bool = False  # whether it has just connected, after its start or an outage
+    celery: str = ""  # the version of its Celery; empty if it does not report one
     sends_to: str = ""  # a queue that its tasks send to; such a notice reports nothing else
     ignored: str = ""  # the id of a task that has raised ``Ignore``; likewise
 

@@ -50,6 +50,7 @@ class Announcement:
     app: str = ""
     release: str = ""
     additions: frozenset[str] = frozenset()
+    celery: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -87,6 +88,7 @@ class UnmanagedWorker:
         is_unasked: Whether the application that has to serialize the question is still loading.
         announced_app: Its ``CYME_APP``; ``additions`` are those that it announces.
         expected_app: The watched app, if the worker is attached to another one.
+        celery: The version of its Celery; empty if it reports none, or has ended.
     """
 
     node: str
@@ -114,6 +116,7 @@ class UnmanagedWorker:
     announced_release: str = ""
     missing_additions: tuple[str, ...] = ()
     expected_app: str = ""
+    celery: str = ""
 
     @property
     def answers(self) -> bool:

@@ -57,6 +57,7 @@ class HeardWorker:
     breaks: tuple[Break, ...] = ()
     release: str = ""
     only_finishes: bool = False
+    celery: str = ""
 
     def changed_at(self, now: float) -> float:
         """Return when it last came, left or fell silent."""
@@ -77,6 +78,7 @@ class WorkerRecord:
     heartbeat_at: float = 0.0
     load: tuple[float, ...] = ()
     release: str = ""
+    celery: str = ""
     #: Whether it sends task events; None until it has had a task.
     sends_events: bool | None = None
     #: The latest process with this node name, when it was first seen, and the earlier processes.
@@ -107,6 +109,7 @@ class WorkerRecord:
         self.period_s = event.period_s or self.period_s
         self.heartbeat_at, self.load = now, event.load
         self.release = event.release if event.is_start else event.release or self.release
+        self.celery = event.celery
         if event.pid is not None:
             self.record_process(event.pid, now)
         if not event.online:
@@ -136,6 +139,7 @@ class WorkerRecord:
                 left_at=self.left_at,
                 breaks=self.breaks,
                 release=self.release,
+                celery=self.celery,
                 only_finishes=not (self.heartbeat_at or self.has_consumed),
             )
         return last

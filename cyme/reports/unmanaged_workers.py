@@ -397,6 +397,7 @@ class UnmanagedWorkers(UseCases):
             announced_release=announced.release,
             missing_additions=profile.missing_additions,
             expected_app=app if is_watched and is_astray else "",
+            celery=announced.celery or (heard.celery if heard is not None and heard.is_up else ""),
         )
 
     def _is_of_watched(self, plan: BrokerPlan) -> bool:

@@ -116,6 +116,7 @@ from cyme.monitoring.event_leaders import EventLeaders
 from cyme.monitoring.local_workers import LocalWorkers
 from cyme.monitoring.lost_task_finder import LostTasks
 from cyme.monitoring.tasks import TaskMonitor
+from cyme.reports.celery_versions import CeleryVersions
 from cyme.reports.errors import ErrorReports
 from cyme.reports.events import Events
 from cyme.reports.logs import Logs
@@ -382,6 +383,7 @@ class Service:
             parts.watched_app,
             parts.watched_parameters,
         )
+        self.celery_versions = CeleryVersions(context, unmanaged)
         self.watched_workers = WatchedWorkers(context, unmanaged, brokers)
         self.twins = Twins(context, applications, parts.machine, parts.surveys)
         self.adoptions = Adoptions(
@@ -574,6 +576,7 @@ class Service:
             self.error_reports,
         ]
         reports = [
+            self.celery_versions,
             self.events,
             self.logs,
             self.missing_periods,

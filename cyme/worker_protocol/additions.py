@@ -6,7 +6,7 @@ DISABLED_VARIABLE = "CYME_DISABLED_ADDITIONS"
 #: The variable in which an attached worker names its app.
 APP_VARIABLE = "CYME_APP"
 
-#: In a worker's answer to ``stats``: its ``app``, its ``release`` and its ``additions``.
+#: In a worker's answer to ``stats``: its ``app``, ``release``, ``celery`` and ``additions``.
 ANNOUNCEMENT_KEY = "cyme_worker"
 #: In that answer: the additions that it lacks, each with the reason.
 MISSING_KEY = "cyme_missing_additions"

@@ -94,6 +94,13 @@ def test_the_list_shows_what_a_worker_announces(watching, url, cli):
     assert "It lacks the addition stacks. Its CYME_APP is not watched" in pod
 
 
+def test_the_description_of_the_app_warns_of_an_untested_celery(watching, url, cli):
+    assert "tested" not in cli("describe app watched").out
+    watching.surveys.workers["celery@pod"] = replace(PLAIN, announcement=Announcement(celery="9.1"))
+    cli("get workers")
+    assert "celery@pod runs with Celery 9.1, and Cyme was" in cli("describe app watched").out
+
+
 def test_an_application_names_its_own_broker(cli, started, monkeypatch):
     monkeypatch.setenv("CYME_BROKER", "redis://127.0.0.1:1/0")
     cli("watch -A shop")

@@ -4,6 +4,7 @@ import tomllib
 
 from packaging.requirements import Requirement
 
+from cyme.models.celery_versions import NEWEST_TESTED
 from tests.house.checkout import ROOT
 
 
@@ -15,6 +16,11 @@ def test_each_line_is_an_exact_version_that_pip_accepts_as_a_constraint():
     for pin in pins():
         operators = [each.operator for each in pin.specifier]
         assert (operators, pin.url, pin.extras) == (["=="], None, set()), pin
+
+
+def test_the_newest_tested_celery_is_the_locked_one():
+    (version,) = {each.version for pin in pins() if pin.name == "celery" for each in pin.specifier}
+    assert tuple(map(int, version.split(".")[:2])) == NEWEST_TESTED
 
 
 def test_each_dependency_of_the_tests_is_locked_at_an_allowed_version():

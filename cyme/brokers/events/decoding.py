@@ -16,6 +16,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from cyme.models.celery_versions import VERSION_CHARS_MAX
 from cyme.models.task_events import (
     ARGUMENTS_CHARS_MAX,
     CONCLUDED,
@@ -98,6 +99,8 @@ class RawEvent(msgspec.Struct, gc=False):
     worker: Any = None
     reason: Any = None
     deaths: Any = None
+    sw_ident: Any = None
+    sw_ver: Any = None
 
 
 class _Properties(msgspec.Struct):
@@ -313,9 +316,11 @@ def _worker_event(raw: RawEvent, node: str, at: float) -> WorkerEvent | None:
         return None
     active = None if raw.active is None else min(max(0, raw.active), RETRIES_MAX)
     release = release_name(raw.release or "")
+    # Other implementations, such as those for Go or Rust, have versions of their own.
+    celery = str(raw.sw_ver)[:VERSION_CHARS_MAX] if raw.sw_ident == "py-celery" else ""
     load = tuple(_positive(each) or 0.0 for each in (raw.loadavg or ())[:3])
     period_s, is_start = _positive(raw.freq), raw.type == "worker-online"
-    return WorkerEvent(node, at, online, active, period_s, raw.pid, release, load, is_start)
+    return WorkerEvent(node, at, online, active, period_s, raw.pid, release, load, is_start, celery)
 
 
 def _positive(number: float | None) -> float | None:

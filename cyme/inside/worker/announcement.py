@@ -7,7 +7,7 @@ import os
 from collections.abc import Mapping
 from typing import Any
 
-from celery import bootsteps
+from celery import __version__, bootsteps
 
 from cyme.inside.worker.hooks import Hooks, Points
 from cyme.worker_protocol.additions import (
@@ -54,6 +54,7 @@ class Announcement(bootsteps.StartStopStep):  # type: ignore[misc]
         announcement = {
             "app": os.environ.get(APP_VARIABLE, ""),
             "release": self.points.release,
+            "celery": __version__,
             "additions": [name for name in self.installed if name not in missing],
         }
         return {ANNOUNCEMENT_KEY: announcement, MISSING_KEY: missing, DISABLED_KEY: disabled}

@@ -7,6 +7,7 @@ import subprocess
 import sys
 from importlib.metadata import Distribution
 
+import celery
 import pytest
 
 from cyme.brokers.answers import announcement, missing_additions
@@ -49,7 +50,9 @@ def test_the_small_wheel_attaches_a_worker_without_the_other(url, tmp_path, site
     with attached_worker(url, tmp_path, option, code=code, **variables) as worker:
         worker.send("note", "a")
         worker.await_line("ran a")
-        assert announcement(worker.ask("stats")) == Announcement("shop", "v7", ATTACHED)
+        assert announcement(worker.ask("stats")) == Announcement(
+            "shop", "v7", ATTACHED, celery.__version__
+        )
         assert worker.get("/ready") == 200
         assert worker.probe("ready", package="cyme_worker").returncode == 0
 
