@@ -30,7 +30,7 @@ PRIVATE = re.compile(r"_[a-z]\w*[a-z]")
 OF_PYTHON = {"_asdict", "_fields", "_replace", "_fmt", "_current_frames", "_exit", "_thread"}
 
 #: Lower this number when an addition gives up a name. It never rises.
-UNDOCUMENTED_NAMES = 86
+UNDOCUMENTED_NAMES = 78
 
 
 def tree_of(module):

@@ -187,9 +187,8 @@ class Monitor(Gate):
     def _obstacle(self, seen: Activity) -> Obstacle | None:
         if seen.is_stopping or not seen.is_connected:  # its prefetch count has no meaning
             return Obstacle.RUNNING if self._tasks.running() else None
-        scaler = self._worker.autoscaler
-        if not (scaler.max_concurrency if scaler else self._worker.pool.num_processes):
-            return None  # an operator has taken all of its slots
+        if not _has_slots(self._worker):  # an operator has paused it
+            return None
         reserved = self._tasks.reserved_ids()
         if self._reserved_id not in reserved:
             self._reserved_id = min(reserved, default="")
@@ -260,6 +259,13 @@ class Monitor(Gate):
         if is_stalled and not waiting:
             self._found_empty_at = time.monotonic()
         return bool(waiting) if is_stalled else waiting is not None
+
+
+def _has_slots(worker: Any) -> bool:
+    if worker.autoscaler:
+        return bool(worker.autoscaler.max_concurrency)
+    # A pool of greenlets may count only those that run.
+    return bool(worker.pool.is_green or worker.pool.num_processes)
 
 
 def _forks_processes(pool: Any) -> bool:

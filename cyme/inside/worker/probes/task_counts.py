@@ -42,7 +42,7 @@ class TaskCounts:
     def install(self, hooks: Hooks) -> None:
         hooks.connect(signals.task_received, self._on_received)
         self._strategy_waits_s = {
-            name: float(getattr(task, "flush_interval", None) or STRATEGY_WAIT_S)
+            name: _wait_s(task)
             for name, task in hooks.app.tasks.items()
             if has_own_strategy(task)
         }
@@ -74,7 +74,7 @@ class TaskCounts:
 
     def _submit_to_process(self, submit: Any, target: Any, *args: Any, **options: Any) -> Any:
         job = submit(target, *args, **options)
-        if job is not None:
+        if hasattr(job, "accepted"):  # as the results of billiard have
             self._jobs.add(job)
         return job
 
@@ -123,6 +123,11 @@ class _Submitting:
 
     def apply_async(self, target: Any, *args: Any, **options: Any) -> Any:
         return self.submit(super().apply_async, target, *args, **options)  # type: ignore[misc]
+
+
+def _wait_s(task: Any) -> float:
+    interval_s = getattr(task, "flush_interval", None)
+    return interval_s if interval_s and isinstance(interval_s, (int, float)) else STRATEGY_WAIT_S
 
 
 def _not_due(held: WeakKeyDictionary[Any, float]) -> int:
