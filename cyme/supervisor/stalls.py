@@ -7,7 +7,7 @@ or else connects briefly. It asks the workers only if messages wait at two check
 Laws:
 
 * All signs must be present at two checks in a row: messages wait in a queue of the worker, the
-  worker has no task, and it has started none in between.
+  worker has no task, and it has started none in between. A task that waits for a rate limit counts.
 * The first repair adds the worker's consumers again, which interrupts nothing. A restart is the
   last resort.
 * A worker that has never started a task is not restarted, because the broker may prefer another

@@ -15,6 +15,7 @@ from __future__ import annotations
 import time
 from collections import deque
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from uuid import uuid4
 
 from cyme.brokers.answers import QUESTIONS, held_tasks, limits, queue_names, slots, unlisted_tasks
@@ -55,6 +56,7 @@ from cyme.errors import (
 from cyme.models.inspection import Holding
 from cyme.models.records import Broker, Queue
 from cyme.models.workers import Report, RunningTasks
+from cyme.worker_protocol.commands import HELD_COMMAND
 
 CONTROL_REPLY_TIMEOUT_S = 2.0
 #: Late answers to this many earlier polls are accepted.
@@ -149,7 +151,15 @@ class CeleryControl:
                 f"The worker {node} did not report its tasks within {timeout_s:g} s."
             )
         listed = sum(len(held_tasks(replies[each], each)) for each in Holding)
-        return listed + unlisted_tasks(replies[Holding.SCHEDULED])
+        return listed + unlisted_tasks(replies[Holding.SCHEDULED]) or self._kept(node, timeout_s)
+
+    def _kept(self, node: str, timeout_s: float) -> int:
+        """Count the tasks that Celery does not list, which wait for a rate limit or a batch."""
+        with suppress(BrokerRefused):  # it lacks the addition
+            match self._command(node, HELD_COMMAND, {}, timeout_s):
+                case {"tasks": list(tasks)}:
+                    return len(tasks)
+        return 0
 
     def running_tasks(self, node: str, *, timeout_s: float) -> RunningTasks:
         reply, now = self._command(node, "active", QUESTIONS["active"], timeout_s), time.time()

@@ -42,9 +42,7 @@ class TaskCounts:
     def install(self, hooks: Hooks) -> None:
         hooks.connect(signals.task_received, self._on_received)
         self._strategy_waits_s = {
-            name: _wait_s(task)
-            for name, task in hooks.app.tasks.items()
-            if has_own_strategy(task)
+            name: _wait_s(task) for name, task in hooks.app.tasks.items() if has_own_strategy(task)
         }
         if self._strategy_waits_s:
             hooks.on_message(self._on_message)

@@ -160,7 +160,7 @@ def _with_countdown(original: Any, client: Any, request: Any) -> Any:
     The timeout of curl would also count the time in which a solo worker runs a task. It would then
     discard an answer that has arrived, and SQS would hide those messages.
     """
-    from pycurl import TIMEOUT_MS  # noqa: PLC0415 - only this client needs it
+    from pycurl import TIMEOUT_MS  # type: ignore[import-untyped]  # noqa: PLC0415 - it may be absent
 
     def begin(curl: Any) -> None:
         curl.setopt(TIMEOUT_MS, 0)  # the client uses each handle again
