@@ -1,18 +1,18 @@
 """The additions for SQS as they are installed, on doubles of Kombu's classes."""
 
-import errno
 from queue import Empty
 from types import SimpleNamespace
 from unittest.mock import MagicMock, Mock, call
 
 import pytest
 
-from cyme.inside.worker import handle_journal, sqs, sqs_visibility
+from cyme.inside.worker.sqs import channel as sqs
+from cyme.inside.worker.sqs import handle_journal, visibility
 from cyme.worker_protocol.handles import HIDDEN_S_MAX, HIDES_KEY, Journal
 from cyme.worker_protocol.local_channel import HANDLES, REJECTED, VARIABLE
 
 METHODS = (
-    *("queue_declare", "basic_consume", "_create_queue", "_restore"),
+    *("queue_declare", "basic_consume", "_create_queue", "_restore", "_loop1"),
     *("_get_bulk", "_get_async", "_on_messages_ready", "_messages_to_python"),
 )
 
@@ -40,11 +40,11 @@ def channel(worker, kombu, monkeypatch, clock, tmp_path):
 
     channel_class = class_with(*METHODS)
     channel_class.QoS = class_with("ack", "reject")
-    channel_class.Client = class_with("_on_list_ready", "get_pool", "_setup_request")
+    channel_class.Client = class_with("_on_list_ready", "get_pool", "add_request")
     worker.pretend_transport("sqs")
     monkeypatch.setenv(VARIABLE, str(tmp_path))
     monkeypatch.setattr(sqs, "symbol_by_name", lambda _: channel_class.Client)
-    for module in (sqs, sqs_visibility):
+    for module in (sqs, visibility):
         monkeypatch.setattr(module, "time", clock)
         monkeypatch.setattr(module, "get_transport_cls", lambda _: Mock(Channel=channel_class))
     channel = channel_class(
@@ -105,7 +105,10 @@ def test_a_poll_without_an_answer_is_repeated_after_its_wait(worker, channel, ko
     assert kombu._get_async.call_count == 2
 
 
-def test_a_message_that_cannot_be_returned_does_not_end_the_worker(worker, channel, kombu, caplog):
+def test_a_message_that_cannot_be_returned_does_not_end_the_worker(
+    worker, channel, kombu, caplog, monkeypatch
+):
+    monkeypatch.setattr("kombu.VERSION", (5, 6, 2))
     worker.install(sqs.install)
     channel.sqs, channel.canonical_queue_name = Mock(side_effect=AccessDenied), str
     channel._on_messages_ready("url", "gone", {"Messages": [{"ReceiptHandle": "r"}]})
@@ -158,22 +161,6 @@ def test_only_a_throttled_blocking_poll_counts_as_empty(
         channel._get_bulk("orders")
 
 
-@pytest.mark.parametrize("info_after", ["same", None, {"request": "the next"}])
-def test_only_a_request_that_stays_open_is_given_up(worker, channel, info_after):
-    worker.install(sqs.install)
-    client, timers, waited_s, request = Mock(), [], 0, object()
-    client.hub.call_later = lambda *timer: timers.append(timer)
-    channel.Client._setup_request(client, curl := Mock(info={"request": request}), request)
-    if info_after != "same":
-        curl.info = info_after
-    while timers and waited_s <= sqs.REQUEST_TIMEOUT_S:
-        seconds, function, argument = timers.pop()
-        waited_s += seconds
-        function(argument)
-    errors = [(waited_s, each.args[1]) for each in client._process.mock_calls]
-    assert errors == [(sqs.REQUEST_TIMEOUT_S, errno.ETIMEDOUT)] * (info_after == "same")
-
-
 def test_a_blocking_request_has_a_timeout(worker, channel, kombu, monkeypatch):
     monkeypatch.setattr("kombu.VERSION", (5, 5, 4))
     worker.install(sqs.install)
@@ -218,12 +205,12 @@ def test_a_requeued_message_returns_without_a_backoff(worker, channel, kombu):
 def amazon(worker, channel, monkeypatch, clock, threads, tmp_path):
     """Gets the requests of a worker that keeps its messages hidden. A queue's timeout is 60 s."""
     amazon = Mock(**{"read.return_value": {"VisibilityTimeout": 60}, "extend.return_value": {}})
-    monkeypatch.setattr(sqs_visibility, "numbers_of", amazon.read)
-    monkeypatch.setattr(sqs_visibility, "change_visibility", amazon.extend)
-    monkeypatch.setattr(sqs_visibility, "native", threads.native)
+    monkeypatch.setattr(visibility, "numbers_of", amazon.read)
+    monkeypatch.setattr(visibility, "change_visibility", amazon.extend)
+    monkeypatch.setattr(visibility, "native", threads.native)
     monkeypatch.setattr(handle_journal, "time", Mock(time=clock.time, time_ns=lambda: 1))
     monkeypatch.setattr(handle_journal.os, "fsync", Mock())
-    worker.install(sqs_visibility.install)
+    worker.install(visibility.install)
     (path,) = (tmp_path / HANDLES).glob("[!.]*")
     amazon.journal = lambda: Journal.from_bytes(path.read_bytes())
     return amazon
@@ -237,7 +224,7 @@ def receive(channel, queue, *receipts):
 @pytest.mark.parametrize("driver_type", ["sql", "zookeeper"])
 def test_other_relayed_brokers_have_no_journal(worker, channel, tmp_path, driver_type):
     worker.pretend_transport(driver_type)
-    worker.install(sqs_visibility.install)
+    worker.install(visibility.install)
     assert list(tmp_path.iterdir()) == []
 
 
@@ -270,9 +257,9 @@ def test_messages_that_celery_will_not_settle_are_not_kept(worker, channel, komb
     ("found", "after_s", "length_s"),
     [
         ({"VisibilityTimeout": 60}, 30, 60),
-        ({"VisibilityTimeout": 1}, 0.5, sqs_visibility.EXTENSION_S_MIN),
+        ({"VisibilityTimeout": 1}, 0.5, visibility.EXTENSION_S_MIN),
         ({"VisibilityTimeout": 0}, 0.5, 1800),
-        (AccessDenied, sqs_visibility.DEFAULT_TIMEOUT_S / 2, 1800),
+        (AccessDenied, visibility.DEFAULT_TIMEOUT_S / 2, 1800),
     ],
 )
 def test_an_extension_follows_the_timeout_of_its_queue(
@@ -281,7 +268,7 @@ def test_an_extension_follows_the_timeout_of_its_queue(
     amazon.read.side_effect = [found]
     receive(channel, "mail", "r1")
     began = clock.now
-    clock.pauses_of(threads.started[0], after_s / sqs_visibility.DUE_CHECK_PERIOD_S)
+    clock.pauses_of(threads.started[0], after_s / visibility.DUE_CHECK_PERIOD_S)
     assert [each.args[1:] for each in amazon.extend.mock_calls] == [
         ("mail", "url/mail", {"r1": length_s})
     ]
@@ -292,7 +279,7 @@ def test_the_timeout_of_a_queue_is_read_seldom(channel, amazon, clock):
     for reads in (1, 1, 1, 2):
         receive(channel, "mail")
         assert amazon.read.call_count == reads
-        clock.sleep(sqs_visibility.TIMEOUT_KEPT_S / 2)
+        clock.sleep(visibility.TIMEOUT_KEPT_S / 2)
 
 
 def test_denied_extensions_are_reported_and_tried_more_slowly(
