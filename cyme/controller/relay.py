@@ -33,6 +33,7 @@ from cyme.peers.peers import Peers
 from cyme.peers.remote import remote
 from cyme.store.records import RecordStore
 from cyme.supervisor.interfaces import Machine
+from cyme.text.decoding import storable
 from cyme.timers import timer_s
 from cyme.worker_protocol.local_channel import FILE_BYTES_MAX
 
@@ -121,7 +122,7 @@ class BrokerRelay:
         answers = {
             node: each
             for text in texts_by_branch.values()
-            for node, each in json.loads(text).items()
+            for node, each in storable(json.loads(text)).items()
         }
         self._check(broker, has_answers=bool(answers))
         return answers

@@ -156,6 +156,7 @@ class TaskEvent(Struct, frozen=True, gc=False):
     deaths: int = 0  # how many workers had died while they ran it, by that return
     usage: Usage | None = None  # of a run that has ended, if its worker measures it
     eta: float | None = None  # that ETA in seconds since 1970 UTC, if it names its time zone
+    clock: int = 0  # the logical clock of its worker, which orders all events of that worker
 
 
 @dataclass(frozen=True, slots=True)
@@ -173,6 +174,8 @@ class WorkerEvent:
     is_start: bool = False  # whether it has just connected, after its start or an outage
     sends_to: str = ""  # a queue that its tasks send to; such a notice reports nothing else
     ignored: str = ""  # the id of a task that has raised ``Ignore``; likewise
+    started: int | None = None  # how many tasks its process has started, if it reports that
+    clock: int = 0  # as that of a task event
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

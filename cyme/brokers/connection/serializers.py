@@ -18,6 +18,7 @@ from kombu.utils.json import loads
 
 from cyme.errors import NotSupported
 from cyme.models.records import Broker
+from cyme.text.decoding import may_be_unstorable, storable
 
 #: The oldest pickle protocol that Celery's workers receive.
 _PICKLE_PROTOCOL = 2
@@ -54,7 +55,8 @@ def read(message: Serialized) -> object:
     try:
         if message.content_type == _FORMS["msgpack"][0]:
             return msgspec.msgpack.decode(message.body)
-        return loads(message.body)
+        value = loads(message.body)
+        return storable(value) if may_be_unstorable(message.body) else value
     except (TypeError, RecursionError) as exc:
         raise ValueError(str(exc)) from exc
 

@@ -17,6 +17,7 @@ from cyme.brokers.relay import Command
 from cyme.errors import InvalidRequest
 from cyme.greenlets.gather import for_all
 from cyme.greenlets.threads import in_thread
+from cyme.text.decoding import storable
 from cyme.worker_protocol.local_channel import (
     CONTROL,
     DEATHS,
@@ -33,6 +34,10 @@ WORKERS_MAX: Final = 1_000
 
 #: One call returns at most this many files.
 FILES_MAX: Final = 200
+
+#: A file of events that is too large for a reply is read up to this size, and its texts are cut.
+EVENT_BYTES_MAX: Final = 64 * 1024 * 1024
+EVENT_TEXT_CHARS_MAX: Final = 10_000
 
 DAY_S: Final = 86_400.0
 #: How long the files of each folder are kept, in seconds. SQS keeps a message for up to 14 days,
@@ -130,9 +135,19 @@ def _read(path: Path, names: Sequence[str]) -> dict[str, bytes]:
             data = file.read(FILE_BYTES_MAX + 1)
             if (len(data) > left and contents) or len(contents) == FILES_MAX:
                 break
+            if len(data) > left:
+                data = _shortened(data + file.read(EVENT_BYTES_MAX))
             contents[name] = data if len(data) <= left else b""
             left -= len(data)
     return contents
+
+
+def _shortened(data: bytes) -> bytes:
+    """Cut the long texts in a file of events, so that the file fits into a reply."""
+    try:
+        return json.dumps(storable(json.loads(data), EVENT_TEXT_CHARS_MAX)).encode()
+    except (ValueError, RecursionError):
+        return data
 
 
 def _remove_if_older(path: Path, age_s: float) -> None:

@@ -30,6 +30,7 @@ from cyme.brokers.connection.latency import latency_of
 from cyme.brokers.connection.redis_channels import ListReader
 from cyme.brokers.connection.serializers import Decode, Serialized, read, written
 from cyme.models.records import Broker
+from cyme.text.decoding import storable
 from cyme.worker_protocol.commands import ANSWER_IN, BRIEF
 
 logger = logging.getLogger(__name__)
@@ -320,9 +321,11 @@ class Mailbox:
         data = (
             message.body.encode() if isinstance(message.body, str) else bytes(message.body or b"")
         )
-        decode = read if message.content_type == "application/json" else self._decode
+        serialized = Serialized(data, message.content_type, message.content_encoding)
         try:
-            return decode(Serialized(data, message.content_type, message.content_encoding))
+            if message.content_type == "application/json":
+                return read(serialized)
+            return storable(self._decode(serialized))
         except ValueError as exc:
             logger.warning(
                 "a worker answers in %s, which cannot be read: %s", message.content_type, exc

@@ -3,17 +3,23 @@
 Laws:
 
 * results are skipped and never decoded; arguments are decoded only if users may see them;
-* any message yields either events or a ``ValueError``.
+* any message yields either events or a ``ValueError``;
+* an odd event costs no other event of its batch, and an odd field no other field of its event.
 """
 
 from __future__ import annotations
 
+import json
 import math
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import replace
 from datetime import datetime
 from typing import Any, Final, TypeVar
+from uuid import UUID
 
+import msgpack
 import msgspec
 
 from cyme.models.task_events import (
@@ -38,6 +44,7 @@ from cyme.models.task_events import (
     why_returned,
 )
 from cyme.models.unmanaged_workers import release_name
+from cyme.text.decoding import storable
 from cyme.worker_protocol.commands import DESTINATION_EVENT, IGNORED_EVENT
 from cyme.worker_protocol.sessions.returns import RETURNED_EVENT
 
@@ -46,13 +53,21 @@ T = TypeVar("T")
 #: The maximum number of events read from one message.
 BATCH_MAX: Final = 1_000
 
-#: Larger messages are refused, because decoding one blocks the event loop.
-MESSAGE_BYTES_MAX: Final = 4 * 1024 * 1024
+#: Larger messages are refused, because decoding one blocks the event loop. By default, Redis and
+#: RabbitMQ 4 deliver none of this size.
+MESSAGE_BYTES_MAX: Final = 32 * 1024 * 1024
+
+#: The texts of a message that the strict decoder has refused are cut to this length.
+TEXT_CHARS_MAX: Final = 64 * 1024
 
 RETRIES_MAX: Final = 1_000_000
 FOLLOWERS_MAX: Final = 50
 USAGE_MAX: Final = 2**50
 ETA_MAX: Final = 2**37  # in the year 6325, so that every reply can write it as a date
+
+_MSGPACK_TYPE: Final = "application/x-msgpack"
+_ZERO_BYTE: Final = b"\\u0000"
+_IDS: Final = ("uuid", "root_id", "parent_id", "group_id")
 
 _KINDS: Final = {f"task-{kind}": kind for kind in TaskEventKind if kind not in CONCLUDED}
 _WORKER_EVENTS: Final = {"worker-online": True, "worker-heartbeat": True, "worker-offline": False}
@@ -87,6 +102,8 @@ class RawEvent(msgspec.Struct, gc=False):
     active: int | None = None
     freq: float | None = None
     pid: int | None = None
+    clock: int = 0
+    processed: int | None = None
     loadavg: tuple[float, ...] | None = None
     release: str | None = None
     eta: Any = None
@@ -132,15 +149,26 @@ def _nobody(_node: str) -> bool:
     return False
 
 
+def _ignore(_events: int) -> None:
+    pass
+
+
 def events_in_envelope(
-    data: bytes, now: float, shows_arguments: Callable[[str], bool] = _nobody
+    data: bytes,
+    now: float,
+    shows_arguments: Callable[[str], bool] = _nobody,
+    on_unreadable: Callable[[int], None] = _ignore,
 ) -> list[TaskEvent | WorkerEvent]:
     """Return the events of a message in kombu's envelope; raises as ``events_in``."""
     if len(data) > 2 * MESSAGE_BYTES_MAX:
         raise ValueError(f"a message of {len(data)} bytes")
-    envelope = _read(_envelope.decode, data)
+    try:
+        envelope = _read(_envelope.decode, data)
+    except ValueError:  # its headers name the worker, and may have an odd character too
+        envelope = _envelope.decode(msgspec.json.encode(_read(_lenient_envelope, data)))
     decoder = _base64_body if envelope.properties.body_encoding == "base64" else _plain_body
-    return events_in(decoder.decode(envelope.body), envelope.content_type, now, shows_arguments)
+    body = decoder.decode(envelope.body)
+    return events_in(body, envelope.content_type, now, shows_arguments, on_unreadable)
 
 
 def events_in(
@@ -148,6 +176,7 @@ def events_in(
     content_type: str | None,
     now: float,
     shows_arguments: Callable[[str], bool] = _nobody,
+    on_unreadable: Callable[[int], None] = _ignore,
 ) -> list[TaskEvent | WorkerEvent]:
     """Return the events of a message, omitting those of unknown kinds.
 
@@ -155,20 +184,91 @@ def events_in(
         now: Seconds since 1970, UTC.
         shows_arguments: Takes a worker's node name, and returns whether users may see the arguments
             of its tasks.
+        on_unreadable: Called with the number of items in a batch that were left out.
 
     Raises:
         ValueError: The message contains something other than events.
     """
     if not isinstance(body, str | bytes | bytearray | memoryview):
         raise ValueError(f"a message that is {type(body).__name__}")  # noqa: TRY004 - as all others
-    data = body.encode() if isinstance(body, str) else bytes(body)
+    data = body.encode(errors="surrogatepass") if isinstance(body, str) else bytes(body)
     if len(data) > MESSAGE_BYTES_MAX:
         raise ValueError(f"a message of {len(data)} bytes")
-    decode, text = _MSGPACK if content_type == "application/x-msgpack" else _JSON
-    raw = _read(decode, data)
-    batch = raw[:BATCH_MAX] if isinstance(raw, list) else [raw]
+    is_packed = content_type == _MSGPACK_TYPE
+    decode, text = _MSGPACK if is_packed else _JSON
+    with suppress(ValueError):  # the strict decoder is quick, and nearly all messages pass it
+        batch = _batch_of(_read(decode, data))
+        events = _events(batch[:BATCH_MAX], now, text, shows_arguments)
+        if _ZERO_BYTE not in (msgspec.json.encode(events) if is_packed else data):
+            if len(batch) > BATCH_MAX:
+                on_unreadable(len(batch) - BATCH_MAX)
+            return events
+    items = _batch_of(_read(_lenient_msgpack if is_packed else _lenient_json, data))
+    salvaged = list(filter(None, map(_salvaged, items[:BATCH_MAX])))
+    if not salvaged:
+        raise ValueError("a message without events")
+    if len(salvaged) < len(items):
+        on_unreadable(len(items) - len(salvaged))
+    return _events(salvaged, now, _JSON[1], shows_arguments)
+
+
+def _batch_of(decoded: T | list[T]) -> list[T]:
+    return decoded if isinstance(decoded, list) else [decoded]
+
+
+def _events(
+    batch: list[RawEvent],
+    now: float,
+    text: Callable[[Any], Any],
+    shows_arguments: Callable[[str], bool],
+) -> list[TaskEvent | WorkerEvent]:
     events = [_event(each, now, text, shows_arguments) for each in batch]
     return [event for event in events if event is not None]
+
+
+def _lenient_envelope(data: bytes) -> Any:
+    return storable(json.loads(data.decode(errors="replace")))
+
+
+def _lenient_json(data: bytes) -> Any:
+    return storable(json.loads(data.decode(errors="replace"), strict=False), TEXT_CHARS_MAX)
+
+
+def _lenient_msgpack(data: bytes) -> Any:
+    try:
+        return storable(msgpack.unpackb(data, unicode_errors="replace"), TEXT_CHARS_MAX)
+    except ValueError as exc:
+        raise ValueError("a message that is no MessagePack") from exc
+
+
+def _salvaged(item: object) -> RawEvent | None:
+    """Return an event without its fields of a wrong type; None if the item is no event."""
+    if not isinstance(item, dict) or not isinstance(item.get("type"), str):
+        return None
+    fields = {name: item[name] for name in RawEvent.__struct_fields__ if name in item}
+    fields |= {name: _id_text(fields[name]) for name in _IDS if name in fields}
+    if raw := _converted(fields):
+        return raw
+    kind = {"type": item["type"]}
+    return _converted({name: it for name, it in fields.items() if _converted({name: it} | kind)})
+
+
+def _converted(fields: Mapping[str, object]) -> RawEvent | None:
+    try:
+        return msgspec.json.decode(msgspec.json.encode(fields), type=RawEvent)
+    except (ValueError, TypeError, RecursionError):
+        return None
+
+
+def _id_text(value: object) -> object:
+    """Return an id as a text. A sender may choose a number, or a UUID as Kombu encodes it."""
+    match value:
+        case int():
+            return str(value)
+        case {"__type__": "uuid", "__value__": {"hex": str(digits)}}:
+            with suppress(ValueError):
+                return str(UUID(digits))
+    return value
 
 
 def _read(decode: Callable[[Any], T], data: object) -> T:
@@ -204,6 +304,7 @@ def _event(
         eta=_eta(raw.eta) if raw.eta else None,
         followers=_followers(raw) if raw.cyme_followers else (),
         usage=_usage(*raw.cyme_usage) if raw.cyme_usage else None,
+        clock=raw.clock,
     )
     return event if raw.name is None else _named(event, raw, text, shows_arguments)
 
@@ -315,7 +416,8 @@ def _worker_event(raw: RawEvent, node: str, at: float) -> WorkerEvent | None:
     release = release_name(raw.release or "")
     load = tuple(_positive(each) or 0.0 for each in (raw.loadavg or ())[:3])
     period_s, is_start = _positive(raw.freq), raw.type == "worker-online"
-    return WorkerEvent(node, at, online, active, period_s, raw.pid, release, load, is_start)
+    event = WorkerEvent(node, at, online, active, period_s, raw.pid, release, load, is_start)
+    return replace(event, started=raw.processed, clock=raw.clock)
 
 
 def _positive(number: float | None) -> float | None:
