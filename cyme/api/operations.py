@@ -36,6 +36,7 @@ from cyme.api.replies import created, encode, path_of
 from cyme.controller.results import Written
 from cyme.models.access import Caller, Clearance, Role, require
 from cyme.models.records import Record
+from cyme.peers.late_branches import late_branches
 from cyme.service.service import Service
 
 #: The path segment that makes a write asynchronous, and its notation in a route.
@@ -44,6 +45,9 @@ _MAY_BE_ASYNC = f"[/{ASYNC_SEGMENT}]"
 
 #: Placeholder for an escaped slash in a name, so that routing does not split the path there.
 SLASH_IN_NAME = "\0"
+
+#: The header of a reply that may lack the part of some branches, because they were too slow.
+LATE_HEADER = "Cyme-Missing-Branches"
 
 #: Timeout for writes and for calls to workers, in seconds.
 CALL_TIMEOUT_S = 15.0
@@ -188,10 +192,13 @@ def operation(
             req.resp = resp
             resp.status = statuses[0]
             names = {key: name.replace(SLASH_IN_NAME, "/") for key, name in names.items()}
-            if is_public or req.caller.app is None:
-                body = method(self, req, **names)
-            else:
-                body = req.confine(lambda: method(self, req, **names), names)
+            with late_branches() as late:
+                if is_public or req.caller.app is None:
+                    body = method(self, req, **names)
+                else:
+                    body = req.confine(lambda: method(self, req, **names), names)
+            if late and not is_public and req.method in {"GET", "HEAD"}:
+                resp.set_header(LATE_HEADER, ", ".join(sorted(late)))
             if body is not None:
                 resp.data = encode(body)
                 if not is_public:

@@ -82,8 +82,10 @@ def print_rows(
     if form.name == "name":
         session.out_lines(one_line(kind.name_of(row)) for row in rows)
     elif not form.is_table:
-        periods = {} if missing is None else {"missing_periods": list(missing)}
-        print_data(session, rows[0] if single and rows else {"items": list(rows), **periods}, form)
+        lacks: dict[str, object] = {} if missing is None else {"missing_periods": list(missing)}
+        if session.missing_branches:
+            lacks["missing_branches"] = sorted(session.missing_branches)
+        print_data(session, rows[0] if single and rows else {"items": list(rows), **lacks}, form)
     elif rows:
         columns = kind.columns_for(wide=form.name == "wide")
         session.out_lines(table(session, columns, rows, headers=not session.given.no_headers))

@@ -53,6 +53,8 @@ class Session:
 
     def __init__(self, given: Given) -> None:
         self.given = given
+        #: The branches that some answer has lacked.
+        self.missing_branches: set[str] = set()
 
     # --- connection -------------------------------------------------------------------------------
 
@@ -81,6 +83,7 @@ class Session:
             timeout_s=self.timeout_s,
             retry_after_s_max=RETRY_WAIT_S_MAX,
             on_loading=lambda: self.info("Waiting for the application to load."),
+            on_partial=self._note_missing,
         )
 
     @cached_property
@@ -91,7 +94,14 @@ class Session:
             return client
         from cyme.client.client import Client  # noqa: PLC0415 - as above
 
-        return Client(transport=self._connections, timeout_s=self.timeout_s)
+        return Client(
+            transport=self._connections, timeout_s=self.timeout_s, on_partial=self._note_missing
+        )
+
+    def _note_missing(self, branches: list[str]) -> None:
+        for branch in sorted(set(branches) - self.missing_branches):
+            self.missing_branches.add(branch)
+            self.warn(f"The branch {branch} did not answer in time, so its part may be missing.")
 
     @cached_property
     def _connections(self) -> Transport:

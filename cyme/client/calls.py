@@ -48,6 +48,7 @@ class Calls:
         retry_after_s_max: If a branch asks for a longer wait than this, the call raises its error.
         load_timeout_s: For this long, a call begins anew if its application is still loading.
         on_loading: Called once when a call waits for that.
+        on_partial: Called with the branches that an answer lacks, because they were too slow.
     """
 
     def __init__(
@@ -59,7 +60,9 @@ class Calls:
         retry_after_s_max: float = math.inf,
         load_timeout_s: float = 0.0,
         on_loading: Callable[[], None] = lambda: None,
+        on_partial: Callable[[list[str]], None] = lambda _branches: None,
     ) -> None:
+        self._on_partial = on_partial
         self.transport = transport
         self.timeout_s = timeout_s
         self._retries = retries
@@ -196,6 +199,8 @@ class Calls:
         took_s = time.monotonic() - begun
         logger.debug("%s: %d from %s after %.3f s", request, reply.status, reply.url, took_s)
         if _OK_MIN <= reply.status < _OK_END:
+            if missing := reply.headers.get("cyme-missing-branches"):
+                self._on_partial(missing.split(", "))
             return reply
         raise error_of(reply.status, reply.headers, reply.body, request=str(request), url=reply.url)
 

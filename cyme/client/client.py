@@ -65,6 +65,7 @@ class Client(Apps, TaskMethods, HistoryMethods):
         load_timeout_s: For this long, a call begins anew if its application is still loading.
         on_loading: Called once when a call waits for that.
         retry_after_s_max: If a branch asks for a longer wait than this, the call raises its error.
+        on_partial: Called with the branches that an answer lacks, because they were too slow.
     """
 
     def __init__(
@@ -81,6 +82,7 @@ class Client(Apps, TaskMethods, HistoryMethods):
         load_timeout_s: float = LOAD_TIMEOUT_S,
         on_loading: Callable[[], None] = lambda: None,
         retry_after_s_max: float = math.inf,
+        on_partial: Callable[[list[str]], None] = lambda _branches: None,
     ) -> None:
         if transport is None:
             others = [urls] if isinstance(urls, str) else urls
@@ -92,6 +94,7 @@ class Client(Apps, TaskMethods, HistoryMethods):
             load_timeout_s=load_timeout_s,
             on_loading=on_loading,
             retry_after_s_max=retry_after_s_max,
+            on_partial=on_partial,
         )
         super().__init__(calls, ())
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterable
+from contextvars import copy_context
 from typing import TypeVar
 
 import gevent
@@ -38,7 +39,10 @@ class Results(dict[K, V]):
 def for_all(
     items: Iterable[K], action: Callable[[K], V], *, at_once_max: int = AT_ONCE, timeout_s: float
 ) -> Results[K, V]:
-    """Call ``action`` for each item concurrently; kill the calls that exceed the timeout."""
+    """Call ``action`` for each item concurrently; kill the calls that exceed the timeout.
+
+    The calls see the context variables of their caller.
+    """
     pool, results = Pool(at_once_max), Results[K, V]()
 
     def run(item: K) -> None:
@@ -50,7 +54,7 @@ def for_all(
 
     with gevent.Timeout(max(0.0, timeout_s), False):
         for item in items:
-            pool.spawn(run, item)
+            pool.spawn(copy_context().run, run, item)
         pool.join()
     pool.kill(block=False)
     return results

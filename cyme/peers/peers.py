@@ -16,11 +16,12 @@ from typing import Final, TypeVar, cast
 
 from gevent import GreenletExit
 
-from cyme.errors import CymeError, DeadlineExceeded, NotSupported, OwnerUnreachable
+from cyme.errors import CymeError, DeadlineExceeded, NotSupported, OwnerUnreachable, Unavailable
 from cyme.greenlets.gather import Results, for_all
 from cyme.models.branches import ABSENT, BranchInfo, BranchState
 from cyme.models.cluster import Members
 from cyme.models.records import BranchId
+from cyme.peers.late_branches import note_late
 from cyme.peers.ranking import ranking
 from cyme.peers.remote import CALLS
 
@@ -135,12 +136,20 @@ class Peers:
         timeout_s: float,
         **arguments: object,
     ) -> Results[BranchId, T]:
-        """Ask several branches concurrently. Those that are too old fail with ``NotSupported``."""
-        return for_all(
-            branches,
+        """Ask several branches concurrently. Those that are too old fail with ``NotSupported``.
+
+        ``late_branches`` learns of the present ones that do not answer.
+        """
+        asked = list(branches)
+        answers = for_all(
+            asked,
             lambda branch: self.ask(branch, call, if_too_old, timeout_s=timeout_s, **arguments),
             timeout_s=timeout_s,
         )
+        late = set(asked) - answers.keys() - answers.errors.keys()
+        late |= answers.failed_with(Unavailable) | answers.failed_with(DeadlineExceeded)
+        note_late(each for each in late if each == self.here or not self.is_absent(each))
+        return answers
 
     def _forward(
         self, branch: BranchId, call: str, arguments: Mapping[str, object], timeout_s: float

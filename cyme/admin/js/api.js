@@ -10,7 +10,8 @@
 
    An error is a Problem: { status, title, detail, errors: [{ parameter, detail }], state };
    status 0 means that the branch did not answer. Its message is meant for users.
-   api.onLoggedOut = () => {}         called when the branch wants a login (401) */
+   api.onLoggedOut = () => {}         called when the branch wants a login (401)
+   api.onPartial = (branches) => {}   called when a reply lacks branches that were too slow */
 
 /** The path under which a reverse proxy serves the branch; empty without one. */
 export const PREFIX = new URL(import.meta.url).pathname.replace(/\/admin\/static\/.*/, "");
@@ -50,6 +51,7 @@ class Api {
   constructor() {
     this.csrf = "";
     this.onLoggedOut = () => {};
+    this.onPartial = (/** @type {string} */ _branches) => {};
   }
 
   /** @type {PathOf} */
@@ -137,6 +139,8 @@ class Api {
           "The page reconnects automatically.",
       });
     }
+    const missing = response.headers.get("Cyme-Missing-Branches");
+    if (missing) this.onPartial(missing);
     if (response.ok) return response;
     const problem = await problemOf(response);
     if (response.status === 401) this.onLoggedOut();

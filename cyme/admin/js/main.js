@@ -14,6 +14,10 @@ import { clearToasts, toast, toastRegions } from "./toast.js";
 const app = document.getElementById("app");
 let shell = null;
 
+/** Screens poll, so the warning about slow branches stays this long, and is not repeated meanwhile. */
+const PARTIAL_MS = 15_000;
+let partialUntil = 0;
+
 async function start() {
   // The screen's modules load in parallel with the session.
   screenNamed(current().screen)
@@ -22,12 +26,20 @@ async function start() {
   document.body.append(toastRegions());
   startKeys();
   api.onLoggedOut = loggedOut;
+  api.onPartial = warnOfPartial;
   session.onChanged = () => location.reload();
   addEventListener("unhandledrejection", (event) => {
     const error = event.reason;
     if (error?.name === "AbortError" || error?.status === 401) event.preventDefault();
   });
   await enter();
+}
+
+function warnOfPartial(/** @type {string} */ branches) {
+  if (Date.now() < partialUntil) return;
+  partialUntil = Date.now() + PARTIAL_MS;
+  const detail = `No answer in time from ${branches}.`;
+  toast("Lists and figures may be incomplete", { kind: "warn", detail, timeoutMs: PARTIAL_MS });
 }
 
 async function enter() {
