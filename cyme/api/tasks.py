@@ -20,6 +20,7 @@ from cyme.models.access import Clearance, Role, require
 from cyme.models.task_ids import origin_hint
 from cyme.models.tasks import TaskOutcome, TaskState
 from cyme.monitoring.task_filter import LIMIT_MAX, SCHEDULED, TaskFilter, only_scheduled, state_of
+from cyme.peers.late_branches import late_branches
 from cyme.service.service import Service
 from cyme.text.masking import masked_text, masked_value
 from cyme.text.words import listed
@@ -248,12 +249,13 @@ class TasksResource(Resource):
     def list_seen(self, req: ApiRequest) -> Sequence[SeenTaskReply]:
         """List the tasks that workers reported, the newest first; ``Link`` has the next page."""
         selection = wanted_tasks(req, self._service)
-        page = self._service.task_reports.page(selection)
+        with late_branches() as late:
+            page = self._service.task_reports.page(selection)
         if page.cursor is not None:
             query = falcon.to_query_str({**req.params, "cursor": page.cursor})
             req.resp.append_link(f"/cluster/tasks/{query}", "next")
-        if not page.tasks:
-            note_missing_periods(req, self._service, selection)
+        if late or not page.tasks or self._service.task_reports.absent_branches():
+            note_missing_periods(req, self._service, selection, without=late)
         return [reply(SeenTaskReply, each) for each in page.tasks]
 
     @operation("Count the recorded tasks", "GET /cluster/tasks/count", takes=TaskFilterParameters)

@@ -427,6 +427,16 @@ def _features(
     return features
 
 
+def may_have_events_off(spec: WorkerSpec, application: Application | None) -> bool:
+    """Return whether a setting decides about task events, and not Cyme's default option."""
+    if application is None and spec.application_name is not None:
+        return True
+    said = application.said if application else ()
+    variables = application.option_variables if application else ()
+    is_set = "worker_send_task_events" in said or _YIELDING["-E"] in variables
+    return is_set or "worker_send_task_events" in (spec.extra_config or "")
+
+
 def _sets_backend(spec: WorkerSpec) -> bool:
     # Celery's variable would override the application's own result backend.
     return spec.result_backend is not None or spec.application_name is None

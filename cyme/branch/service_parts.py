@@ -120,6 +120,7 @@ def service_parts(
         # This machine and its workers.
         supervisor=supervisor,
         workers_not_ready=readiness.obstacle if is_workers_container(settings) else str,
+        starts_with_events=not settings.without_task_events,
         known_applications=applications,
         machine=LocalMachine(),
         interpreter=base.interpreter,

@@ -4,15 +4,26 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import fields
 from functools import lru_cache
+from math import inf
+from typing import Any
 
 from cyme.brokers.interfaces import Control
 from cyme.brokers.moments import moment_of
-from cyme.models.inspection import TASKS_MAX, HeldTask, Holding, WorkerAnswer
+from cyme.models.inspection import (
+    TASKS_MAX,
+    HeldTask,
+    Holding,
+    OutboxReport,
+    OwnCount,
+    WorkerAnswer,
+)
 from cyme.models.unmanaged_workers import Announcement, release_name
 from cyme.worker_protocol.additions import ANNOUNCEMENT_KEY, DISABLED_KEY, KEEPS_KEY, MISSING_KEY
 from cyme.worker_protocol.commands import REQUESTED_LIMITS_KEY, ROUTE_KEY, UNLISTED_KEY
 from cyme.worker_protocol.handles import HIDES_KEY
+from cyme.worker_protocol.outbox import OUTBOX_KEY
 
 #: The questions, with their arguments. ``safe`` leaves out the arguments of tasks.
 QUESTIONS: Mapping[str, Mapping[str, object]] = {
@@ -20,12 +31,19 @@ QUESTIONS: Mapping[str, Mapping[str, object]] = {
     "active": {"safe": True},
     "reserved": {"safe": True},
     "scheduled": {"safe": True},
-    "registered": {"taskinfoitems": ["rate_limit"]},
+    "registered": {"taskinfoitems": ["rate_limit", "send_events"]},
     "stats": {},
 }
 
-#: ``registered`` lists a task as ``name [rate_limit=10/m]``.
-_REGISTERED = re.compile(r"(?P<name>.+?)(?: \[rate_limit=(?P<limit>[^\]]+)\])?\Z")
+#: ``registered`` lists a task as ``name [rate_limit=10/m send_events=True]``.
+_REGISTERED = re.compile(
+    r"(?P<name>.+?)"
+    r"(?: \[(?:rate_limit=(?P<limit>[^\]]+?))? ?(?:send_events=(?P<events>[^\]]*))?\])?\Z"
+)
+_FALSE = frozenset({"False", "0"})
+
+#: The error in the report of an outbox is cut to this length.
+_ERROR_CHARS_MAX = 300
 
 #: A worker of Cyme 0.3 lacks ``DISABLED_KEY``, and gives this reason instead.
 _RELEASED_DISABLED = "disabled_additions names it"
@@ -56,6 +74,7 @@ def answer_of(replies: Mapping[str, object]) -> WorkerAnswer:
         missing_additions=missing_additions(stats),
         keeps_messages=isinstance(stats, Mapping) and stats.get(KEEPS_KEY) is True,
         disabled_additions=_disabled_additions(stats),
+        own_count=own_count(stats, replies.get("registered")),
     )
 
 
@@ -133,6 +152,52 @@ def tasks_begun(stats: object) -> dict[str, int]:
     total = stats.get("total") if isinstance(stats, Mapping) else None
     pairs = total.items() if isinstance(total, Mapping) else ()
     return {name: count for name, count in pairs if isinstance(count, int)}
+
+
+def own_count(stats: object, registered: object) -> OwnCount | None:
+    """Return a worker's count of started tasks; None unless its answers have all that it needs."""
+    match stats, registered:
+        case {"total": {}, "pid": int(pid), "clock": str(clock), "uptime": int(uptime_s)}, list():
+            silent = _silent_tasks(tuple(map(str, registered)))
+        case _:
+            return None
+    if not clock.isdecimal():
+        return None
+    return OwnCount(
+        count=sum(count for name, count in tasks_begun(stats).items() if name not in silent),
+        pid=pid,
+        clock=int(clock),
+        uptime_s=uptime_s,
+        unordered=_unordered(stats),
+        has_silent_tasks=bool(silent),
+        outbox=_outbox(stats),
+    )
+
+
+def _unordered(stats: object) -> float:
+    """Threads and greenlets start tasks while the worker answers. A pool of processes does not."""
+    match stats:
+        case {"pool": {"processes": list()}}:
+            return 0
+    return (_number(stats, "prefetch_count") or inf) + (slots(stats) or inf)
+
+
+def _outbox(stats: object) -> OutboxReport | None:
+    report = stats.get(OUTBOX_KEY) if isinstance(stats, Mapping) else None
+    if not isinstance(report, Mapping):
+        return None
+    values: dict[str, Any] = {}
+    for each in fields(OutboxReport):
+        value = report.get(each.name)
+        if type(value) is type(each.default):
+            values[each.name] = value[:_ERROR_CHARS_MAX] if isinstance(value, str) else value
+    return OutboxReport(**values)
+
+
+@lru_cache(maxsize=32)
+def _silent_tasks(lines: tuple[str, ...]) -> frozenset[str]:
+    matches = map(_REGISTERED.match, lines)
+    return frozenset(each["name"] for each in matches if each and each["events"] in _FALSE)
 
 
 def registered_tasks(reply: object) -> Mapping[str, str]:

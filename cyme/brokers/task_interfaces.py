@@ -278,8 +278,8 @@ class EventSink(Protocol):
     def on_backlog(self, lag_s: float, fill: float) -> None:
         """Record how long the next events have waited, and how full their backlog is (0 to 1)."""
 
-    def on_shed(self, events: int) -> None:
-        """Record an estimated number of events that were dropped because of overload."""
+    def on_shed(self, events: int, *, is_by_broker: bool = False) -> None:
+        """Record an estimated number of events that overload or the broker's rules have cost."""
 
     def on_unreadable(self, messages: int) -> None:
         """Record a number of messages that could not be decoded as events."""
@@ -287,8 +287,11 @@ class EventSink(Protocol):
     def on_connected(self) -> None:
         """Record that events arrive from now on."""
 
-    def on_lost(self, reason: str) -> None:
-        """Record that no events arrive until the next ``on_connected``, and why."""
+    def on_lost(self, reason: str, *, is_refused: bool = False) -> None:
+        """Record that no events arrive until the next ``on_connected``, and why.
+
+        ``is_refused`` if the broker runs, and has refused a command of the listener.
+        """
 
 
 #: Creates the listener of a broker, which calls the sink from its own greenlet. The listener

@@ -37,6 +37,8 @@ class AlertKind(StrEnum):
     BEAT_DOUBLED = "beat-doubled"
     MEMORY_GROWING = "memory-growing"
     DISK_NEARLY_FULL = "disk-nearly-full"
+    EVENTS_MISSING = "events-missing"
+    FAILURES_NOT_KEPT = "failures-not-kept"
     CLOCK_DIFFERS = "clock-differs"
     ALERT_UNDELIVERED = "alert-undelivered"
 
@@ -69,6 +71,12 @@ LATEST_KINDS: Final = frozenset(
         AlertKind.DISK_NEARLY_FULL,
     }
 )
+
+#: A branch of 0.5 knows both of those sets, and refuses these.
+KINDS_SINCE_0_6: Final = frozenset({AlertKind.EVENTS_MISSING, AlertKind.FAILURES_NOT_KEPT})
+
+#: The kinds that a branch of any release can read.
+FIRST_KINDS: Final = frozenset(AlertKind) - NEWER_KINDS - LATEST_KINDS - KINDS_SINCE_0_6
 
 
 @dataclass(frozen=True, slots=True)

@@ -53,6 +53,40 @@ class HeldTask:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class OutboxReport:
+    """The state of a worker's outbox. ``cyme.worker_protocol.outbox`` describes the fields."""
+
+    waiting_events: int = 0
+    dropped_events: int = 0
+    dropped_failures: int = 0
+    dropped_copies: int = 0
+    events_trouble: str = ""
+    events_error: str = ""
+    copies_trouble: str = ""
+    copies_error: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OwnCount:
+    """How many tasks a worker's process has started, without those that send no events.
+
+    Attributes:
+        clock: Its logical clock at that moment.
+        unordered: The count may include so many tasks whose events have a later clock.
+        has_silent_tasks: Whether a task sets ``send_events = False``. Heartbeats count those too.
+        outbox: None for a worker that has none.
+    """
+
+    count: int
+    pid: int
+    clock: int
+    uptime_s: float
+    unordered: float = 0
+    has_silent_tasks: bool = False
+    outbox: OutboxReport | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class WorkerAnswer:
     """A worker's report about itself and its tasks."""
 
@@ -76,6 +110,7 @@ class WorkerAnswer:
     keeps_messages: bool = False  # beyond the visibility timeout
     #: Those of its missing additions that a parameter has switched off.
     disabled_additions: tuple[str, ...] = ()
+    own_count: OwnCount | None = None
 
     @property
     def active(self) -> tuple[HeldTask, ...]:

@@ -8,7 +8,7 @@ from enum import StrEnum
 from functools import partial
 from typing import Final, NamedTuple
 
-from cyme.models.inspection import HeldTask
+from cyme.models.inspection import HeldTask, OwnCount
 from cyme.models.names import WATCHED_APP
 from cyme.models.task_events import REFUSALS
 from cyme.text.words import counted, does, first_few
@@ -41,6 +41,7 @@ class RollCall:
 
     nodes: frozenset[str]
     shared: frozenset[str] = frozenset()
+    refusing: frozenset[str] = frozenset()  # those that have answered with an error
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +68,7 @@ class WorkerProfile:
     pool: str = ""  # the module of its pool, such as "solo" or "thread"
     announcement: Announcement = Announcement()
     missing_additions: tuple[str, ...] = ()  # those that it should have, and has not installed
+    own_count: OwnCount | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

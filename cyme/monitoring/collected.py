@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass
+from math import inf
 from typing import Final
 
 import gevent
@@ -12,12 +13,14 @@ from msgspec import structs
 
 from cyme.latest import Latest
 from cyme.models.clock import Clock
+from cyme.models.inspection import OwnCount
 from cyme.models.records import Broker
 from cyme.models.task_events import REFUSALS, TaskEvent, WorkerEvent, exception_class
 from cyme.monitoring.history.history import TaskHistory
-from cyme.monitoring.missing_periods import IN_FLIGHT_S, Reason, Span
+from cyme.monitoring.missing_periods import IN_FLIGHT_S, Outage, Reason, Span
 from cyme.monitoring.performance.runs import ENDS
 from cyme.monitoring.recent_tasks import OPEN_MAX, SeenTask, alike
+from cyme.monitoring.reconciliation import Sends
 from cyme.monitoring.successes import WAITING_MAX, Detail, Success, Successes, affordable_detail
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.text.masking import masked_text
@@ -32,6 +35,9 @@ SKIPPING_S: Final = 10.0
 
 #: A listener notices within this many seconds that its broker hangs.
 UNNOTICED_S: Final = 60.0
+
+#: A worker's answer is compared with the events only if the branch is less behind, in seconds.
+COMPARED_LAG_S_MAX: Final = 0.5
 
 #: The last events of at most this many pairs of a node and a kind are remembered.
 LAST_EVENTS_MAX: Final = 20_000
@@ -62,6 +68,8 @@ class Collected:
     Attributes:
         is_holding: Whether it holds task events back, because a former leader may take them.
         left_at: When this branch stopped listening (monotonic seconds); None while it listens.
+        outage: Why no events arrive; None unless the listener has lost its connection.
+        unreadable_at: When the last unreadable event arrived.
     """
 
     key: str
@@ -76,7 +84,8 @@ class Collected:
     def __post_init__(self) -> None:
         self.ledger = TaskLedger()
         self.left_at: float | None = None
-        self._is_lost = False
+        self.outage: Outage | None = None
+        self.unreadable_at = -inf
         self._is_relieved = False
         self._since: float | None = None
         self._heard_at = 0.0
@@ -107,6 +116,8 @@ class Collected:
 
     def take(self, events: Sequence[TaskEvent | WorkerEvent]) -> None:
         self._heard_at = self.clock.wall()
+        self.ledger.reconciliation.take(events, self._heard_at)
+        self._record_losses()
         if not self.is_holding and self.clock.monotonic() < self._skips_until:
             events = [each for each in events if not self._was_taken(each)]
         if self.is_holding or self._held:
@@ -182,6 +193,30 @@ class Collected:
         is_aside = uuid in self._adopted or uuid in self._doubted
         return is_aside or self.ledger.recents.find(uuid) is not None
 
+    # --- the workers' own counts ----------------------------------------------------------------
+
+    @property
+    def is_up_to_date(self) -> bool:
+        """Whether the events that workers sent a moment ago should have arrived."""
+        # The files of a relayed broker wait for any branch, and their losses are counted.
+        is_live = self.is_listening and self.broker.kind.carries_events
+        return is_live and self._backlog_s < COMPARED_LAG_S_MAX
+
+    def compare(self, node: str, count: OwnCount, sends: Sends) -> None:
+        """Compare a count that a worker has just reported with its events."""
+        if self.is_up_to_date:
+            self.ledger.reconciliation.take_answer(node, count, sends, self.clock.wall())
+            self._record_losses()
+
+    def _record_losses(self) -> None:
+        for found in self.ledger.reconciliation.pop_losses():
+            loss = found._replace(broker=self.key)
+            if loss.lacks_events:
+                self.ledger.note_gap(max(loss.until, self.ledger.missed_at))
+                self.history.note_loss(loss)
+            else:  # that is usual at the start of a plain worker, so only the history names it
+                self.history.note_span(loss)
+
     # --- overload -------------------------------------------------------------------------------
 
     @property
@@ -197,18 +232,20 @@ class Collected:
 
     def catch_up(self) -> None:
         """Enter some of the tasks that still wait after an overload, in case no event follows."""
+        self.ledger.reconciliation.expire(self.clock.wall())
+        self._record_losses()
         if not self.lag_s and not self.history.is_crowded:
             self._detail = Detail.ALL
             self.enter(self._successes.release(RELEASED_MAX))
 
-    def on_shed(self, events: int) -> None:
+    def on_shed(self, events: int, *, is_by_broker: bool = False) -> None:
         """Record a gap. It may have had the end of any task, so none stays listed as unfinished."""
         if self._is_relieved:
             return
         self.release()
         now = self.clock.wall()
         self.ledger.note_shed(events, now)
-        self._note_loss(Reason.EVENTS_DROPPED, now)
+        self._note_loss(Reason.BROKER_DROPPED if is_by_broker else Reason.EVENTS_DROPPED, now)
         self._successes.note_gap()
         tasks = {**self._adopted, **{it.uuid: it for it in self.ledger.remove_open_tasks()}}
         self._adopted.clear()
@@ -222,23 +259,25 @@ class Collected:
     # --- the connection -------------------------------------------------------------------------
 
     def on_unreadable(self, messages: int) -> None:
+        self.unreadable_at = self.clock.wall()
         self.ledger.note_unreadable(messages)
 
     def on_connected(self) -> None:
-        self._is_lost = False
+        self.outage = None
         self._heard_at = self.clock.wall()
         if self._since is None:
             self._since = self._heard_at
         self.ledger.note_connection(self._heard_at)
         logger.info("listening to the events of workers on %s", self.broker.masked_url)
 
-    def on_lost(self, reason: str) -> None:
+    def on_lost(self, reason: str, *, is_refused: bool = False) -> None:
         """Record that the connection is lost. This is logged once until it is restored."""
         # A silent connection is noticed late, and workers send heartbeats while it works.
         self.end_span(max(self._heard_at, self.clock.wall() - UNNOTICED_S))
         self._adopted.clear()
-        if not self._is_lost:
-            self._is_lost = True
+        earlier = self.outage
+        self.outage = Outage(earlier.since if earlier else self.clock.wall(), reason, is_refused)
+        if earlier is None:
             self.ledger.note_interruption()
             logger.warning(
                 "cannot receive the events of workers on %s: %s", self.broker.masked_url, reason
@@ -260,6 +299,7 @@ class Collected:
         if span := self.span(until):
             self.history.note_span(span)
         self._since = None
+        self.ledger.reconciliation.begin(inf)
 
     # --- a change of the leader (``handover``) --------------------------------------------------
 

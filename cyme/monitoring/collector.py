@@ -118,7 +118,7 @@ class Collecting(PeriodicTask):
             gather_s=GATHER_CHANGES_S,
         )
         self._collected: dict[str, Collected] = {}
-        self.handover = Handover(self.peers, self.history, self._sink_of, self.wake)
+        self.handover = Handover(self.peers, self.history, self.sink_of, self.wake)
         self._failures = Failures(self.peers)
         self._changing: dict[str, gevent.Greenlet] = {}  # handovers and replacements, by key
         self._listeners: dict[_Source, tuple[Broker, Part]] = {}
@@ -463,7 +463,7 @@ class Collecting(PeriodicTask):
 
     def enter(self, key: str, event: TaskEvent) -> None:
         """Add an event that did not come from the broker, if this branch has that ledger."""
-        if collected := self._sink_of(key):
+        if collected := self.sink_of(key):
             collected.enter([event])
 
     def spans(self) -> list[Span]:
@@ -471,7 +471,7 @@ class Collecting(PeriodicTask):
         now = self.clock.wall()
         return [span for each in self._collected.values() if (span := each.span(now))]
 
-    def _sink_of(self, key: str) -> Collected | None:
+    def sink_of(self, key: str) -> Collected | None:
         return self._collected.get(self.namespace_of(key))
 
 

@@ -35,6 +35,10 @@ class Reason(StrEnum):
     DROPPED = "dropped"
     ROWS_DROPPED = "rows-dropped"
     EVENTS_DROPPED = "events-dropped"
+    BROKER_DROPPED = "broker-dropped"
+    EVENTS_LOST = "events-lost"
+    EVENTS_DELAYED = "events-delayed"
+    EVENTS_OFF = "events-off"
     EXPIRED = "expired"
     EARLIER_VERSION = "earlier-version"
     TURNED_OFF = "turned-off"
@@ -48,10 +52,27 @@ _DETAILS: Final[dict[str, str]] = {
     Reason.DROPPED: "the entries came faster than the branch could store them",
     Reason.ROWS_DROPPED: "tasks came too fast, so some successful ones are counted but not listed",
     Reason.EVENTS_DROPPED: "task events came faster than the branch read them; counts are too low",
+    Reason.BROKER_DROPPED: "the broker dropped task events, probably because of a policy",
+    Reason.EVENTS_LOST: "a worker ran tasks whose events did not arrive",
+    Reason.EVENTS_DELAYED: "task events wait in a worker until the broker takes them",
+    Reason.EVENTS_OFF: "a worker ran tasks before its events were switched on",
     Reason.EXPIRED: "entries are not kept for so long",
     Reason.EARLIER_VERSION: "a branch runs an earlier Cyme, which cannot report what it lacks",
     Reason.TURNED_OFF: "the history is turned off, so only recent tasks are known",
 }
+
+
+_OF_EVENTS: Final = frozenset(
+    {Reason.EVENTS_DROPPED, Reason.BROKER_DROPPED, Reason.EVENTS_LOST, Reason.EVENTS_DELAYED}
+)
+
+
+class Outage(NamedTuple):
+    """Why a listener has no connection, and whether the broker has refused one of its commands."""
+
+    since: float
+    reason: str
+    is_refused: bool = False
 
 
 class Span(NamedTuple):
@@ -74,7 +95,7 @@ class Span(NamedTuple):
     @property
     def lacks_events(self) -> bool:
         """Whether the ledger lacks something too, and not only the history."""
-        return self.reason == Reason.EVENTS_DROPPED
+        return self.reason in _OF_EVENTS
 
     @property
     def period(self) -> str:
@@ -83,7 +104,7 @@ class Span(NamedTuple):
 
 
 class Drops:
-    """The latest periods in which a branch has dropped something because of overload."""
+    """The latest periods in which a branch has dropped something, or has missed events."""
 
     def __init__(self) -> None:
         self._spans: list[Span] = []

@@ -33,9 +33,9 @@ class StandbySink:
         self._stand_by()
         self._sink.on_connected()
 
-    def on_lost(self, reason: str) -> None:
+    def on_lost(self, reason: str, *, is_refused: bool = False) -> None:
         self._stand_by()
-        self._sink.on_lost(reason)
+        self._sink.on_lost(reason, is_refused=is_refused)
 
     def _stand_by(self) -> None:
         self.has_tried.set()
@@ -50,8 +50,8 @@ class StandbySink:
     def on_backlog(self, lag_s: float, fill: float) -> None:
         self._sink.on_backlog(lag_s, fill)
 
-    def on_shed(self, events: int) -> None:
-        self._sink.on_shed(events)
+    def on_shed(self, events: int, *, is_by_broker: bool = False) -> None:
+        self._sink.on_shed(events, is_by_broker=is_by_broker)
 
     def on_unreadable(self, messages: int) -> None:
         self._sink.on_unreadable(messages)

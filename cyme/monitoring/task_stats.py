@@ -43,6 +43,7 @@ from cyme.monitoring.lost_tasks import ORDER_MARGIN_S
 from cyme.monitoring.outcomes import Outcomes
 from cyme.monitoring.performance.counters import UsageCounters
 from cyme.monitoring.recent_tasks import RecentTasks, SeenTask, alike
+from cyme.monitoring.reconciliation import Reconciliation
 from cyme.monitoring.successes import Success
 from cyme.monitoring.task_counts import OTHER, TaskCount, TaskCounts
 from cyme.monitoring.throughput import TaskSeries
@@ -103,6 +104,7 @@ class TaskLedger:
         self.usage: dict[str, UsageCounters] = {}  # by name
         self.destinations: Latest[str, tuple[str, float]] = Latest(QUEUES_MAX)
         self.clocks = WorkerClocks(WORKERS_MAX)
+        self.reconciliation = Reconciliation()
         self._series = TaskSeries()
         #: Tasks whose queue is not reported yet, and when they began to wait for it. For a plain
         #: worker only the sender reports it, and the worker's ``received`` often arrives first.
@@ -119,6 +121,7 @@ class TaskLedger:
     def note_shed(self, events: int, now: float) -> None:
         self.shed += events
         self.note_gap(now)
+        self.reconciliation.begin(now)
 
     def note_skipped(self, events: Success, now: float) -> None:
         """Record that a whole task was dropped. That leaves no doubt about any other task."""
@@ -136,6 +139,7 @@ class TaskLedger:
     def note_connection(self, now: float) -> None:
         self.back_at = min(self.back_at, now)
         self.note_gap(now)
+        self.reconciliation.begin(now)
 
     def take(self, event: TaskEvent | WorkerEvent, now: float) -> SeenTask | None:
         """Record an event.

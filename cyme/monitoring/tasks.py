@@ -34,6 +34,7 @@ from cyme.monitoring.heard_workers import WORKERS_MAX
 from cyme.monitoring.history.copying import HistoryCopies
 from cyme.monitoring.history.history import TaskHistory
 from cyme.monitoring.history.writer import HistoryWriter
+from cyme.monitoring.missing_periods import Span, within
 from cyme.monitoring.performance.attached_runs import AttachedRuns, UnnumberedRun
 from cyme.monitoring.performance.runs import ENDS, FIRST_CODE, Series, ended_run
 from cyme.monitoring.performance.worker_releases import release_of
@@ -184,6 +185,19 @@ class TaskMonitor:
     def stop(self, timeout_s: float) -> None:
         for part in reversed(self._parts):
             part.stop(timeout_s)
+
+    def delays(self) -> list[Span]:
+        """Return the periods whose events still wait in the outboxes of workers."""
+        now = self._clock.wall()
+        return [
+            each._replace(broker=key)
+            for key, ledger in self.collecting.ledgers().items()
+            for each in within(ledger.reconciliation.delays(now), 0.0, now)
+        ]
+
+    def drops(self, since: float) -> list[Span]:
+        """Return the periods after a moment in which this branch knows that it lacks something."""
+        return sorted([*self.history.drops.since(since), *self.delays()])
 
     def follow(self, follower: TaskFollower) -> None:
         """Register a callback for every task event that this branch collects."""

@@ -258,6 +258,7 @@ class BranchShare:
         busy: The number of active tasks of each worker whose events it collects, by node name.
         newer_alerts: Alerts of the ``NEWER_KINDS``; an older release ignores this field.
         latest_alerts: The same for the ``LATEST_KINDS``.
+        alerts_since_0_6: The same for the ``KINDS_SINCE_0_6``.
     """
 
     branch: BranchVitals
@@ -269,6 +270,7 @@ class BranchShare:
     newer_alerts: tuple[Alert, ...] = ()
     latest_alerts: tuple[Alert, ...] = ()
     earlier_workers: tuple[EarlierWorker, ...] = ()  # without their tasks
+    alerts_since_0_6: tuple[Alert, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -14,6 +14,7 @@ from cyme.errors import NotSupported
 from cyme.models.records import BranchId
 from cyme.monitoring.missing_periods import BrokerUse, Reason, Span, explained, uncovered, within
 from cyme.monitoring.tasks import TaskMonitor
+from cyme.peers.late_branches import late_branches
 from cyme.peers.remote import remote
 from cyme.reports.tasks import TASK_QUERY_TIMEOUT_S
 
@@ -23,7 +24,7 @@ AHEAD_S: Final = 3600.0
 #: The timeout for branches to name their drops, in seconds.
 DROPS_TIMEOUT_S: Final = 1.0
 
-_OF_OVERLOAD: Final = frozenset({Reason.DROPPED, Reason.ROWS_DROPPED, Reason.EVENTS_DROPPED})
+_OF_OVERLOAD: Final = frozenset({Reason.DROPPED, Reason.ROWS_DROPPED})
 
 
 class _Coverage(msgspec.Struct):
@@ -41,12 +42,18 @@ class MissingPeriods(UseCases):
         since: float | None = None,
         until: float | None = None,
         apps: Collection[str] | None = None,
+        *,
+        without: Collection[BranchId] = (),
     ) -> list[Span]:
-        """Return the missing periods, by default of the whole time for which tasks are kept."""
+        """Return the missing periods, by default of the whole time for which tasks are kept.
+
+        ``without`` are branches that an answer lacks, even if they would reply now.
+        """
         now, uses = self._clock.wall(), self._uses(apps)
-        answers = self._peers.ask_all(
-            self._peers.present(), self.history_spans_here, timeout_s=TASK_QUERY_TIMEOUT_S
-        )
+        asked = [each for each in self._peers.present() if each not in without]
+        with late_branches() as late:
+            call = self.history_spans_here
+            answers = self._peers.ask_all(asked, call, timeout_s=TASK_QUERY_TIMEOUT_S)
         parts = [msgspec.msgpack.decode(each, type=_Coverage) for each in answers.values()]
         spans = [
             each._replace(broker=each.broker and self._namespace_of(each.broker))
@@ -58,6 +65,8 @@ class MissingPeriods(UseCases):
             causes.append(Span(0.0, now, Reason.EARLIER_VERSION))
         if not all(each.kept_s for each in parts):
             causes.append(Span(0.0, now, Reason.TURNED_OFF))
+        if late or without:
+            causes.append(Span(0.0, now, Reason.BRANCH_AWAY))
         kept_since = now - min((each.kept_s for each in parts if each.kept_s), default=now)
         gaps = (explained(gap, causes) for use in uses for gap in uncovered(use, spans, now))
         losses = self._of_brokers(spans, uses)
@@ -71,11 +80,12 @@ class MissingPeriods(UseCases):
         return [it for it in periods if it.reason != Reason.EXPIRED or it.until - it.since > 1]
 
     def drops(self, among: Iterable[BranchId] | None = None) -> list[Span]:
-        """Return the periods that the history lacks because tasks came too fast."""
+        """Return the periods that the history lacks because of overload or missing events."""
         asked = list(self._telemetry.copies.needed() if among is None else among)
         answers = self._peers.ask_all(asked, self.history_spans_here, timeout_s=DROPS_TIMEOUT_S)
         parts = (msgspec.msgpack.decode(each, type=_Coverage) for each in answers.values())
-        return [each for part in parts for each in part.spans if each.reason in _OF_OVERLOAD]
+        spans = (each for part in parts for each in part.spans)
+        return [each for each in spans if each.lacks_events or each.reason in _OF_OVERLOAD]
 
     def recent_drops(self, app: str, *, since: float) -> list[Span]:
         """Return the drops that the event leaders remember of an app. That reads no disk."""
@@ -89,7 +99,7 @@ class MissingPeriods(UseCases):
 
     @remote(writes=False)
     def drops_here(self, since: float) -> bytes:
-        return msgspec.msgpack.encode(self._telemetry.history.drops.since(since))
+        return msgspec.msgpack.encode(self._telemetry.drops(since))
 
     def _of_brokers(self, spans: Iterable[Span], uses: Iterable[BrokerUse]) -> list[Span]:
         """Return the losses, without those of a broker that only other apps use."""
@@ -100,10 +110,11 @@ class MissingPeriods(UseCases):
     def history_spans_here(self, *, timeout_s: float) -> bytes:
         history = self._telemetry.history
         if history.writer is None:
-            return msgspec.msgpack.encode(_Coverage(history.drops.since(0.0), 0.0))
+            return msgspec.msgpack.encode(_Coverage(self._telemetry.drops(0.0), 0.0))
         lasting = [each._replace(until=each.until + AHEAD_S) for each in history.listening()]
         spans, _ = history.spans(timeout_s=timeout_s)
-        return msgspec.msgpack.encode(_Coverage([*spans, *lasting], history.writer.kept_s))
+        every = [*spans, *lasting, *self._telemetry.delays()]
+        return msgspec.msgpack.encode(_Coverage(every, history.writer.kept_s))
 
     def _uses(self, apps: Collection[str] | None) -> list[BrokerUse]:
         """Return the earliest use of each broker by some apps and their instances."""

@@ -2,7 +2,8 @@
 
 Cyme knows tasks from worker events, which the event leader of each broker collects. Other branches
 ask the leader. For older tasks they ask all branches, because any may have been the leader then. A
-branch that does not answer in time is left out; ``missing_periods`` reports what that costs.
+branch that does not answer in time is left out. ``late_branches`` names it, and ``missing_periods``
+reports what that costs.
 """
 
 from __future__ import annotations
@@ -116,6 +117,11 @@ class TaskReports(UseCases):
         if is_one_file or (is_newest and all(each.name for each in merged.tasks)):
             return merged
         return replace(merged, tasks=self._up_to_date(merged.tasks, wanted, timeout_s=timeout_s))
+
+    def absent_branches(self) -> list[BranchId]:
+        """Return the branches that have failed or left with a part that no other branch has."""
+        needed = self._telemetry.copies.needed()
+        return [each for each in needed if each != self._peers.here and self._peers.is_absent(each)]
 
     def _up_to_date(
         self, tasks: Sequence[TaskSighting], wanted: TaskFilter, *, timeout_s: float

@@ -29,8 +29,15 @@ from cyme.models.names import WATCHED_APP
 from cyme.models.records import Broker
 from cyme.models.records.tombstones import is_old
 from cyme.models.task_events import TaskEventKind
-from cyme.models.unmanaged_workers import Announcement, Presence, UnmanagedWorker, WorkerProfile
+from cyme.models.unmanaged_workers import (
+    Announcement,
+    Presence,
+    RollCall,
+    UnmanagedWorker,
+    WorkerProfile,
+)
 from cyme.monitoring.heard_workers import WORKERS_MAX, HeardWorker
+from cyme.monitoring.reconciliation import CONFIRM_S, Sends
 from cyme.monitoring.roster import Roster, WorkerPast
 from cyme.monitoring.seen_workers import workers_seen
 from cyme.monitoring.task_stats import TaskLedger
@@ -233,7 +240,18 @@ class UnmanagedWorkers(UseCases):
             return True
         if self._is_large(plan) and age_s < NEWS_PAUSE_S * _size(roster.answers):
             return False
+        if self._awaits_counts(plan):
+            return True
         return roster.has_news(self._heard(plan), now)
+
+    def _awaits_counts(self, plan: BrokerPlan) -> bool:
+        """Return whether the events that were overdue at the last survey need a second look."""
+        if not self._is_of_watched(plan) or self._coverage.is_in_doubt:
+            return False
+        accounts, now = self._ledger(plan).reconciliation, self._clock.wall()
+        # A worker that has vanished confirms nothing, so it causes only one survey.
+        age_s = now - (self._roster(plan).surveyed_at or 0.0)
+        return accounts.has_overdue(CONFIRM_S, now, at_most_s=age_s)
 
     def _is_large(self, plan: BrokerPlan) -> bool:
         return self._roster(plan).answers > SMALL_FLEET_MAX
@@ -266,11 +284,29 @@ class UnmanagedWorkers(UseCases):
         responders = call.nodes
         profiles = self._profiles(broker, answered_before | responders)
         answered = {node for node in responders if not self.is_managed(node)} | profiles.keys()
+        self._compare_counts(broker, call, profiles)
         coverage.note(began_at, heard, answered, profiles)
         coverage.note_shared(began_at, call.shared & answered)
         if coverage.is_empty or coverage.deaf:
             coverage.note_mailboxes(self._surveys.other_mailboxes(broker))
         return responders, profiles
+
+    def _compare_counts(
+        self, broker: Broker, call: RollCall, profiles: Mapping[str, WorkerProfile]
+    ) -> None:
+        """Compare the workers' own counts of tasks with their events, which ``call`` enabled."""
+        if (collected := self._telemetry.collecting.sink_of(broker_key(broker))) is None:
+            return
+        enabled = call.nodes - call.refusing
+        for node, profile in profiles.items():
+            sends = Sends.FROM_NOW if node in enabled else Sends.UNKNOWN
+            if node in call.shared:
+                collected.ledger.reconciliation.distrust(node, self._clock.wall())
+            elif profile.own_count is not None:
+                is_attached = "refused-messages" in profile.announcement.additions
+                collected.compare(
+                    node, profile.own_count, Sends.FROM_START if is_attached else sends
+                )
 
     def _profiles(self, broker: Broker, nodes: Set[str]) -> Mapping[str, WorkerProfile]:
         asked = sorted(node for node in nodes if not self.is_managed(node))[:WORKERS_MAX]

@@ -17,7 +17,15 @@ from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.use_cases import UseCases
 from cyme.errors import BrokerUnavailable, DeadlineExceeded, NotFound
 from cyme.models.access import Caller, Role, require
-from cyme.models.alerts import LATEST_KINDS, NEWER_KINDS, Alert, AlertKey, gravest_first
+from cyme.models.alerts import (
+    FIRST_KINDS,
+    KINDS_SINCE_0_6,
+    LATEST_KINDS,
+    NEWER_KINDS,
+    Alert,
+    AlertKey,
+    gravest_first,
+)
 from cyme.models.broker import BrokerStorage
 from cyme.models.names import node_name
 from cyme.models.records import BranchId, Broker
@@ -113,7 +121,12 @@ class Vitals(UseCases):
             alerts=_each_once(
                 alert
                 for share in answers
-                for alert in share.alerts + share.newer_alerts + share.latest_alerts
+                for alert in (
+                    *share.alerts,
+                    *share.newer_alerts,
+                    *share.latest_alerts,
+                    *share.alerts_since_0_6,
+                )
             ),
             missing=tuple(branch for branch in asked if branch not in shares),
         )
@@ -160,9 +173,10 @@ class Vitals(UseCases):
                 for worker in ledger.workers(now)
                 if worker.is_up
             },
-            alerts=tuple(each for each in alerts if each.kind not in NEWER_KINDS | LATEST_KINDS),
+            alerts=tuple(each for each in alerts if each.kind in FIRST_KINDS),
             newer_alerts=tuple(each for each in alerts if each.kind in NEWER_KINDS),
             latest_alerts=tuple(each for each in alerts if each.kind in LATEST_KINDS),
+            alerts_since_0_6=tuple(each for each in alerts if each.kind in KINDS_SINCE_0_6),
             earlier_workers=tuple(
                 replace(each, tasks=()) for each in self._supervisor.earlier_workers()
             ),

@@ -91,6 +91,7 @@ class Parts:
 
     supervisor: Supervision
     workers_not_ready: Callable[[], str] = str  # why a container is not ready; else empty
+    starts_with_events: bool = True  # whether its workers send task events by default
     known_applications: KnownApplications
     machine: Machine
     interpreter: Interpreter

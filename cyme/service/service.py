@@ -37,6 +37,7 @@ from cyme.features.cancelling.use_cases import TaskCancelling
 from cyme.features.diagnosis.facts.backends import BackendFactFinder
 from cyme.features.diagnosis.facts.broker import BrokerFactFinder
 from cyme.features.diagnosis.facts.cluster import ClusterFactFinder
+from cyme.features.diagnosis.facts.events import EventFactFinder
 from cyme.features.diagnosis.facts.histories import HistoryFactFinder
 from cyme.features.diagnosis.facts.limits import LimitFactFinder
 from cyme.features.diagnosis.facts.outcomes import OutcomeFactFinder
@@ -518,6 +519,7 @@ class Service:
             self._server_facts,
             StackFactFinder(context, self.running_tasks),
             HistoryFactFinder(context, self.events, self.logs),
+            EventFactFinder(context, telemetry, parts.starts_with_events),
             statuses,
             reports,
             self.unmanaged_workers,

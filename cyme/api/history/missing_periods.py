@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from datetime import datetime
 
 from msgspec import Struct
@@ -10,6 +10,7 @@ from msgspec import Struct
 from cyme.api.inputs import Since, Texts, moment_meant
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import reply
+from cyme.models.records import BranchId
 from cyme.monitoring.missing_periods import Span
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.service.service import Service
@@ -71,8 +72,13 @@ def period_replies(periods: Sequence[Span]) -> list[MissingPeriodReply]:
     return [reply(MissingPeriodReply, each, reason=str(each.reason)) for each in periods]
 
 
-def note_missing_periods(req: ApiRequest, service: Service, wanted: TaskFilter) -> None:
-    periods = service.missing_periods.of_tasks(wanted.since, wanted.until, wanted.apps)
+def note_missing_periods(
+    req: ApiRequest, service: Service, wanted: TaskFilter, *, without: Collection[BranchId] = ()
+) -> None:
+    """Name the periods that a list lacks, also those of the branches that it was made without."""
+    periods = service.missing_periods.of_tasks(
+        wanted.since, wanted.until, wanted.apps, without=without
+    )
     if latest := period_replies(periods[-_IN_HEADER_MAX:]):
         words = (f"{it.since.isoformat()}/{it.until.isoformat()};{it.reason}" for it in latest)
         req.resp.set_header(MISSING_HEADER, ", ".join(words))

@@ -14,6 +14,7 @@ from cyme.brokers.answers import (
     held_tasks,
     lasting_queue_names,
     missing_additions,
+    own_count,
     pool_name,
     queue_names,
     registered_tasks,
@@ -83,7 +84,8 @@ class CelerySurveys:
             raise still_loading("The application has to read or write the messages of its workers")
         asked = PendingCommand(command, {}, frozenset(), is_for_all=True, collects_all=True)
         self._ask(broker, [asked], wait_s)
-        return RollCall(frozenset(asked.answers), frozenset(asked.repeated))
+        refusing = frozenset(node for node, each in asked.answers.items() if not _is_result(each))
+        return RollCall(frozenset(asked.answers), frozenset(asked.repeated), refusing)
 
     def other_mailboxes(self, broker: Broker) -> Sequence[MailboxName]:
         if broker.kind is not REDIS:
@@ -203,6 +205,7 @@ def _profile(queues: object, registered: object, stats: object, active: object) 
         pool=pool_name(stats),
         announcement=announcement(stats),
         missing_additions=tuple(sorted(missing_additions(stats))),
+        own_count=own_count(stats, registered),
     )
 
 

@@ -3,6 +3,10 @@
 The broker deletes the queue with the connection. The queue is bounded, so a slow branch cannot fill
 the broker. The branch reads into its own backlog (``intake``). If even that is too slow, the branch
 purges the queue, and the broker reports the number of messages.
+
+A policy of RabbitMQ may cover the queue too. Its lower limits apply, but the queue's own arguments
+decide what happens at a limit. So no worker's event is rejected, and none reaches the operator's
+dead letters. A dropped event goes to a second queue instead, and tells the branch of the gap.
 """
 
 from __future__ import annotations
@@ -33,7 +37,7 @@ WINDOW: Final = 1_000
 #: seconds. RabbitMQ's ``consumer_timeout`` is at least a minute.
 ACKNOWLEDGE_PERIOD_S: Final = 30.0
 
-#: The limits of the queue. Its messages do not expire, because nobody would notice that loss.
+#: The limits of the queue.
 LENGTH_MAX: Final = 50_000
 BYTES_MAX: Final = 64 * 1024 * 1024
 EXPIRES_S: Final = 60.0
@@ -44,8 +48,13 @@ WAITING_MAX: Final = 40_000
 WAITING_BYTES_MAX: Final = BYTES_MAX // 2
 BACKLOG_POLL_S: Final = 0.5
 
-#: The weight of the latest message in the moving average of their sizes.
+#: The weight of the latest message in the moving average of their sizes. A message counts with at
+#: most this many bytes, so that one long text does not make a short queue look full.
 _LATEST: Final = 0.05
+_COUNTED_BYTES_MAX: Final = 256 * 1024
+
+#: The branch takes one dropped event in this many seconds, because each reports the same gap.
+DROPS_PERIOD_S: Final = 0.5
 
 
 class EventQueue:
@@ -68,6 +77,8 @@ class EventQueue:
         self._checked_at = 0.0
         self._observed_at = 0.0
         self._unobserved = 0  # the messages since then; a quiet queue needs no check
+        self._dropped: Any = None  # the last dropped message, until it is acknowledged
+        self._dropped_at = 0.0
 
     def open(self) -> None:
         connection = connection_to(self._broker, self._name, heartbeat_s=AMQP_HEARTBEAT_S)
@@ -75,8 +86,10 @@ class EventQueue:
         channel = open_channel(connection)
         # As in ``celery.events.event.get_exchange``, whose import would load most of Celery.
         is_fanout = connection.transport.driver_type in {"redis", "gcpubsub"}
+        name = f"celeryev.{self._name}.{uuid4().hex[:8]}"
+        is_rabbitmq = connection.transport.driver_type == "amqp"
         self._queue = Queue(
-            f"celeryev.{self._name}.{uuid4().hex[:8]}",
+            name,
             exchange=Exchange(
                 self._broker.options.event_exchange, "fanout" if is_fanout else "topic"
             ),
@@ -87,12 +100,32 @@ class EventQueue:
             expires=EXPIRES_S,
             max_length=LENGTH_MAX,
             max_length_bytes=BYTES_MAX,
+            queue_arguments=self._receive_drops(name) if is_rabbitmq else None,
         )(channel)
         consumer = Consumer(
             channel, [self._queue], on_message=self._on_message, prefetch_count=WINDOW
         )
         consumer.consume()
         self._checked_at = time.monotonic()
+
+    def _receive_drops(self, name: str) -> dict[str, str]:
+        """Consume what the broker drops from a queue, and return the arguments of that queue.
+
+        All names begin with the queue's, so that the same permissions cover them.
+        """
+        dropped = f"{name}.dropped"
+        channel = self._connection.channel()
+        queue = Queue(
+            dropped,
+            exchange=Exchange(dropped, "fanout", durable=False, auto_delete=True),
+            durable=False,
+            exclusive=True,
+            auto_delete=True,
+            max_length=1,
+            queue_arguments=_overflowing_into(f"{name}.nowhere"),  # no such exchange exists
+        )
+        Consumer(channel, [queue], on_message=self._on_dropped, prefetch_count=1).consume()
+        return _overflowing_into(dropped)
 
     def receive(self) -> bool:
         """Wait for messages, process them for one time slice, and return whether more wait."""
@@ -109,6 +142,7 @@ class EventQueue:
 
     def close(self) -> None:
         self._unacknowledged = None
+        self._dropped = None
         self._queue = None
         connection, self._connection = self._connection, None
         if connection is not None:
@@ -130,10 +164,19 @@ class EventQueue:
         self._unacknowledged_count += 1
         self._unobserved += 1
         self._intake.put(message.body, message.content_type)
-        self._message_bytes += (len(message.body) - self._message_bytes) * _LATEST
+        size = min(len(message.body), _COUNTED_BYTES_MAX)
+        self._message_bytes += (size - self._message_bytes) * _LATEST
+
+    def _on_dropped(self, message: Any) -> None:
+        self._dropped = message
+        self._dropped_at = time.monotonic()
+        self._intake.put_gap()
 
     def _acknowledge(self) -> None:
         now, last = time.monotonic(), self._unacknowledged
+        if self._dropped is not None and now - self._dropped_at >= DROPS_PERIOD_S:
+            self._dropped.ack()
+            self._dropped = None
         is_old = now - self._acknowledged_at >= ACKNOWLEDGE_PERIOD_S
         if last is not None and (is_old or self._unacknowledged_count >= WINDOW / 10):
             self._unacknowledged, self._unacknowledged_count, self._acknowledged_at = None, 0, now
@@ -156,3 +199,12 @@ class EventQueue:
         _, waiting, _ = self._queue.queue_declare(passive=True)
         if waiting > WAITING_MAX or waiting * self._message_bytes > WAITING_BYTES_MAX:
             self._intake.finish(self._slices, FINISH_S, missed=self._queue.purge() or 0)
+
+
+def _overflowing_into(exchange: str) -> dict[str, str]:
+    """Return the arguments that win over a policy, and over the default type of queues."""
+    return {
+        "x-queue-type": "classic",
+        "x-overflow": "drop-head",
+        "x-dead-letter-exchange": exchange,
+    }

@@ -35,6 +35,11 @@ FINISH_S: Final = 1.5
 
 #: Stands for the content type of a message in kombu's envelope.
 ENVELOPE: Final = "kombu's envelope"
+_GAP: Final = "dropped by the broker"
+
+#: A message of more bytes is decoded at once, because its events are far smaller. So a few long
+#: texts do not fill the backlog.
+LARGE_BYTES: Final = 1024 * 1024
 
 #: The weight of the latest message in the moving average of events per message.
 _LATEST: Final = 0.05
@@ -46,7 +51,8 @@ class Intake:
     def __init__(self, sink: EventSink, on_events: Callable[[], None] = lambda: None) -> None:
         self._sink, self._on_events = sink, on_events
         self._events_per_message = 1.0
-        #: Each message with its content type, its size, and when it was read.
+        #: Each message, or the events of a large one, with its content type,
+        #: its size, and when it was read.
         self._waiting: deque[tuple[Any, str | None, int, float]] = deque()
         self._bytes = 0
         self._unread_since = inf
@@ -57,11 +63,19 @@ class Intake:
         return bool(self._waiting) or self._unread_since < inf
 
     def put(self, body: bytes | str, content_type: str | None) -> None:
+        kept: object = body
         size = OVERHEAD_BYTES + len(body)
-        self._waiting.append((body, content_type, size, time.monotonic()))
+        if size > LARGE_BYTES:
+            kept = self._decoded(body, content_type, self._sink.shows_arguments)
+            size = TAKEN_BYTES
+        self._waiting.append((kept, content_type, size, time.monotonic()))
         self._bytes += size
         if self._bytes > BACKLOG_BYTES_MAX:
             self._shed(self._drop_to(KEPT_PART * BACKLOG_BYTES_MAX))
+
+    def put_gap(self) -> None:
+        """Record that the broker has dropped messages after those that were read so far."""
+        self.put(b"", _GAP)
 
     def work(self, slices: TimeSlices, *, has_unread: bool = False) -> None:
         """Pass messages to the sink for one time slice. ``has_unread`` if the broker has more."""
@@ -84,27 +98,37 @@ class Intake:
         self._report_backlog()
 
     def _take_some(self) -> None:
-        sink, now, shown = self._sink, time.time(), cache(self._sink.shows_arguments)
+        shown = cache(self._sink.shows_arguments)
         events: list[TaskEvent | WorkerEvent] = []
         left_bytes = self._bytes - TAKEN_BYTES
+        has_gap = False
         while self._waiting and self._bytes > left_bytes:
             body, content_type, size, _ = self._waiting.popleft()
             self._bytes -= size
-            try:
-                if content_type is ENVELOPE:
-                    some = events_in_envelope(body, now, shown)
-                else:
-                    some = events_in(body, content_type, now, shown)
-            except ValueError:
-                # Only count it: any client can send such messages and could fill the log.
-                sink.on_unreadable(1)
-                continue
+            if has_gap := content_type is _GAP:
+                break
+            some = body if isinstance(body, list) else self._decoded(body, content_type, shown)
             self._events_per_message += (len(some) - self._events_per_message) * _LATEST
             events += some
         self._report_backlog()
         if events:
             self._on_events()
-            sink.take(events)
+            self._sink.take(events)
+        if has_gap:
+            self._sink.on_shed(1, is_by_broker=True)  # it gives no number
+
+    def _decoded(
+        self, body: Any, content_type: str | None, shows_arguments: Callable[[str], bool]
+    ) -> list[TaskEvent | WorkerEvent]:
+        on_unreadable = self._sink.on_unreadable
+        try:
+            if content_type is ENVELOPE:
+                return events_in_envelope(body, time.time(), shows_arguments, on_unreadable)
+            return events_in(body, content_type, time.time(), shows_arguments, on_unreadable)
+        except ValueError:
+            # Only count it: any client can send such messages and could fill the log.
+            on_unreadable(1)
+            return []
 
     def _report_backlog(self) -> None:
         since = min(self._unread_since, self._waiting[0][-1] if self._waiting else inf)

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Final
 
 import gevent
+from amqp.exceptions import ChannelError
 
 from cyme.brokers.connection.calls import reason_of
 from cyme.brokers.connection.latency import latency_of
@@ -14,6 +15,7 @@ from cyme.brokers.events.amqp import EventQueue
 from cyme.brokers.events.files import EventFiles
 from cyme.brokers.events.intake import FINISH_S, Intake
 from cyme.brokers.events.redis import RedisSubscription
+from cyme.brokers.events.redis_protocol import ErrorReply
 from cyme.brokers.events.time_slices import TimeSlices
 from cyme.brokers.relay import Relay
 from cyme.brokers.task_interfaces import EventSink
@@ -85,6 +87,7 @@ class CeleryEventListener(PeriodicTask):
 
     def _listen(self) -> None:
         """Listen until the connection is lost, and report the reason to the sink."""
+        is_refused = False
         try:
             with gevent.Timeout(OPEN_TIMEOUT_S):
                 self._source.open()
@@ -101,7 +104,8 @@ class CeleryEventListener(PeriodicTask):
             # Transports share no exception class. Any error means that the connection is lost.
             logger.debug("events of %s are lost", self._broker.masked_url, exc_info=True)
             reason = reason_of(exc, self._broker.url)
+            is_refused = isinstance(exc, ChannelError | ErrorReply)
         finally:
             self._source.close()
             self._intake.finish(self._slices, FINISH_S)
-        self._sink.on_lost(reason)
+        self._sink.on_lost(reason, is_refused=is_refused)

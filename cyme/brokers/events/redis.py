@@ -64,6 +64,9 @@ class RedisSubscription:
             leave(line, CLOSE_TIMEOUT_S)
         # Without `fanout_patterns` workers publish to the second one.
         self._connection.send_command("PSUBSCRIBE", f"{topic}/*", topic)
+        while not (data := self._receive(PING_AFTER_S)):
+            pass  # it raises after a second silence
+        self._sort(data)  # the confirmation, or a refusal
 
     def receive(self) -> bool:
         """Wait for messages, process them for one time slice, and return whether more wait."""

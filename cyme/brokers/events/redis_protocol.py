@@ -22,6 +22,10 @@ _MESSAGE_HEAD: Final = re.compile(
 )
 
 
+class ErrorReply(ValueError):
+    """The server has refused a command."""
+
+
 class Replies:
     """Splits bytes into replies, and buffers an incomplete reply for the next call."""
 
@@ -62,7 +66,8 @@ def _reply(data: bytearray, at: int) -> tuple[list[bytes], int] | None:
         return None
     head, at = line
     if head[:1] != b"*":
-        raise ValueError(head[1:201].decode("utf-8", "replace") or "an empty reply")
+        error = ErrorReply if head[:1] == b"-" else ValueError
+        raise error(head[1:201].decode("utf-8", "replace") or "an empty reply")
     count = int(head[1:])
     if not 0 <= count <= ELEMENTS_MAX:
         raise ValueError(f"a reply of {count} elements")

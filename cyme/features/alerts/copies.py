@@ -16,7 +16,7 @@ from functools import partial
 from typing import Final
 
 from cyme.errors import ProtocolError
-from cyme.models.alerts import LATEST_KINDS, NEWER_KINDS, Alert
+from cyme.models.alerts import FIRST_KINDS, KINDS_SINCE_0_6, Alert, AlertKind
 from cyme.models.branches import BranchState
 from cyme.models.records import BranchId
 from cyme.peers.peers import Peers
@@ -68,11 +68,12 @@ class AlertCopies:
         lacking = [life for life, before in self._given.items() if before != given]
         ask = partial(self._peers.ask_all, branch=self._here, timeout_s=GIVE_S)
         answers = ask([branch for branch, _ in lacking], self.keep_alerts_here, alerts=copied)
-        if older := answers.failed_with(ProtocolError):  # they refuse the newer kinds
-            of_older_kinds = tuple(
-                each for each in copied if each.kind not in NEWER_KINDS | LATEST_KINDS
-            )
-            answers |= ask(older, self.keep_alerts_here, alerts=of_older_kinds)
+        older = answers.failed_with(ProtocolError)  # they refuse the newer kinds
+        for kinds in (set(AlertKind) - KINDS_SINCE_0_6, FIRST_KINDS):
+            readable = tuple(each for each in copied if each.kind in kinds)
+            again = ask(older, self.keep_alerts_here, alerts=readable)
+            answers |= again
+            older = again.failed_with(ProtocolError)
         self._given |= {life: given for life in lacking if life[0] in answers}
         return set().union(*answers.values())
 

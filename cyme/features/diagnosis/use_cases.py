@@ -48,10 +48,11 @@ from cyme.models.records import Schedule
 from cyme.models.tasks import TaskState
 from cyme.monitoring.queues import QueueMonitor
 from cyme.monitoring.vitals import TaskSighting
+from cyme.peers.late_branches import late_branches
 from cyme.peers.remote import remote
 from cyme.reports.unmanaged_workers import UnmanagedWorkers
 from cyme.reports.vitals import Vitals
-from cyme.text.words import duration
+from cyme.text.words import duration, listed
 
 #: Timeout for a whole diagnosis of brokers nearby, in seconds.
 DIAGNOSIS_TIMEOUT_S: Final = 3.0
@@ -207,16 +208,24 @@ class Diagnoses(UseCases):
 
     def _of_tasks(self, subject: str, deadline: float) -> Diagnosis:
         """Return the diagnosis of a task's id or name, or of a queue that only the broker knows."""
-        tasks = self._subjects.tasks(subject)
+        with late_branches() as late:
+            tasks = self._subjects.tasks(subject)
         queues = self._subjects.queues_of(subject, tasks)
         is_id = bool(_TASK_ID.fullmatch(subject)) or any(each.uuid == subject for each in tasks)
         if is_id:
-            return self._of_task(subject, tasks[0] if tasks else None, queues, deadline)
+            seen = tasks[0] if tasks else None
+            diagnosis = self._of_task(subject, seen, queues, deadline)
+            lacking = sorted({*late, *(() if seen else self._subjects.absent_branches())})
+            if not lacking or (seen is not None and seen.state == TaskState.SUCCESS):
+                return diagnosis
+            return _without_records(diagnosis, lacking, is_located=bool(seen or queues))
         left_s = self._deadlines.left_s(deadline)
         if queues or self._subjects.is_task_name(subject):
             return self._ask(self._subjects.wherever(queues), left_s)
         diagnosis = self._ask(self._subjects.wherever(frozenset({subject})), left_s)
         of_queue = _only(diagnosis, lambda each: each.queue == subject)
+        if late and not of_queue.findings:
+            return _without_records(Diagnosis(), sorted(late), is_located=False)
         if not of_queue.findings:
             raise NotFound.of("queue, task, schedule, instance or app", subject)
         return of_queue
@@ -433,6 +442,15 @@ class Diagnoses(UseCases):
 
 def _only(diagnosis: Diagnosis, concerns: Callable[[Finding], bool]) -> Diagnosis:
     return replace(diagnosis, findings=tuple(filter(concerns, diagnosis.findings)))
+
+
+def _without_records(
+    diagnosis: Diagnosis, branches: Sequence[str], *, is_located: bool
+) -> Diagnosis:
+    """Return the diagnosis of a task that some branches may know more about."""
+    gap = f"what the task history of {listed(branches)} has of it (no answer in time)"
+    state = diagnosis.state if is_located else ""
+    return replace(diagnosis, state=state, unknown=(gap, *diagnosis.unknown), is_whole=False)
 
 
 def _with_limits(

@@ -16,6 +16,8 @@ class Hearing:
         self.events = []
         self.fills = []
         self.shed = 0
+        self.dropped_by_broker = 0
+        self.is_refused = False
         self.unreadable = 0
         self.connections = 0
         self.losses = []
@@ -31,8 +33,9 @@ class Hearing:
         self.lag_s = lag_s
         self.fills.append(fill)
 
-    def on_shed(self, events):
+    def on_shed(self, events, *, is_by_broker=False):
         self.shed += events
+        self.dropped_by_broker += is_by_broker
 
     def on_unreadable(self, messages):
         self.unreadable += messages
@@ -40,7 +43,8 @@ class Hearing:
     def on_connected(self):
         self.connections += 1
 
-    def on_lost(self, reason):
+    def on_lost(self, reason, *, is_refused=False):
+        self.is_refused = is_refused
         self.losses.append(reason)
 
     def beats(self):

@@ -93,6 +93,8 @@ DELAYS: Final = {
     AlertKind.QUEUE_UNCONSUMED: (35.0, 30.0),
     AlertKind.QUEUE_STUCK: (35.0, 35.0),
     AlertKind.BROKER_MOVED: (35.0, 35.0),
+    AlertKind.EVENTS_MISSING: (65.0, 35.0),
+    AlertKind.FAILURES_NOT_KEPT: (35.0, 35.0),
     AlertKind.RESULT_BACKEND_LOST: (35.0, 10.0),
     AlertKind.UNMANAGED_WORKER: (0.0, 35.0),
     AlertKind.SCHEDULE_DOUBLED: (0.0, 35.0),

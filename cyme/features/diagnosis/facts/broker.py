@@ -24,6 +24,7 @@ from cyme.controller.workers import ASKABLE
 from cyme.errors import BrokerUnavailable
 from cyme.features.diagnosis.facts.backends import BackendFactFinder
 from cyme.features.diagnosis.facts.cluster import ClusterFactFinder
+from cyme.features.diagnosis.facts.events import EventFactFinder
 from cyme.features.diagnosis.facts.histories import HistoryFactFinder
 from cyme.features.diagnosis.facts.limits import LimitFactFinder
 from cyme.features.diagnosis.facts.outcomes import OutcomeFactFinder
@@ -98,6 +99,7 @@ class BrokerFactFinder(UseCases):
     _server_facts: ServerFactFinder
     _stack_facts: StackFactFinder
     _history_facts: HistoryFactFinder
+    _event_facts: EventFactFinder
     _statuses: InstanceStatuses
     _task_reports: TaskReports
     _unmanaged_workers: UnmanagedWorkers
@@ -157,6 +159,7 @@ class BrokerFactFinder(UseCases):
             return self._without_broker(failed, inspection.failure)
 
         # These need the workers' answers.
+        self._event_facts.compare(asked, instances, inspection)
         unheard = [each for each in running if each.node not in inspection.workers]
         locating = sources.spawn(self._server_facts.servers, unheard if inspection.server else ())
         queues = self._queue_facts.second_look(asked, queues, began)
@@ -181,7 +184,7 @@ class BrokerFactFinder(UseCases):
             asked, ledger.outcomes, asked.apps, ledger.clocks.tasks(ledger.recents)
         )
         limits = [each for each in limiting.value or () if asked.includes_any(each.usage.waiting)]
-        return replace(
+        facts = replace(
             facts,
             workers=tuple(workers),
             queues=tuple(queues),
@@ -197,6 +200,7 @@ class BrokerFactFinder(UseCases):
             not_run=self._outcome_facts.not_run(asked, ledger.outcomes),
             limits=tuple(limits),
         )
+        return self._event_facts.added(asked, facts, deadline)
 
     def _not_cancelled(self, tasks: Iterable[TroubledTask]) -> tuple[TroubledTask, ...]:
         return tuple(each for each in tasks if each.uuid not in self._cancelled)
@@ -227,11 +231,7 @@ class BrokerFactFinder(UseCases):
         workers = [self._worker(asked, each, inspection, by_node, heard) for each in instances]
         watched_app = self._unmanaged_workers.watched_app_on(asked.broker)
         pasts = self._unmanaged_workers.watched_pasts(asked.broker)
-        drops = [
-            it
-            for it in self._telemetry.history.drops.since(0)
-            if it.broker in {ANY_BROKER, asked.key}
-        ]
+        drops = [it for it in self._telemetry.drops(0.0) if it.broker in {ANY_BROKER, asked.key}]
         workers += watched_workers(watched_app, pasts, inspection.workers, by_node, now, drops)
         workers = [replace(each, is_asked=each.instance not in unasked) for each in workers]
         apps, name_of = asked.apps, asked.name_of

@@ -12,7 +12,7 @@ from cyme.features.diagnosis.facts.question import Asked
 from cyme.features.diagnosis.rules.scope import Scope
 from cyme.features.diagnosis.rules.watched import watched_queues
 from cyme.models.names import direct_queue
-from cyme.models.records import Broker, Instance, Schedule
+from cyme.models.records import BranchId, Broker, Instance, Schedule
 from cyme.monitoring.queue_plan import BrokerQueues
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
@@ -84,6 +84,10 @@ class SubjectFinder(UseCases):
 
     def queues_with(self, instance: Instance) -> set[str]:
         return {*self._find.queues_consumed(instance), direct_queue(instance.name)}
+
+    def absent_branches(self) -> list[BranchId]:
+        """Return the branches that may know a task, and that ``tasks`` cannot ask."""
+        return self._task_reports.absent_branches()
 
     def tasks(self, subject: str) -> list[TaskSighting]:
         by_text = TaskFilter(text=subject, limit=_NAMED_MAX)

@@ -107,6 +107,8 @@ CATALOGUE: Final = {
         AlertKind.MEMORY_GROWING, observed=(AlertKind.MEMORY_GROWING,), older=Cause.SLOTS_BUSY
     ),
     Cause.SCALING_LIMITED: Entry(observed=(AlertKind.SCALING_LIMITED,)),
+    Cause.EVENTS_MISSING: Entry(AlertKind.EVENTS_MISSING, older=Cause.SENT_ELSEWHERE),
+    Cause.FAILURES_NOT_KEPT: Entry(AlertKind.FAILURES_NOT_KEPT, older=Cause.SENT_ELSEWHERE),
     # These stop no task, so they wake nobody.
     Cause.ADDITION_MISSING: Entry(older=Cause.SENT_ELSEWHERE),
     Cause.BRANCH_FENCED: Entry(),

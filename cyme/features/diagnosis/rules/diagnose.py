@@ -100,8 +100,11 @@ RULES: Final[tuple[Rule[Facts], ...]] = (
     brokers.broker_drops,
     brokers.broker_moved,
     brokers.backends_down,
+    silence.events_not_received,
     # Workers
     silence.silences,
+    silence.events_not_sent,
+    silence.failures_not_kept,
     additions.additions_missing,
     memory.leaks,
     restarts.restarting,

@@ -83,6 +83,8 @@ class Cause(StrEnum):
     DISK_NEARLY_FULL = "disk-nearly-full"
     MEMORY_GROWING = "memory-growing"
     SCALING_LIMITED = "scaling-limited"
+    EVENTS_MISSING = "events-missing"
+    FAILURES_NOT_KEPT = "failures-not-kept"
     ADDITION_MISSING = "addition-missing"
     BRANCH_FENCED = "branch-fenced"
     ROTATION_UNFINISHED = "rotation-unfinished"

@@ -24,8 +24,9 @@ from cyme.models.task_events import Follower
 from cyme.models.unmanaged_workers import UnmanagedWorker
 from cyme.monitoring.errors.comparison import Sides
 from cyme.monitoring.errors.record import NameRecord
-from cyme.monitoring.missing_periods import Span
+from cyme.monitoring.missing_periods import Outage, Span
 from cyme.monitoring.outcomes import NameOutcomes
+from cyme.monitoring.reconciliation import Shortfall
 from cyme.monitoring.reserved import reserved_by_queue
 from cyme.monitoring.roster import Deliveries
 
@@ -98,6 +99,7 @@ class WorkerFacts:
         unvisited: The queues that no message is known to have reached lately, while it was idle.
         deliveries: The counts of its broker's server at the last surveys, the latest last.
         is_asked: Whether the diagnosis has asked it for its report.
+        shortfall: What is missing of its events and failed tasks; None if it was never compared.
         queues: The queues that it should consume from, its direct one included.
         state: The state of the instance, as its supervisor reports it.
         state_s: How long it has been in that state, in seconds.
@@ -153,6 +155,7 @@ class WorkerFacts:
     unvisited: Set[str] = frozenset()
     deliveries: tuple[Deliveries, ...] = ()
     is_asked: bool = True
+    shortfall: Shortfall | None = None
 
     @property
     def names(self) -> frozenset[str]:
@@ -487,6 +490,8 @@ class Facts:
         missed_at: The last time that task events may have been missed.
         dropped: The recent periods in which the branch dropped events or rows, the latest last.
         dropped_at: The last time that it dropped events, also if that is long ago.
+        outage: Why the branch receives no events; None if it does.
+        unreadable_at: The last time that an event could not be read.
         strays: Queues with messages where the workers do not look.
         abandoned: The old ones that nobody sends to. They are not among ``strays``.
         known_tasks: The names of the tasks of the apps on this broker.
@@ -539,6 +544,8 @@ class Facts:
     missed_at: float = 0.0
     dropped: tuple[Span, ...] = ()
     dropped_at: float = -inf
+    outage: Outage | None = None
+    unreadable_at: float = -inf
     limits: tuple[LimitFacts, ...] = ()
     backends: tuple[BackendFault, ...] = ()
     strays: tuple[StrayQueue, ...] = ()

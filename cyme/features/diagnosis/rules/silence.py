@@ -1,26 +1,38 @@
-"""Rules: which evidence is missing, because workers are silent or their events were dropped?
+"""Rules: which evidence is missing, because workers are silent or their events do not arrive?
 
 Laws:
 
 * a diagnosis names each recent period with a drop;
 * a finding that follows from missing events or from a rate is not given while the rules look back
   on dropped events. If it was open before, it stays open;
-* missing rows of the history cost no finding, because the rules read the ledger.
+* missing rows of the history cost no finding, because the rules read the ledger;
+* events that keep failing to arrive are a finding themselves, although they stop no task.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import Final
+from collections.abc import Callable, Iterator, Sequence
+from typing import Final, NamedTuple
 
 from cyme.features.diagnosis.rules.case import cases_of, names
 from cyme.features.diagnosis.rules.consuming import strangers
-from cyme.features.diagnosis.rules.findings import SHOWN_MAX, Cause, Finding
+from cyme.features.diagnosis.rules.findings import (
+    ASK_AGAIN,
+    LATELY_S,
+    SHOWN_MAX,
+    Cause,
+    Evidence,
+    Finding,
+)
 from cyme.features.diagnosis.rules.holding import LONGER_THAN_ALL
 from cyme.features.diagnosis.rules.inputs import UNREPORTED, Facts, WorkerFacts
+from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.features.diagnosis.rules.rule import Doubt, Note, RuledOut, Statement
 from cyme.features.diagnosis.rules.slots import UNKNOWN_S
-from cyme.text.words import listed
+from cyme.monitoring.missing_periods import Reason
+from cyme.monitoring.reconciliation import OPEN_S, Shortfall
+from cyme.text.words import counted, duration, listed
+from cyme.worker_protocol.outbox import BLOCKED, REFUSED, UNREACHABLE
 
 #: The rules for rates and standstills look back for at most this many seconds.
 BLIND_S: Final = 90.0
@@ -74,10 +86,11 @@ def _is_mute(facts: Facts, worker: WorkerFacts) -> bool:
 
 def dropped_events(facts: Facts) -> Iterator[Doubt | Note]:
     if _is_blind(facts):
-        yield Doubt("whether tasks end as usual (task events were dropped a moment ago)")
+        yield Doubt("whether tasks end as usual (task events were missing a moment ago)")
     for each in facts.dropped[-1:]:
         what = "task events" if each.lacks_events else "rows of the task history"
-        yield Note(f"Cyme dropped {what} {each.period}")
+        is_own = each.reason == Reason.EVENTS_DROPPED or not each.lacks_events
+        yield Note(f"Cyme {'dropped' if is_own else 'lacks'} {what} {each.period}")
 
 
 def dropped_periods(facts: Facts) -> Iterator[str]:
@@ -94,3 +107,182 @@ def rests_on_gap(facts: Facts, statement: Statement) -> bool:
     if isinstance(statement, Finding):
         return statement.cause in _FEIGNED and _is_blind(facts)
     return isinstance(statement, RuledOut) and _is_blind(facts)
+
+
+# --- events and copies that do not arrive --------------------------------------------------------
+
+
+class _Words(NamedTuple):
+    """A cause as a clause, and what to do about it."""
+
+    cause: str
+    advice: str
+
+
+_PERMISSIONS: Final = (
+    "On RabbitMQ, the user needs all three permissions for names that begin with celeryev. On "
+    "Redis, it needs PUBLISH, PSUBSCRIBE and the channels of celeryev."
+)
+
+#: By the trouble that an outbox reports. A later release may know more of them.
+_REPORTED: Final = {
+    REFUSED: _Words("the broker refuses them", "Grant what the broker's error names."),
+    BLOCKED: _Words("the broker accepts no messages", "End the broker's memory or disk alarm."),
+    UNREACHABLE: _Words(
+        "the broker does not answer", "Check the broker's nodes, and any proxy in front of it."
+    ),
+}
+_SLOW: Final = _Words("the broker takes them too slowly", "Check the broker's load and network.")
+_UNREADABLE: Final = _Words(
+    "messages arrive that Cyme cannot read", "Set event_serializer to json or msgpack."
+)
+_SILENT: Final = _Words(
+    "probably the broker refuses them, or their connection is broken",
+    f"{_PERMISSIONS} A worker with --without-heartbeat does not notice that a proxy has closed its "
+    "idle connection, and needs a restart. Also compare event_exchange with that of Cyme.",
+)
+_OFF: Final = _Words(
+    "heartbeats arrive, so task events are probably switched off or refused",
+    f"'celery control enable_events' switches them on. {_PERMISSIONS}",
+)
+_SOME: Final = _Words(
+    "probably the broker has dropped them, or their connection was broken for a while",
+    "Check the broker's log, and its limit on the size of a message.",
+)
+
+#: Workers by their names.
+_Workers = Sequence[tuple[str, Shortfall]]
+
+
+def events_not_received(facts: Facts) -> Iterator[Finding | Doubt]:
+    """The broker answers, and yet the branch gets none of its events, or not all of them."""
+    if (outage := facts.outage) is not None and outage.is_refused:
+        yield Finding(
+            cause=Cause.EVENTS_MISSING,
+            broker=facts.broker,
+            reason=f"Cyme sees no tasks on {facts.broker}: the broker refuses it their events.",
+            evidence=(
+                Evidence(f"the broker answers: {outage.reason}"),
+                Evidence(f"no event has arrived for {duration(facts.age(outage.since))}"),
+            ),
+            advice=f"Check the permissions of the branch's user. {_PERMISSIONS}",
+        )
+    elif outage is not None:
+        yield Doubt(f"how tasks end (the branch cannot receive their events: {outage.reason})")
+    drops = [each for each in facts.dropped if each.reason == Reason.BROKER_DROPPED]
+    if drops and facts.age(drops[-1].until) < OPEN_S:
+        yield Finding(
+            cause=Cause.EVENTS_MISSING,
+            broker=facts.broker,
+            reason=f"Cyme lacks some tasks on {facts.broker}: the broker drops their events.",
+            evidence=(
+                Evidence(f"it has dropped events from the branch's queue {drops[-1].period}"),
+            ),
+            advice="Probably a policy with max-length, max-length-bytes or message-ttl covers "
+            "that queue. Exclude the names that begin with celeryev from its pattern.",
+        )
+
+
+def events_not_sent(facts: Facts) -> Iterator[Finding | Doubt]:
+    """Workers have started tasks whose events have not arrived."""
+
+    def words_of(each: Shortfall) -> _Words | None:
+        return None if each.since is None else _cause_of(facts, each)
+
+    for (app, words), workers in _grouped(facts, words_of).items():
+        names = tuple(name for name, _ in workers)
+        yield Finding(
+            cause=Cause.EVENTS_MISSING,
+            app=app,
+            reason=f"Cyme lacks task events of {listed(names)}: {words.cause}.",
+            evidence=tuple(_evidence(facts, workers[:SHOWN_MAX])),
+            remedy=Remedy(RemedyAction.LOGS, app=app, instances=names),
+            advice=words.advice,
+            instances=names,
+            is_certain=words in _REPORTED.values(),
+        )
+    shortfalls = ((it.instance, it.shortfall) for it in facts.concerned if it.runs)
+    if names := tuple(name for name, it in shortfalls if it and it.doubted and it.since is None):
+        yield Doubt(f"the latest tasks of {listed(names)} (their events are overdue; {ASK_AGAIN})")
+
+
+def _cause_of(facts: Facts, shortfall: Shortfall) -> _Words:
+    outbox = shortfall.outbox
+    if outbox.events_trouble or shortfall.is_delayed:
+        return _REPORTED.get(outbox.events_trouble, _SLOW)
+    if facts.unreadable_at >= (shortfall.since or 0.0):
+        return _UNREADABLE
+    if outbox.dropped_events and not shortfall.is_silent:
+        return _SOME._replace(cause="the broker did not take them for a while")
+    if shortfall.is_silent:
+        return _SILENT
+    return _OFF if shortfall.only_beats else _SOME
+
+
+def _evidence(facts: Facts, workers: _Workers) -> Iterator[Evidence]:
+    for name, each in workers:
+        outbox = each.outbox
+        if each.lost:
+            yield Evidence(
+                f"{name} has started {counted(each.lost, 'task')} without an event in the last "
+                f"{duration(facts.age(each.since))}"
+            )
+        if each.is_delayed:
+            waiting = counted(outbox.waiting_events, "event")
+            yield Evidence(f"{name} keeps {waiting}, to send them later")
+        if outbox.dropped_events:
+            yield Evidence(
+                f"{name} has given up {counted(outbox.dropped_events, 'event')} since its start, "
+                f"{outbox.dropped_failures} of them of failures"
+            )
+    yield from _errors(each.outbox.events_error for _, each in workers)
+
+
+def failures_not_kept(facts: Facts) -> Iterator[Finding | Note]:
+    """The broker takes no copies of failed tasks, or a worker has given some up lately."""
+
+    def words_of(each: Shortfall) -> _Words | None:
+        return _REPORTED.get(each.outbox.copies_trouble, _SLOW) if each.cannot_copy else None
+
+    for (app, words), workers in _grouped(facts, words_of).items():
+        names = tuple(name for name, _ in workers)
+        dropped = (
+            _dropped_copies(*it) for it in workers[:SHOWN_MAX] if it[1].outbox.dropped_copies
+        )
+        yield Finding(
+            cause=Cause.FAILURES_NOT_KEPT,
+            app=app,
+            reason=f"'cyme retry' lacks the copies of failed tasks of {listed(names)}: "
+            f"{words.cause}.",
+            evidence=(
+                *map(Evidence, dropped),
+                *_errors(each.outbox.copies_error for _, each in workers[:SHOWN_MAX]),
+            ),
+            remedy=Remedy(RemedyAction.LOGS, app=app, instances=names),
+            advice=words.advice,
+            instances=names,
+        )
+    for worker in facts.concerned:
+        if worker.shortfall and facts.age(worker.shortfall.copies_dropped_at) < LATELY_S:
+            yield Note(_dropped_copies(worker.instance, worker.shortfall))
+
+
+def _dropped_copies(name: str, shortfall: Shortfall) -> str:
+    tasks = counted(shortfall.outbox.dropped_copies, "failed task")
+    return f"{name} has kept no copy of {tasks} for 'cyme retry'"
+
+
+def _errors(errors: Iterator[str]) -> Iterator[Evidence]:
+    return (Evidence(f"the error is: {each}") for each in dict.fromkeys(errors) if each)
+
+
+def _grouped(
+    facts: Facts, words_of: Callable[[Shortfall], _Words | None]
+) -> dict[tuple[str, _Words], _Workers]:
+    """Group the running workers that have a fault by their app and its cause."""
+    groups: dict[tuple[str, _Words], _Workers] = {}
+    for worker in facts.concerned:
+        if worker.runs and worker.shortfall and (words := words_of(worker.shortfall)):
+            key = worker.app, words
+            groups[key] = [*groups.get(key, ()), (worker.instance, worker.shortfall)]
+    return groups

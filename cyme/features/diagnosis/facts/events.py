@@ -1,0 +1,66 @@
+"""Gathers what this branch lacks of the task events and the failed tasks of a broker's workers."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable
+from dataclasses import replace
+from typing import Final
+
+import gevent
+
+from cyme.application.launch import may_have_events_off
+from cyme.controller.use_cases import UseCases
+from cyme.features.diagnosis.facts.question import Asked
+from cyme.features.diagnosis.rules.inputs import Facts
+from cyme.models.inspection import Inspection
+from cyme.models.records import Instance
+from cyme.monitoring.reconciliation import DOUBT_S, Sends
+from cyme.monitoring.tasks import TaskMonitor
+
+#: Seconds between two looks for the events that are on their way.
+POLL_S: Final = 0.05
+
+
+class EventFactFinder(UseCases):
+    _telemetry: TaskMonitor
+    _starts_with_events: bool  # whether the branch starts its workers with task events
+
+    def compare(self, asked: Asked, instances: Iterable[Instance], inspection: Inspection) -> None:
+        """Compare the counts in the workers' answers with the events that have arrived."""
+        if (collected := self._telemetry.collecting.sink_of(asked.key)) is None:
+            return
+        by_node = {each.node: each for each in instances}
+        for node, answer in inspection.workers.items():
+            if answer.own_count is not None:
+                collected.compare(node, answer.own_count, self._sends(by_node.get(node)))
+
+    def _sends(self, instance: Instance | None) -> Sends:
+        """The surveys switch on the events of watched workers, so only they know about those."""
+        if instance is None or not self._starts_with_events:
+            return Sends.UNKNOWN
+        application = self._find_application(instance, self._records.app(instance.app))
+        is_unknown = may_have_events_off(self._find.effective(instance), application)
+        return Sends.UNKNOWN if is_unknown else Sends.FROM_START
+
+    def added(self, asked: Asked, facts: Facts, deadline: float) -> Facts:
+        """Return the facts with what is missing, after a short wait for events on their way."""
+        if (collected := self._telemetry.collecting.sink_of(asked.key)) is None:
+            return facts
+        accounts = collected.ledger.reconciliation
+        deadline = min(deadline, time.monotonic() + DOUBT_S + POLL_S)
+        while time.monotonic() < deadline and accounts.has_overdue(
+            0.0, self._clock.wall(), at_most_s=DOUBT_S
+        ):
+            gevent.sleep(POLL_S)
+        by_name = {
+            asked.name_of(node): each if collected.is_up_to_date else replace(each, doubted=0)
+            for node, each in accounts.shortfalls(self._clock.wall()).items()
+        }
+        workers = (replace(each, shortfall=by_name.get(each.instance)) for each in facts.workers)
+        return replace(
+            facts,
+            workers=tuple(workers),
+            outage=collected.outage if self._leaders.is_here(asked.broker) else None,
+            unreadable_at=collected.unreadable_at,
+        )
