@@ -263,6 +263,10 @@ class Collected:
         self.ledger.note_unreadable(messages)
 
     def on_connected(self) -> None:
+        if self.outage is not None and self.outage.is_refused:
+            # Workers have gone on meanwhile. The history shows this gap by itself.
+            gap = Span(self.outage.since, self.clock.wall(), Reason.NOT_RECORDED.value, self.key)
+            self.history.drops.add(gap)
         self.outage = None
         self._heard_at = self.clock.wall()
         if self._since is None:

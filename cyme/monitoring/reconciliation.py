@@ -392,10 +392,13 @@ class Reconciliation:
         """Yield the periods whose events still wait in an outbox."""
         return (it.delay._replace(until=now) for it in self._accounts.values() if it.delay)
 
-    def has_overdue(self, for_s: float, now: float, *, at_most_s: float = inf) -> bool:
-        """Return whether the starts of some worker have been overdue for a number of seconds."""
-        accounts = self._accounts.values()
-        return any(it.overdue(for_s, now) and not it.overdue(at_most_s, now) for it in accounts)
+    def has_overdue(self, for_s: float, now: float, *, since: float = -inf) -> bool:
+        """Return whether the starts of some worker have been overdue for a number of seconds.
+
+        Only the reports from the moment ``since`` on count.
+        """
+        accounts = (it for it in self._accounts.values() if it.check and it.check.at >= since)
+        return any(each.overdue(for_s, now) for each in accounts)
 
     def shortfalls(self, now: float) -> dict[str, Shortfall]:
         """Return what is missing of the latest process of each worker that has answered."""

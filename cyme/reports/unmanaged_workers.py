@@ -248,10 +248,11 @@ class UnmanagedWorkers(UseCases):
         """Return whether the events that were overdue at the last survey need a second look."""
         if not self._is_of_watched(plan) or self._coverage.is_in_doubt:
             return False
-        accounts, now = self._ledger(plan).reconciliation, self._clock.wall()
         # A worker that has vanished confirms nothing, so it causes only one survey.
-        age_s = now - (self._roster(plan).surveyed_at or 0.0)
-        return accounts.has_overdue(CONFIRM_S, now, at_most_s=age_s)
+        since = self._roster(plan).surveyed_at or 0.0
+        return self._ledger(plan).reconciliation.has_overdue(
+            CONFIRM_S, self._clock.wall(), since=since
+        )
 
     def _is_large(self, plan: BrokerPlan) -> bool:
         return self._roster(plan).answers > SMALL_FLEET_MAX

@@ -2,11 +2,12 @@
 
 import json
 import os
+from unittest.mock import Mock
 
 import pytest
 
 from cyme.backup_format import Member, read_backup
-from cyme.errors import OwnerUnreachable
+from cyme.errors import OwnerUnreachable, Unavailable
 
 
 @pytest.fixture(autouse=True)
@@ -26,6 +27,17 @@ def test_an_empty_answer_names_the_time_that_it_lacks(branch, cli, command):
     assert period["reason"] == "turned-off"
     header = branch.client.get("/cluster/tasks/").headers["Cyme-Missing-Periods"]
     assert header.endswith(";turned-off")
+
+
+def test_an_answer_names_a_branch_that_was_too_slow(branch, cli):
+    cli("create app shop")
+    branch.clock.advance(600)
+    branch.service.telemetry.history.search = Mock(side_effect=Unavailable("It is busy."))
+    assert cli("get tasks").err.count("The branch branch1 did not answer in time") == 1
+    assert json.loads(cli("get failures -o json").out)["missing_branches"] == ["branch1"]
+    headers = branch.client.get("/cluster/tasks/").headers
+    assert headers["Cyme-Missing-Branches"] == "branch1"
+    assert headers["Cyme-Missing-Periods"].endswith(";branch-away")
 
 
 def test_the_audit_record_shows_who_did_what(branch, cli):

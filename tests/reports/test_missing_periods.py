@@ -6,8 +6,11 @@ import pytest
 
 from cyme.brokers.keys import broker_key
 from cyme.errors import NotSupported
+from cyme.greenlets.gather import for_all
 from cyme.models.records import Broker
 from cyme.monitoring.missing_periods import IN_FLIGHT_S, Reason, Span
+from cyme.monitoring.task_charts import ChartFilter
+from cyme.peers.late_branches import late_branches
 from cyme.testing import WALL_S
 from tests.controller.house import BROKER
 from tests.controller.town import Town, put
@@ -114,3 +117,26 @@ def test_without_a_history_the_leader_still_reports_what_it_has_dropped():
         assert missing(town) == [(0, 500, "turned-off"), (10, 20, "events-dropped")]
         recent = other.service.missing_periods.recent_drops
         assert (recent("shop", since=WALL_S), recent("shop", since=WALL_S + 21)) == ([dropped], [])
+
+
+def test_an_answer_without_a_branch_lacks_its_time_even_if_it_answers_again(keeping):
+    history(keeping["b1"]).note_span(span(0, 100))
+    history(keeping["b2"]).note_span(span(100, 500))
+    assert missing(keeping) == []
+    assert missing(keeping, without=["b2"]) == [(100 - IN_FLIGHT_S, 500, "branch-away")]
+
+
+def test_a_slow_branch_is_noted_at_any_depth_of_a_request(keeping):
+    service = keeping["b1"].service
+    keeping.slow.add("b2")
+    with late_branches() as late:
+        for_all([0], lambda _: service.task_reports.series(ChartFilter()), timeout_s=60.0)
+    assert late == {"b2"}
+
+
+@pytest.mark.parametrize("subject", ["0a1b2c3d-0000-4000-8000-000000000000", "shop.mail"])
+def test_why_does_not_deny_a_task_that_a_slow_branch_may_know(keeping, subject):
+    keeping.slow.add("b2")
+    diagnosis = keeping["b1"].service.diagnoses.why(subject)
+    assert (diagnosis.is_whole, diagnosis.state) == (False, "")
+    assert "the task history of b2" in diagnosis.unknown[0]

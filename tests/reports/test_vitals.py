@@ -186,6 +186,13 @@ def test_newer_kinds_of_alerts_travel_in_fields_that_an_earlier_cyme_ignores(tow
     assert {each.kind for each in town["b1"].service.vitals.cluster().alerts} == set(kinds)
 
 
+def test_the_kinds_of_alerts_that_0_5_refuses_have_their_own_field(town):
+    alerts = town["b2"].alerts = (alert_of(AlertKind.EVENTS_MISSING),)
+    share = town["b2"].service.vitals.vitals_share_here()
+    assert (share.alerts, share.newer_alerts, share.latest_alerts) == ((), (), ())
+    assert town["b1"].service.vitals.cluster().alerts == alerts
+
+
 def test_an_earlier_cyme_is_believed_about_a_relayed_broker_only_for_its_own_instances(town):
     sqs, old, asked = Broker("sqs://key:hush@127.0.0.1:7000"), town["b2"], town["b1"]
     asked.admin.apps.put("blog", {"broker": sqs})

@@ -5,7 +5,9 @@ from unittest.mock import Mock
 import gevent
 import pytest
 
+from cyme.models.inspection import OwnCount
 from cyme.models.unmanaged_workers import MailboxName, RollCall
+from cyme.monitoring.reconciliation import CONFIRM_S
 from cyme.reports import unmanaged_workers
 from cyme.reports.unmanaged_workers import (
     FIRST_PING_S,
@@ -185,3 +187,13 @@ def test_the_deliveries_that_no_worker_has_reported_are_counted(watched):
     watched.listed()
     (past,) = watched.unmanaged.watched_pasts(BROKER)
     assert [each.surplus for each in past.deliveries] == [7]
+
+
+@pytest.mark.parametrize(("refusing", "reasons"), [((), ["events-lost"]), ((NODE,), [])])
+def test_a_worker_is_compared_with_its_events_unless_it_cannot_send_any(watched, refusing, reasons):
+    call = RollCall(frozenset({NODE}), refusing=frozenset(refusing))
+    watched.surveys.enable_events = Mock(return_value=call)
+    for count, after_s in ((0, 0.0), (30, WATCH_SURVEY_PERIOD_S), (30, CONFIRM_S + 1)):
+        watched.answers(own_count=OwnCount(count=count, pid=1, clock=count, uptime_s=999))
+        watched.surveys_after(after_s)
+    assert [each.reason for each in watched.service.telemetry.drops(0.0)] == reasons

@@ -1,5 +1,6 @@
 """The files that workers write into a local channel, as a branch reads them."""
 
+import json
 import os
 
 import pytest
@@ -38,6 +39,13 @@ def test_a_file_that_is_too_large_does_not_block_those_behind_it(channels):
         read += files.values()
         channels.remove("shop", EVENTS, files)
     assert read == [b"x", b"", b"xx"]
+
+
+def test_an_event_with_a_huge_text_is_shortened(channels):
+    event = {"type": "task-failed", "uuid": "u1", "exception": "E" + "x" * 2 * FILE_BYTES_MAX}
+    Spool(EVENTS, files_max=9, bytes_max=10**9).add(json.dumps(event).encode())
+    (data,) = channels.read("shop", EVENTS, None).values()
+    assert json.loads(data)["exception"].startswith("Exxx")
 
 
 def test_only_old_files_are_pruned(channels, tmp_path):

@@ -9,11 +9,12 @@ import pytest
 from celery import Celery
 
 from cyme.brokers.answers import answer_of
+from cyme.brokers.connection.serializers import Serialized, read
 from cyme.brokers.control.control import CeleryControl
 from cyme.brokers.control.inspection import CeleryInspections
 from cyme.errors import FailureKind, still_loading
 from cyme.interpreter.programs import Interpreter
-from cyme.models.inspection import Holding, StraySearch, WorkerAnswer
+from cyme.models.inspection import Holding, OutboxReport, OwnCount, StraySearch, WorkerAnswer
 from cyme.models.records import Broker
 from cyme.supervisor.celery_multi.workers import CeleryMulti
 from cyme.worker_protocol.additions import DISABLED_KEY, MISSING_KEY
@@ -259,3 +260,26 @@ def test_a_distant_broker_gets_more_time(proxy, node):
     assert not inspections.inspect(broker, [], timeout_s=30.0).failure
     inspection = inspections.inspect(broker, [node], timeout_s=0.5)
     assert (inspection.failure, list(inspection.workers)) == (None, [node])
+
+
+def test_a_workers_own_count_leaves_out_the_tasks_that_send_no_events():
+    registered = ["mail [rate_limit=9/m send_events=True]", "tick [send_events=False]"]
+    stats = {"total": {"mail": 3, "tick": 50}, "pid": 7, "clock": "12", "uptime": 60}
+    outbox = {"waiting_events": 2, "events_trouble": "refused", "dropped_events": "?", "more": 1}
+    stats |= {"pool": {"processes": [8]}, "cyme_outbox": outbox}
+    answer = answer_of({"stats": stats, "registered": registered})
+    assert (answer.registered, answer.rate_limits) == (("mail", "tick"), {"mail": "9/m"})
+    assert answer.own_count == OwnCount(
+        count=3,
+        pid=7,
+        clock=12,
+        uptime_s=60,
+        has_silent_tasks=True,
+        outbox=OutboxReport(waiting_events=2, events_trouble="refused"),
+    )
+    assert answer_of({"stats": stats, "registered": {"error": "no"}}).own_count is None
+
+
+def test_odd_text_in_a_reply_gets_replacement_characters():
+    reply = Serialized(rb'{"w1": ["a\ud83d\u0000 \ud83d\ude00"]}', "application/json", "utf-8")
+    assert read(reply) == {"w1": ["a\ufffd\ufffd \U0001f600"]}

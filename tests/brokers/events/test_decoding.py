@@ -3,6 +3,7 @@ import contextlib
 import json
 from functools import partial
 
+import msgpack
 import msgspec
 import pytest
 from hypothesis import given
@@ -42,7 +43,14 @@ def events_of(*events, now=NOW):
 def test_an_event_is_read_without_what_the_task_was_called_with():
     (event,) = events_of(RECEIVED)
     assert event == TaskEvent(
-        TaskEventKind.RECEIVED, "u1", "w1@b1", NOW - 1, name="proj.add", retries=2, pid=4711
+        TaskEventKind.RECEIVED,
+        "u1",
+        "w1@b1",
+        NOW - 1,
+        name="proj.add",
+        retries=2,
+        pid=4711,
+        clock=7,
     )
     assert "hush" not in repr(event)
 
@@ -230,3 +238,42 @@ def test_a_return_names_the_dead_worker(who):
     (event,) = events_of({**returned, **who})
     assert (event.kind, event.deaths) == (TaskEventKind.REQUEUED, 2)
     assert event.returned == "the worker w1@b1 ended"
+
+
+def packed(events):
+    return msgpack.packb(events, unicode_errors="surrogatepass")
+
+
+@pytest.mark.parametrize("odd", [chr(0xD83D), chr(0xDC80), chr(0)], ids=ascii)
+@pytest.mark.parametrize("field", ["uuid", "name", "hostname", "exception", "args", "result"])
+@pytest.mark.parametrize(("write", "kind"), [(json.dumps, None), (packed, "application/x-msgpack")])
+def test_odd_text_is_replaced_and_costs_no_event(field, odd, write, kind):
+    batch = [RECEIVED, {**RECEIVED, field: f"a{odd}"}, RECEIVED]
+    first, kept, last = events_in(write(batch), kind, NOW, lambda _: True)
+    assert first == last
+    text = msgspec.json.encode(kept).decode()
+    assert ("a\ufffd" in text, "\\u0000" in text) == (field != "result", False)
+
+
+def test_an_odd_name_of_a_worker_in_the_envelope_costs_no_event():
+    envelope = {"body": json.dumps(RECEIVED), "headers": {"hostname": "w\udc80"}}
+    assert events_in_envelope(json.dumps(envelope).encode(), NOW) == events_of(RECEIVED)
+
+
+def test_a_wrong_field_costs_only_itself_and_what_is_no_event_is_counted():
+    wrong = {**RECEIVED, "retries": "two", "runtime": float("nan"), "uuid": 12}
+    chosen = {"__type__": "uuid", "__value__": {"hex": "0" * 32}}
+    batch = [RECEIVED, 5, wrong, {"type": None}, {**RECEIVED, "uuid": chosen}]
+    unreadable = []
+    events = events_in(json.dumps(batch), None, NOW, on_unreadable=unreadable.append)
+    assert [(each.uuid, each.name, each.retries) for each in events] == [
+        ("u1", "proj.add", 2),
+        ("12", "proj.add", None),
+        ("00000000-0000-0000-0000-000000000000", "proj.add", 2),
+    ]
+    assert unreadable == [2]
+
+
+def test_a_heartbeat_has_the_workers_count_and_clock():
+    (event,) = events_of({"type": "worker-heartbeat", "hostname": "w", "processed": 4, "clock": 9})
+    assert (event.started, event.clock) == (4, 9)

@@ -1,6 +1,8 @@
 """Listening to real brokers, and to ones that stop to answer."""
 
+import json
 from collections.abc import Callable
+from uuid import uuid4
 
 import kombu
 import pytest
@@ -13,7 +15,7 @@ from cyme.brokers.events.intake import Intake
 from cyme.brokers.events.listeners import CeleryEventListener
 from cyme.brokers.events.time_slices import TimeSlices
 from cyme.models.records import Broker
-from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
+from cyme.models.task_events import EXCEPTION_CHARS_MAX, TaskEvent, TaskEventKind, WorkerEvent
 from tests.brokers.events.hearing import NODE, Hearing, Publisher
 from tests.waiting import eventually
 
@@ -218,3 +220,46 @@ def test_the_queue_at_the_broker_is_bounded_and_goes_with_the_listener(rabbitmq_
         channel = connection.channel()
         with pytest.raises(connection.channel_errors, match="NOT_FOUND"):
             channel.queue_declare(name, passive=True)
+
+
+def test_huge_texts_are_kept_and_do_not_fill_the_backlog(monkeypatch):
+    monkeypatch.setattr(intake, "BACKLOG_BYTES_MAX", 1024 * 1024)
+    hearing = Hearing()
+    backlog = Intake(hearing)
+    for size in (1, 5_000_000, 1):
+        backlog.put(json.dumps({"type": "task-failed", "uuid": "u", "exception": "x" * size}), None)
+    backlog.finish(TimeSlices(), 60.0)
+    assert [len(each.exception) for each in hearing.events] == [1, EXCEPTION_CHARS_MAX, 1]
+
+
+@pytest.mark.rabbitmq
+def test_events_that_rabbitmq_drops_from_the_queue_are_a_gap(rabbitmq_url, monkeypatch):
+    monkeypatch.setattr(amqp, "LENGTH_MAX", 5)  # as a policy would
+    monkeypatch.setattr(amqp, "WINDOW", 5)
+    hearing, publisher = Hearing(), Publisher(rabbitmq_url)
+    source = amqp.EventQueue(Broker(rabbitmq_url), "test", Intake(hearing), TimeSlices())
+    source.open()
+    publisher.publish_many(200)
+    publisher.close()
+    eventually(
+        lambda: (source.receive(), hearing.dropped_by_broker and "u199" in hearing.uuids())[1]
+    )
+    source.close()
+
+
+@pytest.mark.redis
+def test_a_refused_subscription_is_reported_as_such(redis_url):
+    client, user = redis.Redis.from_url(redis_url), f"deaf-{uuid4().hex}"
+    client.execute_command("ACL", "SETUSER", user, "on", ">made-up", "~*", "+@all", "resetchannels")
+    address = redis_url.rpartition("@")[2].removeprefix("redis://")
+    hearing = Hearing()
+    broker = Broker(f"redis://{user}:made-up@{address}")
+    listener = CeleryEventListener("test", TimeSlices(), broker, hearing)
+    listener.start()
+    try:
+        eventually(lambda: hearing.losses)
+    finally:
+        listener.stop(2.0)
+        client.acl_deluser(user)
+    assert (hearing.connections, hearing.is_refused) == (0, True)
+    assert "may not use a channel" in hearing.losses[0]

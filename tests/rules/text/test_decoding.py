@@ -2,7 +2,7 @@
 
 import pytest
 
-from cyme.text.decoding import decoded, without_bom
+from cyme.text.decoding import decoded, may_be_unstorable, storable, without_bom
 
 TEXT = 'name = "café"\r\n'
 
@@ -26,3 +26,10 @@ def test_refuses_others_and_explains_what_to_do(encoding):
 @pytest.mark.parametrize("secret", [b"plain", b"\xff\xfe\x00", b"\xe9\x00"])
 def test_leaves_bytes_drawn_by_chance_as_they_are(secret):
     assert without_bom(secret) == secret
+
+
+def test_decoded_data_becomes_storable():
+    data = {"a\0": ["\ud83d", 1, "0123456789"]}
+    assert storable(data, chars_max=4) == {"a\ufffd": ["\ufffd", 1, "01\ufffd89"]}
+    assert may_be_unstorable(rb'"\uDC80"')
+    assert not may_be_unstorable(rb'"\u00e4"')

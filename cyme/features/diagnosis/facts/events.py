@@ -36,8 +36,8 @@ class EventFactFinder(UseCases):
                 collected.compare(node, answer.own_count, self._sends(by_node.get(node)))
 
     def _sends(self, instance: Instance | None) -> Sends:
-        """The surveys switch on the events of watched workers, so only they know about those."""
-        if instance is None or not self._starts_with_events:
+        # Only the surveys know about watched workers, and another branch may have other options.
+        if instance is None or instance.owner != self._peers.here or not self._starts_with_events:
             return Sends.UNKNOWN
         application = self._find_application(instance, self._records.app(instance.app))
         is_unknown = may_have_events_off(self._find.effective(instance), application)
@@ -49,9 +49,10 @@ class EventFactFinder(UseCases):
             return facts
         accounts = collected.ledger.reconciliation
         deadline = min(deadline, time.monotonic() + DOUBT_S + POLL_S)
-        while time.monotonic() < deadline and accounts.has_overdue(
-            0.0, self._clock.wall(), at_most_s=DOUBT_S
-        ):
+        while time.monotonic() < deadline:
+            now = self._clock.wall()
+            if not accounts.has_overdue(0.0, now, since=now - DOUBT_S):
+                break
             gevent.sleep(POLL_S)
         by_name = {
             asked.name_of(node): each if collected.is_up_to_date else replace(each, doubted=0)

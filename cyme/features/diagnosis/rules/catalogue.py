@@ -107,8 +107,9 @@ CATALOGUE: Final = {
         AlertKind.MEMORY_GROWING, observed=(AlertKind.MEMORY_GROWING,), older=Cause.SLOTS_BUSY
     ),
     Cause.SCALING_LIMITED: Entry(observed=(AlertKind.SCALING_LIMITED,)),
-    Cause.EVENTS_MISSING: Entry(AlertKind.EVENTS_MISSING, older=Cause.SENT_ELSEWHERE),
-    Cause.FAILURES_NOT_KEPT: Entry(AlertKind.FAILURES_NOT_KEPT, older=Cause.SENT_ELSEWHERE),
+    # An older branch must not take these for a fault of a release.
+    Cause.EVENTS_MISSING: Entry(AlertKind.EVENTS_MISSING, older=Cause.TASKS_STRANDED),
+    Cause.FAILURES_NOT_KEPT: Entry(AlertKind.FAILURES_NOT_KEPT, older=Cause.TASKS_STRANDED),
     # These stop no task, so they wake nobody.
     Cause.ADDITION_MISSING: Entry(older=Cause.SENT_ELSEWHERE),
     Cause.BRANCH_FENCED: Entry(),

@@ -44,6 +44,12 @@ _FEIGNED: Final = frozenset({
     Cause.WORKFLOW_STALLED, Cause.TASKS_STOPPED,
 })  # fmt: skip
 
+_OWN_DROPS: Final[dict[str, str]] = {
+    Reason.DROPPED: "dropped rows of the task history",
+    Reason.ROWS_DROPPED: "dropped rows of the task history",
+    Reason.EVENTS_DROPPED: "dropped task events",
+}
+
 
 def silences(facts: Facts) -> Iterator[Doubt]:
     """Yield what is not known because workers do not answer."""
@@ -88,9 +94,7 @@ def dropped_events(facts: Facts) -> Iterator[Doubt | Note]:
     if _is_blind(facts):
         yield Doubt("whether tasks end as usual (task events were missing a moment ago)")
     for each in facts.dropped[-1:]:
-        what = "task events" if each.lacks_events else "rows of the task history"
-        is_own = each.reason == Reason.EVENTS_DROPPED or not each.lacks_events
-        yield Note(f"Cyme {'dropped' if is_own else 'lacks'} {what} {each.period}")
+        yield Note(f"Cyme {_OWN_DROPS.get(each.reason, 'lacks task events')} {each.period}")
 
 
 def dropped_periods(facts: Facts) -> Iterator[str]:
@@ -137,16 +141,16 @@ _UNREADABLE: Final = _Words(
     "messages arrive that Cyme cannot read", "Set event_serializer to json or msgpack."
 )
 _SILENT: Final = _Words(
-    "probably the broker refuses them, or their connection is broken",
+    "the broker refuses them, or their connection is broken",
     f"{_PERMISSIONS} A worker with --without-heartbeat does not notice that a proxy has closed its "
     "idle connection, and needs a restart. Also compare event_exchange with that of Cyme.",
 )
 _OFF: Final = _Words(
-    "heartbeats arrive, so task events are probably switched off or refused",
+    "heartbeats arrive, so task events are switched off or refused",
     f"'celery control enable_events' switches them on. {_PERMISSIONS}",
 )
 _SOME: Final = _Words(
-    "probably the broker has dropped them, or their connection was broken for a while",
+    "the broker has dropped them, or their connection was broken for a while",
     "Check the broker's log, and its limit on the size of a message.",
 )
 
