@@ -19,7 +19,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from math import inf
-from typing import Final
+from typing import Final, NamedTuple
 
 from cyme.models.inspection import OutboxReport, OwnCount
 from cyme.models.task_events import SENT, STARTED, TaskEvent, WorkerEvent
@@ -102,23 +102,39 @@ class _Check:
     later_starts: int = 0
     changed_at: float = 0.0
 
+    def take_start(self, clock: int, now: float) -> None:
+        if clock <= self.clock:
+            self.deficit -= 1
+            self.changed_at = now
+        else:
+            self.later_starts += 1
+
     @property
     def overdue(self) -> int:
         """How many starts are missing at least."""
         return int(max(0, self.deficit - self.excused - min(self.unordered, self.later_starts)))
 
 
-@dataclass(slots=True)
-class _Gap:
+class _Gap(NamedTuple):
     since: float
-    checked_at: float = -inf  # the time of the report that showed the last loss
-    found_at: float = -inf
-    lost: int = 0
+    checked_at: float  # the time of the report that showed the last loss
+    found_at: float  # when a later report confirmed that loss
+    lost: int
 
 
 @dataclass(slots=True)
 class _Account:
-    """One process of a worker. ``starts`` is never reset, because too many of them do no harm."""
+    """One process of a worker.
+
+    Attributes:
+        losses: Where it puts the periods that it finds.
+        starts: How many starts have arrived. It is never reset, because too many do no harm.
+        heard_at: When any event last arrived.
+        excused: The deficit that is no news. Each report can only lower it, except by a loss.
+        is_behind: Whether the last confirmed report had overdue starts.
+        delayed_at: An answer from this moment on shows that its ``delay`` is no brief one.
+        copies_fail_at: The same for trouble with the copies of failed tasks.
+    """
 
     losses: list[Span]
     starts: int = 0
@@ -146,11 +162,8 @@ class _Account:
         self.start_clock = clock
         self.start_at = now
         self.sends_events = True
-        if self.check is not None and clock <= self.check.clock:
-            self.check.deficit -= 1
-            self.check.changed_at = now
-        elif self.check is not None:
-            self.check.later_starts += 1
+        if self.check is not None:
+            self.check.take_start(clock, now)
 
     def take_heartbeat(self, event: WorkerEvent, count: int, now: float) -> None:
         earlier_count, earlier_starts = self.beat
@@ -191,14 +204,14 @@ class _Account:
             self.balanced_at = now - answer.uptime_s if is_new else now
             self.excused = 0 if is_new else inf
             check.is_early = sends is not Sends.FROM_START
-        before = earlier.outbox if earlier else _NO_OUTBOX if is_new else outbox
+        before = (earlier and earlier.outbox) or _NO_OUTBOX
         if self.is_compared:
             since = min(self.balanced_at, self.answered_at if earlier else inf)
-            if outbox.dropped_events > (before or outbox).dropped_events:
+            if (earlier or is_new) and outbox.dropped_events > before.dropped_events:
                 self._lose(0, since, max(since, self.answered_at), now)
             self._take_report(check)
             self._follow_delay(outbox, since, now)
-        self._follow_copies(outbox, earlier.outbox if earlier else None, now)
+        self._follow_copies(outbox, before, now)
         self.answered_at = now
 
     def restart(self) -> None:
@@ -225,7 +238,9 @@ class _Account:
         self._end_delay()
 
     def _take_report(self, check: _Check) -> None:
-        now = self.reported_at = check.changed_at = check.at
+        now = check.at
+        self.reported_at = now
+        check.changed_at = now
         if (last := self.check) is not None:
             is_confirmed = now - last.changed_at >= CONFIRM_S and check.clock >= last.clock
             if is_confirmed or not last.overdue:
@@ -262,11 +277,10 @@ class _Account:
         return check.is_early and self.heard_at > -inf
 
     def _lose(self, tasks: int, since: float, checked_at: float, now: float) -> None:
-        if self.gap is None or not self._is_open(self.gap, now):
-            self.gap = _Gap(since - IN_FLIGHT_S)
-        self.gap.checked_at = checked_at
-        self.gap.found_at = now
-        self.gap.lost += tasks
+        if (gap := self._open_gap(now)) is not None:
+            self.gap = _Gap(gap.since, checked_at, now, gap.lost + tasks)
+        else:
+            self.gap = _Gap(since - IN_FLIGHT_S, checked_at, now, tasks)
         self.losses.append(Span(self.gap.since, now, Reason.EVENTS_LOST.value))
 
     def _follow_delay(self, outbox: OutboxReport, since: float, now: float) -> None:
@@ -282,8 +296,8 @@ class _Account:
         self.delay = None
         self.delayed_at = inf
 
-    def _follow_copies(self, outbox: OutboxReport, before: OutboxReport | None, now: float) -> None:
-        if outbox.dropped_copies > (before or _NO_OUTBOX).dropped_copies:
+    def _follow_copies(self, outbox: OutboxReport, before: OutboxReport, now: float) -> None:
+        if outbox.dropped_copies > before.dropped_copies:
             self.copies_dropped_at = now
         proven_at = now if outbox.copies_trouble == REFUSED else now + CONFIRM_S
         self.copies_fail_at = min(self.copies_fail_at, proven_at) if outbox.copies_trouble else inf
@@ -291,8 +305,9 @@ class _Account:
     def _is_silent(self, gap: _Gap, now: float) -> bool:
         return self.heard_at < gap.checked_at and now - gap.found_at < SILENT_OPEN_S
 
-    def _is_open(self, gap: _Gap, now: float) -> bool:
-        return now - gap.found_at < OPEN_S or self._is_silent(gap, now)
+    def _open_gap(self, now: float) -> _Gap | None:
+        gap = self.gap
+        return gap if gap and (now - gap.found_at < OPEN_S or self._is_silent(gap, now)) else None
 
     def overdue(self, for_s: float, now: float) -> int:
         """Return how many starts have been overdue for some seconds."""
@@ -302,7 +317,7 @@ class _Account:
         return check.overdue
 
     def shortfall(self, now: float) -> Shortfall:
-        gap = self.gap if self.gap is not None and self._is_open(self.gap, now) else None
+        gap = self._open_gap(now)
         outbox = (self.answer and self.answer.outbox) or _NO_OUTBOX
         beginnings = [each.since for each in (gap, self.delay) if each is not None]
         return Shortfall(

@@ -240,9 +240,7 @@ class UnmanagedWorkers(UseCases):
             return True
         if self._is_large(plan) and age_s < NEWS_PAUSE_S * _size(roster.answers):
             return False
-        if self._awaits_counts(plan):
-            return True
-        return roster.has_news(self._heard(plan), now)
+        return self._awaits_counts(plan) or roster.has_news(self._heard(plan), now)
 
     def _awaits_counts(self, plan: BrokerPlan) -> bool:
         """Return whether the events that were overdue at the last survey need a second look."""
