@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import codecs
 import re
-import sys
 from typing import Any
 
 _BOMS = (
@@ -45,13 +44,13 @@ def without_bom(content: bytes) -> bytes:
         return content
 
 
-def storable(value: Any, chars_max: int = sys.maxsize) -> Any:
+def storable(value: Any, chars_max: int | None = None) -> Any:
     """Return decoded data with a replacement character for each one that cannot be stored.
 
     A text of more than ``chars_max`` characters loses its middle.
     """
     if isinstance(value, str):
-        if len(value) > chars_max:
+        if chars_max is not None and len(value) > chars_max:
             value = value[: chars_max // 2] + _REPLACEMENT + value[-(chars_max // 2) :]
         return _UNSTORABLE.sub(_REPLACEMENT, value)
     if isinstance(value, dict):

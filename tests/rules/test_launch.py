@@ -8,6 +8,7 @@ from cyme.application.launch import (
     broker_of,
     effective_spec,
     launch_of,
+    may_have_events_off,
     result_backend_of,
 )
 from cyme.errors import InvalidRequest
@@ -349,3 +350,11 @@ def test_an_instance_that_names_its_code_inherits_no_other():
     assert command.over(module).application_name == "python -m shop"
     assert module.over(command) == module
     assert WorkerSpec(pool="solo").over(command).worker_command == command.worker_command
+
+
+def test_events_may_be_off_if_a_setting_or_an_unknown_application_decides():
+    spec = WorkerSpec(celery_app="shop")
+    said = Application(celery="5.7.0", said=("worker_send_task_events",))
+    assert [may_have_events_off(spec, each) for each in (None, said)] == [True, True]
+    assert not may_have_events_off(spec, replace(said, said=()))
+    assert may_have_events_off(WorkerSpec(extra_config="worker_send_task_events=false"), None)

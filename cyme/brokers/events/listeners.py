@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Final
 
 import gevent
-from amqp.exceptions import ChannelError
+from amqp.exceptions import AccessRefused, PreconditionFailed
 
 from cyme.brokers.connection.calls import reason_of
 from cyme.brokers.connection.latency import latency_of
@@ -104,7 +104,7 @@ class CeleryEventListener(PeriodicTask):
             # Transports share no exception class. Any error means that the connection is lost.
             logger.debug("events of %s are lost", self._broker.masked_url, exc_info=True)
             reason = reason_of(exc, self._broker.url)
-            is_refused = isinstance(exc, ChannelError | ErrorReply)
+            is_refused = isinstance(exc, AccessRefused | PreconditionFailed | ErrorReply)
         finally:
             self._source.close()
             self._intake.finish(self._slices, FINISH_S)

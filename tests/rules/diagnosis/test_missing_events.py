@@ -7,7 +7,8 @@ import pytest
 from cyme.features.diagnosis.rules.catalogue import alert_of
 from cyme.features.diagnosis.rules.compatibility import as_received, for_any_release
 from cyme.features.diagnosis.rules.diagnose import diagnose
-from cyme.features.diagnosis.rules.findings import LATELY_S, Cause
+from cyme.features.diagnosis.rules.findings import LATELY_S, Cause, Finding
+from cyme.features.diagnosis.rules.silence import rests_on_gap
 from cyme.models.alerts import AlertKey, AlertKind
 from cyme.models.inspection import OutboxReport
 from cyme.monitoring.missing_periods import Outage, Reason, Span
@@ -70,6 +71,12 @@ def test_the_report_of_an_outbox_gives_the_cause_and_the_numbers():
 def test_overdue_events_are_only_a_doubt():
     diagnosis = of_workers(Shortfall(doubted=3))
     assert (diagnosis.findings, diagnosis.is_whole) == ((), False)
+
+
+def test_overdue_events_feign_no_stalled_worker():
+    stalled = Finding(cause=Cause.CONSUMER_STALLED, reason="It takes nothing.")
+    assert rests_on_gap(facts(worker(shortfall=Shortfall(doubted=3))), stalled)
+    assert not rests_on_gap(facts(worker(shortfall=Shortfall())), stalled)
 
 
 def test_a_refused_subscription_is_a_finding_and_another_outage_a_doubt():

@@ -109,8 +109,14 @@ def _is_blind(facts: Facts) -> bool:
 
 def rests_on_gap(facts: Facts, statement: Statement) -> bool:
     if isinstance(statement, Finding):
-        return statement.cause in _FEIGNED and _is_blind(facts)
-    return isinstance(statement, RuledOut) and _is_blind(facts)
+        return statement.cause in _FEIGNED and _may_lack_events(facts)
+    return isinstance(statement, RuledOut) and _may_lack_events(facts)
+
+
+def _may_lack_events(facts: Facts) -> bool:
+    shortfalls = (each.shortfall for each in facts.concerned if each.runs)
+    are_overdue = any(each.doubted for each in shortfalls if each)
+    return _is_blind(facts) or are_overdue or facts.outage is not None
 
 
 # --- events and copies that do not arrive --------------------------------------------------------
