@@ -236,6 +236,17 @@ def test_a_phone_has_the_screens_in_a_drawer(cluster, open_page):
 
 
 @pytest.mark.rare
+def test_a_reply_that_lacks_a_slow_branch_brings_a_warning(cluster, open_page):
+    def without_b9(route):
+        reply = route.fetch()
+        route.fulfill(response=reply, headers={**reply.headers, "Cyme-Missing-Branches": "b9"})
+
+    page = open_page(cluster[0])
+    page.route(re.compile(r"/cluster/tasks/\?"), without_b9)
+    page.goto("/admin/tasks")
+    expect(page.locator(".toast")).to_contain_text("No answer in time from b9.")
+
+
 def test_a_screen_that_fails_leaves_the_others_alone(cluster, open_page):
     page = open_page(cluster[0])
     page.watch.allow("screens/about|The screen about failed|Failed to fetch dynamically")  # type: ignore[attr-defined]
