@@ -2,20 +2,25 @@
 
 from __future__ import annotations
 
-import os
+import json
+import re
 import shutil
 import socket
 import struct
 import time
 from abc import ABC, abstractmethod
 from collections import Counter
+from collections.abc import Callable
 from contextlib import suppress
 from threading import RLock
 
+import kombu
 import psutil
 import redis
 
-from benchmarks.day.network import Proxy, Tap, reserved_port
+from benchmarks.day import hosts
+from benchmarks.day.network import Proxy, reserved_port
+from benchmarks.day.nodes import Node
 from benchmarks.day.programs import server_of
 from benchmarks.run import TIMEOUT_S, Run
 from cyme.testing.days import Fault, FaultKind, Setup
@@ -28,7 +33,8 @@ WEEK_S = 7 * 86_400
 class Broker(ABC):
     """A server on loopback, which ends with its run."""
 
-    url: str  # for the workers and the branch, at the set-up's distance
+    url: str  # for the workers, at the set-up's distance and with its permissions
+    watch_url: str  # the same with all permissions
     direct_url: str  # for the sender
     process: psutil.Popen
 
@@ -62,6 +68,16 @@ class Broker(ABC):
                 self._restart(fault)
             else:
                 self._drop(fault)
+
+    def dead_letters(self) -> int:
+        """Return the number of messages that the host's policy has collected."""
+        return 0
+
+    def _set_urls(self, template: str, administrator: str, port: int, direct_port: int) -> None:
+        self.direct_url = template.format(f"{administrator}127.0.0.1:{direct_port}")
+        self.url = self.watch_url = template.format(f"{administrator}127.0.0.1:{port}")
+        if hosts.is_restricted(self._setup):
+            self.url = template.format(f"{hosts.USER}:{hosts.PASSWORD}@127.0.0.1:{port}")
 
     def _restart(self, fault: Fault) -> None:
         self._before_restart = self.sample()
@@ -103,8 +119,8 @@ class Redis(Broker):
         self._readings = 0
         self._launch()
         if self._setup.round_trip_s:
-            port = Proxy(port, self._setup.round_trip_s).start()
-        self.url, self.direct_url = (f"redis://127.0.0.1:{each}/0" for each in (port, self._port))
+            port = Proxy([port], self._setup.round_trip_s).start()
+        self._set_urls("redis://{}/0", "", port, self._port)
 
     def _launch(self) -> None:
         self._data.mkdir(exist_ok=True)
@@ -123,7 +139,8 @@ class Redis(Broker):
         if self._setup.is_small_plan:
             options["maxmemory"] = SMALL_PLAN_BYTES
             options["maxclients"] = self._setup.small_plan_connections
-        words = (word for name, value in options.items() for word in (f"--{name}", str(value)))
+        words = [word for name, value in options.items() for word in (f"--{name}", str(value))]
+        words += hosts.redis_arguments(self._setup)
         self.process = self._run.spawn(self._name, server_of(self._setup.broker), *words)
         self._run.wait_until(self._answers, "Redis answers")
 
@@ -156,50 +173,81 @@ class Redis(Broker):
 
 
 class RabbitMQ(Broker):
-    """Its commands are the AMQP methods that pass the proxy."""
+    """Its commands are the AMQP methods that pass the proxy.
 
-    _GREETING = b"AMQP\x00\x00\x09\x01"
-    _FRAME_HEAD = struct.Struct(">BHI")
-    _METHOD_FRAME = 1
+    In a cluster, the sender uses the first node. The proxy prefers the last, which gets lost.
+    """
 
     def start(self) -> None:
-        self._port, self._methods = self._new_port(), 0
-        home = self._run.directory
-        (home / "plugins").write_text("[].")
-        (home / "rabbitmq.conf").write_text(
-            f"listeners.tcp.1 = 127.0.0.1:{self._port}\nconsumer_timeout = {WEEK_S * 1000}\n"
-        )
-        self._variables = {
-            "PATH": f"{server_of(self._setup.broker).parent}{os.pathsep}{os.environ['PATH']}",
-            "HOME": str(home),
-            "ERL_EPMD_ADDRESS": "127.0.0.1",
-            "ERL_EPMD_PORT": str(self._new_port()),
-            "RABBITMQ_NODENAME": "day@localhost",
-            "RABBITMQ_DIST_PORT": str(self._new_port()),
-            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "-kernel inet_dist_use_interface {127,0,0,1}",
-            "RABBITMQ_MNESIA_BASE": str(self._data),
-            "RABBITMQ_LOG_BASE": str(home),
-            "RABBITMQ_PID_FILE": str(home / "rabbitmq.pid"),
-            "RABBITMQ_CONFIG_FILE": str(home / "rabbitmq"),
-            "RABBITMQ_ENABLED_PLUGINS_FILE": str(home / "plugins"),
-            "RABBITMQ_CONF_ENV_FILE": os.devnull,
-        }
+        self._methods = 0
+        self._nodes = self._configured_nodes()
         self._launch()
-        self._proxy = Proxy(self._port, self._setup.round_trip_s, self._method_counter)
-        ports = (self._proxy.start(), self._port)
-        self.url, self.direct_url = (f"amqp://guest:guest@127.0.0.1:{each}//" for each in ports)
+        if self._setup.policy == "dead-letters":
+            self._collect_dead_letters()
+        ports = [each.port for each in reversed(self._nodes)]
+        self._proxy = Proxy(ports, self._setup.round_trip_s, lambda: _Frames(self._count_method))
+        self._set_urls("amqp://{}//", "guest:guest@", self._proxy.start(), ports[-1])
+        if self._setup.idle_limit_s:
+            self._proxy.close_idle_connections(self._setup.idle_limit_s)
+
+    def suffer(self, fault: Fault) -> None:
+        node = self._nodes[-1]
+        if fault.kind is FaultKind.ALARM:
+            node.call("vm_memory_monitor set_vm_memory_high_watermark [0.0001]")
+            time.sleep(fault.duration_s)
+            node.call("vm_memory_monitor set_vm_memory_high_watermark [0.4]")
+        elif fault.kind is FaultKind.NODE_LOSS:
+            node.call("rabbit stop")
+            time.sleep(fault.duration_s)
+            node.call("rabbit start")
+        else:
+            super().suffer(fault)
+
+    def dead_letters(self) -> int:
+        return self._collect_dead_letters() if self._setup.policy == "dead-letters" else 0
+
+    def _collect_dead_letters(self) -> int:
+        """Declare the queue of dead letters, and return its length."""
+        exchange = kombu.Exchange(hosts.DEAD_LETTERS, "fanout")
+        with kombu.Connection("127.0.0.1", port=self._nodes[0].port) as connection:
+            queue = kombu.Queue(hosts.DEAD_LETTERS, exchange, channel=connection.default_channel)
+            queue.declare()
+            return int(queue.queue_declare(passive=True).message_count)
+
+    def _configured_nodes(self) -> list[Node]:
+        # RabbitMQ 4 declares nothing unless most of its nodes run.
+        cluster_size = 3 if self._setup.broker == "rabbitmq-4.2" else 2
+        epmd_port = self._new_port()
+        nodes = [
+            Node(
+                run=self._run,
+                program=server_of(self._setup.broker),
+                name=f"{self._name}{number}",
+                data=self._data,
+                port=self._new_port(),
+                distribution_port=self._new_port(),
+                epmd_port=epmd_port,
+            )
+            for number in range(cluster_size if self._setup.is_cluster else 1)
+        ]
+        definitions = self._run.directory / f"{self._name}.json"
+        definitions.write_text(json.dumps(hosts.rabbitmq_definitions(self._setup)))
+        settings: dict[str, object] = {"consumer_timeout": WEEK_S * 1000}
+        if self._setup.policy == "quorum":
+            settings["default_queue_type"] = "quorum"
+        nodes[0].configure({**settings, "load_definitions": definitions})
+        settings["cluster_formation.peer_discovery_backend"] = "classic_config"
+        for number, node in enumerate(nodes):
+            settings[f"cluster_formation.classic_config.nodes.{number}"] = node.address
+            if number:
+                node.configure(settings)
+        return nodes
 
     def _launch(self) -> None:
-        program = server_of(self._setup.broker)
-        self.process = self._run.spawn(self._name, program, variables=self._variables)
-        self._run.wait_until(self._listens, "RabbitMQ listens")
-
-    def _listens(self) -> bool:
-        with socket.socket() as probe:
-            return probe.connect_ex(("127.0.0.1", self._port)) == 0
+        self.process, *_ = [each.launch() for each in self._nodes]
 
     def _server(self) -> psutil.Process:
-        return psutil.Process(int((self._run.directory / "rabbitmq.pid").read_text()))
+        return self._nodes[0].server()
 
     def _drop(self, fault: Fault) -> None:
         assert fault.kind is FaultKind.DISCONNECT
@@ -210,16 +258,31 @@ class RabbitMQ(Broker):
         totals = {"commands": self._methods, "written": server.io_counters().write_bytes}
         return totals, {"connections": len(self._proxy.clients), "memory": server.memory_info().rss}
 
-    def _method_counter(self) -> Tap:
-        rest, offset = b"", len(self._GREETING)
+    def _count_method(self) -> None:
+        self._methods += 1
 
-        def count(chunk: bytes) -> None:
-            nonlocal rest, offset
-            data = rest + chunk
-            while offset + self._FRAME_HEAD.size <= len(data):
-                kind, _, size = self._FRAME_HEAD.unpack_from(data, offset)
-                self._methods += kind == self._METHOD_FRAME
-                offset += self._FRAME_HEAD.size + size + 1
-            rest, offset = data[offset:], max(0, offset - len(data))
 
-        return count
+class _Frames:
+    """Reads what one client sends to RabbitMQ."""
+
+    _GREETING = b"AMQP\x00\x00\x09\x01"
+    _HEAD = struct.Struct(">BHI")
+    _METHOD_FRAME = 1
+    #: The frame of ``connection.tune-ok``, up to the interval of the heartbeat that follows.
+    _TUNE_OK = re.compile(rb"\x01\0\0\0\0\0\x0c\0\x0a\0\x1f.{6}(..)", re.DOTALL)
+
+    def __init__(self, on_method: Callable[[], None]) -> None:
+        self._on_method = on_method
+        self._rest, self._offset = b"", len(self._GREETING)
+        self.has_heartbeat = False
+
+    def read(self, chunk: bytes) -> None:
+        data, offset = self._rest + chunk, self._offset
+        while offset + self._HEAD.size <= len(data):
+            kind, _, size = self._HEAD.unpack_from(data, offset)
+            if kind == self._METHOD_FRAME:
+                self._on_method()
+            if tune_ok := self._TUNE_OK.match(data, offset):
+                self.has_heartbeat = any(tune_ok[1])
+            offset += self._HEAD.size + size + 1
+        self._rest, self._offset = data[offset:], max(0, offset - len(data))

@@ -21,7 +21,7 @@ from benchmarks.day.programs import python_with, server_of
 from benchmarks.day.side import Outcome
 from benchmarks.report import made_with, number
 from benchmarks.run import ROOT, BenchmarkFailed
-from cyme.testing.days import SHORT_DAY_S, Day, Setup, generate
+from cyme.testing.days import SHORT_DAY_S, UNTROUBLED, Day, Setup, generate
 
 
 @dataclass(slots=True)
@@ -53,7 +53,17 @@ class Verdict:
         result = f"MISSED {'; '.join(self.missed)}" if self.missed else "met"
         last = self.rounds[-1].cyme
         basis = f"{last['runs compared']} of {last['runs']} runs compared, round {len(self.rounds)}"
-        return f"seed {self.day.seed}: {result} [{self.day.setup.broker}, {basis}]"
+        return f"seed {self.day.seed}: {result} [{', '.join(_traits(self.day))}; {basis}]"
+
+
+def _traits(day: Day) -> Iterator[str]:
+    """Yield the broker, the kind of workers and the troubles of a day."""
+    yield day.setup.broker
+    yield "attached" if day.setup.is_attached else "managed"
+    for name, usual in UNTROUBLED.items():
+        if (value := getattr(day.setup, name)) != usual:
+            yield name if value is True else f"{name}={value}"
+    yield from dict.fromkeys(each.kind for each in day.faults)
 
 
 def numbers(text: str) -> list[int]:
@@ -80,7 +90,7 @@ _DIRECTORY = click.Path(file_okay=False, resolve_path=True, path_type=Path)
 @click.option("--seed", "seeds", type=numbers, default="0", help="Such as 7, or 0-99,120.")
 @click.option("--length", "length_s", default=SHORT_DAY_S, help="Seconds of traffic.")
 @click.option("--set", "overrides", type=override, multiple=True, help="Such as broker=valkey-9.")
-@click.option("--attached", is_flag=True, help="Attach plain workers, beside a watching branch.")
+@click.option("--attached", is_flag=True, help="The same as --set is_attached=true.")
 @click.option("--without-faults", is_flag=True, help="Play only the traffic.")
 @click.option(
     "--idle",
@@ -100,12 +110,15 @@ def day(
     seeds: list[int],
     length_s: float,
     overrides: tuple[tuple[str, Any], ...],
+    attached: bool,
     without_faults: bool,
     path: Path | None,
     describe: bool,
     **options: Any,
 ) -> None:
     """Is a worker under Cyme worse than a plain one, on a generated ordinary day?"""
+    if attached:
+        overrides += (("is_attached", True),)
     try:
         days = [generate(seed, length_s, **dict(overrides)) for seed in seeds]
         days = [replace(each, faults=()) if without_faults else each for each in days]
@@ -124,6 +137,7 @@ def day(
         if len(days) == 1 and verdict.rounds:
             click.echo(_description(verdict.day))
             Console().print(_table(verdict.rounds))
+            click.echo(f"cyme why: {verdict.rounds[-1].verdict}")
         click.echo(verdict)
         if path is not None:
             path.write_bytes(msgspec.json.encode({"made_with": conditions, "days": verdicts}))
@@ -137,7 +151,6 @@ def _verdicts(
     *,
     rounds: list[int],
     at_once: int,
-    attached: bool,
     checkout: Path,
     idle_s: float,
     keep: Path | None,
@@ -147,7 +160,7 @@ def _verdicts(
         del waiting[:at_once]
         with TemporaryDirectory(prefix="cyme-day-") as directory:
             places = {Path(directory, f"{v.day.seed}.{len(v.rounds) + 1}"): v.day for v in batch}
-            played = play(places, checkout, idle_s, attaches=attached)
+            played = play(places, checkout, idle_s)
             if keep:
                 shutil.copytree(directory, keep, ignore=_unwanted, dirs_exist_ok=True)
         for verdict, outcomes in zip(batch, played, strict=True):
@@ -192,4 +205,6 @@ def _table(rounds: list[Round]) -> Table:
     for name in rounds[0].cyme:
         cyme, plain, noise = map(number, summary(rounds, name))
         shown.add_row(name, cyme, plain, noise if len(rounds) > 1 else "")
+    for name, value in rounds[-1].told.items():
+        shown.add_row(name, number(value), "", "")
     return shown

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import pairwise
 from statistics import median
 
-from benchmarks.day.excuses import explains_delay, explains_double, explains_loss
+from benchmarks.day import honesty
+from benchmarks.day.excuses import explains_delay, explains_double, may_be_lost
 from benchmarks.day.ledger import Attempt, Ledger, worker_name
 from benchmarks.day.side import Outcome
 from benchmarks.report import number, quantile
@@ -26,7 +27,10 @@ BARS = {
     NEIGHBOURS: (1.0, 0.25),
     "refused tasks": (1.1, 0.0),
     "refused connections": (1.1, 0.0),
+    "dead letters": (1.1, 0.0),
 }
+#: The events of a plain worker that has its heartbeat. A quiet one may send nothing at all.
+HEARTBEATS_A_MINUTE = 30
 #: Celery converts a countdown between two clocks.
 CLOCK_ERROR_S = 0.05
 
@@ -37,10 +41,13 @@ class Round:
 
     cyme: dict[str, float]
     plain: dict[str, float]
-    #: The attempts that went wrong under Cyme alone and without an excuse, by what went wrong.
+    #: What went wrong under Cyme alone and without an excuse, with its attempts, tasks or causes.
     wrong: dict[str, list[str]]
     #: How long Cyme's slots were busy with tasks that plain Celery never finished.
     extra_work_s: float
+    #: The figures of Cyme's history, and the last answer of ``cyme why``.
+    told: dict[str, float] = field(default_factory=dict)
+    verdict: str = ""
 
 
 def compare(setup: Setup, cyme: Outcome, plain: Outcome) -> Round:
@@ -56,8 +63,7 @@ def compare(setup: Setup, cyme: Outcome, plain: Outcome) -> Round:
     )
 
     def is_lost(attempt: Attempt) -> bool:
-        excuses = (explains_loss(each, attempt, setup) for each in ours.incidents)
-        return attempt.is_missing and not any(excuses)
+        return attempt.is_missing and not may_be_lost(attempt, ours, setup)
 
     def is_doubled(attempt: Attempt) -> bool:
         # Each run of a task sends its retry or its next stage.
@@ -73,6 +79,9 @@ def compare(setup: Setup, cyme: Outcome, plain: Outcome) -> Round:
         "early": [key for key, each in ours.attempts.items() if _is_early(each)],
         "out of order": [] if any(_overtaken(theirs, setup)) else list(_overtaken(ours, setup)),
     }
+    if account := cyme.account:
+        wrong |= honesty.history_faults(setup, ours, account)
+        wrong |= honesty.diagnosis_faults(setup, ours, theirs, account)
     extra_s = [
         each.task.run_s
         for key, each in ours.attempts.items()
@@ -83,6 +92,8 @@ def compare(setup: Setup, cyme: Outcome, plain: Outcome) -> Round:
         plain=_figures(theirs, comparable, setup) | plain.usage,
         wrong={what: keys for what, keys in wrong.items() if keys},
         extra_work_s=sum(extra_s) / setup.all_slots,
+        told=honesty.figures(setup, ours, account) if account else {},
+        verdict=account.answers[-1].verdict if account else "",
     )
 
 
@@ -99,7 +110,10 @@ def missed_bars(setup: Setup, rounds: Sequence[Round]) -> Iterator[str]:
         if name not in rounds[0].cyme or (name == IDLE_WRITES and setup.is_amqp):
             continue
         cyme, plain, noise = summary(rounds, name)
-        limit = max(factor * plain + margin, plain + noise)
+        reference = plain
+        if name == IDLE_COMMANDS and setup.is_quiet:
+            reference = max(plain, HEARTBEATS_A_MINUTE * setup.workers)
+        limit = max(factor * reference + margin, plain + noise)
         if name in {WAITING, DONE}:
             limit += median(each.extra_work_s for each in rounds)
         elif name in {IDLE_COMMANDS, IDLE_WRITES}:

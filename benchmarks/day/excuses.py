@@ -1,21 +1,28 @@
 """Which lost, doubled or late runs a fault explains.
 
 Chance decides which task a fault hits, so the two sides lose different ones. A fault explains a run
-only if the ledger shows that the run was exposed to it. A pause and a graceful restart of a worker
-explain nothing.
+only if the ledger shows that the run was exposed to it. A pause, an alarm and a graceful restart of
+a worker explain nothing.
 """
 
 from __future__ import annotations
 
-from benchmarks.day.ledger import Attempt, Incident, Mark, worker_name
+from benchmarks.day.ledger import Attempt, Incident, Ledger, Mark, worker_name
 from cyme.testing.days import FaultKind, Setup
 
 #: An acknowledgement or a message can reach the broker this long after its line in the ledger.
 IN_FLIGHT_S = 1.5
-CLOSING = {FaultKind.DISCONNECT, FaultKind.RESTART, FaultKind.DATA_LOSS}
+CLOSING = {FaultKind.DISCONNECT, FaultKind.RESTART, FaultKind.DATA_LOSS, FaultKind.NODE_LOSS}
 
 
-def explains_loss(incident: Incident, attempt: Attempt, setup: Setup) -> bool:
+def may_be_lost(attempt: Attempt, ledger: Ledger, setup: Setup) -> bool:
+    # A task does not notice if it sends its retry or its next stage into a closed connection.
+    if setup.is_amqp and setup.idle_limit_s and attempt.after and not attempt.received:
+        return True
+    return any(_explains_loss(each, attempt, setup) for each in ledger.incidents)
+
+
+def _explains_loss(incident: Incident, attempt: Attempt, setup: Setup) -> bool:
     kind, sent_at = incident.fault.kind, attempt.sent_at
     if sent_at is None:
         return False
@@ -59,6 +66,12 @@ def explains_delay(incident: Incident, attempt: Attempt) -> bool:
     return (is_open and _is_on_victim(incident, attempt.received)) or any(
         explains_delay(incident, each) for each in attempt.after
     )
+
+
+def explains_silence(incident: Incident, attempt: Attempt) -> bool:
+    """Return whether a worker was killed before it could report the end of an attempt."""
+    ends = [each for each in attempt.ended[-1:] if _is_near(incident, each.at)]
+    return incident.fault.kind is FaultKind.WORKER_KILL and _is_on_victim(incident, ends)
 
 
 def _is_near(incident: Incident, at: float) -> bool:

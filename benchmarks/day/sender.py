@@ -48,9 +48,14 @@ class Sender:
 
     def _signature(self, task: Task) -> Any:
         kind, errors = task.kind, [each.exception if each else "" for each in task.attempts]
-        arguments = (task.id, task.run_s, errors, kind.retry_delay_s, "x" * kind.size_bytes)
+        ballast = "x" * kind.size_bytes
+        if kind.text and kind.text.place == "arguments":
+            ballast = chr(kind.text.code_point) * kind.text.length + ballast
+        arguments = (task.id, task.run_s, errors, kind.retry_delay_s, ballast)
         signature = self._app.tasks[kind.name].si(*arguments)
-        return signature.set(queue=task.queue, priority=task.priority)
+        if kind.is_backlog:
+            signature.set(delivery_mode="transient")  # Its confirmation waits for no disk.
+        return signature.set(task_id=task.id, queue=task.queue, priority=task.priority)
 
     def _write(self, step: str, job: Job) -> None:
         with self._ledger.open("a") as file:

@@ -15,13 +15,19 @@ from typing import Any
 from celery import Celery, signals
 from kombu import Exchange, Queue
 
+#: This file exists while the sender sends a backlog.
+LOCK = "backlog.lock"
+
 
 def create(directory: Path) -> Celery:
     """Return the application that ``shop.json`` in a directory describes."""
     described = json.loads((directory / "shop.json").read_text())
     ledger = os.open(directory / "ledger", os.O_WRONLY | os.O_APPEND)
     app = Celery("shop")
-    queues = [Queue(name, Exchange(name), name) for name in described["queues"]]
+    arguments = described.get("queue_arguments")
+    queues = [
+        Queue(name, Exchange(name), name, queue_arguments=arguments) for name in described["queues"]
+    ]
     app.conf.update(described["settings"], task_queues=queues)
 
     def write(step: str, task_id: str, attempt: int, node: str) -> None:
@@ -32,16 +38,23 @@ def create(directory: Path) -> Celery:
         if request.name in described["tasks"]:
             write("received", request.args[0], request.request_dict["retries"], request.hostname)
 
+    def text_in(place: str, task_name: str) -> str:
+        text = described.get("texts", {}).get(task_name)
+        return chr(text["code_point"]) * text["length"] if text and text["place"] == place else ""
+
     def work(
         task: Any, task_id: str, run_s: float, errors: list[str], delay_s: float, _ballast: str
-    ) -> None:
+    ) -> str | None:
         attempt, node = task.request.retries, task.request.hostname
         write("started", task_id, attempt, node)
+        while task.name in described.get("backlogs", ()) and (directory / LOCK).exists():
+            time.sleep(0.05)
         time.sleep(run_s)
         write("ended", task_id, attempt, node)
         if errors[attempt]:
-            error = getattr(builtins, errors[attempt])(task_id)
+            error = getattr(builtins, errors[attempt])(task_id + text_in("error", task.name))
             raise task.retry(exc=error, countdown=delay_s, max_retries=len(errors) - 1)
+        return text_in("result", task.name) or None
 
     signals.task_received.connect(received, weak=False)
     for name, needs_result in described["tasks"].items():

@@ -6,22 +6,25 @@ import json
 import time
 from collections.abc import Callable
 from concurrent.futures import Future
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from functools import partial
-from itertools import takewhile
-from threading import Thread
+from itertools import groupby, takewhile
+from threading import Event, Thread
 from typing import Any
 
 from celery import Celery
 
 from benchmarks.day import shop
+from benchmarks.day.account import Account
 from benchmarks.day.brokers import WEEK_S, RabbitMQ, Redis
-from benchmarks.day.excuses import explains_loss
+from benchmarks.day.excuses import may_be_lost
+from benchmarks.day.honesty import history_faults
 from benchmarks.day.ledger import Incident, Ledger
 from benchmarks.day.sender import Sender
 from benchmarks.day.workers import Workers
 from benchmarks.run import TIMEOUT_S, Run
-from cyme.testing.days import Day
+from cyme.client import Client
+from cyme.testing.days import UNTROUBLED, Day, Fault, FaultKind
 
 SAMPLE_PERIOD_S = 0.5
 #: A side gives up on its missing tasks after so long without progress. Cyme's side waits longer if
@@ -29,33 +32,40 @@ SAMPLE_PERIOD_S = 0.5
 PATIENCE_S, LONG_PATIENCE_S = 8.0, 30.0
 #: The last acknowledgements and events are not part of the idle time.
 AFTERMATH_S = 2.0
+#: Somebody asks ``cyme why`` so often while the tasks run.
+ASKING_PERIOD_S = 5.0
+#: After the idle time, Cyme has so long to complete its history or to name what it lacks.
+HISTORY_PATIENCE_S = 30.0
 
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
     ledger: Ledger
     usage: dict[str, float]
+    account: Account | None = None  # None on the plain side
 
 
 class Side:
-    def __init__(self, run: Run, day: Day, *, is_managed: bool, attaches: bool = False) -> None:
+    def __init__(self, run: Run, day: Day, *, is_managed: bool) -> None:
         self._run, self._day, self._is_managed = run, day, is_managed
         self._broker = (RabbitMQ if day.setup.is_amqp else Redis)(run, day.setup)
         managed = day.setup.managed_workers if is_managed else 0
-        self._workers = Workers(run, day.setup, managed, attaches=attaches)
+        self._workers = Workers(run, day.setup, managed)
         self._path, self._read_bytes = run.directory / "ledger", 0
+        self._sent_until_s = 0.0
 
     def prepare(self) -> None:
         """Return when all workers answer, and have the tasks that wait from the start."""
         self._ledger = Ledger.planned(self._day)
         self._path.touch()
         self._broker.start()
-        self._run.broker = self._broker.url
         (self._run.directory / "shop.json").write_text(json.dumps(self._application()))
-        self._workers.start()
         app = shop.create(self._run.directory)
         app.conf.broker_url = self._broker.direct_url
         app.set_default()
+        if self._day.setup.is_cluster:
+            _declare_queues(app)
+        self._workers.start(self._broker.url, self._broker.watch_url)
         self._await_workers(app)
         self._sender = Sender(app, self._path)
         self._sender.connect()
@@ -68,11 +78,17 @@ class Side:
         self._sleep_until(-1.0)
         self._broker.peaks.clear()
         before, before_s = self._broker.sample(), self._workers.processor_s()
-        actors = [_in_thread(self._send_jobs), _in_thread(self._cause_faults)]
+        actors = [_in_thread(partial(self._cause, each)) for each in self._day.faults]
+        actors.append(_in_thread(self._send_jobs))
+        client, account, is_done = self._workers.client, Account(), Event()
+        asker = _in_thread(partial(_keep_asking, client, account, is_done)) if client else None
         self._watch(lambda: all(map(Future.done, actors)), self._day.traffic.length_s + TIMEOUT_S)
         for actor in actors:
             actor.result(timeout=0)
         self._watch(self._is_over, TIMEOUT_S)
+        is_done.set()
+        if asker:
+            asker.result(TIMEOUT_S)
         time.sleep(AFTERMATH_S)
         after_s, after = self._workers.processor_s(), self._broker.sample()
         busy, peaks = after - before, self._broker.peaks
@@ -90,8 +106,22 @@ class Side:
             usage["idle, s"] = idle_s
             usage["idle commands a minute"] = idle["commands"] * 60 / idle_s
             usage["idle MB written a minute"] = idle["written"] / 1e6 * 60 / idle_s
+        usage["dead letters"] = self._broker.dead_letters()
         self._read_ledger()
-        return Outcome(self._ledger, usage)
+        if client is None:
+            return Outcome(self._ledger, usage)
+        self._read_history(client, account)
+        return Outcome(self._ledger, usage, account)
+
+    def _read_history(self, client: Client, account: Account) -> None:
+        deadline = time.monotonic() + HISTORY_PATIENCE_S
+        while True:
+            account.read_history(client, 2 * len(self._ledger.attempts))
+            is_right = not history_faults(self._day.setup, self._ledger, account)
+            if is_right or time.monotonic() > deadline:
+                break
+            time.sleep(ASKING_PERIOD_S)
+        (self._run.directory / "account.json").write_text(json.dumps(asdict(account), indent=1))
 
     def _application(self) -> dict[str, Any]:
         setup = self._day.setup
@@ -114,10 +144,18 @@ class Side:
         }
         if any(is_chord.values()):
             store = replace(setup, broker="valkey-9", round_trip_s=0.0, is_small_plan=False)
-            results = Redis(self._run, store, "results")
+            results = Redis(self._run, replace(store, **UNTROUBLED), "results")
             results.start()
             settings["result_backend"] = results.url
-        return {"settings": settings, "queues": setup.queue_names, "tasks": is_chord}
+        return {
+            "settings": settings,
+            "queues": setup.queue_names,
+            # Celery before 5.5 cannot consume from a quorum queue.
+            "queue_arguments": {"x-queue-type": "classic"} if setup.policy == "quorum" else None,
+            "tasks": is_chord,
+            "backlogs": [it.name for it in self._day.traffic.kinds if it.is_backlog],
+            "texts": {it.name: asdict(it.text) for it in self._day.traffic.kinds if it.text},
+        }
 
     def _await_workers(self, app: Celery) -> None:
         count = self._day.setup.workers
@@ -127,19 +165,27 @@ class Side:
             self._run.wait_until(lambda: len(ping()) == count, "all workers answer")
 
     def _send_jobs(self) -> None:
-        for job in self._day.traffic.jobs():
-            if job.at_s >= 0:
-                self._sleep_until(job.at_s)
+        lock = self._run.directory / shop.LOCK
+        jobs = (each for each in self._day.traffic.jobs() if each.at_s >= 0)
+        for at_s, at_once in groupby(jobs, lambda job: job.at_s):
+            self._sleep_until(at_s)
+            for job in at_once:
+                if job.tasks[0].kind.is_backlog:
+                    lock.touch()
                 self._sender.send(job)
+            self._sent_until_s = at_s
+            lock.unlink(missing_ok=True)
 
-    def _cause_faults(self) -> None:
-        for fault in self._day.faults:
-            self._sleep_until(fault.at_s)
-            began_at = time.time()
-            (self._broker if fault.worker is None else self._workers).suffer(fault)
-            self._ledger.incidents.append(Incident(fault, began_at, time.time()))
-            with (self._run.directory / "faults").open("a") as file:
-                print(self._ledger.incidents[-1], file=file)
+    def _cause(self, fault: Fault) -> None:
+        self._sleep_until(fault.at_s)
+        if fault.kind is FaultKind.ALARM:
+            self._run.wait_until(lambda: self._sent_until_s >= fault.at_s, "the backlog is sent")
+        began_at = time.time()
+        (self._broker if fault.worker is None else self._workers).suffer(fault)
+        incident = Incident(fault, began_at, time.time())
+        self._ledger.incidents.append(incident)
+        with (self._run.directory / "faults").open("a") as file:
+            print(incident, file=file)
 
     def _sleep_until(self, at_s: float) -> None:
         time.sleep(max(0.0, self._ledger.began_at + at_s - time.time()))
@@ -169,11 +215,22 @@ class Side:
         ledger = self._ledger
         missing = [each for each in ledger.attempts.values() if each.is_missing]
         is_expected = not self._is_managed or all(
-            any(explains_loss(incident, each, self._day.setup) for incident in ledger.incidents)
-            for each in missing
+            may_be_lost(each, ledger, self._day.setup) for each in missing
         )
         patience_s = PATIENCE_S if is_expected else LONG_PATIENCE_S
         return not missing or time.time() > ledger.busy_until() + patience_s
+
+
+def _declare_queues(app: Celery) -> None:
+    """Put the application's queues on the sender's node, which stays."""
+    with app.connection_for_write() as connection:
+        for queue in app.amqp.queues.values():
+            queue(connection.default_channel).declare()
+
+
+def _keep_asking(client: Client, account: Account, is_done: Event) -> None:
+    while not is_done.wait(ASKING_PERIOD_S):
+        account.ask_why(client)
 
 
 def _in_thread(function: Callable[[], None]) -> Future[None]:

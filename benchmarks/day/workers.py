@@ -11,39 +11,47 @@ from benchmarks.day import shop
 from benchmarks.day.ledger import worker_name
 from benchmarks.day.programs import python_with
 from benchmarks.run import Run
+from cyme.client import Client
 from cyme.testing.days import Fault, FaultKind, Setup
+
+QUIET = ("--without-heartbeat", "--without-gossip", "--without-mingle")
 
 
 class Workers:
     """Cyme runs or attaches the first ``managed`` workers. Plain commands restart when they end."""
 
-    def __init__(self, run: Run, setup: Setup, managed: int, *, attaches: bool = False) -> None:
+    def __init__(self, run: Run, setup: Setup, managed: int) -> None:
         self._run, self._setup = run, setup
         self._names = [worker_name(number) for number in range(setup.workers)]
-        self._managed = [] if attaches else self._names[:managed]
-        self._attached = self._names[:managed] if attaches else []
+        self._managed = [] if setup.is_attached else self._names[:managed]
+        self._attached = self._names[:managed] if setup.is_attached else []
+        self._options = QUIET if setup.is_quiet else ()
+        self.client: Client | None = None  # of the branch, if there is one
         self._code = run.directory / "code"
         self._plain: dict[str, psutil.Popen] = {}
         self._used_s: dict[tuple[str, int], float] = {}
 
-    def start(self) -> None:
+    def start(self, url: str, watch_url: str) -> None:
         self._python = python_with(self._setup.celery, self._run.python)
         self._code.mkdir()
         shutil.copy(shop.__file__, self._code)
         if self._attached:
             (self._code / "cyme").symlink_to(self._run.checkout / "cyme")
-            self._run.branches("one", options=["--watch"])
+            self._run.broker = watch_url
+            self.client = self._run.branches("one", options=["--watch"])[0].client
+        self._run.broker = url
         for name in self._names[len(self._managed) :]:
             self._start_plain(name)
         if self._managed:
-            (branch,) = self._run.branches("one")
-            self._app = branch.client.add(
+            self.client = self._run.branches("one")[0].client
+            self._app = self.client.add(
                 "shop",
                 self._run.broker,
                 celery_app="shop",
                 workdir=str(self._code),
                 python=str(self._python),
                 pool=self._setup.pool,
+                arguments=" ".join(self._options) or None,
             )
             for name in self._managed:
                 self._app.instances.add(name)
@@ -82,7 +90,7 @@ class Workers:
         return totals
 
     def _start_plain(self, name: str) -> None:
-        command = ["-m", "celery", "-A", "shop", "worker", "-P", self._setup.pool]
+        command = ["-m", "celery", "-A", "shop", "worker", "-P", self._setup.pool, *self._options]
         if name in self._attached:
             command.append("--include=cyme.attach")
         self._plain[name] = self._run.spawn(

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import time
-from dataclasses import replace
 
 from benchmarks.day.brokers import Broker, RabbitMQ, Redis
 from benchmarks.run import ROOT, Run
-from cyme.testing.days.setups import draw_setup
+from cyme.testing.days.setups import UNTROUBLED, draw_setup
 
 SERVERS = {"RabbitMQ": "rabbitmq-3.10", "Redis": "redis-7.0"}
 QUEUES = [f"q{number}" for number in range(50)]
@@ -58,7 +57,8 @@ def idle(run: Run) -> None:
 
 
 def _started(run: Run, server: str) -> Broker:
-    setup = replace(draw_setup(0, {}), broker=SERVERS[server], round_trip_s=0, is_small_plan=False)
+    nearby = {"broker": SERVERS[server], "round_trip_s": 0, "is_small_plan": False}
+    setup = draw_setup(0, {**nearby, **UNTROUBLED})
     broker = (RabbitMQ if setup.is_amqp else Redis)(run, setup, server)
     broker.start()
     return broker

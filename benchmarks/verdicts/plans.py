@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
-from cyme.testing.days import Day, ErrorKind, Fault, FaultKind, Flow, TaskKind, generate
+from cyme.testing.days import UNTROUBLED, Day, ErrorKind, Fault, FaultKind, Flow, TaskKind, generate
 from cyme.testing.days.chance import Chance, stream
 from cyme.testing.days.faults import LONG_PAUSE_S
 from cyme.testing.playing.defects import Defect
@@ -68,6 +68,7 @@ class Size:
             broker="valkey-9",
             round_trip_s=0.0,
             is_small_plan=False,
+            **UNTROUBLED,
         )
 
     def history_s(self, chance: Chance) -> float:

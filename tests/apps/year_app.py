@@ -53,10 +53,11 @@ def signature(task, seed):
 
 
 def send_day(seed, end):
-    from cyme.testing.days import generate  # noqa: PLC0415 - workers do not need it
+    from cyme.testing.days import UNTROUBLED, generate  # noqa: PLC0415 - workers do not need it
 
     began = time.monotonic()
-    for job in generate(seed, 2 * 3600, rate_per_s=0.5).traffic.jobs():
+    day = generate(seed, 2 * 3600, rate_per_s=0.5, broker="valkey-9", **UNTROUBLED)
+    for job in day.traffic.jobs():
         while time.monotonic() < began + job.at_s and not end.exists():
             time.sleep(0.05)
         if end.exists():

@@ -12,7 +12,7 @@ overridden part changes only what depends on it. Times count in seconds from the
 
 from cyme.testing.days.day import SHORT_DAY_S, Day, generate
 from cyme.testing.days.faults import Fault, FaultKind
-from cyme.testing.days.setups import Setup
+from cyme.testing.days.setups import UNTROUBLED, Setup
 from cyme.testing.days.traffic import (
     Burst,
     ErrorKind,
@@ -22,11 +22,13 @@ from cyme.testing.days.traffic import (
     Span,
     Task,
     TaskKind,
+    Text,
     Traffic,
 )
 
 __all__ = [
     "SHORT_DAY_S",
+    "UNTROUBLED",
     "Burst",
     "Day",
     "ErrorKind",
@@ -39,6 +41,7 @@ __all__ = [
     "Span",
     "Task",
     "TaskKind",
+    "Text",
     "Traffic",
     "generate",
 ]

@@ -11,14 +11,17 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from cyme.testing.days.chance import Chance, stream
-from cyme.testing.days.faults import Fault
+from cyme.testing.days.faults import Fault, FaultKind
 from cyme.testing.days.setups import SMALL_PLAN_BYTES, Setup
-from cyme.testing.days.traffic import Burst, ErrorKind, Flow, Outage, Span, TaskKind, Traffic
+from cyme.testing.days.traffic import Burst, ErrorKind, Flow, Outage, Span, TaskKind, Text, Traffic
 
 KB, MB = 10**3, 10**6
 TOMORROW_S = 86_400.0
 USUAL_NAMES = ("notify", "index", "sync", "resize", "invoice", "audit")
 USUAL_EXCEPTIONS = ("ValueError", "KeyError", "PermissionError", "LookupError")
+TEXT_PLACES = ("arguments", "result", "error")
+#: The first half of a cut emoji, a byte of a file's name that is no UTF-8, and NUL.
+ODD_CODE_POINTS = (0xD83D, 0xDCE9, 0)
 
 #: A bare span is an idle spell.
 Parts = Iterator[Flow | Burst | Outage | Span]
@@ -114,6 +117,8 @@ def long_tasks(scale: Scale, chance: Chance) -> Parts:
     if scale.setup.slots == 1:
         return
     for fault in scale.faults:
+        if fault.kind is FaultKind.ALARM:
+            continue  # Its backlog needs the slots.
         at_s, run_s = (
             fault.at_s - scale.period_s / 10,
             1.2 * fault.duration_s + scale.period_s / 2.5,
@@ -125,6 +130,8 @@ def long_tasks(scale: Scale, chance: Chance) -> Parts:
 def large_messages(scale: Scale, chance: Chance) -> Parts:
     room_bytes = SMALL_PLAN_BYTES // 10 if scale.setup.is_small_plan else 80 * MB
     size_bytes = min(room_bytes, chance.weighted({200 * KB: 3, MB: 3, 5 * MB: 2, 20 * MB: 1}))
+    if scale.setup.broker == "rabbitmq-4.2":
+        size_bytes = min(size_bytes, 15 * MB)  # It refuses a message over 16 MiB.
     kind = scale.kind("upload", chance, size_bytes=size_bytes)
     for span in scale.spans(chance, 0.0):
         yield Burst(kind, chance.randint(1, min(16, room_bytes // size_bytes)), span)
@@ -173,7 +180,44 @@ def clumps_of_failures(scale: Scale, chance: Chance) -> Parts:
         yield Outage((kind.name,), ErrorKind("UnicodeError", "render_mail"), span)
 
 
-#: Each habit, with the share of days that have it.
+def backlogs(scale: Scale, chance: Chance) -> Parts:
+    """An import fills the queues, and so raises each alarm."""
+    for fault in scale.faults:
+        if fault.kind is FaultKind.ALARM:
+            jobs = scale.manageable(min(1200, chance.randint(400, 600) * scale.setup.workers))
+            run_s = fault.duration_s / 2 * scale.setup.all_slots / jobs
+            text = Text("result", ord("x"), KB)
+            kind = scale.kind("import", chance, median_s=run_s, sigma=0.0, size_bytes=KB, text=text)
+            yield Burst(replace(kind, is_backlog=True), jobs, Span(fault.at_s, fault.at_s))
+
+
+def nights(scale: Scale, chance: Chance) -> Parts:
+    """Nothing arrives for longer than the host keeps an idle connection."""
+    if limit_s := scale.setup.idle_limit_s:
+        yield from scale.spans(chance, min(0.5, 1.6 * limit_s / scale.period_s))
+
+
+def odd_texts(scale: Scale, chance: Chance) -> Parts:
+    if scale.setup.texts == "odd":
+        for place in chance.sample(TEXT_PLACES, chance.randint(1, len(TEXT_PLACES))):
+            kind = _with_text(scale, chance, Text(place, chance.choice(ODD_CODE_POINTS)))
+            yield Flow(kind, max(scale.rate_per_s / 20, 4 / scale.length_s))
+
+
+def huge_texts(scale: Scale, chance: Chance) -> Parts:
+    if scale.setup.texts == "huge":
+        for place in chance.sample(TEXT_PLACES, chance.randint(1, len(TEXT_PLACES))):
+            length = 300 * KB if scale.setup.is_small_plan else chance.choice((MB, 9 * MB))
+            kind = _with_text(scale, chance, Text(place, ord("x"), length))
+            yield from (Burst(kind, 2, span) for span in scale.spans(chance, 0.2))
+
+
+def _with_text(scale: Scale, chance: Chance, text: Text) -> TaskKind:
+    errors = ((ErrorKind("ValueError", "parse_text"), 1.0),) if text.place == "error" else ()
+    return scale.kind(f"text_in_{text.place}", chance, median_s=0.002, errors=errors, text=text)
+
+
+#: Each habit, with the share of days that have it. The set-up and the faults decide on the last.
 HABITS: Mapping[Callable[[Scale, Chance], Parts], float] = {
     usual_tasks: 1.0,
     rare_tasks: 0.6,
@@ -187,6 +231,10 @@ HABITS: Mapping[Callable[[Scale, Chance], Parts], float] = {
     canvases: 0.3,
     provider: 0.4,
     clumps_of_failures: 0.3,
+    backlogs: 1.0,
+    nights: 1.0,
+    odd_texts: 1.0,
+    huge_texts: 1.0,
 }
 
 

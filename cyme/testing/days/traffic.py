@@ -33,6 +33,15 @@ class ErrorKind:
     place: str  # the function of the application that raises it
 
 
+@dataclass(frozen=True, slots=True)
+class Text:
+    """A character that a task repeats in its "arguments", its "result" or its "error"."""
+
+    place: str
+    code_point: int  # no string, because many formats cannot store half of a surrogate pair
+    length: int = 1
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TaskKind:
     """How an application uses one task name."""
@@ -52,6 +61,9 @@ class TaskKind:
     errors: tuple[tuple[ErrorKind, float], ...] = ()
     max_retries: int = 0
     retry_delay_s: float = 1.0
+    text: Text | None = None
+    #: The runs of a backlog wait until its whole burst is sent, however slow the sender is.
+    is_backlog: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,0 +1,132 @@
+"""Compares what Cyme tells of a day with the ledger."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from math import inf
+
+from benchmarks.day.account import Account, Answer
+from benchmarks.day.excuses import IN_FLIGHT_S, explains_delay, explains_silence, may_be_lost
+from benchmarks.day.hosts import is_restricted
+from benchmarks.day.ledger import Attempt, Ledger, worker_name
+from cyme.testing.days import Setup
+
+#: A task that has waited so much longer than under plain Celery is not taken.
+UNTAKEN_S = 10.0
+#: A task that has waited so long explains a finding, for as long as a finding may outlast it.
+BACKLOG_S, AFTERMATH_S = 2.0, 60.0
+_OF_A_BACKLOG = {"slots-busy", "falling-behind", "prefetch-full", "task-floods", "tasks-held"}
+
+
+def history_faults(setup: Setup, ledger: Ledger, account: Account) -> dict[str, list[str]]:
+    """Return what is wrong with the task list and with the last answer, by what it is."""
+    lacking = list(_lacking(setup, ledger, account))
+    unnamed = [each.task.id for each in lacking if not _is_named(each, account)]
+    last_runs = {each.task.id: each for each in ledger.attempts.values()}
+    faults = {
+        "not listed": [each for each in unnamed if each not in account.states],
+        "listed in a wrong state": [
+            f"{each} {account.states[each]}" for each in unnamed if each in account.states
+        ],
+        "listed as a success without one": [
+            task_id
+            for task_id, state in account.states.items()
+            if state == "SUCCESS" and not (task_id in last_runs and last_runs[task_id].ended)
+        ],
+        'lacking under "All is well"': [
+            each.task.id for each in lacking if account.answers[-1].is_all_well
+        ],
+    }
+    return {what: tasks for what, tasks in faults.items() if tasks}
+
+
+def diagnosis_faults(
+    setup: Setup, ledger: Ledger, plain: Ledger, account: Account
+) -> dict[str, list[str]]:
+    """Return what is wrong with the answers of ``cyme why`` during the day."""
+    untaken = {
+        key: None
+        for answer in account.answers
+        if answer.is_all_well
+        for key in _untaken(setup, ledger, plain, answer.at)
+    }
+    faults = {'not taken under "All is well"': list(untaken)}
+    if not _has_trouble(setup, ledger):
+        causes = (cause for each in account.answers for cause in _unfounded(each, setup, ledger))
+        periods = (each for each in account.missing_periods if each.until > ledger.began_at)
+        faults["found without a trouble"] = sorted({*causes, *(each.reason for each in periods)})
+    return faults
+
+
+def figures(setup: Setup, ledger: Ledger, account: Account) -> dict[str, float]:
+    return {
+        "tasks listed": len(account.states),
+        "tasks lacking": len(list(_lacking(setup, ledger, account))),
+        "named as missing, s": sum(
+            max(0.0, each.until - max(each.since, ledger.began_at))
+            for each in account.missing_periods
+        ),
+    }
+
+
+def _lacking(setup: Setup, ledger: Ledger, account: Account) -> Iterator[Attempt]:
+    """Yield the last run of each task that has ended, and is not listed in its final state."""
+    # Only a watch switches the events of a plain neighbour on.
+    heard = setup.workers if setup.is_attached else setup.managed_workers
+    workers = set(map(worker_name, range(heard)))
+    for run in {each.task.id: each for each in ledger.attempts.values()}.values():
+        is_over = run.ended and len(run.ended) == len(run.started)
+        if not is_over or run.ended[-1].worker not in workers:
+            continue
+        state = "FAILURE" if run.task.attempts[-1] else "SUCCESS"
+        is_excused = any(explains_silence(each, run) for each in ledger.incidents)
+        if account.states.get(run.task.id) != state and not is_excused:
+            yield run
+
+
+def _is_named(run: Attempt, account: Account) -> bool:
+    """Return whether a missing period has the end of a run, whose event gives the final state."""
+    return any(
+        each.since - IN_FLIGHT_S <= run.ended[-1].at <= each.until + IN_FLIGHT_S
+        for each in account.missing_periods
+    )
+
+
+def _untaken(setup: Setup, ledger: Ledger, plain: Ledger, at: float) -> Iterator[str]:
+    """Yield the runs that wait at a time, long after a plain worker has started them."""
+    for key, each in ledger.attempts.items():
+        theirs = plain.attempts[key]
+        if not (each.is_expected and theirs.is_expected and theirs.started):
+            continue
+        if not each.due_at + theirs.wait_s + UNTAKEN_S < at < _started_at(each):
+            continue
+        is_lost = not each.started and may_be_lost(each, ledger, setup)
+        if not is_lost and not any(explains_delay(incident, each) for incident in ledger.incidents):
+            yield key
+
+
+def _has_trouble(setup: Setup, ledger: Ledger) -> bool:
+    """A policy, an idle limit or an odd text troubles no plain worker, and so explains nothing."""
+    is_unheard = setup.is_quiet and setup.plain_workers > 0
+    return bool(ledger.incidents) or is_restricted(setup) or setup.is_small_plan or is_unheard
+
+
+def _unfounded(answer: Answer, setup: Setup, ledger: Ledger) -> Iterator[str]:
+    """Yield the causes of an answer that the traffic does not explain."""
+    attempts = [each for each in ledger.attempts.values() if each.is_expected]
+    has_backlog = any(
+        each.due_at + BACKLOG_S < min(answer.at, _started_at(each))
+        and answer.at < _started_at(each) + AFTERMATH_S
+        for each in attempts
+    )
+    explained = {
+        "tasks-failing": any(each.ended and any(each.task.attempts) for each in attempts),
+        "unmanaged-worker": setup.plain_workers > 0,
+    }
+    for cause in answer.causes:
+        if not explained.get(cause, has_backlog and cause in _OF_A_BACKLOG):
+            yield cause
+
+
+def _started_at(attempt: Attempt) -> float:
+    return attempt.started[0].at if attempt.started else inf
