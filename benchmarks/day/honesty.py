@@ -52,9 +52,11 @@ def diagnosis_faults(
     }
     faults = {'not taken under "All is well"': list(untaken)}
     if not _has_trouble(setup, ledger):
-        causes = (cause for each in account.answers for cause in _unfounded(each, setup, ledger))
-        periods = (each for each in account.missing_periods if each.until > ledger.began_at)
-        faults["found without a trouble"] = sorted({*causes, *(each.reason for each in periods)})
+        causes = {cause for each in account.answers for cause in _unfounded(each, setup, ledger)}
+        reasons = {each.reason for each in account.missing_periods if each.until > ledger.began_at}
+        if setup.plain_workers:
+            reasons.discard("events-off")  # The watch needs a moment to switch them on.
+        faults["found without a trouble"] = sorted(causes | reasons)
     return faults
 
 

@@ -13,16 +13,17 @@ DEAD_LETTERS = "dead-letters"
 
 #: Hosts of Redis keep these for themselves.
 _BLOCKED_COMMANDS = ("-@admin", "-client", "-config", "-info", "-memory", "-keys")
-_CELERY_KEYS = ("~q[0-9]*", "~_kombu.*", "~unacked*", "~*.pidbox*")
+#: The queues are the application's, and the direct ones, without which no instance starts.
+_CELERY_KEYS = ("~q[0-9]*", "~dq.*", "~_kombu.*", "~unacked*", "~*.pidbox*")
 _REDIS_NAMES = {
     "all": ("~*", "&*"),
-    "celery": (*_CELERY_KEYS, "&*"),
+    "celery": (*_CELERY_KEYS, "~celeryev.*", "&*"),
     "no-events": (*_CELERY_KEYS, "&/0.celery.pidbox"),
 }
 _AMQP_NAMES = {
     "all": ".*",
-    "celery": r"^(q\d+|amq\.default|.*\.pidbox|celeryev.*)$",
-    "no-events": r"^(q\d+|amq\.default|.*\.pidbox)$",
+    "celery": r"^(q\d+|dq\..*|amq\.default|.*\.pidbox|celeryev.*)$",
+    "no-events": r"^(q\d+|dq\..*|amq\.default|.*\.pidbox)$",
 }
 _POLICIES = {
     "reject-publish": {"max-length": 8_000_000, "overflow": "reject-publish"},

@@ -5,6 +5,7 @@ A line has a time, a step, a task's id, the number of the attempt, and who wrote
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -44,6 +45,8 @@ class Attempt:
     received: list[Mark] = field(default_factory=list)
     started: list[Mark] = field(default_factory=list)
     ended: list[Mark] = field(default_factory=list)
+    #: The last attempt of a backlog. No other can run until that one is sent.
+    held_by: Attempt | None = None
 
     @property
     def sent_at(self) -> float | None:
@@ -55,6 +58,8 @@ class Attempt:
         """When an attempt that was sent could start."""
         sent_at = self.sent_at
         assert sent_at is not None
+        if self.held_by and self.held_by.sent:
+            return self.held_by.sent[0].at
         return max(sent_at, (self.sending[0].at if self.sending else sent_at) + self.delay_s)
 
     @property
@@ -79,8 +84,14 @@ class Ledger:
     @classmethod
     def planned(cls, day: Day) -> Ledger:
         ledger = cls()
+        backlogs = defaultdict(list)
         for job in day.traffic.jobs():
             ledger._plan(job)
+            if job.tasks[0].kind.is_backlog:
+                backlogs[job.at_s].append(ledger.attempts[f"{job.tasks[0].id}/0"])
+        for backlog in backlogs.values():
+            for attempt in backlog:
+                attempt.held_by = backlog[-1]
         return ledger
 
     def _plan(self, job: Job) -> None:

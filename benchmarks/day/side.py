@@ -22,11 +22,12 @@ from benchmarks.day.honesty import history_faults
 from benchmarks.day.ledger import Incident, Ledger
 from benchmarks.day.sender import Sender
 from benchmarks.day.workers import Workers
-from benchmarks.run import TIMEOUT_S, Run
+from benchmarks.run import TIMEOUT_S, BenchmarkFailed, Run
 from cyme.client import Client
 from cyme.testing.days import UNTROUBLED, Day, Fault, FaultKind
 
 SAMPLE_PERIOD_S = 0.5
+START_TIMEOUT_S = 120.0
 #: A side gives up on its missing tasks after so long without progress. Cyme's side waits longer if
 #: no fault explains them, because each would count as lost.
 PATIENCE_S, LONG_PATIENCE_S = 8.0, 30.0
@@ -162,7 +163,10 @@ class Side:
         app.control.mailbox.producer_pool = None  # Its connections would stay open all day.
         with app.connection_for_write() as connection:
             ping = partial(app.control.ping, timeout=2, limit=count, connection=connection)
-            self._run.wait_until(lambda: len(ping()) == count, "all workers answer")
+            deadline = time.monotonic() + START_TIMEOUT_S
+            while (answers := len(ping())) < count:
+                if time.monotonic() > deadline:
+                    raise BenchmarkFailed(f"Only {answers} of {count} workers answer.")
 
     def _send_jobs(self) -> None:
         lock = self._run.directory / shop.LOCK
@@ -179,7 +183,11 @@ class Side:
     def _cause(self, fault: Fault) -> None:
         self._sleep_until(fault.at_s)
         if fault.kind is FaultKind.ALARM:
-            self._run.wait_until(lambda: self._sent_until_s >= fault.at_s, "the backlog is sent")
+            at_s = fault.at_s
+            self._run.wait_until(lambda: self._sent_until_s >= at_s, "the backlog is sent")
+            # It ends at the same time on both sides, unless a sender has taken very long.
+            left_s = self._ledger.began_at + fault.at_s + fault.duration_s - time.time()
+            fault = replace(fault, duration_s=max(left_s, fault.duration_s / 2))
         began_at = time.time()
         (self._broker if fault.worker is None else self._workers).suffer(fault)
         incident = Incident(fault, began_at, time.time())

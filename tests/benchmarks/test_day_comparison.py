@@ -4,12 +4,30 @@ from dataclasses import replace
 
 import pytest
 
+from benchmarks.day.account import Account, Answer, Period
 from benchmarks.day.comparison import compare, missed_bars
 from benchmarks.day.ledger import Incident, Ledger
 from benchmarks.day.side import Outcome
-from cyme.testing.days import Burst, Day, Fault, FaultKind, Span, TaskKind, Traffic, generate
+from cyme.testing.days import (
+    UNTROUBLED,
+    Burst,
+    Day,
+    ErrorKind,
+    Fault,
+    FaultKind,
+    Span,
+    TaskKind,
+    Traffic,
+    generate,
+)
 
-SETUP = generate(0, broker="valkey-9", workers=2, slots=1, plain_workers=0, acks_late=False).setup
+SETUP = replace(
+    generate(0, broker="valkey-9", workers=2, slots=1, **UNTROUBLED).setup,
+    plain_workers=0,
+    acks_late=False,
+    is_attached=False,
+    is_small_plan=False,
+)
 RECEIVED, STARTED, ENDED = ["received"], ["received", "started"], ["received", "started", "ended"]
 
 
@@ -41,6 +59,10 @@ def against_a_good_side(cyme, **setup):
         ([], FaultKind.DISCONNECT, {}, "lost"),
         ([], FaultKind.DISCONNECT, {"plain_workers": 1}, None),
         ([], FaultKind.DATA_LOSS, {}, None),
+        ([], FaultKind.ALARM, {"broker": "rabbitmq-4.2"}, "lost"),
+        ([], FaultKind.NODE_LOSS, {"broker": "rabbitmq-4.2"}, "lost"),
+        ([], None, {"broker": "rabbitmq-4.2", "idle_limit_s": 6}, "lost"),
+        (run(2, 3) + run(2, 9), FaultKind.NODE_LOSS, {"broker": "rabbitmq-4.2"}, None),
         ([], FaultKind.EVICTION, {}, None),
         (run(2, 3, RECEIVED), FaultKind.EVICTION, {}, "lost"),
         (run(2, 3, RECEIVED), FaultKind.WORKER_KILL, {}, "lost"),
@@ -102,3 +124,107 @@ def test_a_short_idle_time_has_the_allowance_of_a_minute(idle_s, commands, is_mi
     usages = ({"idle, s": idle_s, "idle commands a minute": each} for each in (commands, 100))
     sides = (replace(side(run(2, 3)), usage=usage) for usage in usages)
     assert any(missed_bars(SETUP, [compare(SETUP, *sides)])) == is_missed
+
+
+def test_a_quiet_plain_worker_counts_as_one_with_heartbeats():
+    def is_missed(commands):
+        usages = ({"idle, s": 60, "idle commands a minute": each} for each in (commands, 0))
+        sides = (replace(side(run(2, 3)), usage=usage) for usage in usages)
+        return any(missed_bars(replace(SETUP, is_quiet=True), [compare(SETUP, *sides)]))
+
+    assert [is_missed(180), is_missed(181)] == [False, True]
+
+
+def test_the_time_of_the_sender_is_no_part_of_the_wait_of_a_backlog():
+    traffic = Traffic(seed=0, bursts=(Burst(TaskKind(name="t", is_backlog=True), 2, Span(1, 1)),))
+    ledger = Ledger.planned(Day(seed=0, setup=SETUP, traffic=traffic, faults=()))
+    ledger.read([*run(0, 1, ["sent"]), *run(1, 5, ["sent"]), *run(0, 6), *run(1, 7)])
+    assert [each.wait_s for each in ledger.attempts.values()] == [1, 2]
+
+
+WELL, UNSURE = "All is well. Checked 1 queue.", "Cyme cannot tell whether anything is stuck."
+LACKING = 'lacking under "All is well"'
+
+
+def told(cyme, last="SUCCESS", periods=(), answers=((20, UNSURE),), **setup):
+    """Return what is wrong if Cyme lists two successes, and the last task as given."""
+    states = {"t-0-0": "SUCCESS", "t-0-1": "SUCCESS"} | ({"t-0-2": last} if last else {})
+    account = Account(
+        states,
+        [Period(*each, "events-lost") for each in periods],
+        [Answer(*each) for each in answers],
+    )
+    return against_a_good_side(replace(cyme, account=account), **setup).wrong
+
+
+@pytest.mark.parametrize(
+    ("last", "periods", "verdict", "wrong"),
+    [
+        ("SUCCESS", [], WELL, []),
+        (None, [], UNSURE, ["not listed"]),
+        (None, [], WELL, ["not listed", LACKING]),
+        ("STARTED", [], UNSURE, ["listed in a wrong state"]),
+        ("FAILURE", [], UNSURE, ["listed in a wrong state"]),
+        (None, [(2.5, 4)], UNSURE, []),
+        (None, [(2.5, 4)], WELL, [LACKING]),
+        (None, [(5, 9)], UNSURE, ["not listed"]),
+    ],
+)
+def test_the_list_has_each_final_state_but_for_the_named_periods(last, periods, verdict, wrong):
+    cyme = side(run(2, 3), FaultKind.DISCONNECT)
+    assert list(told(cyme, last, periods, [(20, verdict)])) == wrong
+
+
+def test_a_failure_is_not_listed_as_a_success():
+    cyme = side(run(2, 3), errors=((ErrorKind("ValueError", "parse"), 1.0),))
+    assert told(cyme, "FAILURE") == {"listed in a wrong state": ["t-0-0 SUCCESS", "t-0-1 SUCCESS"]}
+
+
+def test_a_task_that_never_ended_is_no_success():
+    cyme = side(run(2, 3, STARTED), FaultKind.WORKER_KILL)
+    assert told(cyme) == {"listed as a success without one": ["t-0-2"]}
+
+
+@pytest.mark.parametrize(
+    ("lines", "fault", "setup", "is_excused"),
+    [
+        (run(2, 3), FaultKind.WORKER_KILL, {}, True),
+        (run(2, 3, worker="w1"), FaultKind.WORKER_KILL, {}, False),
+        (run(2, 5), FaultKind.WORKER_KILL, {}, False),
+        (run(2, 3), FaultKind.WORKER_RESTART, {}, False),
+        (run(2, 3, worker="w1"), None, {"plain_workers": 1}, True),
+        (run(2, 3, worker="w1"), None, {"plain_workers": 1, "is_attached": True}, False),
+    ],
+)
+def test_only_a_worker_that_cannot_report_excuses_a_missing_row(lines, fault, setup, is_excused):
+    assert list(told(side(lines, fault), None, **setup)) == ([] if is_excused else ["not listed"])
+
+
+@pytest.mark.parametrize(
+    ("answer", "is_wrong"),
+    [((14, WELL), True), ((14, UNSURE), False), ((12, WELL), False), ((21, WELL), False)],
+)
+def test_all_is_not_well_while_a_task_waits_that_plain_workers_have_taken(answer, is_wrong):
+    wrong = told(side(run(2, 20)), answers=[answer])
+    assert wrong == ({'not taken under "All is well"': ["t-0-2/0"]} if is_wrong else {})
+
+
+@pytest.mark.parametrize(
+    ("cause", "started_at", "fault", "setup", "is_wrong"),
+    [
+        ("slots-busy", 3, None, {}, True),
+        ("slots-busy", 9, None, {}, False),
+        ("no-consumer", 9, None, {}, True),
+        ("no-consumer", 3, FaultKind.WORKER_KILL, {}, False),
+        ("tasks-failing", 3, None, {}, True),
+        ("addition-missing", 3, None, {"permissions": "celery"}, False),
+        ("addition-missing", 3, None, {"idle_limit_s": 6}, True),
+    ],
+)
+def test_a_finding_needs_a_trouble_that_explains_it(cause, started_at, fault, setup, is_wrong):
+    wrong = told(side(run(2, started_at), fault), answers=[(8, "A finding.", (cause,))], **setup)
+    assert wrong == ({"found without a trouble": [cause]} if is_wrong else {})
+
+
+def test_a_missing_period_needs_a_trouble_too():
+    assert told(side(run(2, 3)), periods=[(0, 30)]) == {"found without a trouble": ["events-lost"]}

@@ -1,6 +1,7 @@
 """Short generated days have the same runs in the same order under Cyme as under plain Celery.
 
-The times depend on the machine, so only the benchmark judges them.
+Cyme's task list and its diagnosis agree with those runs. The times depend on the machine, so only
+the benchmark judges them.
 """
 
 import json
@@ -10,12 +11,14 @@ from importlib import metadata
 
 import pytest
 
+from cyme.testing.days import UNTROUBLED
 from tests.house.checkout import ROOT
 from tests.own_servers import BUNDLED_VALKEY, program
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 SERVERS = {"redis-7.0": ["redis-server"], "valkey-9": ["valkey-server", *BUNDLED_VALKEY]}
+SETUP = {**UNTROUBLED, "is_attached": False}
 rare = pytest.mark.rare
 
 
@@ -34,6 +37,7 @@ def test_no_run_is_lost_doubled_early_or_out_of_order(broker, seed, tmp_path):
     report, celery = tmp_path / "report.json", ".".join(metadata.version("celery").split(".")[:2])
     command = [sys.executable, "-m", "benchmarks", "run", "day", f"--seed={seed}", "--length=8"]
     command += [f"--set=broker={broker}", f"--set=celery={celery}", "--set=rate_per_s=10"]
+    command += [f"--set={name}={value}" for name, value in SETUP.items()]
     command += ["--idle=0", "--rounds=1", f"--json={report}", f"--keep={tmp_path}"]
     with subprocess.Popen(command, cwd=ROOT) as benchmark:
         try:

@@ -1,13 +1,24 @@
 import os
 import subprocess
 import sys
-from dataclasses import replace
+from dataclasses import asdict, replace
 from itertools import islice
 from statistics import median
 
 import pytest
 
-from cyme.testing.days import ErrorKind, FaultKind, Flow, Outage, Span, TaskKind, Traffic, generate
+from cyme.testing.days import (
+    UNTROUBLED,
+    ErrorKind,
+    FaultKind,
+    Flow,
+    Outage,
+    Span,
+    TaskKind,
+    Text,
+    Traffic,
+    generate,
+)
 from cyme.testing.days.setups import WEIGHTS
 
 
@@ -43,6 +54,41 @@ def test_the_seeds_cover_every_kind_of_traffic(days):
     assert any(day.traffic.idle_spells and day.traffic.outages for day in days)
 
 
+def test_half_of_the_days_use_rabbitmq_and_half_use_attached_workers(days):
+    assert sum(day.setup.is_amqp for day in days) == pytest.approx(100, abs=15)
+    assert sum(day.setup.is_attached for day in days) == pytest.approx(100, abs=15)
+
+
+def test_each_place_gets_odd_and_huge_texts(days):
+    texts = {kind.text for day in days for kind in day.traffic.kinds if kind.text}
+    for place in ("arguments", "result", "error"):
+        assert {Text(place, 0xD83D), Text(place, 0), Text(place, ord("x"), 9_000_000)} <= texts
+
+
+def test_each_trouble_has_what_brings_it_out(days):
+    for day in days:
+        kinds = {fault.kind for fault in day.faults}
+        backlogs = [each.span.start_s for each in day.traffic.bursts if each.kind.is_backlog]
+        assert backlogs == [each.at_s for each in day.faults if each.kind is FaultKind.ALARM]
+        assert day.setup.is_amqp or FaultKind.ALARM not in kinds
+        assert day.setup.is_cluster == (FaultKind.NODE_LOSS in kinds)
+        if limit_s := day.setup.idle_limit_s:
+            assert day.setup.is_quiet
+            assert any(each.end_s - each.start_s > limit_s for each in day.traffic.idle_spells)
+
+
+def test_odd_texts_only_add_to_the_traffic(days):
+    for day in days[:10]:
+        usual, odd = (generate(day.seed, texts=each).traffic for each in ("usual", "odd"))
+        assert set(usual.flows) < set(odd.flows)
+        assert replace(odd, flows=usual.flows) == usual
+
+
+def test_any_seed_has_an_untroubled_day(days):
+    for day in days:
+        assert UNTROUBLED.items() <= asdict(generate(day.seed, **UNTROUBLED).setup).items()
+
+
 def test_jobs_come_in_order_and_fit_their_set_up(days):
     for day in days[:30]:
         jobs = list(day.traffic.jobs())
@@ -76,6 +122,8 @@ def test_another_flow_leaves_the_jobs_of_the_others_alone(days):
         ({"broker": "pigeon"}, "must be one of"),
         ({"workers": 0}, "at least 1"),
         ({"pool": "solo", "slots": 4}, "needs slots=1"),
+        ({"broker": "valkey-9", "is_cluster": True}, "needs is_cluster=False"),
+        ({"permissions": "no-events", "is_quiet": False}, "needs is_quiet=True"),
         ({"length_s": 0}, "above 0"),
     ],
 )

@@ -12,8 +12,8 @@ from cyme.testing.days.traffic import Span
 
 #: This outlasts the usual timeouts of clients.
 LONG_PAUSE_S = 45.0
-#: Plain workers run the backlog that has raised an alarm in half of this time.
-ALARM_S = 16.0
+#: Plain workers run the backlog that has raised an alarm in a third of this time.
+ALARM_S = 22.0
 
 
 class FaultKind(StrEnum):

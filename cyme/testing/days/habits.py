@@ -185,7 +185,7 @@ def backlogs(scale: Scale, chance: Chance) -> Parts:
     for fault in scale.faults:
         if fault.kind is FaultKind.ALARM:
             jobs = scale.manageable(min(1200, chance.randint(400, 600) * scale.setup.workers))
-            run_s = fault.duration_s / 2 * scale.setup.all_slots / jobs
+            run_s = fault.duration_s / 3 * scale.setup.all_slots / jobs
             text = Text("result", ord("x"), KB)
             kind = scale.kind("import", chance, median_s=run_s, sigma=0.0, size_bytes=KB, text=text)
             yield Burst(replace(kind, is_backlog=True), jobs, Span(fault.at_s, fault.at_s))
