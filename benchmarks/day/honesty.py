@@ -96,6 +96,9 @@ def _is_named(run: Attempt, account: Account) -> bool:
 
 def _untaken(setup: Setup, ledger: Ledger, plain: Ledger, at: float) -> Iterator[str]:
     """Yield the runs that wait at a time, long after a plain worker has started them."""
+    runs = (each for each in ledger.attempts.values() if each.started and each.is_expected)
+    if any(each.wait_s > UNTAKEN_S and at - UNTAKEN_S < _started_at(each) < at for each in runs):
+        return  # The workers are behind, but they take the old tasks.
     for key, each in ledger.attempts.items():
         theirs = plain.attempts[key]
         if not (each.is_expected and theirs.is_expected and theirs.started):

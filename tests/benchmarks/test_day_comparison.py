@@ -209,6 +209,11 @@ def test_all_is_not_well_while_a_task_waits_that_plain_workers_have_taken(answer
     assert wrong == ({'not taken under "All is well"': ["t-0-2/0"]} if is_wrong else {})
 
 
+def test_workers_that_work_off_a_backlog_take_tasks():
+    cyme = side(run(2, 20) + run(1, 13))
+    assert 'not taken under "All is well"' not in told(cyme, answers=[(14, WELL)])
+
+
 @pytest.mark.parametrize(
     ("cause", "started_at", "fault", "setup", "is_wrong"),
     [
