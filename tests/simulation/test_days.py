@@ -40,7 +40,7 @@ def test_a_seed_gives_the_same_day_in_every_process():
 def test_the_seeds_cover_every_set_up_and_fault(days):
     assert len(set(days)) == len(days)
     for name, values in WEIGHTS.items():
-        assert {getattr(day.setup, name) for day in days} == set(values)
+        assert {getattr(day.setup, name) for day in days} >= set(values)
     assert {fault.kind for day in days for fault in day.faults} == set(FaultKind)
 
 

@@ -198,7 +198,7 @@ def backlogs(scale: Scale, chance: Chance) -> Parts:
 def nights(scale: Scale, chance: Chance) -> Parts:
     """Nothing arrives for longer than the host keeps an idle connection."""
     if limit_s := scale.setup.idle_limit_s:
-        yield from scale.spans(chance, min(0.5, 1.6 * limit_s / scale.period_s))
+        yield from scale.spans(chance, min(0.6, (limit_s + 3.6) / scale.period_s))
 
 
 def odd_texts(scale: Scale, chance: Chance) -> Parts:
