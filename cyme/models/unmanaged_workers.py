@@ -8,7 +8,7 @@ from enum import StrEnum
 from functools import partial
 from typing import Final, NamedTuple
 
-from cyme.models.inspection import HeldTask
+from cyme.models.inspection import HeldTask, OwnCount
 from cyme.models.names import WATCHED_APP
 from cyme.models.task_events import REFUSALS
 from cyme.text.words import counted, does, first_few
@@ -41,6 +41,7 @@ class RollCall:
 
     nodes: frozenset[str]
     shared: frozenset[str] = frozenset()
+    refusing: frozenset[str] = frozenset()  # those that have answered with an error
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +51,7 @@ class Announcement:
     app: str = ""
     release: str = ""
     additions: frozenset[str] = frozenset()
+    celery: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -67,6 +69,7 @@ class WorkerProfile:
     pool: str = ""  # the module of its pool, such as "solo" or "thread"
     announcement: Announcement = Announcement()
     missing_additions: tuple[str, ...] = ()  # those that it should have, and has not installed
+    own_count: OwnCount | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -87,6 +90,7 @@ class UnmanagedWorker:
         is_unasked: Whether the application that has to serialize the question is still loading.
         announced_app: Its ``CYME_APP``; ``additions`` are those that it announces.
         expected_app: The watched app, if the worker is attached to another one.
+        celery: The version of its Celery; empty if it reports none, or has ended.
     """
 
     node: str
@@ -114,6 +118,7 @@ class UnmanagedWorker:
     announced_release: str = ""
     missing_additions: tuple[str, ...] = ()
     expected_app: str = ""
+    celery: str = ""
 
     @property
     def answers(self) -> bool:

@@ -37,6 +37,7 @@ from cyme.features.cancelling.use_cases import TaskCancelling
 from cyme.features.diagnosis.facts.backends import BackendFactFinder
 from cyme.features.diagnosis.facts.broker import BrokerFactFinder
 from cyme.features.diagnosis.facts.cluster import ClusterFactFinder
+from cyme.features.diagnosis.facts.events import EventFactFinder
 from cyme.features.diagnosis.facts.histories import HistoryFactFinder
 from cyme.features.diagnosis.facts.limits import LimitFactFinder
 from cyme.features.diagnosis.facts.outcomes import OutcomeFactFinder
@@ -116,6 +117,7 @@ from cyme.monitoring.event_leaders import EventLeaders
 from cyme.monitoring.local_workers import LocalWorkers
 from cyme.monitoring.lost_task_finder import LostTasks
 from cyme.monitoring.tasks import TaskMonitor
+from cyme.reports.celery_versions import CeleryVersions
 from cyme.reports.errors import ErrorReports
 from cyme.reports.events import Events
 from cyme.reports.logs import Logs
@@ -382,6 +384,7 @@ class Service:
             parts.watched_app,
             parts.watched_parameters,
         )
+        self.celery_versions = CeleryVersions(context, unmanaged)
         self.watched_workers = WatchedWorkers(context, unmanaged, brokers)
         self.twins = Twins(context, applications, parts.machine, parts.surveys)
         self.adoptions = Adoptions(
@@ -518,6 +521,7 @@ class Service:
             self._server_facts,
             StackFactFinder(context, self.running_tasks),
             HistoryFactFinder(context, self.events, self.logs),
+            EventFactFinder(context, telemetry, parts.starts_with_events),
             statuses,
             reports,
             self.unmanaged_workers,
@@ -574,6 +578,7 @@ class Service:
             self.error_reports,
         ]
         reports = [
+            self.celery_versions,
             self.events,
             self.logs,
             self.missing_periods,
