@@ -69,6 +69,7 @@ class Collected:
         is_holding: Whether it holds task events back, because a former leader may take them.
         left_at: When this branch stopped listening (monotonic seconds); None while it listens.
         outage: Why no events arrive; None unless the listener has lost its connection.
+        last_outage: The last time in which no events arrived, once they arrive again.
         unreadable_at: When the last unreadable event arrived.
     """
 
@@ -85,6 +86,7 @@ class Collected:
         self.ledger = TaskLedger()
         self.left_at: float | None = None
         self.outage: Outage | None = None
+        self.last_outage: Span | None = None
         self.unreadable_at = -inf
         self._is_relieved = False
         self._since: float | None = None
@@ -263,10 +265,10 @@ class Collected:
         self.ledger.note_unreadable(messages)
 
     def on_connected(self) -> None:
-        if self.outage is not None and self.outage.is_refused:
-            # Workers have gone on meanwhile. The history shows this gap by itself.
-            gap = Span(self.outage.since, self.clock.wall(), Reason.NOT_RECORDED.value, self.key)
-            self.history.drops.add(gap)
+        if self.outage is not None:
+            # Workers may have gone on meanwhile. The history shows this gap by itself.
+            reason = Reason.NOT_RECORDED.value
+            self.last_outage = Span(self.outage.since, self.clock.wall(), reason, self.key)
         self.outage = None
         self._heard_at = self.clock.wall()
         if self._since is None:

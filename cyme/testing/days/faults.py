@@ -51,7 +51,9 @@ class Fault:
 def draw_faults(seed: int, setup: Setup, periods: Sequence[Span]) -> Iterator[Fault]:
     """Yield a fault for about half of the periods. RabbitMQ's own faults come first."""
     for number, period in enumerate(periods):
-        if own := list(_of_rabbitmq(stream(seed, f"fault {number} of the broker itself"), setup, period)):
+        if own := list(
+            _of_rabbitmq(stream(seed, f"fault {number} of the broker itself"), setup, period)
+        ):
             yield from own
             continue
         chance = stream(seed, f"fault {number}")

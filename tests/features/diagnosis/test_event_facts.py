@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from cyme.features.diagnosis.facts import events
-from cyme.features.diagnosis.rules.findings import Cause
+from cyme.features.diagnosis.rules.findings import LATELY_S, Cause
 from cyme.models.inspection import OutboxReport, OwnCount
 from tests.controller.house import BROKER
 from tests.features.shop import IDLE
@@ -64,3 +64,16 @@ def test_a_refused_subscription_is_a_finding_and_leaves_a_note(shop):
     sink.on_connected()
     assert causes_after(shop, 0) == []
     assert "lacks task events" in shop.service.diagnoses.why().notes[0]
+
+
+def test_a_lost_connection_forbids_all_is_well_for_a_while(shop):
+    def verdict():
+        return shop.service.diagnoses.why().verdict(has_muted=False)
+
+    sink = shop.listeners.listening[BROKER.url]
+    sink.on_lost("its node is down")
+    shop.clock.advance(4)
+    sink.on_connected()
+    assert verdict().startswith("Nothing is stuck, but Cyme lacks task events")
+    shop.clock.advance(LATELY_S + 1)
+    assert "lacks task events" not in verdict()

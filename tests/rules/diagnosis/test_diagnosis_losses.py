@@ -1,5 +1,7 @@
 """Tasks that reach no worker or no slot, and brokers that run and refuse."""
 
+from dataclasses import replace
+
 import pytest
 
 from cyme.errors import FailureKind
@@ -196,3 +198,20 @@ def test_a_worker_that_keeps_its_messages_may_exceed_the_visibility_timeout():
         return [each.cause for each in diagnose(known).findings]
 
     assert (causes(), causes(keeps_messages=True)) == ([Cause.VISIBILITY_TIMEOUT], [])
+
+
+@pytest.mark.parametrize(
+    ("is_watched", "slots", "seen", "is_found"),
+    [
+        (False, 1, {}, True),
+        (True, 2, {}, False),
+        (True, 1, {"depth": 500, "idle_s": 60.0}, False),
+        (True, 2, {"depth": 500}, True),
+        (True, 2, {"idle_s": 60.0}, True),
+    ],
+)
+def test_a_busy_watched_worker_may_have_other_priorities(is_watched, slots, seen, is_found):
+    busy = replace(worker("w1", active(1.0), has={"slots": slots}), is_watched=is_watched)
+    known = idle(busy, strays=(replace(PRIORITY, **seen),), known_tasks={"mail"})
+    causes = {each.cause for each in diagnose(known).findings}
+    assert (Cause.SENT_ELSEWHERE in causes) is is_found

@@ -12,6 +12,7 @@ import gevent
 from cyme.application.launch import may_have_events_off
 from cyme.controller.use_cases import UseCases
 from cyme.features.diagnosis.facts.question import Asked
+from cyme.features.diagnosis.rules.findings import LATELY_S
 from cyme.features.diagnosis.rules.inputs import Facts
 from cyme.models.inspection import Inspection
 from cyme.models.records import Instance
@@ -59,8 +60,12 @@ class EventFactFinder(UseCases):
             for node, each in accounts.shortfalls(self._clock.wall()).items()
         }
         workers = (replace(each, shortfall=by_name.get(each.instance)) for each in facts.workers)
+        dropped = list(facts.dropped)
+        if (gap := collected.last_outage) is not None and facts.age(gap.until) < LATELY_S:
+            dropped.append(gap)
         return replace(
             facts,
+            dropped=tuple(sorted(dropped)),
             workers=tuple(workers),
             outage=collected.outage if self._leaders.is_here(asked.broker) else None,
             unreadable_at=collected.unreadable_at,

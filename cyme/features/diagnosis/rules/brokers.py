@@ -54,6 +54,10 @@ CUT_OFF_ADVICE: Final = (
     "Meanwhile, other branches run its instances if they can."
 )
 
+#: A worker with a free slot does not read a list that is this long, or untouched for this long.
+UNREAD_DEPTH: Final = 100
+UNREAD_S: Final = 5.0
+
 _SAME_BROKER: Final = (
     "Give the sender and the workers the same broker URL, with its virtual host or "
     "database, and the same global_keyprefix."
@@ -207,9 +211,23 @@ def _is_meant_for(case: Case, stray: StrayQueue) -> bool:
     """Return whether a queue in another namespace has this queue's tasks and no workers."""
     if stray.name != case.queue.name or not stray.location or stray.has_workers:
         return False
+    if stray.is_priority and _may_be_read(case, stray):
+        return False
     if stray.task:
         return stray.task in case.facts.known_tasks
-    return not (case.queue.done_lately or case.waiting or any(e.active for e in case.workers))
+    return not (_has_work(case) or case.waiting)
+
+
+def _may_be_read(case: Case, stray: StrayQueue) -> bool:
+    """Return whether workers may read the list of a priority. A watch knows no priority_steps."""
+    if not any(each.is_watched for each in case.workers) or not _has_work(case):
+        return False
+    is_neglected = stray.depth >= UNREAD_DEPTH or (stray.idle_s or 0.0) >= UNREAD_S
+    return not (is_neglected and any(each.has_free_slot for each in case.workers))
+
+
+def _has_work(case: Case) -> bool:
+    return bool(case.queue.done_lately) or any(each.active for each in case.workers)
 
 
 def backends_down(facts: Facts) -> Iterator[Finding]:
