@@ -37,6 +37,7 @@ ADDITIONS = {
     "limits": "the worker ignores limits",
     "local-channel": "a worker on a relayed broker, such as SQS, cannot be supervised",
     "probes": "the probes of an attached worker fail",
+    "qos": "an attached worker may fail to consume from a quorum queue",
     "queues": "the worker consumes only from the queues that -Q can name",
     "read-ahead": "a task on RabbitMQ costs more processor time",
     "refused-messages": "messages that the worker refuses are not kept or reported",

@@ -136,6 +136,7 @@ ALL = (
         "queues",
         ({"celery.app.amqp": "_consume_from", _REDIS: "_in_listen _subscribe"},),
     ),
+    Addition("qos", "rabbitmq"),
     Addition("read-ahead", "read_ahead", ({"amqp.transport": "_read_buffer"},)),
     Addition(
         "shortcuts",
@@ -201,8 +202,8 @@ SUPERVISED_ONLY = frozenset(
         *("sqs-visibility", "task-logs"),
     }
 )
-#: A branch does the work of these for its own workers.
-ATTACHED_ONLY = frozenset({"probes", "rules"})
+#: A branch does the work of these for its own workers, or ``queues`` does.
+ATTACHED_ONLY = frozenset({"probes", "qos", "rules"})
 
 #: The documented names of ``celery.worker.state`` that additions read only while the worker runs.
 #: No import would notice that one is missing.

@@ -21,6 +21,7 @@ from typing import Any
 
 from celery import bootsteps
 
+from cyme.inside.worker.error_texts import error_text
 from cyme.inside.worker.hooks import Hooks
 from cyme.inside.worker.native_threads import native
 from cyme.worker_protocol import local_channel
@@ -107,7 +108,7 @@ class _Destinations:
         try:
             self._name(producer, options)
         except Exception as exc:  # noqa: BLE001 - the task is sent, so its sender must not fail
-            logger.warning("Cyme: the event about a task's queue was not sent: %r", exc)
+            logger.warning("Cyme: the event about a task's queue was not sent: %s", error_text(exc))
         return result
 
     def _name(self, producer: Any, options: dict[str, Any]) -> None:

@@ -12,6 +12,7 @@ from typing import Any
 from celery.worker.pidbox import gPidbox
 from kombu.exceptions import OperationalError
 
+from cyme.inside.worker.error_texts import error_text
 from cyme.inside.worker.hooks import Hooks
 
 logger = logging.getLogger(__name__)
@@ -30,7 +31,7 @@ def _keep_listening(listen: Any, pidbox: Any, consumer: Any) -> None:
         try:
             listen(pidbox, consumer)
         except errors as exc:
-            logger.warning("The connection for remote control is lost: %r", exc)
+            logger.warning("The connection for remote control is lost: %s", error_text(exc))
             if _awaits_broker(consumer.app, pidbox._node_shutdown, errors):  # noqa: SLF001 - its stop sets it
                 continue
         return

@@ -15,7 +15,7 @@ from kombu.exceptions import OperationalError
 
 from cyme.inside.worker.aliases import AliasedQueues
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.rabbitmq import GlobalQos, choose_qos, leave_global_qos, note_error
+from cyme.inside.worker.rabbitmq import ChosenQos, GlobalQos, choose_qos, leave_global_qos
 from cyme.worker_protocol.rabbitmq import is_quorum
 
 logger = logging.getLogger(__name__)
@@ -58,7 +58,7 @@ def consume_declared(app: Any) -> None:
     _take_as_they_are(app, queues.consume_from.values())
 
 
-class TriedQueues:
+class TriedQueues(ChosenQos):
     """A mixin for Celery's ``Consumer``, which tries a new queue, and all after a reconnect.
 
     The broker may have been away at the start, and a queue may have got another type since.
@@ -67,19 +67,11 @@ class TriedQueues:
     app: Any
     restart_count: int
     task_consumer: Any
-    qos_global: bool | None = None  # Celery sets it since 5.7
 
-    def connect(self) -> Any:
-        connection, queues = super().connect(), self.app.amqp.queues  # type: ignore[misc]
+    def prepare_queues(self) -> None:
+        queues = self.app.amqp.queues
         if self.restart_count > 0 or not getattr(queues, "were_tried", False):
             _take_as_they_are(self.app, queues.consume_from.values())
-        if connection.transport.driver_type == "amqp":
-            self.qos_global = choose_qos(connection)
-        return connection
-
-    def on_connection_error_after_connected(self, exc: BaseException) -> None:
-        note_error(exc)
-        super().on_connection_error_after_connected(exc)  # type: ignore[misc]
 
     def add_task_queue(self, queue: str, *args: Any, **kwargs: Any) -> None:
         queues = self.app.amqp.queues

@@ -16,6 +16,7 @@ from amqp import spec
 from amqp.channel import Channel
 from amqp.exceptions import AMQPNotImplementedError
 
+from cyme.inside.worker.hooks import Hooks
 from cyme.worker_protocol.rabbitmq import copy_of, is_worn, version_of
 
 logger = logging.getLogger(__name__)
@@ -33,6 +34,31 @@ class GlobalQos:
     is_refused = False
 
 
+def install(hooks: Hooks) -> None:
+    hooks.extend_consumer(ChosenQos)
+
+
+class ChosenQos:
+    """A mixin for Celery's ``Consumer``, which learns the type of a queue from a refusal."""
+
+    qos_global: bool | None = None  # Celery sets it since 5.7
+
+    def connect(self) -> Any:
+        connection = super().connect()  # type: ignore[misc]
+        self.prepare_queues()
+        if connection.transport.driver_type == "amqp":
+            self.qos_global = choose_qos(connection)
+        return connection
+
+    def prepare_queues(self) -> None:
+        """A subclass can find a quorum queue here, before the broker refuses its consumer."""
+
+    def on_connection_error_after_connected(self, exc: BaseException) -> None:
+        if isinstance(exc, AMQPNotImplementedError) and _NO_GLOBAL_QOS in str(exc):
+            GlobalQos.is_refused = True
+        super().on_connection_error_after_connected(exc)  # type: ignore[misc]
+
+
 def choose_qos(connection: Any) -> bool:
     """Keep a new connection from global QoS if that would fail; return whether Celery uses it.
 
@@ -42,11 +68,6 @@ def choose_qos(connection: Any) -> bool:
     if GlobalQos.is_refused or version_of(connection.connection) >= NO_GLOBAL_QOS_SINCE:
         connection.transport.qos_semantics_matches_spec = lambda _: True
     return not connection.qos_semantics_matches_spec
-
-
-def note_error(exc: BaseException) -> None:
-    """Learn the type of a queue from a refused consumer. The worker connects again after it."""
-    GlobalQos.is_refused |= isinstance(exc, AMQPNotImplementedError) and _NO_GLOBAL_QOS in str(exc)
 
 
 def leave_global_qos(consumer: Any) -> None:

@@ -21,6 +21,7 @@ from celery.utils.collections import LimitedSet
 from celery.worker import state
 from celery.worker.consumer import Mingle
 
+from cyme.inside.worker.error_texts import error_text
 from cyme.inside.worker.hooks import Hooks
 from cyme.worker_protocol.commands import ANSWER_IN
 
@@ -69,7 +70,7 @@ def _send_hello(expired_ids: Any, _original: Any, _step: Any, consumer: Any) -> 
     except consumer.connection_errors:
         raise
     except Exception as exc:  # noqa: BLE001 - the worker starts with what it has learnt
-        logger.warning("This worker may not know all tasks that were revoked: %r", exc)
+        logger.warning("This worker may not know all tasks that were revoked: %s", error_text(exc))
     answers.pop(consumer.hostname, None)
     for each in answers.values():
         expired_ids.update(each.get(EXPIRED) if isinstance(each, dict) else None)

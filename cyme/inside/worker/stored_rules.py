@@ -20,6 +20,7 @@ from typing import Any
 from celery.worker import state
 
 from cyme.inside.private_connections import connect, drop, new_connection
+from cyme.inside.worker.error_texts import error_text
 from cyme.inside.worker.hooks import Hooks
 from cyme.worker_protocol.additions import APP_VARIABLE, RULES_ADDITION
 from cyme.worker_protocol.limits.definitions import Limits
@@ -182,6 +183,8 @@ class StoredRules:
             self._faults[RULES_ADDITION] = f"reading cyme.rules.* raised {type(exc).__name__}"
         if not self._is_fault_logged:
             self._is_fault_logged = True
-            logger.warning("Cyme: the worker cannot use cyme.rules.* at its broker: %r", exc)
+            logger.warning(
+                "Cyme: the worker cannot use cyme.rules.* at its broker: %s", error_text(exc)
+            )
         if is_refused:
             self._checked_at = time.monotonic()

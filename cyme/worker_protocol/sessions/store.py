@@ -1,6 +1,9 @@
 """Opens, renews and closes sessions at one Redis, for workers and for branches.
 
 A method raises the errors of redis-py. After one, the caller may call it again.
+
+An access rule can change while a worker holds messages. So the methods that record or settle one
+message repeat a refused script with the commands that Kombu uses, on Kombu's keys alone.
 """
 
 from __future__ import annotations
@@ -9,12 +12,13 @@ import json
 import re
 import time
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from datetime import datetime
 from typing import Any, NamedTuple
 
 from cyme.worker_protocol.sessions import scripts
 from cyme.worker_protocol.sessions.identity import Session
+from cyme.worker_protocol.sessions.refusals import is_lasting
 from cyme.worker_protocol.sessions.returns import (
     DEATHS_MAX,
     RETURNED,
@@ -112,14 +116,18 @@ class SessionStore:
 
     Attributes:
         extension_period_s: How often a worker must extend its records.
+        refusal: The last lasting refusal that a worker has met in this store's sessions.
     """
+
+    refusal: Exception | None = None
 
     def __init__(self, channel: Any, pool: Any) -> None:
         from redis import Redis, ResponseError  # noqa: PLC0415 - other brokers need no redis-py
 
         # Kombu's own client adds the prefix to some commands only.
         self._client: Any = Redis(connection_pool=pool)
-        self._channel, self._refusal = channel, ResponseError
+        self._channel = channel
+        self._response_error = ResponseError
         self._prefix = getattr(channel, "global_keyprefix", "") or ""
         self._records = self._prefix + channel.unacked_key
         self._times = self._prefix + channel.unacked_index_key
@@ -176,15 +184,21 @@ class SessionStore:
 
     def record(self, tag: str, key: str, queue: str, message: str) -> None:
         """Record a message that was taken from the list with this key."""
-        self._record(scripts.RECORD, tag, key, queue, message)
+        with self._noting_refusal():
+            self._record(scripts.RECORD, tag, key, queue, message)
+            return
+        self._record_plainly(tag, queue, message)
 
     def record_again(self, tag: str, key: str, queue: str, message: str) -> bool:
         """Write a record that Redis has lost; return False if the session is closed."""
-        return bool(self._record(scripts.RECORD_AGAIN, tag, key, queue, message))
+        with self._noting_refusal():
+            return bool(self._record(scripts.RECORD_AGAIN, tag, key, queue, message))
+        self._record_plainly(tag, queue, message)
+        return True
 
     def record_all_again(self, records: Iterable[tuple[str, str, str, str]]) -> None:
         """Call ``record_again`` with each of many arguments, in few round trips."""
-        with self._client.pipeline(transaction=False) as pipeline:
+        with self._noting_refusal(), self._client.pipeline(transaction=False) as pipeline:
             for record in records:
                 self._record(scripts.RECORD_AGAIN, *record, client=pipeline)
                 if len(pipeline) >= _PAGE:
@@ -193,9 +207,10 @@ class SessionStore:
 
     def unrecorded(self, session_id: str, tags: Sequence[str]) -> Iterator[tuple[str, bool]]:
         """Yield the tags without a record, each with whether its message looks moved."""
-        for page in _pages(tags, scripts.ARGUMENTS_MAX):
-            for tag, looks_moved in self._run(scripts.UNRECORDED, session_id, *page):
-                yield tag.decode(), bool(looks_moved)
+        with self._noting_refusal():
+            for page in _pages(tags, scripts.ARGUMENTS_MAX):
+                for tag, looks_moved in self._run(scripts.UNRECORDED, session_id, *page):
+                    yield tag.decode(), bool(looks_moved)
 
     def tags_of(self, session: Session) -> list[str]:
         return [each.decode() for each in self._client.hkeys(self.keys_of(session.id).taken)]
@@ -211,13 +226,54 @@ class SessionStore:
     def settle(self, tag: str, *, requeue: bool) -> None:
         """Forget a message, or put it at the end of its queue as Kombu does."""
         if requeue:
-            self._return(session_of(tag), [tag], "LPUSH")
-        else:
+            self._return_one(tag, "LPUSH")
+            return
+        with self._noting_refusal():
             self._run(scripts.ACKNOWLEDGE, session_of(tag), tag)
+            return
+        self._client.pipeline().zrem(self._times, tag).hdel(self._records, tag).execute()
 
     def put_back(self, tag: str) -> None:
         """Put a message back at the front of its queue."""
-        self._return(session_of(tag), [tag], "RPUSH")
+        self._return_one(tag, "RPUSH")
+
+    def put_back_unclaimed(self, key: str, inbox: str, message: str) -> None:
+        """Return a message that a wait has moved into an inbox, and whose claim Redis refuses."""
+        self._client.rpush(key, message)
+        with suppress(self._response_error):  # then the session's end returns a second copy
+            self._client.delete(inbox)
+
+    # After a refusal
+
+    @contextmanager
+    def _noting_refusal(self) -> Iterator[None]:
+        """Go on after the block if Redis refuses one of its commands for good."""
+        try:
+            yield
+        except self._response_error as exc:
+            if not is_lasting(exc):
+                raise
+            self.refusal = exc
+
+    def _record_plainly(self, tag: str, queue: str, message: str) -> None:
+        with self._client.pipeline() as pipeline:
+            pipeline.zadd(self._times, {tag: self.record_time()})
+            pipeline.hset(self._records, tag, f'[{message}, "", {json.dumps(queue)}]')
+            pipeline.execute()
+
+    def _return_one(self, tag: str, push: str) -> None:
+        def return_plainly(pipeline: Any) -> None:
+            record = pipeline.hget(self._records, tag)
+            pipeline.multi()
+            pipeline.zrem(self._times, tag).hdel(self._records, tag)
+            if record:
+                way, text = _way_back(record, False, push, None)
+                pipeline.execute_command(way, self._list_of(record), text)
+
+        with self._noting_refusal():
+            self._return(session_of(tag), [tag], push)
+            return
+        self._client.transaction(return_plainly, self._records)
 
     # The end of a session
 
@@ -234,7 +290,7 @@ class SessionStore:
         """
         if not self._run(scripts.CLOSE, session.id, *([session.mark] if reason == SILENT else [])):
             return 0
-        with suppress(self._refusal):  # this user may not use limits, so there are no permits
+        with suppress(self._response_error):  # this user may not use limits, so it has no permits
             keys = [self._prefix + _LIMIT_SESSIONS]
             self._script(scripts.END_PERMITS)(keys, [session.worker.key])
         count = self.return_all(session, (), Return(session.worker.node, reason, time.time()))

@@ -29,7 +29,7 @@ class Scene:
 
     def __init__(self, app):
         self.sent, self.delivered, self.links = [], [], []
-        self.store = MagicMock(SessionStore, extension_period_s=600)
+        self.store = MagicMock(SessionStore, extension_period_s=600, refusal=None)
         self.store.keys_of.return_value = KEYS
         self.store.renew.return_value = True, None
         self.channel = channel = MagicMock(

@@ -151,14 +151,45 @@ def test_a_task_starts_while_redis_is_away(scene, clock):
     assert scene.admit(tag)
 
 
-@pytest.mark.parametrize(
-    ("text", "error"),
-    [("NOPERM", ResponseError), ("BUSY", ConnectionError), (scripts.CLOSED_ERROR, ConnectionError)],
-)
-def test_only_a_lasting_refusal_ends_the_worker(scene, text, error):
-    with pytest.raises(error):
+@pytest.mark.parametrize("text", ["NOPERM", "BUSY", scripts.CLOSED_ERROR])
+def test_a_refusal_makes_the_worker_reconnect(scene, text):
+    with pytest.raises(ConnectionError, match=text):
         scene.answer(scripts.TAKE, Refused(text))
     assert scene.messages.is_given_up is (text == scripts.CLOSED_ERROR)
+    assert bool(scene.store.refusal) is (text == "NOPERM")
+
+
+def test_a_worker_that_passes_the_checks_and_is_refused_again_leaves_all_to_kombu(scene):
+    for has_session in (True, False):
+        scene.store.refusal = Refused("NOPERM")
+        scene.connect()
+        assert scene.fetching.has_session is has_session
+
+
+def test_a_message_whose_claim_is_refused_goes_back_to_its_queue(scene):
+    with pytest.raises(ConnectionError):
+        scene.wait(TEXT, Refused("NOPERM"))
+    scene.store.put_back_unclaimed.assert_called_once_with("celery", "inboxes.celery", TEXT)
+
+
+def test_after_a_refusal_the_answer_of_an_open_wait_is_read(scene):
+    scene.answer(scripts.TAKE, [[], [1, 2]])
+    scene.asked()
+    scene.store.refusal = Refused("NOPERM")
+    scene.fetching.stop()
+    assert [name for name, *_ in scene.links[1].method_calls[-2:]] == ["drain", "close"]
+
+
+def test_a_worker_without_a_session_returns_what_it_has_not_begun_and_closes_the_last(scene):
+    running = scene.take()
+    waiting = scene.take()
+    scene.admit(running)
+    scene.store.check.side_effect = ResponseError("NOPERM")
+    scene.connect()
+    scene.store.put_back.assert_called_once_with(waiting)
+    assert not scene.admit(waiting)
+    scene.messages.keep(scene.store)
+    assert scene.store.close_own.call_args.args[1] == {running}
 
 
 def test_a_silent_link_is_dead_only_if_redis_answers_another(scene, clock):

@@ -4,6 +4,7 @@ from datetime import UTC, datetime
 from unittest.mock import Mock
 
 import pytest
+from amqp.exceptions import AMQPNotImplementedError
 from celery.concurrency import prefork
 from celery.signals import worker_process_init
 from kombu.common import QoS
@@ -114,6 +115,20 @@ def test_a_fault_needs_a_minute_of_the_brokers_answers(
     doing = probed.turn if turns else hang
     assert health.ALIVE in probed.health_after(health.FAULT_S, doing).passes
     assert probed.health_after(FOUND_S, doing) is expected
+
+
+@pytest.mark.parametrize(
+    ("error", "expected"), [(AMQPNotImplementedError, health.STARTING), (KeyError, health.STUCK)]
+)
+def test_a_consumer_that_the_broker_refuses_is_no_fault(probed, monkeypatch, error, expected):
+    celerys = type(probed.consumer).__mro__[-2]
+    monkeypatch.setattr(celerys, "on_connection_error_after_connected", Mock(), raising=False)
+    probed.consumer.channel_errors = ()
+
+    def fail():
+        probed.consumer.on_connection_error_after_connected(error())
+
+    assert probed.health_after(HOUR_S, fail) is expected
 
 
 def test_a_worker_that_takes_tasks_never_asks_its_broker(probed, has_waiting):

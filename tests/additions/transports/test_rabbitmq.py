@@ -57,10 +57,10 @@ def broker(worker, monkeypatch):
     return connection
 
 
-def connected(worker, *declared):
+def connected(worker, *declared, addition=queues):
     worker.app.conf.task_queues = declared
     worker.consumer_cls = Consumer
-    worker.install(queues.install)
+    worker.install(addition.install)
     consumer = worker.consumer_cls(worker.app)
     consumer.connect()
     return consumer
@@ -97,8 +97,9 @@ def test_only_a_lasting_queue_without_a_type_may_turn_out_as_quorum(
         (AMQPNotImplementedError("immediate=true"), True),
     ],
 )
-def test_a_worker_learns_from_a_refused_consumer(worker, broker, error, is_global):
-    consumer = connected(worker)
+@pytest.mark.parametrize("addition", [queues, rabbitmq], ids=["supervised", "attached"])
+def test_a_worker_learns_from_a_refused_consumer(worker, broker, error, is_global, addition):
+    consumer = connected(worker, addition=addition)
     consumer.on_connection_error_after_connected(error)
     consumer.connect()
     assert consumer.qos_global is is_global

@@ -37,6 +37,8 @@ Why no message is lost:
    worker returns them after the visibility timeout.
 6. Redis may lose keys. A worker writes missing records again before it drops its own copies. The
    tags of a session are in Kombu's keys too, and the next renewal restores a lost mark.
+7. An access rule may forbid the scripts or the session's keys at any time. The worker then reads
+   the answers of its open waits, and returns or settles its messages with Kombu's commands.
 
 Points 1 and 2 do not apply to a worker that must use ``BRPOP``; see ``addition`` and ``rules``.
 
@@ -60,7 +62,7 @@ Why a task runs twice only if its worker died with it, or counted as dead:
 
 Points 4 and 5 depend on time, because Redis cannot distinguish a dead worker from an unreachable
 one. A worker that has counted as dead finds its session closed, and reconnects. That drops the
-tasks that it has not begun.
+tasks that it has not begun. A worker that may not renew its mark counts as dead too.
 
 A task that kills its worker would return every few seconds. So the session notes which tasks have
 started, and a message counts the deaths during its runs. From ``DEATHS_MAX`` on, its record stays

@@ -2,11 +2,16 @@
 
 A Redis that sends no notifications leaves the taking to Kombu's ``BRPOP``, and the worker records
 each message in a second step. One that refuses the sessions leaves everything to Kombu.
+
+The worker finds that out at each connect, and a later refusal makes it reconnect. If Redis passes
+the checks and still refuses a request, the worker soon leaves everything to Kombu too. So a refusal
+ends the worker only if it would end a plain one.
 """
 
 from __future__ import annotations
 
 import logging
+import re
 import sys
 import threading
 from contextlib import suppress
@@ -22,6 +27,7 @@ from kombu.utils.scheduling import CYCLE_ALIASES
 from vine import promise
 
 from cyme.inside.worker.deliveries import fields_of, note_queues, queue_of
+from cyme.inside.worker.error_texts import error_text
 from cyme.inside.worker.fetching.fetcher import Fetcher
 from cyme.inside.worker.fetching.keeper import Keeper
 from cyme.inside.worker.fetching.messages import Messages, record_of
@@ -30,12 +36,17 @@ from cyme.inside.worker.fetching.starts import Starts, flush_unsent_jobs
 from cyme.inside.worker.hooks import Hooks
 from cyme.inside.worker.slots import in_pool
 from cyme.worker_protocol.additions import KEEPS_KEY
+from cyme.worker_protocol.sessions.refusals import is_lasting
 from cyme.worker_protocol.sessions.returns import RETURNED_EVENT, return_of
 from cyme.worker_protocol.sessions.store import SessionStore
 
 logger = logging.getLogger(__name__)
 
 _MAY_LOSE = "A message is lost if this worker dies while it takes that message"
+_SCRIPT_COMMAND = re.compile("evalsha|script", re.IGNORECASE)
+
+#: After refusals have ended this many connections in a row, the next one has no session.
+REFUSED_CONNECTIONS_MAX = 2
 
 
 def install(hooks: Hooks) -> None:
@@ -58,9 +69,22 @@ def install(hooks: Hooks) -> None:
     hooks.wrap(kombu.QoS, "ack", fetching.acknowledge)
     hooks.wrap(kombu.QoS, "reject", fetching.reject)
     hooks.wrap(kombu.QoS, "restore_unacked", fetching.restore_unacked)
+    hooks.wrap(kombu.QoS, "restore_visible", _restore_visible)
     hooks.wrap(kombu.MultiChannelPoller, "_register_BRPOP", fetching.register_brpop)
     hooks.wrap(kombu.MultiChannelPoller, "get", fetching.poll)
     hooks.wrap(kombu.MultiChannelPoller, "handle_event", fetching.handle_event)
+
+
+def _restore_visible(original: Any, qos: Any, *args: Any, **kwargs: Any) -> None:
+    """Let Kombu's lock expire if Redis forbids the script that releases it.
+
+    Kombu takes that lock at each connect, so the reconnect after a refusal would end the worker.
+    """
+    try:
+        original(qos, *args, **kwargs)
+    except qos.channel.ResponseError as exc:
+        if not (is_lasting(exc) and _SCRIPT_COMMAND.search(str(exc))):
+            raise
 
 
 def _report_return(consumer: Any, message: Any) -> bool:
@@ -133,7 +157,8 @@ class Fetching:
         self.fetcher: Fetcher | None = None
         self._arriving = ""  # the tag of the message that is being delivered
         self._numbers = count()
-        self._refusal = ""
+        self._warning = ""
+        self._refused_connections = 0
         self._pops_until = -inf
 
     @property
@@ -143,15 +168,20 @@ class Fetching:
     # At each connect
 
     def start(self, consumer: Any) -> None:
+        refusal = self._messages.store.refusal if self.has_session else None
+        self._refused_connections = self._refused_connections + 1 if refusal else 0
         self._consumer, self._channel = consumer, None
         channel = consumer.task_consumer.channel
         with channel.conn_or_acquire() as client:
             store = SessionStore(channel, client.connection_pool)
+        if refusal and self._refused_connections >= REFUSED_CONNECTIONS_MAX:
+            self._leave_to_kombu(store, refusal)
+            return
         try:
             store.check()
             self._messages.open(store, self._goes_on)
         except channel.ResponseError as exc:
-            self._warn("The tasks of a dead worker wait for the visibility timeout", exc)
+            self._leave_to_kombu(store, exc)
             return
         self._channel, self._poller = channel, channel.connection.cycle
         self._channels.add(channel)
@@ -168,7 +198,7 @@ class Fetching:
         )
         try:
             fetcher.start()
-        except Refused as exc:
+        except (Refused, channel.ResponseError) as exc:
             self._warn(_MAY_LOSE, exc)
             return
         self.fetcher, self._thread = fetcher, threading.get_ident()
@@ -191,6 +221,12 @@ class Fetching:
             with suppress(*errors):
                 self._messages.finish()
 
+    def _leave_to_kombu(self, store: SessionStore, refusal: Exception) -> None:
+        self._warn("The tasks of a dead worker wait for the visibility timeout", refusal)
+        # The records stay if this fails, so their messages return after the visibility timeout.
+        with suppress(self._consumer.task_consumer.channel.ResponseError):
+            self._messages.abandon(store, self._goes_on)
+
     def _goes_on(self, request: Any) -> bool:
         if request.acknowledged:
             if hub := self._consumer.hub:
@@ -201,9 +237,10 @@ class Fetching:
         return not is_cancelled and (not pool.uses_semaphore or request in in_pool(pool, request))
 
     def _warn(self, effect: str, refusal: Exception) -> None:
-        if str(refusal) != self._refusal:
-            self._refusal = str(refusal)
-            logger.warning("%s, because Redis refuses a command: %s", effect, refusal)
+        warning = f"{effect}, because Redis refuses a command: {error_text(refusal)}"
+        if warning != self._warning:
+            self._warning = warning
+            logger.warning("%s", warning)
 
     def _close_brpop(self) -> None:
         """Close Kombu's connection for ``BRPOP``, which mingle may have left in the poller."""
@@ -272,6 +309,8 @@ class Fetching:
             return
         self._messages.note_delivered(message)
         virtual.QoS.append(qos, message, message.delivery_tag)
+        if self.fetcher is None:  # otherwise its next pass checks
+            self._messages.check_allowed()
 
     def _is_popped(self, message: Any) -> bool:
         """Return whether ``BRPOP`` has taken a message from a list, which a broadcast lacks."""

@@ -36,6 +36,7 @@ from cyme.inside.worker.fetching.rules import (
 from cyme.inside.worker.fetching.waiting import WaitingLinks
 from cyme.inside.worker.redis_pools import private_pool
 from cyme.worker_protocol.sessions import scripts
+from cyme.worker_protocol.sessions.refusals import is_lasting
 from cyme.worker_protocol.sessions.store import NO_NOTIFICATIONS, NOTIFICATION_TIMEOUT_S, session_of
 
 #: A take has at most this many messages.
@@ -56,9 +57,6 @@ INBOX_NOTICE_PERIOD_S = 600.0
 
 #: Stands for the list of a pop among the waiting links.
 _ALL_LISTS = ""
-
-#: With these errors a plain worker ends, because a reconnect does not help.
-_LASTING = ("WRONGTYPE", "NOPERM")
 
 
 class Fetcher:
@@ -119,9 +117,13 @@ class Fetcher:
         self._link.drain(LAST_ANSWER_S)
 
     def stop(self) -> None:
-        if popping := self._waiting.busy.get(_ALL_LISTS):  # its answer is the only copy
+        # The answer of a pop is the only copy. So is that of a wait, if its inbox is out of reach.
+        for key, link in self._waiting.busy.copy().items():
             with suppress(*self._consumer.connection_errors, self._channel.ResponseError):
-                popping.drain(LAST_ANSWER_S)
+                if key == _ALL_LISTS:
+                    link.drain(LAST_ANSWER_S)
+                elif self._store.refusal:
+                    link.drain(WAIT_TIMEOUT_S + LAST_ANSWER_S)
         self.loop.stop()
         self._waiting.close()
         self._link.close()
@@ -145,6 +147,7 @@ class Fetcher:
         """Send the requests that are due. The loop calls this before it waits."""
         if self._messages.is_given_up:
             raise ConnectionError(scripts.CLOSED_ERROR)
+        self._messages.check_allowed()
         now = time.monotonic()
         if self._lists.follow():
             self._planner.on_consuming(self._lists.by_likelihood())
@@ -186,7 +189,7 @@ class Fetcher:
         elif isinstance(request, Probe):
             self._probe()
         elif isinstance(request, EndTurn):
-            self._link.send(self._script(scripts.END_TURN, [], [request.turn]))
+            self._link.send(self._script(scripts.END_TURN, [], [request.turn]), self._note_refusal)
         else:  # if Redis refuses this, the wait times out or passes its message on
             self._link.send(("CLIENT", "UNBLOCK", self._waiting.busy[request.key].id))
 
@@ -238,7 +241,12 @@ class Fetcher:
     def _on_claimed(self, key: str, queue: str, tag: str, moved: Any, claim: Any) -> None:
         self._waiting.release(key)
         now = time.monotonic()
-        if isinstance(moved, Refused):  # a full Redis refuses it, and still allows takes
+        if is_lasting(claim):
+            self._note_refusal(claim)
+            if isinstance(moved, str):
+                self._store.put_back_unclaimed(key, self._keys.inbox(key), moved)
+            self._messages.check_allowed()
+        elif isinstance(moved, Refused):  # a full Redis refuses it, and still allows takes
             self._planner.on_wait_refused(key, now)
         elif moved is None:
             self._planner.on_wait_ended(key, now)
@@ -349,6 +357,7 @@ class Fetcher:
         self._messages.is_given_up |= reply == 1
 
     def _on_started(self, is_open: Any) -> None:
+        self._note_refusal(is_open)
         self._messages.is_given_up |= is_open == 0
 
     def _acknowledgement(self, tags: list[str]) -> tuple[Sequence[object], Callable[[Any], None]]:
@@ -371,10 +380,14 @@ class Fetcher:
     def _script(self, script: str, keys: list[str], arguments: Sequence[object]) -> list[object]:
         return ["EVAL", script, len(self._keys) + len(keys), *self._keys, *keys, *arguments]
 
+    def _note_refusal(self, reply: Any) -> None:
+        if is_lasting(reply):
+            self._store.refusal = reply
+
     def _checked(self, reply: Any) -> Any:
         if not isinstance(reply, Refused):
             return reply
         self._messages.is_given_up |= scripts.CLOSED_ERROR in str(reply)
-        if any(word in str(reply) for word in _LASTING):
-            raise self._channel.ResponseError(str(reply))
+        self._note_refusal(reply)
+        self._messages.check_allowed()
         raise ConnectionError(str(reply))

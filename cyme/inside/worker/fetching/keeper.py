@@ -15,6 +15,7 @@ from typing import Any
 from cyme.inside.worker.fetching.messages import Messages
 from cyme.inside.worker.native_threads import native
 from cyme.inside.worker.redis_pools import private_pool
+from cyme.worker_protocol.sessions.refusals import is_lasting
 from cyme.worker_protocol.sessions.returns import SILENT
 from cyme.worker_protocol.sessions.store import Observer, SessionStore
 
@@ -44,8 +45,8 @@ class Keeper:
             time.sleep(pause_s)
             try:
                 self._run_round()
-            except Exception:  # noqa: BLE001 - the top of a thread; the consumer logs an outage
-                pause_s = RETRY_S
+            except Exception as exc:  # noqa: BLE001 - the top of a thread; the consumer logs it
+                pause_s = KEEPER_ROUND_PERIOD_S if is_lasting(exc) else RETRY_S
             else:
                 pause_s = KEEPER_ROUND_PERIOD_S
 

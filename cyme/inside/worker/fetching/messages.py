@@ -12,17 +12,18 @@ from typing import Any
 
 from kombu.utils.json import dumps
 
+from cyme.inside.worker.error_texts import error_text
 from cyme.worker_protocol.sessions.identity import Identity, Session
 from cyme.worker_protocol.sessions.scripts import MARK_S
 from cyme.worker_protocol.sessions.store import SessionStore, Survey, list_key, session_of
 
 
 class Messages:
-    """Any thread may call its methods, but only the consumer calls ``open``.
+    """Any thread may call its methods, but only the consumer calls ``open`` and ``abandon``.
 
     Attributes:
         prefix: The beginning of the tags of the current session.
-        is_given_up: Another process has closed the current session.
+        is_given_up: Another process has closed the current session, or there is none.
         reached_at: When the last renewal began that Redis has answered.
         unsettled: The tags that Celery has settled and Redis has not confirmed, and whether each
             message goes back to its queue.
@@ -39,6 +40,7 @@ class Messages:
         self._earlier: list[Session] = []  # they may still have messages
         self._begun: dict[str, Any] = {}  # the requests of unsettled tasks, by their tags
         self._delivered: dict[str, Any] = {}  # the messages that Redis should have a record of
+        self._dropped: list[str] = []  # the tags that ``abandon`` has yet to return
         self._unrecorded: tuple[str, str, str, str] | None = None
         self._extended_at = time.time()  # by the clock that Kombu reads
         self.reached_at = -inf
@@ -52,6 +54,11 @@ class Messages:
     @property
     def may_count_as_dead(self) -> bool:
         return time.monotonic() - self.reached_at > MARK_S / 2
+
+    def check_allowed(self) -> None:
+        """Make the consumer reconnect after a refusal, so that it finds out what Redis allows."""
+        if refusal := self.store.refusal:
+            raise ConnectionError(f"Redis refuses a command of Cyme: {error_text(refusal)}")
 
     # Sessions
 
@@ -69,20 +76,46 @@ class Messages:
         with self._lock:
             earlier, self._session = self._session, session
             self.prefix, self.is_given_up = f"{session.id}:", False
-            for tag in self._delivered.copy():
-                request = self._begun.get(tag)
-                if request is None or not goes_on(request):
-                    self._begun.pop(tag, None)
-                    self._delivered.pop(tag, None)
+            self._drop_waiting(goes_on)
         if earlier is not None:
             self._earlier.append(earlier)
         self.keep(store)
 
+    def abandon(self, store: SessionStore, goes_on: Callable[[Any], bool]) -> None:
+        """Go on without a session, and return the messages whose tasks this worker will not run.
+
+        Redis may refuse to close the last session. ``keep`` does that once it is allowed.
+        """
+        self.store = store
+        with self._lock:
+            if self._session is not None:
+                self._earlier.append(self._session)
+            self._session = None
+            self.is_given_up = True
+            self._dropped += self._drop_waiting(goes_on)
+        if unrecorded := self._unrecorded:
+            self.record(*unrecorded)
+            self._dropped.append(unrecorded[0])
+        self.flush(store)
+        while self._dropped:  # the newest goes first, so the oldest ends up at the very front
+            store.put_back(self._dropped[-1])
+            self._dropped.pop()
+
+    def _drop_waiting(self, goes_on: Callable[[Any], bool]) -> list[str]:
+        """Forget the messages that Celery has dropped with its connection; return their tags."""
+        dropped = []
+        for tag in self._delivered.copy():
+            request = self._begun.get(tag)
+            if request is None or not goes_on(request):
+                self._begun.pop(tag, None)
+                self._delivered.pop(tag, None)
+                dropped.append(tag)
+        return dropped
+
     def keep(self, store: SessionStore) -> Survey:
         """Renew the sessions, repeat what has failed, and return what this worker will not run."""
         session, earlier, began_at = self._session, self._earlier.copy(), time.monotonic()
-        assert session is not None
-        is_open, survey = store.renew(session)
+        is_open, survey = store.renew(session) if session else (True, store.survey())
         if not is_open and session is self._session:
             self.is_given_up = True
         self.reached_at = began_at

@@ -8,6 +8,7 @@ from typing import Any, Protocol
 
 from celery.worker import state
 
+from cyme.inside.worker.error_texts import error_text
 from cyme.inside.worker.fetching.fetcher import Fetcher
 from cyme.inside.worker.fetching.messages import Messages
 from cyme.inside.worker.gate import Gate
@@ -75,7 +76,7 @@ class Starts(Gate):
         try:
             return self._messages.store.start(tag) or not self._messages.give_up(tag)
         except self._errors as exc:  # a plain worker would run it too
-            logger.debug("Redis has not noted the start of a task: %r", exc)
+            logger.debug("Redis has not noted the start of a task: %s", error_text(exc))
             return True
 
 

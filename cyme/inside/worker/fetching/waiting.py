@@ -9,6 +9,7 @@ from functools import partial
 from math import inf
 from typing import Any
 
+from cyme.inside.worker.error_texts import error_text
 from cyme.inside.worker.fetching.link import Link
 from cyme.inside.worker.fetching.loop import Loop
 
@@ -54,7 +55,7 @@ class WaitingLinks:
         try:
             link.open()
         except Exception as exc:  # noqa: BLE001 - the top of a thread; notifications do the work
-            logger.debug("Redis has not accepted a further connection: %r", exc)
+            logger.debug("Redis has not accepted a further connection: %s", error_text(exc))
             self._open_at = time.monotonic() + REOPEN_PAUSE_S
             return
         self._opened.append(link)

@@ -16,6 +16,7 @@ from typing import Any
 
 from kombu import Queue
 
+from cyme.inside.worker.error_texts import error_text
 from cyme.inside.worker.limits.lines import Lines
 from cyme.inside.worker.limits.permits import SESSION_CHECK_PERIOD_S, NoSession, open_session
 from cyme.worker_protocol.limits.definitions import Limit, Limits, Line
@@ -62,7 +63,9 @@ class Departure:
             finally:
                 close()
         except Exception as exc:  # noqa: BLE001 - the top of a thread
-            logger.warning("Tasks that wait for a limit may stay outside their queue: %r", exc)
+            logger.warning(
+                "Tasks that wait for a limit may stay outside their queue: %s", error_text(exc)
+            )
 
     def _empty_lines(self, session: Session, limit: Limit) -> None:
         with _warning(limit):

@@ -18,6 +18,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from typing import Any, NamedTuple
 
 from cyme.inside.private_connections import CONNECT_TIMEOUT_S, connect, drop, new_connection
+from cyme.inside.worker.error_texts import error_text
 from cyme.worker_protocol.limits.definitions import Limit, Limits, key_of
 from cyme.worker_protocol.limits.session import (
     SESSION_TIMEOUT_S,
@@ -196,7 +197,9 @@ class Permits:
     def _log_fault(self, exc: BaseException) -> None:
         if not self._is_fault_logged:
             self._is_fault_logged = True
-            logger.warning("Tasks with a limit wait until the broker can count them again: %r", exc)
+            logger.warning(
+                "Tasks with a limit wait until the broker can count them again: %s", error_text(exc)
+            )
 
 
 def open_session(app: Any) -> tuple[Session, Callable[[], None]]:

@@ -83,6 +83,7 @@ class _Observed:
 
     monitor: Monitor
     hub: Any
+    channel_errors: tuple[type[Exception], ...]
 
     def register_with_event_loop(self, hub: Any) -> None:
         super().register_with_event_loop(hub)  # type: ignore[misc]
@@ -92,6 +93,11 @@ class _Observed:
         if not self.hub:  # the blocking loop calls this in each pass
             self.monitor.note_turn()
         super().perform_pending_operations()  # type: ignore[misc]
+
+    def on_connection_error_after_connected(self, exc: BaseException) -> None:
+        if getattr(exc, "reply_code", 0) or isinstance(exc, self.channel_errors):
+            self.monitor.note_refusal()
+        super().on_connection_error_after_connected(exc)  # type: ignore[misc]
 
     def on_close(self) -> None:
         self.monitor.note_disconnect()
@@ -138,6 +144,10 @@ class Monitor(Gate):
     def note_disconnect(self) -> None:
         self._is_connected = False
         self._tasks.note_disconnect()
+
+    def note_refusal(self) -> None:
+        """The broker has answered with an error, which a restarted worker would get too."""
+        self._evidence = Evidence()
 
     def note_stop(self, **_: object) -> None:
         self._is_stopping = True  # a signal handler calls this, so it takes no lock
