@@ -11,7 +11,6 @@ ends the worker only if it would end a plain one.
 from __future__ import annotations
 
 import logging
-import re
 import sys
 import threading
 from contextlib import suppress
@@ -28,6 +27,7 @@ from vine import promise
 
 from cyme.inside.worker.deliveries import fields_of, note_queues, queue_of
 from cyme.inside.worker.error_texts import error_text
+from cyme.inside.worker.fetching import kombu_scripts
 from cyme.inside.worker.fetching.fetcher import Fetcher
 from cyme.inside.worker.fetching.keeper import Keeper
 from cyme.inside.worker.fetching.messages import Messages, record_of
@@ -36,14 +36,12 @@ from cyme.inside.worker.fetching.starts import Starts, flush_unsent_jobs
 from cyme.inside.worker.hooks import Hooks
 from cyme.inside.worker.slots import in_pool
 from cyme.worker_protocol.additions import KEEPS_KEY
-from cyme.worker_protocol.sessions.refusals import is_lasting
 from cyme.worker_protocol.sessions.returns import RETURNED_EVENT, return_of
 from cyme.worker_protocol.sessions.store import SessionStore
 
 logger = logging.getLogger(__name__)
 
 _MAY_LOSE = "A message is lost if this worker dies while it takes that message"
-_SCRIPT_COMMAND = re.compile("evalsha|script", re.IGNORECASE)
 
 #: After refusals have ended this many connections in a row, the next one has no session.
 REFUSED_CONNECTIONS_MAX = 2
@@ -69,22 +67,10 @@ def install(hooks: Hooks) -> None:
     hooks.wrap(kombu.QoS, "ack", fetching.acknowledge)
     hooks.wrap(kombu.QoS, "reject", fetching.reject)
     hooks.wrap(kombu.QoS, "restore_unacked", fetching.restore_unacked)
-    hooks.wrap(kombu.QoS, "restore_visible", _restore_visible)
+    kombu_scripts.install(hooks, kombu)
     hooks.wrap(kombu.MultiChannelPoller, "_register_BRPOP", fetching.register_brpop)
     hooks.wrap(kombu.MultiChannelPoller, "get", fetching.poll)
     hooks.wrap(kombu.MultiChannelPoller, "handle_event", fetching.handle_event)
-
-
-def _restore_visible(original: Any, qos: Any, *args: Any, **kwargs: Any) -> None:
-    """Let Kombu's lock expire if Redis forbids the script that releases it.
-
-    Kombu takes that lock at each connect, so the reconnect after a refusal would end the worker.
-    """
-    try:
-        original(qos, *args, **kwargs)
-    except qos.channel.ResponseError as exc:
-        if not (is_lasting(exc) and _SCRIPT_COMMAND.search(str(exc))):
-            raise
 
 
 def _report_return(consumer: Any, message: Any) -> bool:
