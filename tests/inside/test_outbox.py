@@ -43,7 +43,7 @@ def spin():
 @app.task(name="fail")
 def fail(size=1):
     work()
-    raise ValueError("x" * size)
+    raise ValueError("x" * size if isinstance(size, int) else "")
 
 @control_command()
 def beat(state):
@@ -255,3 +255,21 @@ def test_an_alarm_of_rabbitmq_stops_no_task_and_loses_no_failure(tmp_path):
     assert (report["dropped_failures"], report["dropped_copies"]) == (0, 0)
     assert report["dropped_events"] > 0
     assert "has an alarm" in scene.worker.log.read_text()
+
+
+@pytest.mark.rare
+@pytest.mark.slow
+@pytest.mark.processes
+@pytest.mark.timeout(300)
+def test_a_message_that_is_too_large_for_rabbitmq_holds_up_no_other(tmp_path):
+    with rabbitmq_server(tmp_path, "{max_message_size,8192}") as (url, _):
+        scene = Scene(url, tmp_path)
+        with scene.running("prefork", wait_s=1.0), scene.app:
+            # The second message fits, and its copy does not, because that has the headers too.
+            failed = [scene.send("fail", 20_000), scene.send("fail", "x" * 7_500)]
+            failed.append(scene.send("fail"))
+            ids = scene.run(200)
+            eventually(lambda: scene.has_all(ids), 60)
+            assert [scene.kinds(each)[-1] for each in failed] == ["task-failed"] * 3
+            (stats,) = eventually(scene.app.control.inspect(limit=1, timeout=5).stats).values()
+    assert (stats[OUTBOX_KEY]["dropped_events"], stats[OUTBOX_KEY]["dropped_copies"]) == (0, 1)

@@ -19,8 +19,9 @@ a sender, so a queue of copies on a node that is down stops no event.
    After any error, the sender connects and declares again, and repeats the item. So an idle
    connection that a proxy has closed costs nothing. An item arrives twice if only its confirmation
    was lost.
-5. **No item holds up the others for good.** The sender gives up a large item that a reachable
-   broker refuses again and again, and an event that the application's serializer cannot write.
+5. **No item holds up the others for good.** The sender gives up an item that RabbitMQ refuses for
+   its size, a large one on which a reachable broker fails again and again, and an event that the
+   application's serializer cannot write.
 6. **An alarm does not pile up connections.** RabbitMQ reads nothing from a blocked connection, not
    even its end. So the sender keeps that connection, and waits for the alarm to end.
 

@@ -6,10 +6,9 @@ import socket
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from functools import partial
 from typing import Any
 
-from amqp.exceptions import AccessRefused, NotFound
+from amqp.exceptions import AccessRefused, NotFound, PreconditionFailed
 
 from cyme.inside.private_connections import connect, drop
 from cyme.worker_protocol.rabbitmq import is_absent
@@ -92,11 +91,10 @@ class BrokerRoute:
         RabbitMQ announces an alarm only to a connection that publishes. A large message would not
         fit into the socket then, so its write would fail before the announcement is read.
         """
-        channel = self.connection.channel()
+        confirms = Confirms(self)
         with suppress(AccessRefused):  # a broker that answers has no alarm
-            publish = partial(channel.basic_publish, channel.prepare_message(b""), "", "")
-            Confirms(self, channel).publish([publish])
-        channel.close()
+            confirms.publish([lambda it: it.basic_publish(it.prepare_message(b""), "", "")])
+        confirms.close()
 
     def _on_blocked(self, _reason: str) -> None:
         self.is_blocked = True
@@ -105,30 +103,46 @@ class BrokerRoute:
         self.is_blocked = False
 
 
-class Confirms:
-    """Publisher confirms on one channel of RabbitMQ. They end if it refuses a request."""
+class TooLarge(Exception):
+    """RabbitMQ has refused a message for its size. It may have taken the ones before it."""
 
-    def __init__(self, route: BrokerRoute, channel: Any) -> None:
+
+class Confirms:
+    """Publishes with confirms, on a channel of RabbitMQ that does nothing else."""
+
+    def __init__(self, route: BrokerRoute) -> None:
         self._route = route
+        self._rejected: set[int] = set()
+        self._open_channel()
+
+    def _open_channel(self) -> None:
         self._count = 0
         self._unconfirmed: set[int] = set()
-        self._rejected: set[int] = set()
-        channel.confirm_select()
-        channel.events["basic_ack"].add(self._on_ack)
-        channel.events["basic_nack"].add(self._on_nack)
+        self._channel = self._route.connection.channel()
+        self._channel.confirm_select()
+        self._channel.events["basic_ack"].add(self._on_ack)
+        self._channel.events["basic_nack"].add(self._on_nack)
 
-    def publish(self, publishes: Sequence[Callable[[], object]]) -> list[bool]:
-        """Call functions that each publish a message, and return which messages were accepted.
+    def close(self) -> None:
+        self._channel.close()
+
+    def publish(self, publishes: Sequence[Callable[[Any], object]]) -> list[bool]:
+        """Pass the channel to functions that each publish a message; return which were accepted.
 
         py-amqp raises if the broker refuses a message, or has no queue for a mandatory one.
         """
         first = self._count + 1
         self._rejected = set()
-        for publish in publishes:
-            self._count += 1
-            self._unconfirmed.add(self._count)
-            publish()
-        self._wait()
+        try:
+            for publish in publishes:
+                self._count += 1
+                self._unconfirmed.add(self._count)
+                publish(self._channel)
+            self._wait()
+        except PreconditionFailed as exc:
+            self.close()
+            self._open_channel()
+            raise TooLarge from exc
         return [tag not in self._rejected for tag in range(first, self._count + 1)]
 
     def _wait(self) -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from functools import partial
 from itertools import takewhile
 from typing import Any
 
@@ -13,12 +12,15 @@ from kombu import Producer, serialization
 from kombu.exceptions import EncodeError
 
 from cyme.inside.worker.outbox.backlog import Item, first_within
-from cyme.inside.worker.outbox.connection import BrokerRoute, Confirms
-from cyme.inside.worker.outbox.events import event_of, is_of_task
+from cyme.inside.worker.outbox.connection import BrokerRoute, Confirms, TooLarge
+from cyme.inside.worker.outbox.events import event_of, is_of_task, with_short_texts
 from cyme.inside.worker.storage.unread_events import UnreadEvents
 
 #: The bound of a batch, unless it is one event. Monitors decode a message in one piece.
 EVENT_BATCH_BYTES = 128 * 1024
+
+#: The texts of an event that RabbitMQ refuses for its size keep this many characters.
+REFUSED_TEXT_CHARS = 2_000
 
 #: Celery's routing key for a list of task events.
 BATCH_KEY = "task.multi"
@@ -36,20 +38,18 @@ class EventsToBroker(BrokerRoute):
         super().__init__(dispatcher.app)
         self._dispatcher = dispatcher
         self._sends_lists = sends_lists
-        self._producer: Any = None
+        self._batch_bytes = EVENT_BATCH_BYTES
         self._confirms: Confirms | None = None
         self._unread = UnreadEvents()
 
     def open(self) -> None:
         super().open()
-        exchange = self._dispatcher.exchange
         with suppress(AccessRefused):  # the user may still be allowed to write to it
-            exchange(self.channel).declare()
-        self._producer = Producer(self.channel, exchange=exchange, auto_declare=False)
-        self._confirms = Confirms(self, self.channel) if self.is_amqp else None
+            self._dispatcher.exchange(self.channel).declare()
+        self._confirms = Confirms(self) if self.is_amqp else None
 
     def batch_of(self, items: Iterable[Item]) -> list[Item]:
-        batch = batch_of(items)
+        batch = batch_of(items, self._batch_bytes)
         return batch if self._sends_lists else batch[:1]
 
     def send(self, batch: list[Item]) -> list[Item]:
@@ -58,6 +58,19 @@ class EventsToBroker(BrokerRoute):
             self._publish(events)
         except EncodeError:
             return self._publish_mended(batch)
+        except TooLarge:
+            return self._send_smaller(batch)
+        return []
+
+    def _send_smaller(self, batch: list[Item]) -> list[Item]:
+        """Send a batch in halves, or an event with shorter texts; return what is still refused."""
+        if half := len(batch) // 2:
+            self._batch_bytes = min(self._batch_bytes, sum(item.size for item in batch) // 2)
+            return self.send(batch[:half]) + self.send(batch[half:])
+        try:
+            self._publish([with_short_texts(event_of(batch[0]), REFUSED_TEXT_CHARS)])
+        except TooLarge:
+            return batch
         return []
 
     def _publish_mended(self, batch: list[Item]) -> list[Item]:
@@ -78,16 +91,19 @@ class EventsToBroker(BrokerRoute):
     def _publish(self, events: list[dict[str, Any]]) -> None:
         kind = events[0]["type"]
         is_list = self._sends_lists and is_of_task(kind)
-        publish = partial(
-            self._producer.publish,
-            events if is_list else events[0],
-            routing_key=BATCH_KEY if is_list else kind.replace("-", "."),
-            serializer=self._dispatcher.serializer,
-            headers=self._dispatcher.headers,
-            delivery_mode=self._dispatcher.delivery_mode,
-        )
+        dispatcher = self._dispatcher
+
+        def publish(channel: Any) -> None:
+            Producer(channel, exchange=dispatcher.exchange, auto_declare=False).publish(
+                events if is_list else events[0],
+                routing_key=BATCH_KEY if is_list else kind.replace("-", "."),
+                serializer=dispatcher.serializer,
+                headers=dispatcher.headers,
+                delivery_mode=dispatcher.delivery_mode,
+            )
+
         if self._confirms is None:
-            publish()
+            publish(self.channel)
             self._unread.on_sent(len(events), self.connection)
         else:
             # A full queue of one monitor rejects a message that all the others have received.
@@ -124,9 +140,9 @@ class EventsToFiles:
         pass
 
 
-def batch_of(items: Iterable[Item]) -> list[Item]:
+def batch_of(items: Iterable[Item], bytes_max: int = EVENT_BATCH_BYTES) -> list[Item]:
     """Return the first task events, or the first event if it is of another group."""
-    batch = first_within(items, EVENT_BATCH_BYTES)
+    batch = first_within(items, bytes_max)
     return list(takewhile(lambda item: is_of_task(item.kind), batch)) or batch[:1]
 
 

@@ -29,8 +29,7 @@ def item_of(event: dict[str, Any]) -> Item:
     """Return an event as an item. Raises if it cannot be pickled, or shortened to its bound."""
     data = pickle.dumps(event)
     if len(data) > EVENT_BYTES_MAX:
-        texts = {name: event[name] for name in _TEXTS if isinstance(event.get(name), str)}
-        data = pickle.dumps({**event, **{name: _shortened(text) for name, text in texts.items()}})
+        data = pickle.dumps(with_short_texts(event, SHORTENED_CHARS))
     if len(data) > EVENT_BYTES_MAX:
         raise ValueError(f"an event of {len(data)} bytes")
     return new_item(event["type"], str(event.get("uuid", "")), data, len(data))
@@ -39,6 +38,11 @@ def item_of(event: dict[str, Any]) -> Item:
 def event_of(item: Item) -> dict[str, Any]:
     event: dict[str, Any] = pickle.loads(item.content)  # noqa: S301 - ``item_of`` has written it
     return event
+
+
+def with_short_texts(event: dict[str, Any], chars_max: int) -> dict[str, Any]:
+    texts = {name: event[name] for name in _TEXTS if isinstance(event.get(name), str)}
+    return {**event, **{name: _shortened(text, chars_max) for name, text in texts.items()}}
 
 
 def is_of_task(kind: str) -> bool:
@@ -70,8 +74,8 @@ def successes_first(items: list[Item]) -> list[Item]:
     return sorted(items, key=rank)
 
 
-def _shortened(text: str) -> str:
-    if len(text) <= SHORTENED_CHARS:
+def _shortened(text: str, chars_max: int) -> str:
+    if len(text) <= chars_max:
         return text
-    half = SHORTENED_CHARS // 2
+    half = chars_max // 2
     return f"{text[:half]} [{len(text) - 2 * half} characters left out] {text[-half:]}"

@@ -18,7 +18,7 @@ from typing import Any
 from amqp.exceptions import AccessRefused, ChannelError, NotFound
 
 from cyme.inside.worker.outbox.backlog import Item, first_within
-from cyme.inside.worker.outbox.connection import BrokerRoute, Confirms
+from cyme.inside.worker.outbox.connection import BrokerRoute, Confirms, TooLarge
 from cyme.inside.worker.outbox.copies import COPY_BATCH_BYTES
 from cyme.worker_protocol.failed_tasks import (
     AGE_S_MAX,
@@ -69,12 +69,20 @@ class AmqpCopies(BrokerRoute):
     def open(self) -> None:
         super().open()
         self._queues = self._present_queues() or self._declared(EARLIER_QUEUES)
-        self._confirms = Confirms(self, self.channel)
+        self._confirms = Confirms(self)
 
     def batch_of(self, items: Iterable[Item]) -> list[Item]:
         return first_within(items, COPY_BATCH_BYTES)
 
     def send(self, batch: list[Item]) -> list[Item]:
+        try:
+            return self._store(batch)
+        except TooLarge:
+            if len(batch) == 1:
+                return batch
+        return [refused for item in batch for refused in self.send([item])]
+
+    def _store(self, batch: list[Item]) -> list[Item]:
         if (
             self._queues.first == EARLIER_QUEUES.first
             and time.monotonic() > self._looks_for_mark_at
@@ -93,14 +101,14 @@ class AmqpCopies(BrokerRoute):
         are_taken = self._confirms.publish([partial(self._publish_one, item) for item in batch])
         return [item for item, is_taken in zip(batch, are_taken) if not is_taken]  # noqa: B905 - Python 3.8
 
-    def _publish_one(self, item: Item) -> None:
-        message = self.channel.prepare_message(
+    def _publish_one(self, item: Item, channel: Any) -> None:
+        message = channel.prepare_message(
             item.content,
             content_type="application/octet-stream",
             content_encoding="binary",
             properties={"delivery_mode": 2},
         )
-        self.channel.basic_publish(message, "", self._queue_for(item), mandatory=True)
+        channel.basic_publish(message, "", self._queue_for(item), mandatory=True)
 
     def _queue_for(self, item: Item) -> str:
         if time.monotonic() >= self._counts_until:
