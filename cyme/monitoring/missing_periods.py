@@ -55,7 +55,7 @@ _DETAILS: Final[dict[str, str]] = {
     Reason.BROKER_DROPPED: "the broker dropped task events, probably because of a policy",
     Reason.EVENTS_LOST: "a worker ran tasks whose events did not arrive",
     Reason.EVENTS_DELAYED: "task events wait in a worker until the broker takes them",
-    Reason.EVENTS_OFF: "a worker ran tasks before its events were switched on",
+    Reason.EVENTS_OFF: "a worker ran tasks while its events were off",
     Reason.EXPIRED: "entries are not kept for so long",
     Reason.EARLIER_VERSION: "a branch runs an earlier Cyme, which cannot report what it lacks",
     Reason.TURNED_OFF: "the history is turned off, so only recent tasks are known",

@@ -10,6 +10,7 @@ way. So these laws keep a healthy worker free of blame:
 * a deficit is a loss only if a later report finds it unchanged. That report proves that the worker
   has run meanwhile, and that the branch has read what came before;
 * a worker is compared only once an answer to ``stats`` shows that it should send task events;
+* a worker that cannot send events is not blamed. The times in which it ran tasks are named;
 * events that wait in a worker's outbox are delayed. They are lost if that worker vanishes.
 """
 
@@ -49,6 +50,7 @@ class Sends(Enum):
 
     FROM_START = auto()
     FROM_NOW = auto()  # the branch has just switched them on
+    NEVER = auto()  # it has no dispatcher, so they cannot be switched on
     UNKNOWN = auto()
 
 
@@ -144,6 +146,7 @@ class _Account:
     answered_at: float = -inf
     reported_at: float = -inf
     sends_events: bool = False
+    is_mute: bool = False
     answer: OwnCount | None = None
     beat: tuple[int, int] = (0, 0)  # the count of the last heartbeat, and ``starts`` then
     is_compared: bool = False
@@ -187,6 +190,13 @@ class _Account:
             self.restart()
             earlier = None
         self.answer = answer
+        self.is_mute = (self.is_mute or sends is Sends.NEVER) and not self.sends_events
+        if self.is_mute:
+            if answer.count > (earlier.count if earlier else 0):
+                since = self.answered_at if earlier else now - min(answer.uptime_s, listened_s)
+                self.losses.append(Span(since, now, Reason.EVENTS_OFF.value))
+            self.answered_at = now
+            return
         outbox = answer.outbox or _NO_OUTBOX
         is_recent = now - self.start_at < _ANSWER_S
         check = _Check(
@@ -219,6 +229,7 @@ class _Account:
         self.give_up()
         self.excuse()
         self.sends_events = False
+        self.is_mute = False
         self.answer = None
         self.gap = None
 

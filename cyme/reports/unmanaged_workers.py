@@ -296,9 +296,10 @@ class UnmanagedWorkers(UseCases):
         """Compare the workers' own counts of tasks with their events, which ``call`` enabled."""
         if (collected := self._telemetry.collecting.sink_of(broker_key(broker))) is None:
             return
-        enabled = call.nodes - call.refusing
+        by_node = dict.fromkeys(call.nodes, Sends.FROM_NOW)
+        by_node |= dict.fromkeys(call.refusing, Sends.NEVER)
         for node, profile in profiles.items():
-            sends = Sends.FROM_NOW if node in enabled else Sends.UNKNOWN
+            sends = by_node.get(node, Sends.UNKNOWN)
             if node in call.shared:
                 collected.ledger.reconciliation.distrust(node, self._clock.wall())
             elif profile.own_count is not None:

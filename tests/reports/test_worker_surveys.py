@@ -189,8 +189,10 @@ def test_the_deliveries_that_no_worker_has_reported_are_counted(watched):
     assert [each.surplus for each in past.deliveries] == [7]
 
 
-@pytest.mark.parametrize(("refusing", "reasons"), [((), ["events-lost"]), ((NODE,), [])])
-def test_a_worker_is_compared_with_its_events_unless_it_cannot_send_any(watched, refusing, reasons):
+@pytest.mark.parametrize(
+    ("refusing", "reasons"), [((), ["events-lost"]), ((NODE,), ["events-off"])]
+)
+def test_a_worker_that_cannot_send_events_is_not_blamed_for_its_gap(watched, refusing, reasons):
     call = RollCall(frozenset({NODE}), refusing=frozenset(refusing))
     watched.surveys.enable_events = Mock(return_value=call)
     for count, after_s in ((0, 0.0), (30, WATCH_SURVEY_PERIOD_S), (30, CONFIRM_S + 1)):

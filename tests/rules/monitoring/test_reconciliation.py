@@ -305,3 +305,14 @@ def test_events_that_overtake_reports_or_lag_behind_them_are_no_loss(worker, see
             worker.restart()
         worker.deliver()
     assert worker.periods == []
+
+
+def test_the_tasks_of_a_worker_that_cannot_send_events_are_a_period_and_no_fault():
+    worker = Worker()
+    worker.start(fate="vanish")
+    worker.answer(10, Sends.NEVER)
+    worker.answer(100, Sends.NEVER)
+    worker.start(fate="vanish")
+    worker.answer(10, Sends.UNKNOWN)
+    assert worker.periods == [Span(100, 110, Reason.EVENTS_OFF), Span(210, 220, Reason.EVENTS_OFF)]
+    assert worker.shortfall == Shortfall()
