@@ -190,12 +190,18 @@ def test_the_deliveries_that_no_worker_has_reported_are_counted(watched):
 
 
 @pytest.mark.parametrize(
-    ("refusing", "reasons"), [((), ["events-lost"]), ((NODE,), ["events-off"])]
+    ("refusing", "faults", "named"), [((), ["events-lost"], []), ((NODE,), [], ["events-off"])]
 )
-def test_a_worker_that_cannot_send_events_is_not_blamed_for_its_gap(watched, refusing, reasons):
+def test_a_worker_that_cannot_send_events_is_not_blamed_for_its_gap(
+    watched, refusing, faults, named
+):
+    history = watched.service.telemetry.history
+    history.note_span = Mock(history.note_span)
     call = RollCall(frozenset({NODE}), refusing=frozenset(refusing))
     watched.surveys.enable_events = Mock(return_value=call)
     for count, after_s in ((0, 0.0), (30, WATCH_SURVEY_PERIOD_S), (30, CONFIRM_S + 1)):
         watched.answers(own_count=OwnCount(count=count, pid=1, clock=count, uptime_s=999))
         watched.surveys_after(after_s)
-    assert [each.reason for each in watched.service.telemetry.drops(0.0)] == reasons
+    assert [each.reason for each in watched.service.telemetry.drops(0.0)] == faults
+    reasons = [each.args[0].reason for each in history.note_span.mock_calls]
+    assert [each for each in reasons if each == "events-off"] == named
