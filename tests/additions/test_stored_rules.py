@@ -161,7 +161,7 @@ def test_the_log_has_the_limited_tasks_and_each_outage(rules, store, caplog):
     rules.await_current()
     assert caplog.messages == [
         "Cyme: the app shop limits pay.",
-        *["Cyme: the worker cannot use cyme.rules.* at its broker: ConnectionError()"] * 2,
+        *["Cyme: the worker cannot use cyme.rules.* at its broker: ConnectionError"] * 2,
     ]
 
 
