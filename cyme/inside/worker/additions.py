@@ -168,7 +168,7 @@ ALL = (
             *(_RAW_MESSAGE, _JOBS, _ON_MESSAGE, _REQUESTS),
             {_STATE: "should_stop should_terminate", _REDIS: "_sock"},
             {_REDIS: "_register_BRPOP _queue_cycle _q_for_pri _get_pool _active_queues"},
-            {_REDIS: "async_pool conn_or_acquire _queue_bind", _REQUEST: "_already_cancelled"},
+            {_REDIS: "async_pool conn_or_acquire", _REQUEST: "_already_cancelled"},
             {_REDIS: "_chan_to_sock _fd_to_chan _on_connection_disconnect _delivered"},
             {"celery.concurrency.asynpool": "_busy_workers _write_to"},
             {"kombu.transport.virtual.base": "_deliver _get_message_priority"},

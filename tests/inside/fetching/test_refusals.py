@@ -4,7 +4,7 @@ import signal
 
 import pytest
 
-from tests.inside.limited_shop import opened
+from tests.inside.limited_shop import WAIT_S, opened
 from tests.system.marks import rare
 
 pytestmark = [pytest.mark.slow, pytest.mark.redis]
@@ -51,6 +51,8 @@ def test_a_worker_falls_back_and_runs_each_task_once(shop, client, pool, before,
     assert shop.names("start") == ["later", "new", "running"]
     assert FALLBACK in shop.output()
     assert shop.output().count("] Connected to") == 2
+    set_rules(client, "~* +@all")  # the sender of a command needs them
+    assert shop.celery.control.ping([f"{shop.name}@0"], timeout=WAIT_S)
 
 
 @pytest.mark.rare

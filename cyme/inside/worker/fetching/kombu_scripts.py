@@ -7,6 +7,7 @@ reliable fetch reconnects after a refusal, which must not end the worker.
 from __future__ import annotations
 
 import re
+from functools import partial
 from typing import Any
 
 from cyme.inside.worker.hooks import Hooks
@@ -17,7 +18,7 @@ _SCRIPT_COMMAND = re.compile("evalsha|script", re.IGNORECASE)
 
 def install(hooks: Hooks, kombu: Any) -> None:
     hooks.wrap(kombu.QoS, "restore_visible", _restore_visible)
-    hooks.wrap(kombu.Channel, "_queue_bind", _bind)
+    hooks.wrap(kombu.Channel, "queue_bind", _bind)
 
 
 def _restore_visible(original: Any, qos: Any, *args: Any, **kwargs: Any) -> None:
@@ -29,15 +30,25 @@ def _restore_visible(original: Any, qos: Any, *args: Any, **kwargs: Any) -> None
             raise
 
 
-def _bind(original: Any, channel: Any, exchange: str, key: str, pattern: str, queue: str) -> None:
+def _bind(
+    original: Any,
+    channel: Any,
+    queue: str,
+    exchange: str | None = None,
+    routing_key: str = "",
+    *args: Any,
+    **kwargs: Any,
+) -> None:
     """Bind a queue without an expiry, as before Kombu 5.7, if the script for that is forbidden."""
+    bind = partial(original, channel, queue, exchange, routing_key, *args, **kwargs)
     try:
-        original(channel, exchange, key, pattern, queue)
+        bind()
     except channel.ResponseError as exc:
         if not _forbids_script(exc):
             raise
-        vars(channel).get("_expires", {}).pop(queue, None)
-        original(channel, exchange, key, pattern, queue)
+        channel.state.binding_delete(queue, exchange, routing_key)  # Kombu has noted it already
+        channel.queue_declare(queue)
+        bind()
 
 
 def _forbids_script(exc: Exception) -> bool:
