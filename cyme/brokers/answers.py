@@ -21,7 +21,13 @@ from cyme.models.inspection import (
     WorkerAnswer,
 )
 from cyme.models.unmanaged_workers import Announcement, release_name
-from cyme.worker_protocol.additions import ANNOUNCEMENT_KEY, DISABLED_KEY, KEEPS_KEY, MISSING_KEY
+from cyme.worker_protocol.additions import (
+    ANNOUNCEMENT_KEY,
+    BROKER_FAULTS_KEY,
+    DISABLED_KEY,
+    KEEPS_KEY,
+    MISSING_KEY,
+)
 from cyme.worker_protocol.commands import REQUESTED_LIMITS_KEY, ROUTE_KEY, UNLISTED_KEY
 from cyme.worker_protocol.handles import HIDES_KEY
 from cyme.worker_protocol.outbox import OUTBOX_KEY
@@ -73,6 +79,7 @@ def answer_of(replies: Mapping[str, object]) -> WorkerAnswer:
         visibility_timeout_s=_number(stats, "broker", "transport_options", "visibility_timeout"),
         hides_messages_s=_number(stats, HIDES_KEY) or None,
         missing_additions=missing_additions(stats),
+        broker_faults=broker_faults(stats),
         keeps_messages=isinstance(stats, Mapping) and stats.get(KEEPS_KEY) is True,
         disabled_additions=_disabled_additions(stats),
         own_count=own_count(stats, replies.get("registered")),
@@ -123,8 +130,17 @@ def announcement(stats: object) -> Announcement:
 
 def missing_additions(stats: object) -> dict[str, str]:
     """Return the additions that a worker lacks, with the reasons, from its answer to ``stats``."""
-    missing = stats.get(MISSING_KEY) if isinstance(stats, Mapping) else None
-    pairs = missing.items() if isinstance(missing, Mapping) else ()
+    return _by_addition(stats, MISSING_KEY)
+
+
+def broker_faults(stats: object) -> dict[str, str]:
+    """Return the additions that fail at the broker, each with the permission that it lacks."""
+    return _by_addition(stats, BROKER_FAULTS_KEY)
+
+
+def _by_addition(stats: object, key: str) -> dict[str, str]:
+    reasons = stats.get(key) if isinstance(stats, Mapping) else None
+    pairs = reasons.items() if isinstance(reasons, Mapping) else ()
     return {str(name): str(reason) for name, reason in pairs}
 
 

@@ -107,6 +107,8 @@ class WorkerAnswer:
     hides_messages_s: float | None = None
     #: The additions of Cyme that it lacks, each with the reason.
     missing_additions: Mapping[str, str] = field(default_factory=dict)
+    #: The additions that fail at the broker, each with its words if a permission is missing.
+    broker_faults: Mapping[str, str] = field(default_factory=dict)
     keeps_messages: bool = False  # beyond the visibility timeout
     #: Those of its missing additions that a parameter has switched off.
     disabled_additions: tuple[str, ...] = ()

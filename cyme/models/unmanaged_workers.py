@@ -12,7 +12,7 @@ from cyme.models.inspection import HeldTask, OwnCount
 from cyme.models.names import WATCHED_APP
 from cyme.models.task_events import REFUSALS
 from cyme.text.words import counted, does, first_few
-from cyme.worker_protocol.additions import RULES_ADDITION
+from cyme.worker_protocol.additions import LIMITS_ADDITION, RULES_ADDITION
 
 #: A sentence names at most this many tasks or queues.
 NAMED_MAX: Final = 5
@@ -69,6 +69,7 @@ class WorkerProfile:
     pool: str = ""  # the module of its pool, such as "solo" or "thread"
     announcement: Announcement = Announcement()
     missing_additions: tuple[str, ...] = ()  # those that it should have, and has not installed
+    broker_faults: Mapping[str, str] = field(default_factory=dict)  # as in ``WorkerAnswer``
     own_count: OwnCount | None = None
 
 
@@ -187,6 +188,12 @@ class MailboxName(NamedTuple):
     exchange: str
 
 
+_WITHOUT_PERMISSION = {
+    LIMITS_ADDITION: "cannot start limited tasks",
+    RULES_ADDITION: "cannot read new or changed limits",
+}
+
+
 def ignoring_limits(app: str, workers: Mapping[str, Announcement]) -> list[str]:
     """Return sentences that name the workers which ignore the limits of an app."""
     nodes_by_reason: dict[str, list[str]] = {}
@@ -199,8 +206,21 @@ def ignoring_limits(app: str, workers: Mapping[str, Announcement]) -> list[str]:
     ]
 
 
+def limit_warnings(app: str, workers: Mapping[str, WorkerProfile]) -> list[str]:
+    """Return sentences that name the workers which lack a permission for limits, or ignore them."""
+    sentences = []
+    others = dict(workers)
+    for addition, effect in _WITHOUT_PERMISSION.items():
+        if nodes := sorted(node for node, it in others.items() if it.broker_faults.get(addition)):
+            error = others[nodes[0]].broker_faults[addition]
+            sentences.append(f"{_named(nodes)} {effect}, for lack of a permission: {error}.")
+            others = {node: it for node, it in others.items() if node not in nodes}
+    announcements = {node: it.announcement for node, it in others.items()}
+    return [*sentences, *ignoring_limits(app, announcements)]
+
+
 def _why_unlimited(app: str, worker: Announcement) -> str:
-    if "limits" not in worker.additions:
+    if LIMITS_ADDITION not in worker.additions:
         return (
             "it needs Cyme's addition for limits. 'import cyme_worker.attach' gives that to a "
             "worker, and 'cyme adopt' replaces a worker with an instance."

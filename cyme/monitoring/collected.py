@@ -210,6 +210,11 @@ class Collected:
             self.ledger.reconciliation.take_answer(node, count, sends, self.clock.wall())
             self._record_losses()
 
+    def note_ended(self, nodes: Collection[str]) -> None:
+        """Stop waiting for the events that some workers have taken with them."""
+        self.ledger.reconciliation.note_ended(nodes, self.clock.wall())
+        self._record_losses()
+
     def _record_losses(self) -> None:
         for found in self.ledger.reconciliation.pop_losses():
             loss = found._replace(broker=self.key)

@@ -45,7 +45,7 @@ class Reason(StrEnum):
 
 
 _DETAILS: Final[dict[str, str]] = {
-    Reason.NOT_RECORDED: "no branch listened, or its machine was lost before it made a copy",
+    Reason.NOT_RECORDED: "no branch was connected to the broker, or the only copy was lost",
     Reason.BRANCH_AWAY: "a branch that may have this part does not answer",
     Reason.MACHINE_LOST: "a branch failed, and its machine may not have sent its last entries",
     Reason.SIZE_LIMIT: "the oldest entries were removed to stay within the size limit",

@@ -15,7 +15,7 @@ way. So these laws keep a healthy worker free of blame:
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from math import inf
@@ -134,6 +134,7 @@ class _Account:
         is_behind: Whether the last confirmed report had overdue starts.
         delayed_at: An answer from this moment on shows that its ``delay`` is no brief one.
         copies_fail_at: The same for trouble with the copies of failed tasks.
+        lost_at: The end of the last period in which events of it were lost.
     """
 
     losses: list[Span]
@@ -156,6 +157,7 @@ class _Account:
     delayed_at: float = inf
     copies_fail_at: float = inf
     copies_dropped_at: float = -inf
+    lost_at: float = -inf
 
     def take_start(self, clock: int, now: float) -> None:
         self.starts += 1
@@ -230,10 +232,10 @@ class _Account:
     def give_up(self) -> None:
         """Record the overdue events as lost."""
         if self.delay is not None:
-            self.losses.append(self.delay._replace(reason=Reason.EVENTS_LOST.value))
+            self._note_loss(self.delay.since, self.delay.until)
         if self.check is not None and self.check.overdue:
             since = self.balanced_at - IN_FLIGHT_S
-            self.losses.append(Span(since, self.check.at, Reason.EVENTS_LOST.value))
+            self._note_loss(since, self.check.at)
         self.check = None
         self._end_delay()
 
@@ -252,7 +254,7 @@ class _Account:
             if not check.overdue:
                 self._settle(check, now)
         if self.gap is not None and self._is_silent(self.gap, now):  # ends may be lost too
-            self.losses.append(Span(self.gap.since, now, Reason.EVENTS_LOST.value))
+            self._note_loss(self.gap.since, now)
 
     def _settle(self, check: _Check, now: float) -> None:
         self.check = None
@@ -281,7 +283,11 @@ class _Account:
             self.gap = _Gap(gap.since, checked_at, now, gap.lost + tasks)
         else:
             self.gap = _Gap(since - IN_FLIGHT_S, checked_at, now, tasks)
-        self.losses.append(Span(self.gap.since, now, Reason.EVENTS_LOST.value))
+        self._note_loss(self.gap.since, now)
+
+    def _note_loss(self, since: float, until: float) -> None:
+        self.lost_at = max(self.lost_at, until)
+        self.losses.append(Span(since, until, Reason.EVENTS_LOST.value))
 
     def _follow_delay(self, outbox: OutboxReport, since: float, now: float) -> None:
         if not (outbox.waiting_events and (outbox.events_trouble or self.is_behind)):
@@ -372,6 +378,13 @@ class Reconciliation:
             if name == node:
                 account.excuse()
 
+    def note_ended(self, nodes: Container[str], now: float) -> None:
+        """Record the events that waited in some workers as lost, because those have ended."""
+        for (node, _), account in self._accounts.items():
+            if account.delay is not None and node in nodes:
+                account.delay = account.delay._replace(until=now)
+                account.give_up()
+
     def _account(self, node: str, pid: int | None, now: float) -> _Account:
         account = self._accounts.get((node, pid)) or self._open(node, pid, now)
         account.heard_at = now
@@ -406,6 +419,10 @@ class Reconciliation:
     def delays(self, now: float) -> Iterator[Span]:
         """Yield the periods whose events still wait in an outbox."""
         return (it.delay._replace(until=now) for it in self._accounts.values() if it.delay)
+
+    def lacking_since(self, moment: float) -> set[str]:
+        """Return the workers whose events wait, or were lost after a moment."""
+        return {key[0] for key, it in self._accounts.items() if it.delay or it.lost_at > moment}
 
     def has_overdue(self, for_s: float, now: float, *, since: float = -inf) -> bool:
         """Return whether the starts of some worker have been overdue for a number of seconds.

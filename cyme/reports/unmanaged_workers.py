@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import logging
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence, Set
+from collections.abc import Callable, Collection, Mapping, Sequence, Set
 from contextlib import suppress
 from dataclasses import replace
 from functools import lru_cache, partial
@@ -112,8 +112,10 @@ class UnmanagedWorkers(UseCases):
         """Return whether a watched worker on a broker may be unable to read commands."""
         return self._coverage.is_in_doubt and self.is_watched(broker)
 
-    def blind_spots(self) -> Sequence[str]:
-        """Return what Cyme cannot see of the watched workers, and why."""
+    def blind_spots(
+        self, explained: Collection[str] = (), queues: Collection[str] = ()
+    ) -> Sequence[str]:
+        """Return what Cyme cannot see of the watched workers, and why. See ``WatchCoverage``."""
         app = self._records.app(self._watched_app or "")
         if app is None:
             return ()
@@ -121,7 +123,13 @@ class UnmanagedWorkers(UseCases):
             return ("the watched workers (their application is still loading)",)
         has_application = app.spec.application_name is not None
         has_queues = bool(self._records.queues_of(app.name))
-        return [*self._coverage.blind_spots(has_application=has_application, has_queues=has_queues)]
+        spots = self._coverage.blind_spots(
+            has_application=has_application,
+            has_queues=has_queues,
+            explained=explained,
+            queues=queues,
+        )
+        return [*spots]
 
     def list(self, *, timeout_s: float = WORKER_SURVEY_TIMEOUT_S) -> Sequence[UnmanagedWorker]:
         """Survey all brokers now, and return their unmanaged workers by name."""

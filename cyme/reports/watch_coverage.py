@@ -7,7 +7,7 @@ sends events and does not answer, and while no worker is known at all.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence, Set
+from collections.abc import Collection, Iterator, Mapping, Sequence, Set
 from typing import Final
 
 from cyme.models.unmanaged_workers import MailboxName, WorkerProfile
@@ -43,7 +43,7 @@ class WatchCoverage:
         self._empty_surveys = 0
         self._are_all_attached = self._is_attached_fleet = False
         self._taken: dict[str, int] = {}
-        self._unheard: set[str] = set()
+        self._unheard: dict[str, Sequence[str]] = {}  # each with its queues
         self._shared_since: dict[str, float] = {}
         self._shared: list[str] = []
 
@@ -64,7 +64,10 @@ class WatchCoverage:
         self._empty_surveys = 0 if heard or answered else self._empty_surveys + is_counted
         taken = {node: each.taken or 0 for node, each in profiles.items()}
         working = {node for node in taken if taken[node] > self._taken.get(node, taken[node])}
-        self._unheard = (working | self._unheard) & set(answered - heard)
+        unheard = (working | self._unheard.keys()) & set(answered - heard) & profiles.keys()
+        self._unheard = {
+            it: profiles[it].queues for it in unheard if not _holds_events(profiles[it])
+        }
         self._taken = taken
         attached = {
             node for node, it in profiles.items() if "refused-messages" in it.announcement.additions
@@ -130,8 +133,20 @@ class WatchCoverage:
             return SURVEY_PERIOD_S
         return _doubled(WATCH_SURVEY_PERIOD_S, max(0, self._empty_surveys - 1))
 
-    def blind_spots(self, *, has_application: bool, has_queues: bool) -> Iterator[str]:
-        """Yield what Cyme cannot see, with the likely cause and the remedy."""
+    def blind_spots(
+        self,
+        *,
+        has_application: bool,
+        has_queues: bool,
+        explained: Collection[str] = (),
+        queues: Collection[str] = (),
+    ) -> Iterator[str]:
+        """Yield what Cyme cannot see, with the likely cause and the remedy.
+
+        Args:
+            explained: The workers for whose missing events a cause is known.
+            queues: If there are any, only the missing events of their workers are named.
+        """
         elsewhere = "; ".join(map(_options_for, self._mailboxes[:NAMED_MAX]))
         elsewhere = elsewhere and f"Workers have listened on this server with {elsewhere}"
         remedy = "Name their application: cyme watch -A APP"
@@ -160,12 +175,23 @@ class WatchCoverage:
                 f"the state of {listed(self._shared)}, as several workers answer under one name. "
                 "End those that are left over, or give each its own name with -n"
             )
-        if self._unheard:
+        unheard = [
+            node
+            for node, own in self._unheard.items()
+            if node not in explained and (not queues or any(it in queues for it in own))
+        ]
+        if unheard:
             yield (
-                f"the tasks of {listed(sorted(self._unheard))}, whose events do not arrive. "
+                f"the tasks of {listed(sorted(unheard))}, whose events do not arrive. "
                 "Probably event_exchange or event_serializer differs, or heartbeats, gossip and -E "
                 f"are all off. {remedy}"
             )
+
+
+def _holds_events(profile: WorkerProfile) -> bool:
+    """Return whether a worker itself reports why its events do not arrive."""
+    outbox = profile.own_count and profile.own_count.outbox
+    return bool(outbox and outbox.events_trouble)
 
 
 def _doubled(pause_s: float, times: int) -> float:

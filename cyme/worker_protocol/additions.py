@@ -1,5 +1,7 @@
 """The names of Cyme's additions to a worker. ``cyme.inside.worker.additions`` has their code."""
 
+import re
+
 #: The variable with the additions that a worker leaves out, separated by commas.
 DISABLED_VARIABLE = "CYME_DISABLED_ADDITIONS"
 
@@ -12,12 +14,16 @@ ANNOUNCEMENT_KEY = "cyme_worker"
 MISSING_KEY = "cyme_missing_additions"
 #: In that answer too: those of them that the variable names.
 DISABLED_KEY = "cyme_disabled_additions"
+#: And the installed additions that fail at the broker, each with its ``missing_permission``.
+BROKER_FAULTS_KEY = "cyme_broker_faults"
 #: And whether the worker keeps its messages beyond the visibility timeout.
 KEEPS_KEY = "cyme_keeps_messages"
 #: The additions that make it do so, each on its broker.
 KEEPING_ADDITIONS = frozenset({"reliable-fetch", "sqs-visibility"})
 #: The addition with which an attached worker reads limits and cancelled ids at its broker.
 RULES_ADDITION = "rules"
+#: The addition that applies the limits.
+LIMITS_ADDITION = "limits"
 #: The reason for an addition that the variable names.
 DISABLED = "disabled_additions names it"
 
@@ -55,6 +61,17 @@ ADDITIONS = {
 
 #: Only workers of earlier releases have these. An app may still name them as disabled.
 EARLIER_ADDITIONS = ("heartbeat-reads",)
+
+#: Brokers report a missing permission only in words. What comes before them may quote a message.
+_NOT_PERMITTED = re.compile(
+    r"(ACCESS_REFUSED - (\w+ )?access to|[Nn]o permissions to|ACL failure|script can't).{0,300}"
+)
+
+
+def missing_permission(error: BaseException) -> str:
+    """Return the broker's words if an error is about a missing permission; otherwise empty."""
+    found = _NOT_PERMITTED.search(str(error))
+    return found[0] if found else ""
 
 
 def described(name: str, reason: str) -> str:

@@ -19,6 +19,7 @@ from cyme.inside.worker.additions import ALL, MARKER, Addition, checked_names, l
 from cyme.worker_protocol.additions import (
     ADDITIONS,
     ANNOUNCEMENT_KEY,
+    BROKER_FAULTS_KEY,
     DISABLED,
     DISABLED_KEY,
     DISABLED_VARIABLE,
@@ -228,3 +229,14 @@ def test_a_worker_announces_what_works_and_warns_of_what_nobody_disabled(
     assert [each.levelname for each in caplog.records] == ["INFO", "WARNING"]
     assert list(missing) == ["cancel", "slots", "limits"]
     assert report(worker).info(worker)[ANNOUNCEMENT_KEY]["additions"] == ["stacks"]
+
+
+def test_a_worker_that_is_refused_a_step_reports_that_and_keeps_the_addition(monkeypatch, addition):
+    worker, missing = missing_after_start(
+        monkeypatch,
+        addition("limits", lambda hooks: hooks.points.refusals.update(limits="no key")),
+        addition("cancel", lambda hooks: hooks.points.faults.update(cancel="a node is down")),
+    )
+    (report,) = worker.app.steps["worker"]
+    assert list(missing) == ["cancel"]
+    assert report(worker).info(worker)[BROKER_FAULTS_KEY] == {"limits": "no key", "cancel": ""}

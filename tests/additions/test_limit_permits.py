@@ -64,7 +64,7 @@ def thread(monkeypatch):
 @pytest.fixture
 def unconnected(broker, limits, thread, clock, monkeypatch):
     monkeypatch.setattr(module, "time", clock)
-    permits = Permits(None, limits)
+    permits = Permits(None, limits, {})
     permits.start()
     return permits
 
@@ -209,3 +209,25 @@ def test_a_refusal_gives_back_the_spares_that_may_be_in_the_way(permits, broker)
     leave_spares(permits, PAY, "anna", "bert")
     broker.session.is_full = True
     assert (begin(permits), broker.session.held, permits.running) == (None, [], set())
+
+
+@pytest.mark.parametrize(
+    ("error", "reported"),
+    [
+        (NotParked("Queue.declare: (403) ACCESS_REFUSED - write access to q"), "ACCESS_REFUSED"),
+        (OSError("Command # 1 (hush) caused error: No permissions to access a key"), "No perm"),
+        (NotParked("RabbitMQ has a memory or disk alarm"), ""),
+    ],
+)
+def test_a_missing_permission_is_reported_while_it_lasts(
+    permits, broker, check, clock, error, reported
+):
+    broker.session.acquire = Mock(side_effect=error)
+    assert begin(permits) is None
+    check()
+    assert [each[: len(reported)] for each in permits._refusals.values()] == [reported] * bool(
+        reported
+    )
+    clock.sleep(module.REFUSAL_REPORTED_S + 1)
+    check()
+    assert permits._refusals == {}

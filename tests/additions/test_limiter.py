@@ -369,7 +369,7 @@ def test_only_a_limit_delays_the_first_connect_and_keeps_tasks_out_of_a_full_poo
     monkeypatch.setattr(permits.Permits, "await_grants", waits := Mock())
     monkeypatch.setattr(limiter, "new_alarm", pipes := Mock())
     shop.limits.replace(limits)
-    gate = limiter.Limiter(worker.app, shop.limits)
+    gate = limiter.Limiter(worker.app, shop.limits, {})
     assert gate.on_message(worker.consumer, Mock()) is False
     for _ in range(2):
         gate.start(worker.consumer)

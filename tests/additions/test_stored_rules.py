@@ -6,6 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 from cyme.inside.worker import stored_rules
+from cyme.inside.worker.hooks import Points
 from cyme.worker_protocol.additions import APP_VARIABLE, RULES_ADDITION
 from cyme.worker_protocol.stored_rules.documents import (
     CANCELLED_DOCUMENT,
@@ -62,7 +63,7 @@ def store(monkeypatch, clock):
 
 @pytest.fixture
 def rules(store):
-    rules = stored_rules.StoredRules(None, "shop", {})
+    rules = stored_rules.StoredRules(None, "shop", Points())
     rules._thread = "the test takes its place"
     rules.limits = Mock()
     return rules
@@ -102,6 +103,14 @@ def test_a_refusal_is_a_fault_until_a_read_succeeds(rules, store, clock, caplog)
     assert "consumes without" in caplog.text
     rules._follow()
     assert rules._faults == {}
+
+
+def test_a_missing_permission_is_reported_until_a_read_succeeds(rules, store):
+    store.subscribe.side_effect = [PermissionError("No permissions to access a channel"), None]
+    rules._follow()
+    assert rules._refusals == {RULES_ADDITION: "No permissions to access a channel"}
+    rules._follow()
+    assert rules._refusals == {}
 
 
 def test_a_new_worker_does_not_wait_for_rules_whose_node_is_down(rules, store, clock):

@@ -2,6 +2,7 @@
 
 import pytest
 
+from cyme.models.inspection import OutboxReport, OwnCount
 from cyme.models.unmanaged_workers import MailboxName, WorkerProfile
 from cyme.reports.watch_coverage import (
     BACKOFF_S,
@@ -66,6 +67,26 @@ def test_a_worker_that_runs_tasks_without_events_is_named():
     for now, taken, is_named in ((0, 3, False), (20, 3, False), (40, 4, True), (60, 4, True)):
         coverage.note(now, NOBODY, {"w@box"}, {"w@box": WorkerProfile(taken=taken)})
         assert ("event_exchange" in spots(coverage)) is is_named
+
+
+@pytest.mark.parametrize(
+    ("trouble", "asked", "is_named"),
+    [
+        ("", {"queues": ["orders"]}, True),
+        ("", {"queues": ["mail"]}, False),
+        ("", {"explained": ["w@box"]}, False),
+        ("refused", {}, False),
+    ],
+)
+def test_the_guess_about_missing_events_yields_to_a_known_cause(trouble, asked, is_named):
+    coverage = WatchCoverage()
+    count = OwnCount(
+        count=1, pid=7, clock=1, uptime_s=9, outbox=OutboxReport(events_trouble=trouble)
+    )
+    for taken in (1, 2):
+        profile = WorkerProfile(taken=taken, queues=("orders",), own_count=count)
+        coverage.note(20 * taken, NOBODY, {"w@box"}, {"w@box": profile})
+    assert any(coverage.blind_spots(has_application=False, has_queues=True, **asked)) is is_named
 
 
 def test_a_name_that_two_workers_keep_using_is_named():

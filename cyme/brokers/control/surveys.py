@@ -13,6 +13,7 @@ from typing import Any, TypeGuard
 
 from cyme.brokers.answers import (
     announcement,
+    broker_faults,
     held_tasks,
     lasting_queue_names,
     missing_additions,
@@ -238,6 +239,7 @@ def _profile(queues: object, registered: object, stats: object, active: object) 
         pool=pool_name(stats),
         announcement=announcement(stats),
         missing_additions=tuple(sorted(missing_additions(stats))),
+        broker_faults=broker_faults(stats),
         own_count=own_count(stats, registered),
     )
 

@@ -49,10 +49,12 @@ class KombuLimitReader:
     ) -> list[LimitUsage]:
         with self._connection(broker) as connection, _asking(broker, timeout_s):
             session = _session(connection)
-            # Reading needs fewer permissions than the workers do.
+            usages = [LimitUsage(**usage_of(session, _at_broker(app, each))) for each in limits]
+            # Reading needs fewer permissions than the workers do. The trial comes last, because
+            # during an alarm RabbitMQ stops reading a connection that has published.
             for limit in [each for each in limits if not each.is_removed][:1]:
                 session.try_permissions(_at_broker(app, limit))
-            return [LimitUsage(**usage_of(session, _at_broker(app, each))) for each in limits]
+            return usages
 
     @contextmanager
     def lines(

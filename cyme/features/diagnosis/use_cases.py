@@ -185,7 +185,10 @@ class Diagnoses(UseCases):
         gathering = gevent.spawn(self._cluster_facts.gather)
         try:
             brokers = ask()
-            if unseen := self._unmanaged_workers.blind_spots():
+            of_events = (each for each in brokers.findings if each.cause is Cause.EVENTS_MISSING)
+            explained = {name for each in of_events for name in each.instances}
+            queues = scope.queues if scope else ()
+            if unseen := self._unmanaged_workers.blind_spots(explained, queues):
                 brokers = replace(brokers, unknown=(*unseen, *brokers.unknown), is_whole=False)
             whole = with_cluster(brokers, gathering.get())
         finally:

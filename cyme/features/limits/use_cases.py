@@ -20,7 +20,7 @@ from cyme.models.access import Caller, Role, require
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.policies import policy_name, value_of
 from cyme.models.records import App, Broker, Policy
-from cyme.models.unmanaged_workers import ignoring_limits
+from cyme.models.unmanaged_workers import limit_warnings
 from cyme.peers.remote import remote
 from cyme.reports.unmanaged_workers import UnmanagedWorkers
 
@@ -164,8 +164,8 @@ class AppLimits(UseCases):
             )
         if self._workers.is_watched_app(app):
             profiles = self._workers.watched_profiles().items()
-            with_task = {node: it.announcement for node, it in profiles if task in it.registered}
-            return " ".join(ignoring_limits(app, with_task))
+            with_task = {node: it for node, it in profiles if task in it.registered}
+            return " ".join(limit_warnings(app, with_task))
         return self._find.missing_addition("limits", [app])
 
     def cost_warning(self, app: str, limit: TaskLimit) -> str:

@@ -13,6 +13,7 @@ from cyme.inside.worker.hooks import Hooks, Points
 from cyme.worker_protocol.additions import (
     ANNOUNCEMENT_KEY,
     APP_VARIABLE,
+    BROKER_FAULTS_KEY,
     DISABLED_KEY,
     MISSING_KEY,
     described,
@@ -57,4 +58,9 @@ class Announcement(bootsteps.StartStopStep):  # type: ignore[misc]
             "celery": __version__,
             "additions": [name for name in self.installed if name not in missing],
         }
-        return {ANNOUNCEMENT_KEY: announcement, MISSING_KEY: missing, DISABLED_KEY: disabled}
+        return {
+            ANNOUNCEMENT_KEY: announcement,
+            MISSING_KEY: missing,
+            DISABLED_KEY: disabled,
+            BROKER_FAULTS_KEY: {**dict.fromkeys(self.points.faults, ""), **self.points.refusals},
+        }

@@ -45,6 +45,8 @@ class Points:
         self.failures: list[Callable[[Any, Any], None]] = []
         #: The installed additions that do not work at the moment, each with the reason.
         self.faults: dict[str, str] = {}
+        #: The additions for which the broker's user lacks a permission, with the broker's words.
+        self.refusals: dict[str, str] = {}
         #: The release of the worker's code; empty if it is unknown.
         self.release = ""
 

@@ -20,8 +20,8 @@ from typing import Any
 from celery.worker import state
 
 from cyme.inside.private_connections import connect, drop, new_connection
-from cyme.inside.worker.hooks import Hooks
-from cyme.worker_protocol.additions import APP_VARIABLE, RULES_ADDITION
+from cyme.inside.worker.hooks import Hooks, Points
+from cyme.worker_protocol.additions import APP_VARIABLE, RULES_ADDITION, missing_permission
 from cyme.worker_protocol.limits.definitions import Limits
 from cyme.worker_protocol.limits.session import BROKER_KINDS
 from cyme.worker_protocol.stored_rules.documents import (
@@ -59,7 +59,7 @@ def install(hooks: Hooks) -> None:
     with hooks.app.connection_for_read() as connection:  # it is not opened
         if connection.get_transport_cls().driver_type not in BROKER_KINDS:
             return
-    rules = StoredRules(hooks.app, os.environ.get(APP_VARIABLE) or DEFAULT_APP, hooks.points.faults)
+    rules = StoredRules(hooks.app, os.environ.get(APP_VARIABLE) or DEFAULT_APP, hooks.points)
     hooks.extend_consumer(_AwaitingRules, rules=rules)
     hooks.after(lambda: vars(hooks.worker).update(cyme_rules=rules))
 
@@ -83,10 +83,13 @@ class _AwaitingRules:
 class StoredRules:
     """A worker's copy of the rules. It owns one thread, which ends with the process."""
 
-    def __init__(self, celery_app: Any, app: str, faults: dict[str, str]) -> None:
+    def __init__(self, celery_app: Any, app: str, points: Points) -> None:
         self.limits = Limits()
         self.cancelled: Mapping[str, int] = {}
-        self._celery_app, self._app, self._faults = celery_app, app, faults
+        self._celery_app = celery_app
+        self._app = app
+        self._faults = points.faults
+        self._refusals = points.refusals
         self._entries: Mapping[str, Any] = {}  # the limits in their stored form
         self._versions: dict[str, tuple[object, float]] = {}  # each with the time of its read
         self._checked_at = -inf  # the start of the last check that the broker has answered
@@ -148,6 +151,7 @@ class StoredRules:
         if cancelled := self._read_if_changed(store, CANCELLED_DOCUMENT):
             self.cancelled = merged_ids(chain([self.cancelled], unpacked(cancelled)))
         self._faults.pop(RULES_ADDITION, None)
+        self._refusals.pop(RULES_ADDITION, None)
         self._checked_at = began_at
         # The writes come last, because a full broker must not keep a worker from emptying it.
         if limits is not None and merged_limits(unpacked(limits)) != self._entries:
@@ -180,6 +184,8 @@ class StoredRules:
     def _note_fault(self, exc: Exception, *, is_refused: bool) -> None:
         if CANCELLED_DOCUMENT not in self._versions:  # this connection has not read both
             self._faults[RULES_ADDITION] = f"reading cyme.rules.* raised {type(exc).__name__}"
+            if refusal := missing_permission(exc):
+                self._refusals[RULES_ADDITION] = refusal
         if not self._is_fault_logged:
             self._is_fault_logged = True
             logger.warning("Cyme: the worker cannot use cyme.rules.* at its broker: %r", exc)

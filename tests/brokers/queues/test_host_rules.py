@@ -7,6 +7,9 @@ import pytest
 from kombu import Connection, Exchange, Queue
 
 from cyme.brokers.control import signs
+from cyme.brokers.queues.limits import KombuLimitReader
+from cyme.models.limits import TaskLimit
+from cyme.models.records import Broker
 from cyme.worker_protocol.limits import amqp_lines
 from cyme.worker_protocol.limits.session import NotParked, Waiter
 from cyme.worker_protocol.stored_rules.store import store_on
@@ -83,6 +86,14 @@ def test_each_change_of_a_document_shows_under_a_maximum_length(host, stack, ove
         store.replace(document, store.read(document), b"%d" % number)
         assert store.version(document) != before
     assert list(store.read(document).values()) == [b"3"]
+
+
+def test_a_branch_reads_the_figures_of_a_limit_during_an_alarm(host):
+    reader = KombuLimitReader("b1")
+    limit = TaskLimit(task=unique("task"), at_once=1)
+    with host.alarm():
+        (usage,) = reader.usage(Broker(host.url), "shop", [limit], timeout_s=10.0)
+    assert (usage.task, usage.in_use) == (limit.task, 0)
 
 
 def test_an_alarm_blocks_no_permit_and_doubles_no_task(host, stack):

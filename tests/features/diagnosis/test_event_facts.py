@@ -77,3 +77,27 @@ def test_a_lost_connection_forbids_all_is_well_for_a_while(shop):
     assert verdict().startswith("Nothing is stuck, but Cyme lacks task events")
     shop.clock.advance(LATELY_S + 1)
     assert "lacks task events" not in verdict()
+
+
+REFUSED = OutboxReport(waiting_events=2, events_trouble="refused")
+
+
+def test_a_worker_with_a_finding_about_its_events_is_no_blind_spot(shop):
+    shop.service.unmanaged_workers.blind_spots = lambda explained, _: {"w1"} - explained
+    causes_after(shop, 0, outbox=REFUSED)
+    assert "w1" not in shop.service.diagnoses.why().unknown
+
+
+def test_events_that_waited_in_a_stopped_worker_are_lost_at_once(shop):
+    causes_after(shop, 0, outbox=REFUSED)
+    shop.set_state("w1", "stopped")
+    shop.service.diagnoses.why()
+    assert reasons(shop) == {"events-lost"}
+
+
+def test_missing_events_leave_no_doubt_about_the_queues_of_other_workers(shop):
+    def doubts(queue):
+        return [each for each in shop.service.diagnoses.why(queue).unknown if "as usual" in each]
+
+    causes_after(shop, 0, outbox=REFUSED)
+    assert (len(doubts("orders")), doubts("mail")) == (1, [])

@@ -25,7 +25,9 @@ def reason(broker, failures=0):
     return broker.reason(
         workers=[worker(failures=failures)],
         tasks=tuple(troubled(ledger.recents, now)),
-        doubled_tasks=tuple(succeeded_again(ledger.recents, ledger.workers(now), now)),
+        doubled_tasks=tuple(
+            succeeded_again(ledger.recents, ledger.workers(now), now, ledger.missed_at)
+        ),
     )
 
 
@@ -58,7 +60,13 @@ def restarted(broker):
     return play(broker, RUN)
 
 
+def reconnected_unheard(broker):
+    broker.ledger.note_connection(broker.now + 0.5)
+    return play(broker, RUN)
+
+
 MEANT = {
+    "its worker has reconnected before the branch did": reconnected_unheard,
     "an operator has sent it again": resent,
     "its worker was killed before it acknowledged": restarted,
     "the application has sent it again": lambda it: play(it, f"sent {RUN}"),

@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding
 from cyme.features.diagnosis.rules.open_findings import OpenFindings
@@ -50,3 +52,17 @@ def test_a_chord_is_not_stuck_if_its_callback_may_have_run_unseen():
     tasks = part("a", ago_s=300), part("b", ago_s=300), unlock(200)
     assert reason(*tasks, known=facts(worker(), depth=0, dropped_at=NOW - 400)) == STUCK
     assert reason(*tasks, known=facts(worker(), depth=0, dropped_at=NOW - 150)) == ""
+
+
+@pytest.mark.parametrize(
+    ("why", "queues", "is_whole"),
+    [
+        (Reason.EVENTS_DELAYED, {"other"}, True),
+        (Reason.EVENTS_LOST, {"other", "orders"}, False),
+        (Reason.EVENTS_LOST, set(), False),
+        (Reason.EVENTS_DROPPED, {"other"}, False),
+    ],
+)
+def test_the_missing_events_of_a_worker_concern_only_its_queues(why, queues, is_whole):
+    gap = {"dropped": (Span(NOW - 9, NOW, why),), "dropped_at": NOW, "lacking_queues": queues}
+    assert diagnose(facts(worker(), depth=0, **gap)).is_whole is is_whole

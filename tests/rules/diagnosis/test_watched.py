@@ -349,3 +349,13 @@ def test_a_worker_has_not_died_if_its_shutdown_may_have_been_dropped(reason, dea
     pasts, dropped = watch.roster.pasts(watch.heard()), [Span(NOW + 11, NOW + 13, reason)]
     (heir,) = watched_workers("shop", pasts, {}, {}, watch.now, dropped)
     assert heir.failures == deaths
+
+
+@pytest.mark.parametrize("reason", ["events-lost", "events-delayed", "not-recorded"])
+def test_a_worker_that_ends_while_its_events_are_missing_is_not_said_to_have_died(reason):
+    watch = Watch().start("c@a").wait(10).end("c@a", is_killed=True).wait(60)
+    pasts, dropped = watch.roster.pasts(watch.heard()), [Span(NOW + 5, NOW + 13, reason)]
+    (ended,) = watched_workers("shop", pasts, {}, {}, watch.now, dropped)
+    assert "without a shutdown" not in ended.reason
+    assert not diagnose(facts(ended, depth=0, watched_app="shop")).findings
+    assert diagnose(facts(ended, depth=5, watched_app="shop")).findings

@@ -262,6 +262,18 @@ def test_events_that_wait_in_a_worker_that_vanishes_are_lost(worker):
     assert worker.periods == [lost(100, 101)]
 
 
+def test_events_that_wait_in_a_worker_that_has_ended_are_lost_at_once(worker):
+    worker.report(1, waiting_events=3, events_trouble="refused")
+    worker.accounts.note_ended({"another"}, 105.0)
+    nodes = worker.accounts.lacking_since(200.0)
+    worker.accounts.note_ended(nodes, 110.0)
+    assert (worker.accounts.pop_losses(), [*worker.accounts.delays(120.0)]) == (
+        [lost(100, 110)],
+        [],
+    )
+    assert [len(worker.accounts.lacking_since(each)) for each in (109.0, 111.0)] == [1, 0]
+
+
 def test_events_that_an_outbox_has_given_up_are_lost_at_once(worker):
     worker.report(5)
     worker.report(5, dropped_events=7)

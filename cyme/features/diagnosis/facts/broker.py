@@ -42,10 +42,12 @@ from cyme.features.diagnosis.rules.inputs import (
     TroubledTask,
     WorkerFacts,
 )
+from cyme.features.diagnosis.rules.silence import BLIND_S
 from cyme.features.diagnosis.rules.watched import (
     leaving,
     left_behind,
     most_doubtful_first,
+    watched_queues,
     watched_workers,
 )
 from cyme.features.reachability.brokers import BrokerContacts
@@ -60,6 +62,7 @@ from cyme.models.unmanaged_workers import Presence, UnmanagedWorker
 from cyme.monitoring.collector import LISTENERS_MAX
 from cyme.monitoring.missing_periods import ANY_BROKER
 from cyme.monitoring.recent_tasks import SeenTask
+from cyme.monitoring.roster import WorkerPast
 from cyme.monitoring.seen_workers import WorkerSeen, per_minute, workers_seen
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.tasks import TaskMonitor
@@ -231,8 +234,14 @@ class BrokerFactFinder(UseCases):
         workers = [self._worker(asked, each, inspection, by_node, heard) for each in instances]
         watched_app = self._unmanaged_workers.watched_app_on(asked.broker)
         pasts = self._unmanaged_workers.watched_pasts(asked.broker)
+        ended = {it.node for it in pasts if it.is_lost and it.node not in inspection.workers}
+        stopped = {each.instance for each in workers if each.state is InstanceState.STOPPED}
+        self._event_facts.note_ended(
+            asked, ended | {each.node for each in instances if each.name in stopped}
+        )
         drops = [it for it in self._telemetry.drops(0.0) if it.broker in {ANY_BROKER, asked.key}]
-        workers += watched_workers(watched_app, pasts, inspection.workers, by_node, now, drops)
+        unheard = [*drops, *self._event_facts.outages(asked)]
+        workers += watched_workers(watched_app, pasts, inspection.workers, by_node, now, unheard)
         workers = [replace(each, is_asked=each.instance not in unasked) for each in workers]
         apps, name_of = asked.apps, asked.name_of
         left = {each.uuid: each for each in left_behind(pasts, tasks, inspection, now)}
@@ -253,6 +262,7 @@ class BrokerFactFinder(UseCases):
             missed_at=ledger.missed_at,
             dropped=tuple(each for each in drops if now - each.until < LATELY_S),
             dropped_at=max((each.until for each in drops if each.lacks_events), default=-inf),
+            lacking_queues=_lacking_queues(ledger, pasts, instances, workers, now),
             rabbitmq_version=inspection.rabbitmq_version,
             queues=tuple(_with_done(asked, queues, workers, by_node, now)),
             instances=asked.instances,
@@ -261,7 +271,7 @@ class BrokerFactFinder(UseCases):
             lost=tuple(seen.lost(tasks, now, name_of)),
             stranded=self._not_cancelled(it for it in stranded if it.instance not in returning),
             left=tuple(each for each in left.values() if asked.concerns(each.instance)),
-            doubled_tasks=tuple(succeeded_again(tasks, ledger.workers(now), now)),
+            doubled_tasks=tuple(succeeded_again(tasks, ledger.workers(now), now, ledger.missed_at)),
             unreceived=tuple(
                 each
                 for each in seen.unreceived(tasks, now, ledger.missed_at)
@@ -433,3 +443,19 @@ def _gaps(nodes: Sequence[str], inspection: Inspection) -> tuple[str, ...]:
 def _unasked(workers: int, most: int) -> Iterator[str]:
     if workers > most:
         yield f"the state of {workers - most} more workers (only {most} were asked)"
+
+
+def _lacking_queues(
+    ledger: TaskLedger,
+    pasts: Sequence[WorkerPast],
+    instances: Sequence[Instance],
+    workers: Sequence[WorkerFacts],
+    now: float,
+) -> frozenset[str]:
+    """Return the queues of the workers whose events are missing; none unless all are known."""
+    by_name = {each.instance: each.queues for each in workers}
+    by_node = {each.node: watched_queues(each) for each in pasts}
+    by_node |= {each.node: by_name[each.name] for each in instances}
+    nodes = ledger.reconciliation.lacking_since(now - BLIND_S)
+    queues = [by_node.get(each, frozenset()) for each in nodes]
+    return frozenset[str]().union(*queues) if all(queues) else frozenset()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import replace
 from typing import Final
 
@@ -16,6 +16,7 @@ from cyme.features.diagnosis.rules.findings import LATELY_S
 from cyme.features.diagnosis.rules.inputs import Facts
 from cyme.models.inspection import Inspection
 from cyme.models.records import Instance
+from cyme.monitoring.missing_periods import Reason, Span
 from cyme.monitoring.reconciliation import DOUBT_S, Sends
 from cyme.monitoring.tasks import TaskMonitor
 
@@ -35,6 +36,19 @@ class EventFactFinder(UseCases):
         for node, answer in inspection.workers.items():
             if answer.own_count is not None:
                 collected.compare(node, answer.own_count, self._sends(by_node.get(node)))
+
+    def note_ended(self, asked: Asked, nodes: Collection[str]) -> None:
+        if (collected := self._telemetry.collecting.sink_of(asked.key)) is not None:
+            collected.note_ended(nodes)
+
+    def outages(self, asked: Asked) -> list[Span]:
+        """Return the latest periods in which this branch had no connection for events."""
+        if (collected := self._telemetry.collecting.sink_of(asked.key)) is None:
+            return []
+        periods = [collected.last_outage] if collected.last_outage else []
+        if collected.outage is not None:
+            periods.append(Span(collected.outage.since, self._clock.wall(), Reason.NOT_RECORDED))
+        return periods
 
     def _sends(self, instance: Instance | None) -> Sends:
         # Only the surveys know about watched workers, and another branch may have other options.

@@ -93,6 +93,7 @@ RULES: Final[tuple[Rule[Facts], ...]] = (
     progress.progress_of_queues,
     consuming.instances_down,
     progress.faulty_limits,
+    additions.limits_refused,
     progress.stalled_limits,
     unreported.unknown_outcomes,
     abandoned.abandoned_queues,

@@ -101,11 +101,15 @@ def _doubled(facts: Facts, schedule: DoubledSchedule) -> Finding:
 
 
 def succeeded_again(
-    tasks: Iterable[SeenTask], workers: Iterable[HeardWorker], now: float
+    tasks: Iterable[SeenTask], workers: Iterable[HeardWorker], now: float, missed_at: float
 ) -> Iterator[DoubledTask]:
     """Yield the tasks that have succeeded again lately.
 
     Only random ids count. An application that derives its ids may use one again on purpose.
+
+    Args:
+        missed_at: Until then, the branch may have missed the event of a worker that reconnected.
+            After a restart of the broker, that event often comes before the branch listens again.
     """
     by_node = {each.node: each for each in workers}
     for task in (each for each in tasks if each.successes > 1 and each.uuid[_VERSION] == "4"):
@@ -115,7 +119,7 @@ def succeeded_again(
             has_stayed = (
                 worker is not None
                 and worker.left_at is None
-                and worker.began_at <= received_at + ORDER_MARGIN_S
+                and max(worker.began_at, missed_at) <= received_at + ORDER_MARGIN_S
                 and worker.seen_at >= task.heard_at
             )
             yield DoubledTask(
@@ -147,6 +151,7 @@ def doubled_tasks(facts: Facts) -> Iterator[Finding | Note]:
             remedy=Remedy(RemedyAction.DESCRIBE_TASK, name.app, task=tasks[0].uuid),
             advice="Check that its route leads to one queue only, and that its sender publishes it "
             "once. On Redis, the shortest visibility_timeout of all applications in the database "
-            "must exceed its countdown and its run time.",
+            "must exceed its countdown and its run time. A lost connection also delivers "
+            "tasks again, and a worker with --without-heartbeat does not report that.",
             tasks=tuple(each.uuid for each in tasks[:TASKS_MAX]),
         )

@@ -490,6 +490,7 @@ class Facts:
         missed_at: The last time that task events may have been missed.
         dropped: The recent periods in which the branch dropped events or rows, the latest last.
         dropped_at: The last time that it dropped events, also if that is long ago.
+        lacking_queues: The queues of the workers whose events are missing; empty if not known.
         outage: Why the branch receives no events; None if it does.
         unreadable_at: The last time that an event could not be read.
         strays: Queues with messages where the workers do not look.
@@ -544,6 +545,7 @@ class Facts:
     missed_at: float = 0.0
     dropped: tuple[Span, ...] = ()
     dropped_at: float = -inf
+    lacking_queues: frozenset[str] = frozenset()
     outage: Outage | None = None
     unreadable_at: float = -inf
     limits: tuple[LimitFacts, ...] = ()

@@ -136,7 +136,14 @@ def other_consumer(case: Case) -> Verdict:
     """A program that is not a Celery worker takes the tasks of Cyme's workers."""
     queue = case.queue
     others = (queue.consumers or 0) - len(case.workers)
-    tasks = [each for each in case.facts.unreceived if each.queue == queue.name]
+    # A worker holds limited tasks without an event if it cannot park them. It then consumes anew
+    # with a higher prefetch count, and a quorum queue goes on counting the earlier consumer.
+    limited = {each.limit.task for each in case.facts.limits}
+    tasks = [
+        each
+        for each in case.facts.unreceived
+        if each.queue == queue.name and each.name not in limited
+    ]
     if others <= 0 or not case.consuming or case.unmanaged or queue.depth or not tasks:
         return None
     consumers = f"RabbitMQ counts {counted(queue.consumers or 0, 'consumer')} of {queue.name}"

@@ -44,6 +44,8 @@ _FEIGNED: Final = frozenset({
     Cause.WORKFLOW_STALLED, Cause.TASKS_STOPPED,
 })  # fmt: skip
 
+_OF_WORKERS: Final = frozenset({Reason.EVENTS_LOST, Reason.EVENTS_DELAYED})
+
 _OWN_DROPS: Final[dict[str, str]] = {
     Reason.DROPPED: "dropped rows of the task history",
     Reason.ROWS_DROPPED: "dropped rows of the task history",
@@ -91,7 +93,7 @@ def _is_mute(facts: Facts, worker: WorkerFacts) -> bool:
 
 
 def dropped_events(facts: Facts) -> Iterator[Doubt | Note]:
-    if _is_blind(facts):
+    if _is_blind(facts) and not _is_gap_elsewhere(facts):
         yield Doubt("whether tasks end as usual (task events were missing a moment ago)")
     for each in facts.dropped[-1:]:
         yield Note(f"Cyme {_OWN_DROPS.get(each.reason, 'lacks task events')} {each.period}")
@@ -105,6 +107,17 @@ def dropped_periods(facts: Facts) -> Iterator[str]:
 
 def _is_blind(facts: Facts) -> bool:
     return facts.age(facts.dropped_at) < BLIND_S
+
+
+def _is_gap_elsewhere(facts: Facts) -> bool:
+    """Return whether only events of workers are missing that the question is not about."""
+    recent = (
+        each for each in facts.dropped if each.lacks_events and facts.age(each.until) < BLIND_S
+    )
+    if not facts.lacking_queues or any(each.reason not in _OF_WORKERS for each in recent):
+        return False
+    asked = {each.name for each in facts.queues}.union(*(each.queues for each in facts.concerned))
+    return bool(asked) and asked.isdisjoint(facts.lacking_queues)
 
 
 def rests_on_gap(facts: Facts, statement: Statement) -> bool:

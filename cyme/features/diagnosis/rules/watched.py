@@ -39,7 +39,7 @@ from cyme.models.status import InstanceState
 from cyme.models.task_events import TaskEventKind
 from cyme.models.unmanaged_workers import Presence, WorkerProfile
 from cyme.monitoring.lost_tasks import ORDER_MARGIN_S
-from cyme.monitoring.missing_periods import Span
+from cyme.monitoring.missing_periods import Reason, Span
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.roster import Life, WorkerPast
 from cyme.monitoring.seen_workers import WorkerSeen
@@ -54,6 +54,7 @@ USUAL_SHUTDOWN_S_MAX: Final = 60.0
 
 _NO_PROFILE: Final = WorkerProfile()
 _DIED: Final = "has ended without a shutdown, or has lost the broker"
+_ENDED_UNHEARD: Final = "has ended or lost the broker, and its last events are missing"
 _GONE: Final = frozenset(InstanceState) - {InstanceState.RUNNING, InstanceState.STARTING}
 
 
@@ -96,6 +97,9 @@ def watched_workers(
         for it in pasts
         if it.node in heirs or it.node in answers or not it.has_ended
     }
+    for past in (it for it in pasts if it.is_lost and it.node in heirs and it.node not in answers):
+        if _may_have_left(Life(past.began_at, past.seen_at), dropped):
+            facts_by_node[past.node] = _ended_unheard(facts_by_node[past.node])
     served = {name for each in facts_by_node.values() if each.runs for name in each.queues}
     for family in families:
         *others, heir = (facts_by_node[it.node] for it in family if it.node in facts_by_node)
@@ -207,8 +211,10 @@ def _families(pasts: Sequence[WorkerPast]) -> list[list[WorkerPast]]:
 
 
 def _may_have_left(life: Life, dropped: Iterable[Span]) -> bool:
-    """Return whether the event of a shutdown may have been dropped, soon after the last sign."""
-    of_events = (each for each in dropped if each.lacks_events)
+    """Return whether the event of a shutdown may be missing, soon after the last sign."""
+    of_events = (
+        each for each in dropped if each.lacks_events or each.reason == Reason.NOT_RECORDED
+    )
     return any(it.since - SUCCESSOR_DELAY_S <= life.ended_at <= it.until for it in of_events)
 
 
@@ -271,3 +277,10 @@ def _ended(worker: WorkerFacts, past: WorkerPast, now: float) -> WorkerFacts:
     if worker.active and not past.is_lost:
         reason = f"is shutting down, and waits for {worker.active[0].name} to end"
     return replace(worker, state=state, state_s=ended_s, reason=reason)
+
+
+def _ended_unheard(worker: WorkerFacts) -> WorkerFacts:
+    """Describe a worker that may have shut down as usual, so that its end alone is no finding."""
+    is_settled = worker.state is not InstanceState.STOPPING
+    state = InstanceState.STOPPED if is_settled else worker.state
+    return replace(worker, state=state, reason=_ENDED_UNHEARD)

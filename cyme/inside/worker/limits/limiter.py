@@ -61,9 +61,9 @@ RETIRE_S = 5 * SESSION_TIMEOUT_S
 def install(hooks: Hooks) -> None:
     note_queues(hooks)
     if rules := rules_of(hooks.worker):
-        limiter = Limiter(hooks.app, rules.limits)
+        limiter = Limiter(hooks.app, rules.limits, hooks.points.refusals)
     elif path := os.environ.get(VARIABLE):
-        limiter = Limiter(hooks.app, LimitsFile(path, FILE_S))
+        limiter = Limiter(hooks.app, LimitsFile(path, FILE_S), hooks.points.refusals)
     else:
         return
     hooks.on_message(limiter.on_message)
@@ -106,9 +106,9 @@ class LeaveLimits(bootsteps.StartStopStep):  # type: ignore[misc]
 class Limiter(Gate):
     """The worker's gate for limits, and the owner of the rounds in which it serves the lines."""
 
-    def __init__(self, app: Any, limits: Limits) -> None:
+    def __init__(self, app: Any, limits: Limits, refusals: dict[str, str]) -> None:
         self._app, self._limits = app, limits
-        self._permits = Permits(app, limits)
+        self._permits = Permits(app, limits, refusals)
         self._lines = Lines(self._permits)
         self._departure = Departure(app, limits, self._lines)
         self._alarm: tuple[int, int] | None = None

@@ -18,6 +18,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from typing import Any, NamedTuple
 
 from cyme.inside.private_connections import CONNECT_TIMEOUT_S, connect, drop, new_connection
+from cyme.worker_protocol.additions import LIMITS_ADDITION, missing_permission
 from cyme.worker_protocol.limits.definitions import Limit, Limits, key_of
 from cyme.worker_protocol.limits.session import (
     SESSION_TIMEOUT_S,
@@ -34,6 +35,8 @@ SESSION_CHECK_PERIOD_S = 0.25
 NEW_SESSION_DELAY_S = 2.0
 #: A permit serves further tasks for this long after the broker has granted it, in seconds.
 REUSE_S = 0.25
+#: A missing permission is reported for this many seconds. A held task meets it again sooner.
+REFUSAL_REPORTED_S = 5.0
 
 
 class NoSession(Exception):
@@ -48,11 +51,13 @@ class _Permit(NamedTuple):
 
 
 class Permits:
-    """Safe to use from any thread."""
+    """Safe to use from any thread. It reports a missing permission in ``refusals``."""
 
-    def __init__(self, app: Any, limits: Limits) -> None:
+    def __init__(self, app: Any, limits: Limits, refusals: dict[str, str]) -> None:
         self._app = app
         self._limits = limits
+        self._refusals = refusals
+        self._refused_at = 0.0
         self._lock = threading.RLock()
         self._thread: threading.Thread | None = None
         self._close: Callable[[], object] | None = None  # the connections of the session
@@ -78,7 +83,8 @@ class Permits:
                 raise NoSession
             try:
                 yield self._session
-            except NotParked:
+            except NotParked as exc:
+                self._note_refusal(exc)
                 raise
             except BaseException as exc:  # a killed greenlet leaves an answer unread, too
                 self._session = None
@@ -153,6 +159,8 @@ class Permits:
             time.sleep(SESSION_CHECK_PERIOD_S)
 
     def _check(self) -> None:
+        if time.monotonic() - self._refused_at > REFUSAL_REPORTED_S:
+            self._refusals.pop(LIMITS_ADDITION, None)
         if not self._limits.read():
             self._replace(None, None)
             return
@@ -193,7 +201,13 @@ class Permits:
                     if before is not None:
                         session.release(before.handle)
 
+    def _note_refusal(self, exc: BaseException) -> None:
+        if refusal := missing_permission(exc):
+            self._refused_at = time.monotonic()
+            self._refusals[LIMITS_ADDITION] = refusal
+
     def _log_fault(self, exc: BaseException) -> None:
+        self._note_refusal(exc)
         if not self._is_fault_logged:
             self._is_fault_logged = True
             logger.warning("Tasks with a limit wait until the broker can count them again: %r", exc)
