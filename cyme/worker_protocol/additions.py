@@ -49,7 +49,7 @@ ADDITIONS = {
     "release": "the worker does not report the commit of its code",
     "reliable-fetch": "on Redis, the visibility timeout alone decides when a task returns",
     "revokes": "the id of an expired task stays revoked after a restart",
-    "rules": "an attached worker ignores limits, and the cancels from before its start",
+    "rules": "an attached worker reads no limits, and no cancels from before its start",
     "scheduled-runs": "a run of a schedule that is delivered again runs again",
     "shortcuts": "a task costs more processor time",
     "slots": "the pool may stay below max_concurrency",
