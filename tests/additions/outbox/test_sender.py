@@ -96,11 +96,11 @@ def test_a_lasting_trouble_is_reported_and_logged_once(sender, route, clock, cap
     for task_id in "abc":
         put(sender, task_id)
         run(sender, clock, 10)
-    assert sender.trouble == Trouble(cause, "no")
+    assert sender.trouble == Trouble(cause, words := f"{error.__name__}: no")
     assert len(route.errors) == 1, "the pauses grow"
     run(sender, clock, 20)
     assert (route.batches, sender.trouble) == ([["a", "b", "c"]], Trouble())
-    assert caplog.messages == ["Cyme: the events wait in the worker, and tasks go on: no"]
+    assert caplog.messages == [f"Cyme: the events wait in the worker, and tasks go on: {words}"]
 
 
 def test_a_broker_that_owes_an_answer_is_a_trouble(sender, route, clock):

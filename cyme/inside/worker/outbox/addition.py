@@ -21,6 +21,7 @@ from celery.events import Event, EventDispatcher, group_from
 from celery.utils.time import utcoffset
 from celery.worker.consumer import Events
 
+from cyme.inside.worker.error_texts import error_text
 from cyme.inside.worker.hooks import Hooks
 from cyme.inside.worker.outbox.backlog import Backlog, Item
 from cyme.inside.worker.outbox.event_routes import EventsToBroker, EventsToFiles
@@ -130,7 +131,7 @@ class Timing:
         try:
             item = item_of(event)
         except Exception as exc:  # noqa: BLE001 - an application's event may contain anything
-            logger.warning("Cyme: an event %s cannot be sent: %r", kind, exc)
+            logger.warning("Cyme: an event %s cannot be sent: %s", kind, error_text(exc))
             senders[0].give_up(kind)
             return
         if kind == "worker-heartbeat":

@@ -11,6 +11,7 @@ from contextlib import suppress
 from math import inf
 from typing import NamedTuple, Protocol
 
+from cyme.inside.worker.error_texts import error_text
 from cyme.inside.worker.native_threads import native
 from cyme.inside.worker.outbox.backlog import LARGE_ITEM_BYTES, Backlog, Item
 from cyme.worker_protocol.outbox import BLOCKED, REFUSED, UNREACHABLE
@@ -263,7 +264,7 @@ class Sender:
         cause = REFUSED if self._route.is_refusal(error) else UNREACHABLE
         self._close(has_failed=True)
         if self._failures:
-            self._last_trouble = Trouble(cause, (str(error) or repr(error))[:ERROR_CHARS_MAX])
+            self._last_trouble = Trouble(cause, error_text(error)[:ERROR_CHARS_MAX])
         pause_s = RETRY_PAUSES_S[min(self._failures, len(RETRY_PAUSES_S) - 1)]
         with self._lock:
             self._backlog.begin([])
