@@ -21,6 +21,7 @@ from cyme.models.prepared_tasks import BeatEntry, BeatSchedule
 from cyme.models.stacks import Thread
 from cyme.models.task_events import Follower, TaskEvent, TaskEventKind
 from cyme.monitoring.errors.comparison import Sides
+from cyme.monitoring.reconciliation import Shortfall
 from cyme.testing import WALL_S
 from tests.alert_targets import alert_target
 from tests.api.branch import ADMIN, BRANCH_ID
@@ -40,6 +41,7 @@ def of_situations():
     situations = [
         *(known for known, _ in NAMED.values()),
         facts(lacking, depth=0),
+        facts(worker(shortfall=Shortfall(since=NOW - 20, lost=30, cannot_copy=True)), depth=0),
         facts(worker(), depth=0, limits=(replace(rising(limit), refusal="It needs X."),)),
         behind(limit, worker()),
         facts(worker(deaths_s=(5.0, 30.0, 55.0)), depth=0),
