@@ -81,7 +81,7 @@ def test_a_task_that_is_sent_again_sees_its_first_route(worker, kept):
 
 def test_redis_gets_the_message_as_kombu_stores_it(worker, monkeypatch):
     monkeypatch.setattr(failed_tasks.Sender, "put", put := Mock())
-    worker.app.conf.broker_write_url = "redis://127.0.0.1:1"
+    worker.app.conf.broker_read_url = "redis://127.0.0.1:1"
     worker.start(*ADDITIONS)
     for uuid, more in (("fits", -200), ("too large", 0)):
         run(worker, uuid, "fail", kwargs={"text": "x" * (failed_tasks.MESSAGE_BYTES_MAX + more)})
@@ -194,7 +194,7 @@ def test_a_worker_that_can_keep_nothing_says_why_and_works_on(worker, caplog):
 def test_fewer_copies_wait_while_the_broker_takes_none(worker, monkeypatch, cause, count):
     monkeypatch.setattr(failed_tasks.Sender, "_wake_by", lambda *_: None)
     monkeypatch.setattr(failed_tasks.Sender, "trouble", Trouble(cause))
-    worker.app.conf.broker_write_url = "amqp://127.0.0.1:1"
+    worker.app.conf.broker_read_url = "amqp://127.0.0.1:1"
     worker.start(*ADDITIONS)
     for number in range(8):
         run(worker, f"t{number}", "fail", kwargs={"text": "x" * 1_000_000})

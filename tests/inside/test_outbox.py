@@ -28,7 +28,12 @@ addition.BUSY_WINDOW_S = 3600.0
 addition.BATCH_WAIT_S = float(os.environ["BATCH_WAIT_S"])
 app = Celery("theirs")
 app.conf.update(result_backend="disabled://", worker_prefetch_multiplier=16)
-app.conf.update(broker_write_url=os.environ.get("WRITE_URL"))
+
+def connection_for_read(url=None, original=app.connection_for_read, **options):
+    is_outbox = "cyme_outbox" in (options.get("transport_options") or {})
+    return original(os.environ.get("OUTBOX_URL") if is_outbox else url, **options)
+
+app.connection_for_read = connection_for_read
 
 @app.task(name="work")
 def work():
@@ -219,7 +224,7 @@ def test_tasks_go_on_while_the_way_out_is_frozen_or_cut(scene, pool, request, br
     proxy = FreezingProxy(request.getfixturevalue(f"{broker}_url"))
     proxy.start()
     request.addfinalizer(proxy.stop)
-    with scene.running(pool, wait_s=0.1, WRITE_URL=proxy.url):
+    with scene.running(pool, wait_s=0.1, OUTBOX_URL=proxy.url):
         first = scene.run(1)
         eventually(lambda: scene.has_all(first))
         proxy.freeze()

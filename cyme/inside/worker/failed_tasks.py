@@ -124,7 +124,7 @@ class _Keeping:
 
 
 class FailedTaskKeeper:
-    """Makes the copies, for the broker to which the worker writes.
+    """Makes the copies, for the broker from which the worker consumes.
 
     Attributes:
         sender: None if the copies are files, or if that broker keeps none.
@@ -134,7 +134,7 @@ class FailedTaskKeeper:
         self._worker = worker
         self._app = worker.app
         self._has_warned = False
-        with self._app.connection_for_write() as connection:  # it is not opened
+        with self._app.connection_for_read() as connection:  # it is not opened
             self._driver = connection.get_transport_cls().driver_type
         self._backlog = Backlog(COPIES_BYTES_MAX, largest_share_first)
         self._spool: Spool | None = None

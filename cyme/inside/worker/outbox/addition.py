@@ -45,7 +45,7 @@ START_EVENT_WAIT_S = 0.02
 
 
 def install(hooks: Hooks) -> None:
-    with hooks.app.connection_for_write() as connection:  # it is not opened
+    with hooks.app.connection_for_read() as connection:  # it is not opened
         driver = connection.get_transport_cls().driver_type
     # On any other broker, Cyme has not switched the events on.
     if driver in {"amqp", "redis"} or local_channel.VARIABLE in os.environ:
@@ -72,9 +72,11 @@ class _Start:
         # The application's own class comes first, so it can still change or drop an event.
         bases = (consumer.app.events.Dispatcher, OutboxDispatcher)
         dispatcher = type("EventDispatcher", bases, {})(
+            consumer.app.connection_for_read(),  # it is not opened, and only shows the transport
             hostname=consumer.hostname,
             groups=None if consumer.controller.task_events else ["worker"],
         )
+        dispatcher.connection = None  # or the consumer would keep it alive
         wait_for_copies = self._outbox.wait_for_copies
         self._outbox.events = [
             Sender("events", Backlog(EVENTS_BYTES_MAX, successes_first), route, wait_for_copies)

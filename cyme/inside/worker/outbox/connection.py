@@ -81,7 +81,8 @@ class BrokerRoute:
             # The addition ``connections`` shares no connection with a channel of other options.
             "cyme_outbox": True,
         }
-        return self.app.connection_for_write(
+        # ``broker_write_url`` may lead to another server, where no branch listens.
+        return self.app.connection_for_read(
             connect_timeout=OUTBOX_CONNECT_TIMEOUT_S, heartbeat=0, transport_options=options
         )
 
