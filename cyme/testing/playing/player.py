@@ -197,9 +197,9 @@ class Player(Scene):
 
     def _report(self, worker: Worker, kind: Kind, message: Message, **fields: Any) -> None:
         now = self.clock.wall()
-        self._emit(
-            worker, TaskEvent(kind, message.uuid, worker.node, now, pid=worker.pid, **fields)
-        )
+        worker.clock += 1
+        about = (kind, message.uuid, worker.node, now)
+        self._emit(worker, TaskEvent(*about, pid=worker.pid, clock=worker.clock, **fields))
 
     def _announce(self, worker: Worker, *, is_start: bool = False) -> None:
         state = worker.is_up, len(worker.active), HEARTBEAT_INTERVAL_S, worker.pid

@@ -47,6 +47,7 @@ class Worker:
     reserved: dict[str, Message] = field(default_factory=dict)
     scheduled: dict[str, Message] = field(default_factory=dict)
     begun: Counter[str] = field(default_factory=Counter)
+    clock: int = 0  # the logical one, which numbers its events
 
     @property
     def node(self) -> str:
