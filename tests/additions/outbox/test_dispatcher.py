@@ -191,6 +191,7 @@ def test_a_relayed_worker_writes_files_and_only_redis_gets_its_events_too(
     scene.start()
     scene.send("task-started", uuid="t1")
     assert uuids(scene.received()) == [["t1"]] * (driver_type == "redis")
+    assert len(scene.outbox.events) == 1 + (driver_type == "redis")
     (file,) = folder.iterdir()
     assert json.loads(file.read_text())[0]["uuid"] == "t1"
 

@@ -70,3 +70,4 @@ def test_the_warning_of_a_limit_names_the_permission():
     assert held == f"a cannot start limited tasks, for lack of a permission: {DENIED}."
     assert unread.startswith("b cannot read new or changed limits")
     assert plain.startswith("c ignores the limit")
+    assert limit_warnings("shop", {"c": workers["c"]}) == [plain]

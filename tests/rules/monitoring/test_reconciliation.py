@@ -6,7 +6,7 @@ from collections import deque
 import pytest
 
 from cyme.models.inspection import OutboxReport, OwnCount
-from cyme.models.task_events import FAILED, STARTED, TaskEvent, WorkerEvent
+from cyme.models.task_events import FAILED, SENT, STARTED, TaskEvent, WorkerEvent
 from cyme.monitoring import reconciliation
 from cyme.monitoring.heard_workers import WORKER_KEPT_S
 from cyme.monitoring.missing_periods import IN_FLIGHT_S, Reason, Span, within
@@ -328,3 +328,33 @@ def test_the_tasks_of_a_worker_that_cannot_send_events_are_a_period_and_no_fault
     worker.answer(10, Sends.UNKNOWN)
     assert worker.periods == [Span(100, 110, Reason.EVENTS_OFF), Span(210, 220, Reason.EVENTS_OFF)]
     assert worker.shortfall == Shortfall()
+
+
+def test_events_that_still_wait_beside_lost_ones_are_no_further_loss():
+    worker = Worker()
+    worker.report()
+    worker.start(5, fate="vanish")
+    worker.start(2, fate="wait")
+    for _ in range(3):
+        worker.report(CONFIRM_S + 1, waiting_events=2)
+    assert worker.shortfall.lost == 5
+
+
+def test_the_event_of_a_sender_is_no_sign_of_a_worker():
+    worker = Worker()
+    worker.answer()
+    worker.start(fate="vanish")
+    for _ in range(2):
+        worker.answer(CONFIRM_S + 1)
+    worker.accounts.take([TaskEvent(SENT, "u", NODE, worker.now, pid=1)], worker.now)
+    assert worker.shortfall.is_silent
+
+
+def test_a_shared_name_excuses_no_other_worker():
+    worker = Worker()
+    worker.answer()
+    worker.start(fate="vanish")
+    worker.answer(1)
+    worker.accounts.distrust("w2@pod", worker.now)
+    worker.answer(CONFIRM_S + 1)
+    assert worker.shortfall.lost == 1
