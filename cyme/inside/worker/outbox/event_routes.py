@@ -75,7 +75,8 @@ class EventsToBroker(BrokerRoute):
 
     def _publish_mended(self, batch: list[Item]) -> list[Item]:
         """Send what the serializer can write of a batch, and return the other items."""
-        events, unsendable = [], []
+        events = []
+        unsendable = []
         for item in batch:
             event = {name: _mended(value) for name, value in event_of(item).items()}
             try:
