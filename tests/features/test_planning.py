@@ -95,6 +95,7 @@ def test_periodic_tasks_that_cannot_be_read_are_taken_from_the_settings(house, i
     house.tasks.beat_schedule = Mock(side_effect=[answer])
     plan = house.admin.plans.make("shop", SHOP)
     assert (plan.periodic_tasks, plan.periodic_origin) == (("nightly",), "application")
+    assert plan.needs_beat is is_refused
     assert "******** is wrong" in plan.warnings[-2]
     assert plan.warnings[-1] == "Cyme cannot send odd: it has no period"
 

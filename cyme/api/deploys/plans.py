@@ -37,6 +37,7 @@ class DeployPlanReply(Struct, frozen=True, kw_only=True):
     ``django``, and ``periodic_tasks`` is null if they are unknown.
     ``start_timeout`` is the time that a worker needs at most to answer, in seconds.
     ``cores`` is Celery's default concurrency on that branch, once the application has loaded.
+    ``needs_beat`` means that only the application's own scheduler can send its periodic tasks.
     """
 
     state: StepState
@@ -55,6 +56,7 @@ class DeployPlanReply(Struct, frozen=True, kw_only=True):
     start_timeout: float
     warnings: Sequence[str]
     cores: int | None
+    needs_beat: bool
 
 
 class PlansResource(Resource):

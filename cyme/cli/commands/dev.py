@@ -46,6 +46,7 @@ you save a file.""",
     type=click.Path(dir_okay=False),
     multiple=True,
 )
+@option("--no-schedules", "Do not send the periodic tasks.")
 @option("--debug", "Run one task at a time, with this terminal as its input and output.")
 def dev(
     session: Session,
@@ -57,6 +58,7 @@ def dev(
     worker_command: str | None = None,
     env_file: Sequence[str] = (),
     workers_from: str | None = None,
+    no_schedules: bool = False,
 ) -> None:
     if IS_WINDOWS:
         raise BadUsage(needs_wsl("cyme dev"))
@@ -77,6 +79,7 @@ def dev(
         worker_command=worker_command,
         env_files=env_file,
         workers_from=workers_from,
+        sends_schedules=not no_schedules,
     )
 
 

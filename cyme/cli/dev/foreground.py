@@ -46,6 +46,7 @@ def run_dev(
     worker_command: str | None = None,
     env_files: Sequence[str] = (),
     workers_from: str | None = None,
+    sends_schedules: bool = True,
 ) -> None:
     """Run the project in the current directory until a signal ends the command."""
     environ, project = environment.whole(), Path.cwd()
@@ -71,7 +72,17 @@ def run_dev(
             if inner.is_file():
                 continue
         interpreter = find_python(reading.directories, python, environ)
-        port = _run_branch(session, reading, interpreter, files, saves, port, queues, terminal)
+        port = _run_branch(
+            session,
+            reading,
+            interpreter,
+            files,
+            saves,
+            port,
+            queues,
+            terminal,
+            sends_schedules=sends_schedules,
+        )
 
 
 def _run_branch(
@@ -83,6 +94,8 @@ def _run_branch(
     port: int | None,
     queues: Sequence[str],
     terminal: str | None,
+    *,
+    sends_schedules: bool,
 ) -> int | None:
     """Run a branch until the variables in the files change, and return the port of its page."""
     environ = environment.whole()
@@ -122,6 +135,7 @@ def _run_branch(
             pool=pool,
             queues=[*reading.queues, *queues],
             terminal=terminal,
+            sends_schedules=sends_schedules,
             shows_password=environment.is_terminal(sys.stdout),
             has_new_variables=lambda: variables_in(files, environ) != read,
         ).run()

@@ -89,6 +89,7 @@ class DevLoop:
     pool: Mapping[str, object]
     queues: Sequence[str]
     terminal: str | None
+    sends_schedules: bool
     shows_password: bool
     has_new_variables: Callable[[], bool]
 
@@ -191,7 +192,9 @@ class DevLoop:
         self._has_process, self._poll_at = False, 0.0
         self._is_expected, self._explain_at = True, time.monotonic() + EXPLAIN_AFTER_S
         self._wait_until(lambda: self._has_process)  # its fork server has the sender loaded too
-        if error := self._send_schedules(own):
+        if not self.sends_schedules:
+            self._show("schedules", "not sent (from --no-schedules)")
+        elif error := self._send_schedules(own):
             reason = " ".join(error.split())  # a database's error may have several lines
             self.transcript.note(f"Periodic tasks are not sent: {reason}", Paint.BUSY)
 

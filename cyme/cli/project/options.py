@@ -62,6 +62,10 @@ class DeployOptions:
         chosen = {name: each for name, each in given.items() if each not in (None, False)}
         return {"upgrade": self.upgrade, **chosen}
 
+    @property
+    def selects_packages(self) -> bool:
+        return any(each is not None for each in (self.requirements, self.extras, self.groups))
+
     def origin(self, name: str) -> str:
         """Return where a given option or parameter is from."""
         is_flag = name in OF_SHIPPING or name in self.rollout

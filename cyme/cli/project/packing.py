@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import re
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Final
 
@@ -17,6 +18,11 @@ if TYPE_CHECKING:
     from cyme.client.packing import Project
 
 SHOWN_MAX: Final = 10
+
+_KEY: Final = re.compile(
+    r"(?i).*\.(pem|key|p8|p12|pfx|ppk|jks|keystore|keytab)|id_(rsa|dsa|ecdsa|ed25519)"
+    r"|.*(credentials|service.?account|private.?key|client.?secret).*\.json"
+)
 
 
 def report(session: Session, project: Project, build: str | None = None) -> None:
@@ -38,8 +44,15 @@ def report(session: Session, project: Project, build: str | None = None) -> None
 
 
 def warnings_on(project: Project, build: str | None) -> Iterator[str]:
-    if project.needed:
-        yield _on_needed(project, build)
+    keys = [each for each in project.needed if _KEY.fullmatch(PurePosixPath(each).name)]
+    if needed := [each for each in project.needed if each not in keys]:
+        yield _on_needed(project, needed, build)
+    if keys:
+        yield (
+            f"Git ignores files that look like private keys, so they are not shipped: "
+            f"{first_few(keys, SHOWN_MAX)}. If tasks need them, put them on each machine, outside "
+            "the project. --include would store them with the code on every branch."
+        )
     sources = uncompiled_translations(project.files, project.needed)
     if sources and not build:
         scripts = (each for each in project.files if PurePosixPath(each).name == "manage.py")
@@ -62,10 +75,10 @@ def warnings_on(project: Project, build: str | None) -> Iterator[str]:
             yield f"[tool.cyme] of {path} is not used: only that in the directory of --from counts."
 
 
-def _on_needed(project: Project, build: str | None) -> str:
+def _on_needed(project: Project, needed: Sequence[str], build: str | None) -> str:
     # A project has a file for each language, and those must not crowd out the others.
-    compiled = [each for each in project.needed if each.endswith(".mo")]
-    others = [each for each in project.needed if not each.endswith(".mo")]
+    compiled = [each for each in needed if each.endswith(".mo")]
+    others = [each for each in needed if not each.endswith(".mo")]
     names = "; ".join(filter(None, (first_few(others, SHOWN_MAX), first_few(compiled, 2))))
     up = "../" * len(PurePosixPath(project.member).parts)
     example = "*.mo" if compiled else f"{up}{others[0]}".removeprefix(f"{up}{project.member}/")

@@ -286,6 +286,8 @@ def _other_workers(
     groups = list(places.items())
     for options, (first, *equal) in groups[:_LINES_MAX]:
         shown = re.sub(r"(-Q (?:[^,]+,){4}).+", r"\1...", options) or "default options"
+        if request.purpose is not Purpose.DEV and "-Q " not in options:
+            shown += " for the default queues"
         also = f" (also in {first_few(equal, 2)})" if equal else ""
         yield f"a worker with {shown}{also}; --workers-from {shlex.quote(first)} takes it"
     if rest := [each[0] for _, each in groups[_LINES_MAX:]]:

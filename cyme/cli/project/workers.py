@@ -76,6 +76,10 @@ class Workers:
         return first_few([*dict.fromkeys(it.file for it in self.commands if it.is_worker)], 2)
 
     @property
+    def may_be_for_dev(self) -> bool:
+        return self.is_guess and any(it.stage is not Stage.PRODUCTION for it in self.commands)
+
+    @property
     def pool(self) -> dict[str, object]:
         """The part of their pools that all workers share."""
         first = (pair for worker in self.each[:1] for pair in worker.pool.items())

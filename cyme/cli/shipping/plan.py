@@ -14,6 +14,7 @@ from cyme.cli.project.options import DeployOptions, shell_word
 from cyme.cli.project.workers import ALL_QUEUES
 from cyme.cli.shipping.draft import OF_APP, Draft, NewWorker
 from cyme.cli.shipping.periodic import CLEANUP
+from cyme.cli.shipping.production import Difference
 from cyme.client.replies.releases import BundleInfo, DeployPlanInfo, SettingInfo
 from cyme.text.masking import masked_text, secrets_of
 from cyme.text.words import first_few
@@ -33,20 +34,25 @@ _WORKER_SETTINGS = {"pool": "worker_pool", "max_concurrency": "worker_concurrenc
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """``bundle`` and ``loaded`` are a branch's replies. An earlier branch has fewer members."""
+    """``bundle`` and ``loaded`` are a branch's replies. An earlier branch has fewer members.
+
+    What the project's Dockerfile adds to the usual packages is either ``taken`` or ``lacking``.
+    """
 
     app: str
     options: DeployOptions
     draft: Draft
     bundle: BundleInfo
     loaded: DeployPlanInfo
+    taken: Difference | None = None
+    lacking: Difference | None = None
 
     def show(self, session: Session) -> None:
         rows = {
             "application": self._application(),
             "broker": self._broker(),
             "python": self._python(),
-            "dependencies": dependencies(self.bundle),
+            "dependencies": self._dependencies(),
             "variables": self._variables(),
             "before": self._before(),
             "workers": self._workers(),
@@ -95,6 +101,14 @@ class Plan:
             python = self.draft.changes.get("python", "its own interpreter")
             yield f"{python} (from {self.draft.origins.get('python', OF_APP)})"
 
+    def _dependencies(self) -> Iterator[str]:
+        yield from dependencies(self.bundle)
+        if taken := self.taken:
+            yield f"{taken.flags} is from {taken.origin}; any such option of yours replaces that"
+        elif lacking := self.lacking:
+            verb = "installs" if lacking.is_clear else "may install"
+            yield f"{lacking.origin} {verb} other packages; {lacking.flags} takes them"
+
     def _variables(self) -> Iterator[str]:
         if env := self.draft.changes.get("env"):
             files = ", ".join(self.options.env_files)
@@ -117,7 +131,9 @@ class Plan:
             yield ", ".join([f"{each.name}: {' '.join(stated)} ({origin})", *self._inherited(each)])
             if not each.origin and self.setting("worker_concurrency").origin == "default":
                 yield _ONE_PROCESS
-            elif each.parameters.get("pool") == "solo" and self.draft.reading.workers.is_guess:
+            elif (
+                each.parameters.get("pool") == "solo" and self.draft.reading.workers.may_be_for_dev
+            ):
                 yield "if that pool is meant for a developer's computer, pool=prefork replaces it"
 
     def _inherited(self, worker: NewWorker) -> Iterator[str]:
@@ -133,7 +149,9 @@ class Plan:
 
     def _periodic(self) -> Iterator[str]:
         tasks, origin = self.loaded.periodic_tasks, self.loaded.periodic_origin
-        if tasks is None:
+        if self.loaded.needs_beat:
+            yield "only the application's own beat can send them, so keep that running"
+        elif tasks is None:
             yield "unknown for now"
         elif names := [each for each in tasks if each != CLEANUP]:
             yield f"{_few(names)} (from {_PERIODIC_ORIGINS.get(origin, origin)})"
@@ -160,11 +178,17 @@ class Plan:
         if stated.release not in (None, options.before):
             command = shell_word(stated.release or "")
             yield f"the line release of the Procfile; --before {command} runs it"
-        if stated.beat and not options.take_over:
+        if stated.beat and self.loaded.needs_beat:
+            yield f"the beat of {stated.beat}"
+        elif stated.beat and not options.take_over:
             yield f"the beat of {stated.beat}; --take-over replaces it"
         consumed = {name for each in self.draft.workers for name in self._queues(each)}
-        if idle := [each for each in self.loaded.queues if each not in consumed]:
-            yield f"{_the('queue', idle)}, which no worker of {stated.origin} consumes from"
+        named = dict.fromkeys([*self.loaded.queues, *self.draft.reading.queues])
+        if idle := [each for each in named if each not in consumed]:
+            yield (
+                f"{_the('queue', idle)}, which no worker of {stated.origin} consumes from; "
+                "--workers-from '' starts one worker for all queues"
+            )
         yield from self.draft.unused
 
     def _unused_env_files(self) -> list[str]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import inf
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any
@@ -22,14 +22,14 @@ from cyme.cli.project.commands import PROCFILE
 from cyme.cli.project.options import DeployOptions, shell_word
 from cyme.cli.project.packing import report
 from cyme.cli.session import AWAY
-from cyme.cli.shipping import drift, periodic
+from cyme.cli.shipping import drift, periodic, production
 from cyme.cli.shipping.draft import Draft, draft_of, with_cores
 from cyme.cli.shipping.plan import Plan, dependencies
 from cyme.cli.shipping.separation import check_apart, with_known_password
 from cyme.cli.shipping.workers import FirstWorkers, lacks_worker
 from cyme.cli.text.clean import one_line
 from cyme.client import bundles
-from cyme.client.errors import ClientError, NotFound, NotSupported
+from cyme.client.errors import ClientError, Conflict, InvalidRequest, NotFound, NotSupported
 from cyme.client.packing import Project
 from cyme.client.replies.releases import BundleInfo, DeployPlanInfo, ReleaseInfo
 from cyme.client.replies.workers import AppInfo
@@ -159,17 +159,24 @@ class Shipping:
         return with_absolute_paths(session, changes)
 
     def _bundle(self, project: Project, changes: Mapping[str, Any]) -> BundleInfo:
-        session = self.session
+        return self._accepted(self._first_bundle(project, changes))
 
-        def explain(branch: str) -> None:
-            session.info(f"Branch {branch} resolves the dependencies.")
-
+    def _first_bundle(self, project: Project, changes: Mapping[str, Any]) -> BundleInfo:
         try:
             self._model.releases.upload(project)
         except NotFound as exc:
             raise CommandFailed("The branch is too old for --from. Upgrade it.") from exc
+        return self._resolved(project, changes)
+
+    def _resolved(self, project: Project, changes: Mapping[str, Any]) -> BundleInfo:
+        def explain(branch: str) -> None:
+            self.session.info(f"Branch {branch} resolves the dependencies.")
+
         parameters = {**changes, **self.options.choices}
-        made = self._model.releases.make_bundle(project, parameters, explain)
+        return self._model.releases.make_bundle(project, parameters, explain)
+
+    def _accepted(self, made: BundleInfo) -> BundleInfo:
+        session = self.session
         if made.bundle is None:
             releases.show_output(session, made.log)
             raise CommandFailed(bundles.failure_text(made))
@@ -185,8 +192,16 @@ class Shipping:
         needs_workers = not app or lacks_worker(session, self.app)
         given = self._given(project, app)
         draft = draft_of(self.app, app, given, project, options, needs_workers=needs_workers)
-        bundle = self._bundle(project, draft.changes)
-        plan = self._show_plan(draft, bundle)
+        bundle = self._first_bundle(project, draft.changes)
+        differs = production.difference(draft.reading, bundle) if bundle.bundle else None
+        is_open = not (app.bundle or options.selects_packages or session.given.local)
+        plan = None
+        if differs and differs.is_clear and is_open:
+            plan = self._plan_of_production(project, draft, bundle, differs)
+        if plan is None:
+            plan = self._loaded_plan(draft, self._accepted(bundle))
+            plan = replace(plan, lacking=differs)
+        plan.show(session)
         failed_step = plan.loaded.failed_step
         if failed_step and not needs_workers:  # its instances may have settings of their own
             session.warn(_failure(plan.loaded))
@@ -197,11 +212,35 @@ class Shipping:
             self._check(plan)
         return plan
 
-    def _show_plan(self, draft: Draft, bundle: BundleInfo) -> Plan:
+    def _plan_of_production(
+        self, project: Project, draft: Draft, plain: BundleInfo, differs: production.Difference
+    ) -> Plan | None:
+        """Return the plan with the packages of the Dockerfile, or None if they fail here.
+
+        An image has libraries that the machine may lack, and the tasks may run without them.
+        """
+        try:
+            bundle = self._resolved(project, {**draft.changes, **differs.choices(plain)})
+            fault = bundle.detail
+        except (Conflict, InvalidRequest, NotSupported) as exc:  # such as an earlier branch
+            bundle = BundleInfo({})
+            fault = error_text(exc)
+        if bundle.bundle:
+            plan = self._loaded_plan(draft, bundle)
+            step = plan.loaded.failed_step
+            # Further packages do not keep code from loading, but another file may lack some.
+            if step != "build" and not (step == "load" and differs.requirements):
+                self._accepted(bundle)
+                return replace(plan, taken=differs)
+            fault = _failure(plan.loaded)
+        self.session.warn(
+            f"The deploy goes on without {differs.flags} of {differs.origin}, which fails: {fault}"
+        )
+        return None
+
+    def _loaded_plan(self, draft: Draft, bundle: BundleInfo) -> Plan:
         loaded = self._load(draft, bundle)
-        plan = Plan(self.app, self.options, with_cores(draft, loaded), bundle, loaded)
-        plan.show(self.session)
-        return plan
+        return Plan(self.app, self.options, with_cores(draft, loaded), bundle, loaded)
 
     def _load(self, draft: Draft, bundle: BundleInfo) -> DeployPlanInfo:
         def explain(branch: str) -> None:
@@ -261,7 +300,9 @@ class Shipping:
     def _start(self, plan: Plan, workers: FirstWorkers) -> None:
         rollout = self.options.rollout
         if plan.loaded.failed_step:
-            plan = self._show_plan(plan.draft, plan.bundle)
+            loaded = self._load(plan.draft, plan.bundle)
+            plan = replace(plan, draft=with_cores(plan.draft, loaded), loaded=loaded)
+            plan.show(self.session)
             self._check(plan)
         workers.create(plan.draft)
         workers.watch(

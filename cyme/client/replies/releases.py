@@ -89,6 +89,7 @@ class DeployPlanInfo(TypedInfo):
     start_timeout: float
     warnings: Sequence[str]
     cores: int | None
+    needs_beat: bool = False
 
 
 class BuildInfo(TypedInfo):

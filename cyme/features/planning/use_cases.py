@@ -64,6 +64,7 @@ class DeployPlan:
     start_timeout: float = START_TIMEOUT_S
     warnings: tuple[str, ...] = ()
     cores: int | None = None
+    needs_beat: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -217,6 +218,7 @@ class Plans(UseCases):
             notes = [f"Cyme cannot read all periodic tasks yet: {' '.join(exc.detail.split())}"]
         else:
             notes = [f"Cyme can send no periodic task: {beat.refusal}."] if beat.refusal else []
+            plan = replace(plan, needs_beat=bool(beat.refusal))
             if not beat.refusal:
                 entries, origin = tuple((it.name, it.why) for it in beat.entries or ()), beat.source
         some = (entries or ())[:PERIODIC_MAX]

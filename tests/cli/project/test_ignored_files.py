@@ -70,3 +70,10 @@ def test_a_member_brings_its_workspace_unless_the_app_runs_it_alone(tmp_path):
     assert pack(shop, bundle="a", workdir="/bundle/apps/shop/src").root == tmp_path
     assert pack(shop, bundle="a").root == shop
     assert not pack(tmp_path / "apps/old").member
+
+
+def test_a_private_key_is_not_offered_for_shipping(root):
+    write(root, {"etc/jwt.pem": "", "shop/keys.py": "open('etc/jwt.pem')"})
+    others, keys = warnings_on(pack(root), None)
+    assert "jwt.pem" not in others
+    assert "private keys, so they are not shipped: etc/jwt.pem" in keys

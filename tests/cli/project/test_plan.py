@@ -15,6 +15,7 @@ from cyme.models.records import BranchId, Broker
 from tests.api.branch import TOKENS
 from tests.api.routing import quick_app
 from tests.cli.conftest import served
+from tests.cli.dev.projects import write
 from tests.controller.house import House
 
 QUEUES = tuple(
@@ -173,7 +174,7 @@ def test_a_script_is_a_guess_and_the_named_option_takes_the_other_command(cli, t
     (tmp_path / "run").write_text("celery -A shop.app worker -c 4 2> log")
     plan = cli("deploy shop --from . --dry-run").err
     assert "max_concurrency=4 (a guess from run:1)" in plan
-    assert "a worker with -P solo; --workers-from README.md:3 takes it" in plan
+    assert "-P solo for the default queues; --workers-from README.md:3 takes it" in plan
     plan = cli("deploy shop --from . --dry-run --workers-from README.md:3").err
     assert "pool=solo (a guess from README.md:3)" in plan
     assert "all that the project names" in cli("deploy x --from . --dry-run --workers-from ''").err
@@ -214,3 +215,58 @@ def test_a_later_deploy_keeps_include_until_it_is_dropped(cli, house, monkeypatc
     monkeypatch.setattr(house.service.bundles, "included", lambda *_, **__: ["local.py"])
     said = cli(f"deploy shop --from . --dry-run {words}", code=2 * is_kept).err
     assert ("keeps --include local.py" in said) is ("matches no file" in said) is is_kept
+
+
+@pytest.mark.parametrize(
+    ("words", "fault", "is_taken"),
+    [("", "", True), ("--extra ''", "", False), ("", "resolve", False), ("", "build", False)],
+)
+def test_a_first_deploy_has_the_packages_of_the_dockerfile_if_it_can(
+    cli, house, tmp_path, monkeypatch, words, fault, is_taken
+):
+    with_pdf = "1" * 16
+
+    def make_bundle(_self, _project, parameters, _explain):
+        if not parameters.get("extras"):
+            return BundleInfo(BUNDLE)
+        bundle = None if fault == "resolve" else with_pdf
+        return BundleInfo({**BUNDLE, "bundle": bundle, "extras": parameters["extras"]})
+
+    def build(app):
+        fails = fault == "build" and app.spec.bundle == with_pdf
+        return Build("b1", StepState.FAILED if fails else StepState.DONE)
+
+    monkeypatch.setattr(Releases, "make_bundle", make_bundle)
+    monkeypatch.setattr(house.service.builder, "build_ahead", build)
+    (tmp_path / "Dockerfile").write_text("FROM python\nRUN uv sync --extra pdf")
+    said = cli(f"deploy shop --from . --nowait {words}").err
+    assert (house.records.release("shop").after.spec.bundle == with_pdf) is is_taken
+    assert ("--extra pdf is from Dockerfile" in said) is is_taken
+    assert ("Dockerfile installs other packages; --extra pdf takes" in said) is not is_taken
+    assert ("goes on without --extra pdf" in said) is bool(fault)
+
+
+@pytest.mark.usefixtures("house")
+def test_the_queue_of_another_command_is_named_with_an_option_that_consumes_it(cli, tmp_path):
+    (tmp_path / "run").write_text("celery -A shop worker -Q celery,mails")
+    (tmp_path / "README.md").write_text("celery -A shop worker -Q exports")
+    plan = cli("deploy shop --from . --dry-run").err
+    assert "the queue exports, which no worker of run consumes from; --workers-from ''" in plan
+    assert "queues=celery,mails,exports" in cli("deploy x --from . --dry-run --workers-from ''").err
+
+
+@pytest.mark.usefixtures("house")
+@pytest.mark.parametrize(("file", "is_doubted"), [("README.md", True), ("helm/run.yaml", False)])
+def test_the_solo_pool_of_production_is_not_doubted(cli, tmp_path, file, is_doubted):
+    write(tmp_path, {file: "celery -A shop worker -P solo"})
+    plan = cli("deploy shop --from . --dry-run").err
+    assert "pool=solo" in plan
+    assert ("pool=prefork replaces it" in plan) is is_doubted
+
+
+def test_a_beat_that_cyme_cannot_replace_gets_no_such_advice(cli, house, tmp_path):
+    house.tasks.beat = replace(house.tasks.beat, refusal="its scheduler has its own storage")
+    (tmp_path / "Procfile").write_text("w: celery -A shop worker\nb: celery -A shop beat")
+    plan = cli("deploy shop --from . --dry-run").err
+    assert "only the application's own beat can send them" in plan
+    assert "--take-over" not in plan

@@ -122,6 +122,15 @@ def test_a_periodic_task_runs_on_its_routed_queue_and_nothing_is_left(dev):
 
 
 @pytest.mark.rare
+def test_periodic_tasks_can_be_left_out(dev):
+    dev.command.append("--no-schedules")
+    dev.start({"shop.py": SHOP + BEAT})
+    dev.shows(r"schedules +not sent")
+    assert "sum" not in Cyme()(*dev.state, "get", "schedules", "-a", "shop").out
+    dev.interrupt()
+
+
+@pytest.mark.rare
 def test_each_save_takes_effect_also_after_code_that_does_not_load(dev):
     dev.start({"shop.py": SHOP + "import missing\n", "lazy.py": "VALUE = 'one'"})
     dev.shows(r"import missing\n(.*\n)*.*does not load: ModuleNotFoundError")

@@ -12,6 +12,7 @@ from typing import Final
 from cyme.features.shipping.dependencies.files import text_of
 from cyme.features.shipping.dependencies.pythons import OVERRIDE, minor_of
 from cyme.features.shipping.programs import BuildFailed
+from cyme.text import dockerfiles
 from cyme.text.stages import Stage, stage_of
 from cyme.text.words import listed
 
@@ -20,8 +21,6 @@ _BYTES_MAX: Final = 128 * 1024
 #: Workers need Python 3.8, so an older one does not count.
 _MINOR: Final = r"(3\.(?:[89]|\d\d))(?!\d)"
 _IMAGE: Final = re.compile(rf"(?im)^FROM +(?:--\S+ +)?\S*python\S{{,20}}?(?<![\d.]){_MINOR}")
-_ARGUMENT: Final = re.compile(r"""(?im)^ARG +(\w+)=["']?([^\s"']{1,200})""")
-_REFERENCE: Final = re.compile(r"\$\{?(\w+)(?::-([^}\n]*))?\}?")
 #: As in a compose file, render.yaml, mise.toml, environment.yml or runtime.txt.
 _SETTING: Final = re.compile(
     r"""(?im)(?:PYTHON_VERSION["']?(?:\s+value)?\s*[:=]"""
@@ -31,7 +30,6 @@ _MAY_STATE: Final = re.compile(
     r"(?i).*(docker|container).*|[^.]*|(.*compose.*|render|environment|app|.*mise|fly|nixpacks)"
     r"\.(ya?ml|toml|json)|runtime\.txt|.*\.(prod|production|base|image|build|worker)"
 )
-_OF_OTHERS: Final = re.compile(r"(?i)nginx|proxy|frontend|postgres|flower")
 _FOREIGN: Final = frozenset({"node_modules", "site-packages"})
 
 
@@ -46,7 +44,7 @@ def versions(root: Path, workdir: str) -> dict[str, str]:
             is_near = path.parent in above
             depth = -len(path.parts) if is_near else len(path.parts)
             is_for_dev = stage is Stage.DEVELOPMENT
-            is_other = _OF_OTHERS.search(str(path)) is not None
+            is_other = dockerfiles.is_of_another_service(str(path))
             rank = is_for_dev, not is_image, not is_near, depth, is_other, stage, len(path.name)
             found.append((rank, str(path), minor))
     first: dict[str, str] = {}
@@ -85,8 +83,7 @@ def _minor_in(path: Path) -> tuple[str, bool]:
         text = text_of(path) if path.stat().st_size <= _BYTES_MAX else ""
     if "python" not in text.lower():
         return "", False
-    arguments = dict(_ARGUMENT.findall(text))
-    expanded = _REFERENCE.sub(lambda it: arguments.get(it[1]) or it[2] or "", text)
+    expanded = dockerfiles.expanded(text)
     if images := _IMAGE.findall(expanded):
         return images[-1], True
     setting = _SETTING.search(re.sub(r"(?m)^[ \t]*#.*", "", expanded))
