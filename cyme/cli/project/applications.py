@@ -114,7 +114,12 @@ class Applications:
         if command.module is not None:
             return command.module.root.is_relative_to(self.directory)
         is_here = (self.tree.root / command.file).parent == self.directory
-        return command.format <= Format.COMPOSE and is_here and command.stage < Stage.TEST
+        is_of_project = is_here or self._runs_own_script(command)
+        return command.format <= Format.COMPOSE and is_of_project and command.stage < Stage.TEST
+
+    def _runs_own_script(self, command: Command) -> bool:
+        program = command.celery_app.partition(" ")[0]
+        return command.is_own and program in modules.scripts_in(self.directory)
 
     def _is_aside(self, command: Command) -> bool:
         file = self.tree.name_of(command.module.file) if command.module else ""
@@ -141,6 +146,8 @@ class Applications:
         parameters, module = command.process.parameters, command.module
         here = (self.tree.root / command.file).parent
         workdir = Path(parameters.get("workdir") or here)
+        if here != self.directory and self._runs_own_script(command):
+            workdir = self.directory
         # The variables of other files name the hosts and paths of a container, or of production.
         is_local = Path(command.file).name in {PROCFILE, f"{PROCFILE}.dev"}
         given = parameters.get("env", {}) if is_local else {}

@@ -107,6 +107,11 @@ def _of_production(text: str) -> str:
         base, lines = stages[name]
         sources = {base, *_SOURCE.findall(lines.lower())}
         used += sorted(sources.intersection(stages).difference(used))
+    bases = usable[:1]
+    for name in bases:  # as above
+        bases += {stages[name][0]}.intersection(stages).difference(bases)
+    # An image may copy a wheel or a file from a stage that has the tools of developers.
+    used = [each for each in used if each in usable or each in bases]
     return "\n".join(lines for name, (_, lines) in stages.items() if name in used)
 
 

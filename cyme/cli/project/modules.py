@@ -5,8 +5,10 @@ from __future__ import annotations
 import ast
 import os
 import re
+import tomllib
 import warnings
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -46,6 +48,15 @@ def is_aside(name: str) -> bool:
 
 def is_project(directory: Path) -> bool:
     return any((directory / name).is_file() for name in _MANIFESTS)
+
+
+def scripts_in(directory: Path) -> set[str]:
+    """Return the programs that the installation of a project creates."""
+    with suppress(ValueError, RecursionError, AttributeError, TypeError):
+        tables = tomllib.loads(text_of(directory / "pyproject.toml"))
+        poetry = tables.get("tool", {}).get("poetry", {})
+        return {*tables.get("project", {}).get("scripts", ()), *poetry.get("scripts", ())}
+    return set()
 
 
 def has_module(directory: Path, name: str) -> bool:

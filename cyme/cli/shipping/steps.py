@@ -6,6 +6,7 @@ has created, so that the next try is a first deploy again.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, replace
@@ -46,6 +47,7 @@ if TYPE_CHECKING:
 
 #: After these, the cluster may still complete the deploy.
 _UNDECIDED = frozenset({Exit.TIMED_OUT, Exit.UNREACHABLE})
+_READS_ENV_FILE = re.compile(r"""/dotenv/|[/ '"]\.env\b""")
 _FAILURES = {
     "build": "The build failed on branch {branch}: {detail}",
     "load": "The application does not load on branch {branch}: {detail}",
@@ -168,9 +170,11 @@ class Shipping:
             raise CommandFailed("The branch is too old for --from. Upgrade it.") from exc
         return self._resolved(project, changes)
 
-    def _resolved(self, project: Project, changes: Mapping[str, Any]) -> BundleInfo:
+    def _resolved(
+        self, project: Project, changes: Mapping[str, Any], what: str = "the dependencies"
+    ) -> BundleInfo:
         def explain(branch: str) -> None:
-            self.session.info(f"Branch {branch} resolves the dependencies.")
+            self.session.info(f"Branch {branch} resolves {what}.")
 
         parameters = {**changes, **self.options.choices}
         return self._model.releases.make_bundle(project, parameters, explain)
@@ -220,7 +224,8 @@ class Shipping:
         An image has libraries that the machine may lack, and the tasks may run without them.
         """
         try:
-            bundle = self._resolved(project, {**draft.changes, **differs.choices(plain)})
+            changes = {**draft.changes, **differs.choices(plain)}
+            bundle = self._resolved(project, changes, f"those of {differs.origin}")
             fault = bundle.detail
         except (Conflict, InvalidRequest, NotSupported) as exc:  # such as an earlier branch
             bundle = BundleInfo({})
@@ -259,7 +264,7 @@ class Shipping:
     def _check(self, plan: Plan) -> None:
         if plan.loaded.failed_step:
             releases.show_output(self.session, plan.loaded.log)
-            raise CommandFailed(_failure(plan.loaded))
+            raise CommandFailed(_failure(plan.loaded) + _on_env_file(plan.loaded))
         _check_broker(plan)
         check_apart(self.session, plan)
 
@@ -369,6 +374,16 @@ def _check_broker(plan: Plan) -> None:
             "celery_app=, or name the broker with broker=URL. An empty broker= takes the "
             "cluster's default."
         )
+
+
+def _on_env_file(loaded: DeployPlanInfo) -> str:
+    if loaded.failed_step != "load" or not _READS_ENV_FILE.search(loaded.detail):
+        return ""
+    return (
+        " The application seems to read a .env file, which a deploy never ships. --env-file sets "
+        "variables, so choose settings that read those. If the file only has to exist, "
+        "--build 'touch .env' creates it."
+    )
 
 
 def _failure(loaded: DeployPlanInfo) -> str:

@@ -16,7 +16,11 @@ OFFERS = {
 STAGES = """
 FROM python AS base
 RUN poetry install --only main -E pdf
+FROM base AS with-dev
+RUN poetry install
+FROM with-dev AS wheel
 FROM base AS release
+COPY --from=wheel /dist /dist
 FROM base AS dev
 RUN poetry install --with dev
 """

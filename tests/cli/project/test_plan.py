@@ -8,6 +8,7 @@ import pytest
 from cyme.client.errors import Timeout
 from cyme.client.releases import Releases
 from cyme.client.replies.releases import BundleInfo
+from cyme.errors import WorkerStartFailed
 from cyme.models.application import Application, Declaration
 from cyme.models.branches import BranchInfo
 from cyme.models.bundles import Build, StepState
@@ -270,3 +271,16 @@ def test_a_beat_that_cyme_cannot_replace_gets_no_such_advice(cli, house, tmp_pat
     plan = cli("deploy shop --from . --dry-run").err
     assert "only the application's own beat can send them" in plan
     assert "--take-over" not in plan
+
+
+@pytest.mark.parametrize(
+    ("error", "is_named"),
+    [
+        ("OSError: File not found (/b/site-packages/dotenv/main.py, line 378)", True),
+        ("FileNotFoundError: No such file or directory: '/b/.env'", True),
+        ("KeyError: 'KEY' in os.environ", False),
+    ],
+)
+def test_an_application_that_reads_the_env_file_itself_gets_advice(cli, house, error, is_named):
+    house.code.check = Mock(side_effect=WorkerStartFailed(error))
+    assert ("never ships" in cli("deploy shop --from .", code=1).err) is is_named

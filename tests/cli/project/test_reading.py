@@ -173,3 +173,13 @@ def test_each_node_of_celery_multi_in_a_text_keeps_its_queues(tmp_path):
     line = "celery multi start high low -A shop -Q:high high -Q high,low"
     workers = read(write(tmp_path, {**SHOP, "docs/run.md": line})).workers
     assert [each.queues for each in workers.each] == [["high"], ["high", "low"]]
+
+
+def test_a_service_that_runs_a_script_of_the_project_names_the_application(tmp_path):
+    compose = "services:\n  worker: {command: shop-server celery worker}"
+    write(tmp_path, {**SHOP, "development/compose.yml": compose})
+    assert not read(tmp_path).application.is_command
+    write(tmp_path, {"pyproject.toml": "[project.scripts]\nshop-server = 'shop:main'"})
+    reading = read(tmp_path)
+    assert reading.application.celery_app == "shop-server celery worker"
+    assert reading.application.workdir == tmp_path
