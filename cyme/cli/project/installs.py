@@ -31,7 +31,9 @@ _NO_DEV: Final = re.compile(r"""\bUV_NO_DEV[= ]["']?(1|true)""")
 #: These options take a value.
 _VALUED: Final = frozenset({
     "-r", "--requirement", "-E", "--extra", "--extras", "--no-extra", "--group", "--no-group",
-    "--only-group", "--with", "--without", "--only", "--categories",
+    "--only-group", "--with", "--without", "--only", "--categories", "-c", "--constraint",
+    "--no-binary", "--only-binary", "-t", "--target", "--prefix", "-f", "--find-links",
+    "--upgrade-strategy", "--progress-bar", "--root-user-action", "--trusted-host",
 })  # fmt: skip
 
 

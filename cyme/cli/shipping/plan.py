@@ -14,7 +14,7 @@ from cyme.cli.project.options import DeployOptions, shell_word
 from cyme.cli.project.workers import ALL_QUEUES
 from cyme.cli.shipping.draft import OF_APP, Draft, NewWorker
 from cyme.cli.shipping.periodic import CLEANUP
-from cyme.cli.shipping.production import Difference
+from cyme.cli.shipping.production import Difference, unlisted
 from cyme.client.replies.releases import BundleInfo, DeployPlanInfo, SettingInfo
 from cyme.text.masking import masked_text, secrets_of
 from cyme.text.words import first_few
@@ -108,6 +108,11 @@ class Plan:
         elif lacking := self.lacking:
             verb = "installs" if lacking.is_clear else "may install"
             yield f"{lacking.origin} {verb} other packages; {lacking.flags} takes them"
+        for file, names in unlisted(self.draft.reading, self.bundle).items():
+            yield (
+                f"{file} also installs {_few([*dict.fromkeys(names)])}; add those that tasks need "
+                "to the project's dependencies"
+            )
 
     def _variables(self) -> Iterator[str]:
         if env := self.draft.changes.get("env"):

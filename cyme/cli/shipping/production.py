@@ -20,6 +20,12 @@ from cyme.text.words import first_few
 
 _LOCKS: Final = {"uv.lock": Tool.UV, "poetry.lock": Tool.POETRY, "Pipfile.lock": Tool.PIPENV}
 _ITSELF: Final = re.compile(r"(?:\.|/)[\w./-]*\[(.*)\]")
+_PACKAGE: Final = re.compile(r"([A-Za-z][\w-]*)(\[.*\])?([<>=~!].*)?")
+#: Installers and web servers.
+_NOT_FOR_TASKS: Final = frozenset({
+    "pip", "pip-tools", "setuptools", "wheel", "virtualenv", "uv", "poetry", "pipenv", "pdm",
+    "poetry-plugin-export", "gunicorn", "uwsgi", "uvicorn",
+})  # fmt: skip
 _FILES_SHOWN_MAX: Final = 2
 
 
@@ -73,6 +79,24 @@ def difference(reading: Reading, bundle: BundleInfo) -> Difference | None:
         if parts:
             return _joined(parts, bundle, has_lock=tool is not None)
     return None
+
+
+def unlisted(reading: Reading, bundle: BundleInfo) -> dict[str, list[str]]:
+    """Return the packages that the best Dockerfiles name and a bundle's files lack, by file."""
+    ranks = filter(None, installs_in(reading.tree, reading.application.workdir))
+    installs = [each for each in next(ranks, ()) if each.tool is Tool.PIP]
+    if not (bundle.file and installs):
+        return {}
+    file = reading.tree.root / bundle.file
+    includes = file.parent.glob("*.txt") if file.suffix == ".txt" else ()
+    text = " ".join(map(text_of, {file, *includes}))
+    known = {canonicalize_name(each) for each in re.findall(r"[\w.-]+", text)} | _NOT_FOR_TASKS
+    found: dict[str, list[str]] = {}
+    for install in installs:
+        names = (it[1] for each in install.values("") if (it := _PACKAGE.fullmatch(each)))
+        if lacking := [each for each in names if canonicalize_name(each) not in known]:
+            found.setdefault(install.file, []).extend(lacking)
+    return found
 
 
 def _joined(

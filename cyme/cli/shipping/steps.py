@@ -234,7 +234,10 @@ class Shipping:
             plan = self._loaded_plan(draft, bundle)
             step = plan.loaded.failed_step
             # Further packages do not keep code from loading, but another file may lack some.
-            if step != "build" and not (step == "load" and differs.requirements):
+            is_to_blame = step == "build"
+            if step == "load" and differs.requirements:
+                is_to_blame = self._load(draft, plain).failed_step not in {"build", "load"}
+            if not is_to_blame:
                 self._accepted(bundle)
                 return replace(plan, taken=differs)
             fault = _failure(plan.loaded)

@@ -284,3 +284,24 @@ def test_a_beat_that_cyme_cannot_replace_gets_no_such_advice(cli, house, tmp_pat
 def test_an_application_that_reads_the_env_file_itself_gets_advice(cli, house, error, is_named):
     house.code.check = Mock(side_effect=WorkerStartFailed(error))
     assert ("never ships" in cli("deploy shop --from .", code=1).err) is is_named
+
+
+@pytest.mark.usefixtures("house")
+def test_the_plan_names_the_packages_that_only_the_dockerfile_has(cli, tmp_path):
+    command = "pip install -U pip Py_YAML --no-binary lxml 'psycopg2>=2' https://example/a.zip"
+    write(tmp_path, {"Dockerfile": f"FROM python\nRUN {command}", "uv.lock": 'name = "py-yaml"'})
+    assert "Dockerfile also installs psycopg2; add" in cli("deploy shop --from . --dry-run").err
+
+
+@pytest.mark.parametrize("usual_loads", [True, False])
+def test_the_file_of_the_dockerfile_yields_only_to_one_that_loads(
+    cli, house, tmp_path, monkeypatch, usual_loads
+):
+    usual = {**BUNDLE, "file": "requirements.txt", "unused_files": ["requirements/web.txt"]}
+    other = {**BUNDLE, "file": "requirements/web.txt", "bundle": "1" * 16}
+    loaded = Mock(side_effect=[WorkerStartFailed("first"), None, None])
+    house.code.check = loaded if usual_loads else Mock(side_effect=WorkerStartFailed("all"))
+    monkeypatch.setattr(Releases, "make_bundle", Mock(side_effect=map(BundleInfo, [usual, other])))
+    (tmp_path / "Dockerfile").write_text("FROM python\nRUN pip install -r requirements/web.txt")
+    plan = cli("deploy shop --from . --dry-run").err
+    assert ("dependencies  requirements.txt" in plan) is usual_loads
