@@ -71,7 +71,8 @@ def installs_in(tree: Tree, workdir: Path) -> list[list[Install]]:
         if stage > Stage.UNSTATED or dockerfiles.is_of_another_service(name):
             continue
         distance = above.index(path.parent) if path.parent in above else len(above)
-        rank = not _OF_WORKERS.search(name), stage, distance, len(PurePosixPath(name).parts)
+        parts = PurePosixPath(name).parts
+        rank = not _OF_WORKERS.search(name), stage, distance, "contrib" in parts, len(parts)
         ranks.setdefault(rank, []).extend(_installs(name, text_of(path)))
     return [ranks[each] for each in sorted(ranks)]
 

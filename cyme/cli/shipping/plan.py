@@ -110,7 +110,7 @@ class Plan:
             yield f"{lacking.origin} {verb} other packages; {lacking.flags} takes them"
         for file, names in unlisted(self.draft.reading, self.bundle).items():
             yield (
-                f"{file} also installs {_few([*dict.fromkeys(names)])}; add those that tasks need "
+                f"{file} also installs {_few(names)}; add those that tasks need "
                 "to the project's dependencies"
             )
 

@@ -90,12 +90,14 @@ def unlisted(reading: Reading, bundle: BundleInfo) -> dict[str, list[str]]:
     file = reading.tree.root / bundle.file
     includes = file.parent.glob("*.txt") if file.suffix == ".txt" else ()
     text = " ".join(map(text_of, {file, *includes}))
-    known = {canonicalize_name(each) for each in re.findall(r"[\w.-]+", text)} | _NOT_FOR_TASKS
+    known = {canonicalize_name(each) for each in re.findall(r"[\w.-]+", text)}
+    known |= _NOT_FOR_TASKS
     found: dict[str, list[str]] = {}
     for install in installs:
         names = (it[1] for each in install.values("") if (it := _PACKAGE.fullmatch(each)))
         if lacking := [each for each in names if canonicalize_name(each) not in known]:
             found.setdefault(install.file, []).extend(lacking)
+            known.update(map(canonicalize_name, lacking))
     return found
 
 

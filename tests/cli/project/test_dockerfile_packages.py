@@ -96,3 +96,11 @@ def test_a_project_may_have_no_default_group(tmp_path):
     files = {"Dockerfile": "FROM python\nRUN uv sync"}
     files["pyproject.toml"] = "[tool.uv]\ndefault-groups = []"
     assert found(tmp_path, "uv.lock", files) is None
+
+
+def test_a_contributed_image_comes_after_the_project_s_own(tmp_path):
+    files = {
+        "contrib/Dockerfile": "FROM python\nRUN uv sync",
+        "docker/release/Dockerfile": "FROM python\nRUN uv sync --no-dev --extra pdf",
+    }
+    assert found(tmp_path, "uv.lock", files) == ("--extra pdf", True)
