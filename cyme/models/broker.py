@@ -177,6 +177,13 @@ def _has_driver(scheme: str) -> bool:
         return False
 
 
+#: The serializers that Cyme has without an application, by their names and their content types.
+STOCK_SERIALIZERS = frozenset({
+    "json", "application/json", "msgpack", "application/x-msgpack", "yaml", "application/x-yaml",
+    "pickle", "application/x-python-serialize",
+})  # fmt: skip
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BrokerOptions:
     """The options, besides the URL, that are needed to reach a broker and its workers.

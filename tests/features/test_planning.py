@@ -166,3 +166,14 @@ def test_only_the_other_apps_are_compared_and_only_by_the_queues_of_their_worker
     plan = house.admin.plans.make("shop", SHOP)
     assert plan.shared == (SharedQueues("wiki", ("orders",)),)
     assert "the queues with zoo:" in plan.warnings[-1]
+
+
+@pytest.mark.parametrize(("accepted", "step"), [("own_json", None), ("pickle", "broker")])
+def test_a_broker_is_not_asked_in_a_serializer_that_only_the_application_has(house, accepted, step):
+    loaded = house.code.there["shop"]
+    options = replace(loaded.broker_options, accepts=(accepted,))
+    house.code.there["shop"] = replace(loaded, broker_options=options)
+    house.controls.down.add(BROKER.url)
+    plan = house.admin.plans.make("shop", SHOP)
+    assert plan.failed_step == step
+    assert any("cannot check the broker" in each for each in plan.warnings) is (step is None)

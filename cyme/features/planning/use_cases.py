@@ -28,6 +28,7 @@ from cyme.interpreter import homes
 from cyme.latest import Latest
 from cyme.models.access import Caller, Role, require
 from cyme.models.application import Application
+from cyme.models.broker import STOCK_SERIALIZERS
 from cyme.models.bundles import StepState
 from cyme.models.parameters import check_options
 from cyme.models.records import EPOCH_STAMP, App, AppName, BranchId, Broker, WorkerSpec
@@ -42,6 +43,8 @@ PLAN_WAIT_S = 3.0
 #: A plan that its caller has not fetched is outdated after this many seconds.
 PLAN_KEPT_S = 10.0
 PERIODIC_MAX = 1000
+
+_OWN_SERIALIZER = "Cyme cannot check the broker yet: the application has its own serializer."
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -150,7 +153,9 @@ class Plans(UseCases):
         broker = broker_of(None, app, self._default_broker, lambda *_: application)
         plan = self._with_application(plan, request, application, broker)
         try:
-            if broker.kind.has_remote_control:  # an empty poll shows that it answers
+            if STOCK_SERIALIZERS.isdisjoint(broker.options.accepts):  # that needs the app's record
+                plan = replace(plan, warnings=(*plan.warnings, _OWN_SERIALIZER))
+            elif broker.kind.has_remote_control:  # an empty poll shows that it answers
                 self._brokers.control(broker).poll(
                     [], with_limits=False, timeout_s=BROKER_TIMEOUT_S
                 )
