@@ -90,7 +90,7 @@ def unlisted(reading: Reading, bundle: BundleInfo) -> dict[str, list[str]]:
     file = reading.tree.root / bundle.file
     includes = file.parent.glob("*.txt") if file.suffix == ".txt" else ()
     text = " ".join(map(text_of, {file, *includes}))
-    known = {canonicalize_name(each) for each in re.findall(r"[\w.-]+", text)}
+    known: set[str] = {canonicalize_name(each) for each in re.findall(r"[\w.-]+", text)}
     known |= _NOT_FOR_TASKS
     found: dict[str, list[str]] = {}
     for install in installs:
