@@ -178,7 +178,7 @@ def _has_driver(scheme: str) -> bool:
 
 
 #: The serializers that Cyme has without an application, by their names and their content types.
-STOCK_SERIALIZERS = frozenset({
+_STOCK_SERIALIZERS = frozenset({
     "json", "application/json", "msgpack", "application/x-msgpack", "yaml", "application/x-yaml",
     "pickle", "application/x-python-serialize",
 })  # fmt: skip
@@ -205,6 +205,11 @@ class BrokerOptions:
     app: str = ""
     #: The application's directory, if the URL or these options name files relative to it.
     directory: str = ""
+
+    @property
+    def needs_own_serializer(self) -> bool:
+        """Whether only the application can write a command, once its app has that code."""
+        return _STOCK_SERIALIZERS.isdisjoint(self.accepts)
 
 
 PLAIN = BrokerOptions()

@@ -148,3 +148,8 @@ def test_a_broker_without_relative_files_is_the_same_in_every_directory():
 def test_each_kind_has_its_scheme_for_tls():
     urls = ("amqp://h", "redis://h", "sqs://")
     assert [Broker(each).tls_scheme for each in urls] == ["amqps", "rediss", None]
+
+
+def test_only_an_application_can_write_a_serializer_of_its_own():
+    assert BrokerOptions(accepts=("own_json",)).needs_own_serializer
+    assert not BrokerOptions(accepts=("own_json", "application/json")).needs_own_serializer

@@ -28,7 +28,6 @@ from cyme.interpreter import homes
 from cyme.latest import Latest
 from cyme.models.access import Caller, Role, require
 from cyme.models.application import Application
-from cyme.models.broker import STOCK_SERIALIZERS
 from cyme.models.bundles import StepState
 from cyme.models.parameters import check_options
 from cyme.models.records import EPOCH_STAMP, App, AppName, BranchId, Broker, WorkerSpec
@@ -153,7 +152,7 @@ class Plans(UseCases):
         broker = broker_of(None, app, self._default_broker, lambda *_: application)
         plan = self._with_application(plan, request, application, broker)
         try:
-            if STOCK_SERIALIZERS.isdisjoint(broker.options.accepts):  # that needs the app's record
+            if broker.options.needs_own_serializer:
                 plan = replace(plan, warnings=(*plan.warnings, _OWN_SERIALIZER))
             elif broker.kind.has_remote_control:  # an empty poll shows that it answers
                 self._brokers.control(broker).poll(

@@ -146,8 +146,10 @@ class CodeChecker(UseCases):
             slip = suggestion(release.gate, application.tasks)
             raise Conflict(f"it has no task {release.gate!r} to run as the gate{slip}")
         broker = self._broker_with(replace(old, spec=spec), application)
-        if broker != self._find.broker_of(old):  # an empty poll shows that the new one answers
-            self._check_one_machine(old, broker)
+        if broker == self._find.broker_of(old):
+            return application
+        self._check_one_machine(old, broker)
+        if not broker.options.needs_own_serializer:  # an empty poll shows that it answers
             self._brokers.control(broker).poll([], with_limits=False, timeout_s=BROKER_TIMEOUT_S)
         return application
 

@@ -13,11 +13,12 @@ from cyme.features.diagnosis.rules.findings import Diagnosis
 from cyme.features.releases import gate
 from cyme.models.application import Application
 from cyme.models.open_tasks import OpenTask
-from cyme.models.records import ReleaseState
+from cyme.models.records import BrokerOptions, ReleaseState
 from cyme.models.releases import OPEN, CodeLocation, RolloutOptions
 from cyme.models.workers import FinishingTask, WorkerProgress
 from cyme.monitoring.missing_periods import Reason, Span
 from cyme.monitoring.vitals import TaskSighting
+from tests.controller.house import BROKER
 from tests.controller.town import Town
 from tests.waiting import eventually
 
@@ -317,6 +318,16 @@ def test_a_gate_is_repeated_if_its_broker_was_down(shop, monkeypatch):
     monkeypatch.setattr(house.tasks, "send_by_application", send)
     monkeypatch.setattr(house.service.task_reports, "find", find)
     assert (shop.end().state, len(sent)) == ("done", 2)
+
+
+@pytest.mark.parametrize(("accepted", "state"), [("own_json", "first"), ("pickle", "failed")])
+def test_a_new_broker_is_not_asked_in_a_serializer_of_the_new_code(shop, accepted, state):
+    options = BrokerOptions(accepts=(accepted,))
+    for house in shop.town:
+        house.code.check = lambda source: replace(shop._read(source), broker_options=options)
+        house.controls.down.add(BROKER.url)
+    shop.deploy("v2")
+    assert shop.until(ReleaseState.FIRST, ReleaseState.FAILED).state == state
 
 
 def drop_events(shop, for_s=1.0):
