@@ -20,8 +20,8 @@ from cyme.models.inspection import Failure, Inspection, StrayQueue, StraySearch,
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.open_tasks import CancelOutcome, Holdings
 from cyme.models.records import Broker
+from cyme.models.running_workers import MailboxName, RollCall, WorkerProfile
 from cyme.models.stacks import StackFrame
-from cyme.models.unmanaged_workers import MailboxName, RollCall, WorkerProfile
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -20,7 +20,7 @@ from cyme.models.inspection import (
     OwnCount,
     WorkerAnswer,
 )
-from cyme.models.unmanaged_workers import Announcement, release_name
+from cyme.models.running_workers import Announcement, release_name
 from cyme.worker_protocol.additions import (
     ANNOUNCEMENT_KEY,
     BROKER_FAULTS_KEY,

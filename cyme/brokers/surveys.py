@@ -9,7 +9,7 @@ from typing import Protocol
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
-from cyme.models.unmanaged_workers import MailboxName, RollCall, WorkerProfile
+from cyme.models.running_workers import MailboxName, RollCall, WorkerProfile
 from cyme.worker_protocol.stored_rules.store import RuleStore
 
 

@@ -33,7 +33,7 @@ def warn_of_pause(session: Session, app: str, queue: str) -> None:
 
 def warn_of_limit(session: Session, app: str, shown: str) -> None:
     """Name the workers that ignore a limit, unless the branch's warning has ``shown`` them."""
-    from cyme.models.unmanaged_workers import Announcement, ignoring_limits  # noqa: PLC0415 - heavy
+    from cyme.models.running_workers import Announcement, ignoring_limits  # noqa: PLC0415 - heavy
 
     workers = {
         row.node: Announcement(row.announced_app, additions=frozenset(row.additions))

@@ -17,7 +17,7 @@ from collections.abc import Collection, Mapping, Set
 from math import inf
 from typing import Final, NamedTuple
 
-from cyme.models.unmanaged_workers import Presence, WorkerProfile
+from cyme.models.running_workers import Presence, WorkerProfile
 from cyme.monitoring.heard_workers import PIDS_MAX, WORKER_KEPT_S, WORKERS_MAX, HeardWorker
 
 #: Two uptimes are those of one process if its starts differ by at most this many seconds.

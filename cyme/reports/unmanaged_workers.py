@@ -28,14 +28,14 @@ from cyme.models.inspection import Holding
 from cyme.models.names import WATCHED_APP
 from cyme.models.records import Broker
 from cyme.models.records.tombstones import is_old
-from cyme.models.task_events import TaskEventKind
-from cyme.models.unmanaged_workers import (
+from cyme.models.running_workers import (
     Announcement,
     Presence,
     RollCall,
-    UnmanagedWorker,
+    RunningWorker,
     WorkerProfile,
 )
+from cyme.models.task_events import TaskEventKind
 from cyme.monitoring.heard_workers import WORKERS_MAX, HeardWorker
 from cyme.monitoring.reconciliation import CONFIRM_S, Sends
 from cyme.monitoring.roster import Roster, WorkerPast
@@ -131,7 +131,7 @@ class UnmanagedWorkers(UseCases):
         )
         return [*spots]
 
-    def list(self, *, timeout_s: float = WORKER_SURVEY_TIMEOUT_S) -> Sequence[UnmanagedWorker]:
+    def list(self, *, timeout_s: float = WORKER_SURVEY_TIMEOUT_S) -> Sequence[RunningWorker]:
         """Survey all brokers now, and return their unmanaged workers by name."""
         leaders = self._leaders.of(plan.broker for plan in self._plans())
         workers_by_leader = self._peers.ask_all(
@@ -143,7 +143,7 @@ class UnmanagedWorkers(UseCases):
         return [workers[key] for key in sorted(workers)]
 
     @remote(writes=False)
-    def unmanaged_workers_here(self, *, timeout_s: float) -> tuple[UnmanagedWorker, ...]:
+    def unmanaged_workers_here(self, *, timeout_s: float) -> tuple[RunningWorker, ...]:
         """Survey the brokers that this branch leads, and return their unmanaged workers."""
         plans = self._plans()
         asked = self._leaders.asked_about(plan.broker for plan in plans)
@@ -152,7 +152,7 @@ class UnmanagedWorkers(UseCases):
         for_all(due, self.survey, at_once_max=AT_A_TIME, timeout_s=0.9 * timeout_s)
         return self._known(plans)[:SENT_MAX]
 
-    def known_here(self, broker: Broker) -> tuple[UnmanagedWorker, ...]:
+    def known_here(self, broker: Broker) -> tuple[RunningWorker, ...]:
         """Return the unmanaged workers from the latest survey and events, without waiting."""
         return self._known([plan for plan in self._plans() if plan.is_of(broker)])
 
@@ -203,7 +203,7 @@ class UnmanagedWorkers(UseCases):
         """Whether a watched worker keeps ignoring commands, and may log an error for each."""
         return bool(self._coverage.deaf)
 
-    def _known(self, plans: Sequence[BrokerPlan]) -> tuple[UnmanagedWorker, ...]:
+    def _known(self, plans: Sequence[BrokerPlan]) -> tuple[RunningWorker, ...]:
         workers = {(each.node, each.broker): each for plan in plans for each in self.known_on(plan)}
         return tuple(workers.values())[:WORKERS_MAX]
 
@@ -372,7 +372,7 @@ class UnmanagedWorkers(UseCases):
 
     # --- descriptions ----------------------------------------------------------------------------
 
-    def known_on(self, plan: BrokerPlan) -> Sequence[UnmanagedWorker]:
+    def known_on(self, plan: BrokerPlan) -> Sequence[RunningWorker]:
         if not (pasts := self._pasts(plan)):
             return ()
         ledger, is_watched = self._ledger(plan), self.is_watched(plan.broker)
@@ -397,7 +397,7 @@ class UnmanagedWorkers(UseCases):
         *,
         is_watched: bool,
         is_backed_off: bool,
-    ) -> UnmanagedWorker:
+    ) -> RunningWorker:
         """Describe a worker; ``failures`` is None if it has sent no task event."""
         now, heard = self._clock.wall(), past.heard
         state = past.presence(now)
@@ -415,7 +415,7 @@ class UnmanagedWorkers(UseCases):
         is_quiet &= not is_watched  # its events were off only until the branch switched them on
         announced, app = profile.announcement, self._watched_app or ""
         is_astray = "limits" in announced.additions and (announced.app or WATCHED_APP) != app
-        return UnmanagedWorker(
+        return RunningWorker(
             node=past.node,
             broker=plan.broker.masked_url,
             state=state,

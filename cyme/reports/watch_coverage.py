@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence, Set
 from typing import Final
 
-from cyme.models.unmanaged_workers import MailboxName, WorkerProfile
+from cyme.models.running_workers import MailboxName, WorkerProfile
 from cyme.text.words import listed
 from cyme.timers import timer_s
 

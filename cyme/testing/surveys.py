@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from cyme.errors import CymeError
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
-from cyme.models.unmanaged_workers import MailboxName, RollCall, WorkerProfile
+from cyme.models.running_workers import MailboxName, RollCall, WorkerProfile
 
 
 class FakeSurveys:

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 from cyme.errors import still_loading
-from cyme.models.unmanaged_workers import WorkerProfile
+from cyme.models.running_workers import WorkerProfile
 from cyme.service.service import Service
 from tests.api.branch import OPERATOR, VIEWER
 

@@ -11,8 +11,8 @@ from cyme.cli.exits import Exit
 from cyme.features.watching.duty import ENABLE_EVENTS_PERIOD_S
 from cyme.models.inspection import HeldTask, WorkerAnswer
 from cyme.models.records import Broker
+from cyme.models.running_workers import Announcement, WorkerProfile
 from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
-from cyme.models.unmanaged_workers import Announcement, WorkerProfile
 from cyme.service.service import Service
 
 PLAIN = WorkerProfile(

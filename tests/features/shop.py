@@ -10,9 +10,9 @@ from cyme.features.diagnosis.facts.subjects import SubjectFinder
 from cyme.models.branches import BranchInfo
 from cyme.models.inspection import WorkerAnswer
 from cyme.models.records import Broker, Release, ReleaseKind, ReleaseState, Revision, WorkerSpec
+from cyme.models.running_workers import Presence, RunningWorker, WorkerProfile
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.models.task_events import TaskEvent, TaskEventKind
-from cyme.models.unmanaged_workers import Presence, UnmanagedWorker, WorkerProfile
 from cyme.monitoring.roster import WorkerPast
 from cyme.monitoring.vitals import QueueVitals
 from cyme.testing.clock import WALL_S
@@ -111,7 +111,7 @@ def past(node, *names, **more):
 
 def stranger(node, *names, **more):
     usual = {"broker": BROKER.masked_url, "state": Presence.RUNNING, "seen_at": NOW}
-    return UnmanagedWorker(node=node, queues=names, **usual | more)
+    return RunningWorker(node=node, queues=names, **usual | more)
 
 
 def named(name, **more):

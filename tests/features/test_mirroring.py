@@ -15,7 +15,7 @@ from cyme.features.mirroring.entries import fitting
 from cyme.models.limits import TaskLimit
 from cyme.models.names import WATCHED_APP as APP
 from cyme.models.records import Broker
-from cyme.models.unmanaged_workers import Announcement, WorkerProfile
+from cyme.models.running_workers import Announcement, WorkerProfile
 from cyme.worker_protocol.stored_rules.documents import (
     CANCELLED_DOCUMENT,
     DEFAULT_APP,

@@ -10,7 +10,7 @@ from cyme.features.backups import duty
 from cyme.features.backups.check_file import CheckState, read_state, write_state
 from cyme.models.application import Application
 from cyme.models.records import Broker
-from cyme.models.unmanaged_workers import WorkerProfile
+from cyme.models.running_workers import WorkerProfile
 from tests.controller.town import Town, put
 
 BROKER, QUIET_S = Broker("redis://mq:6379/0"), 35.0

@@ -4,8 +4,8 @@ import pytest
 
 from cyme.models.branches import BranchInfo
 from cyme.models.records import BranchId
+from cyme.models.running_workers import Announcement, WorkerProfile
 from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
-from cyme.models.unmanaged_workers import Announcement, WorkerProfile
 from tests.controller.house import BROKER, House
 
 NODE = "celery@pod"

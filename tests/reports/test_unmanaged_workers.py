@@ -3,8 +3,8 @@
 import pytest
 
 from cyme.models.application import Application
+from cyme.models.running_workers import WorkerProfile
 from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
-from cyme.models.unmanaged_workers import WorkerProfile
 from tests.controller.house import BROKER
 from tests.controller.town import put, running_application
 

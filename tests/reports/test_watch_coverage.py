@@ -3,7 +3,7 @@
 import pytest
 
 from cyme.models.inspection import OutboxReport, OwnCount
-from cyme.models.unmanaged_workers import MailboxName, WorkerProfile
+from cyme.models.running_workers import MailboxName, WorkerProfile
 from cyme.reports.watch_coverage import (
     BACKOFF_S,
     BACKOFF_S_MAX,

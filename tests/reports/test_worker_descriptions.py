@@ -11,7 +11,7 @@ from cyme.models.inspection import HeldTask
 from cyme.models.names import WATCHED_APP
 from cyme.models.records import Broker
 from cyme.models.records.tombstones import TOMBSTONE_S
-from cyme.models.unmanaged_workers import Announcement, Presence, UnmanagedWorker
+from cyme.models.running_workers import Announcement, Presence, RunningWorker
 from cyme.reports import unmanaged_workers
 from cyme.reports.unmanaged_workers import WORKER_SURVEY_TIMEOUT_S
 from tests.controller.house import BROKER
@@ -28,7 +28,7 @@ def test_a_watched_worker_is_described_by_its_answer_and_its_events(watched):
     watched.answers(running=(NEWER, OLDER), announcement=ATTACHED, **answer)
     watched.beats(load=(1.0, 2.0, 3.0))
     watched.reports("failed", exception="KeyError()")
-    assert watched.listed()[NODE] == UnmanagedWorker(
+    assert watched.listed()[NODE] == RunningWorker(
         node=NODE,
         broker=BROKER.masked_url,
         state=Presence.RUNNING,

@@ -6,7 +6,7 @@ import gevent
 import pytest
 
 from cyme.models.inspection import OwnCount
-from cyme.models.unmanaged_workers import MailboxName, RollCall
+from cyme.models.running_workers import MailboxName, RollCall
 from cyme.monitoring.reconciliation import CONFIRM_S
 from cyme.reports import unmanaged_workers
 from cyme.reports.unmanaged_workers import (

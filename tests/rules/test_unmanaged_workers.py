@@ -2,11 +2,11 @@
 
 from dataclasses import replace
 
-from cyme.models.unmanaged_workers import Announcement, Presence, UnmanagedWorker, ignoring_limits
+from cyme.models.running_workers import Announcement, Presence, RunningWorker, ignoring_limits
 
 
 def worker(state=Presence.RUNNING, **fields):
-    return UnmanagedWorker(node="celery@box", broker="redis://", state=state, seen_at=0.0, **fields)
+    return RunningWorker(node="celery@box", broker="redis://", state=state, seen_at=0.0, **fields)
 
 
 def test_a_worker_on_its_own_queues_has_no_problem():
@@ -51,7 +51,7 @@ def test_workers_that_ignore_a_limit_are_named_by_reason():
 
 
 def test_a_worker_may_serve_the_limits_of_its_app_in_its_queues():
-    new = UnmanagedWorker(node="a", broker="", state=Presence.SILENT, seen_at=0, is_watched=True)
+    new = RunningWorker(node="a", broker="", state=Presence.SILENT, seen_at=0, is_watched=True)
     plain, gone = replace(new, queues=("q",)), replace(new, state=Presence.GONE)
     own = replace(plain, announced_app="shop", additions=("limits", "rules"))
     assert [it for it in (new, plain, gone, own) if it.may_serve_limits("shop", "q")] == [new, own]
@@ -61,7 +61,7 @@ def test_a_worker_may_serve_the_limits_of_its_app_in_its_queues():
 
 def test_a_worker_that_only_keeps_failed_tasks_is_not_attached():
     keeping, attached = (
-        UnmanagedWorker(node="w", broker="", state=Presence.RUNNING, seen_at=0.0, additions=each)
+        RunningWorker(node="w", broker="", state=Presence.RUNNING, seen_at=0.0, additions=each)
         for each in (("failed-tasks",), ("failed-tasks", "probes"))
     )
     assert (keeping.is_attached, attached.is_attached) == (False, True)

@@ -43,7 +43,7 @@ from cyme.models.releases import (
     Verdict,
     read_part,
 )
-from cyme.models.unmanaged_workers import RELEASE_CHARS_MAX
+from cyme.models.running_workers import RELEASE_CHARS_MAX
 
 Part = Annotated[
     Annotated[int, Meta(ge=1)] | Annotated[str, Meta(max_length=16)],

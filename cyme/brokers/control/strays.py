@@ -26,7 +26,7 @@ from cyme.brokers.connection.redis_lists import filled_lists, oldest_messages
 from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.inspection import StrayQueue, StraySearch
 from cyme.models.records import Broker
-from cyme.models.unmanaged_workers import MailboxName
+from cyme.models.running_workers import MailboxName
 from cyme.worker_protocol.sessions.store import is_inbox
 
 #: Limits on the Redis databases searched, the keys scanned in the broker's own database, and the

@@ -55,7 +55,7 @@ from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.inspection import Holding
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
-from cyme.models.unmanaged_workers import MailboxName, RollCall, WorkerProfile
+from cyme.models.running_workers import MailboxName, RollCall, WorkerProfile
 from cyme.worker_protocol.commands import HELD_COMMAND, OUTCOME_COMMAND
 
 #: A broker has this long to connect and to return the echo, in seconds.

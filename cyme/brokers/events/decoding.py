@@ -23,6 +23,7 @@ import msgpack
 import msgspec
 
 from cyme.models.celery_versions import VERSION_CHARS_MAX
+from cyme.models.running_workers import release_name
 from cyme.models.task_events import (
     ARGUMENTS_CHARS_MAX,
     CONCLUDED,
@@ -44,7 +45,6 @@ from cyme.models.task_events import (
     url_in,
     why_returned,
 )
-from cyme.models.unmanaged_workers import release_name
 from cyme.text.decoding import storable
 from cyme.worker_protocol.commands import DESTINATION_EVENT, IGNORED_EVENT
 from cyme.worker_protocol.sessions.returns import RETURNED_EVENT

@@ -93,7 +93,12 @@ _TAG = "$"
 _BROKER = _TAG + Broker.__name__
 
 #: The old names of renamed classes, which branches of earlier versions still expect.
-_NAMES = {"CodeLocations": "Places", "PlannedMove": "Move", "TaskOutcome": "Outcome"}
+_NAMES = {
+    "CodeLocations": "Places",
+    "PlannedMove": "Move",
+    "RunningWorker": "UnmanagedWorker",
+    "TaskOutcome": "Outcome",
+}
 
 #: These types are read with the limits of the wire format, because they may be stored like records
 #: that arrive by gossip or sync.

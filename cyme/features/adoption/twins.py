@@ -30,7 +30,7 @@ from cyme.models.names import RESERVED_APP_NAMES, check_name
 from cyme.models.parameters import check_changes
 from cyme.models.pools import pool_named
 from cyme.models.records import App, Broker, WorkerSpec
-from cyme.models.unmanaged_workers import WorkerProfile
+from cyme.models.running_workers import WorkerProfile
 from cyme.models.variables import unset_for
 from cyme.models.worker_options import own_without_beat
 from cyme.supervisor.interfaces import Machine

@@ -33,8 +33,8 @@ from cyme.features.sending.use_cases import TASK_ID_CHARS_MAX
 from cyme.greenlets.gather import for_all
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
+from cyme.models.running_workers import Presence
 from cyme.models.tasks import TaskState
-from cyme.models.unmanaged_workers import Presence
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.vitals import TaskSighting
 from cyme.reports.broker_plans import BrokerPlan

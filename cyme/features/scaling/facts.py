@@ -24,9 +24,9 @@ from cyme.models.names import direct_queue, is_stand_in
 from cyme.models.pools import pool_named
 from cyme.models.records import App, Instance, ReleaseState, WorkerSpec
 from cyme.models.releases import OPEN, is_admitted
+from cyme.models.running_workers import Presence, RunningWorker
 from cyme.models.scaling import Bounds, Queues, WorkerLoad, concurrency_max, group_of
 from cyme.models.status import InstanceState
-from cyme.models.unmanaged_workers import Presence, UnmanagedWorker
 from cyme.monitoring.errors.evidence import Count
 from cyme.reports.errors import ErrorReports
 from cyme.reports.unmanaged_workers import UnmanagedWorkers
@@ -70,7 +70,7 @@ class ScalingFacts(UseCases):
         self._loads: Mapping[str, WorkerLoad] = {}
         self._restarts: dict[str, int] = {}  # of each instance, when it was last seen running
         self._scheduled_at = -inf
-        self._unmanaged: Sequence[UnmanagedWorker] = ()
+        self._unmanaged: Sequence[RunningWorker] = ()
         self._surveyed_at = -inf
 
     def members(self, app: App) -> dict[Queues, list[Instance]]:
@@ -178,7 +178,7 @@ class ScalingFacts(UseCases):
         self,
         app: App,
         members: Mapping[Queues, Sequence[Instance]],
-        unmanaged: Iterable[UnmanagedWorker],
+        unmanaged: Iterable[RunningWorker],
         question: Question,
     ) -> list[Queues]:
         records = self._records
@@ -215,7 +215,7 @@ class ScalingFacts(UseCases):
         self,
         probe: LoadProbe,
         instances: Sequence[Instance],
-        unmanaged: Iterable[UnmanagedWorker],
+        unmanaged: Iterable[RunningWorker],
         calm_s: float,
     ) -> Mapping[str, WorkerLoad]:
         find, now = self._find, self._clock.monotonic()
@@ -309,7 +309,7 @@ class ScalingFacts(UseCases):
         is_set = _sets_concurrency(given, self._find_application(instance, app) or Application())
         return own, concurrency_max(question.bounds, spec, is_set=is_set)
 
-    def _unmanaged_of(self, app: App) -> Sequence[UnmanagedWorker]:
+    def _unmanaged_of(self, app: App) -> Sequence[RunningWorker]:
         now = self._clock.monotonic()
         if now - self._surveyed_at >= SURVEY_PERIOD_S:
             of_app = [each for each in self._unmanaged_workers.list() if app.name in each.apps]
@@ -359,7 +359,7 @@ def _sets_concurrency(given: WorkerSpec, application: Application) -> bool:
 
 
 def _unmanaged_in(
-    queues: Queues, unmanaged: Iterable[UnmanagedWorker], loads: Mapping[str, WorkerLoad]
+    queues: Queues, unmanaged: Iterable[RunningWorker], loads: Mapping[str, WorkerLoad]
 ) -> list[Worker]:
     """Return the unmanaged workers of a group that have answered, or may be too busy to."""
     return [
@@ -370,6 +370,6 @@ def _unmanaged_in(
     ]
 
 
-def _unmanaged_worker(worker: UnmanagedWorker, load: WorkerLoad | None) -> Worker:
+def _unmanaged_worker(worker: RunningWorker, load: WorkerLoad | None) -> Worker:
     slots = (load.slots if load else None) or worker.slots or 1
     return Worker(name=worker.node, slots_min=slots, slots_max=slots, is_added=True, load=load)

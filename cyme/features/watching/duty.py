@@ -21,7 +21,7 @@ from cyme.errors import BrokerUnavailable, Conflict, CymeError, InvalidRequest
 from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.models.access import Caller, Role
 from cyme.models.changes import spec_with
-from cyme.models.unmanaged_workers import Presence
+from cyme.models.running_workers import Presence
 from cyme.reports.unmanaged_workers import UnmanagedWorkers
 from cyme.text.words import listed
 from cyme.timers import timer_s

@@ -13,7 +13,7 @@ from cyme.features.adoption.use_cases import ADOPTION_RETENTION_S
 from cyme.models.application import Application
 from cyme.models.branches import BranchInfo
 from cyme.models.command_lines import CeleryCommand
-from cyme.models.unmanaged_workers import WorkerProfile
+from cyme.models.running_workers import WorkerProfile
 from cyme.models.worker_options import BEAT, runs_beat
 from cyme.models.workers import Process
 from tests.controller.house import ADMIN, OPERATOR, House

@@ -7,8 +7,8 @@ from cyme.features.cancelling import file as cancelled_tasks
 from cyme.models.access import Caller, Role
 from cyme.models.application import Application, application_of
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
+from cyme.models.running_workers import WorkerProfile
 from cyme.models.task_events import TaskEvent, TaskEventKind
-from cyme.models.unmanaged_workers import WorkerProfile
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.testing import WALL_S
 from tests.controller.house import BROKER

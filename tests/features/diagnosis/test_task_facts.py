@@ -26,8 +26,8 @@ from cyme.models.application import Application
 from cyme.models.inspection import HeldTask, Holding
 from cyme.models.limits import LimitUsage
 from cyme.models.records import ReleaseState, Revision
+from cyme.models.running_workers import Presence
 from cyme.models.task_events import Follower, TaskEventKind
-from cyme.models.unmanaged_workers import Presence
 from cyme.monitoring.periods import Minutes
 from cyme.monitoring.recent_tasks import SeenTask
 from tests.controller.house import BROKER

@@ -11,7 +11,7 @@ from cyme.models.application import Application
 from cyme.models.branches import BranchInfo
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.records import Broker
-from cyme.models.unmanaged_workers import WorkerProfile
+from cyme.models.running_workers import WorkerProfile
 from tests.controller.house import House
 
 

@@ -9,8 +9,8 @@ from cyme.features.releases.attached import duty
 from cyme.models.branches import BranchInfo
 from cyme.models.records import ReleaseKind, ReleaseState
 from cyme.models.releases import Verdict
+from cyme.models.running_workers import Announcement, WorkerProfile
 from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
-from cyme.models.unmanaged_workers import Announcement, WorkerProfile
 from tests.controller.house import BROKER, House
 
 STEP_S = 5.0

@@ -15,7 +15,7 @@ from cyme.features.releases.rules.task_comparison import SLOW_S, Comparison
 from cyme.features.releases.sightings import RECONNECT_S
 from cyme.features.releases.task_lists import EARLIER_S
 from cyme.models.records import ReleaseState
-from cyme.models.unmanaged_workers import Announcement, WorkerProfile
+from cyme.models.running_workers import Announcement, WorkerProfile
 from cyme.monitoring.heard_workers import HeardWorker
 from cyme.monitoring.roster import Life, WorkerPast
 from cyme.monitoring.vitals import TaskSighting

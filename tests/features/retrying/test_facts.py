@@ -8,8 +8,8 @@ import pytest
 from cyme.brokers.task_interfaces import FailedTask
 from cyme.features.retrying.facts import RetryFacts, Selection
 from cyme.models.records import Broker
+from cyme.models.running_workers import Announcement
 from cyme.models.tasks import KeptDetails
-from cyme.models.unmanaged_workers import Announcement
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
 from cyme.reports.tasks import SELECTED_MAX

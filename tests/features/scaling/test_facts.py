@@ -20,8 +20,8 @@ from cyme.features.scaling.rules.inputs import Group, Outcome, Phase, Worker
 from cyme.models.application import Application, Declaration
 from cyme.models.limits import LimitUsage
 from cyme.models.records import ReleaseState
+from cyme.models.running_workers import Presence
 from cyme.models.scaling import CONCURRENCY_USUAL_MAX, Bounds, GroupBounds, WorkerLoad
-from cyme.models.unmanaged_workers import Presence
 from cyme.monitoring.errors.evidence import Count
 from tests.features.schedules.test_broker_schedules import schedule
 from tests.features.shop import NOW, RABBIT, stranger

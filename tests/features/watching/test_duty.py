@@ -6,7 +6,7 @@ import pytest
 
 from cyme.errors import BrokerUnavailable, Conflict
 from cyme.features.watching.duty import ENABLE_EVENTS_PERIOD_S, LISTEN_S, Watching
-from cyme.models.unmanaged_workers import Announcement, Presence, WorkerProfile
+from cyme.models.running_workers import Announcement, Presence, WorkerProfile
 from tests.controller.house import BROKER, RESULTS
 from tests.features.shop import RABBIT, stranger
 

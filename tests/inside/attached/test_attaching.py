@@ -12,7 +12,7 @@ import pytest
 
 from cyme.brokers.answers import announcement, missing_additions
 from cyme.inside.worker.additions import SUPERVISED_ONLY
-from cyme.models.unmanaged_workers import Announcement
+from cyme.models.running_workers import Announcement
 from cyme.worker_protocol.additions import ADDITIONS
 from tests.house.checkout import ROOT
 from tests.inside.attached.workers import attached_worker

@@ -21,9 +21,9 @@ from cyme.models.broker import REDIS
 from cyme.models.inspection import RedisInfo, StrayQueue
 from cyme.models.limits import TaskLimit
 from cyme.models.records import Broker
+from cyme.models.running_workers import Presence, RunningWorker
 from cyme.models.status import InstanceState
 from cyme.models.task_events import EXPIRED, Follower, TaskEventKind
-from cyme.models.unmanaged_workers import Presence, UnmanagedWorker
 from cyme.monitoring.outcomes import NameOutcomes
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.worker_protocol.additions import DISABLED
@@ -54,7 +54,7 @@ def idle(*workers, **more):
 
 def stranger(**given):
     known = {"state": Presence.RUNNING, "queues": ("orders",), "shared_queues": ("orders",)}
-    return (UnmanagedWorker(node="old@m", broker="", seen_at=NOW, pid=7, **known | given),)
+    return (RunningWorker(node="old@m", broker="", seen_at=NOW, pid=7, **known | given),)
 
 
 def stray(**given):

@@ -7,7 +7,7 @@ from cyme.features.diagnosis.rules.findings import Cause
 from cyme.features.diagnosis.rules.inputs import TroubledTask
 from cyme.features.diagnosis.rules.limits import LimitFacts
 from cyme.models.limits import LimitUsage, TaskLimit
-from cyme.models.unmanaged_workers import WorkerProfile, limit_warnings
+from cyme.models.running_workers import WorkerProfile, limit_warnings
 from tests.rules.diagnosis.builders import facts, worker
 
 DENIED = "ACCESS_REFUSED - configure access to queue 'cyme.x' refused for user 'nar'"

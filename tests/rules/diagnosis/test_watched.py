@@ -18,8 +18,8 @@ from cyme.features.diagnosis.rules.watched import (
 )
 from cyme.models.broker import REDIS
 from cyme.models.inspection import DeliveredTask, Inspection, WorkerAnswer
+from cyme.models.running_workers import Announcement, WorkerProfile
 from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
-from cyme.models.unmanaged_workers import Announcement, WorkerProfile
 from cyme.monitoring import roster
 from cyme.monitoring.missing_periods import Span
 from cyme.monitoring.roster import Roster

@@ -12,7 +12,7 @@ from cyme.features.releases.rules.task_comparison import Comparison, Tally
 from cyme.models import releases
 from cyme.models.records import EPOCH_STAMP, App, ReleaseState
 from cyme.models.releases.attached import is_cut_short
-from cyme.models.unmanaged_workers import release_name
+from cyme.models.running_workers import release_name
 from cyme.monitoring.performance.attached_runs import UNNUMBERED_MAX, AttachedRuns, UnnumberedRun
 from cyme.monitoring.performance.worker_releases import rejected, withdrawn
 from tests.rules.test_shipping import release

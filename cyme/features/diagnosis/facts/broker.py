@@ -56,9 +56,9 @@ from cyme.models.alerts import Alert
 from cyme.models.inspection import Failure, Inspection, RedisInfo
 from cyme.models.names import direct_queue
 from cyme.models.records import Broker, Instance
+from cyme.models.running_workers import Presence, RunningWorker
 from cyme.models.stacks import Thread
 from cyme.models.status import InstanceState
-from cyme.models.unmanaged_workers import Presence, UnmanagedWorker
 from cyme.monitoring.collector import LISTENERS_MAX
 from cyme.monitoring.missing_periods import ANY_BROKER
 from cyme.monitoring.recent_tasks import SeenTask
@@ -310,7 +310,7 @@ class BrokerFactFinder(UseCases):
         record = self._records.instance_or_tombstone(task.worker.partition("@")[0])
         return task.app if record is None else record.app
 
-    def _runs_beat(self, worker: UnmanagedWorker) -> bool:
+    def _runs_beat(self, worker: RunningWorker) -> bool:
         if worker.pid is None or worker.uptime_s is None:
             return False
         uptime_s = worker.uptime_s + self._clock.wall() - worker.seen_at

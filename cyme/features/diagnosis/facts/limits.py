@@ -16,8 +16,8 @@ from cyme.features.limits.use_cases import AppLimits
 from cyme.latest import Latest
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.names import direct_queue
+from cyme.models.running_workers import RunningWorker
 from cyme.models.status import InstanceState
-from cyme.models.unmanaged_workers import UnmanagedWorker
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.reports.unmanaged_workers import UnmanagedWorkers
@@ -114,5 +114,5 @@ class LimitFactFinder(UseCases):
         )
 
 
-def _served(app: str, queues: Iterable[str], workers: Collection[UnmanagedWorker]) -> set[str]:
+def _served(app: str, queues: Iterable[str], workers: Collection[RunningWorker]) -> set[str]:
     return {queue for queue in queues if any(it.may_serve_limits(app, queue) for it in workers)}

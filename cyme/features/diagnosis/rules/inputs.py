@@ -19,9 +19,9 @@ from cyme.features.diagnosis.rules.limits import LimitFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.broker import BrokerKind
 from cyme.models.inspection import HeldTask, Holding, StrayQueue, WorkerAnswer
+from cyme.models.running_workers import RunningWorker
 from cyme.models.status import InstanceState
 from cyme.models.task_events import Follower
-from cyme.models.unmanaged_workers import UnmanagedWorker
 from cyme.monitoring.errors.comparison import Sides
 from cyme.monitoring.errors.record import NameRecord
 from cyme.monitoring.missing_periods import Outage, Span
@@ -553,7 +553,7 @@ class Facts:
     strays: tuple[StrayQueue, ...] = ()
     abandoned: tuple[StrayQueue, ...] = ()
     known_tasks: frozenset[str] = frozenset()
-    unmanaged: tuple[UnmanagedWorker, ...] = ()
+    unmanaged: tuple[RunningWorker, ...] = ()
     watched_app: str = ""
     beats: frozenset[str] = frozenset()
     has_schedules: bool = False

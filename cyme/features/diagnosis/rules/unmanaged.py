@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import Facts
-from cyme.models.unmanaged_workers import Presence, UnmanagedWorker
+from cyme.models.running_workers import Presence, RunningWorker
 from cyme.text.words import counted, duration, listed
 
 
@@ -14,7 +14,7 @@ def unmanaged_workers(facts: Facts) -> Iterator[Finding]:
     return filter(None, (_harm(facts, each) for each in facts.unmanaged))
 
 
-def _harm(facts: Facts, worker: UnmanagedWorker) -> Finding | None:
+def _harm(facts: Facts, worker: RunningWorker) -> Finding | None:
     """Return the finding of a worker that discards tasks, sends them twice, or competes for them.
 
     A worker is not a finding if it is the only consumer of an app's queue and works correctly.

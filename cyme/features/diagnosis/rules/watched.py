@@ -35,9 +35,9 @@ from cyme.features.diagnosis.rules.restarts import has_just_died, keeps_dying
 from cyme.features.diagnosis.rules.rule import Doubt, Note
 from cyme.features.diagnosis.rules.slots import UNKNOWN_S
 from cyme.models.inspection import HeldTask, Inspection, WorkerAnswer
+from cyme.models.running_workers import Presence, WorkerProfile
 from cyme.models.status import InstanceState
 from cyme.models.task_events import TaskEventKind
-from cyme.models.unmanaged_workers import Presence, WorkerProfile
 from cyme.monitoring.lost_tasks import ORDER_MARGIN_S
 from cyme.monitoring.missing_periods import Reason, Span
 from cyme.monitoring.recent_tasks import SeenTask

@@ -34,8 +34,8 @@ from cyme.features.releases.task_lists import EARLIER_S, WORKERS_MAX, TaskLists
 from cyme.features.releases.trial_tasks import CONFIRM_TIMEOUT_S, NAMES_MAX, TrialTasks, slow_names
 from cyme.models.records import Release
 from cyme.models.releases import completed
+from cyme.models.running_workers import Presence, WorkerProfile
 from cyme.models.tasks import TaskState
-from cyme.models.unmanaged_workers import Presence, WorkerProfile
 from cyme.monitoring.missing_periods import within
 from cyme.monitoring.roster import WorkerPast
 from cyme.monitoring.task_filter import LIMIT_MAX, TaskFilter

@@ -74,7 +74,7 @@ class WorkerProfile:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class UnmanagedWorker:
+class RunningWorker:
     """A worker that Cyme does not manage.
 
     Attributes:
