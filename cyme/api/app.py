@@ -47,6 +47,7 @@ from cyme.api.page.files import ROOT, PageResource, is_page, is_visit
 from cyme.api.performance.resource import PerformanceResource
 from cyme.api.queued_urls import QueuedUrlsResource
 from cyme.api.queues import QueuesResource
+from cyme.api.running_workers import RunningWorkersResource
 from cyme.api.scaling import ScalingResource
 from cyme.api.schedules import SchedulesResource
 from cyme.api.scopes.guard import AppScopeGuard
@@ -117,6 +118,7 @@ _RESOURCES = (
     MutesResource,
     VitalsResource,
     DiagnosisResource,
+    RunningWorkersResource,
     UnmanagedWorkersResource,
     AdoptionsResource,
     DryRunsResource,

@@ -36,7 +36,8 @@ class UnmanagedWorkerReply(msgspec.Struct, frozen=True, kw_only=True):
     runs ``busy`` tasks, and ``running`` has the oldest eight. ``is_watched`` is true under
     ``cyme watch``. ``load`` has the load averages of its machine. An attached worker has
     ``additions``, its ``CYME_APP`` as ``announced_app``, and an ``announced_release``.
-    ``missing_additions`` are those that it has not installed.
+    ``missing_additions`` are those that it has not installed. It belongs to ``app`` and ``group``,
+    which are empty if they are not known.
     """
 
     node: str
@@ -63,6 +64,8 @@ class UnmanagedWorkerReply(msgspec.Struct, frozen=True, kw_only=True):
     announced_release: str
     missing_additions: Sequence[str]
     is_attached: bool
+    app: str
+    group: str
 
 
 class TakenTaskReply(UnmanagedTaskReply, frozen=True, kw_only=True):

@@ -30,8 +30,8 @@ class WatchedAppGuard:
     def process_resource(
         self, req: ApiRequest, resp: falcon.Response, resource: object, params: dict[str, Any]
     ) -> None:
-        app = self._watching.app
-        if app is None or params.get("app") != app:
+        app = params.get("app")
+        if app is None or not self._watching.only_watches(app):
             return
         template = req.uri_template or ""
         noun = next((each for each in template.split("/")[2:] if each != "!"), "")
@@ -39,7 +39,8 @@ class WatchedAppGuard:
             queue = params["name"].replace(SLASH_IN_NAME, "/")
             raise Conflict(
                 f"The queue {queue!r} is not paused: a pause does not reach "
-                f"{listed(self._watching.nodes(queue)) or 'workers'}, which Cyme only watches. "
+                f"{listed(self._watching.nodes(app, queue)) or 'workers'}, which Cyme only "
+                "watches. "
                 f"'cyme control WORKER cancel_consumer queue={queue}' does, until add_consumer."
             )
         if noun in {"releases", "rollback"} and req.method not in _HARMLESS:
@@ -48,10 +49,13 @@ class WatchedAppGuard:
                 f"NAME -a {app}' judges a rollout of attached workers."
             )
         if noun == "limits" and req.method not in _HARMLESS:
-            self._watching.check_can_limit()
+            self._watching.check_can_limit(app)
+        if app != self._watching.app:
+            return  # a caller may move an announced app to instances, step by step
         if noun == "queue" or not (req.method in _HARMLESS or noun in _CHANGEABLE):
+            workers = listed(self._watching.nodes(app)) or "the workers"
             raise Conflict(
-                f"Cyme only watches {listed(self._watching.nodes()) or 'the workers'}. So the app "
+                f"Cyme only watches {workers}. So the app "
                 f"{app!r} cannot run instances or queued URLs. "
                 "Create an app with celery_app for that, or use 'cyme adopt'."
             )

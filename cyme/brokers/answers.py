@@ -124,7 +124,9 @@ def announcement(stats: object) -> Announcement:
     match stats.get(ANNOUNCEMENT_KEY) if isinstance(stats, Mapping) else None:
         case {"app": str(app), "release": str(release), "additions": list(names), **later}:
             celery = str(later.get("celery", ""))[:VERSION_CHARS_MAX]
-            return Announcement(app, release_name(release), frozenset(map(str, names)), celery)
+            group = release_name(str(later.get("group", "")))
+            additions = frozenset(map(str, names))
+            return Announcement(app, release_name(release), additions, celery, group)
     return Announcement()
 
 

@@ -37,7 +37,13 @@ from cyme.client.replies.apps import LimitInfo, ScalingInfo, ScheduleInfo
 from cyme.client.replies.cluster import BranchInfo, ClusterInfo, EventInfo
 from cyme.client.replies.health import ClusterVitalsInfo, DiagnosisInfo
 from cyme.client.replies.releases import ReleaseInfo
-from cyme.client.replies.workers import ControlInfo, EarlierWorkerInfo, UnmanagedWorkerInfo
+from cyme.client.replies.workers import (
+    ControlInfo,
+    EarlierWorkerInfo,
+    GroupInfo,
+    UnmanagedWorkerInfo,
+    WorkerInfo,
+)
 from cyme.client.streams import RECONNECTS_MAX, STREAM_SILENCE_TIMEOUT_S, EventStream
 from cyme.client.task_methods import TaskMethods
 
@@ -284,6 +290,18 @@ class Client(Apps, TaskMethods, HistoryMethods):
     def adoptions(self) -> Adoptions:
         """The replacement of workers that no branch has started."""
         return Adoptions(self._calls)
+
+    def workers(self, *, app: str | None = None) -> list[WorkerInfo]:
+        """Return the workers of an app or of all apps, whoever has started them."""
+        return self._calls.read_all(WorkerInfo, "GET", "/cluster/workers/", query={"app": app})
+
+    def groups(self, *, app: str | None = None) -> list[GroupInfo]:
+        """Return the groups of workers, also those that have no worker now."""
+        return self._calls.read_all(GroupInfo, "GET", "/cluster/groups/", query={"app": app})
+
+    def delete_group(self, app: str, name: str) -> None:
+        """Forget a group that has no worker."""
+        self._calls.ask("DELETE", path_of(app, "groups", name))
 
     def unmanaged_workers(self) -> list[UnmanagedWorkerInfo]:
         """Return the workers on the cluster's brokers that no branch has started."""

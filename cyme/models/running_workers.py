@@ -1,13 +1,14 @@
-"""Workers that use a broker of the cluster and that no branch has started."""
+"""The model of a running worker, whoever has started it. An instance is the wish for one."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import partial
 from typing import Final, NamedTuple
 
+from cyme.models.groups import LAST_WORKERS_MAX, Group, sorted_queues
 from cyme.models.inspection import HeldTask, OwnCount
 from cyme.models.names import WATCHED_APP
 from cyme.models.task_events import REFUSALS
@@ -22,7 +23,7 @@ RELEASE_CHARS_MAX: Final = 200
 
 
 def release_name(announced: str) -> str:
-    """Return the name of a worker's release as Cyme stores and shows it."""
+    """Return a name that a worker announces, such as its release, as Cyme stores and shows it."""
     name = announced[:RELEASE_CHARS_MAX]
     return (name if name.isprintable() else "".join(filter(str.isprintable, name))).strip()
 
@@ -33,6 +34,24 @@ class Presence(StrEnum):
     RUNNING = "running"
     SILENT = "silent"
     GONE = "gone"
+
+
+class Ability(StrEnum):
+    """What Cyme can do with a worker, beyond monitoring it and cancelling its tasks."""
+
+    LIMITS = "limits"
+    RETRIES = "retries"  # it keeps the messages of its failed tasks
+    STACKS = "stacks"
+    COMMANDS = "commands"  # Celery's commands; a supervisor would undo their effects
+    LOGS = "logs"
+    RESTARTS = "restarts"  # and so also deploys, moves and scaling
+
+
+_ABILITIES_OF_ADDITIONS: Final = {
+    LIMITS_ADDITION: Ability.LIMITS,
+    "failed-tasks": Ability.RETRIES,
+    "stacks": Ability.STACKS,
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +71,7 @@ class Announcement:
     release: str = ""
     additions: frozenset[str] = frozenset()
     celery: str = ""
+    group: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,9 +95,13 @@ class WorkerProfile:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunningWorker:
-    """A worker that Cyme does not manage.
+    """A worker that runs, or has ended lately.
 
     Attributes:
+        app: The app that it belongs to; empty if that is not known.
+        group: The name of its group; empty if its queues are not known.
+        release: The name that it announces, or the number of the deploy that it runs.
+        instance: The instance that it runs for, on ``branch``; None if no branch has started it.
         broker: The URL of its broker, with the password masked.
         apps: The apps whose queues it consumes from; ``shared_queues`` are those queues.
         missing_tasks: Tasks of those apps that it has not registered.
@@ -90,7 +114,7 @@ class RunningWorker:
         load: The load averages of its machine over 1, 5 and 15 minutes, from its heartbeat.
         is_unasked: Whether the application that has to serialize the question is still loading.
         announced_app: Its ``CYME_APP``; ``additions`` are those that it announces.
-        expected_app: The watched app, if the worker is attached to another one.
+        expected_app: Its app, if the worker reads the limits of another one.
         celery: The version of its Celery; empty if it reports none, or has ended.
     """
 
@@ -120,6 +144,26 @@ class RunningWorker:
     missing_additions: tuple[str, ...] = ()
     expected_app: str = ""
     celery: str = ""
+    app: str = ""
+    group: str = ""
+    release: str = ""
+    pool: str = ""
+    began_at: float | None = None
+    instance: str | None = None
+    branch: str | None = None
+
+    @property
+    def runs(self) -> bool:
+        return self.state is not Presence.GONE
+
+    @property
+    def abilities(self) -> tuple[Ability, ...]:
+        abilities = [it for name, it in _ABILITIES_OF_ADDITIONS.items() if name in self.additions]
+        if self.instance is not None:
+            abilities += [Ability.LOGS, Ability.RESTARTS]
+        elif self.is_watched:
+            abilities.append(Ability.COMMANDS)
+        return tuple(abilities)
 
     @property
     def answers(self) -> bool:
@@ -128,7 +172,8 @@ class RunningWorker:
     @property
     def is_attached(self) -> bool:
         """Whether it has more than the one addition of ``cyme.inside.keep_failed_tasks``."""
-        return bool({*self.additions, *self.missing_additions} - {"failed-tasks"})
+        additions = {*self.additions, *self.missing_additions}
+        return self.instance is None and bool(additions - {"failed-tasks"})
 
     def may_serve_limits(self, app: str, queue: str) -> bool:
         """Return whether it may take the tasks of a queue that wait for a limit of an app."""
@@ -179,6 +224,28 @@ class RunningWorker:
             ),
         )
         return tuple(each for each in sentences if isinstance(each, str))
+
+
+def groups_of(workers: Iterable[RunningWorker], now: float) -> dict[str, Group]:
+    """Return the groups that the running workers of one app form, by their names."""
+    members: dict[str, list[RunningWorker]] = {}
+    for worker in sorted(workers, key=lambda each: each.began_at or 0.0):
+        if worker.group and worker.runs:
+            members.setdefault(worker.group, []).append(worker)
+    return {name: _group(oldest_first, now) for name, oldest_first in members.items()}
+
+
+def _group(oldest_first: list[RunningWorker], now: float) -> Group:
+    newest = oldest_first[-1]
+    return Group(
+        name=newest.group,
+        queues=sorted_queues(newest.lasting_queues),
+        pool=newest.pool,
+        slots=newest.slots,
+        release=newest.release,
+        last_workers=tuple(each.node for each in oldest_first[-LAST_WORKERS_MAX:]),
+        seen_at=now,
+    )
 
 
 class MailboxName(NamedTuple):

@@ -17,6 +17,7 @@ from collections.abc import Collection, Mapping, Set
 from math import inf
 from typing import Final, NamedTuple
 
+from cyme.models.groups import group_name
 from cyme.models.running_workers import Presence, WorkerProfile
 from cyme.monitoring.heard_workers import PIDS_MAX, WORKER_KEPT_S, WORKERS_MAX, HeardWorker
 
@@ -89,6 +90,18 @@ class WorkerPast(NamedTuple):
         if self.heard is not None and (self.heard.beats or not starts):
             starts.append(self.heard.began_at)
         return max(starts, default=self.asked_at)
+
+    @property
+    def group(self) -> str:
+        """The name of its group; empty if it has never answered."""
+        profile = self.profile or _NO_PROFILE
+        return group_name(profile.lasting_queues, profile.announcement.group)
+
+    @property
+    def release(self) -> str:
+        """The name of its release. Its events have that before its first answer."""
+        profile = self.profile or _NO_PROFILE
+        return (self.heard.release if self.heard else "") or profile.announcement.release
 
     @property
     def is_solo(self) -> bool:

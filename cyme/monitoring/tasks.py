@@ -41,8 +41,9 @@ from cyme.monitoring.performance.worker_releases import release_of
 from cyme.monitoring.positions import first_position, position_of
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_feed import TaskFeed, TaskPulling
-from cyme.monitoring.task_filter import NOWHERE, TaskCount, TaskFilter, WorkerLocation, matcher
+from cyme.monitoring.task_filter import TaskCount, TaskFilter, WorkerLocation, matcher
 from cyme.monitoring.vitals import QueueVitals, TaskSighting
+from cyme.monitoring.watched_apps import WatchedApps
 from cyme.monitoring.workflows import Lead, Leads, Tally, Ties, WorkflowTask, key_of, workflow_task
 from cyme.peers.peers import Peers
 from cyme.peers.remote import remote
@@ -108,7 +109,7 @@ class TaskMonitor:
         feed: Receives the task events that clients of this branch watch.
         history: Writes the task history. With None, only recent tasks are kept, and the error
             record is not saved.
-        watched_app: The app of the tasks of unmanaged workers, if they are watched.
+        watched_app: The app of the watched workers that announce none; None without a watch.
     """
 
     def __init__(
@@ -126,7 +127,13 @@ class TaskMonitor:
         queues: Callable[[], Sequence[QueueVitals]] = tuple,
         watched_app: str | None = None,
     ) -> None:
-        self._unmanaged = NOWHERE if watched_app is None else WorkerLocation(app=watched_app)
+        self.watched_apps = WatchedApps(
+            watched_app,
+            records=records,
+            find_application=find_application,
+            namespace_of=namespace_of,
+            default_broker=default_broker,
+        )
         self._records = records
         self._clock = clock
         self.history: TaskHistory = TaskHistory(
@@ -218,6 +225,7 @@ class TaskMonitor:
             return
         app, release = self._worker_releases[worker]
         if release is None:
+            app = self.watched_apps.of_worker(event.node) or app  # it may have answered since
             release = self.attached_runs.number_of(event.node, task.release)
         if release is not None:
             self._count(reported, app, release, now, is_biased=is_biased)
@@ -414,6 +422,7 @@ class TaskMonitor:
         name, _, branch = node.partition("@")
         instance = self._records.instance_or_tombstone(name)
         if instance is None or is_old(instance, self._clock.wall()):
-            is_branch = name in {_SENDER, _OTHER_SENDER}
-            return WorkerLocation(branch=branch) if is_branch else self._unmanaged
+            if name in {_SENDER, _OTHER_SENDER}:
+                return WorkerLocation(branch=branch)
+            return WorkerLocation(app=self.watched_apps.of_worker(node))
         return WorkerLocation(instance=instance.name, app=instance.app, branch=branch)

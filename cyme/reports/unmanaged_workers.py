@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import logging
 from collections import Counter
-from collections.abc import Callable, Collection, Mapping, Sequence, Set
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Set
 from contextlib import suppress
 from dataclasses import replace
 from functools import lru_cache, partial
@@ -79,6 +79,9 @@ RUNNING_MAX: Final = 8
 #: A worker reports a delivery with one of these. An unknown or expired task has no receipt.
 _FIRST_REPORTS: Final = (TaskEventKind.RECEIVED, TaskEventKind.FAILED, TaskEventKind.REVOKED)
 
+#: The pools whose modules have other names.
+_POOLS: Final = {"thread": "threads"}
+
 #: All workers that answered a broadcast, and the profiles of the unmanaged ones.
 _Answers = tuple[Set[str], Mapping[str, WorkerProfile]]
 
@@ -86,10 +89,10 @@ _Answers = tuple[Set[str], Mapping[str, WorkerProfile]]
 class UnmanagedWorkers(UseCases):
     _telemetry: TaskMonitor
     _surveys: WorkerSurveys
-    _watched_app: str | None = None
 
     def __post_init__(self) -> None:
         super().__post_init__()
+        self._apps = self._telemetry.watched_apps
         self._rosters: dict[Broker, Roster] = {}
         self._coverage = WatchCoverage()
         self._surveying = BoundedSemaphore()  # one survey of the watched workers at a time
@@ -97,8 +100,7 @@ class UnmanagedWorkers(UseCases):
     @property
     def watched_broker(self) -> Broker:
         """The broker of the watched workers, with the options of their app."""
-        app = self._records.app(self._watched_app or "")
-        return self._default_broker if app is None else self._find.broker_of(app)
+        return self._apps.broker
 
     def may_broadcast(self) -> bool:
         """Return whether watched workers are there, and all of them seem to read commands."""
@@ -116,7 +118,7 @@ class UnmanagedWorkers(UseCases):
         self, explained: Collection[str] = (), queues: Collection[str] = ()
     ) -> Sequence[str]:
         """Return what Cyme cannot see of the watched workers, and why. See ``WatchCoverage``."""
-        app = self._records.app(self._watched_app or "")
+        app = self._records.app(self._apps.own or "")
         if app is None:
             return ()
         if any(it.awaits_load for broker, it in self._rosters.items() if self.is_watched(broker)):
@@ -163,40 +165,52 @@ class UnmanagedWorkers(UseCases):
 
     def is_watched(self, broker: Broker) -> bool:
         """Return whether the unmanaged workers on a broker count as ordinary ones."""
-        return self._watched_app is not None and shares_queues(
+        return self._apps.own is not None and shares_queues(
             broker, self.watched_broker, self._namespace_of
         )
 
     def is_watched_app(self, app: str) -> bool:
-        return app == self._watched_app
+        return app in self._apps
+
+    def watched_apps(self) -> Sequence[str]:
+        return self._apps.names()
+
+    def app_of(self, node: str) -> str:
+        """Return the app of a watched worker."""
+        return self._apps.of_worker(node) or ""
 
     def watched_on(self, key: str) -> Mapping[str, frozenset[str]]:
         """Return the queues of each watched worker on the broker of a key, without waiting."""
         namespace_of, broker = self._namespace_of, self.watched_broker
-        if self._watched_app is None or namespace_of(key) != namespace_of(broker_key(broker)):
+        if self._apps.own is None or namespace_of(key) != namespace_of(broker_key(broker)):
             return {}
         return {node: frozenset(each.queues) for node, each in self.watched_profiles().items()}
 
-    def watched_profiles(self) -> Mapping[str, WorkerProfile]:
+    def watched_profiles(self, app: str | None = None) -> Mapping[str, WorkerProfile]:
         """Return the last answer of each watched worker that has not ended, without waiting."""
-        pasts = chain.from_iterable(map(self._pasts, filter(self._is_of_watched, self._plans())))
+        plans = filter(self._is_of_watched, self._plans())
+        pasts = self._of_app(chain.from_iterable(map(self._pasts, plans)), app)
         return {each.node: each.profile for each in pasts if each.profile and not each.has_ended}
 
-    def watched_tasks(self, broker: Broker) -> Set[str]:
+    def watched_tasks(self, broker: Broker, app: str | None = None) -> Set[str]:
         """Return the names of the tasks that the watched workers on a broker have registered."""
-        profiles = (each.profile for each in self.watched_pasts(broker) if each.answers)
+        profiles = (each.profile for each in self.watched_pasts(broker, app) if each.answers)
         return set[str]().union(*{each.registered for each in filter(None, profiles)})
 
-    def watched_pasts(self, broker: Broker) -> Sequence[WorkerPast]:
+    def watched_pasts(self, broker: Broker, app: str | None = None) -> Sequence[WorkerPast]:
         """Return the watched workers on a broker, also those that have ended, without waiting."""
         for plan in self._plans() if self.is_watched(broker) else ():
             if plan.is_of(broker):
-                return self._unmanaged(self._roster(plan).pasts(self._heard(plan)))
+                pasts = self._unmanaged(self._roster(plan).pasts(self._heard(plan)))
+                return self._of_app(pasts, app)
         return ()
+
+    def _of_app(self, pasts: Iterable[WorkerPast], app: str | None) -> Sequence[WorkerPast]:
+        return [each for each in pasts if app is None or self.app_of(each.node) == app]
 
     def watched_app_on(self, broker: Broker) -> str:
         """Return the app of the watched workers if they use a broker; else an empty string."""
-        return self._watched_app or "" if self.is_watched(broker) else ""
+        return self._apps.own or "" if self.is_watched(broker) else ""
 
     @property
     def has_deaf_worker(self) -> bool:
@@ -291,6 +305,8 @@ class UnmanagedWorkers(UseCases):
         responders = call.nodes
         profiles = self._profiles(broker, answered_before | responders)
         answered = {node for node in responders if not self.is_managed(node)} | profiles.keys()
+        for node, profile in profiles.items():
+            self._apps.note(node, profile.announcement.app)
         self._compare_counts(broker, call, profiles)
         coverage.note(began_at, heard, answered, profiles)
         coverage.note_shared(began_at, call.shared & answered)
@@ -406,14 +422,15 @@ class UnmanagedWorkers(UseCases):
         if is_old or state is Presence.SILENT:
             profile = replace(profile, running=None)  # those tasks may have ended long ago
         running = sorted(profile.running or (), key=lambda task: task.began_at or 0.0)
+        announced = profile.announcement
         shared = tuple(queue for queue in profile.queues if queue in plan.queues)
         apps = sorted({app for queue in shared for app in plan.queues[queue]})
+        app = self.app_of(past.node) if is_watched else _app_among(apps, announced)
         missing = _missing(tuple(frozenset(plan.tasks[app]) for app in apps), profile.registered)
         listened_s = past.asked_at - ledger.missed_at
         ran_unreported = bool(profile.taken) and (profile.uptime_s or 0.0) < listened_s
         is_quiet = ran_unreported or (heard is not None and heard.is_up and not heard.is_heard)
         is_quiet &= not is_watched  # its events were off only until the branch switched them on
-        announced, app = profile.announcement, self._watched_app or ""
         is_astray = "limits" in announced.additions and (announced.app or WATCHED_APP) != app
         return RunningWorker(
             node=past.node,
@@ -442,10 +459,15 @@ class UnmanagedWorkers(UseCases):
             missing_additions=profile.missing_additions,
             expected_app=app if is_watched and is_astray else "",
             celery=announced.celery or (heard.celery if heard is not None and heard.is_up else ""),
+            app=app,
+            group=past.group,
+            release=past.release,
+            pool=_POOLS.get(profile.pool, profile.pool),
+            began_at=past.began_at,
         )
 
     def _is_of_watched(self, plan: BrokerPlan) -> bool:
-        return self._watched_app is not None and plan.is_of(self.watched_broker)
+        return self._apps.own is not None and plan.is_of(self.watched_broker)
 
     def _up(self, plan: BrokerPlan) -> set[str]:
         """Return the workers that should answer. One that finishes its last tasks does not."""
@@ -470,6 +492,13 @@ class UnmanagedWorkers(UseCases):
 
     def _led(self) -> Sequence[BrokerPlan]:
         return [plan for plan in self._plans() if self._leaders.is_here(plan.broker)]
+
+
+def _app_among(apps: Sequence[str], announced: Announcement) -> str:
+    """Return the app of a worker that no branch watches, given the apps of its queues."""
+    if announced.app in apps:
+        return announced.app
+    return apps[0] if len(apps) == 1 else ""
 
 
 def _size(workers: int) -> float:

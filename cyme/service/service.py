@@ -103,6 +103,7 @@ from cyme.features.shipping.use_cases import Bundles
 from cyme.features.tokens.of_branches import BranchTokens
 from cyme.features.tokens.use_cases import ClusterTokens
 from cyme.features.watching.duty import Watching
+from cyme.features.watching.groups import StoredGroups
 from cyme.features.watching.use_cases import WatchedWorkers
 from cyme.features.workflows.chords import Chords
 from cyme.features.workflows.facts import WorkflowFacts
@@ -127,6 +128,7 @@ from cyme.reports.running_tasks import RunningTasks
 from cyme.reports.tasks import TaskReports
 from cyme.reports.unmanaged_workers import UnmanagedWorkers
 from cyme.reports.vitals import Vitals
+from cyme.reports.workers import Workers
 from cyme.service.parts import Parts
 
 
@@ -246,9 +248,8 @@ class Service:
         self.missing_periods = MissingPeriods(context, telemetry)
         self.error_reports = ErrorReports(context, self.task_reports, telemetry)
         self.performance = PerformanceReports(context, telemetry)
-        self.unmanaged_workers = UnmanagedWorkers(
-            context, telemetry, parts.surveys, parts.watched_app
-        )
+        self.unmanaged_workers = UnmanagedWorkers(context, telemetry, parts.surveys)
+        self.running_workers = Workers(context, statuses, self.unmanaged_workers)
         self.running_tasks = RunningTasks(
             context,
             statuses,
@@ -375,12 +376,15 @@ class Service:
         self.scaler = Scaler(
             context, applications, self.scaling, expiry, steps, parts.load_probe_of, new_facts
         )
+        self.groups = StoredGroups(context, self.running_workers)
         self.watching = Watching(
             context,
             self.apps,
             self.queues,
             unmanaged,
             brokers,
+            self.telemetry.watched_apps,
+            self.groups,
             parts.watched_app,
             parts.watched_parameters,
         )

@@ -5,10 +5,12 @@ import re
 #: The variable with the additions that a worker leaves out, separated by commas.
 DISABLED_VARIABLE = "CYME_DISABLED_ADDITIONS"
 
-#: The variable in which an attached worker names its app.
+#: The variables in which an attached worker names its app and its group.
 APP_VARIABLE = "CYME_APP"
+GROUP_VARIABLE = "CYME_GROUP"
 
-#: In a worker's answer to ``stats``: its ``app``, ``release``, ``celery`` and ``additions``.
+#: In a worker's answer to ``stats``: its ``app``, ``group``, ``release``, ``celery`` and
+#: ``additions``.
 ANNOUNCEMENT_KEY = "cyme_worker"
 #: In that answer: the additions that it lacks, each with the reason.
 MISSING_KEY = "cyme_missing_additions"

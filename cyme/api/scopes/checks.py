@@ -169,8 +169,12 @@ def _apps_with_task(service: Service, name: str) -> set[str | None]:
     return {*registered, *(each.app for each in seen if each.app)}
 
 
-def watched_app(it: Scoped) -> None:
-    it.require(it.service.watching.app == it.app, "use this worker")
+def own_worker(it: Scoped) -> None:
+    node = it.names["node"]
+    workers = it.service.running_workers.all()
+    apps = {each.app for each in workers if each.node == node}
+    # A worker that is in no list may still answer, and then belongs to the watch's own app.
+    it.require((apps or {it.service.watching.app}) == {it.app}, "use this worker")
 
 
 def own_records(it: Scoped) -> None:

@@ -24,12 +24,10 @@ def rows(it: Scoped, body: Sequence[Any]) -> list[Any]:
 
 
 def unmanaged(it: Scoped, body: Sequence[UnmanagedWorkerReply]) -> list[UnmanagedWorkerReply]:
-    """Keep the workers that serve no other app."""
-    is_watched = it.service.watching.app == it.app
     return [
-        each
+        replace(each, apps=[app for app in each.apps if app == it.app])
         for each in body
-        if set(each.apps) <= {it.app} and (each.apps or (is_watched and each.is_watched))
+        if each.app == it.app
     ]
 
 

@@ -124,9 +124,10 @@ _TABLE: Final = {
         "list_running": Rule(checks.one_app, checks.own_instance, narrow=replies.rows),
         "show_stack": _TASK,
     },
+    "RunningWorkers": {"list_workers list_groups": Rule(checks.one_app), "delete_group": _BY_PATH},
     "UnmanagedWorkers": {
         "list_unmanaged": Rule(narrow=replies.unmanaged),
-        "show_watched control_watched": Rule(checks.watched_app),
+        "show_watched control_watched": Rule(checks.own_worker),
     },
     "Adoptions": {"list_adoptions": _ROWS},
     "DryRuns": {"try_changes": Rule(checks.own_records)},

@@ -156,6 +156,43 @@ class UnmanagedWorkerInfo(TypedInfo):
     announced_release: str
     missing_additions: Sequence[str]
     is_attached: bool
+    app: str
+    group: str
+
+
+class WorkerInfo(TypedInfo):
+    node: str
+    app: str
+    group: str
+    release: str
+    pool: str
+    slots: int | None
+    queues: Sequence[str]
+    abilities: Sequence[str]
+    state: str
+    instance: str | None
+    branch: str | None
+    is_attached: bool
+    broker: str
+    celery: str
+    began_at: str | None
+    seen_at: str
+    pid: int | None
+    busy: int | None
+    running: Sequence[UnmanagedTaskInfo]
+    problems: Sequence[str]
+
+
+class GroupInfo(TypedInfo):
+    name: str
+    app: str
+    queues: Sequence[str]
+    pool: str
+    slots: int | None
+    release: str
+    workers: Sequence[str]
+    last_workers: Sequence[str]
+    seen_at: str
 
 
 class ControlInfo(TypedInfo):

@@ -1,4 +1,4 @@
-"""Keeps an app with the queues of the watched workers, and switches their task events on.
+"""Keeps the apps, queues and groups of the watched workers, and switches their task events on.
 
 The queues become records, so everything that works on declared queues works on them. A record
 outlives the last worker of its queue, which is how that loss is noticed.
@@ -10,7 +10,7 @@ only for an instance or a task that it sends, so these records change nothing th
 from __future__ import annotations
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 from cyme.brokers.monitor import Brokers
@@ -18,11 +18,14 @@ from cyme.controller.apps import Apps
 from cyme.controller.queues import Queues
 from cyme.controller.use_cases import UseCases
 from cyme.errors import BrokerUnavailable, Conflict, CymeError, InvalidRequest
+from cyme.features.watching.groups import StoredGroups
 from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.models.access import Caller, Role
 from cyme.models.changes import spec_with
-from cyme.models.running_workers import Presence
+from cyme.models.running_workers import RunningWorker
+from cyme.monitoring.watched_apps import WatchedApps
 from cyme.reports.unmanaged_workers import UnmanagedWorkers
+from cyme.store.groups import stored_groups
 from cyme.text.words import listed
 from cyme.timers import timer_s
 
@@ -46,6 +49,8 @@ class Watching(UseCases):
     _queues: Queues
     _unmanaged_workers: UnmanagedWorkers
     _brokers: Brokers
+    _watched_apps: WatchedApps
+    _groups: StoredGroups
     app: str | None  # None if this branch watches no workers
     _parameters: Mapping[str, object] | None = None  # that the branch's options give to the app
 
@@ -61,11 +66,9 @@ class Watching(UseCases):
         """Create the app, and follow a change of the options, such as a new password."""
         if self.app is None or not self._can_write():
             return
-        app = self._records.app(self.app)
-        parameters = {"broker": self._default_broker, **(self._parameters or {})}
+        self._watched_apps.review()
         try:
-            if app is None or spec_with(app.spec, parameters) != app.spec:
-                self._apps.put(self.app, parameters, caller=_CALLER, timeout_s=WRITE_TIMEOUT_S)
+            self._keep(self.app, {"broker": self._default_broker, **(self._parameters or {})})
         except CymeError as exc:
             self._log.warn("cannot watch the workers", exc.detail)
 
@@ -78,7 +81,7 @@ class Watching(UseCases):
         try:
             if self._leaders.is_here(workers.watched_broker):
                 workers.refresh()
-                self._declare_queues(self.app)
+                self._follow_workers()
                 for each in workers.blind_spots():
                     self._log.warn("Cyme cannot see", each)
                 # A new plain worker gets the command from the survey that finds it.
@@ -90,18 +93,28 @@ class Watching(UseCases):
         except CymeError as exc:
             self._log.warn("cannot watch the workers", exc.detail)
 
-    def nodes(self, queue: str | None = None) -> list[str]:
-        """Return the known workers of a queue, or of any, without waiting."""
-        workers = self._unmanaged_workers.watched_profiles().items()
+    def only_watches(self, app: str) -> bool:
+        """Return whether an app's workers run elsewhere, so that it cannot have instances."""
+        if app == self.app:
+            return True
+        record = self._records.app(app)
+        if record is None or app not in self._watched_apps:
+            return False
+        has_had_workers = bool(stored_groups(self._records, app))
+        return has_had_workers and not self._watched_apps.runs_own_workers(record)
+
+    def nodes(self, app: str, queue: str | None = None) -> list[str]:
+        """Return an app's known workers of a queue, or of any, without waiting."""
+        workers = self._unmanaged_workers.watched_profiles(app).items()
         return [node for node, each in workers if each.queues and queue in {None, *each.queues}]
 
-    def check_can_limit(self) -> None:
-        """Raise if workers run, and none of them would apply a limit."""
-        known = self._unmanaged_workers.watched_profiles().values()
+    def check_can_limit(self, app: str) -> None:
+        """Raise if workers of an app run, and none of them would apply a limit."""
+        known = self._unmanaged_workers.watched_profiles(app).values()
         if any("limits" in each.announcement.additions for each in known):
             return
         surveyed = self._unmanaged_workers.list()
-        workers = [each for each in surveyed if each.is_watched and each.state is not Presence.GONE]
+        workers = [each for each in surveyed if each.app == app and each.runs]
         if workers and not any("limits" in each.additions for each in workers):
             raise Conflict(
                 f"Cyme only watches {listed([each.node for each in workers])}, and no worker "
@@ -109,8 +122,35 @@ class Watching(UseCases):
                 "application, or use 'cyme adopt'."
             )
 
-    def _declare_queues(self, app: str) -> None:
-        workers = self._unmanaged_workers.watched_profiles().values()
+    def _keep(self, name: str, parameters: Mapping[str, object]) -> None:
+        app = self._records.app(name)
+        if app is None or spec_with(app.spec, parameters) != app.spec:
+            self._apps.put(name, parameters, caller=_CALLER, timeout_s=WRITE_TIMEOUT_S)
+
+    def _follow_workers(self) -> None:
+        by_app: dict[str, list[RunningWorker]] = {name: [] for name in self._watched_apps.names()}
+        for worker in self._unmanaged_workers.known_here(self._watched_apps.broker):
+            if worker.runs:
+                by_app.setdefault(worker.app, []).append(worker)
+        for app, workers in by_app.items():
+            try:
+                self._keep_announced(app, has_workers=bool(workers))
+                self._declare_queues(app, workers)
+                self._groups.follow(app, workers)
+            except CymeError as exc:
+                self._log.warn(f"cannot watch the workers of {app}", exc.detail)
+
+    def _keep_announced(self, name: str, *, has_workers: bool) -> None:
+        """Create an app that workers announce, and let it follow the watch's way to the broker."""
+        app = self._records.app(name)
+        if name == self.app or (app and self._watched_apps.runs_own_workers(app)):
+            return
+        if not (has_workers or stored_groups(self._records, name)):
+            return  # a caller has created it, with a login of its own
+        if parameters := self._watched_apps.broker_parameters():
+            self._keep(name, parameters)
+
+    def _declare_queues(self, app: str, workers: Iterable[RunningWorker]) -> None:
         for name in sorted({name for each in workers for name in each.lasting_queues}):
             if self._records.queue(app, name) is None:
                 try:

@@ -1,16 +1,23 @@
-"""Celery's remote control commands that a caller may send to a watched worker.
+"""The commands that a caller may send to a watched worker, and when a group is stored.
 
-The list is fixed, and so are the arguments of each command: ``pool_restart`` with ``modules``, for
-example, would import code.
+The list of Celery's commands is fixed, and so are the arguments of each command: ``pool_restart``
+with ``modules``, for example, would import code.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Final, NamedTuple
 
 from cyme.errors import InvalidRequest
+from cyme.models.groups import GROUP_KEPT_S, GROUPS_MAX, Group
 from cyme.text.words import listed
+
+#: Each write of a group reaches all branches. So new workers are stored at most this often, and an
+#: unchanged group this often, in seconds.
+NEW_WORKERS_PERIOD_S: Final = 60.0
+UNCHANGED_PERIOD_S: Final = 3600.0
 
 
 class Command(NamedTuple):
@@ -50,3 +57,32 @@ def arguments_of(command: str, given: Mapping[str, object]) -> dict[str, object]
         case {"min": int(least), "max": int(most)} if least > most:
             raise InvalidRequest.of("min", "must not be more than max")
     return {names[name]: value for name, value in values.items()}
+
+
+class GroupChanges(NamedTuple):
+    stored: list[Group]
+    forgotten: list[str]
+
+
+def group_changes(
+    stored: Mapping[str, Group], running: Mapping[str, Group], now: float
+) -> GroupChanges:
+    """Return the writes that bring an app's stored groups up to date with its running ones."""
+    empty = [group for name, group in stored.items() if name not in running]
+    empty.sort(key=lambda group: group.seen_at)
+    expired = sum(now - group.seen_at > GROUP_KEPT_S for group in empty)
+    surplus = len(empty) + len(running) - GROUPS_MAX
+    forgotten = [group.name for group in empty[: max(expired, surplus)]]
+    kept = [running[name] for name in sorted(running)[:GROUPS_MAX]]
+    due = [group for group in kept if _is_due(stored.get(group.name), group)]
+    return GroupChanges(due, forgotten)
+
+
+def _is_due(stored: Group | None, running: Group) -> bool:
+    if stored is None:
+        return True
+    if replace(stored, last_workers=running.last_workers, seen_at=running.seen_at) != running:
+        return True
+    has_new_workers = stored.last_workers != running.last_workers
+    period_s = NEW_WORKERS_PERIOD_S if has_new_workers else UNCHANGED_PERIOD_S
+    return running.seen_at - stored.seen_at >= period_s

@@ -1,4 +1,4 @@
-"""Reports a worker's app, release and additions, and why it lacks the other additions."""
+"""Reports a worker's app, group, release and additions, and why it lacks the other additions."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from cyme.worker_protocol.additions import (
     APP_VARIABLE,
     BROKER_FAULTS_KEY,
     DISABLED_KEY,
+    GROUP_VARIABLE,
     MISSING_KEY,
     described,
 )
@@ -54,6 +55,7 @@ class Announcement(bootsteps.StartStopStep):  # type: ignore[misc]
         missing = {**self.missing, **self.points.faults}
         announcement = {
             "app": os.environ.get(APP_VARIABLE, ""),
+            "group": os.environ.get(GROUP_VARIABLE, ""),
             "release": self.points.release,
             "celery": __version__,
             "additions": [name for name in self.installed if name not in missing],

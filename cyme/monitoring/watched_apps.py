@@ -1,0 +1,154 @@
+"""Which app a watched worker belongs to, and which apps a branch watches.
+
+Laws:
+
+* a worker belongs to the app that it announces. Any other worker belongs to the watch's own app;
+* an announcement changes no app that uses another broker. That worker stays in the watch's app;
+* an app that the watch creates reaches the broker as the watch does, but has no application.
+"""
+
+from __future__ import annotations
+
+import json
+import shlex
+from ast import literal_eval
+from dataclasses import replace
+from typing import Final
+
+from cyme.application.launch import broker_of
+from cyme.brokers.keys import NamespaceOf, shares_queues
+from cyme.errors import InvalidRequest
+from cyme.latest import Latest
+from cyme.models.application import FindApplication
+from cyme.models.broker import PLAIN
+from cyme.models.groups import GROUP
+from cyme.models.names import check_name
+from cyme.models.records import App, Broker
+from cyme.models.scaling import GROUP_SCALING, SCALING
+from cyme.models.worker_settings import read_settings
+from cyme.monitoring.heard_workers import WORKERS_MAX
+from cyme.store.records import RecordStore
+
+#: Workers may announce this many apps. Those that announce another one stay in the watch's app.
+ANNOUNCED_MAX: Final = 100
+
+#: The apps of this many workers are remembered. The tasks of a worker outlive it in memory.
+NODES_MAX: Final = 5 * WORKERS_MAX
+
+
+class WatchedApps:
+    """The apps of the workers that a branch watches.
+
+    Attributes:
+        own: The watch's own app; None if the branch watches no workers.
+    """
+
+    def __init__(
+        self,
+        own: str | None,
+        *,
+        records: RecordStore,
+        find_application: FindApplication,
+        namespace_of: NamespaceOf,
+        default_broker: Broker,
+    ) -> None:
+        self.own = own
+        self._records = records
+        self._find_application = find_application
+        self._namespace_of = namespace_of
+        self._default_broker = default_broker
+        self._announced_by: Latest[str, str] = Latest(NODES_MAX)
+        # Each task event asks for its app, so an announced name is judged only in ``review``.
+        self._is_accepted: dict[str, bool] = {}
+
+    @property
+    def broker(self) -> Broker:
+        """The broker of the watched workers, with the options of the watch's own app."""
+        return self._broker_of(self._records.app(self.own or ""))
+
+    def note(self, node: str, announced: str) -> None:
+        """Note the app that a worker announces; an empty name if it announces none."""
+        if self.own is None or self._announced_by.get(node, "") == announced:
+            return
+        self._announced_by[node] = announced
+        is_new = bool(announced) and announced not in self._is_accepted
+        if is_new and len(self._is_accepted) < ANNOUNCED_MAX:
+            self._is_accepted[announced] = self._accepts(announced)
+
+    def review(self) -> None:
+        """Judge the announced names again, because the records may have changed."""
+        self._is_accepted = {name: self._accepts(name) for name in self._is_accepted}
+
+    def of_worker(self, node: str) -> str | None:
+        """Return the app of a worker that no branch has started; None without a watch."""
+        announced = self._announced_by.get(node, "")
+        return announced if self._is_accepted.get(announced) else self.own
+
+    def names(self) -> list[str]:
+        """Return the watched apps that have a record."""
+        if self.own is None:
+            return []
+        return [app.name for app in self._records.apps() if app.name in self]
+
+    def __contains__(self, name: str) -> bool:
+        """Return whether an app's workers are watched, also while none of them runs."""
+        if self.own is None:
+            return False
+        if name == self.own or self._is_accepted.get(name):
+            return True
+        app = self._records.app(name)
+        if app is None:
+            return False
+        has_had_workers = bool(self._records.policies_of(name, GROUP))
+        return (has_had_workers or not self.runs_own_workers(app)) and self._shares_queues(app)
+
+    def runs_own_workers(self, app: App) -> bool:
+        """Return whether an app has code of its own, or instances now or on demand."""
+        records = self._records
+        if app.spec.application_name is not None or records.instances_of(app.name):
+            return True
+        return any(records.policies_of(app.name, kind) for kind in (SCALING, GROUP_SCALING))
+
+    def broker_parameters(self) -> dict[str, object] | None:
+        """Return the parameters with which another app reaches the watched broker.
+
+        Returns None if that needs the application, as TLS files or a serializer of its own do.
+        """
+        broker = self.broker
+        options = broker.options
+        needed = replace(options, transport=PLAIN.transport, accepts=PLAIN.accepts, directory="")
+        needed = replace(needed, control_exchange=PLAIN.control_exchange)
+        if replace(needed, event_exchange=PLAIN.event_exchange) != PLAIN:
+            return None
+        settings = {}
+        if options.control_exchange != PLAIN.control_exchange:
+            settings["control_exchange"] = options.control_exchange
+        if options.event_exchange != PLAIN.event_exchange:
+            settings["event_exchange"] = options.event_exchange
+        try:
+            if transport := literal_eval(options.transport):
+                settings["broker_transport_options"] = json.dumps(transport)
+            extra_config = shlex.join(f"{name}={value}" for name, value in settings.items())
+            read_settings(extra_config)  # it refuses an option that contains a secret
+        except (InvalidRequest, TypeError):
+            return None
+        if not extra_config:
+            return {"broker": Broker(broker.url)}
+        return {"broker": Broker(broker.url), "extra_config": extra_config}
+
+    def _accepts(self, name: str) -> bool:
+        if app := self._records.app(name):
+            return self._shares_queues(app)
+        try:
+            check_name("app", name)
+        except InvalidRequest:
+            return False
+        return self.broker_parameters() is not None
+
+    def _shares_queues(self, app: App) -> bool:
+        return shares_queues(self._broker_of(app), self.broker, self._namespace_of)
+
+    def _broker_of(self, app: App | None) -> Broker:
+        if app is None:
+            return self._default_broker
+        return broker_of(None, app, self._default_broker, self._find_application)
