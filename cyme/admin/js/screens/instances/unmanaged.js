@@ -2,7 +2,7 @@
 
    const { node, close } = unmanagedWorkers(context) */
 
-import { adopt, adoptionNotice } from "../../instances/adoption.js";
+import { adopt, adoptionNotice } from "../../workers/adoption.js";
 import { fill, h } from "../../dom.js";
 import { plural } from "../../format.js";
 import { button, notice, panel } from "../../parts.js";

@@ -21,7 +21,7 @@ export function watchedWorkers(
 ) {
   const { api, href, live, signal } = context;
   const open = (/** @type {Schema.UnmanagedWorkerReply} */ row) =>
-    import("../../instances/watched-worker.js").then((its) => its.openWorker(context, row.node));
+    import("../../workers/celery-details.js").then((its) => its.openWorker(context, row.node));
   const table = shortTable({
     label: "Workers",
     key: (row) => row.node,

@@ -10,7 +10,7 @@ import { field, openDialog } from "../widgets/dialog.js";
 import { fill, h } from "../dom.js";
 import { code, facts, failed, notice } from "../parts.js";
 import { waiting } from "../widgets/waiting.js";
-import { fieldsOf } from "./worker-fields.js";
+import { fieldsOf } from "../instances/worker-fields.js";
 
 /** The branch loads the application before it answers. */
 const TIMEOUT_MS = 120_000;
