@@ -45,8 +45,9 @@ class SessionReply(msgspec.Struct, frozen=True, kw_only=True):
 
     ``name`` is the name of the token, or ``local`` on an ``open`` branch, which needs no login.
     Requests that change something must send ``csrf`` in ``X-CSRF-Token``. Without a session it is
-    empty and not needed. ``watches`` names the app of the workers of ``cyme watch``, if any.
-    ``app`` is present if the token is only for that app.
+    empty and not needed. ``watches`` names the app of the workers of ``cyme watch``, if any,
+    and ``broker`` is their broker, with the password masked. ``app`` is present if the token is
+    only for that app.
     """
 
     name: str
@@ -58,6 +59,7 @@ class SessionReply(msgspec.Struct, frozen=True, kw_only=True):
     version: str
     watches: str
     app: str | msgspec.UnsetType
+    broker: str
 
 
 class LoginResource(Resource):
@@ -127,7 +129,16 @@ class LoginResource(Resource):
             cluster=self._service.branches.view().name,
             version=build_version(),
             watches=self._service.watching.app or "",
+            broker=self._watched_broker(caller),
         )
+
+    def _watched_broker(self, caller: Caller) -> str:
+        """Return the broker of the watched workers, unless the caller's app has none of them."""
+        workers = self._service.unmanaged_workers
+        app = caller.app or self._service.watching.app
+        if app is None or not workers.is_watched_app(app):
+            return ""
+        return workers.watched_broker.masked_url
 
     def _refuse(self, env: Mapping[str, Any]) -> NoReturn:
         """Refuse a login after a delay, or at once if too many are being delayed."""

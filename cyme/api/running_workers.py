@@ -27,7 +27,9 @@ class WorkerReply(msgspec.Struct, frozen=True, kw_only=True):
     it. ``app``, ``group``, ``release`` and ``pool`` are empty if they are not known. ``abilities``
     names what Cyme can do with it: ``limits``, ``retries``, ``stacks``, ``commands``, ``logs`` and
     ``restarts``. It runs ``busy`` tasks, and ``running`` has the oldest eight; for an instance,
-    the vitals have these. ``problems`` has all that is wrong, in sentences.
+    the vitals have these. ``problems`` has all that is wrong, in sentences. A worker without an
+    instance has begun ``taken`` tasks, of which ``failed`` failed, and reports its machine's
+    ``load``.
     """
 
     node: str
@@ -50,9 +52,12 @@ class WorkerReply(msgspec.Struct, frozen=True, kw_only=True):
     busy: int | None
     running: Sequence[UnmanagedTaskReply]
     problems: Sequence[str]
+    taken: int | None
+    failed: int
+    load: Sequence[float]
 
 
-class GroupReply(msgspec.Struct, frozen=True, kw_only=True):
+class WorkerGroupReply(msgspec.Struct, frozen=True, kw_only=True):
     """The workers of an app that do the same job. ``workers`` has their node names.
 
     Its newest worker gives it its ``queues``, ``pool``, ``release`` and ``slots``, which are those
@@ -81,7 +86,7 @@ class RunningWorkersResource(Resource):
         return [reply(WorkerReply, each) for each in found]
 
     @operation("List the groups of workers", "GET /cluster/groups", takes=WorkerFilter)
-    def list_groups(self, req: ApiRequest) -> Sequence[GroupReply]:
+    def list_groups(self, req: ApiRequest) -> Sequence[WorkerGroupReply]:
         """List the groups, also those that are scaled to zero."""
         reports = self._service.running_workers.groups(req.given.get("app"))
         return [_group_reply(each) for each in reports]
@@ -93,6 +98,6 @@ class RunningWorkersResource(Resource):
         return Ok()
 
 
-def _group_reply(report: GroupReport) -> GroupReply:
+def _group_reply(report: GroupReport) -> WorkerGroupReply:
     nodes = [each.node for each in report.workers]
-    return reply(GroupReply, report.group, app=report.app, workers=nodes)
+    return reply(WorkerGroupReply, report.group, app=report.app, workers=nodes)

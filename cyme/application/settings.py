@@ -166,7 +166,7 @@ def left_to_do(app: App, instances: Sequence[Instance], application: Application
     is_unset = not (application.concurrency or application.autoscale)
     if is_unset and all(_has_default_concurrency(each, application) for each in specs):
         reminders.append(
-            "Each worker runs one task at a time, where Celery would run one for each core. "
+            "Each instance runs one task at a time, where Celery would run one for each core. "
             f"'cyme set app {app.name} max_concurrency=N' changes that."
         )
     return reminders

@@ -18,6 +18,7 @@ SCREENS = {
     "branches": "Branches",
     "branches/branch2": "branch2",
     "apps": "Apps",
+    "workers": "Workers",
     "instances": "Instances",
     "queues": "Queues",
     "tasks": "Tasks",

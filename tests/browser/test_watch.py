@@ -57,17 +57,17 @@ def test_watched_workers_are_rows_under_a_prefix(start_branch, open_page, axe, r
     branch = start_branch("--watch", "--broker", redis_url)
     with started_by_hand(tmp_path, redis_url), under_prefix(branch) as proxy:
         page = open_page(proxy, f"{PREFIX}/admin/", alone=True)
-        row = page.locator(".watched-workers").get_by_role("row", name=re.compile("old-"))
-        expect(row).to_contain_text("0 / 2", timeout=WORKER_MS)
-        expect(row).to_contain_text("orders")
+        groups = page.get_by_role("region", name="Workers", exact=True)
+        expect(groups).to_contain_text("1 worker, 2 slots", timeout=WORKER_MS)
+        expect(groups).to_contain_text("orders")
         expect(page.get_by_text("First steps")).to_have_count(0)
         assert violations(page, axe) == []
         page.get_by_role("link", name="Workers running").click()
-        expect(page).to_have_url(f"{proxy.url}{PREFIX}/admin/instances")
-        page.reload()
+        expect(page).to_have_url(f"{proxy.url}{PREFIX}/admin/workers")
+        page.goto(f"{PREFIX}/admin/instances")
         wait_live(page)
-        expect(row).to_be_visible(timeout=WORKER_MS)
-        expect(page.get_by_text("No instance yet")).to_have_count(0)
+        expect(page).to_have_url(f"{proxy.url}{PREFIX}/admin/workers")
+        expect(page.get_by_role("row", name="old-")).to_contain_text("0 / 2", timeout=WORKER_MS)
         page.goto("about:blank")  # so that the page does not see its proxy end
 
 
@@ -78,9 +78,9 @@ def test_a_worker_shows_its_details_and_takes_commands(
 ):
     branch = start_branch("--watch", "--broker", redis_url)
     with started_by_hand(tmp_path, redis_url):
-        page = open_page(branch, "/admin/instances", alone=True)
-        page.get_by_role("button", name=re.compile("old-")).click(timeout=WORKER_MS)
-        details = page.get_by_role("dialog", name=re.compile("^old-"))
+        page = open_page(branch, "/admin/workers", alone=True)
+        page.get_by_role("link", name="old-").click(timeout=WORKER_MS)
+        details = page.get_by_role("region", name="Celery's details")
         page.watch.allow("reply: POST .*/control/: 400")
         for tab, text in (
             ("Pool", "max-concurrency"),

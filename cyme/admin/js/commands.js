@@ -10,12 +10,12 @@ import { shown } from "./keys.js";
 import { live } from "./live.js";
 import { addCommands } from "./palette.js";
 import { href } from "./router.js";
-import { SCREENS } from "./screens.js";
+import { shownScreens, showsBranches } from "./screens.js";
 
 export function addEverything({ session, actions, help }) {
   const removers = [
     addCommands("screens", () =>
-      SCREENS.map((screen) => ({
+      shownScreens().map((screen) => ({
         title: screen.label,
         group: "Screens",
         icon: screen.icon,
@@ -25,6 +25,14 @@ export function addEverything({ session, actions, help }) {
       })),
     ),
     addCommands("apps", () => rows(live.apps, "Apps", "apps", (row) => [row.name, href("apps", row.name), ""])),
+    addCommands("workers", () =>
+      // An instance stands for its worker.
+      rows({ all: () => live.runningWorkers().filter((row) => !row.instance) }, "Workers", "workers", (row) => [
+        row.node,
+        href("workers", row.node),
+        [row.app, row.group].filter(Boolean).join(" · "),
+      ]),
+    ),
     addCommands("instances", () =>
       rows(live.instances, "Instances", "instances", (row) => [
         row.name,
@@ -43,7 +51,9 @@ export function addEverything({ session, actions, help }) {
       ]),
     ),
     addCommands("branches", () =>
-      rows(live.branches, "Branches", "branches", (row) => [row.id, href("branches", row.id), row.state]),
+      showsBranches()
+        ? rows(live.branches, "Branches", "branches", (row) => [row.id, href("branches", row.id), row.state])
+        : [],
     ),
     addCommands("logs", () =>
       live.instances.all().map((row) => ({
@@ -57,6 +67,7 @@ export function addEverything({ session, actions, help }) {
       })),
     ),
     addCommands("making", () => (session.may("operator") ? MAKING : [])),
+    addCommands("supervising", () => (session.may("operator") && live.supervises() ? FOR_INSTANCES : [])),
     addCommands("actions", () => (session.may("operator") ? instanceActions(session) : [])),
     addCommands("runs", () => (session.may("operator") ? live.schedules.all().flatMap(scheduleActions) : [])),
     addCommands("shell", () => [
@@ -100,14 +111,6 @@ const MAKING = [
     rank: 1,
   },
   {
-    title: "Create an instance",
-    group: "Create",
-    icon: "plus",
-    keywords: "new add worker",
-    href: href("instances", { create: 1 }),
-    rank: 1,
-  },
-  {
     title: "Create a schedule",
     group: "Create",
     icon: "plus",
@@ -121,6 +124,17 @@ const MAKING = [
     icon: "plus",
     keywords: "new add create",
     href: href("queues", { create: 1 }),
+    rank: 1,
+  },
+];
+
+const FOR_INSTANCES = [
+  {
+    title: "Create an instance",
+    group: "Create",
+    icon: "plus",
+    keywords: "new add worker",
+    href: href("instances", { create: 1 }),
     rank: 1,
   },
   {

@@ -9,13 +9,14 @@
    removed with it. The second key of a sequence must follow within 1.5 s. */
 
 const PAUSE_MS = 1500;
+/** @type {Map<string, { keys: string, label: string, run: Function, group: string }>} */
 const bindings = new Map();
 const isMac = /Mac|iPhone|iPad/.test(navigator.platform);
 
 let first = "";
 let timer = 0;
 
-export function addKey(keys, label, run, { group = "Everywhere" } = {}) {
+export function addKey(keys, label, run, /** @type {{ group?: string }} */ { group = "Everywhere" } = {}) {
   const before = bindings.get(keys);
   const binding = { keys, label, run, group };
   bindings.set(keys, binding);

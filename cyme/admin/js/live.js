@@ -15,6 +15,7 @@
    live.vitals, live.status                                  values:
        value.get()   value.subscribe((value) => {})  -> unsubscribe
        status: "connecting" | "live" | "polling" (no stream) | "lost"
+   live.workers, live.groups      values; null until a screen follows them (workers/follow.js)
    live.events                                               the latest events, newest first:
        events.all()   events.subscribe((fresh) => {})  -> unsubscribe; fresh: newest first
    live.usage(name)      the vitals of an instance, or undefined
@@ -27,6 +28,8 @@
 
 import { api } from "./api.js";
 import { debounce } from "./dom.js";
+import { applicationOf } from "./format.js";
+import { session } from "./session.js";
 import { SharedStream } from "./shared-stream.js";
 import { Events, Store, notifySoon, Value } from "./stores.js";
 
@@ -63,6 +66,10 @@ class Live {
   branches = new Store((row) => row.id);
   /** @type {Value<Schema.ClusterVitalsReply>} */
   vitals = new Value(null);
+  /** @type {Value<Schema.WorkerReply[]>} */
+  workers = new Value(null);
+  /** @type {Value<Schema.WorkerGroupReply[]>} */
+  groups = new Value(null);
   status = new Value("connecting");
   events = new Events();
   failures = {};
@@ -121,6 +128,18 @@ class Live {
   queueUsage(app, name) {
     this.#index();
     return this.#queueUsage.get(`${app}/${name}`);
+  }
+
+  runningWorkers(app = "") {
+    return (this.workers.get() ?? []).filter((row) => row.state !== "gone" && (!app || row.app === app));
+  }
+
+  /** Returns whether an app, or any app, may have instances. The others have only watched workers. */
+  supervises(app = "") {
+    if (!app) return !session.watches || this.apps.all().some((row) => this.supervises(row.name));
+    if (this.instances.all().some((row) => row.app === app)) return true;
+    if (applicationOf(this.apps.get(app))) return app !== session.watches;
+    return !session.watches && !this.runningWorkers(app).some((row) => row.abilities.includes("commands"));
   }
 
   async askForRuns(keys) {

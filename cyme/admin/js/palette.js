@@ -43,7 +43,7 @@ export function openPalette(text = "") {
   const input = h("input", {
     type: "text",
     class: "palette-input",
-    placeholder: "Find a screen, an instance, a queue, a task by its argument …",
+    placeholder: "Find a screen, a worker, a queue, a task by its argument …",
     value: text,
     autocomplete: "off",
     spellcheck: "false",
@@ -191,6 +191,7 @@ function found(commands, text) {
     if (score > 0) ranked.push([score - (command.rank ?? 0) * 0.5, command]);
   }
   ranked.sort((a, b) => b[0] - a[0]);
+  /** @type {{ group: string }[]} */
   const best = ranked.slice(0, SHOWN_MAX).map(([, command]) => command);
   const groups = [...new Set(best.map((command) => command.group))];
   return groups.flatMap((group) => best.filter((command) => command.group === group));

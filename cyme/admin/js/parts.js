@@ -43,6 +43,7 @@ const TONES = {
   leaving: "info",
   unresponsive: "warn",
   backoff: "warn",
+  silent: "warn",
   suspect: "warn",
   unknown: "warn",
   disabled: "bad",

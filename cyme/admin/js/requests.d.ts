@@ -107,6 +107,7 @@ interface Frames {
 }
 type Listeners = { [Name in keyof Frames]?: (data: Frames[Name]) => void };
 
+type PageScreen = ReturnType<typeof import("./screens.js").screenNamed>;
 type Api = typeof import("./api.js").api;
 type Live = typeof import("./live.js").live;
 

@@ -2,6 +2,7 @@
 
    go("instances/w1")                   go(href("events", { app: "foo" }))
    href("instances", "w1")              "/admin/instances/w1"; an object at the end is the query
+   go(address, { replace: true })       leaves no entry in the history
    setQuery({ state: "running", q: "" })   changes the query of this screen without mounting it
                                            again; empty values leave it
    current()                            { screen, params, query }
@@ -36,9 +37,10 @@ export function current() {
   };
 }
 
-export function go(target) {
+export function go(target, { replace = false } = {}) {
   const path = target.startsWith("/") ? target : ROOT + target;
-  if (path !== location.pathname + location.search) history.pushState(null, "", path);
+  if (replace) history.replaceState(null, "", path);
+  else if (path !== location.pathname + location.search) history.pushState(null, "", path);
   onRoute({ isBack: false });
 }
 

@@ -1,9 +1,12 @@
 /* The screens, with their names in addresses, in the navigation and in the palette.
 
-   SCREENS   [{ name, label, icon, key, group, load }]; key: the shortcut after "g"
+   A screen: { name, label, icon, key, group, load }; key: the shortcut after "g"
    screenNamed(name)   one of them, undefined where there is none
+   shownScreens()      those that have something to show; the others keep only their addresses
 
    load imports a screen when it is first opened, so that the page starts quickly. */
+
+import { live } from "./live.js";
 
 const screen = (name, label, key, group, load = () => import(`./screens/${name}.js`)) => ({
   name,
@@ -27,10 +30,11 @@ const things = (name, label, key, words) =>
     };
   });
 
-export const SCREENS = [
+const SCREENS = [
   screen("overview", "Overview", "o", "Cluster"),
   screen("branches", "Branches", "b", "Cluster"),
   things("apps", "Apps", "a", 1),
+  things("workers", "Workers", "r", 1),
   things("instances", "Instances", "i", 1),
   things("queues", "Queues", "q", 2),
   things("tasks", "Tasks", "t", 2),
@@ -43,5 +47,12 @@ export const SCREENS = [
   screen("tokens", "Tokens", "k", "Settings"),
   screen("about", "About and keys", "h", "Settings"),
 ];
+
+export const showsBranches = () => live.supervises() || live.branches.size > 1;
+
+export function shownScreens() {
+  const isShown = { instances: live.supervises(), logs: live.supervises(), branches: showsBranches() };
+  return SCREENS.filter((each) => isShown[each.name] ?? true);
+}
 
 export const screenNamed = (name) => SCREENS.find((each) => each.name === name);

@@ -1,7 +1,7 @@
 /* The user of this page.
 
    session.name, .role, .open, .branch, .cluster, .version
-   session.watches              the app of the workers of `cyme watch`; otherwise empty
+   session.watches, .broker     the own app and the broker of `cyme watch`; otherwise empty
    session.app                  the only app that the token may use; otherwise empty
    session.may("operator")      whether the role suffices; roles: viewer, operator, admin
    session.isLoggedIn           false for the local operator of a branch that asks for no token
@@ -24,6 +24,7 @@ class Session {
   cluster = "";
   version = "";
   watches = "";
+  broker = "";
   app = "";
   isLoggedIn = false;
   onChanged = () => {};
@@ -59,6 +60,7 @@ class Session {
       version: reply.version,
       app: reply.app ?? "",
       watches: reply.watches,
+      broker: reply.broker,
       isLoggedIn: Boolean(reply.csrf),
     });
   }

@@ -3,20 +3,22 @@
 
 import { api } from "./api.js";
 import { nextTheme, themeSwitch } from "./appearance.js";
-import { fill, h, icon, on, write } from "./dom.js";
+import { fill, h, icon, on, refill, write } from "./dom.js";
 import { plural } from "./format.js";
-import { addKey, keysInUse, shown } from "./keys.js";
+import { addKey, shown } from "./keys.js";
 import { live } from "./live.js";
 import { loadCommandsBy, openPalette } from "./palette.js";
 import { badge, button, failed, iconButton, logo, refreshTimes } from "./parts.js";
 import { current, go, href, setQuery, startRouting } from "./router.js";
-import { SCREENS, screenNamed } from "./screens.js";
+import { screenNamed, shownScreens } from "./screens.js";
 import { session } from "./session.js";
 import { toast } from "./toast.js";
 
 const REFRESH_MS = 5_000;
 /** A shorter gap in the stream shows no banner. */
 const LOST_FOR_MS = 1_500;
+
+const APPS_NAMED_MAX = 3;
 
 const CONNECTION = {
   connecting: ["Connecting", "info"],
@@ -36,6 +38,8 @@ export class Shell {
   #navigation = 0;
   #positions = new Map();
   #bannerTimer = 0;
+  #screenKeys = [];
+  #screenTitle = "";
 
   constructor(root, actions) {
     this.#root = root;
@@ -45,6 +49,9 @@ export class Shell {
   start() {
     this.#build();
     this.#keys();
+    this.#showPlace();
+    for (const store of [live.apps, live.instances, live.branches])
+      this.#removers.push(store.subscribe(() => this.#showPlace()));
     let commands = null;
     loadCommandsBy(() => (commands ??= this.#addCommands()));
     this.#removers.push(live.status.subscribe((status) => this.#showStatus(status)));
@@ -62,7 +69,7 @@ export class Shell {
     route = () => {};
     clearTimeout(this.#bannerTimer);
     this.#takeDown();
-    for (const remove of this.#removers.splice(0)) remove();
+    for (const remove of [...this.#removers.splice(0), ...this.#screenKeys]) remove();
     fill(this.#root);
   }
 
@@ -73,7 +80,8 @@ export class Shell {
     this.alerts = h("span", { class: "nav-count", hidden: true });
     this.banner = h("div", { class: "banner", role: "status", hidden: true });
     this.main = h("main", { id: "main", class: "main", tabindex: "-1", dataset: { scroll: "" } });
-    this.nav = h("nav", { id: "nav", class: "nav", aria: { label: "Screens" } }, this.#links());
+    this.nav = h("nav", { id: "nav", class: "nav", aria: { label: "Screens" } });
+    this.where = h("div", { class: "where" });
     this.menu = iconButton(
       "Menu",
       "menu",
@@ -85,19 +93,7 @@ export class Shell {
       { class: "topbar" },
       this.menu,
       h("a", { class: "brand small", href: href(), aria: { label: "Cyme, overview" } }, logo()),
-      h(
-        "div",
-        { class: "where" },
-        h("span", { class: "where-cluster", title: "The cluster" }, session.cluster),
-        h(
-          "span",
-          {
-            class: "where-branch",
-            title: "The branch that serves this page",
-          },
-          session.branch,
-        ),
-      ),
+      this.where,
       h(
         "button",
         { type: "button", class: "find", onclick: () => openPalette(), aria: { keyshortcuts: "Control+K Meta+K" } },
@@ -130,30 +126,58 @@ export class Shell {
     side.addEventListener("keydown", (event) => event.key === "Escape" && this.#drawer(false));
   }
 
-  #links() {
-    const groups = [...new Set(SCREENS.map((screen) => screen.group))];
+  /** Shows the names and the screens that depend on the apps. */
+  #showPlace() {
+    const [wide, narrow] = place();
+    refill(this.where, [wide, narrow], () => [
+      h("span", { class: "where-cluster", title: session.broker || "The cluster" }, wide),
+      h("span", { class: "where-branch", title: session.broker ? narrow : "The branch that serves this page" }, narrow),
+    ]);
+    this.#title(this.#screenTitle);
+    const screens = shownScreens();
+    refill(this.nav, screens, () => {
+      for (const remove of this.#screenKeys) remove();
+      this.#screenKeys = screens.map((screen) =>
+        addKey(`g ${screen.key}`, screen.label, () => go(addressOf(screen)), { group: "Go to" }),
+      );
+      return this.#links(screens);
+    });
+    this.#markScreen();
+  }
+
+  #markScreen() {
+    for (const each of this.nav.querySelectorAll(".nav-link")) {
+      if (each.dataset.screen === current().screen) each.setAttribute("aria-current", "page");
+      else each.removeAttribute("aria-current");
+    }
+  }
+
+  #links(/** @type {PageScreen[]} */ screens) {
+    const groups = [...new Set(screens.map((screen) => screen.group))];
     return groups.map((group) => [
       h("h2", { class: "nav-group" }, group),
       h(
         "ul",
         {},
-        SCREENS.filter((screen) => screen.group === group).map((screen) =>
-          h(
-            "li",
-            {},
+        screens
+          .filter((screen) => screen.group === group)
+          .map((screen) =>
             h(
-              "a",
-              {
-                class: "nav-link",
-                href: href(screen.name === "overview" ? "" : screen.name),
-                dataset: { screen: screen.name },
-              },
-              icon(screen.icon),
-              h("span", {}, screen.label),
-              screen.name === "overview" && this.alerts,
+              "li",
+              {},
+              h(
+                "a",
+                {
+                  class: "nav-link",
+                  href: addressOf(screen),
+                  dataset: { screen: screen.name },
+                },
+                icon(screen.icon),
+                h("span", {}, screen.label),
+                screen.name === "overview" && this.alerts,
+              ),
             ),
           ),
-        ),
       ),
     ]);
   }
@@ -217,11 +241,6 @@ export class Shell {
     );
     add("?", "Show keyboard shortcuts", () => this.#help());
     add("g d", "Switch the theme", () => toast(nextTheme(), { kind: "info", timeoutMs: 1500 }));
-    for (const screen of SCREENS) {
-      add(`g ${screen.key}`, screen.label, () => go(href(screen.name === "overview" ? "" : screen.name)), {
-        group: "Go to",
-      });
-    }
   }
 
   // --- screens -----------------------------------------------------------------------------------
@@ -234,10 +253,7 @@ export class Shell {
     for (const dialog of document.querySelectorAll("dialog")) dialog.close();
     this.#drawer(false);
     const screen = screenNamed(name);
-    for (const each of this.nav.querySelectorAll(".nav-link")) {
-      if (each.dataset.screen === name) each.setAttribute("aria-current", "page");
-      else each.removeAttribute("aria-current");
-    }
+    this.#markScreen();
     this.main.setAttribute("aria-busy", "true");
     const root = h("div", { class: "screen", dataset: { screen: name } });
     this.#title(screen?.label ?? "Not found");
@@ -309,7 +325,9 @@ export class Shell {
   #at = "";
 
   #title(title) {
-    document.title = `${title} · ${session.branch} · Cyme`;
+    const [wide, narrow] = place();
+    this.#screenTitle = title;
+    document.title = [title, narrow, session.broker && wide, "Cyme"].filter(Boolean).join(" · ");
   }
 
   // --- helpers -----------------------------------------------------------------------------------
@@ -355,7 +373,7 @@ export class Shell {
         h(
           "p",
           {},
-          h("strong", {}, `Branch ${session.branch} does not answer. `),
+          h("strong", {}, `${session.broker ? "The watch" : `Branch ${session.branch}`} does not answer. `),
           "The page shows the last data that it received. The workers keep running. " +
             "The page reconnects automatically.",
         ),
@@ -382,6 +400,7 @@ export class Shell {
 
   async #help() {
     const { openDialog } = await import("./widgets/dialog.js");
+    const { keyList } = await import("./widgets/key-list.js");
     openDialog({ title: "Keyboard shortcuts", size: "large", body: keyList() });
   }
 }
@@ -395,27 +414,14 @@ const STATUS_HINTS = {
 
 let route = (_how) => {};
 
-/** Lists all shortcuts by group, followed by `more`. */
-export function keyList(...more) {
-  return h(
-    "div",
-    { class: "keys" },
-    Object.entries(Object.groupBy(keysInUse(), (each) => each.group)).map(([group, keys]) => [
-      h("h3", {}, group),
-      keyTable(keys.map((each) => [shown(each.keys), each.label])),
-    ]),
-    more,
-  );
-}
+const addressOf = (/** @type {PageScreen} */ screen) => href(screen.name === "overview" ? "" : screen.name);
 
-export function keyTable(rows) {
-  const caps = (keys) =>
-    keys.split(" ").map((each) => (each === "then" ? h("span", { class: "quiet" }, " then ") : h("kbd", {}, each)));
-  return h(
-    "dl",
-    {},
-    rows.map(([keys, label]) => h("div", {}, h("dt", {}, caps(keys)), h("dd", {}, label))),
-  );
+/** Returns the cluster and the branch, or the broker and the apps of a watch. */
+function place() {
+  if (!session.broker) return [session.cluster, session.branch];
+  const apps = live.apps.all().map((row) => row.name);
+  const named = apps.sort().slice(0, APPS_NAMED_MAX).join(", ") || session.app || session.watches;
+  return [session.broker, apps.length > APPS_NAMED_MAX ? `${named}, …` : named];
 }
 
 /** Returns whether the screen has a row. */

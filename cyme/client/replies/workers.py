@@ -181,6 +181,9 @@ class WorkerInfo(TypedInfo):
     busy: int | None
     running: Sequence[UnmanagedTaskInfo]
     problems: Sequence[str]
+    taken: int | None
+    failed: int
+    load: Sequence[float]
 
 
 class GroupInfo(TypedInfo):

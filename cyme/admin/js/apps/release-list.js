@@ -39,7 +39,7 @@ export function releaseList(/** @type {Context} */ context, app) {
     return load();
   };
   const listOf = (/** @type {Schema.ReleaseReply[]} */ releases) => {
-    if (!releases.length) return noRelease(app);
+    if (!releases.length) return live.supervises(app) ? noRelease(app) : noAnnouncedRelease();
     const shown = showsAll ? releases : releases.slice(0, SHOWN_MAX);
     return [
       h(
@@ -80,8 +80,14 @@ function noRelease(app) {
   );
 }
 
-function releaseRow(/** @type {Context} */ { href }, /** @type {Schema.ReleaseReply} */ release, goBack) {
-  const progress = release.state === "running" && `${release.updated} of ${plural(release.instances, "instance")}. `;
+function noAnnouncedRelease() {
+  const words = "There is no release yet. Attached workers announce theirs with CYME_RELEASE.";
+  return h("p", { class: "release-none quiet-note" }, words);
+}
+
+function releaseRow(/** @type {Context} */ { href, live }, /** @type {Schema.ReleaseReply} */ release, goBack) {
+  const noun = live.supervises(release.app) ? "instance" : "worker";
+  const progress = release.state === "running" && `${release.updated} of ${plural(release.instances, noun)}. `;
   return h(
     "li",
     {},

@@ -80,7 +80,7 @@ export function scalingPanel(/** @type {Context} */ context, app) {
   };
 }
 
-const none = () => h("p", { class: "quiet-note" }, "Cyme can add and remove workers so that tasks do not wait long.");
+const none = () => h("p", { class: "quiet-note" }, "Cyme can add and remove instances so that tasks do not wait long.");
 
 function boundsText(/** @type {Schema.BoundsReply} */ { min, max, wait_under, max_concurrency }) {
   const slots = max_concurrency ? ` of up to ${plural(max_concurrency, "slot")}` : "";

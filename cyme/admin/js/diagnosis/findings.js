@@ -68,10 +68,10 @@ function age(/** @type {Schema.EvidenceReply} */ { age_s: seconds }) {
 
 function linksOf(/** @type {Schema.FindingReply} */ { app, queue, instances, tasks }, href) {
   const links = [
-    // A watched worker has a node name, and opens from the list.
+    // A worker without an instance has a node name.
     ...instances
       .slice(0, INSTANCES_SHOWN)
-      .map((name) => [name, name.includes("@") ? href("instances") : href("instances", name)]),
+      .map((name) => [name, href(name.includes("@") ? "workers" : "instances", name)]),
     ...(queue && app ? [[queue, href("queues", app, queue)]] : []),
     ...tasks.slice(0, 1).map((uuid) => ["Open the task", href("tasks", app || "-", uuid)]),
   ];

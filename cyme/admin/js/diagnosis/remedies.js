@@ -110,18 +110,22 @@ const LINKS = {
   "take-over": ({ app }) => ["Open the schedules", "schedules", { app }],
   continue: ({ app, task }) => ["Open the workflow", "tasks", app || "-", task, "workflow"],
   "describe-task": ({ app, task }) => ["Open the task", "tasks", app || "-", task],
-  "describe-instance": ({ instances }) => ["Open the instance", "instances", instances[0] ?? ""],
+  "describe-instance": ({ instances: [name = ""] }) =>
+    name.includes("@") ? ["Open the worker", "workers", name] : ["Open the instance", "instances", name],
   "describe-app": ({ app }) => ["Open the app", "apps", app],
   "describe-branch": ({ branch }) => ["Open the branch", "branches", branch],
   "describe-queue": ({ app, queue }) => ["Open the queue", "queues", app, queue],
   "describe-schedule": ({ app, name }) => ["Open the schedule", "schedules", app, name],
 };
 
+const FOR_INSTANCES = /^(start|restart|scale|logs)|consume$/;
+
 export function remedyButton(
   /** @type {Schema.RemedyReply} */ remedy,
   /** @type {Context} */ context,
   done = () => {},
 ) {
+  if (FOR_INSTANCES.test(remedy?.action) && !context.live.supervises(remedy.app ?? "")) return null;
   if (LINKS[remedy?.action]) {
     const [label, ...address] = LINKS[remedy.action](remedy);
     return link(label, context.href(...address), { class: "button small primary" });

@@ -6,7 +6,7 @@
    await copyInstance(context, model)          -> the new instance
    withoutBeat(text)                           worker options without -B, as the branch reads them
    scalingBadge(row)                           what the scaler does with an instance, or null
-   workerStepper(context, queue)               − and + with the number between them; .refresh()
+   workerStepper(context, queue)               − and + with the number of all its workers between them; .refresh()
    workerStepper(context, queue, { isTimed: true })      the same with the choice "for an hour" */
 
 import { confirm } from "../widgets/dialog.js";
@@ -15,6 +15,7 @@ import { applicationOf, plural, shortly } from "../format.js";
 import { roleRefusal } from "./instance-actions.js";
 import { badge, iconButton } from "../parts.js";
 import { toast } from "../toast.js";
+import { workersOfQueue } from "../workers/figures.js";
 import { editedValue } from "./worker-fields.js";
 
 /** A word of a command line, with its quotes. */
@@ -150,6 +151,7 @@ export function scalingBadge(/** @type {Schema.InstanceReply} */ { scaling }) {
 }
 
 export function workerStepper(/** @type {Context} */ context, /** @type {Named} */ queue, { isTimed = false } = {}) {
+  const { live } = context;
   const refusal = roleRefusal(context.session);
   const guarded = refusal ? { disabled: true, title: refusal } : {};
   const forAnHour = h("input", { type: "checkbox", ...guarded });
@@ -163,7 +165,10 @@ export function workerStepper(/** @type {Context} */ context, /** @type {Named} 
     : stepper;
   node.refresh = async () => {
     const consumers = await consumersOf(context, queue).catch(() => null);
-    write(words, consumers ? plural(consumers.length, "worker") : "workers");
+    // An instance counts as soon as it is wanted, so that the number follows the buttons.
+    const others = workersOfQueue(live, queue).filter((worker) => !worker.instance);
+    const isKnown = consumers && (consumers.length > 0 || live.workers.get());
+    write(words, isKnown ? plural(consumers.length + others.length, "worker") : "workers");
     fewer.disabled = Boolean(refusal) || consumers?.length === 0;
   };
   void node.refresh();

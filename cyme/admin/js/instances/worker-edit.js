@@ -1,7 +1,7 @@
 /* Edits an app or an instance: a form, a review of the effects, then the write.
 
    await editWorker({ noun: "app", path, name, api, live, session })   -> the new representation,
-   or undefined if nothing was changed.
+   or undefined if nothing was changed. With `only`, the form has only those parameters.
 
    The write uses If-Match. If another user wrote first, both changes
    are shown side by side. */
@@ -30,7 +30,7 @@ const CONFLICT = 412;
  */
 
 export async function editWorker(
-  /** @type {Context & { path: WorkerPath }} */ { noun, path, name, api, live, session },
+  /** @type {Context & { path: WorkerPath }} */ { noun, path, name, only, api, live, session },
 ) {
   const read = await api.request("GET", path);
   const before = withoutInheritedBroker(read.data);
@@ -38,7 +38,7 @@ export async function editWorker(
   const app = noun === "instance" ? await api.get(api.path(before.app)) : null;
   const home = noun === "instance" ? before.app : name;
   const queues = live.queues.ofApp(home).map((queue) => queue.name);
-  const form = new WorkerForm({ noun, before, app, role: session.role, queues });
+  const form = new WorkerForm({ noun, before, app, role: session.role, queues, only });
   const note = h("p", { class: "worker-form-note", role: "status" });
   const edit = { noun, path, name, app, api, live, form, note, tag: read.tag, before };
   return openDialog({

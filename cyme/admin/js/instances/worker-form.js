@@ -2,7 +2,7 @@
 
    const form = new WorkerForm({ noun: "app", before, app, role, queues, lead });
        before: the edited object, {} for a new one; app: an instance's app, if known;
-       queues: names to suggest; lead: elements that come first
+       queues: names to suggest; lead: elements that come first; only: the parameters to show, if not all
    form.element
    form.fields      by parameter, as dialogs take them
    form.read()      { values, faults }: the changed values and their errors, by parameter */
@@ -31,6 +31,8 @@ const TITLES = {
 
 export class WorkerForm {
   #noun;
+  /** @type {Parameter[]} */
+  #shown;
   /** @type {WorkerRow} */
   #before;
   /** @type {WorkerRow} */
@@ -44,11 +46,13 @@ export class WorkerForm {
    * @param {string} options.role
    * @param {string[]} [options.queues]
    * @param {HTMLElement[]} [options.lead]
+   * @param {string[]} [options.only]
    */
-  constructor({ noun, before, app = null, role, queues = [], lead = [] }) {
+  constructor({ noun, before, app = null, role, queues = [], lead = [], only = null }) {
     this.#noun = noun;
     this.#before = before;
     this.#app = app;
+    this.#shown = fieldsOf(noun).filter((each) => !only || only.includes(each.name));
     this.fields = Object.fromEntries(fieldsOf(noun).map((each) => [each.name, this.#field(each, queues)]));
     // An operator may hide the arguments of tasks, but not show them.
     const showing = this.fields.show_arguments.input.querySelector("option[value=true]");
@@ -81,7 +85,8 @@ export class WorkerForm {
   }
 
   #group(group, lead, role, isOpen) {
-    const fields = fieldsOf(this.#noun).filter((each) => each.group === group);
+    const fields = this.#shown.filter((each) => each.group === group);
+    if (!fields.length) return null;
     const isLocked = fields.every((each) => each.role === "admin") && role !== "admin";
     const body = h(
       "fieldset",

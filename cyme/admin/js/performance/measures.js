@@ -7,7 +7,6 @@
 import { h } from "../dom.js";
 import { bytes, duration, figure, NOTHING } from "../format.js";
 import { live } from "../live.js";
-import { session } from "../session.js";
 
 const GREENLETS = ["gevent", "eventlet"];
 const ENDED = ["SUCCESS", "FAILURE"];
@@ -52,7 +51,7 @@ export function whyUnknown(
   if (measure === "run_s") return "No event has reported the start of a run.";
   if (measure === "wait_s") return "No event has reported when a run was due.";
   if (hasPeak) return "The first three runs of a task in each process warm it up, and do not count.";
-  if (!app || (session.watches && !hasCpu)) return "Cyme measures this only in its own and in attached workers.";
+  if (!app || (!live.supervises(app) && !hasCpu)) return "Cyme measures this only in its own and in attached workers.";
   const pools = poolsOf(app, instance);
   if (hasCpu) {
     return pools.includes("threads")

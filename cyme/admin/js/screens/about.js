@@ -3,13 +3,17 @@
 import { PREFIX } from "../api.js";
 import { h } from "../dom.js";
 import { facts, link, panel, screenHead } from "../parts.js";
-import { keyList, keyTable } from "../shell.js";
+import { keyList, keyTable } from "../widgets/key-list.js";
 
-export function mount(root, /** @type {Context} */ { session, href }) {
+export async function mount(root, /** @type {Context} */ { live, session, href }) {
+  // The apps decide which screens have shortcuts.
+  if (session.watches) await live.ready;
   root.append(
     screenHead({
       title: "About and keys",
-      lead: "Cyme runs Celery workers: it keeps them running as configured, on every machine of the cluster.",
+      lead: live.supervises()
+        ? "Cyme runs Celery workers: it keeps them running as configured, on every machine of the cluster."
+        : "Cyme watches Celery workers that something else runs.",
     }),
     h(
       "div",
@@ -36,7 +40,7 @@ export function mount(root, /** @type {Context} */ { session, href }) {
           facts([
             ["Version", `Cyme ${session.version}`],
             ["Served by", link(session.branch, href("branches", session.branch))],
-            ["Cluster", session.cluster],
+            session.broker ? ["Broker", session.broker] : ["Cluster", session.cluster],
             ["You", session.isLoggedIn ? `${session.name} (role: ${session.role})` : "local operator"],
           ]),
           h("p", { class: "footnote" }, "Every branch serves the same page, which shows the whole cluster."),

@@ -6,6 +6,7 @@ import { h, optionNodes, refill, write } from "../dom.js";
 import { download } from "../widgets/download.js";
 import { clock, day, moment, NOTHING, plural } from "../format.js";
 import { button, code, copyButton, empty, facts, failed, link, screenHead, searchBox, select, tabs } from "../parts.js";
+import { showsBranches } from "../screens.js";
 import { SharedStream } from "../shared-stream.js";
 import { createTable } from "../table/table.js";
 import { tally } from "../table/table-bars.js";
@@ -38,10 +39,23 @@ const SINCE = [
   ["604800", "The last week"],
 ];
 
-export function mount(root, /** @type {Context} */ context) {
+export async function mount(root, /** @type {Context} */ context) {
+  if (context.session.watches) await context.live.ready;
+  if (context.signal.aborted) return undefined;
   const screen = new EventsScreen(root, context);
   screen.start();
   return () => screen.stop();
+}
+
+/** @returns {TableColumn<Schema.EventReply>} */
+function branchColumn(/** @type {Context["href"]} */ href) {
+  return {
+    id: "branch",
+    label: "Branch",
+    hide: "medium",
+    value: (event) => event.branch,
+    render: (event) => (event.branch ? link(event.branch, href("branches", event.branch)) : NOTHING),
+  };
 }
 
 class EventsScreen {
@@ -159,13 +173,7 @@ class EventsScreen {
           value: (event) => whoDid(event) || null,
           render: (event) => whoDid(event) || h("span", { class: "quiet unbroken" }, "automatic"),
         },
-        {
-          id: "branch",
-          label: "Branch",
-          hide: "medium",
-          value: (event) => event.branch,
-          render: (event) => (event.branch ? link(event.branch, href("branches", event.branch)) : NOTHING),
-        },
+        ...(showsBranches() ? [branchColumn(href)] : []),
       ],
       sort: { by: query.get("by") ?? "at", down: query.get("down") !== "0" },
       onSort: ({ by, down }) => this.#context.setQuery({ by: by === "at" ? "" : by, down: down ? "" : "0" }),
@@ -242,6 +250,7 @@ class EventsScreen {
       live.branches.all().map((row) => row.id),
       this.#filters.branch,
     );
+    this.branch.hidden = !showsBranches() && !this.#filters.branch;
   }
 
   // --- data --------------------------------------------------------------------------------------

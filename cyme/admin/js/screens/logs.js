@@ -41,7 +41,7 @@ export async function mount(root, /** @type {Context} */ context) {
       waiting(),
     ),
   );
-  await loaded(context.live, "instances");
+  await loaded(context.live, "apps", "instances");
   if (context.signal.aborted) return () => {};
   const names = wanted(context);
   const screen = new Logs(root.firstElementChild, context, names);
@@ -186,8 +186,8 @@ class Logs {
   }
 
   #nothing() {
-    const { live, session } = this.context;
-    if (session.watches) {
+    const { live } = this.context;
+    if (!live.supervises()) {
       return empty({
         icon: "logs",
         title: "Cyme cannot read the logs of watched workers",

@@ -4,7 +4,7 @@ import { h } from "../dom.js";
 import { button, empty, link, screenHead } from "../parts.js";
 import { openPalette } from "../palette.js";
 import { href } from "../router.js";
-import { SCREENS } from "../screens.js";
+import { shownScreens } from "../screens.js";
 
 export function mount(root) {
   root.append(
@@ -16,10 +16,12 @@ export function mount(root) {
         "p",
         {},
         "Check the address for a typing error, or go to one of these screens: ",
-        SCREENS.slice(0, 4).map((screen, index) => [
-          index > 0 && ", ",
-          link(screen.label, href(screen.name === "overview" ? "" : screen.name)),
-        ]),
+        shownScreens()
+          .slice(0, 4)
+          .map((screen, index) => [
+            index > 0 && ", ",
+            link(screen.label, href(screen.name === "overview" ? "" : screen.name)),
+          ]),
         ".",
       ),
       actions: [button("Find anything", { icon: "search", kind: "primary", run: () => openPalette() })],

@@ -1,14 +1,16 @@
 /* Overview for a past period: tasks, failures, depths, restarts, releases and late runs.
 
-   await pastOverview(context, { since, until })   -> nodes */
+   await showPast(context, { since, until }, lead, container) */
 
 import { seriesChart } from "../widgets/chart.js";
-import { h } from "../dom.js";
+import { fill, h, write } from "../dom.js";
 import { eventRow } from "../widgets/event-row.js";
 import { count, millis, percent, plural, shortly } from "../format.js";
-import { link, notice, panel } from "../parts.js";
+import { live } from "../live.js";
+import { failed, link, notice, panel } from "../parts.js";
 import { missingPeriods } from "../tasks/missing-periods.js";
-import { periodQuery } from "../widgets/periods.js";
+import { periodQuery, periodText } from "../widgets/periods.js";
+import { waiting } from "../widgets/waiting.js";
 import { releaseAnnotations } from "../apps/release-annotations.js";
 
 const ROWS_SHOWN = 8;
@@ -22,7 +24,15 @@ const KINDS = [
 ];
 const LATE_ALERTS = ["schedule-late", "schedule-not-sent"];
 
-export async function pastOverview(/** @type {Context} */ context, /** @type {Period} */ period) {
+export async function showPast(/** @type {Context} */ context, period, lead, container) {
+  const { session } = context;
+  write(lead, `${session.watches ? "The watched workers" : `Cluster ${session.cluster}`}, ${periodText(period)}.`);
+  fill(container, waiting());
+  const again = () => showPast(context, period, lead, container);
+  fill(container, await pastOverview(context, period).catch((error) => failed(error, again)));
+}
+
+async function pastOverview(/** @type {Context} */ context, /** @type {Period} */ period) {
   const { api, href, signal } = context;
   const query = periodQuery(period);
   const lacking = missingPeriods(context);
@@ -95,18 +105,18 @@ function tiles(
         h("span", { class: "tile-note" }, note),
       ),
     );
-  const failed = sum("failed");
+  const failures = sum("failed");
   return h(
     "ul",
     { class: "tiles", aria: { label: "Figures" } },
-    tile("Tasks done", sum("ended") - failed, plural(releases.length, "release"), tasks({})),
-    tile("Failures", failed, percent(failed / (sum("ended") || 1)), tasks({ state: "FAILURE" }), failed > 0),
+    tile("Tasks done", sum("ended") - failures, plural(releases.length, "release"), tasks({})),
+    tile("Failures", failures, percent(failures / (sum("ended") || 1)), tasks({ state: "FAILURE" }), failures > 0),
     tile(
       "Deepest queue",
       deepest?.depth ?? 0,
       deepest ? `${deepest.name}, ${shortly(deepest.at)}` : "no message waited",
     ),
-    tile("Restarts", restarts.length, plural(crashes, "worker failure"), null, crashes > 0),
+    live.supervises() && tile("Restarts", restarts.length, plural(crashes, "worker failure"), null, crashes > 0),
     tile("Late schedules", events.filter(isLate).length, "late, skipped or not sent"),
   );
 }

@@ -16,9 +16,9 @@ import {
   waitingText,
 } from "../format.js";
 import { limitedTasks } from "../apps/limited-tasks.js";
-import { failed, link, meter, notice, panel, screenHead, toneOf } from "../parts.js";
+import { link, meter, notice, panel, screenHead, toneOf } from "../parts.js";
 import { releaseAnnotations } from "../apps/release-annotations.js";
-import { periodOf, periodSelect, periodText } from "../widgets/periods.js";
+import { periodOf, periodSelect } from "../widgets/periods.js";
 import { shortTable } from "../table/table-short.js";
 import { verdictPanel } from "../diagnosis/verdict.js";
 import { figureColumn } from "../table/columns.js";
@@ -51,18 +51,20 @@ export async function mount(root, /** @type {Context} */ context) {
   head.querySelector(".screen-title").append(lead);
   root.append(head, container);
   const period = periodOf(context.query);
-  if (period) return showPast(context, period, lead, container);
+  if (period) return (await import("./overview-past.js")).showPast(context, period, lead, container);
   await live.ready;
-  const watching = context.session.watches ? await import("./instances/watched.js") : null;
+  // The stream tells all about instances. Other workers take more code, and a survey.
+  const hasOthers = context.session.watches || live.instances.size === 0;
+  const others = hasOthers ? await import("../workers/overview-parts.js") : null;
   if (signal.aborted) return undefined;
-  const watched = watching?.watchedWorkers(context, { changed: () => update() });
+  const workers = others?.overviewParts(context, tile, () => update());
   const verdict = verdictPanel(context);
   const limited = limitedTasks(context, () => update());
   const parts = [
     steps(context),
     verdict,
     silent(context),
-    tiles(context, limited, watched),
+    tiles(context, limited, workers),
     throughput(context),
     states(context),
     queues(context, limited),
@@ -76,14 +78,15 @@ export async function mount(root, /** @type {Context} */ context) {
     regressions(context),
     missing.node,
     figures.node,
-    watched?.node,
+    workers?.node,
     chart.node,
     h("div", { class: "columns" }, h("div", { class: "stack" }, bar.node, deepest.node), latest.node),
   );
   const update = () => {
     for (const part of parts) part.update();
-    bar.node.hidden = Boolean(watched) && live.instances.size === 0;
-    write(lead, watched ? watched.summary() : summary(context));
+    workers?.update();
+    bar.node.hidden = Boolean(workers?.areThere()) && live.instances.size === 0;
+    write(lead, workers?.areThere() ? workers.summary() : summary(context));
   };
   update();
   const ends = [live.vitals, live.instances, live.apps, live.queues, live.branches, live.events].map((store) =>
@@ -93,18 +96,6 @@ export async function mount(root, /** @type {Context} */ context) {
     ends.forEach((end) => end());
     verdict.destroy();
   };
-}
-
-async function showPast(/** @type {Context} */ context, period, lead, container) {
-  write(lead, `Cluster ${context.session.cluster}, ${periodText(period)}.`);
-  const [{ pastOverview }, { waiting }] = await Promise.all([
-    import("./overview-past.js"),
-    import("../widgets/waiting.js"),
-  ]);
-  fill(container, waiting());
-  const again = () => showPast(context, period, lead, container);
-  fill(container, await pastOverview(context, period).catch((error) => failed(error, again)));
-  return undefined;
 }
 
 function summary(/** @type {Context} */ { live, session }) {
@@ -134,10 +125,11 @@ function steps(/** @type {Context} */ context) {
   return { node, update };
 }
 
-/** Returns whether the cluster is past its first steps: it has run a task, or has had an instance for a while. */
+/** Returns whether the cluster is past its first steps: it has other workers, a task, or an old instance. */
 function isAtWork(/** @type {Live} */ live) {
   const { succeeded = 0, failed = 0 } = live.vitals.get()?.tasks ?? {};
   const isOld = (/** @type {Schema.InstanceReply} */ row) => Date.now() - Date.parse(row.created_at) > NEW_FOR_MS;
+  if (live.runningWorkers().some((row) => !row.instance)) return true;
   return live.instances.size > 0 && (succeeded + failed > 0 || live.instances.all().some(isOld));
 }
 
@@ -189,7 +181,7 @@ function regressions(/** @type {Context} */ { api, href, live, signal }) {
 
 // --- figures ------------------------------------------------------------------------------------
 
-function tiles(/** @type {Context} */ context, /** @type {ReturnType<typeof limitedTasks>} */ limited, watched) {
+function tiles(/** @type {Context} */ context, /** @type {ReturnType<typeof limitedTasks>} */ limited, workers) {
   const { live, href } = context;
   const tasks = () => live.vitals.get()?.tasks;
   const running = () => live.instances.all().filter((row) => row.state === "running").length;
@@ -241,16 +233,16 @@ function tiles(/** @type {Context} */ context, /** @type {ReturnType<typeof limi
       () => `CPU ${percent(cpu())}`,
     ),
   ];
-  // Cyme does not see the processes of watched workers, so two other tiles replace those of instances.
-  if (watched) [made[2], made[4]] = watched.tiles(tile);
-  return {
-    node: h(
-      "ul",
-      { class: "tiles", aria: { label: "Figures" } },
-      made.map((each) => each.node),
-    ),
-    update: () => made.forEach((each) => each.update()),
+  const ofInstances = [made[2], made[4]];
+  made.splice(3, 0, ...(workers?.tiles ?? []));
+  const update = () => {
+    const hasOthers = Boolean(workers?.areThere());
+    for (const each of workers?.tiles ?? []) each.node.hidden = !hasOthers;
+    for (const each of ofInstances) each.node.hidden = hasOthers && live.instances.size === 0;
+    for (const each of made) each.update();
   };
+  const nodes = made.map((each) => each.node);
+  return { node: h("ul", { class: "tiles", aria: { label: "Figures" } }, nodes), update };
 }
 
 function tile(name, address, value, note, tone = () => "") {

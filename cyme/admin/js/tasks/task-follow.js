@@ -147,7 +147,9 @@ export class TaskFollow {
         seen.app ? ["App", link(seen.app, href("apps", seen.app))] : null,
         seen.queue ? ["Queue", this.app ? link(seen.queue, href("queues", this.app, seen.queue)) : seen.queue] : null,
         seen.instance ? ["Instance", link(seen.instance, href("instances", seen.instance))] : null,
-        !seen.instance && seen.worker && seen.state !== "PENDING" ? ["Worker", seen.worker] : null,
+        !seen.instance && seen.worker && seen.state !== "PENDING"
+          ? ["Worker", link(seen.worker, href("workers", seen.worker))]
+          : null,
         seen.release ? ["Release", seen.release] : null,
         seen.url ? ["URL", h("span", { class: "mono wrap-anywhere" }, seen.url)] : null,
         seen.due_at ? ["Due", time(seen.due_at)] : null,

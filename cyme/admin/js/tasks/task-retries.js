@@ -61,12 +61,13 @@ export async function retryMany(/** @type {Context} */ { api }, /** @type {Filte
 }
 
 /** Returns a sentence that names the filters which choose the tasks. */
-function selection(/** @type {Filters} */ { q, app, queue, name, instance, failure }, period) {
+function selection(/** @type {Filters} */ { q, app, queue, name, instance, worker, failure }, period) {
   const parts = [
     name && `named ${name}`,
     app && `of the app ${app}`,
     queue && `from the queue ${queue}`,
     instance && `on the instance ${instance}`,
+    worker && `on the worker ${worker}`,
     q && `with “${q}”`,
     failure && "of this group",
     period && `that failed in the ${period}`,

@@ -1,10 +1,10 @@
-/* The dialog of one watched worker: its answers to `celery inspect`, and Celery's commands.
+/* A worker's answers to `celery inspect`, and Celery's commands.
 
-   openWorker(context, node) */
+   celeryDetails(context, node)     -> a panel */
 
 import { fill, h } from "../dom.js";
 import { moment, NOTHING } from "../format.js";
-import { button, failed, link, tabs } from "../parts.js";
+import { button, failed, link, panel, tabs } from "../parts.js";
 import { staticTable } from "../table/table-static.js";
 import { toast } from "../toast.js";
 import { field, openDialog } from "../widgets/dialog.js";
@@ -34,7 +34,7 @@ const PARAMETERS = [
   { name: "hard", label: "Hard limit in seconds", type: "number", hint: "Empty removes the limit." },
 ];
 
-export function openWorker(/** @type {Context} */ context, node) {
+export function celeryDetails(/** @type {Context} */ context, node) {
   const { api, href, session, signal } = context;
   const content = h("div", { class: "stack" }, waiting());
   let details = null;
@@ -43,37 +43,21 @@ export function openWorker(/** @type {Context} */ context, node) {
   const look = () =>
     api.get(api.path("cluster", "unmanaged-workers", node), { signal }).then(
       (found) => ((details = found), show()),
-      (error) => fill(content, failed(error, look)),
+      (error) => signal.aborted || fill(content, failed(error, look)),
     );
   const options = ["Pool", "Broker", "Queues", "Tasks", "Limits", "Settings", "System"].map((each) => [each, each]);
   const bar = tabs({ label: "Details", value: chosen, options, run: (each) => ((chosen = each), show()) });
   const control = async () => {
     const command = await askCommand(api, node);
-    if (command === "shutdown") close();
+    if (command === "shutdown") context.go("workers");
     else if (command) await look();
   };
-  const { close } = openDialog({
-    title: node,
-    size: "large",
-    body: h(
-      "div",
-      { class: "stack" },
-      h(
-        "p",
-        {},
-        button("Refresh", { small: true, run: look }),
-        " ",
-        session.may("operator") && button("Send a command", { small: true, run: control }),
-        " ",
-        link("Its task history", href("tasks", { q: node })),
-      ),
-      bar,
-      content,
-    ),
-    actions: [{ label: "Close" }],
-  });
-  signal.addEventListener("abort", () => close());
+  const actions = [
+    button("Refresh", { small: true, run: look }),
+    session.may("operator") && button("Send a command", { small: true, run: control }),
+  ];
   void look();
+  return panel({ title: "Celery's details", actions }, h("div", { class: "stack" }, bar, content));
 }
 
 function views(

@@ -1,4 +1,4 @@
-/* One app: its worker settings, instances and queues. */
+/* One app: its workers, settings and queues. */
 
 import { applicationView } from "../../apps/application-view.js";
 import { formatNames } from "../../widgets/diff-view.js";
@@ -31,6 +31,13 @@ import { toast } from "../../toast.js";
 import { loaded, waiting } from "../../widgets/waiting.js";
 import { editWorker } from "../../instances/worker-edit.js";
 import { fieldsOf, shownValue } from "../../instances/worker-fields.js";
+import { followWorkers } from "../../workers/follow.js";
+import { groupsPanel } from "../../workers/groups.js";
+
+/** The parameters that have an effect on an app whose workers Cyme only watches. */
+const WITHOUT_INSTANCES = ["show_arguments"];
+/** The parameters that a watch sets itself. */
+const FACTS = ["broker", "celery_app"];
 
 const INSTANCES_SHOWN_MAX = 50;
 const SCHEDULES_SHOWN_MAX = 10;
@@ -54,20 +61,30 @@ class AppScreen {
     this.name = name;
     const { live } = context;
     this.unsubscribe = [
-      () => this.releases?.close(),
-      () => this.scaling?.close(),
-      () => this.limits?.close(),
+      () => this.#closePanels(),
       live.apps.subscribe(({ changed, gone }) => (changed.has(name) || gone.has(name)) && this.#draw()),
-      live.instances.subscribe(() => this.panels && this.#drawInstances()),
+      live.instances.subscribe(() => this.panels && this.#drawWorkers()),
       live.queues.subscribe(() => this.panels && this.#drawQueues()),
       live.vitals.subscribe(() => this.panels && this.#drawQueues()),
       live.schedules.subscribe(() => this.panels && this.#drawSchedules()),
     ];
+    followWorkers(context, () => this.panels && this.#drawWorkers(), { withGroups: !this.isSupervised });
     this.#draw();
   }
 
   close() {
     for (const each of this.unsubscribe) each();
+  }
+
+  get isSupervised() {
+    return this.context.live.supervises(this.name);
+  }
+
+  #closePanels() {
+    this.panels = null;
+    this.releases?.close();
+    this.scaling?.close();
+    this.limits?.close();
   }
 
   #draw() {
@@ -78,7 +95,9 @@ class AppScreen {
       return;
     }
     if (!this.panels) this.#build(row);
-    const shown = fieldsOf("app");
+    const isShown = (name) =>
+      this.isSupervised || WITHOUT_INSTANCES.includes(name) || (FACTS.includes(name) && row[name]);
+    const shown = fieldsOf("app").filter((each) => isShown(each.name));
     fill(
       this.panels.settings,
       facts([
@@ -90,18 +109,14 @@ class AppScreen {
         ["Changed", time(row.updated_at)],
       ]),
     );
-    this.#drawInstances();
+    this.#drawWorkers();
     this.#drawQueues();
     this.#drawSchedules();
   }
 
   #drawGone() {
     const { context, name } = this;
-    this.panels = null;
-    this.releases?.close();
-    this.releases = null;
-    this.scaling?.close();
-    this.limits?.close();
+    this.#closePanels();
     const error = context.live.failures.apps;
     fill(
       this.root,
@@ -119,42 +134,50 @@ class AppScreen {
   }
 
   #build(/** @type {Schema.AppReply} */ row) {
-    const { context, name } = this;
+    const { context, name, isSupervised } = this;
     const refusal = roleRefusal(context.session);
     const guarded = { disabled: Boolean(refusal), title: refusal };
     this.panels = { settings: h("div"), instances: h("div"), queues: h("div"), schedules: h("div") };
     this.releases = releaseList(context, name);
-    this.scaling = scalingPanel(context, name);
+    this.scaling = isSupervised ? scalingPanel(context, name) : null;
     this.limits = limitList(context, name);
+    this.groups = groupsPanel(context, name);
+    this.wasSupervised = isSupervised;
+    this.deleteButton = button("Delete", { icon: "trash", kind: "grave", run: () => this.#remove(), ...guarded });
+    this.limitButton = button("Create limit", { icon: "plus", small: true, run: this.limits.create, ...guarded });
     fill(
       this.root,
       screenHead({
         title: row.name,
         back: back(context),
-        lead: "The app's settings are the defaults of its instances.",
+        lead: isSupervised
+          ? "The app's settings are the defaults of its instances."
+          : "Cyme watches the workers of this app. Their platform starts and scales them.",
         actions: [
           button("Edit", { icon: "edit", kind: "primary", run: () => this.#edit(), ...guarded }),
-          button("Delete", { icon: "trash", kind: "grave", run: () => this.#remove(), ...guarded }),
+          this.deleteButton,
         ],
       }),
       detailGrid(
         [
-          panel(
-            {
-              title: "Instances",
-              flush: true,
-              actions: [
-                button("Create instance", { icon: "plus", small: true, run: () => this.#create(), ...guarded }),
-              ],
-            },
-            this.panels.instances,
-          ),
-          this.scaling.node,
+          this.groups.node,
+          isSupervised &&
+            panel(
+              {
+                title: "Instances",
+                flush: true,
+                actions: [
+                  button("Create instance", { icon: "plus", small: true, run: () => this.#create(), ...guarded }),
+                ],
+              },
+              this.panels.instances,
+            ),
+          this.scaling?.node,
           panel(
             {
               title: "Releases",
               flush: true,
-              actions: [applicationOf(row) && deployButton(context, name, { small: true })],
+              actions: [isSupervised && applicationOf(row) && deployButton(context, name, { small: true })],
             },
             this.releases.node,
           ),
@@ -177,7 +200,7 @@ class AppScreen {
             {
               title: "Limits",
               flush: true,
-              actions: [button("Create limit", { icon: "plus", small: true, run: this.limits.create, ...guarded })],
+              actions: [this.limitButton],
             },
             this.limits.node,
           ),
@@ -197,15 +220,30 @@ class AppScreen {
             },
             this.panels.schedules,
           ),
-          panel({ title: "Effective settings" }, applicationView(context, name)),
+          isSupervised && panel({ title: "Effective settings" }, applicationView(context, name)),
         ],
         [panel({ title: "Settings" }, this.panels.settings)],
       ),
     );
   }
 
-  #drawInstances() {
-    const rows = this.context.live.instances.ofApp(this.name);
+  #drawWorkers() {
+    if (this.wasSupervised !== this.isSupervised) {
+      this.#closePanels();
+      this.#draw();
+      return;
+    }
+    const { live, session } = this.context;
+    const workers = live.runningWorkers(this.name);
+    const rows = live.instances.ofApp(this.name);
+    const hasOthers = workers.some((worker) => !worker.instance);
+    // The list of instances already shows their workers.
+    this.groups.node.hidden = this.isSupervised && !hasOthers;
+    this.groups.update();
+    const mayLimit = !workers.length || workers.some((worker) => worker.abilities.includes("limits"));
+    this.limitButton.hidden = !this.isSupervised && !mayLimit;
+    // The watch would create the app again.
+    this.deleteButton.hidden = !this.isSupervised && (hasOthers || this.name === session.watches);
     const signature = rows.map((row) => [row.name, row.state, row.reason, row.branch, row.queues, row.scaling]);
     refill(this.panels.instances, signature, () => this.#renderInstances(rows));
   }
@@ -216,7 +254,7 @@ class AppScreen {
       return empty({
         icon: "instances",
         title: "No instance yet",
-        body: "An app needs an instance to run tasks. This command creates one:",
+        body: "An instance is a worker that Cyme keeps running. This command creates one:",
         command: `cyme create instance w1 -a ${this.name}`,
       });
     }
@@ -321,7 +359,16 @@ class AppScreen {
 
   async #edit() {
     const { api, live, session } = this.context;
-    const after = await editWorker({ noun: "app", path: api.path(this.name), name: this.name, api, live, session });
+    const only = this.isSupervised ? null : WITHOUT_INSTANCES;
+    const after = await editWorker({
+      noun: "app",
+      path: api.path(this.name),
+      name: this.name,
+      only,
+      api,
+      live,
+      session,
+    });
     if (!after) return;
     live.apps.put(after);
     toast(`The app ${this.name} was changed`);

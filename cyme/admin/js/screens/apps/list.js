@@ -1,20 +1,24 @@
-/* All apps, and how many of their instances run. */
+/* All apps, and their workers. */
 
 import { createApp } from "../../apps/app-create.js";
 import { fill, h } from "../../dom.js";
 import { wordTest } from "../../widgets/filters.js";
-import { applicationOf, count } from "../../format.js";
+import { applicationOf, count, NOTHING } from "../../format.js";
 import { guarded, roleRefusal } from "../../instances/instance-actions.js";
 import { badge, button, empty, failed, link, screenHead, searchBox, time } from "../../parts.js";
 import { deployButton } from "../../apps/release-form.js";
 import { createTable } from "../../table/table.js";
 import { tally } from "../../table/table-bars.js";
+import { workersText } from "../../workers/figures.js";
+import { followWorkers } from "../../workers/follow.js";
 import { actionsColumn, figureColumn, nameColumn } from "../../table/columns.js";
 
 /** @typedef {{ running: number, all: number, bad: number, queues: number }} Counts */
 
-export function mount(root, /** @type {Context} */ context) {
+export async function mount(root, /** @type {Context} */ context) {
   const { live, href, go, query, session } = context;
+  if (session.watches) await live.ready;
+  if (context.signal.aborted) return undefined;
   /** @type {Map<string, Counts>} */
   const counts = new Map();
   const refusal = roleRefusal(session);
@@ -23,28 +27,42 @@ export function mount(root, /** @type {Context} */ context) {
     if (name) go(href("apps", name));
   };
   const queues = (/** @type {Schema.AppReply} */ row) => counts.get(row.name)?.queues ?? 0;
+  const workers = (/** @type {Schema.AppReply} */ row) =>
+    live.workers.get() ? workersText(live.runningWorkers(row.name)) : NOTHING;
+  const canDeploy = (/** @type {Schema.AppReply} */ row) => Boolean(applicationOf(row)) && live.supervises(row.name);
+  /** @type {TableColumn<Schema.AppReply>} */
+  const instances = {
+    id: "running",
+    label: "Instances",
+    value: (row) => counts.get(row.name)?.running ?? 0,
+    first: "down",
+    card: "wide",
+    class: "running-cell",
+    watch: (row) => JSON.stringify(counts.get(row.name) ?? 0),
+    render: (row) => renderInstances(counts.get(row.name), () => href("instances", { app: row.name })),
+  };
   const table = createTable({
     label: "Apps",
     /** @type {TableColumn<Schema.AppReply>[]} */
     columns: [
       nameColumn((row) => href("apps", row.name)),
       {
-        id: "running",
-        label: "Instances",
-        value: (row) => counts.get(row.name)?.running ?? 0,
+        id: "workers",
+        label: "Workers",
+        value: (row) => live.runningWorkers(row.name).length,
         first: "down",
         card: "wide",
-        class: "running-cell",
-        watch: (row) => JSON.stringify(counts.get(row.name) ?? 0),
-        render: (row) => renderInstances(counts.get(row.name), () => href("instances", { app: row.name })),
+        watch: workers,
+        render: (row) => (live.workers.get() ? link(workers(row), href("workers", { app: row.name })) : NOTHING),
       },
+      ...(live.supervises() ? [instances] : []),
       figureColumn("queues", "Queues", queues, count, {
         render: (row) => link(count(queues(row)), href("queues", { app: row.name })),
       }),
       {
         id: "code",
         label: "Celery application",
-        value: (row) => applicationOf(row) ?? "Cyme's own",
+        value: (row) => applicationOf(row) ?? (live.supervises(row.name) ? "Cyme's own" : null),
         class: "mono",
         hide: "medium",
         card: "wide",
@@ -65,8 +83,8 @@ export function mount(root, /** @type {Context} */ context) {
         hide: "narrow",
         render: (row) => time(row.updated_at),
       },
-      actionsColumn((row) => applicationOf(row) && deployButton(context, row.name, { small: true }), {
-        value: (row) => applicationOf(row),
+      actionsColumn((row) => canDeploy(row) && deployButton(context, row.name, { small: true }), {
+        value: canDeploy,
       }),
     ],
     open: (row) => go(href("apps", row.name)),
@@ -101,7 +119,9 @@ export function mount(root, /** @type {Context} */ context) {
     root,
     screenHead({
       title: "Apps",
-      lead: "An app is a Celery application with the default settings of its instances.",
+      lead: live.supervises()
+        ? "An app is a Celery application with the default settings of its instances."
+        : "A worker belongs to the app that its CYME_APP names.",
       actions: [button("Create app", { kind: "primary", icon: "plus", run: create, ...guarded(session) })],
     }),
     h("div", { class: "toolbar" }, search, counter.node),
@@ -110,6 +130,7 @@ export function mount(root, /** @type {Context} */ context) {
   );
   filter(query.get("q") ?? "");
   const unsubscribe = [live.apps.subscribe(show), live.instances.subscribe(show), live.queues.subscribe(show)];
+  followWorkers(context, () => table.redraw());
   show();
   if (context.takeQuery("create") && !refusal) void create();
   return () => {

@@ -14,8 +14,6 @@ import { scalingBadge } from "../../instances/scaling.js";
 import { createTable } from "../../table/table.js";
 import { selectionBar, tally } from "../../table/table-bars.js";
 import { earlierWorkers } from "./earlier.js";
-import { unmanagedWorkers } from "./unmanaged.js";
-import { watchedWorkers } from "./watched.js";
 import { appColumn, figureColumn, nameColumn } from "../../table/columns.js";
 
 const FILTERS = ["state", "app", "branch", "label"];
@@ -32,21 +30,14 @@ const STATES = [
 ];
 const HIGHLIGHTED = new Set(["bad", "warn"]);
 
-export function mount(root, /** @type {Context} */ context) {
-  if (context.session.watches) return mountWatching(root, context);
+export async function mount(root, /** @type {Context} */ context) {
+  const { go, href, live, query, session, signal } = context;
+  if (session.watches) await live.ready;
+  if (signal.aborted) return undefined;
+  // Without instances, this address stands for the workers of a watch.
+  if (!live.supervises()) return go(href("workers", { app: query.get("app"), q: query.get("q") }), { replace: true });
   const screen = new InstanceList(root, context);
   return () => screen.close();
-}
-
-/** Watched workers come first. The list of instances follows only if there are any, or one is to be created. */
-async function mountWatching(root, /** @type {Context} */ context) {
-  const { live, query, signal } = context;
-  await live.ready;
-  if (signal.aborted) return undefined;
-  const screen = live.instances.size > 0 || query.has("create") ? new InstanceList(root, context) : null;
-  if (!screen) fill(root, screenHead({ title: "Instances", lead: "The Celery workers on the watched broker." }));
-  root.firstElementChild.after(watchedWorkers(context).node);
-  return () => screen?.close();
 }
 
 class InstanceList {
@@ -57,7 +48,6 @@ class InstanceList {
     this.table = this.#table();
     this.tally = tally("instance");
     this.earlier = earlierWorkers(context);
-    this.unmanaged = unmanagedWorkers(context);
     this.#build();
     this.#filter();
     const { live } = context;
@@ -74,7 +64,6 @@ class InstanceList {
     for (const each of this.unsubscribe) each();
     this.table.destroy();
     this.earlier.close();
-    this.unmanaged.close();
   }
 
   // --- building ----------------------------------------------------------------------------------
@@ -102,6 +91,7 @@ class InstanceList {
         title: "Instances",
         lead: "Celery workers that the cluster keeps running.",
         actions: [
+          link("All workers", context.href("workers"), { class: "button" }),
           button("Create instance", {
             kind: "primary",
             icon: "plus",
@@ -115,7 +105,6 @@ class InstanceList {
       this.trouble,
       this.table.node,
       this.earlier.node,
-      this.unmanaged.node,
       this.bar.node,
     );
   }

@@ -27,7 +27,10 @@ import { loaded, waiting } from "../../widgets/waiting.js";
 import { adderForm, changeConsumer } from "../../instances/consumers.js";
 import { queueCharts } from "./charts.js";
 import { otherConsumers } from "./other-consumers.js";
-import { watchedWorkers } from "../instances/watched.js";
+import { workersOfQueue, workersText } from "../../workers/figures.js";
+import { followWorkers } from "../../workers/follow.js";
+import { absence } from "../../workers/groups.js";
+import { workerTable } from "../../workers/worker-table.js";
 
 const LOOK_MS = 5_000;
 
@@ -35,7 +38,7 @@ export async function mount(root, /** @type {Context} */ context) {
   const [app, name] = context.params;
   context.setTitle(name);
   fill(root, screenHead({ title: name, back: back(context) }), waiting());
-  await loaded(context.live, "queues", "instances");
+  await loaded(context.live, "apps", "queues", "instances");
   if (!context.live.queues.get(`${app}/${name}`)) await context.live.ready;
   if (context.signal.aborted) return () => {};
   const screen = new QueueScreen(root, context, app, name);
@@ -66,7 +69,7 @@ class QueueScreen {
     /** @type {Schema.QueueVitalsReply} */
     this.usage = null;
     /** @type {Awaited<ReturnType<typeof otherConsumers>>} */
-    this.others = { instances: [], nodes: [], unknown: 0 };
+    this.others = [];
     this.charts = queueCharts(context, app, name);
     this.limited = limitedTasks(context, () => this.#drawFigures(this.usage));
     this.unsubscribe = [
@@ -75,6 +78,9 @@ class QueueScreen {
       live.instances.subscribe(() => this.panels && this.#drawConsumers()),
       live.vitals.subscribe(() => this.panels && this.#drawFigures(live.queueUsage(app, name))),
     ];
+    const changed = () =>
+      this.panels && (this.wasSupervised === this.isSupervised ? this.#drawConsumers() : this.#draw());
+    followWorkers(context, changed, { polls: !this.isSupervised });
     this.#draw();
     if (this.panels) void this.#look();
     this.timer = setInterval(
@@ -94,8 +100,8 @@ class QueueScreen {
       this.#drawGone();
       return;
     }
-    if (!this.panels) this.#build();
-    if (row.is_own && row.exchange === undefined) void this.#askForDeclaration();
+    if (!this.panels || this.wasSupervised !== this.isSupervised) this.#build();
+    if (this.isSupervised && row.is_own && row.exchange === undefined) void this.#askForDeclaration();
     fill(
       this.panels.declaration,
       facts([
@@ -112,8 +118,12 @@ class QueueScreen {
     this.#drawFigures(this.context.live.queueUsage(this.app, this.name));
   }
 
-  get isWatched() {
-    return this.app === this.context.session.watches;
+  get isSupervised() {
+    return this.context.live.supervises(this.app);
+  }
+
+  get workers() {
+    return workersOfQueue(this.context.live, { app: this.app, name: this.name });
   }
 
   get isPaused() {
@@ -139,16 +149,13 @@ class QueueScreen {
     const { api } = this.context;
     await api.post(`${this.path}${verb}/`);
     toast(`${this.name} ${verb === "pause" ? "is paused" : "is resumed"}`);
-    const others = verb === "pause" ? await api.get(api.path("cluster", "unmanaged-workers")).catch(() => []) : [];
-    const nodes = others.filter((each) => this.#isConsumer(each)).map((each) => each.node);
-    if (nodes.length) {
-      const detail = "A pause reaches only workers that Cyme started.";
+    const isReached = (/** @type {Schema.WorkerReply} */ worker) =>
+      worker.instance || worker.is_attached || worker.abilities.includes("commands");
+    const nodes = this.workers.filter((worker) => !isReached(worker)).map((worker) => worker.node);
+    if (verb === "pause" && nodes.length) {
+      const detail = "A pause reaches a plain worker only if Cyme watches it.";
       toast(`The pause does not reach ${nodes.join(", ")}`, { kind: "info", detail });
     }
-  }
-
-  #isConsumer(/** @type {Schema.UnmanagedWorkerReply} */ worker) {
-    return worker.apps.includes(this.app) && worker.queues.includes(this.name);
   }
 
   #drawGone() {
@@ -177,13 +184,16 @@ class QueueScreen {
     this.figures = FIGURES.map(([label, words]) => ({ label, words, node: h("dd", {}) }));
     this.stepper = workerStepper(context, row, { isTimed: true });
     this.pause = button("Pause", { icon: "pause", run: () => this.#setPause("pause"), ...guard });
-    const ofManaged = [button("Change", { icon: "edit", run: () => this.#change(), ...guard }), this.pause];
+    this.wasSupervised = this.isSupervised;
+    this.table = workerTable(context, "Workers");
     this.panels = {
       paused: h("div", { class: "trouble" }),
       trouble: h("div", { class: "trouble" }),
       diagnosis: h("div", { class: "trouble" }),
       consumers: h("div"),
       declaration: h("div"),
+      workersNote: h("span"),
+      noWorker: h("p", { class: "table-none" }),
     };
     fill(
       this.root,
@@ -193,7 +203,8 @@ class QueueScreen {
         lead: h("span", {}, "A queue of ", link(this.app, context.href("apps", this.app))),
         actions: [
           button("Why is it stuck?", { icon: "search", run: () => this.#diagnose() }),
-          ...(this.isWatched ? [] : ofManaged),
+          this.isSupervised && button("Change", { icon: "edit", run: () => this.#change(), ...guard }),
+          this.pause,
           button("Purge", {
             icon: "drain",
             run: async () => (await purgeQueue(context, row)) !== undefined && this.#look(),
@@ -217,8 +228,8 @@ class QueueScreen {
       this.panels.diagnosis,
       this.charts,
       // The record of a watched queue has neither instances nor the queue's real declaration.
-      this.isWatched
-        ? watchedWorkers(this.context, { test: (worker) => this.#isConsumer(worker) }).node
+      !this.isSupervised
+        ? panel({ title: "Workers", note: this.panels.workersNote, flush: true }, this.table.node, this.panels.noWorker)
         : detailGrid(
             [
               panel(
@@ -267,7 +278,7 @@ class QueueScreen {
         notice({
           kind: "warn",
           title: `Tasks are waiting, and ${noConsumer(usage)}`,
-          body: this.isWatched ? "Start a worker for it." : "Add a consumer below, or start one that is stopped.",
+          body: this.isSupervised ? "Add a consumer below, or start one that is stopped." : "Start a worker for it.",
           actions: [button("Why?", { small: true, run: () => this.#diagnose() })],
         })
       );
@@ -279,7 +290,7 @@ class QueueScreen {
     const { live } = this.context;
     const instances = live.instances.all().map((row) => [row.name, row.state, row.queues, row.is_enabled]);
     const key = JSON.stringify([this.usage?.consumers, live.vitals.get()?.queues.length, instances]);
-    if (this.isWatched || key === this.othersKey) return;
+    if (!this.isSupervised || key === this.othersKey) return;
     this.othersKey = key;
     const others = await otherConsumers(this.context, this.app, this.name, this.usage);
     if (key !== this.othersKey || !this.panels) return;
@@ -287,19 +298,34 @@ class QueueScreen {
     this.#drawConsumers();
   }
 
+  #drawWorkers() {
+    const { workers } = this;
+    this.table.setRows(workers);
+    this.table.node.hidden = !workers.length;
+    this.panels.noWorker.hidden = workers.length > 0;
+    write(this.panels.noWorker, absence(this.context.live));
+    write(this.panels.workersNote, workers.length ? workersText(workers) : "");
+  }
+
   #drawConsumers() {
+    if (!this.wasSupervised) {
+      this.#drawWorkers();
+      return;
+    }
     const { live, session, href } = this.context;
     const refusal = roleRefusal(session);
     void this.stepper.refresh();
     void this.#findOthers();
     const rows = live.instances.ofApp(this.app);
     const isOwn = (/** @type {Schema.InstanceReply} */ row) => row.app === this.app && row.queues.includes(this.name);
-    const { instances, nodes, unknown } = this.others;
     const listed = [
       ...rows.filter(isOwn),
-      ...instances.map((row) => live.instances.get(row.name)).filter((row) => row && !isOwn(row)),
+      ...this.others.map((row) => live.instances.get(row.name)).filter((row) => row && !isOwn(row)),
     ];
     const rest = rows.filter((row) => !listed.includes(row));
+    const nodes = this.workers.filter((worker) => !worker.instance).map((worker) => worker.node);
+    const known = listed.filter((row) => row.state !== "stopped").length + nodes.length;
+    const unknown = live.workers.get() ? (this.usage?.consumers ?? 0) - known : 0;
     const signature = [
       listed.map((row) => [row.name, row.state, row.reason, row.scaling, isOwn(row)]),
       [rest.map((row) => row.name), nodes, unknown],
@@ -319,7 +345,7 @@ class QueueScreen {
     refill(this.panels.consumers, signature, () => {
       const items = [
         ...listed.map(instanceRow),
-        ...nodes.map((node) => [h("span", { class: "wrap-anywhere" }, node), note("Cyme did not start it")]),
+        ...nodes.map((node) => [link(node, href("workers", node)), note("Cyme did not start it")]),
         unknown > 0 && [
           plural(unknown, "other consumer"),
           note("such as a worker that is being replaced, or another program"),

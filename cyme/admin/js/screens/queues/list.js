@@ -7,12 +7,14 @@ import { appOptions, wordTest } from "../../widgets/filters.js";
 import { allWaiting, count, noConsumer, NOTHING, oldestWait, queueRate, waitingText } from "../../format.js";
 import { guarded, roleRefusal } from "../../instances/instance-actions.js";
 import { limitedTasks } from "../../apps/limited-tasks.js";
-import { badge, button, empty, failed, screenHead, searchBox, select } from "../../parts.js";
+import { badge, button, empty, failed, link, screenHead, searchBox, select } from "../../parts.js";
 import { declareQueue, purgeQueue } from "../../tasks/queue-actions.js";
 import { workerStepper } from "../../instances/scaling.js";
 import { createTable } from "../../table/table.js";
 import { tally } from "../../table/table-bars.js";
 import { actionsColumn, appColumn, figureColumn, nameColumn } from "../../table/columns.js";
+import { workersOfQueue, workersText } from "../../workers/figures.js";
+import { followWorkers } from "../../workers/follow.js";
 import { boundsNotice } from "./rate-bounds.js";
 
 /** A queue is highlighted if a message has waited longer than this many seconds. */
@@ -48,9 +50,10 @@ class QueueList {
     this.unsubscribe = [
       live.queues.subscribe(() => this.#show()),
       live.vitals.subscribe(redraw),
-      live.instances.subscribe(() => this.table.node.querySelectorAll(".stepper").forEach((each) => each.refresh())),
+      live.instances.subscribe(() => this.#countWorkers()),
       live.apps.subscribe(() => this.#apps()),
     ];
+    followWorkers(context, () => this.#countWorkers());
     this.#show();
     if (context.takeQuery("create") && !this.refusal) void this.#declare();
   }
@@ -99,6 +102,23 @@ class QueueList {
     this.#filter();
   }
 
+  #countWorkers() {
+    this.table.redraw();
+    for (const stepper of this.table.node.querySelectorAll(".stepper")) void stepper.refresh();
+  }
+
+  /** Returns the words about a queue's workers; null if Cyme can change their number. */
+  #fixedWorkers(/** @type {QueueRow} */ row) {
+    const { live } = this.context;
+    if (live.supervises(row.app)) return null;
+    return live.workers.get() ? workersText(workersOfQueue(live, row)) : "workers";
+  }
+
+  #workers(/** @type {QueueRow} */ row) {
+    const words = this.#fixedWorkers(row);
+    return words ? link(words, this.context.href("workers", { q: row.name })) : workerStepper(this.context, row);
+  }
+
   #usage(/** @type {QueueRow} */ row) {
     return this.limited.added(this.context.live.queueUsage(row.app, row.name));
   }
@@ -131,21 +151,24 @@ class QueueList {
           render: (row) => (usage(row) ? usage(row).error || "" : h("span", { class: "quiet-note" }, "no figures yet")),
           watch: (row) => usage(row)?.error ?? NOTHING,
         },
-        actionsColumn((row) => [
-          workerStepper(this.context, row),
-          button("Why?", {
-            small: true,
-            kind: "quiet",
-            title: `Find out why tasks wait in ${row.name}`,
-            run: () => void openDiagnosis(this.context, row.name),
-          }),
-          button("Purge", {
-            small: true,
-            kind: "quiet",
-            ...guarded(this.context.session, `Delete the waiting messages of ${row.name}`),
-            run: () => purgeQueue(this.context, row),
-          }),
-        ]),
+        actionsColumn(
+          (row) => [
+            this.#workers(row),
+            button("Why?", {
+              small: true,
+              kind: "quiet",
+              title: `Find out why tasks wait in ${row.name}`,
+              run: () => void openDiagnosis(this.context, row.name),
+            }),
+            button("Purge", {
+              small: true,
+              kind: "quiet",
+              ...guarded(this.context.session, `Delete the waiting messages of ${row.name}`),
+              run: () => purgeQueue(this.context, row),
+            }),
+          ],
+          { value: (row) => this.#fixedWorkers(row) },
+        ),
       ],
       sort: { by: this.context.query.get("sort") ?? "name", down: this.context.query.get("down") === "1" },
       onSort: ({ by, down }) => this.context.setQuery({ sort: by === "name" && !down ? "" : by, down }),

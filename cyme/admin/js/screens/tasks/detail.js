@@ -6,6 +6,7 @@ import { button, link, panel, screenHead } from "../../parts.js";
 import { cancelTask, retryTask, showStack } from "../../tasks/task-actions.js";
 import { TaskFollow } from "../../tasks/task-follow.js";
 import { isFinal } from "../../tasks/task-view.js";
+import { followWorkers } from "../../workers/follow.js";
 import { taskLog } from "./log.js";
 
 const FAILED = new Set(["FAILURE", "FAILED", "LOST", "REJECTED"]);
@@ -13,7 +14,7 @@ const FAILED = new Set(["FAILURE", "FAILED", "LOST", "REJECTED"]);
 export function mount(root, /** @type {Context} */ context) {
   const [app, uuid, view] = context.params;
   if (view === "workflow") return import("./workflow.js").then((screen) => screen.mount(root, context));
-  const { api, href, session } = context;
+  const { api, href, live, session } = context;
   context.setTitle("Task");
   const container = h("div", {});
   const log = taskLog(context);
@@ -23,13 +24,18 @@ export function mount(root, /** @type {Context} */ context) {
   const act = (run) => async () => {
     if (await run(context, task())) begin();
   };
+  const hasStacks = () => {
+    const worker = live.runningWorkers().find((each) => each.node === follow.sighting?.worker);
+    return worker?.abilities.includes("stacks") ?? true;
+  };
+  let followsWorkers = false;
   const actions = [
     { label: "Run again", icon: "restart", run: act(retryTask), fits: (state) => FAILED.has(state) },
     {
       label: "Show stack",
       icon: "search",
       run: () => void act(showStack)(),
-      fits: (state) => state === "STARTED",
+      fits: (state) => state === "STARTED" && hasStacks(),
     },
     { label: "Cancel", icon: "stop", run: act(cancelTask), fits: (state) => !isFinal(state) },
   ].map(({ label, icon, run, fits }) => ({
@@ -40,6 +46,10 @@ export function mount(root, /** @type {Context} */ context) {
   const refresh = (state) => {
     workflow.hidden = !(follow.sighting?.workflow?.total > 1);
     log.update(follow.sighting);
+    if (state === "STARTED" && follow.sighting && !follow.sighting.instance && !followsWorkers) {
+      followsWorkers = true;
+      followWorkers(context, () => refresh(follow.state));
+    }
     const name = follow.sighting?.name;
     if (name) write(root.querySelector("h1"), name);
     for (const { node, fits } of actions) node.hidden = !fits(state);

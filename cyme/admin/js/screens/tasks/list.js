@@ -46,7 +46,7 @@ const HOURS = [
   ["24", "Last 24 hours"],
   ["all", "Whole history"],
 ];
-const FILTERS = ["q", "state", "app", "queue", "name", "instance", "failure"];
+const FILTERS = ["q", "state", "app", "queue", "name", "instance", "worker", "failure"];
 const TASK_ID = /^[0-9a-f]{8}-([0-9a-f]{4}-){3}[0-9a-f]{12}$/i;
 
 const hoursText = (wanted) => HOURS.find(([hours]) => hours === wanted)[1];
@@ -137,18 +137,13 @@ class TaskList {
     this.total = h("span", { role: "status" });
     this.older = button("Show older tasks", { small: true, run: () => this.#showOlder() });
     this.older.hidden = true;
+    this.urlButton = button("Queue a URL", { small: true, run: () => this.#send(queueUrl), ...guard });
     this.list = panel(
       { title: "Task list", note: this.total, flush: true, actions: [this.retry, this.pause] },
       this.trouble,
       this.gaps.node,
       this.table.node,
-      h(
-        "div",
-        { class: "list-foot" },
-        this.older,
-        " ",
-        button("Queue a URL", { small: true, run: () => this.#send(queueUrl), ...guard }),
-      ),
+      h("div", { class: "list-foot" }, this.older, " ", this.urlButton),
     );
     this.namesPeriod = h("span");
     this.chartPeriod = h("span");
@@ -204,12 +199,14 @@ class TaskList {
     if (this.isFiltered && !this.list.nextSibling) this.list.after(...this.figures);
     else if (!this.isFiltered && this.list.nextSibling) this.list.before(...this.figures);
     this.states.input.value = this.filters.state;
+    this.urlButton.hidden = !live.supervises(this.filters.app);
     refill(this.selects, [apps, queues, this.filters, this.hours, this.past], () => [
       this.states,
       choice("app", "App", "All apps", apps),
       choice("queue", "Queue", "All queues", queues),
       this.filters.name ? choice("name", "Task", "All tasks", []) : null,
       this.filters.instance ? choice("instance", "Instance", "All instances", []) : null,
+      this.filters.worker ? choice("worker", "Worker", "All workers", []) : null,
       select({
         label: "Time",
         value: this.past ? "past" : this.hours,

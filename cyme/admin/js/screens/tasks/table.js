@@ -14,6 +14,7 @@ const stateOf = (/** @type {Schema.SeenTaskReply} */ row) => shownState(row.stat
 
 export function taskTable(/** @type {Context} */ { href, go }, empty) {
   const address = (/** @type {Schema.SeenTaskReply} */ row) => href("tasks", row.app || "-", row.uuid);
+  const workerLink = (node) => (node ? link(node, href("workers", node)) : NOTHING);
   return createTable({
     label: "Recent tasks",
     key: (row) => row.uuid,
@@ -44,10 +45,10 @@ export function taskTable(/** @type {Context} */ { href, go }, empty) {
       { id: "queue", label: "Queue", value: (row) => row.queue, hide: "medium", card: "none" },
       {
         id: "instance",
-        label: "Instance",
+        label: "Worker",
         value: (row) => row.instance ?? nodeOf(row),
         hide: "narrow",
-        render: (row) => (row.instance ? link(row.instance, href("instances", row.instance)) : nodeOf(row) || NOTHING),
+        render: (row) => (row.instance ? link(row.instance, href("instances", row.instance)) : workerLink(nodeOf(row))),
       },
       figureColumn("runtime", "Took", (row) => row.runtime_s, duration),
     ],

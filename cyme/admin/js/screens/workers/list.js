@@ -1,0 +1,167 @@
+/* All running workers by group, whoever has started them.
+
+   /admin/workers/?q=pod-7&app=shop&group=mail */
+
+import { adoptionList } from "./adoptions.js";
+import { fill, h, keepFocus, refill, write } from "../../dom.js";
+import { plural } from "../../format.js";
+import { badge, button, empty, facts, link, panel, screenHead, searchBox, select, time } from "../../parts.js";
+import { appOptions, wordTest } from "../../widgets/filters.js";
+import { workersText } from "../../workers/figures.js";
+import { followWorkers } from "../../workers/follow.js";
+import { absence, forgetButton, groupsOf, titleOf } from "../../workers/groups.js";
+import { kindOf, workerTable } from "../../workers/worker-table.js";
+
+/** @typedef {import("../../workers/groups.js").Group} Group */
+
+/** A group shows this many workers, unless it is the only one on the screen. */
+const ROWS_MAX = 20;
+
+export function mount(root, /** @type {Context} */ context) {
+  const screen = new WorkerList(root, context);
+  return () => screen.close();
+}
+
+class WorkerList {
+  /** @type {Map<string, ReturnType<typeof groupSection>>} */
+  #sections = new Map();
+
+  constructor(root, /** @type {Context} */ context) {
+    const { live, query } = context;
+    this.context = context;
+    this.filters = { q: query.get("q") ?? "", app: query.get("app") ?? "", group: query.get("group") ?? "" };
+    this.#build(root);
+    const draw = () => this.#draw();
+    this.unsubscribe = [live.vitals.subscribe(draw), live.apps.subscribe(draw)];
+    followWorkers(context, draw, { polls: true, withGroups: true });
+    draw();
+  }
+
+  close() {
+    for (const each of this.unsubscribe) each();
+  }
+
+  #build(root) {
+    const { context } = this;
+    this.search = searchBox({
+      label: "Search workers",
+      value: this.filters.q,
+      placeholder: "Name, group, queue or release",
+      run: (q) => this.#set({ q }),
+    });
+    this.apps = h("div", { class: "filter-selects" });
+    this.clear = button("Clear filters", { kind: "quiet", small: true, run: () => this.#clear() });
+    this.tally = h("p", { class: "tally", role: "status" });
+    this.nothing = h("div", { class: "stack" });
+    this.groups = h("div", { class: "stack" });
+    this.ended = workerTable(context, "Workers that have ended");
+    this.endedPanel = panel({ title: "Ended", note: "Their problems explain failures.", flush: true }, this.ended.node);
+    fill(
+      root,
+      screenHead({ title: "Workers", lead: "A group has the workers of one app that do the same job." }),
+      h("div", { class: "toolbar" }, this.search, this.apps, this.clear, this.tally),
+      h("div", { class: "stack" }, adoptionList(context), this.nothing, this.groups, this.endedPanel),
+    );
+  }
+
+  #set(changes) {
+    Object.assign(this.filters, changes);
+    this.context.setQuery(changes);
+    this.#draw();
+  }
+
+  #clear() {
+    this.search.input.value = "";
+    this.#set({ q: "", app: "", group: "" });
+    this.search.input.focus();
+  }
+
+  #draw() {
+    const { live } = this.context;
+    const { q, app, group } = this.filters;
+    const isChosen = (itsApp, itsGroup) => (!app || itsApp === app) && (!group || itsGroup === group);
+    const isNamed = wordTest(q, workerText);
+    const isNamedGroup = wordTest(q, (/** @type {Group} */ each) => `${each.name} ${each.app} ${each.stored?.queues}`);
+    const all = groupsOf(live);
+    const shown = all
+      .filter((each) => isChosen(each.app, each.name))
+      .filter((each) => (each.workers.length ? each.workers.some(isNamed) : isNamedGroup(each)));
+    this.#drawGroups(shown, isNamed);
+    const gone = (live.workers.get() ?? []).filter((worker) => worker.state === "gone" && worker.problems.length);
+    const ended = gone.filter((worker) => isChosen(worker.app, worker.group) && isNamed(worker));
+    this.ended.setRows(ended);
+    this.endedPanel.hidden = !ended.length;
+
+    const options = appOptions(live, app);
+    refill(this.apps, [options, app], () =>
+      select({ label: "App", value: app, options, run: (chosen) => this.#set({ app: chosen, group: "" }) }),
+    );
+    this.clear.hidden = !(q || app || group);
+    const workers = shown.flatMap((each) => each.workers).filter(isNamed);
+    write(this.tally, shown.length ? `${plural(shown.length, "group")}, ${workersText(workers)}` : "");
+    const isFilteredOut = all.length > 0 && !live.failures.workers;
+    const words = isFilteredOut ? "No worker matches the filters." : absence(live);
+    const hasWords = !shown.length || Boolean(live.failures.workers);
+    refill(this.nothing, [hasWords, words], () => hasWords && empty({ icon: "workers", title: words }));
+  }
+
+  #drawGroups(/** @type {Group[]} */ groups, isNamed) {
+    const before = this.#sections;
+    this.#sections = new Map();
+    for (const group of groups) {
+      const section = before.get(group.key) ?? groupSection(this.context, group);
+      section.update(group, group.workers.filter(isNamed), groups.length > 1 ? ROWS_MAX : Infinity);
+      this.#sections.set(group.key, section);
+    }
+    if (JSON.stringify([...before.keys()]) === JSON.stringify([...this.#sections.keys()])) return;
+    const nodes = [...this.#sections.values()].map((section) => section.node);
+    keepFocus(this.groups, () => fill(this.groups, nodes));
+  }
+}
+
+function workerText(/** @type {Schema.WorkerReply} */ worker) {
+  const { node, app, group, release, pool, state, queues } = worker;
+  return [node, app, group, release, pool, state, kindOf(worker), ...queues].join(" ");
+}
+
+function groupSection(/** @type {Context} */ context, /** @type {Group} */ first) {
+  const { href } = context;
+  const table = workerTable(context, `Workers of ${titleOf(first)}`);
+  const note = h("span");
+  const actions = h("span", { class: "scaling-actions" });
+  const foot = h("div");
+  const node = panel({ title: titleOf(first), note, actions: [actions], flush: true }, table.node, foot);
+  node.classList.add("worker-group");
+  const update = (/** @type {Group} */ group, /** @type {Schema.WorkerReply[]} */ rows, rowsMax) => {
+    const { app, name, workers, stored } = group;
+    const isAtZero = !workers.length;
+    const words = describe(group);
+    refill(note, words, () => [app && [link(app, href("apps", app)), " · "], words]);
+    refill(actions, isAtZero, () => isAtZero && [badge("scaled to zero"), forgetButton(context, group)]);
+    table.setRows(rows.slice(0, rowsMax));
+    table.node.hidden = isAtZero;
+    const isCut = rows.length > rowsMax;
+    refill(foot, [isAtZero && stored, isCut && rows.length], () => [
+      isAtZero && lastWorkers(stored),
+      isCut && h("p", { class: "row-more" }, link(`All ${rows.length} workers`, href("workers", { app, group: name }))),
+    ]);
+  };
+  return { node, update };
+}
+
+function describe(/** @type {Group} */ { workers, stored }) {
+  const distinct = (/** @type {string[]} */ values) => [...new Set(values)].filter(Boolean);
+  const queues = stored?.queues ?? distinct(workers.flatMap((worker) => worker.queues));
+  const pools = distinct(workers.length ? workers.map((worker) => worker.pool) : [stored.pool]);
+  const words = [
+    workers.length > 0 && workersText(workers),
+    pools.join(", "),
+    queues.length > 0 && `${queues.length === 1 ? "queue" : "queues"} ${queues.join(", ")}`,
+  ];
+  return words.filter(Boolean).join(" · ");
+}
+
+function lastWorkers(/** @type {Schema.WorkerGroupReply} */ { last_workers: nodes, release, seen_at: seenAt }) {
+  const rows = [["Last workers", nodes.join(", ")], release && ["Release", release], ["Had a worker", time(seenAt)]];
+  return h("div", { class: "row-more" }, facts(rows));
+}

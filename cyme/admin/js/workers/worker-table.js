@@ -1,0 +1,71 @@
+/* A table of running workers. Each row leads to the worker's screen.
+
+   const table = workerTable(context, label);   table.node   table.setRows(workers)
+   kindOf(worker)     "supervised", "attached" or "plain" */
+
+import { busyOf } from "./figures.js";
+import { h } from "../dom.js";
+import { count, duration, figure, millis, NOTHING } from "../format.js";
+import { link, stateBadge } from "../parts.js";
+import { figureColumn } from "../table/columns.js";
+import { shortTable } from "../table/table-short.js";
+
+export function kindOf(/** @type {Schema.WorkerReply} */ worker) {
+  if (worker.instance) return "supervised";
+  return worker.is_attached ? "attached" : "plain";
+}
+
+export function workerTable(/** @type {Context} */ { go, href, live }, /** @type {string} */ label) {
+  const address = (/** @type {Schema.WorkerReply} */ row) => href("workers", row.node);
+  const busy = (/** @type {Schema.WorkerReply} */ row) =>
+    row.slots === null ? NOTHING : `${count(busyOf(live, [row]))} / ${count(row.slots)}`;
+  const running = (/** @type {Schema.WorkerReply} */ row) =>
+    row.running.map((task, at) => [at > 0 && ", ", link(task.name, href("tasks", row.app || "-", task.uuid))]);
+  const uptime = (/** @type {Schema.WorkerReply} */ row) => {
+    if (row.instance) return live.usage(row.instance)?.uptime_s;
+    return row.state === "gone" ? null : (Date.now() - millis(row.began_at)) / 1000;
+  };
+  /** @type {TableColumn<Schema.WorkerReply>[]} */
+  const columns = [
+    {
+      id: "name",
+      label: "Name",
+      head: true,
+      class: "task-name-cell",
+      width: "22%",
+      value: (row) => row.node,
+      render: (row) => link(row.node, address(row)),
+    },
+    {
+      id: "state",
+      label: "State",
+      class: "state-cell",
+      card: "wide",
+      width: "20%",
+      value: (row) => `${row.state} ${row.problems}`,
+      render: (row) => {
+        const problems = row.problems.join(" ");
+        return [stateBadge(row.state), h("span", { class: "reason", title: problems }, problems)];
+      },
+    },
+    { id: "kind", label: "Kind", width: "10%", value: kindOf },
+    { id: "release", label: "Release", class: "broker-cell", value: (row) => row.release || null },
+    figureColumn("slots", "Busy", (row) => row, busy, { width: "8%" }),
+    {
+      id: "running",
+      label: "Running",
+      class: "queues-cell",
+      value: (row) => row.running.map((task) => task.uuid).join(),
+      render: (row) => (row.running.length ? running(row) : NOTHING),
+    },
+    figureColumn("load", "Load", (row) => row.load[0], figure, { hide: "medium", card: "none" }),
+    figureColumn("up", "Uptime", uptime, duration, { hide: "medium", card: "none", width: "9%" }),
+  ];
+  return shortTable({
+    label,
+    key: (row) => `${row.node} ${row.broker}`,
+    columns,
+    open: (row) => go(address(row)),
+    tone: (row) => (row.problems.length ? "warn" : ""),
+  });
+}
