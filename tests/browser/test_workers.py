@@ -10,7 +10,7 @@ from playwright.sync_api import expect
 from tests import servers
 from tests.brokers.tasks.ground import celery_app
 from tests.browser.actions import GO, WORKER_MS, dialog, press, told
-from tests.browser.chromium import barriers, overflow_px, violations
+from tests.browser.chromium import barriers, overflow_px, transferred, violations
 from tests.browser.conftest import APP
 from tests.browser.pods import pod
 from tests.system.branches import Branch
@@ -18,7 +18,7 @@ from tests.waiting import eventually
 
 pytestmark = [pytest.mark.rare, pytest.mark.timeout(300)]
 
-ODD_GROUP = "<b>a/b</b> 50% #1?"
+ODD_GROUP = "<b>a/b</b> 50% #1? " + "W" * 40
 
 #: What a screen may say or offer only if the app can have instances.
 OF_INSTANCES = re.compile(
@@ -82,6 +82,18 @@ def test_a_watch_names_its_apps_and_offers_nothing_that_needs_an_instance(watch,
 
 
 @pytest.mark.redis
+def test_the_overview_of_a_watch_takes_at_most_100_kb(watch, open_page):
+    page = open_page(watch.branch, "/admin/about", alone=True)
+    page.goto("/ping/")
+    page.context.new_cdp_session(page).send("Network.clearBrowserCache")
+    sizes = transferred(page)
+    page.goto("/admin/")
+    expect(page.get_by_role("region", name="Workers", exact=True)).to_contain_text("scaled to zero")
+    print(f"Overview of a watch: {sum(sizes.values())} bytes")  # noqa: T201
+    assert 60_000 < sum(sizes.values()) <= 100_000
+
+
+@pytest.mark.redis
 def test_a_worker_has_a_screen_with_what_it_runs(watch, open_page, axe):
     celery_app(watch.url).send_task("wait", queue="mail")
     page = open_page(watch.branch, "/admin/workers")
@@ -90,7 +102,7 @@ def test_a_worker_has_a_screen_with_what_it_runs(watch, open_page, axe):
     assert barriers(page, axe) == []
     group.get_by_role("link", name="mail-1@cloud").click()
     page.reload()
-    facts = page.get_by_role("region", name="Worker", exact=True)
+    facts = page.get_by_role("region", name="Summary")
     for words in ("shop", "mail", "v7", "threads", "1 of 3"):
         expect(facts).to_contain_text(words)
     expect(page.get_by_role("region", name="Running tasks")).to_contain_text("wait")
@@ -107,7 +119,7 @@ def test_a_group_at_zero_stays_until_it_is_forgotten(watch, open_page):
     page = open_page(watch.branch, "/admin/apps/shop", phone=True)
     page.get_by_role("link", name=ODD_GROUP).click()
     group = page.locator(".worker-group")
-    expect(group.get_by_role("heading")).to_have_text(ODD_GROUP)
+    expect(group.get_by_role("heading")).to_contain_text(ODD_GROUP)
     expect(group).to_contain_text("scaled to zero")
     expect(group).to_contain_text("nightly-1@cloud")
     assert overflow_px(page) == 0

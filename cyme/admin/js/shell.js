@@ -229,7 +229,7 @@ export class Shell {
   }
 
   #keys() {
-    const add = (...given) => this.#removers.push(addKey(...given));
+    const add = (keys, label, run) => this.#removers.push(addKey(keys, label, run));
     add("mod+k", "Find anything", () => openPalette());
     add("/", "Search on this screen", () => this.#search());
     add("j", "Go to the first row of the list", () => focusFirstRow(this.main));

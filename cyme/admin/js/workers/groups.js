@@ -1,20 +1,14 @@
 /* The groups of workers, also those that are scaled to zero.
 
    groupsOf(live)                   each with its workers, by app and name
-   groupsPanel(context, app)        { node, update() }: a line for each group of an app, or of all apps
-   forgetButton(context, group) */
+   groupsPanel(context, app)        { node, update() }: a line for each group of an app, or of all apps */
 
 import { busyOf, workersText } from "./figures.js";
 import { h, refill } from "../dom.js";
 import { count } from "../format.js";
-import { guarded } from "../instances/instance-actions.js";
-import { badge, button, link, panel } from "../parts.js";
-import { toast } from "../toast.js";
+import { badge, link, panel } from "../parts.js";
 
 const SHOWN_MAX = 20;
-
-/** A browser would resolve such a name in a path, and so send the request to the app itself. */
-const DOT_SEGMENTS = [".", ".."];
 
 /**
  * The workers whose group is not known form one without a name.
@@ -83,17 +77,4 @@ export function absence(/** @type {Live} */ live) {
   if (error) return `The workers cannot be listed. ${error.message}`;
   if (!live.workers.get()) return "Looking for workers …";
   return "No worker answers. A worker appears here a few seconds after its start.";
-}
-
-export function forgetButton(/** @type {Context} */ { api, live, session }, /** @type {Group} */ { app, name }) {
-  if (DOT_SEGMENTS.includes(name)) return null;
-  const run = async () => {
-    const { confirm } = await import("../widgets/dialog.js");
-    const body = "Its queues stay. The group comes back when one of its workers starts.";
-    if (!(await confirm({ title: `Forget the group ${name}?`, body, action: "Forget" }))) return;
-    await api.delete(api.path(app, "groups", name));
-    live.groups.set(live.groups.get().filter((each) => each.app !== app || each.name !== name));
-    toast(`The group ${name} was forgotten`);
-  };
-  return button("Forget", { small: true, run, ...guarded(session) });
 }

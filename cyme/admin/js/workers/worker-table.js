@@ -32,7 +32,7 @@ export function workerTable(/** @type {Context} */ { go, href, live }, /** @type
       label: "Name",
       head: true,
       class: "task-name-cell",
-      width: "22%",
+      width: "24%",
       value: (row) => row.node,
       render: (row) => link(row.node, address(row)),
     },
@@ -41,25 +41,26 @@ export function workerTable(/** @type {Context} */ { go, href, live }, /** @type
       label: "State",
       class: "state-cell",
       card: "wide",
-      width: "20%",
+      width: "16%",
       value: (row) => `${row.state} ${row.problems}`,
       render: (row) => {
         const problems = row.problems.join(" ");
         return [stateBadge(row.state), h("span", { class: "reason", title: problems }, problems)];
       },
     },
-    { id: "kind", label: "Kind", width: "10%", value: kindOf },
-    { id: "release", label: "Release", class: "broker-cell", value: (row) => row.release || null },
+    { id: "kind", label: "Kind", width: "8%", value: kindOf },
+    { id: "release", label: "Release", class: "broker-cell", width: "10%", value: (row) => row.release || null },
     figureColumn("slots", "Busy", (row) => row, busy, { width: "8%" }),
     {
       id: "running",
       label: "Running",
+      width: "18%",
       class: "queues-cell",
       value: (row) => row.running.map((task) => task.uuid).join(),
       render: (row) => (row.running.length ? running(row) : NOTHING),
     },
     figureColumn("load", "Load", (row) => row.load[0], figure, { hide: "medium", card: "none" }),
-    figureColumn("up", "Uptime", uptime, duration, { hide: "medium", card: "none", width: "9%" }),
+    figureColumn("up", "Uptime", uptime, duration, { hide: "medium", card: "none", width: "8%" }),
   ];
   return shortTable({
     label,

@@ -123,11 +123,11 @@ class WorkerScreen {
       this.panels.problems,
       detailGrid(
         [
-          panel({ title: "Worker" }, this.panels.about),
+          panel({ title: "Summary" }, this.panels.about),
+          runs && (this.ofInstance?.node ?? panel({ title: "Running tasks" }, this.panels.running)),
           runs && worker.abilities.includes("commands") && celeryDetails(context, worker.node),
         ],
         runs && [
-          this.ofInstance?.node ?? panel({ title: "Running tasks" }, this.panels.running),
           panel({ title: "What Cyme can do" }, h("div", {}, h("ul", { class: "row-list" }, items))),
         ],
       ),

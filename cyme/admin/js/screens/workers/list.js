@@ -5,17 +5,23 @@
 import { adoptionList } from "./adoptions.js";
 import { fill, h, keepFocus, refill, write } from "../../dom.js";
 import { plural } from "../../format.js";
+import { guarded } from "../../instances/instance-actions.js";
 import { badge, button, empty, facts, link, panel, screenHead, searchBox, select, time } from "../../parts.js";
+import { toast } from "../../toast.js";
+import { confirm } from "../../widgets/dialog.js";
 import { appOptions, wordTest } from "../../widgets/filters.js";
 import { workersText } from "../../workers/figures.js";
 import { followWorkers } from "../../workers/follow.js";
-import { absence, forgetButton, groupsOf, titleOf } from "../../workers/groups.js";
+import { absence, groupsOf, titleOf } from "../../workers/groups.js";
 import { kindOf, workerTable } from "../../workers/worker-table.js";
 
 /** @typedef {import("../../workers/groups.js").Group} Group */
 
 /** A group shows this many workers, unless it is the only one on the screen. */
 const ROWS_MAX = 20;
+
+/** A browser would resolve such a name in a path, and so send the request to the app itself. */
+const DOT_SEGMENTS = [".", ".."];
 
 export function mount(root, /** @type {Context} */ context) {
   const screen = new WorkerList(root, context);
@@ -127,10 +133,12 @@ function workerText(/** @type {Schema.WorkerReply} */ worker) {
 function groupSection(/** @type {Context} */ context, /** @type {Group} */ first) {
   const { href } = context;
   const table = workerTable(context, `Workers of ${titleOf(first)}`);
-  const note = h("span");
+  const note = h("span", { class: "wrap-anywhere" });
   const actions = h("span", { class: "scaling-actions" });
   const foot = h("div");
-  const node = panel({ title: titleOf(first), note, actions: [actions], flush: true }, table.node, foot);
+  // Groups of two apps may have the same name.
+  const title = [h("span", { class: "wrap-anywhere" }, titleOf(first)), h("span", { class: "hidden" }, ` ${first.app}`)];
+  const node = panel({ title, note, actions: [actions], flush: true }, table.node, foot);
   node.classList.add("worker-group");
   const update = (/** @type {Group} */ group, /** @type {Schema.WorkerReply[]} */ rows, rowsMax) => {
     const { app, name, workers, stored } = group;
@@ -147,6 +155,18 @@ function groupSection(/** @type {Context} */ context, /** @type {Group} */ first
     ]);
   };
   return { node, update };
+}
+
+function forgetButton(/** @type {Context} */ { api, live, session }, /** @type {Group} */ { app, name }) {
+  if (DOT_SEGMENTS.includes(name)) return null;
+  const run = async () => {
+    const body = "Its queues stay. The group comes back when one of its workers starts.";
+    if (!(await confirm({ title: `Forget the group ${name}?`, body, action: "Forget" }))) return;
+    await api.delete(api.path(app, "groups", name));
+    live.groups.set(live.groups.get().filter((each) => each.app !== app || each.name !== name));
+    toast(`The group ${name} was forgotten`);
+  };
+  return button("Forget", { small: true, run, ...guarded(session) });
 }
 
 function describe(/** @type {Group} */ { workers, stored }) {
