@@ -20,7 +20,7 @@ class WorkerFilter(msgspec.Struct, kw_only=True):
     app: Name | None = None
 
 
-class WorkerReply(msgspec.Struct, frozen=True, kw_only=True):
+class RunningWorkerReply(msgspec.Struct, frozen=True, kw_only=True):
     """A worker; it is ``running``, ``silent`` or ``gone``.
 
     It runs for an ``instance`` on a ``branch``, or both are null and something else has started
@@ -52,7 +52,7 @@ class WorkerReply(msgspec.Struct, frozen=True, kw_only=True):
     problems: Sequence[str]
 
 
-class GroupReply(msgspec.Struct, frozen=True, kw_only=True):
+class WorkerGroupReply(msgspec.Struct, frozen=True, kw_only=True):
     """The workers of an app that do the same job. ``workers`` has their node names.
 
     Its newest worker gives it its ``queues``, ``pool``, ``release`` and ``slots``, which are those
@@ -73,15 +73,15 @@ class GroupReply(msgspec.Struct, frozen=True, kw_only=True):
 
 class RunningWorkersResource(Resource):
     @operation("List the workers", "GET /cluster/workers", takes=WorkerFilter)
-    def list_workers(self, req: ApiRequest) -> Sequence[WorkerReply]:
+    def list_workers(self, req: ApiRequest) -> Sequence[RunningWorkerReply]:
         """List the workers of instances, and those that something else has started."""
         app = req.given.get("app")
         workers = self._service.running_workers
         found = workers.all() if app is None else workers.of_app(app)
-        return [reply(WorkerReply, each) for each in found]
+        return [reply(RunningWorkerReply, each) for each in found]
 
     @operation("List the groups of workers", "GET /cluster/groups", takes=WorkerFilter)
-    def list_groups(self, req: ApiRequest) -> Sequence[GroupReply]:
+    def list_groups(self, req: ApiRequest) -> Sequence[WorkerGroupReply]:
         """List the groups, also those that are scaled to zero."""
         reports = self._service.running_workers.groups(req.given.get("app"))
         return [_group_reply(each) for each in reports]
@@ -93,6 +93,6 @@ class RunningWorkersResource(Resource):
         return Ok()
 
 
-def _group_reply(report: GroupReport) -> GroupReply:
+def _group_reply(report: GroupReport) -> WorkerGroupReply:
     nodes = [each.node for each in report.workers]
-    return reply(GroupReply, report.group, app=report.app, workers=nodes)
+    return reply(WorkerGroupReply, report.group, app=report.app, workers=nodes)

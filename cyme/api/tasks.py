@@ -324,7 +324,7 @@ def wanted_tasks(req: ApiRequest, service: Service) -> TaskFilter:
 
 def _argument_search(req: ApiRequest, service: Service) -> ArgumentSearchReply:
     may_search, named_apps = req.caller.role >= Role.OPERATOR, req.given.get("app")
-    unrecorded = service.task_reports.apps_without_arguments(service.watching.app)
+    unrecorded = service.task_reports.apps_without_arguments()
     apps = [each for each in unrecorded if named_apps is None or each in named_apps]
     note = None
     if not may_search:

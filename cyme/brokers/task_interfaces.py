@@ -272,6 +272,9 @@ class EventSink(Protocol):
     def shows_arguments(self, node: str) -> bool:
         """Return whether users may see the arguments of a worker's tasks, by its node name."""
 
+    def note_app(self, node: str, app: str) -> None:
+        """Record the app that a worker announces, before its events are taken."""
+
     def take(self, events: Sequence[TaskEvent | WorkerEvent]) -> None:
         """Process events, in the order of their arrival."""
 

@@ -38,6 +38,7 @@ from cyme.client.replies.workers import (
     EarlierWorkerInfo,
     InstanceInfo,
     UnmanagedWorkerInfo,
+    WorkerGroupInfo,
 )
 
 
@@ -349,10 +350,24 @@ WORKERS: ResourceKind[WorkerRow] = ResourceKind(
         column("RUNNING", lambda it: [each.name for each in it.running], flexible=True),
         column("ATTACHED", lambda it: it.is_attached),
         column("RELEASE", lambda it: it.announced_release, flexible=True),
+        column("GROUP", lambda it: it.group, wide=True, flexible=True),
         number("TAKEN", lambda it: it.taken, wide=True),
         number("PID", lambda it: it.pid, wide=True),
         number("UP", lambda it: it.uptime_s, figures.age, wide=True),
         column("REASON", lambda it: it.reason, flexible=True, folds=True),
+    ),
+)  # fmt: skip
+GROUPS: ResourceKind[WorkerGroupInfo] = ResourceKind(
+    WorkerGroupInfo, "groups", "group", (), "name",
+    (
+        column("NAME", lambda it: it.name, flexible=True),
+        column("APP", lambda it: it.app, flexible=True),
+        number("WORKERS", lambda it: len(it.workers)),
+        column("QUEUES", lambda it: it.queues, flexible=True),
+        column("POOL", lambda it: it.pool),
+        number("SLOTS", lambda it: it.slots),
+        column("RELEASE", lambda it: it.release, flexible=True),
+        column("LAST WORKERS", lambda it: it.last_workers, wide=True, flexible=True),
     ),
 )  # fmt: skip
 EARLIER_WORKERS: ResourceKind[EarlierWorkerInfo] = ResourceKind(
@@ -452,4 +467,5 @@ KINDS: Sequence[ResourceKind[Any]] = (
     ALERT_TARGETS,
     CONTEXTS,
     WORKERS,
+    GROUPS,
 )

@@ -56,7 +56,6 @@ class WorkerRow(UnmanagedWorkerInfo):
     """An instance, or a worker that Cyme did not start."""
 
     name: str
-    app: str
     branch: str | None
     reason: str
 

@@ -22,6 +22,13 @@ def present(session: Session) -> list[UnmanagedWorkerInfo]:
     return [row for row in rows if row.state != "gone"]
 
 
+def is_of(app: str, worker: UnmanagedWorkerInfo) -> bool:
+    """Return whether a worker belongs to an app. An earlier Cyme names only its queues' apps."""
+    if worker.is_watched and worker.app:
+        return worker.app == app
+    return app in {worker.announced_app, *worker.apps}
+
+
 def warn_of_pause(session: Session, app: str, queue: str) -> None:
     if nodes := [row.node for row in _of_app(session, app) if queue in row.queues]:
         session.warn(

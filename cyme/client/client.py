@@ -40,9 +40,9 @@ from cyme.client.replies.releases import ReleaseInfo
 from cyme.client.replies.workers import (
     ControlInfo,
     EarlierWorkerInfo,
-    GroupInfo,
+    RunningWorkerInfo,
     UnmanagedWorkerInfo,
-    WorkerInfo,
+    WorkerGroupInfo,
 )
 from cyme.client.streams import RECONNECTS_MAX, STREAM_SILENCE_TIMEOUT_S, EventStream
 from cyme.client.task_methods import TaskMethods
@@ -291,13 +291,15 @@ class Client(Apps, TaskMethods, HistoryMethods):
         """The replacement of workers that no branch has started."""
         return Adoptions(self._calls)
 
-    def workers(self, *, app: str | None = None) -> list[WorkerInfo]:
+    def workers(self, *, app: str | None = None) -> list[RunningWorkerInfo]:
         """Return the workers of an app or of all apps, whoever has started them."""
-        return self._calls.read_all(WorkerInfo, "GET", "/cluster/workers/", query={"app": app})
+        return self._calls.read_all(
+            RunningWorkerInfo, "GET", "/cluster/workers/", query={"app": app}
+        )
 
-    def groups(self, *, app: str | None = None) -> list[GroupInfo]:
+    def groups(self, *, app: str | None = None) -> list[WorkerGroupInfo]:
         """Return the groups of workers, also those that have no worker now."""
-        return self._calls.read_all(GroupInfo, "GET", "/cluster/groups/", query={"app": app})
+        return self._calls.read_all(WorkerGroupInfo, "GET", "/cluster/groups/", query={"app": app})
 
     def delete_group(self, app: str, name: str) -> None:
         """Forget a group that has no worker."""

@@ -148,3 +148,4 @@ class KeptDetails:
     is_in_chord: bool = False  # whether a chord waited for it, and has failed with it
     chords: tuple[KeptChord, ...] = ()  # those that wait for it, the innermost first
     later: tuple[str, ...] = ()  # the ids of the tasks that follow it, if it is in a chord
+    app: str = ""  # the one that its attached worker announced

@@ -78,6 +78,7 @@ class Collected:
     clock: Clock
     followers: Sequence[TaskFollower]
     shows_arguments: Callable[[str], bool]
+    note_app: Callable[[str, str], None]
     secrets_of: Callable[[str], Collection[str]]
     record: TaskRecorder
     history: TaskHistory

@@ -106,6 +106,7 @@ class Collecting(PeriodicTask):
     record: TaskRecorder
     followers: Sequence[TaskFollower]
     shows_arguments: Callable[[str], bool]
+    note_app: Callable[[str, str], None]
     secrets_of: Callable[[str], Collection[str]]
     history: TaskHistory
 
@@ -408,6 +409,7 @@ class Collecting(PeriodicTask):
                 self.clock,
                 self.followers,
                 self.shows_arguments,
+                self.note_app,
                 self.secrets_of,
                 self.record,
                 self.history,

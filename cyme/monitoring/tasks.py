@@ -165,6 +165,7 @@ class TaskMonitor:
             record=self._record,
             followers=self._followers,
             shows_arguments=self._shows_arguments,
+            note_app=self.watched_apps.note,
             secrets_of=self._secrets_of,
             history=self.history,
         )
@@ -212,9 +213,11 @@ class TaskMonitor:
 
     def _record(self, reported: Reported, now: float, is_biased: bool) -> None:
         """Enter tasks into the history, and the ends of their runs into the figures."""
-        for task, event in reported:
-            self.history.note(task, event)
         task, event = reported[0]
+        if event.kind is SENT and not task.app:  # a sender announces no app
+            task.app = self.watched_apps.of_queue(task.queue)
+        for each in reported:
+            self.history.note(*each)
         if event.kind is SENT:
             return
         # A worker keeps the release of its first event, while the records go on to the next one.

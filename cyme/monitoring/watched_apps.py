@@ -60,24 +60,39 @@ class WatchedApps:
         self._announced_by: Latest[str, str] = Latest(NODES_MAX)
         # Each task event asks for its app, so an announced name is judged only in ``review``.
         self._is_accepted: dict[str, bool] = {}
+        self._app_by_queue: dict[str, str] = {}
 
     @property
     def broker(self) -> Broker:
         """The broker of the watched workers, with the options of the watch's own app."""
         return self._broker_of(self._records.app(self.own or ""))
 
-    def note(self, node: str, announced: str) -> None:
+    def note(self, node: str, app: str) -> None:
         """Note the app that a worker announces; an empty name if it announces none."""
-        if self.own is None or self._announced_by.get(node, "") == announced:
+        if self.own is None or not (app or node in self._announced_by):
             return
-        self._announced_by[node] = announced
-        is_new = bool(announced) and announced not in self._is_accepted
+        self._announced_by[node] = app
+        is_new = bool(app) and app not in self._is_accepted
         if is_new and len(self._is_accepted) < ANNOUNCED_MAX:
-            self._is_accepted[announced] = self._accepts(announced)
+            self._is_accepted[app] = self._accepts(app)
 
     def review(self) -> None:
-        """Judge the announced names again, because the records may have changed."""
-        self._is_accepted = {name: self._accepts(name) for name in self._is_accepted}
+        """Read the records again, which may have changed."""
+        announced = set(self._announced_by.values()) & self._is_accepted.keys()
+        self._is_accepted = {name: self._accepts(name) for name in announced}
+        apps_by_queue: dict[str, list[str]] = {}
+        for app in self.names():
+            for queue in self._records.queues_of(app):
+                apps_by_queue.setdefault(queue.name, []).append(app)
+        self._app_by_queue = {
+            queue: apps[0]
+            for queue, apps in apps_by_queue.items()
+            if len(apps) == 1 and apps[0] != self.own
+        }
+
+    def of_queue(self, queue: str) -> str:
+        """Return the app of a queue that only one announced app has; otherwise empty."""
+        return self._app_by_queue.get(queue, "")
 
     def of_worker(self, node: str) -> str | None:
         """Return the app of a worker that no branch has started; None without a watch."""

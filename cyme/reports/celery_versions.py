@@ -32,12 +32,8 @@ class CeleryVersions(UseCases):
     def celery_versions_here(self, *, app: str, timeout_s: float) -> _Versions:  # noqa: ARG002
         """Return the node name and the version of each unmanaged worker of an app."""
         workers = self._unmanaged.known_here(self._find.broker_of(self._find.app(app)))
-        is_watched = self._unmanaged.is_watched_app(app)
-        return tuple(
-            (each.node, each.celery)
-            for each in workers
-            if each.celery and (app in each.apps or (is_watched and each.is_watched))
-        )
+        own = [each for each in workers if app == each.app or app in each.apps]
+        return tuple((each.node, each.celery) for each in own if each.celery)
 
     def _of_instances(self, app: App) -> Iterator[tuple[str, str]]:
         """Yield the version in each interpreter. An instance may have another one than its app."""

@@ -208,16 +208,17 @@ class TaskReports(UseCases):
         records: Iterable[App | Instance] = chain(self._records.apps(), self._records.instances())
         return any(each.spec.show_arguments for each in records)
 
-    def apps_without_arguments(self, watched_app: str | None) -> list[str]:
+    def apps_without_arguments(self) -> list[str]:
         """Return the apps that have tasks whose arguments are not recorded.
 
         An app without an application runs only queued URLs, which a search finds by their URL.
         """
         apps = {app.name: app.spec for app in self._records.apps()}
+        watched = self._telemetry.watched_apps
         unrecorded = {
             name
             for name, spec in apps.items()
-            if (spec.application_name or name == watched_app) and not spec.show_arguments
+            if (spec.application_name or name in watched) and not spec.show_arguments
         }
         for instance in self._records.instances():
             own, of_app = instance.spec, apps.get(instance.app, instance.spec)

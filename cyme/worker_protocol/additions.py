@@ -1,5 +1,6 @@
 """The names of Cyme's additions to a worker. ``cyme.inside.worker.additions`` has their code."""
 
+import os
 import re
 
 #: The variable with the additions that a worker leaves out, separated by commas.
@@ -8,6 +9,9 @@ DISABLED_VARIABLE = "CYME_DISABLED_ADDITIONS"
 #: The variables in which an attached worker names its app and its group.
 APP_VARIABLE = "CYME_APP"
 GROUP_VARIABLE = "CYME_GROUP"
+
+#: The field with that app in the first event of each message.
+APP_FIELD = "cyme_app"
 
 #: In a worker's answer to ``stats``: its ``app``, ``group``, ``release``, ``celery`` and
 #: ``additions``.
@@ -69,6 +73,11 @@ EARLIER_ADDITIONS = ("heartbeat-reads",)
 _NOT_PERMITTED = re.compile(
     r"(ACCESS_REFUSED - (\w+ )?access to|[Nn]o permissions to|ACL failure|script can't).{0,300}"
 )
+
+
+def attached_app() -> str:
+    """Return the app of this worker if it is attached. An instance may only inherit the name."""
+    return "" if "CYME_WORKER" in os.environ else os.environ.get(APP_VARIABLE, "")
 
 
 def missing_permission(error: BaseException) -> str:

@@ -91,7 +91,18 @@ def test_the_list_shows_what_a_worker_announces(watching, url, cli):
     watching.surveys.workers["celery@pod"] = attached
     _, plain, pod = cli("get workers").out.splitlines()
     assert ("no" in plain.split(), {"post", "yes", "v7"} <= set(pod.split())) == (True, True)
-    assert "It lacks the addition stacks. Its CYME_APP is not watched" in pod
+    assert pod.endswith("It lacks the addition stacks.")
+
+
+def test_a_group_is_listed_without_workers_until_it_is_deleted(watching, url, cli):
+    watching.service.watching.step()
+    _, row = cli("get groups").out.splitlines()
+    assert row.split()[:4] == ["orders", "watched", "1", "orders"]
+    assert "has workers" in cli("delete group orders -a watched", code=None).err
+    watching.surveys.workers.clear()
+    assert cli("get groups").out.splitlines()[1].split()[2] == "0"
+    cli("delete group orders -a watched")
+    assert cli("get groups -o name").out == ""
 
 
 def test_the_description_of_the_app_warns_of_an_untested_celery(watching, url, cli):

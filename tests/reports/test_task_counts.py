@@ -184,8 +184,8 @@ def test_all_branches_are_asked_for_a_task_only_if_one_may_know_a_later_state(
     [
         ({}, {}, None, False, False),
         ({}, None, "shop", True, False),
-        ({}, None, "blog", False, False),
-        ({}, None, "wiki", False, False),
+        ({}, None, "blog", True, False),
+        ({}, {}, "blog", False, False),
         ({"celery_app": "shop"}, None, None, True, False),
         ({"celery_app": "shop", "show_arguments": True}, {}, None, False, True),
         (
@@ -206,7 +206,8 @@ def test_a_search_knows_whose_arguments_are_not_recorded(
     if instance is not None:
         house.put(**instance)
     reports = house.service.task_reports
-    assert reports.apps_without_arguments(watched_app) == (["shop"] if lacks else [])
+    house.service.telemetry.watched_apps.own = watched_app
+    assert reports.apps_without_arguments() == (["shop"] if lacks else [])
     assert reports.keeps_arguments() is keeps
 
 

@@ -8,7 +8,6 @@ import pytest
 from cyme.brokers.keys import broker_key
 from cyme.errors import BrokerUnavailable, still_loading
 from cyme.models.inspection import HeldTask
-from cyme.models.names import WATCHED_APP
 from cyme.models.records import Broker
 from cyme.models.records.tombstones import TOMBSTONE_S
 from cyme.models.running_workers import Announcement, Presence, RunningWorker
@@ -44,6 +43,10 @@ def test_a_watched_worker_is_described_by_its_answer_and_its_events(watched):
         announced_app="shop",
         additions=("limits", "refused-messages", "stacks"),
         announced_release="v7",
+        app="shop",
+        group="orders",
+        release="v7",
+        began_at=watched.clock.wall(),
         **answer,
     )
 
@@ -53,8 +56,8 @@ def test_a_watched_worker_is_described_by_its_answer_and_its_events(watched):
     [
         (Announcement(), ""),
         (ATTACHED, ""),
-        (replace(ATTACHED, app="blog"), "shop"),
-        (replace(ATTACHED, app=WATCHED_APP), "shop"),
+        (replace(ATTACHED, app="blog"), ""),
+        (replace(ATTACHED, app="no name"), "shop"),
         (replace(ATTACHED, app=""), "shop"),
     ],
 )

@@ -174,7 +174,8 @@ def own_worker(it: Scoped) -> None:
     workers = it.service.running_workers.all()
     apps = {each.app for each in workers if each.node == node}
     # A worker that is in no list may still answer, and then belongs to the watch's own app.
-    it.require((apps or {it.service.watching.app}) == {it.app}, "use this worker")
+    is_own = apps == {it.app} if apps else it.service.watching.app == it.app
+    it.require(is_own, "use this worker")
 
 
 def own_records(it: Scoped) -> None:

@@ -109,6 +109,7 @@ class RawEvent(msgspec.Struct, gc=False):
     release: str | None = None
     eta: Any = None
     expired: Any = None
+    cyme_app: str = ""
     cyme_followers: tuple[tuple[str, str, bool], ...] = ()
     cyme_plan: str = ""
     cyme_outer_group: str = ""
@@ -156,11 +157,16 @@ def _ignore(_events: int) -> None:
     pass
 
 
+def _ignore_app(_node: str, _app: str) -> None:
+    pass
+
+
 def events_in_envelope(
     data: bytes,
     now: float,
     shows_arguments: Callable[[str], bool] = _nobody,
     on_unreadable: Callable[[int], None] = _ignore,
+    note_app: Callable[[str, str], None] = _ignore_app,
 ) -> list[TaskEvent | WorkerEvent]:
     """Return the events of a message in kombu's envelope; raises as ``events_in``."""
     if len(data) > 2 * MESSAGE_BYTES_MAX:
@@ -171,7 +177,7 @@ def events_in_envelope(
         envelope = _envelope.decode(msgspec.json.encode(_read(_lenient_envelope, data)))
     decoder = _base64_body if envelope.properties.body_encoding == "base64" else _plain_body
     body = decoder.decode(envelope.body)
-    return events_in(body, envelope.content_type, now, shows_arguments, on_unreadable)
+    return events_in(body, envelope.content_type, now, shows_arguments, on_unreadable, note_app)
 
 
 def events_in(
@@ -180,6 +186,7 @@ def events_in(
     now: float,
     shows_arguments: Callable[[str], bool] = _nobody,
     on_unreadable: Callable[[int], None] = _ignore,
+    note_app: Callable[[str, str], None] = _ignore_app,
 ) -> list[TaskEvent | WorkerEvent]:
     """Return the events of a message, omitting those of unknown kinds.
 
@@ -188,6 +195,7 @@ def events_in(
         shows_arguments: Takes a worker's node name, and returns whether users may see the arguments
             of its tasks.
         on_unreadable: Called with the number of items in a batch that were left out.
+        note_app: Called with a worker's node name and its app, if the message names that.
 
     Raises:
         ValueError: The message contains something other than events.
@@ -201,7 +209,7 @@ def events_in(
     decode, text = _MSGPACK if is_packed else _JSON
     with suppress(ValueError):  # the strict decoder is quick, and nearly all messages pass it
         batch = _batch_of(_read(decode, data))
-        events = _events(batch[:BATCH_MAX], now, text, shows_arguments)
+        events = _events(batch[:BATCH_MAX], now, text, shows_arguments, note_app)
         if _ZERO_BYTE not in (msgspec.json.encode(events) if is_packed else data):
             if len(batch) > BATCH_MAX:
                 on_unreadable(len(batch) - BATCH_MAX)
@@ -212,7 +220,7 @@ def events_in(
         raise ValueError("a message without events")
     if len(salvaged) < len(items):
         on_unreadable(len(items) - len(salvaged))
-    return _events(salvaged, now, _JSON[1], shows_arguments)
+    return _events(salvaged, now, _JSON[1], shows_arguments, note_app)
 
 
 def _batch_of(decoded: T | list[T]) -> list[T]:
@@ -224,7 +232,10 @@ def _events(
     now: float,
     text: Callable[[Any], Any],
     shows_arguments: Callable[[str], bool],
+    note_app: Callable[[str, str], None],
 ) -> list[TaskEvent | WorkerEvent]:
+    if batch and batch[0].cyme_app:  # first, because the app decides whether arguments are shown
+        note_app(batch[0].hostname[:NODE_CHARS_MAX], batch[0].cyme_app[:NAME_CHARS_MAX])
     events = [_event(each, now, text, shows_arguments) for each in batch]
     return [event for event in events if event is not None]
 

@@ -121,10 +121,11 @@ class Intake:
         self, body: Any, content_type: str | None, shows_arguments: Callable[[str], bool]
     ) -> list[TaskEvent | WorkerEvent]:
         on_unreadable = self._sink.on_unreadable
+        callbacks = shows_arguments, on_unreadable, self._sink.note_app
         try:
             if content_type is ENVELOPE:
-                return events_in_envelope(body, time.time(), shows_arguments, on_unreadable)
-            return events_in(body, content_type, time.time(), shows_arguments, on_unreadable)
+                return events_in_envelope(body, time.time(), *callbacks)
+            return events_in(body, content_type, time.time(), *callbacks)
         except ValueError:
             # Only count it: any client can send such messages and could fill the log.
             on_unreadable(1)

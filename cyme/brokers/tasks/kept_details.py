@@ -23,6 +23,7 @@ def kept_details(
         is_in_chord=_names_chord(body) if is_in_chord is None else bool(is_in_chord),
         chords=tuple(map(_chord, about.get("chords") or ())),
         later=tuple(about.get("later") or ()),
+        app=str(about.get("app") or ""),
     )
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Any
 
 from cyme.cli import actions, earlier_workers, environment, kinds, last_queue, scaler, waiting
@@ -27,6 +28,7 @@ _DELETED = (
     kinds.CONSUMERS,
     kinds.BRANCHES,
     kinds.EARLIER_WORKERS,
+    kinds.GROUPS,
 )
 
 
@@ -44,6 +46,7 @@ _DELETED = (
     cyme delete limit shop.call_api -a shop     its waiting tasks then run
     cyme delete consumer w1 orders
     cyme delete earlier-workers w1              drop the tasks that its restarts left running
+    cyme delete group reports -a shop           forget a group that has no worker
     cyme delete app shop --force                with all that belongs to it
     cyme delete branch branch3                  its machine is gone for good
     """,
@@ -78,7 +81,7 @@ def delete(
         return earlier_workers.end(session, names)
     if session.given.stop_timeout_s is not None and kind is not kinds.INSTANCES:
         raise BadUsage("--stop-timeout is for instances.")
-    if kind in {kinds.QUEUES, kinds.SCHEDULES, kinds.LIMITS}:
+    if kind in {kinds.QUEUES, kinds.SCHEDULES, kinds.LIMITS, kinds.GROUPS}:
         session.need_app()
     chosen: Sequence[TypedInfo] = ()
     if not names or everything or labels:
@@ -88,18 +91,22 @@ def delete(
             session.info(f"There are no {kind.plural} to delete.")
             return 0
     _confirm(session, kind, names, force=force)
-
-    def action(name: str) -> None:
-        if kind is kinds.BRANCHES:
-            _delete_branch(session, name, force=force)
-        else:
-            actions.delete(session, kind, name, force=force)
-
+    action = partial(_delete_one, session, kind, force=force)
     code = actions.each_of(session, names, action, missing_ok=missing_ok)
     scaler.note_replacements(session, [row for row in chosen if isinstance(row, InstanceInfo)])
     if session.given.wait and kind is kinds.INSTANCES and not code:
         waiting.wait_for(session, names, waiting.is_gone, "gone")
     return code
+
+
+def _delete_one(session: Session, kind: kinds.ResourceKind[Any], name: str, *, force: bool) -> None:
+    if kind is kinds.BRANCHES:
+        _delete_branch(session, name, force=force)
+    elif kind is kinds.GROUPS:
+        session.client.delete_group(session.need_app(), name)
+        session.info(f"The group {name} is forgotten.")
+    else:
+        actions.delete(session, kind, name, force=force)
 
 
 def _confirm(

@@ -102,6 +102,7 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
     cyme get workflows --state failed           chains, groups and chords; or running, or done
     cyme get audit --by anna --since 30d        who changed what, was refused, or read a secret
     cyme get workers                            instances, and workers that Cyme did not start
+    cyme get groups                             workers that do the same job; also at zero
     cyme get unmanaged-workers                  workers on the brokers that Cyme did not start
     cyme get adoptions -o wide                  the progress of 'cyme adopt'
     cyme get instances -f                       and every change from now on

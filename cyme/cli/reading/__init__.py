@@ -29,6 +29,7 @@ from cyme.cli.reading.workers import (
     read_adoptions,
     read_consumers,
     read_earlier_workers,
+    read_groups,
     read_instances,
     read_unmanaged_workers,
     read_workers,
@@ -95,6 +96,7 @@ _READERS: Mapping[ResourceKind[Any], Callable[[Session, RowFilter], list[Any]]] 
     kinds.EARLIER_WORKERS: read_earlier_workers,
     kinds.RELEASES: read_releases,
     kinds.ADOPTIONS: read_adoptions,
+    kinds.GROUPS: read_groups,
     kinds.WORKERS: read_workers,
     kinds.UNMANAGED_WORKERS: read_unmanaged_workers,
 }

@@ -19,7 +19,9 @@ from cyme.client.replies.workers import (
     EarlierWorkerInfo,
     InstanceInfo,
     UnmanagedWorkerInfo,
+    WorkerGroupInfo,
 )
+from cyme.models.groups import group_name
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
@@ -85,22 +87,28 @@ def read_workers(session: Session, row_filter: RowFilter) -> list[WorkerRow]:
         used = usage.get(row.name, InstanceVitalsInfo({}))
         figures = {"slots": used.slots, "busy": used.busy, "uptime_s": used.uptime_s}
         pid = next(iter(row.pids), None)
-        rows.append(WorkerRow({**row, **figures, "queues": queues, "pid": pid}))
+        group = group_name(queues)
+        rows.append(WorkerRow({**row, **figures, "queues": queues, "group": group, "pid": pid}))
     rows += [
         WorkerRow(
             {
                 **row,
                 "name": row.node,
-                "app": row.announced_app or ",".join(row.apps),
+                "app": row.app or row.announced_app or ",".join(row.apps),
                 "reason": " ".join(row.problems),
             }
         )
         for row in unmanaged.present(session)
-        if session.app in {None, row.announced_app, *row.apps}
+        if session.app is None or unmanaged.is_of(session.app, row)
     ]
     if row_filter.names:
         rows = rows_named(rows, lambda it: it.name, row_filter.names, "There is no worker")
     return [row for row in rows if row_filter.fits(row) and row_filter.queue in {None, *row.queues}]
+
+
+def read_groups(session: Session, row_filter: RowFilter) -> list[WorkerGroupInfo]:
+    rows = session.client.groups(app=session.app)
+    return rows_named(rows, lambda it: it.name, row_filter.names, "There is no group")
 
 
 def read_earlier_workers(session: Session, row_filter: RowFilter) -> list[EarlierWorkerInfo]:
@@ -115,7 +123,7 @@ def read_unmanaged_workers(session: Session, row_filter: RowFilter) -> list[Unma
             rows, lambda it: it.node, row_filter.names, "There is no unmanaged worker"
         )
     app = session.given.app
-    return [row for row in rows if app in {None, *row.apps}]
+    return [row for row in rows if app is None or unmanaged.is_of(app, row)]
 
 
 def read_adoptions(session: Session, row_filter: RowFilter) -> list[AdoptionInfo]:

@@ -156,11 +156,11 @@ class UnmanagedWorkerInfo(TypedInfo):
     announced_release: str
     missing_additions: Sequence[str]
     is_attached: bool
-    app: str
-    group: str
+    app: str = ""
+    group: str = ""
 
 
-class WorkerInfo(TypedInfo):
+class RunningWorkerInfo(TypedInfo):
     node: str
     app: str
     group: str
@@ -183,7 +183,7 @@ class WorkerInfo(TypedInfo):
     problems: Sequence[str]
 
 
-class GroupInfo(TypedInfo):
+class WorkerGroupInfo(TypedInfo):
     name: str
     app: str
     queues: Sequence[str]

@@ -188,7 +188,9 @@ class Diagnoses(UseCases):
             of_events = (each for each in brokers.findings if each.cause is Cause.EVENTS_MISSING)
             explained = {name for each in of_events for name in each.instances}
             queues = scope.queues if scope else ()
-            if unseen := self._unmanaged_workers.blind_spots(explained, queues):
+            is_watched = self._unmanaged_workers.is_watched_app
+            is_in_scope = scope is None or not scope.apps or any(map(is_watched, scope.apps))
+            if is_in_scope and (unseen := self._unmanaged_workers.blind_spots(explained, queues)):
                 brokers = replace(brokers, unknown=(*unseen, *brokers.unknown), is_whole=False)
             whole = with_cluster(brokers, gathering.get())
         finally:

@@ -170,11 +170,12 @@ class TaskLimits(UseCases):
             yield from ask(asked, command, arguments, timeout_s=answer_s).values()
 
     def _nodes(self, app: str) -> Mapping[Broker, Sequence[str]]:
+        nodes: dict[str, tuple[Broker, list[str]]] = {}
         if self._unmanaged_workers.is_watched_app(app):
             broker = self._unmanaged_workers.watched_broker
-            watched = [it.node for it in self._unmanaged_workers.known_here(broker) if it.answers]
-            return {broker: watched} if watched else {}
-        nodes: dict[str, tuple[Broker, list[str]]] = {}
+            known = self._unmanaged_workers.known_here(broker)
+            if watched := [each.node for each in known if each.app == app and each.answers]:
+                nodes[broker_key(broker)] = broker, watched
         for instance in self._records.instances_of(app):
             if self._find.effective(instance).is_enabled is not False:
                 broker = self._find.broker_of(instance)

@@ -163,7 +163,7 @@ class AppLimits(UseCases):
                 "on to Celery's default strategy, which celery-batches does not."
             )
         if self._workers.is_watched_app(app):
-            profiles = self._workers.watched_profiles().items()
+            profiles = self._workers.watched_profiles(app).items()
             with_task = {node: it for node, it in profiles if task in it.registered}
             return " ".join(limit_warnings(app, with_task))
         return self._find.missing_addition("limits", [app])

@@ -100,6 +100,8 @@ class RetryFacts(UseCases):
         for plan in plans:
             if not details.queue or details.queue in plan.queues:
                 apps.update(plan.apps_of(details.queue, details.name))
+        if apps and self._workers.is_watched_app(details.app):
+            apps = {details.app}
         if only_app is not None and apps != {only_app}:
             return False
         return rules.matches_message(
@@ -114,8 +116,9 @@ class RetryFacts(UseCases):
     def why_not_kept(self, task_filter: TaskFilter) -> str:
         """Return why the workers of the filter's apps keep no messages; empty if they do."""
         apps = task_filter.apps or [each.name for each in self._records.apps()]
-        if any(map(self._workers.is_watched_app, apps)):
-            announced = self._workers.announcements(self._workers.watched_broker).values()
+        if watched := list(filter(self._workers.is_watched_app, apps)):
+            by_app = map(self._workers.watched_profiles, watched)
+            announced = [each.announcement for by_node in by_app for each in by_node.values()]
             if not announced or any("failed-tasks" not in each.additions for each in announced):
                 return _NOT_KEPT_BY_PLAIN
         return self._find.missing_addition("failed-tasks", apps)

@@ -157,7 +157,7 @@ class TaskSending(UseCases):
         queue = self._find.destination(app.name, request.queue)
         broker = self._find.broker_of(app)
         if self._unmanaged_workers.is_watched_app(app.name):
-            task_names = sorted(self._unmanaged_workers.watched_tasks(broker))
+            task_names = sorted(self._unmanaged_workers.watched_tasks(broker, app.name))
             _check_among(task_names, request.name, "no watched worker has the")
             queue = undeclared(queue)
         self._gateway.send_task(

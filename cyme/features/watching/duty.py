@@ -148,6 +148,8 @@ class Watching(UseCases):
         if not (has_workers or stored_groups(self._records, name)):
             return  # a caller has created it, with a login of its own
         if parameters := self._watched_apps.broker_parameters():
+            if app is None and (self._parameters or {}).get("show_arguments"):
+                parameters["show_arguments"] = True
             self._keep(name, parameters)
 
     def _declare_queues(self, app: str, workers: Iterable[RunningWorker]) -> None:

@@ -47,6 +47,7 @@ from cyme.inside.worker.storage.amqp_copies import AmqpCopies
 from cyme.inside.worker.storage.redis_copies import RedisCopies
 from cyme.inside.worker.workflows import outline_of
 from cyme.worker_protocol import local_channel
+from cyme.worker_protocol.additions import attached_app
 from cyme.worker_protocol.failed_tasks import BYTES_MAX, ROUTE_HEADER
 from cyme.worker_protocol.rabbitmq import body_sent
 from cyme.worker_protocol.storage.store import Copy
@@ -169,6 +170,8 @@ class FailedTaskKeeper:
             "worker": self._worker.hostname,
             "queue": queue_of(self._worker.consumer, message),
         }
+        if app := attached_app():
+            about["app"] = app
         name = self._name_of(message)
         if self._spool:
             if data := _described(about, message, SPOOLED_BYTES_MAX):

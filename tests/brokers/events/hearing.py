@@ -22,9 +22,13 @@ class Hearing:
         self.connections = 0
         self.losses = []
         self.showing = set()
+        self.apps = {}
 
     def shows_arguments(self, node):
         return node in self.showing
+
+    def note_app(self, node, app):
+        self.apps[node] = app
 
     def take(self, events):
         self.events += events

@@ -8,7 +8,7 @@ import pytest
 from cyme.brokers.task_interfaces import FailedTask
 from cyme.features.retrying.facts import RetryFacts, Selection
 from cyme.models.records import Broker
-from cyme.models.running_workers import Announcement
+from cyme.models.running_workers import Announcement, WorkerProfile
 from cyme.models.tasks import KeptDetails
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
@@ -86,7 +86,8 @@ def test_a_task_that_fails_during_a_retry_is_not_part_of_it(facts, reports):
     [([], True), ([KEEPING, Announcement()], True), ([KEEPING], False)],
 )
 def test_a_plain_worker_explains_why_a_message_is_missing(facts, workers, announced, is_explained):
-    workers.announcements.return_value = dict(enumerate(announced))
+    profiles = [WorkerProfile(announcement=each) for each in announced]
+    workers.watched_profiles.return_value = dict(enumerate(profiles))
     assert ("A plain worker" in facts.why_not_kept(EVERY)) is is_explained
     assert facts.why_not_kept(TaskFilter(apps=("blog",))) == ""
 

@@ -1,108 +1,197 @@
-"""A watching branch keeps an app with the workers' queues, and switches their events on."""
+"""A watch keeps the apps, queues and groups of its workers, and switches their events on."""
 
-from unittest.mock import Mock
+from dataclasses import replace
+from unittest.mock import create_autospec
 
 import pytest
 
-from cyme.errors import BrokerUnavailable, Conflict
-from cyme.features.watching.duty import ENABLE_EVENTS_PERIOD_S, LISTEN_S, Watching
-from cyme.models.running_workers import Announcement, Presence, WorkerProfile
-from tests.controller.house import BROKER, RESULTS
-from tests.features.shop import RABBIT, stranger
+from cyme.errors import BrokerUnavailable, Conflict, Forbidden, NotFound
+from cyme.features.watching.duty import ENABLE_EVENTS_PERIOD_S, LISTEN_S
+from cyme.models.access import Caller, Role
+from cyme.models.groups import GROUP_KEPT_S
+from cyme.models.records import Broker
+from cyme.store.groups import stored_groups
+from cyme.testing.brokers import FakeControl
+from tests.controller.house import BROKER
+from tests.reports.fleet import ATTACHED, NODE, watched  # noqa: F401 - a fixture
+
+BILLING = replace(ATTACHED, app="billing")
+ELSEWHERE = Broker("redis://127.0.0.1:7001/0")
+OPERATOR = Caller(Role.OPERATOR, "anna")
 
 
 @pytest.fixture
-def workers():
-    profiles = {
-        "a@h": WorkerProfile(queues=("mail", "own"), lasting_queues=("", "mail")),
-        "b@h": WorkerProfile(queues=("orders",), lasting_queues=("orders",)),
-        "idle@h": WorkerProfile(),
-    }
-    return Mock(
-        watched_broker=BROKER,
-        watched_profiles=lambda: profiles,
-        blind_spots=list,
-        are_all_attached=bool,
-    )
+def fleet(watched):  # noqa: F811
+    return watched
 
 
 @pytest.fixture
-def control():
-    return Mock()
+def watching(fleet):
+    return fleet.service.watching
 
 
 @pytest.fixture
-def watching(shop, workers, control):
-    it, brokers = shop.service, Mock(control=lambda _broker: control)
-    return Watching(
-        shop.context, it.apps, it.queues, workers, brokers, "seen", {"result_backend": RESULTS}
-    )
+def tell_all(monkeypatch):
+    method = create_autospec(FakeControl.tell_all)
+    monkeypatch.setattr(FakeControl, "tell_all", method)
+    return method
 
 
-def test_the_lasting_queues_with_valid_names_become_records(shop, watching, control):
+def join(fleet, node, *queues, **profile):
+    fleet.joins(node, queues=queues, lasting_queues=queues, **profile)
+
+
+def step(fleet, after_s=60.0):
+    fleet.clock.advance(after_s)
+    fleet.service.watching.step()
+
+
+def queues_of(fleet, app):
+    return [each.name for each in fleet.records.queues_of(app)]
+
+
+def groups_of(fleet, app=None):
+    reports = fleet.service.running_workers.groups(app)
+    return {(each.app, each.group.name): len(each.workers) for each in reports}
+
+
+def test_the_lasting_queues_with_valid_names_become_records(fleet, watching, tell_all):
+    fleet.joins("a@h", queues=("mail", "own"), lasting_queues=("no name", "mail"))
+    join(fleet, "b@h", "orders")
     assert watching.pause_s() == LISTEN_S
-    watching.step()
-    assert [each.name for each in shop.records.queues_of("seen")] == ["mail", "orders"]
-    assert control.tell_all.call_args.args == ("enable_events", {})
+    step(fleet)
+    assert queues_of(fleet, "shop") == ["mail", "orders"]
+    assert tell_all.call_args.args[1:] == ("enable_events", {})
     assert watching.pause_s() == ENABLE_EVENTS_PERIOD_S
 
 
-def test_the_app_follows_the_options_of_the_branch(shop, watching):
-    shop.admin.apps.put("seen", {"broker": RABBIT})
-    shop.service.apps.put = put = Mock(wraps=shop.service.apps.put)
-    for _ in range(2):
-        watching.keep_app()
-    spec = shop.records.app("seen").spec
-    assert (spec.broker, spec.result_backend, put.call_count) == (BROKER, RESULTS, 1)
+def test_an_announced_app_gets_its_own_record_queues_and_groups(fleet):
+    join(fleet, "plain@h", "orders")
+    join(fleet, "bills@h", "bills", announcement=BILLING)
+    step(fleet)
+    assert fleet.records.app("billing").spec.broker == BROKER
+    assert (queues_of(fleet, "shop"), queues_of(fleet, "billing")) == (["orders"], ["bills"])
+    assert groups_of(fleet) == {("shop", "orders"): 1, ("billing", "bills"): 1}
+    assert groups_of(fleet, "billing") == {("billing", "bills"): 1}
+
+
+def test_an_announcement_changes_no_app_on_another_broker(fleet):
+    fleet.admin.apps.put("billing", {"broker": ELSEWHERE})
+    join(fleet, "bills@h", "bills", announcement=BILLING)
+    step(fleet)
+    assert fleet.records.app("billing").spec.broker == ELSEWHERE
+    assert (queues_of(fleet, "shop"), queues_of(fleet, "billing")) == (["bills"], [])
+
+
+def test_an_announced_app_follows_a_new_password_of_the_watch(fleet, watching):
+    join(fleet, "bills@h", "bills", announcement=BILLING)
+    step(fleet)
+    renewed = Broker(BROKER.url.replace("://", "://:renewed@"))
+    watching._parameters = {"broker": renewed}
+    step(fleet)
+    assert [fleet.records.app(it).spec.broker for it in ("shop", "billing")] == [renewed] * 2
+
+
+def test_a_deleted_app_returns_only_with_a_worker(fleet):
+    join(fleet, "bills@h", "bills", announcement=BILLING)
+    step(fleet)
+    fleet.leaves("bills@h")
+    fleet.admin.apps.delete("billing")
+    step(fleet)
+    assert fleet.records.app("billing") is None
+
+
+def test_a_group_outlives_its_workers_until_its_time_is_over(fleet):
+    join(fleet, "a@h", "mail", slots=4, pool="thread", announcement=replace(ATTACHED, group="post"))
+    step(fleet)
+    fleet.leaves("a@h")
+    step(fleet)
+    [report] = fleet.service.running_workers.groups()
+    group = report.group
+    assert (group.name, group.queues, group.slots, group.pool) == ("post", ("mail",), 4, "threads")
+    assert (group.release, group.last_workers, report.workers) == ("v7", ("a@h",), [])
+    step(fleet, GROUP_KEPT_S)
+    assert stored_groups(fleet.records, "shop") == {}
+
+
+def test_only_a_group_without_workers_is_forgotten_on_request(fleet):
+    join(fleet, "a@h", "mail")
+    join(fleet, "b@h", "orders")
+    step(fleet)
+    fleet.leaves("a@h")
+    forget = fleet.service.groups.forget
+    with pytest.raises(Conflict, match="has workers: b@h"):
+        forget("shop", "orders", caller=OPERATOR)
+    with pytest.raises(Forbidden):
+        forget("shop", "mail", caller=Caller(Role.VIEWER, "ben"))
+    forget("shop", "mail", caller=OPERATOR)
+    with pytest.raises(NotFound):
+        forget("shop", "mail", caller=OPERATOR)
+    assert groups_of(fleet) == {("shop", "orders"): 1}
+
+
+def test_the_app_follows_the_options_of_the_branch(fleet, watching):
+    fleet.admin.apps.put("shop", {"broker": ELSEWHERE})
+    watching.keep_app()
+    kept = fleet.records.app("shop")
+    watching.keep_app()
+    assert (kept.spec.broker, fleet.records.app("shop")) == (BROKER, kept)
 
 
 @pytest.mark.parametrize("case", ["fenced", "no watch", "not leading", "deaf", "attached"])
-def test_no_command_is_sent_without_the_duty_or_the_need(shop, watching, workers, control, case):
-    watching.keep_app()
-    shop.members.fenced = case == "fenced"
+def test_no_command_is_sent_without_the_duty_or_the_need(
+    fleet, watching, tell_all, monkeypatch, case
+):
+    join(fleet, NODE, "orders")
+    fleet.members.fenced = case == "fenced"
     watching.app = None if case == "no watch" else watching.app
-    shop.set_leaders(is_here=lambda _broker: case != "not leading")
-    workers.may_broadcast = lambda: case != "deaf"
-    workers.are_all_attached = lambda: case == "attached"
-    watching.step()
-    control.tell_all.assert_not_called()
+    leaders = type(fleet.service.context.leaders)
+    monkeypatch.setattr(leaders, "is_here", lambda *_: case != "not leading")
+    monkeypatch.setattr(fleet.unmanaged, "are_all_attached", lambda: case == "attached")
+    if case == "deaf":
+        fleet.beats("deaf@pod")
+    step(fleet)
+    tell_all.assert_not_called()
 
 
-def test_a_fenced_branch_creates_no_app(shop, watching):
-    shop.members.fenced, shop.service.apps.put = True, Mock()
+def test_a_fenced_branch_creates_no_app(fleet, watching):
+    fleet.admin.apps.delete("shop")
+    fleet.members.fenced = True
     watching.keep_app()
-    shop.service.apps.put.assert_not_called()
+    assert fleet.records.app("shop") is None
 
 
-def test_an_app_that_cannot_be_created_is_logged(shop, watching, workers, caplog):
-    shop.service.apps.put = Mock(side_effect=Conflict("No room."))
-    watching.step()
-    assert ("No room." in caplog.text, workers.refresh.called) == (True, False)
+@pytest.mark.parametrize("refused", ["shop", "billing"])
+def test_an_app_that_cannot_be_created_is_logged(fleet, monkeypatch, caplog, refused):
+    if refused == "shop":
+        fleet.admin.apps.delete("shop")
+    apps = fleet.service.apps
+    monkeypatch.setattr(apps, "put", create_autospec(apps.put, side_effect=Conflict("No room.")))
+    join(fleet, "bills@h", "bills", announcement=BILLING)
+    join(fleet, "plain@h", "orders")
+    step(fleet)
+    assert "No room." in caplog.text
+    assert queues_of(fleet, "shop") == (["orders"] if refused == "billing" else [])
 
 
 @pytest.mark.parametrize(("error", "is_logged"), [(Conflict, True), (BrokerUnavailable, False)])
 def test_blind_spots_and_errors_are_logged_except_an_outage(
-    watching, workers, control, caplog, error, is_logged
+    fleet, tell_all, monkeypatch, caplog, error, is_logged
 ):
-    workers.blind_spots = lambda: ["another mailbox"]
-    control.tell_all.side_effect = error("It failed.")
-    watching.step()
+    join(fleet, NODE, "orders")
+    monkeypatch.setattr(fleet.unmanaged, "blind_spots", lambda: ["another mailbox"])
+    tell_all.side_effect = error("It failed.")
+    step(fleet)
     assert ("another mailbox" in caplog.text, "It failed." in caplog.text) == (True, is_logged)
 
 
-def test_the_workers_of_a_queue_are_listed(watching):
-    assert (watching.nodes(), watching.nodes("mail")) == (["a@h", "b@h"], ["a@h"])
-
-
-def test_a_limit_is_refused_only_if_workers_run_and_none_applies_it(watching, workers):
-    plain = stranger("plain@h", is_watched=True)
-    others = [stranger("gone@h", is_watched=True, state=Presence.GONE), stranger("foreign@h")]
-    for surveyed in (others, [plain, stranger("new@h", is_watched=True, additions=("limits",))]):
-        workers.list.return_value = surveyed
-        watching.check_can_limit()
-    workers.list.return_value = [plain, *others]
+def test_a_limit_is_refused_only_if_workers_of_its_app_run_and_none_applies_it(fleet, watching):
+    watching.check_can_limit("shop")
+    join(fleet, "plain@h", "orders")
+    join(fleet, "bills@h", "bills", announcement=BILLING)
+    step(fleet)
+    watching.check_can_limit("billing")
     with pytest.raises(Conflict, match="only watches plain@h, and"):
-        watching.check_can_limit()
-    attached = WorkerProfile(announcement=Announcement(additions=frozenset({"limits"})))
-    workers.watched_profiles()["new@h"] = attached
-    watching.check_can_limit()
+        watching.check_can_limit("shop")
+    join(fleet, "new@h", "orders", announcement=ATTACHED)
+    watching.check_can_limit("shop")

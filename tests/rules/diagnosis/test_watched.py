@@ -84,7 +84,7 @@ class Watch:
         answers = dict.fromkeys(asked, WorkerAnswer(queues=("orders",), slots=1))
         by_node = workers_seen(self.ledger.recents, self.now)
         workers = watched_workers("shop", pasts, answers, by_node, self.now)
-        known = facts(*workers, depth=depth, kind=REDIS, watched_app="shop", **more)
+        known = facts(*workers, depth=depth, kind=REDIS, watched_apps=frozenset({"shop"}), **more)
         return diagnose(replace(known, now=self.now))
 
 
@@ -204,7 +204,9 @@ _NEEDS_INSTANCE = re.compile(
 def test_no_advice_needs_an_instance(name):
     known = STUCK[name][0]
     workers = tuple(replace(each, is_watched=True, lacks=set(ADDITIONS)) for each in known.workers)
-    for found in diagnose(replace(known, workers=workers, watched_app="shop")).findings:
+    for found in diagnose(
+        replace(known, workers=workers, watched_apps=frozenset({"shop"}))
+    ).findings:
         assert not _NEEDS_INSTANCE.search(f"{found.command} {found.advice}")
 
 
@@ -294,7 +296,7 @@ def test_an_attached_worker_drops_no_message_unseen():
 def test_an_attached_worker_gets_the_remedies_that_need_no_supervisor(name):
     known = STUCK[name][0]
     workers = tuple(replace(each, is_watched=True) for each in known.workers)
-    attached = diagnose(replace(known, workers=workers, watched_app="shop")).findings
+    attached = diagnose(replace(known, workers=workers, watched_apps=frozenset({"shop"}))).findings
     text = " ".join(f"{each.command} {each.advice}" for each in attached)
     assert not re.search(r"cyme (restart|start|scale|logs|rollback|set)|cyme_worker", text)
     for each in diagnose(known).findings:
@@ -304,7 +306,7 @@ def test_an_attached_worker_gets_the_remedies_that_need_no_supervisor(name):
 def test_a_missing_addition_is_confirmed_in_the_environment():
     answer = WorkerAnswer(queues=("orders",), slots=1, missing_additions={"limits": "too new"})
     worker = WorkerFacts(instance="c@a", app="shop", is_watched=True, answer=answer)
-    (found,) = additions_missing(facts(worker, watched_app="shop"))
+    (found,) = additions_missing(facts(worker, watched_apps=frozenset({"shop"})))
     assert (found.command, "CYME_DISABLED_ADDITIONS=limits" in found.advice) == ("", True)
 
 
@@ -339,7 +341,7 @@ def test_a_silent_worker_is_asked_first_and_an_idle_one_only_if_tasks_wait():
 def test_the_heartbeats_of_a_worker_that_was_not_asked_are_evidence(beats):
     watch = Watch(beats=beats).start("c@a").wait(30)
     (worker,) = watched_workers("shop", watch.roster.pasts(watch.heard()), {}, {}, watch.now)
-    known = facts(replace(worker, is_asked=False), depth=0, watched_app="shop")
+    known = facts(replace(worker, is_asked=False), depth=0, watched_apps=frozenset({"shop"}))
     assert is_well(diagnose(known)) == beats
 
 
@@ -357,5 +359,5 @@ def test_a_worker_that_ends_while_its_events_are_missing_is_not_said_to_have_die
     pasts, dropped = watch.roster.pasts(watch.heard()), [Span(NOW + 5, NOW + 13, reason)]
     (ended,) = watched_workers("shop", pasts, {}, {}, watch.now, dropped)
     assert "without a shutdown" not in ended.reason
-    assert not diagnose(facts(ended, depth=0, watched_app="shop")).findings
-    assert diagnose(facts(ended, depth=5, watched_app="shop")).findings
+    assert not diagnose(facts(ended, depth=0, watched_apps=frozenset({"shop"}))).findings
+    assert diagnose(facts(ended, depth=5, watched_apps=frozenset({"shop"}))).findings

@@ -232,7 +232,6 @@ class BrokerFactFinder(UseCases):
         by_node = workers_seen(tasks, now)
         heard = {each.node for each in ledger.workers(now) if each.is_heard}
         workers = [self._worker(asked, each, inspection, by_node, heard) for each in instances]
-        watched_app = self._unmanaged_workers.watched_app_on(asked.broker)
         pasts = self._unmanaged_workers.watched_pasts(asked.broker)
         ended = {it.node for it in pasts if it.is_lost and it.node not in inspection.workers}
         stopped = {each.instance for each in workers if each.state is InstanceState.STOPPED}
@@ -241,7 +240,9 @@ class BrokerFactFinder(UseCases):
         )
         drops = [it for it in self._telemetry.drops(0.0) if it.broker in {ANY_BROKER, asked.key}]
         unheard = [*drops, *self._event_facts.outages(asked)]
-        workers += watched_workers(watched_app, pasts, inspection.workers, by_node, now, unheard)
+        pasts_by_app = self._by_app(asked.broker, pasts)
+        for app, of_app in pasts_by_app.items():
+            workers += watched_workers(app, of_app, inspection.workers, by_node, now, unheard)
         workers = [replace(each, is_asked=each.instance not in unasked) for each in workers]
         apps, name_of = asked.apps, asked.name_of
         left = {each.uuid: each for each in left_behind(pasts, tasks, inspection, now)}
@@ -285,12 +286,25 @@ class BrokerFactFinder(UseCases):
             parents=seen.parents(tasks),
             known_tasks=known_tasks,
             unmanaged=tuple(unmanaged),
-            watched_app=watched_app,
+            watched_apps=frozenset(pasts_by_app),
             beats=frozenset(each.node for each in others if self._runs_beat(each)),
             has_schedules=any(map(self._records.has_schedules, apps)),
             periodic=self._outcome_facts.periodic(apps),
             doubled=tuple(self._outcome_facts.doubled(asked, apps, tasks)),
         )
+
+    def _by_app(self, broker: Broker, pasts: Iterable[WorkerPast]) -> dict[str, list[WorkerPast]]:
+        """Return the workers of each app that is watched on a broker. An app may have none."""
+        workers = self._unmanaged_workers
+        apps = workers.watched_apps() if workers.is_watched(broker) else ()
+        by_app: dict[str, list[WorkerPast]] = {app: [] for app in apps}
+        for past in pasts:
+            by_app.setdefault(workers.app_of(past.node), []).append(past)
+        # The advice for watched workers does not fit the findings about instances.
+        return {app: of_app for app, of_app in by_app.items() if of_app or not self._has_own(app)}
+
+    def _has_own(self, app: str) -> bool:
+        return bool(self._records.instances_of(app))
 
     def _known_tasks(self, asked: Asked, workers: Iterable[WorkerFacts]) -> frozenset[str]:
         """Return the names of the tasks that an application or a worker on the broker has."""

@@ -6,13 +6,13 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
-from cyme.brokers.keys import Access, queues_at
+from cyme.brokers.keys import Access, queues_at, shares_queues
 from cyme.controller.use_cases import UseCases
 from cyme.features.diagnosis.facts.question import Asked
 from cyme.features.diagnosis.rules.scope import Scope
 from cyme.features.diagnosis.rules.watched import watched_queues
 from cyme.models.names import direct_queue
-from cyme.models.records import BranchId, Broker, Instance, Schedule
+from cyme.models.records import App, BranchId, Broker, Instance, Schedule
 from cyme.monitoring.queue_plan import BrokerQueues
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
@@ -41,7 +41,7 @@ class SubjectFinder(UseCases):
             return of_queue
         if (instance := self._records.instance(subject)) is not None:
             questions = self.questions(frozenset(self.queues_with(instance)), (subject,))
-            return [each for each in questions if each.may_concern(instance.app)]
+            return self._on_brokers_of(instance.app, questions)
         if "@" in subject and (of_node := self._of_node(subject)) is not None:
             return of_node
         if self._records.app(subject) is not None:
@@ -50,9 +50,9 @@ class SubjectFinder(UseCases):
 
     def _of_node(self, node: str) -> list[Asked] | None:
         """Return the questions about a worker that Cyme did not start; None if there is none."""
-        workers = (each for each in self._unmanaged_workers.list() if each.node == node)
+        workers = [each for each in self._unmanaged_workers.list() if each.node == node]
         if queues := frozenset(name for each in workers for name in each.queues):
-            return self.wherever(queues)
+            return self.wherever(queues, workers[0].app if len(workers) == 1 else None)
         # A watched worker may have ended, or have no queue left.
         for question in self.questions(None, (node,)):
             if node in question.watched:
@@ -63,7 +63,22 @@ class SubjectFinder(UseCases):
         queues: set[str] = {queue.name for queue in self._records.queues_of(app)}
         for instance in self._records.instances_of(app):
             queues |= self.queues_with(instance)
-        return [each for each in self.questions(frozenset(queues)) if each.may_concern(app)]
+        return self._on_brokers_of(app, self.questions(frozenset(queues)))
+
+    def _on_brokers_of(self, app: str | None, questions: list[Asked]) -> list[Asked]:
+        """Keep the questions about an app's brokers. Queues elsewhere may have equal names."""
+        record = self._records.app(app or "")
+        if record is None:
+            return [each for each in questions if each.may_concern(app)]
+        users: list[App | Instance] = [record, *self._records.instances_of(record.name)]
+        brokers = set(map(self._find.broker_of, users))
+
+        def is_used(question: Asked) -> bool:
+            if record.name in question.apps:
+                return True
+            return any(shares_queues(question.broker, it, self._namespace_of) for it in brokers)
+
+        return [each for each in questions if each.may_concern(app) and is_used(each)]
 
     def scope(self, subject: str, asked: Sequence[Asked], app: str | None = None) -> Scope:
         """Return what the work of a queue, an instance or an app depends on."""
@@ -123,11 +138,11 @@ class SubjectFinder(UseCases):
 
     def wherever(self, queues: frozenset[str] | None, app: str | None = None) -> list[Asked]:
         """Return the brokers that know some of the queues, and all brokers for unknown queues."""
-        questions = [each for each in self.questions(queues) if each.may_concern(app)]
+        questions = self._on_brokers_of(app, self.questions(queues))
         placed = {name for each in questions for name in each.queues or ()}
         unknown = (queues or frozenset()) - placed
         if unknown:
-            everywhere = [each for each in self.questions(None) if each.may_concern(app)]
+            everywhere = self._on_brokers_of(app, self.questions(None))
             questions += [replace(each, queues=unknown) for each in everywhere]
         return questions
 

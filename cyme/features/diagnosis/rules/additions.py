@@ -28,7 +28,7 @@ def additions_missing(facts: Facts) -> Iterator[Finding]:
         every = ",".join(name for name, _ in missing if name not in failing)
         command = f"cyme set app {app} disabled_additions={every}"
         confirms = "The command"
-        if app and app == facts.watched_app:
+        if app in facts.watched_apps:
             command, confirms = "", f"{DISABLED_VARIABLE}={every} in their environment"
         advice = []
         if failing:

@@ -226,7 +226,8 @@ def _nobody(case: Case) -> Finding:
 
 def _is_watched(case: Case) -> bool:
     """Return whether watched workers, and not instances, should consume from the queue."""
-    return bool(case.facts.watched_app) and case.queue.app in {"", case.facts.watched_app}
+    apps = case.facts.watched_apps
+    return case.queue.app in apps if case.queue.app else bool(apps)
 
 
 def strangers(facts: Facts) -> list[WorkerFacts]:
@@ -240,7 +241,8 @@ def _no_watched_worker(case: Case) -> Finding | None:
     name = case.queue.name
     if case.queue.consumers is None and strangers(case.facts):
         return None
-    alike = near(name, (queue for each in case.facts.workers if each.runs for queue in each.queues))
+    own = [each for each in case.facts.workers if case.queue.app in {"", each.app}]
+    alike = near(name, (queue for each in own if each.runs for queue in each.queues))
     seen = [f"{it.instance} {it.reason} ({duration(it.state_s)} ago)" for it in case.workers]
     seen += [f"workers consume from {each}" for each in alike[:1]]
     return Finding(
@@ -281,7 +283,7 @@ def unknown(case: Case) -> Iterator[str]:
     """Yield the facts about the queue that cannot be determined, and why."""
     queue = case.queue
     if queue.depth and queue.consumers is None and not (queue.is_paused or _consumers(case)):
-        kind = "unknown" if case.facts.watched_app else "unmanaged"
+        kind = "unknown" if case.facts.watched_apps else "unmanaged"
         yield (
             f"whether {kind} workers consume from {queue.name} (this broker does not count "
             "consumers)"

@@ -497,7 +497,7 @@ class Facts:
         abandoned: The old ones that nobody sends to. They are not among ``strays``.
         known_tasks: The names of the tasks of the apps on this broker.
         unmanaged: The workers that Cyme neither manages nor watches.
-        watched_app: The app of the watched workers; empty unless they use this broker.
+        watched_apps: The apps of the watched workers; empty unless they use this broker.
         beats: The node names of the unmanaged workers that run a beat.
         has_schedules: Whether Cyme sends schedules on this broker.
         gaps: Descriptions of the facts that could not be gathered.
@@ -554,7 +554,7 @@ class Facts:
     abandoned: tuple[StrayQueue, ...] = ()
     known_tasks: frozenset[str] = frozenset()
     unmanaged: tuple[RunningWorker, ...] = ()
-    watched_app: str = ""
+    watched_apps: frozenset[str] = frozenset()
     beats: frozenset[str] = frozenset()
     has_schedules: bool = False
     doubled: tuple[DoubledSchedule, ...] = ()

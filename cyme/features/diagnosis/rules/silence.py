@@ -59,8 +59,8 @@ def silences(facts: Facts) -> Iterator[Doubt]:
     concerned = {each.instance for case in cases for each in case.workers} | {*facts.instances}
     if mute := [it for it in facts.workers if it.instance in concerned and _is_mute(facts, it)]:
         yield Doubt(f"the state of {listed(names(mute))} (no answer in time)")
-    unserved = [each for each in cases if each.queue.app == facts.watched_app and not each.running]
-    if not facts.watched_app or not unserved:
+    unserved = [each for each in cases if each.queue.app in facts.watched_apps and not each.running]
+    if not unserved:
         return
     queues = listed([each.queue.name for each in unserved])
     if unknown := strangers(facts):

@@ -77,11 +77,11 @@ _ADVICE: Final = {
 
 def for_watched(facts: Facts, finding: Finding) -> Finding:
     """Return a finding that its reader can follow. One about instances stays as it is."""
-    if not facts.watched_app or finding.app != facts.watched_app:
+    if finding.app not in facts.watched_apps:
         return finding
     remedy = finding.remedy
     nodes = (remedy.instances if remedy else ()) or finding.instances
-    workers = [each for each in facts.workers if each.is_watched]
+    workers = [each for each in facts.workers if each.is_watched and each.app == finding.app]
     named = [each for each in workers if not each.names.isdisjoint(nodes)]
     lacks = set[str]().union(*(each.lacks for each in named or workers))
     advice = _ADVICE.get(finding.cause, finding.advice)

@@ -15,6 +15,7 @@ from cyme.inside.worker.outbox.backlog import Item, first_within
 from cyme.inside.worker.outbox.connection import BrokerRoute, Confirms, TooLarge
 from cyme.inside.worker.outbox.events import event_of, is_of_task, with_short_texts
 from cyme.inside.worker.storage.unread_events import UnreadEvents
+from cyme.worker_protocol.additions import APP_FIELD, attached_app
 
 #: The bound of a batch, unless it is one event. Monitors decode a message in one piece.
 EVENT_BATCH_BYTES = 128 * 1024
@@ -41,6 +42,7 @@ class EventsToBroker(BrokerRoute):
         self._batch_bytes = EVENT_BATCH_BYTES
         self._confirms: Confirms | None = None
         self._unread = UnreadEvents()
+        self._app_name = attached_app()
 
     def open(self) -> None:
         super().open()
@@ -93,6 +95,8 @@ class EventsToBroker(BrokerRoute):
         kind = events[0]["type"]
         is_list = self._sends_lists and is_of_task(kind)
         dispatcher = self._dispatcher
+        if self._app_name:  # a watch that has just started needs it before the worker has answered
+            events[0][APP_FIELD] = self._app_name
 
         def publish(channel: Any) -> None:
             Producer(channel, exchange=dispatcher.exchange, auto_declare=False).publish(
