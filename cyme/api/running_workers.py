@@ -20,7 +20,7 @@ class WorkerFilter(msgspec.Struct, kw_only=True):
     app: Name | None = None
 
 
-class WorkerReply(msgspec.Struct, frozen=True, kw_only=True):
+class RunningWorkerReply(msgspec.Struct, frozen=True, kw_only=True):
     """A worker; it is ``running``, ``silent`` or ``gone``.
 
     It runs for an ``instance`` on a ``branch``, or both are null and something else has started
@@ -78,12 +78,12 @@ class WorkerGroupReply(msgspec.Struct, frozen=True, kw_only=True):
 
 class RunningWorkersResource(Resource):
     @operation("List the workers", "GET /cluster/workers", takes=WorkerFilter)
-    def list_workers(self, req: ApiRequest) -> Sequence[WorkerReply]:
+    def list_workers(self, req: ApiRequest) -> Sequence[RunningWorkerReply]:
         """List the workers of instances, and those that something else has started."""
         app = req.given.get("app")
         workers = self._service.running_workers
         found = workers.all() if app is None else workers.of_app(app)
-        return [reply(WorkerReply, each) for each in found]
+        return [reply(RunningWorkerReply, each) for each in found]
 
     @operation("List the groups of workers", "GET /cluster/groups", takes=WorkerFilter)
     def list_groups(self, req: ApiRequest) -> Sequence[WorkerGroupReply]:
