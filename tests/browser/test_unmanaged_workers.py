@@ -33,6 +33,7 @@ def test_a_worker_started_by_hand_is_shown_with_its_problems(
         page.evaluate(GO, "/admin/queues?app=hand")
         expect(page.locator(".stepper")).to_have_text("1 worker")
         page.evaluate(GO, f"/admin/queues/hand/{name}")
+        expect(page.locator(".stat", has_text="Consumers")).to_contain_text("1")
         page.get_by_role("link", name=f"{worker.name}@test").click()
         expect(page.locator("#main")).to_contain_text("(NotRegistered).")
         # Only an administrator adopts, and only a watched worker takes commands.

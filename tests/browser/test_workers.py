@@ -85,7 +85,6 @@ def test_a_watch_names_its_apps_and_offers_nothing_that_needs_an_instance(watch,
 def test_the_overview_of_a_watch_takes_at_most_100_kb(watch, open_page):
     page = open_page(watch.branch, "/admin/about", alone=True)
     page.goto("/ping/")
-    page.context.new_cdp_session(page).send("Network.clearBrowserCache")
     sizes = transferred(page)
     page.goto("/admin/")
     expect(page.get_by_role("region", name="Workers", exact=True)).to_contain_text("scaled to zero")

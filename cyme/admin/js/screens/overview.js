@@ -67,7 +67,7 @@ export async function mount(root, /** @type {Context} */ context) {
     tiles(context, limited, workers),
     throughput(context),
     states(context),
-    queues(context, limited),
+    queues(context, (row) => limited.added(workers?.counted(row) ?? row)),
     events(context),
   ];
   const [guide, alerting, missing, figures, chart, bar, deepest, latest] = parts;
@@ -233,16 +233,18 @@ function tiles(/** @type {Context} */ context, /** @type {ReturnType<typeof limi
       () => `CPU ${percent(cpu())}`,
     ),
   ];
-  const ofInstances = [made[2], made[4]];
-  made.splice(3, 0, ...(workers?.tiles ?? []));
+  const [rate, failures, instances, waiting, resources] = made;
+  const node = h("ul", { class: "tiles", aria: { label: "Figures" } });
   const update = () => {
-    const hasOthers = Boolean(workers?.areThere());
-    for (const each of workers?.tiles ?? []) each.node.hidden = !hasOthers;
-    for (const each of ofInstances) each.node.hidden = hasOthers && live.instances.size === 0;
-    for (const each of made) each.update();
+    const ofWorkers = workers?.areThere() ? workers.tiles : [];
+    const hasInstances = live.instances.size > 0 || !ofWorkers.length;
+    const shown = [rate, failures, hasInstances && instances, ...ofWorkers, waiting, hasInstances && resources].filter(
+      Boolean,
+    );
+    refill(node, [ofWorkers.length, hasInstances], () => shown.map((each) => each.node));
+    for (const each of shown) each.update();
   };
-  const nodes = made.map((each) => each.node);
-  return { node: h("ul", { class: "tiles", aria: { label: "Figures" } }, nodes), update };
+  return { node, update };
 }
 
 function tile(name, address, value, note, tone = () => "") {
@@ -332,7 +334,7 @@ function states(/** @type {Context} */ { live, href }) {
 
 // --- queues and events --------------------------------------------------------------------------
 
-function queues(/** @type {Context} */ { live, href, go }, /** @type {ReturnType<typeof limitedTasks>} */ limited) {
+function queues(/** @type {Context} */ { live, href, go }, /** @type {(row: QueueUsage) => QueueUsage} */ completed) {
   let deepest = 1;
   const table = shortTable({
     label: "Deepest queues",
@@ -396,7 +398,7 @@ function queues(/** @type {Context} */ { live, href, go }, /** @type {ReturnType
     node,
     update: () => {
       const rows = (live.vitals.get()?.queues ?? [])
-        .map(limited.added)
+        .map(completed)
         .sort((a, b) => (allWaiting(b) ?? -1) - (allWaiting(a) ?? -1))
         .slice(0, QUEUES_SHOWN);
       deepest = Math.max(1, ...rows.map((row) => allWaiting(row) ?? 0));

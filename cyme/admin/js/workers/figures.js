@@ -1,6 +1,7 @@
 /* Counts running workers and their slots, whoever has started them.
 
    workersOfQueue(live, { app, name })   those that consume from a queue, also of other apps on its broker
+   withAllConsumers(live, usage)         the vitals of a queue, with those workers among its consumers
    workersText(workers)                  "3 workers, 12 slots"; "no worker"
    slotsOf(workers)   busyOf(live, workers)      sums; null if no worker reports the figure */
 
@@ -13,6 +14,15 @@ export function workersOfQueue(/** @type {Live} */ live, /** @type {Named} */ { 
   return live
     .runningWorkers()
     .filter((worker) => worker.queues.includes(name) && (worker.app === app || worker.broker === sharedBroker));
+}
+
+/** A broker may not count consumers. The vitals then lack the workers that no branch has started or watches. */
+export function withAllConsumers(/** @type {Live} */ live, /** @type {QueueUsage} */ usage) {
+  const workers = usage ? workersOfQueue(live, usage) : [];
+  const isUncounted = (/** @type {Schema.WorkerReply} */ worker) =>
+    !worker.instance && !worker.abilities.includes("commands");
+  if (!workers.some(isUncounted)) return usage;
+  return { ...usage, consumers: Math.max(usage.consumers, workers.length) };
 }
 
 export function workersText(/** @type {Schema.WorkerReply[]} */ workers) {

@@ -1,9 +1,9 @@
 /* What the Overview shows of the workers of a watch, or of a cluster without instances.
 
    const workers = overviewParts(context, tile, changed);   workers.node   workers.tiles   workers.update()
-   workers.areThere()   workers.summary() */
+   workers.areThere()   workers.summary()   workers.counted(usage) */
 
-import { busyOf, slotsOf, workersText } from "./figures.js";
+import { busyOf, slotsOf, withAllConsumers, workersText } from "./figures.js";
 import { followWorkers } from "./follow.js";
 import { groupsPanel } from "./groups.js";
 import { count, plural } from "../format.js";
@@ -34,6 +34,7 @@ export function overviewParts(/** @type {Context} */ context, tile, changed) {
     node: groups.node,
     tiles,
     areThere,
+    counted: (/** @type {QueueUsage} */ usage) => withAllConsumers(live, usage),
     summary: () => {
       const counts = [plural(live.apps.size, "app"), plural(live.queues.size, "queue")];
       if (live.workers.get()) counts.push(workersText(all()));

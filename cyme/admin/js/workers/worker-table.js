@@ -5,7 +5,7 @@
 
 import { busyOf } from "./figures.js";
 import { h } from "../dom.js";
-import { count, duration, figure, millis, NOTHING } from "../format.js";
+import { count, duration, figure, millis, NOTHING, plural } from "../format.js";
 import { link, stateBadge } from "../parts.js";
 import { figureColumn } from "../table/columns.js";
 import { shortTable } from "../table/table-short.js";
@@ -19,8 +19,12 @@ export function workerTable(/** @type {Context} */ { go, href, live }, /** @type
   const address = (/** @type {Schema.WorkerReply} */ row) => href("workers", row.node);
   const busy = (/** @type {Schema.WorkerReply} */ row) =>
     row.slots === null ? NOTHING : `${count(busyOf(live, [row]))} / ${count(row.slots)}`;
-  const running = (/** @type {Schema.WorkerReply} */ row) =>
-    row.running.map((task, at) => [at > 0 && ", ", link(task.name, href("tasks", row.app || "-", task.uuid))]);
+  const running = (/** @type {Schema.WorkerReply} */ row) => {
+    const number = busyOf(live, [row]);
+    // The list names no tasks of an instance. Its screen asks for them.
+    if (!row.running.length) return number ? link(plural(number, "task"), address(row)) : NOTHING;
+    return row.running.map((task, at) => [at > 0 && ", ", link(task.name, href("tasks", row.app || "-", task.uuid))]);
+  };
   const uptime = (/** @type {Schema.WorkerReply} */ row) => {
     if (row.instance) return live.usage(row.instance)?.uptime_s;
     return row.state === "gone" ? null : (Date.now() - millis(row.began_at)) / 1000;
@@ -56,8 +60,8 @@ export function workerTable(/** @type {Context} */ { go, href, live }, /** @type
       label: "Running",
       width: "18%",
       class: "queues-cell",
-      value: (row) => row.running.map((task) => task.uuid).join(),
-      render: (row) => (row.running.length ? running(row) : NOTHING),
+      value: (row) => [busy(row), row.running.map((task) => task.uuid)].join(),
+      render: running,
     },
     figureColumn("load", "Load", (row) => row.load[0], figure, { hide: "medium", card: "none" }),
     figureColumn("up", "Uptime", uptime, duration, { hide: "medium", card: "none", width: "8%" }),

@@ -31,6 +31,7 @@ import { toast } from "../../toast.js";
 import { loaded, waiting } from "../../widgets/waiting.js";
 import { editWorker } from "../../instances/worker-edit.js";
 import { fieldsOf, shownValue } from "../../instances/worker-fields.js";
+import { withAllConsumers } from "../../workers/figures.js";
 import { followWorkers } from "../../workers/follow.js";
 import { groupsPanel } from "../../workers/groups.js";
 
@@ -110,7 +111,6 @@ class AppScreen {
       ]),
     );
     this.#drawWorkers();
-    this.#drawQueues();
     this.#drawSchedules();
   }
 
@@ -240,6 +240,7 @@ class AppScreen {
     // The list of instances already shows their workers.
     this.groups.node.hidden = this.isSupervised && !hasOthers;
     this.groups.update();
+    this.#drawQueues();
     const mayLimit = !workers.length || workers.some((worker) => worker.abilities.includes("limits"));
     this.limitButton.hidden = !this.isSupervised && !mayLimit;
     // The watch would create the app again.
@@ -287,9 +288,10 @@ class AppScreen {
   }
 
   #drawQueues() {
-    const rows = this.context.live.queues
+    const { live } = this.context;
+    const rows = live.queues
       .ofApp(this.name)
-      .map((row) => ({ row, usage: this.context.live.queueUsage(row.app, row.name) }));
+      .map((row) => ({ row, usage: withAllConsumers(live, live.queueUsage(row.app, row.name)) }));
     const signature = rows.map(({ row, usage }) => [row.name, usage && [usage.waiting, usage.consumers, usage.error]]);
     refill(this.panels.queues, signature, () => this.#renderQueues(rows));
   }

@@ -52,6 +52,7 @@ export async function mount(root, /** @type {Context} */ context) {
         value: (row) => live.runningWorkers(row.name).length,
         first: "down",
         card: "wide",
+        class: "running-cell",
         watch: workers,
         render: (row) => (live.workers.get() ? link(workers(row), href("workers", { app: row.name })) : NOTHING),
       },

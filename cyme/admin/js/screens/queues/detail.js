@@ -27,7 +27,7 @@ import { loaded, waiting } from "../../widgets/waiting.js";
 import { adderForm, changeConsumer } from "../../instances/consumers.js";
 import { queueCharts } from "./charts.js";
 import { otherConsumers } from "./other-consumers.js";
-import { workersOfQueue, workersText } from "../../workers/figures.js";
+import { withAllConsumers, workersOfQueue, workersText } from "../../workers/figures.js";
 import { followWorkers } from "../../workers/follow.js";
 import { absence } from "../../workers/groups.js";
 import { workerTable } from "../../workers/worker-table.js";
@@ -78,9 +78,7 @@ class QueueScreen {
       live.instances.subscribe(() => this.panels && this.#drawConsumers()),
       live.vitals.subscribe(() => this.panels && this.#drawFigures(live.queueUsage(app, name))),
     ];
-    const changed = () =>
-      this.panels && (this.wasSupervised === this.isSupervised ? this.#drawConsumers() : this.#draw());
-    followWorkers(context, changed, { polls: !this.isSupervised });
+    followWorkers(context, () => this.panels && this.#takeWorkers(), { polls: !this.isSupervised });
     this.#draw();
     if (this.panels) void this.#look();
     this.timer = setInterval(
@@ -116,6 +114,12 @@ class QueueScreen {
     this.#drawConsumers();
     this.#drawPause();
     this.#drawFigures(this.context.live.queueUsage(this.app, this.name));
+  }
+
+  #takeWorkers() {
+    if (this.wasSupervised !== this.isSupervised) this.#draw();
+    this.#drawFigures(this.usage);
+    this.#drawConsumers();
   }
 
   get isSupervised() {
@@ -264,9 +268,10 @@ class QueueScreen {
     }
   }
 
-  #drawFigures(/** @type {Schema.QueueVitalsReply} */ usage) {
-    if (!usage || !this.panels) return;
-    this.usage = usage;
+  #drawFigures(/** @type {Schema.QueueVitalsReply} */ vitals) {
+    if (!vitals || !this.panels) return;
+    this.usage = vitals;
+    const usage = withAllConsumers(this.context.live, vitals);
     void this.#findOthers();
     for (const { words, node } of this.figures) write(node, words(this.limited.added(usage)));
     const isStuck = usage.depth > 0 && usage.consumers === 0 && !this.isPaused;

@@ -13,7 +13,7 @@ import { workerStepper } from "../../instances/scaling.js";
 import { createTable } from "../../table/table.js";
 import { tally } from "../../table/table-bars.js";
 import { actionsColumn, appColumn, figureColumn, nameColumn } from "../../table/columns.js";
-import { workersOfQueue, workersText } from "../../workers/figures.js";
+import { withAllConsumers, workersOfQueue, workersText } from "../../workers/figures.js";
 import { followWorkers } from "../../workers/follow.js";
 import { boundsNotice } from "./rate-bounds.js";
 
@@ -120,7 +120,8 @@ class QueueList {
   }
 
   #usage(/** @type {QueueRow} */ row) {
-    return this.limited.added(this.context.live.queueUsage(row.app, row.name));
+    const { live } = this.context;
+    return this.limited.added(withAllConsumers(live, live.queueUsage(row.app, row.name)));
   }
 
   #table() {

@@ -127,9 +127,7 @@ class WorkerScreen {
           runs && (this.ofInstance?.node ?? panel({ title: "Running tasks" }, this.panels.running)),
           runs && worker.abilities.includes("commands") && celeryDetails(context, worker.node),
         ],
-        runs && [
-          panel({ title: "What Cyme can do" }, h("div", {}, h("ul", { class: "row-list" }, items))),
-        ],
+        runs && [panel({ title: "What Cyme can do" }, h("div", {}, h("ul", { class: "row-list" }, items)))],
       ),
     ];
   }

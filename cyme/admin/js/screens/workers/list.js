@@ -137,7 +137,10 @@ function groupSection(/** @type {Context} */ context, /** @type {Group} */ first
   const actions = h("span", { class: "scaling-actions" });
   const foot = h("div");
   // Groups of two apps may have the same name.
-  const title = [h("span", { class: "wrap-anywhere" }, titleOf(first)), h("span", { class: "hidden" }, ` ${first.app}`)];
+  const title = [
+    h("span", { class: "wrap-anywhere" }, titleOf(first)),
+    h("span", { class: "hidden" }, ` ${first.app}`),
+  ];
   const node = panel({ title, note, actions: [actions], flush: true }, table.node, foot);
   node.classList.add("worker-group");
   const update = (/** @type {Group} */ group, /** @type {Schema.WorkerReply[]} */ rows, rowsMax) => {
@@ -171,7 +174,7 @@ function forgetButton(/** @type {Context} */ { api, live, session }, /** @type {
 
 function describe(/** @type {Group} */ { workers, stored }) {
   const distinct = (/** @type {string[]} */ values) => [...new Set(values)].filter(Boolean);
-  const queues = stored?.queues ?? distinct(workers.flatMap((worker) => worker.queues));
+  const queues = stored?.queues.length ? stored.queues : distinct(workers.flatMap((worker) => worker.queues));
   const pools = distinct(workers.length ? workers.map((worker) => worker.pool) : [stored.pool]);
   const words = [
     workers.length > 0 && workersText(workers),
