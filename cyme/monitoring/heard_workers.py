@@ -21,6 +21,9 @@ PIDS_MAX: Final = 8
 #: A worker's counters are dropped this many seconds after its last event.
 WORKER_KEPT_S: Final = 3600.0
 
+#: A worker has *departed* this many seconds after the last event that followed its shutdown.
+DEPARTED_AFTER_S: Final = 30.0
+
 
 class Break(NamedTuple):
     """A worker came online at ``back_at`` without a shutdown: it had died, or had reconnected."""
@@ -90,6 +93,9 @@ class WorkerRecord:
 
     def is_silent(self, now: float) -> bool:
         return now - self.seen_at > self.period_s * PERIODS_MISSED_MAX
+
+    def has_departed(self, now: float) -> bool:
+        return not self.online and now - self.seen_at > DEPARTED_AFTER_S
 
     def record_start(self, now: float) -> None:
         if self.left_at is None:

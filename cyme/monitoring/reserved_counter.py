@@ -52,7 +52,9 @@ class ReservedCounter:
         now, wall = self._clock.monotonic(), self._clock.wall()
         self._silent_until = {node: at for node, at in self._silent_until.items() if at > now}
         seen = workers_seen(ledger.recents.held(), wall)
-        idle = {each.node for each in ledger.workers(wall) if each.is_heard and not each.active}
+        idle = {
+            each.node for each in ledger.present_workers(wall) if each.is_heard and not each.active
+        }
         # A countdown may keep a task in an idle worker for days.
         holding = {
             node

@@ -188,10 +188,7 @@ class Roster:
 
     def known(self, heard: Mapping[str, HeardWorker]) -> list[WorkerPast]:
         """Return the workers by name, without the findings about their queues."""
-        for node, each in heard.items():
-            past = self._known.get(node) or WorkerPast(node=node)
-            if past.heard is not each:
-                self._known[node] = past._replace(heard=each)
+        self._note_events(heard)
         for node in self._known.keys() - heard.keys():
             if (past := self._known[node]).heard is None:
                 continue
@@ -201,6 +198,18 @@ class Roster:
             else:
                 self._known[node] = past._replace(heard=None)
         return [self._known[node] for node in sorted(self._known)]
+
+    def present(self, heard: Mapping[str, HeardWorker]) -> list[WorkerPast]:
+        """Return the same without the departed workers, which ``heard`` may lack."""
+        self._note_events(heard)
+        unheard = {node for node, it in self._known.items() if it.heard is None or it.answers}
+        return [self._known[node] for node in sorted(heard.keys() | unheard)]
+
+    def _note_events(self, heard: Mapping[str, HeardWorker]) -> None:
+        for node, each in heard.items():
+            past = self._known.get(node) or WorkerPast(node=node)
+            if past.heard is not each:
+                self._known[node] = past._replace(heard=each)
 
     def pasts(self, heard: Mapping[str, HeardWorker]) -> list[WorkerPast]:
         """Return the workers by name. Those that have queues get the findings about queues."""
@@ -304,7 +313,7 @@ class Roster:
             since < each.changed_at(now) or (each.is_up and node not in self._surveyed)
             for node, each in heard.items()
         ) or any(
-            each._replace(heard=heard.get(node)).is_quiet
+            each._replace(heard=heard.get(node, each.heard)).is_quiet
             for node, each in self._known.items()
             if each.misses and not each.is_lost
         )

@@ -110,6 +110,7 @@ class TaskLedger:
         #: worker only the sender reports it, and the worker's ``received`` often arrives first.
         self._unplaced: deque[tuple[float, SeenTask]] = deque()
         self._workers: dict[str, WorkerRecord] = {}
+        self._present: dict[str, WorkerRecord] = {}  # all but those that are known to have departed
         self._labels: dict[str, dict[str, str]] = {}
 
     # --- recording ------------------------------------------------------------------------------
@@ -261,12 +262,15 @@ class TaskLedger:
             worker = self._workers[node] = WorkerRecord(now, now)
             if len(self._workers) > WORKERS_MAX:
                 self._forget_workers(set(least_needed(self._workers, now)))
-        worker.seen_at, worker.described = now, None
+        worker.seen_at = now
+        worker.described = None
+        self._present[node] = worker
         return worker
 
     def _forget_workers(self, nodes: Set[str]) -> None:
         for node in nodes:
             del self._workers[node]
+            self._present.pop(node, None)
         self.counters.forget(nodes, known=self._workers)
 
     def _take_worker(self, event: WorkerEvent, now: float) -> None:
@@ -351,7 +355,7 @@ class TaskLedger:
 
         A retry with an exception counts as a failure after ``outcomes.RETRIES_MIN`` retries.
         """
-        running = (each.active and each.online for each in self._workers.values())
+        running = (each.active and each.online for each in self._present.values())
         retried = (now - each.failed_at < _RETRIED_S for each in self.outcomes.by_name.values())
         return any(running) or self._series.totals(now).rate > 0 or any(retried)
 
@@ -370,6 +374,12 @@ class TaskLedger:
     def workers(self, now: float) -> list[HeardWorker]:
         """Return the workers that sent an event within the last hour."""
         return [each.heard(node, now) for node, each in self._workers.items()]
+
+    def present_workers(self, now: float) -> list[HeardWorker]:
+        """Return the same without the departed workers, which may be most of them."""
+        for node in [node for node, each in self._present.items() if each.has_departed(now)]:
+            del self._present[node]
+        return [each.heard(node, now) for node, each in self._present.items()]
 
 
 def _sender(node: str) -> str:

@@ -102,6 +102,11 @@ class UnmanagedWorkers(UseCases):
         """The broker of the watched workers, with the options of their app."""
         return self._apps.broker
 
+    @property
+    def surveys(self) -> int:
+        """How many surveys this branch has made of the brokers that it leads."""
+        return sum(each.surveys for each in self._rosters.values())
+
     def may_broadcast(self) -> bool:
         """Return whether watched workers are there, and all of them seem to read commands."""
         return not (self._coverage.is_empty or self._coverage.is_in_doubt)
@@ -160,7 +165,7 @@ class UnmanagedWorkers(UseCases):
 
     def announcements(self, broker: Broker) -> Mapping[str, Announcement]:
         """Return the last announcement of each unmanaged worker on a broker, without waiting."""
-        pasts = (it for plan in self._plans() if plan.is_of(broker) for it in self._pasts(plan))
+        pasts = (it for plan in self._plans() if plan.is_of(broker) for it in self._present(plan))
         return {it.node: it.profile.announcement for it in pasts if it.profile and not it.has_ended}
 
     def is_watched(self, broker: Broker) -> bool:
@@ -189,12 +194,12 @@ class UnmanagedWorkers(UseCases):
     def watched_profiles(self, app: str | None = None) -> Mapping[str, WorkerProfile]:
         """Return the last answer of each watched worker that has not ended, without waiting."""
         plans = filter(self._is_of_watched, self._plans())
-        pasts = self._of_app(chain.from_iterable(map(self._pasts, plans)), app)
+        pasts = self._of_app(chain.from_iterable(map(self._present, plans)), app)
         return {each.node: each.profile for each in pasts if each.profile and not each.has_ended}
 
     def watched_tasks(self, broker: Broker, app: str | None = None) -> Set[str]:
         """Return the names of the tasks that the watched workers on a broker have registered."""
-        profiles = (each.profile for each in self.watched_pasts(broker, app) if each.answers)
+        profiles = (each.profile for each in self.present_pasts(broker, app) if each.answers)
         return set[str]().union(*{each.registered for each in filter(None, profiles)})
 
     def watched_pasts(self, broker: Broker, app: str | None = None) -> Sequence[WorkerPast]:
@@ -203,6 +208,13 @@ class UnmanagedWorkers(UseCases):
             if plan.is_of(broker):
                 pasts = self._unmanaged(self._roster(plan).pasts(self._heard(plan)))
                 return self._of_app(pasts, app)
+        return ()
+
+    def present_pasts(self, broker: Broker, app: str | None = None) -> Sequence[WorkerPast]:
+        """Return the same without the departed workers. A periodic duty needs no others."""
+        for plan in self._plans() if self.is_watched(broker) else ():
+            if plan.is_of(broker):
+                return self._of_app(self._present(plan), app)
         return ()
 
     def _of_app(self, pasts: Iterable[WorkerPast], app: str | None) -> Sequence[WorkerPast]:
@@ -226,7 +238,7 @@ class UnmanagedWorkers(UseCases):
         plans = self._led()
         brokers = {plan.broker for plan in plans}
         self._rosters = {each: it for each, it in self._rosters.items() if each in brokers}
-        used = (it for it in plans if it.queues or self._is_of_watched(it) or self._pasts(it))
+        used = (it for it in plans if it.queues or self._is_of_watched(it) or self._present(it))
         due = [plan for plan in used if self._is_due(plan)]
         workers = max((len(self._up(plan)) for plan in due), default=0)
         timeout_s = _timeout_s(WORKER_SURVEY_TIMEOUT_S, workers)
@@ -250,9 +262,10 @@ class UnmanagedWorkers(UseCases):
     def _is_due(self, plan: BrokerPlan) -> bool:
         roster, now = self._roster(plan), self._clock.wall()
         period_s = SURVEY_PERIOD_S
+        heard = self._heard_lately(plan)
         if self._is_of_watched(plan):
-            self._coverage.forget_others(self._up(plan))
-            do_all_beat = all(it.beats for it in self._heard(plan).values() if it.is_up)
+            self._coverage.forget_others(_up_among(heard))
+            do_all_beat = all(it.beats for it in heard.values() if it.is_up)
             shows = plan.broker.kind.shows_deliveries
             if self._coverage.needs_frequent_surveys(shows_deliveries=shows) or not do_all_beat:
                 period_s = self._coverage.pause_s
@@ -262,7 +275,7 @@ class UnmanagedWorkers(UseCases):
             return True
         if self._is_large(plan) and age_s < NEWS_PAUSE_S * _size(roster.answers):
             return False
-        return self._awaits_counts(plan) or roster.has_news(self._heard(plan), now)
+        return self._awaits_counts(plan) or roster.has_news(heard, now)
 
     def _awaits_counts(self, plan: BrokerPlan) -> bool:
         """Return whether the events that were overdue at the last survey need a second look."""
@@ -383,6 +396,9 @@ class UnmanagedWorkers(UseCases):
     def _pasts(self, plan: BrokerPlan) -> Sequence[WorkerPast]:
         return self._unmanaged(self._roster(plan).known(self._heard(plan)))
 
+    def _present(self, plan: BrokerPlan) -> Sequence[WorkerPast]:
+        return self._unmanaged(self._roster(plan).present(self._heard_lately(plan)))
+
     def _unmanaged(self, pasts: Sequence[WorkerPast]) -> Sequence[WorkerPast]:
         return [each for each in pasts if each.heard or not self.is_managed(each.node)]
 
@@ -470,11 +486,17 @@ class UnmanagedWorkers(UseCases):
         return self._apps.own is not None and plan.is_of(self.watched_broker)
 
     def _up(self, plan: BrokerPlan) -> set[str]:
-        """Return the workers that should answer. One that finishes its last tasks does not."""
-        return {it.node for it in self._heard(plan).values() if it.is_up and it.left_at is None}
+        return _up_among(self._heard_lately(plan))
 
     def _heard(self, plan: BrokerPlan) -> Mapping[str, HeardWorker]:
-        workers = self._ledger(plan).workers(self._clock.wall())
+        return self._by_node(plan, self._ledger(plan).workers(self._clock.wall()))
+
+    def _heard_lately(self, plan: BrokerPlan) -> Mapping[str, HeardWorker]:
+        return self._by_node(plan, self._ledger(plan).present_workers(self._clock.wall()))
+
+    def _by_node(
+        self, plan: BrokerPlan, workers: Sequence[HeardWorker]
+    ) -> Mapping[str, HeardWorker]:
         if self._is_of_watched(plan):
             workers = [each for each in workers if not each.only_finishes]
         return {each.node: each for each in workers if not self.is_managed(each.node)}
@@ -492,6 +514,11 @@ class UnmanagedWorkers(UseCases):
 
     def _led(self) -> Sequence[BrokerPlan]:
         return [plan for plan in self._plans() if self._leaders.is_here(plan.broker)]
+
+
+def _up_among(heard: Mapping[str, HeardWorker]) -> set[str]:
+    """Return the workers that should answer. One that finishes its last tasks does not."""
+    return {it.node for it in heard.values() if it.is_up and it.left_at is None}
 
 
 def _app_among(apps: Sequence[str], announced: Announcement) -> str:

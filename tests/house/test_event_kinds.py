@@ -59,5 +59,5 @@ def _subjects(kinds):
     return {kind.partition(".")[0] for kind in kinds} & {
         *("instance", "app", "queue", "branch", "cluster", "broker", "token", "session"),
         *("schedule", "schedules", "scaling", "release", "limit", "command"),
-        *("alert", "task", "tasks", "worker", "secret", "address"),
+        *("alert", "task", "tasks", "worker", "group", "secret", "address"),
     }

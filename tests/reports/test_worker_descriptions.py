@@ -11,6 +11,7 @@ from cyme.models.inspection import HeldTask
 from cyme.models.records import Broker
 from cyme.models.records.tombstones import TOMBSTONE_S
 from cyme.models.running_workers import Announcement, Presence, RunningWorker
+from cyme.monitoring.heard_workers import DEPARTED_AFTER_S
 from cyme.reports import unmanaged_workers
 from cyme.reports.unmanaged_workers import WORKER_SURVEY_TIMEOUT_S
 from tests.controller.house import BROKER
@@ -162,6 +163,24 @@ def test_only_living_workers_on_the_watched_broker_have_queues_and_tasks(watched
     )
     for other in (ELSEWHERE, Broker("amqp://127.0.0.1")):
         assert reported(other) == ("", {}, set(), {}, [], False)
+
+
+def test_a_departed_worker_is_left_out_until_its_name_returns(watched):
+    def present():
+        return [each.node for each in watched.unmanaged.present_pasts(BROKER)]
+
+    watched.joins()
+    watched.joins("stays@pod")
+    watched.answers("without-heartbeats@pod")
+    watched.listed()
+    watched.leaves()
+    watched.surveys_after(DEPARTED_AFTER_S)
+    assert present() == [NODE, "stays@pod", "without-heartbeats@pod"]
+    watched.surveys_after(1.0)
+    assert present() == ["stays@pod", "without-heartbeats@pod"]
+    assert len(watched.unmanaged.watched_pasts(BROKER)) == 3
+    watched.beats()
+    assert NODE in present()
 
 
 def test_a_branch_that_watches_nothing_has_no_watched_workers(unwatched):

@@ -58,6 +58,7 @@ class Watching(UseCases):
         super().__post_init__()
         self._log = RateLimitedLog(logger, self._clock, period_s=LOG_PERIOD_S)
         self._has_stepped = False
+        self._followed: object = None
 
     def pause_s(self) -> float:
         return ENABLE_EVENTS_PERIOD_S if self._has_stepped else LISTEN_S
@@ -128,6 +129,11 @@ class Watching(UseCases):
             self._apps.put(name, parameters, caller=_CALLER, timeout_s=WRITE_TIMEOUT_S)
 
     def _follow_workers(self) -> None:
+        # Only a survey brings news, and describing a large fleet is costly.
+        inputs = self._unmanaged_workers.surveys, self._watched_apps.broker
+        if inputs == self._followed:
+            return
+        self._followed = inputs
         by_app: dict[str, list[RunningWorker]] = {name: [] for name in self._watched_apps.names()}
         for worker in self._unmanaged_workers.known_here(self._watched_apps.broker):
             if worker.runs:
@@ -138,6 +144,7 @@ class Watching(UseCases):
                 self._declare_queues(app, workers)
                 self._groups.follow(app, workers)
             except CymeError as exc:
+                self._followed = None
                 self._log.warn(f"cannot watch the workers of {app}", exc.detail)
 
     def _keep_announced(self, name: str, *, has_workers: bool) -> None:

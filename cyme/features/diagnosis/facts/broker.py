@@ -230,7 +230,7 @@ class BrokerFactFinder(UseCases):
         tasks = ledger.clocks.tasks(tasks)
         inspection = replace(inspection, workers=ledger.clocks.answers(inspection.workers))
         by_node = workers_seen(tasks, now)
-        heard = {each.node for each in ledger.workers(now) if each.is_heard}
+        heard = {each.node for each in ledger.present_workers(now) if each.is_heard}
         workers = [self._worker(asked, each, inspection, by_node, heard) for each in instances]
         pasts = self._unmanaged_workers.watched_pasts(asked.broker)
         ended = {it.node for it in pasts if it.is_lost and it.node not in inspection.workers}
