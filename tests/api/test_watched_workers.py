@@ -6,9 +6,11 @@ from unittest.mock import Mock
 import pytest
 
 from cyme.errors import still_loading
-from cyme.models.running_workers import WorkerProfile
+from cyme.models.access import Caller, Role
+from cyme.models.running_workers import Announcement, WorkerProfile
 from cyme.service.service import Service
-from tests.api.branch import OPERATOR, VIEWER
+from tests.api.branch import OPERATOR, VIEWER, client_of
+from tests.api.routing import quick_app
 
 NODE = "celery@box"
 ONE = f"/cluster/unmanaged-workers/{NODE}/"
@@ -47,6 +49,26 @@ def test_only_a_token_shows_texts_of_settings_and_none_shows_arguments(watching)
     reply = watching.closed.get(ONE, headers=OPERATOR)
     assert reply.json["conf"]["bank"] == "unnamed"
     assert not any(word in reply.text for word in ('"named', "argument"))
+
+
+def test_the_token_of_an_app_reaches_only_the_workers_that_belong_to_it(watching):
+    announced = Announcement("billing")
+    watching.surveys.workers["bills@box"] = WorkerProfile(
+        queues=("celery",), lasting_queues=("celery",), announcement=announced
+    )
+    watching.clock.advance(600.0)
+    watching.service.watching.step()
+    callers = {f"cyme_a_{app}": Caller(Role.ADMIN, app, app=app) for app in ("watched", "billing")}
+    client = client_of(quick_app(watching.service, authenticate=callers.get, open_access=False))
+    for app, own, other in (("watched", NODE, "bills@box"), ("billing", "bills@box", NODE)):
+        headers = {"Authorization": f"Bearer cyme_a_{app}"}
+        for path in ("workers", "unmanaged-workers"):
+            rows = client.get(f"/cluster/{path}/", headers=headers).json
+            assert [each["node"] for each in rows] == [own]
+        groups = client.get("/cluster/groups/", headers=headers).json
+        assert [each["workers"] for each in groups] == [[own]]
+        command = f"/cluster/unmanaged-workers/{other}/control/?command=shutdown"
+        assert client.post(command, headers=headers).status_code == 403
 
 
 def test_a_command_needs_an_operator_and_is_recorded(watching):

@@ -75,6 +75,22 @@ def test_a_monitor_gets_the_message_that_celery_sends(scene, worker, kind):
     assert ours == message()
 
 
+@pytest.mark.parametrize(("marker", "named"), [(None, ["shop", None]), ("/w1", [None, None])])
+def test_each_message_of_an_attached_worker_names_its_app_once(scene, monkeypatch, marker, named):
+    monkeypatch.setenv("CYME_APP", "shop")
+    monkeypatch.delenv("CYME_WORKER", raising=False)
+    scene.worker.install(addition.install, batches.install)
+    scene.worker.start()
+    if marker:
+        monkeypatch.setenv("CYME_WORKER", marker)
+    scene.worker.consumer.event_dispatcher = None
+    scene.connect()
+    scene.send("task-received", uuid="t1")
+    scene.send("task-started", uuid="t1")
+    [(_, events)] = scene.received()
+    assert [each.get("cyme_app") for each in events] == named
+
+
 def test_a_busy_worker_sends_all_its_events_in_order_and_in_batches(scene):
     scene.start()
     for number in range(BUSY_EVENTS - 1):

@@ -55,6 +55,13 @@ def test_an_event_is_read_without_what_the_task_was_called_with():
     assert "hush" not in repr(event)
 
 
+def test_the_app_of_a_message_is_known_before_its_arguments_are_read():
+    apps = {}
+    body = json.dumps([RECEIVED | {"cyme_app": "shop"}, RECEIVED])
+    events = events_in(body, None, NOW, lambda node: node in apps, note_app=apps.__setitem__)
+    assert (apps, [each.args for each in events]) == ({"w1@b1": "shop"}, ["('hush',)"] * 2)
+
+
 @pytest.mark.parametrize(
     ("sent", "usage"),
     [

@@ -34,6 +34,16 @@ def test_a_name_stands_for_its_queues(shop, subject, expected):
     assert [(each.queues, each.instances) for each in shop.subjects.named(subject)] == expected
 
 
+def test_a_queue_of_the_same_name_on_another_broker_is_not_asked_about(shop):
+    shop.admin.apps.put("payroll", {"broker": RABBIT})
+    shop.declare("orders", app="payroll")
+    subjects = shop.subjects
+    orders = subjects.wherever(frozenset({"orders", "unknown"}), "shop")
+    for questions in (subjects.named("shop"), subjects.named("w1"), orders):
+        assert {each.broker for each in questions} == {BROKER}
+    assert {each.broker for each in subjects.named("orders")} == {BROKER, RABBIT}
+
+
 def test_a_shared_queue_depends_on_the_workers_of_the_chosen_app(shop):
     shop.declare("orders", app="blog")
     shop.declare("orders", app="wiki")
