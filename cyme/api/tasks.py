@@ -101,6 +101,12 @@ class TaskCountReply(msgspec.Struct, frozen=True):
     is_exact: bool
 
 
+class MatchCountReply(TaskCountReply, frozen=True):
+    """The tasks that match a filter. ``note`` explains which it cannot find, or is null."""
+
+    note: str | None
+
+
 class StateCountReply(TaskCountReply, frozen=True):
     """The tasks in one state. A ``SCHEDULED`` task also counts as pending or as received."""
 
@@ -259,10 +265,11 @@ class TasksResource(Resource):
         return [reply(SeenTaskReply, each) for each in page.tasks]
 
     @operation("Count the recorded tasks", "GET /cluster/tasks/count", takes=TaskFilterParameters)
-    def count_seen(self, req: ApiRequest) -> TaskCountReply:
-        return reply(
-            TaskCountReply, self._service.task_reports.count(wanted_tasks(req, self._service))
-        )
+    def count_seen(self, req: ApiRequest) -> MatchCountReply:
+        wanted = wanted_tasks(req, self._service)
+        reports = self._service.task_reports
+        note = reports.note_on_unknown_queues(wanted)
+        return reply(MatchCountReply, reports.count(wanted), note=note or None)
 
     @operation(
         "Count the recorded tasks in each state",

@@ -13,6 +13,7 @@ from cyme.client.replies.tasks import (
     CancelledInfo,
     ContinuedInfo,
     FailuresInfo,
+    MatchCountInfo,
     SeenTaskInfo,
     StackInfo,
     TaskDetailsInfo,
@@ -71,6 +72,10 @@ class TaskMethods:
             reply = self._calls.ask("GET", next_page)
             tasks += list_of(reply)
         return [SeenTaskInfo(each) for each in tasks[: filters.get("limit")]]
+
+    def count_tasks(self, **filters: Unpack[TaskFilters]) -> MatchCountInfo:
+        """Return the ``count`` of the matching tasks, and a ``note`` on those it may miss."""
+        return self._calls.read(MatchCountInfo, "GET", "/cluster/tasks/count/", query=filters)
 
     def argument_search(self, *, app: str | None = None) -> ArgumentSearchInfo:
         """Return the ``unrecorded_apps``, whose tasks ``q`` cannot find by an argument."""

@@ -239,7 +239,7 @@ def _group(oldest_first: list[RunningWorker], now: float) -> Group:
     newest = oldest_first[-1]
     return Group(
         name=newest.group,
-        queues=sorted_queues(newest.lasting_queues),
+        queues=sorted_queues(newest.lasting_queues or newest.shared_queues),
         pool=newest.pool,
         slots=newest.slots,
         release=newest.release,

@@ -112,6 +112,8 @@ class TaskLedger:
         self._workers: dict[str, WorkerRecord] = {}
         self._present: dict[str, WorkerRecord] = {}  # all but those that are known to have departed
         self._labels: dict[str, dict[str, str]] = {}
+        #: The queue of each worker that has only one. A plain worker reports no queue with a task.
+        self._only_queues: Latest[str, str] = Latest(WORKERS_MAX)
 
     # --- recording ------------------------------------------------------------------------------
 
@@ -142,6 +144,10 @@ class TaskLedger:
         self.note_gap(now)
         self.reconciliation.begin(now)
 
+    def note_queues(self, node: str, queues: Sequence[str]) -> None:
+        """Record the queues that a worker has just named in an answer."""
+        self._only_queues[node] = queues[0] if len(queues) == 1 else ""
+
     def take(self, event: TaskEvent | WorkerEvent, now: float) -> SeenTask | None:
         """Record an event.
 
@@ -158,6 +164,8 @@ class TaskLedger:
         task = self.recents.take(event)
         if task is not None:
             task.uncounted += (event,)
+            if event.kind is RECEIVED and not task.queue:
+                task.queue = self._only_queues.get(event.node, "")
             if task.queue or event.kind is SENT:
                 self._count([task])
             elif len(task.uncounted) == 1:
@@ -178,6 +186,9 @@ class TaskLedger:
         if self._unplaced:
             self._count_unplaced(now)
         tasks = [self.recents.take_success(events, now) for events in successes]
+        for task in tasks:
+            if not task.queue:
+                task.queue = self._only_queues.get(task.worker, "")
         self._series.note(SUCCEEDED, now, len(tasks))
         for some in alike(tasks):
             first = some[0]
@@ -283,6 +294,8 @@ class TaskLedger:
                 task.ignored_start = task.started_at
                 self._record_inactive(task)
             return
+        if event.is_start:  # another process of that name may have other queues
+            self._only_queues.pop(event.node, None)
         # The pid shows no restart in a container, where each worker has the same.
         if event.is_start and event.node in self._workers:
             self._workers[event.node].record_start(now)

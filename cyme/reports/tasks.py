@@ -43,7 +43,7 @@ from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.throughput import merged_totals
 from cyme.monitoring.vitals import TaskSighting, TaskTotals
 from cyme.peers.remote import remote
-from cyme.text.words import listed
+from cyme.text.words import counted, listed
 
 #: Timeouts for all branches to answer, in seconds: in general, and with the figures of a period.
 TASK_QUERY_TIMEOUT_S: Final = 2.0
@@ -145,6 +145,18 @@ class TaskReports(UseCases):
             parts = self._ask_all(self.task_counts_here, filters=(wanted,))
             return self._total(wanted, list(chain(*parts)))
         return self._total(wanted, list(self._ask_all(self.count_tasks_here, wanted=wanted)))
+
+    def note_on_unknown_queues(self, wanted: TaskFilter) -> str:
+        """Explain which tasks a filter by queue cannot find; empty if there are none."""
+        if not wanted.queues:
+            return ""
+        unknown = self.count(replace(wanted, queues=("",))).count
+        if not unknown:
+            return ""
+        return (
+            f"The queue of {counted(unknown, 'other task')} is not known, because plain workers "
+            "do not report it. Set task_send_sent_event in the senders, or attach the workers."
+        )
 
     def count_states(self, wanted: TaskFilter) -> dict[str, TaskCount]:
         """Count the tasks of each state that match the other criteria of a filter."""

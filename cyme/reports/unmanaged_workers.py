@@ -360,6 +360,9 @@ class UnmanagedWorkers(UseCases):
             roster.note_answers(self._heard(plan), {}, began_at, now, awaits_load=awaits_load)
             return
         roster.note_answers(self._heard(plan), profiles, began_at, self._clock.wall())
+        ledger = self._ledger(plan)
+        for node, profile in profiles.items():
+            ledger.note_queues(node, profile.queues)
         quiet = [each for each in roster.quiet(self._heard(plan)) if each not in responders]
         others = len(responders | profiles.keys())
         with suppress(CymeError):  # the next survey asks again

@@ -94,6 +94,21 @@ def test_the_list_shows_what_a_worker_announces(watching, url, cli):
     assert pod.endswith("It lacks the addition stacks.")
 
 
+def test_a_search_by_queue_counts_the_tasks_without_a_known_one(watching, url, cli):
+    watching.surveys.workers["one@pod"] = WorkerProfile(queues=("orders",))
+    watching.service.telemetry.collecting.judge()
+    cli("get workers")
+
+    def receive(node):
+        event = TaskEvent(TaskEventKind.RECEIVED, node, node, watching.clock.wall(), name="pay")
+        watching.send_task_events("watched", event)
+        return cli("get tasks --queue orders -o name")
+
+    found = receive("one@pod")
+    assert (found.out.split(), "is not known" in found.err) == (["task/one@pod"], False)
+    assert "The queue of 1 other task is not known" in receive("celery@box").err
+
+
 def test_a_group_is_listed_without_workers_until_it_is_deleted(watching, url, cli):
     watching.service.watching.step()
     _, row = cli("get groups").out.splitlines()

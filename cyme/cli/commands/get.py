@@ -18,7 +18,7 @@ from cyme.cli.reading import rows_of
 from cyme.cli.reading.cluster import EVENTS_MAX
 from cyme.cli.reading.history import read_audit, read_missing_periods
 from cyme.cli.reading.row_filter import RowFilter
-from cyme.cli.reading.tasks import note_unsearched_arguments
+from cyme.cli.reading.tasks import note_unknown_queues, note_unsearched_arguments
 from cyme.cli.session import Session
 from cyme.cli.text.columns import sorted_by
 from cyme.cli.text.figures import parsed
@@ -183,6 +183,8 @@ def _read(
     rows: Sequence[TypedInfo] = rows_of(session, kind, row_filter)
     if kind not in _OF_TASKS or row_filter.names:
         return rows, None
+    if row_filter.queue:
+        note_unknown_queues(session, row_filter)
     is_cut = len(rows) >= (row_filter.limit or _TASKS_LISTED)
     # The table does not reach earlier periods.
     if is_cut and isinstance(last := rows[-1], SeenTaskInfo) and form_of(session).is_table:

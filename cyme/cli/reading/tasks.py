@@ -62,6 +62,20 @@ def note_unsearched_arguments(session: Session) -> None:
             session.warn(note)
 
 
+def note_unknown_queues(session: Session, row_filter: RowFilter) -> None:
+    """Warn if a filter by queue leaves out tasks whose queue is not known."""
+    with suppress(InvalidRequest, NotFound, NotSupported):  # an earlier Cyme
+        counted = session.patient_client.count_tasks(
+            app=session.app,
+            queue=row_filter.queue,
+            name=row_filter.name,
+            since=row_filter.since,
+            until=row_filter.until,
+        )
+        if counted.note:
+            session.warn(counted.note)
+
+
 def read_workflows(session: Session, row_filter: RowFilter) -> list[ListedWorkflowInfo]:
     if row_filter.names:
         return [_workflow(session, name) for name in row_filter.names]

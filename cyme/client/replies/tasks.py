@@ -59,6 +59,12 @@ class TaskDetailsInfo(SeenTaskInfo):
     kwargs: str | None
 
 
+class MatchCountInfo(TypedInfo):
+    count: int
+    is_exact: bool
+    note: str | None
+
+
 class ArgumentSearchInfo(TypedInfo):
     may_search: bool
     unrecorded_apps: Sequence[str]

@@ -359,3 +359,22 @@ def test_only_a_connection_after_an_interruption_ends_an_outage():
     assert ledger.back_at == float("inf")
     ledger.note_connection(20.0)
     assert ledger.back_at == 20.0
+
+
+def test_a_task_gets_the_only_queue_of_its_worker_until_that_restarts():
+    ledger = TaskLedger()
+
+    def queues(uuid, node, **sent):
+        kinds = TaskEventKind.RECEIVED, TaskEventKind.STARTED, TaskEventKind.SUCCEEDED
+        alone = ledger.take(TaskEvent(kinds[0], uuid, node, 1.0, **sent), 1.0)
+        events = [TaskEvent(kind, f"joined {uuid}", node, 1.0, **sent) for kind in kinds]
+        [joined] = ledger.take_successes([events], 1.0)
+        return {alone.queue, joined.queue}
+
+    ledger.note_queues("one@pod", ("mail",))
+    ledger.note_queues("two@pod", ("mail", "sms"))
+    assert queues("a", "one@pod") == {"mail"}
+    assert queues("b", "one@pod", queue="added") == {"added"}
+    assert queues("c", "two@pod") == {""}
+    ledger.take(WorkerEvent("one@pod", 2.0, online=True, is_start=True), 2.0)
+    assert queues("d", "one@pod") == {""}
