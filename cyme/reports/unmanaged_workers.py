@@ -11,8 +11,6 @@ import logging
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Set
 from contextlib import suppress
-from dataclasses import replace
-from functools import lru_cache, partial
 from itertools import chain
 from math import sqrt
 from typing import Final
@@ -24,13 +22,10 @@ from cyme.brokers.surveys import WorkerSurveys
 from cyme.controller.use_cases import UseCases
 from cyme.errors import AWAIT_LOAD, CymeError
 from cyme.greenlets.gather import for_all
-from cyme.models.inspection import Holding
-from cyme.models.names import WATCHED_APP
 from cyme.models.records import Broker
 from cyme.models.records.tombstones import is_old
 from cyme.models.running_workers import (
     Announcement,
-    Presence,
     RollCall,
     RunningWorker,
     WorkerProfile,
@@ -39,13 +34,12 @@ from cyme.models.task_events import TaskEventKind
 from cyme.monitoring.heard_workers import WORKERS_MAX, HeardWorker
 from cyme.monitoring.reconciliation import CONFIRM_S, Sends
 from cyme.monitoring.roster import Roster, WorkerPast
-from cyme.monitoring.seen_workers import workers_seen
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.peers.remote import remote
 from cyme.reports.broker_plans import BrokerPlan, broker_plans
 from cyme.reports.watch_coverage import WatchCoverage
-from cyme.worker_protocol.built_in_tasks import is_built_in
+from cyme.reports.worker_descriptions import WorkerDescriptions
 
 logger = logging.getLogger(__name__)
 
@@ -69,18 +63,11 @@ NEWS_PAUSE_S: Final = 3.0
 
 #: The answer to another branch has at most this many workers, so that it fits into a message.
 SENT_MAX: Final = 200
-#: A list has at most this many workers that have ended.
-GONE_MAX: Final = 200
 #: The broker is asked for the connections of this many workers at a time.
 CONNECTIONS_AT_A_TIME: Final = 100
-MISSING_TASKS_MAX: Final = 20
-RUNNING_MAX: Final = 8
 
 #: A worker reports a delivery with one of these. An unknown or expired task has no receipt.
 _FIRST_REPORTS: Final = (TaskEventKind.RECEIVED, TaskEventKind.FAILED, TaskEventKind.REVOKED)
-
-#: The pools whose modules have other names.
-_POOLS: Final = {"thread": "threads"}
 
 #: All workers that answered a broadcast, and the profiles of the unmanaged ones.
 _Answers = tuple[Set[str], Mapping[str, WorkerProfile]]
@@ -410,80 +397,17 @@ class UnmanagedWorkers(UseCases):
     def known_on(self, plan: BrokerPlan) -> Sequence[RunningWorker]:
         if not (pasts := self._pasts(plan)):
             return ()
-        ledger, is_watched = self._ledger(plan), self.is_watched(plan.broker)
-        failures = {node: each.failures for node, each in ledger.counters.by_worker.items()}
-        # A worker that has ended stays in the list only as the explanation of failures.
-        gone = [each for each in pasts if failures.get(each.node) and each.has_ended]
-        shown = {each.node for each in sorted(gone, key=lambda each: each.seen_at)[-GONE_MAX:]}
-        pasts = [each for each in pasts if each.node in shown or not each.has_ended]
-        if self._is_large(plan):
-            pasts = _with_reported_tasks(pasts, ledger, self._clock.wall())
-        described = partial(
-            self._described, is_watched=is_watched, is_backed_off=self.is_backed_off(plan.broker)
+        descriptions = WorkerDescriptions(
+            plan=plan,
+            ledger=self._ledger(plan),
+            now=self._clock.wall(),
+            app_of=self.app_of,
+            is_watched=self.is_watched(plan.broker),
+            is_large=self._is_large(plan),
+            is_backed_off=self.is_backed_off(plan.broker),
+            awaits_load=self._roster(plan).awaits_load,
         )
-        return [described(plan, each, failures.get(each.node), ledger) for each in pasts]
-
-    def _described(
-        self,
-        plan: BrokerPlan,
-        past: WorkerPast,
-        failures: Mapping[str, int] | None,
-        ledger: TaskLedger,
-        *,
-        is_watched: bool,
-        is_backed_off: bool,
-    ) -> RunningWorker:
-        """Describe a worker; ``failures`` is None if it has sent no task event."""
-        now, heard = self._clock.wall(), past.heard
-        state = past.presence(now)
-        profile = past.profile if past.profile and state is not Presence.GONE else WorkerProfile()
-        is_old = is_backed_off and now - past.asked_at > WORKER_SURVEY_TIMEOUT_S
-        if is_old or state is Presence.SILENT:
-            profile = replace(profile, running=None)  # those tasks may have ended long ago
-        running = sorted(profile.running or (), key=lambda task: task.began_at or 0.0)
-        announced = profile.announcement
-        shared = tuple(queue for queue in profile.queues if queue in plan.queues)
-        apps = sorted({app for queue in shared for app in plan.queues[queue]})
-        app = self.app_of(past.node) if is_watched else _app_among(apps, announced)
-        missing = _missing(tuple(frozenset(plan.tasks[app]) for app in apps), profile.registered)
-        listened_s = past.asked_at - ledger.missed_at
-        ran_unreported = bool(profile.taken) and (profile.uptime_s or 0.0) < listened_s
-        is_quiet = ran_unreported or (heard is not None and heard.is_up and not heard.is_heard)
-        is_quiet &= not is_watched  # its events were off only until the branch switched them on
-        is_astray = "limits" in announced.additions and (announced.app or WATCHED_APP) != app
-        return RunningWorker(
-            node=past.node,
-            broker=plan.broker.masked_url,
-            state=state,
-            seen_at=past.seen_at,
-            queues=profile.queues,
-            apps=tuple(apps),
-            shared_queues=shared,
-            missing_tasks=missing,
-            failures=dict(failures or {}),
-            sends_events=True if failures is not None else False if is_quiet else None,
-            slots=profile.slots,
-            pid=profile.pid,
-            uptime_s=profile.uptime_s,
-            taken=profile.taken,
-            is_watched=is_watched,
-            busy=None if profile.running is None else len(running),
-            running=tuple(running[:RUNNING_MAX]),
-            lasting_queues=profile.lasting_queues if is_watched else (),
-            load=heard.load if heard is not None and heard.is_up else (),
-            is_unasked=self._roster(plan).awaits_load,
-            announced_app=announced.app,
-            additions=tuple(sorted(announced.additions)),
-            announced_release=announced.release,
-            missing_additions=profile.missing_additions,
-            expected_app=app if is_watched and is_astray else "",
-            celery=announced.celery or (heard.celery if heard is not None and heard.is_up else ""),
-            app=app,
-            group=past.group,
-            release=past.release,
-            pool=_POOLS.get(profile.pool, profile.pool),
-            began_at=past.began_at,
-        )
+        return descriptions.of(pasts)
 
     def _is_of_watched(self, plan: BrokerPlan) -> bool:
         return self._apps.own is not None and plan.is_of(self.watched_broker)
@@ -524,13 +448,6 @@ def _up_among(heard: Mapping[str, HeardWorker]) -> set[str]:
     return {it.node for it in heard.values() if it.is_up and it.left_at is None}
 
 
-def _app_among(apps: Sequence[str], announced: Announcement) -> str:
-    """Return the app of a worker that no branch watches, given the apps of its queues."""
-    if announced.app in apps:
-        return announced.app
-    return apps[0] if len(apps) == 1 else ""
-
-
 def _size(workers: int) -> float:
     """Return how many times larger than a small one a fleet is, at least 1."""
     return max(1.0, workers / SMALL_FLEET_MAX)
@@ -539,30 +456,3 @@ def _size(workers: int) -> float:
 def _timeout_s(usual_s: float, workers: int) -> float:
     """Workers answer side by side and the branch reads in series, so a timeout grows slowly."""
     return usual_s * sqrt(_size(workers))
-
-
-@lru_cache(maxsize=32)  # most workers of a fleet have the same tasks
-def _missing(of_apps: tuple[frozenset[str], ...], registered: tuple[str, ...]) -> tuple[str, ...]:
-    missing = set[str]().union(*of_apps).difference(registered)
-    return tuple(sorted(name for name in missing if not is_built_in(name))[:MISSING_TASKS_MAX])
-
-
-def _with_reported_tasks(
-    pasts: Sequence[WorkerPast], ledger: TaskLedger, now: float
-) -> list[WorkerPast]:
-    """Bring the running tasks of the last answers up to date with the events since."""
-    by_node = workers_seen(ledger.recents.held(), now)
-
-    def current(past: WorkerPast) -> WorkerPast:
-        if past.profile is None or now - past.asked_at <= WORKER_SURVEY_TIMEOUT_S:
-            return past
-        running = None
-        if past.heard is not None and past.heard.is_heard and ledger.missed_at < past.asked_at:
-            held = by_node[past.node].tasks if past.node in by_node else ()
-            begun = [each for each in held if each.holding is Holding.ACTIVE]
-            # A task that began before the branch listened is only in the answer.
-            older = [it for it in past.profile.running or () if not ledger.recents.find(it.uuid)]
-            running = (*begun, *older[: max(0, past.heard.active - len(begun))])
-        return past._replace(profile=replace(past.profile, running=running))
-
-    return [*map(current, pasts)]

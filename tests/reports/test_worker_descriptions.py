@@ -12,8 +12,8 @@ from cyme.models.records import Broker
 from cyme.models.records.tombstones import TOMBSTONE_S
 from cyme.models.running_workers import Announcement, Presence, RunningWorker
 from cyme.monitoring.heard_workers import DEPARTED_AFTER_S
-from cyme.reports import unmanaged_workers
-from cyme.reports.unmanaged_workers import WORKER_SURVEY_TIMEOUT_S
+from cyme.reports import unmanaged_workers, worker_descriptions
+from cyme.reports.worker_descriptions import FRESH_ANSWER_S
 from tests.controller.house import BROKER
 from tests.reports.fleet import ATTACHED, NODE
 
@@ -100,14 +100,14 @@ def test_old_answers_show_no_tasks_while_the_surveys_back_off(watched):
     watched.joins(running=(OLDER,))
     watched.beats("deaf@pod")
     watched.listed()
-    watched.clock.advance(WORKER_SURVEY_TIMEOUT_S)
+    watched.clock.advance(FRESH_ANSWER_S)
     assert watched.remembered()[NODE].busy == 1
     watched.clock.advance(1.0)
     assert watched.remembered()[NODE].busy is None
 
 
 def test_only_the_latest_of_the_workers_that_ended_with_failures_are_listed(watched, monkeypatch):
-    monkeypatch.setattr(unmanaged_workers, "GONE_MAX", 2)
+    monkeypatch.setattr(worker_descriptions, "GONE_MAX", 2)
     for node in ("e@pod", "d@pod", "c@pod", "b@pod", "a@pod"):
         watched.joins(node, queues=("orders",))
         watched.listed()
@@ -244,7 +244,7 @@ def test_the_tasks_of_a_large_fleet_follow_its_events_between_surveys(large):
     large.reports("started", "next")
     large.reports("received", "reserved")
     large.beats("unasked@pod")
-    large.clock.advance(WORKER_SURVEY_TIMEOUT_S)
+    large.clock.advance(FRESH_ANSWER_S)
     assert running(large) == ["older", "newer"]
     large.clock.advance(1.0)
     assert running(large) == ["older", "next"]
@@ -255,7 +255,7 @@ def test_the_tasks_of_a_large_fleet_follow_its_events_between_surveys(large):
 
 
 def test_the_tasks_of_a_large_fleet_are_unknown_after_a_gap_in_its_events(large):
-    large.clock.advance(WORKER_SURVEY_TIMEOUT_S + 1)
+    large.clock.advance(FRESH_ANSWER_S + 1)
     large.listeners.listening[BROKER.url].on_connected()
     assert large.listed()[NODE].busy is None
 
