@@ -66,7 +66,7 @@ class Live {
   branches = new Store((row) => row.id);
   /** @type {Value<Schema.ClusterVitalsReply>} */
   vitals = new Value(null);
-  /** @type {Value<Schema.WorkerReply[]>} */
+  /** @type {Value<Schema.RunningWorkerReply[]>} */
   workers = new Value(null);
   /** @type {Value<Schema.WorkerGroupReply[]>} */
   groups = new Value(null);

@@ -16,7 +16,10 @@ import { fieldsOf } from "../instances/worker-fields.js";
 const TIMEOUT_MS = 120_000;
 const KINDS = { done: "ok", returned: "warn", failed: "warn" };
 
-export async function adopt(/** @type {Context} */ { api, live }, /** @type {Schema.WorkerReply} */ { node, pid }) {
+export async function adopt(
+  /** @type {Context} */ { api, live },
+  /** @type {Schema.RunningWorkerReply} */ { node, pid },
+) {
   await live.ready;
   const choice = field({
     name: "app",

@@ -19,23 +19,23 @@ export function workersOfQueue(/** @type {Live} */ live, /** @type {Named} */ { 
 /** A broker may not count consumers. The vitals then lack the workers that no branch has started or watches. */
 export function withAllConsumers(/** @type {Live} */ live, /** @type {QueueUsage} */ usage) {
   const workers = usage ? workersOfQueue(live, usage) : [];
-  const isUncounted = (/** @type {Schema.WorkerReply} */ worker) =>
+  const isUncounted = (/** @type {Schema.RunningWorkerReply} */ worker) =>
     !worker.instance && !worker.abilities.includes("commands");
   if (!workers.some(isUncounted)) return usage;
   return { ...usage, consumers: Math.max(usage.consumers, workers.length) };
 }
 
-export function workersText(/** @type {Schema.WorkerReply[]} */ workers) {
+export function workersText(/** @type {Schema.RunningWorkerReply[]} */ workers) {
   if (!workers.length) return "no worker";
   const slots = slotsOf(workers);
   return plural(workers.length, "worker") + (slots === null ? "" : `, ${plural(slots, "slot")}`);
 }
 
-export function slotsOf(/** @type {Schema.WorkerReply[]} */ workers) {
+export function slotsOf(/** @type {Schema.RunningWorkerReply[]} */ workers) {
   return sum(workers.map((worker) => worker.slots));
 }
 
-export function busyOf(/** @type {Live} */ live, /** @type {Schema.WorkerReply[]} */ workers) {
+export function busyOf(/** @type {Live} */ live, /** @type {Schema.RunningWorkerReply[]} */ workers) {
   return sum(workers.map((worker) => worker.busy ?? live.usage(worker.instance)?.busy));
 }
 

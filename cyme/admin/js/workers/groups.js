@@ -12,7 +12,7 @@ const SHOWN_MAX = 20;
 
 /**
  * The workers whose group is not known form one without a name.
- * @typedef {{ key: string, app: string, name: string, workers: Schema.WorkerReply[],
+ * @typedef {{ key: string, app: string, name: string, workers: Schema.RunningWorkerReply[],
  *   stored?: Schema.WorkerGroupReply }} Group
  */
 

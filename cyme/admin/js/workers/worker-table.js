@@ -10,26 +10,26 @@ import { link, stateBadge } from "../parts.js";
 import { figureColumn } from "../table/columns.js";
 import { shortTable } from "../table/table-short.js";
 
-export function kindOf(/** @type {Schema.WorkerReply} */ worker) {
+export function kindOf(/** @type {Schema.RunningWorkerReply} */ worker) {
   if (worker.instance) return "supervised";
   return worker.is_attached ? "attached" : "plain";
 }
 
 export function workerTable(/** @type {Context} */ { go, href, live }, /** @type {string} */ label) {
-  const address = (/** @type {Schema.WorkerReply} */ row) => href("workers", row.node);
-  const busy = (/** @type {Schema.WorkerReply} */ row) =>
+  const address = (/** @type {Schema.RunningWorkerReply} */ row) => href("workers", row.node);
+  const busy = (/** @type {Schema.RunningWorkerReply} */ row) =>
     row.slots === null ? NOTHING : `${count(busyOf(live, [row]))} / ${count(row.slots)}`;
-  const running = (/** @type {Schema.WorkerReply} */ row) => {
+  const running = (/** @type {Schema.RunningWorkerReply} */ row) => {
     const number = busyOf(live, [row]);
     // The list names no tasks of an instance. Its screen asks for them.
     if (!row.running.length) return number ? link(plural(number, "task"), address(row)) : NOTHING;
     return row.running.map((task, at) => [at > 0 && ", ", link(task.name, href("tasks", row.app || "-", task.uuid))]);
   };
-  const uptime = (/** @type {Schema.WorkerReply} */ row) => {
+  const uptime = (/** @type {Schema.RunningWorkerReply} */ row) => {
     if (row.instance) return live.usage(row.instance)?.uptime_s;
     return row.state === "gone" ? null : (Date.now() - millis(row.began_at)) / 1000;
   };
-  /** @type {TableColumn<Schema.WorkerReply>[]} */
+  /** @type {TableColumn<Schema.RunningWorkerReply>[]} */
   const columns = [
     {
       id: "name",

@@ -153,7 +153,7 @@ class QueueScreen {
     const { api } = this.context;
     await api.post(`${this.path}${verb}/`);
     toast(`${this.name} ${verb === "pause" ? "is paused" : "is resumed"}`);
-    const isReached = (/** @type {Schema.WorkerReply} */ worker) =>
+    const isReached = (/** @type {Schema.RunningWorkerReply} */ worker) =>
       worker.instance || worker.is_attached || worker.abilities.includes("commands");
     const nodes = this.workers.filter((worker) => !isReached(worker)).map((worker) => worker.node);
     if (verb === "pause" && nodes.length) {

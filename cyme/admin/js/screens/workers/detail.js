@@ -68,7 +68,7 @@ class WorkerScreen {
 
   get worker() {
     const { live } = this.context;
-    const isIt = (/** @type {Schema.WorkerReply} */ worker) => worker.node === this.node;
+    const isIt = (/** @type {Schema.RunningWorkerReply} */ worker) => worker.node === this.node;
     return live.runningWorkers().find(isIt) ?? live.workers.get()?.find(isIt);
   }
 
@@ -95,7 +95,7 @@ class WorkerScreen {
     return empty({ icon: "workers", title: `There is no worker ${this.node}`, body });
   }
 
-  #actionsOf(/** @type {Schema.WorkerReply} */ worker) {
+  #actionsOf(/** @type {Schema.RunningWorkerReply} */ worker) {
     const { context } = this;
     const { href, session } = context;
     const asButton = { class: "button" };
@@ -112,7 +112,7 @@ class WorkerScreen {
     ];
   }
 
-  #build(/** @type {Schema.WorkerReply} */ worker) {
+  #build(/** @type {Schema.RunningWorkerReply} */ worker) {
     const { context } = this;
     const runs = worker.state !== "gone";
     this.panels = { problems: h("div", { class: "stack" }), running: h("div"), about: h("div") };
@@ -132,7 +132,7 @@ class WorkerScreen {
     ];
   }
 
-  #facts(/** @type {Schema.WorkerReply} */ worker) {
+  #facts(/** @type {Schema.RunningWorkerReply} */ worker) {
     const { href, live } = this.context;
     const { app, group, instance, branch } = worker;
     const queueLink = (/** @type {string} */ name) =>
@@ -145,7 +145,8 @@ class WorkerScreen {
       ["Pool", worker.pool || NOTHING],
       ["Slots busy", `${count(busyOf(live, [worker]))} of ${count(worker.slots)}`],
       ["Queues", queues.length ? queues : NOTHING],
-      instance && ["Instance", [link(instance, href("instances", instance)), ` on ${branch}`]],
+      instance && ["Instance", link(instance, href("instances", instance))],
+      branch && ["Branch", link(branch, href("branches", branch))],
       worker.taken !== null && ["Tasks", `${count(worker.taken)} begun, ${count(worker.failed)} failed`],
       worker.load.length > 0 && ["Load", worker.load.map(figure).join(", ")],
       worker.began_at && ["Started", time(worker.began_at)],
@@ -156,7 +157,7 @@ class WorkerScreen {
     ]);
   }
 
-  #running(/** @type {Schema.WorkerReply} */ { app, busy, running }) {
+  #running(/** @type {Schema.RunningWorkerReply} */ { app, busy, running }) {
     const { href } = this.context;
     const note = (words) => h("p", { class: "quiet-note" }, words);
     if (busy === null) return note("The worker has not said what it runs.");

@@ -125,7 +125,7 @@ class WorkerList {
   }
 }
 
-function workerText(/** @type {Schema.WorkerReply} */ worker) {
+function workerText(/** @type {Schema.RunningWorkerReply} */ worker) {
   const { node, app, group, release, pool, state, queues } = worker;
   return [node, app, group, release, pool, state, kindOf(worker), ...queues].join(" ");
 }
@@ -143,7 +143,7 @@ function groupSection(/** @type {Context} */ context, /** @type {Group} */ first
   ];
   const node = panel({ title, note, actions: [actions], flush: true }, table.node, foot);
   node.classList.add("worker-group");
-  const update = (/** @type {Group} */ group, /** @type {Schema.WorkerReply[]} */ rows, rowsMax) => {
+  const update = (/** @type {Group} */ group, /** @type {Schema.RunningWorkerReply[]} */ rows, rowsMax) => {
     const { app, name, workers, stored } = group;
     const isAtZero = !workers.length;
     const words = describe(group);
