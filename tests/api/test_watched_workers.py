@@ -111,3 +111,14 @@ def test_a_worker_is_not_blamed_while_its_application_loads(watching, monkeypatc
         assert "still loading" in watching.client.get("/cluster/why/").json["unknown"][0]
     assert listed() == ()
     assert "still loading" not in watching.client.get("/cluster/why/").text
+
+
+def test_the_session_names_the_watched_broker_only_to_a_caller_with_workers_there(watching):
+    watching.client.put("/elsewhere/?broker=redis://127.0.0.1:1/0")
+    apps = ("watched", "elsewhere")
+    callers = {f"cyme_a_{app}": Caller(Role.VIEWER, app, app=app) for app in apps}
+    client = client_of(quick_app(watching.service, authenticate=callers.get, open_access=False))
+    watched = watching.service.unmanaged_workers.watched_broker.masked_url
+    for app, broker in (("watched", watched), ("elsewhere", "")):
+        reply = client.get("/admin/session/", headers={"Authorization": f"Bearer cyme_a_{app}"})
+        assert reply.json["broker"] == broker
