@@ -12,7 +12,8 @@ from tests.waiting import eventually
 
 EVERY_BUTTON = """async () => {
   const { remedyButton } = await fromPage("diagnosis/remedies");
-  const context = { href: (await fromPage("router")).href, session: {} };
+  const { live } = await fromPage("live");
+  const context = { href: (await fromPage("router")).href, live, session: {} };
   const given = { app: "a", instances: ["w"], queue: "q", task: "t", branch: "b", name: "n" };
   return (actions) => actions.filter((action) => !remedyButton({ ...given, action }, context));
 }"""
