@@ -8,6 +8,7 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.browser.actions import WORKER_MS, dialog, press, queue_urls, told
+from tests.waiting import eventually
 
 
 @pytest.mark.rare
@@ -123,7 +124,9 @@ def test_a_queue_on_a_relayed_broker_has_only_the_consumers_of_its_app(
         workshop.put(f"/{app}/queues/parcels/")
     workshop.put("/south/instances/hauler/", queues=["parcels"])
     workshop.running("south", "hauler")
-    queue_urls(workshop, "north", "parcels", 1)
+    # Kombu gives the indexes of both apps one name, which fails the first use of the second tables.
+    url = f"/north/queue/parcels/{workshop.url}/ping/"
+    eventually(lambda: workshop.ask("GET", url).status == 202, 30)
     page = open_page(workshop, "/admin/queues?app=north")
     expect(page.get_by_role("row").filter(has_text="parcels")).to_contain_text("none")
     page.get_by_role("link", name="parcels").click()
