@@ -1,6 +1,5 @@
 """The names of Cyme's additions to a worker. ``cyme.inside.worker.additions`` has their code."""
 
-import os
 import re
 
 #: The variable with the additions that a worker leaves out, separated by commas.
@@ -73,11 +72,6 @@ EARLIER_ADDITIONS = ("heartbeat-reads",)
 _NOT_PERMITTED = re.compile(
     r"(ACCESS_REFUSED - (\w+ )?access to|[Nn]o permissions to|ACL failure|script can't).{0,300}"
 )
-
-
-def attached_app() -> str:
-    """Return the app of this worker if it is attached. An instance may only inherit the name."""
-    return "" if "CYME_WORKER" in os.environ else os.environ.get(APP_VARIABLE, "")
 
 
 def missing_permission(error: BaseException) -> str:

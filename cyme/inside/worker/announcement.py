@@ -23,6 +23,11 @@ from cyme.worker_protocol.additions import (
 logger = logging.getLogger(__name__)
 
 
+def attached_app() -> str:
+    """Return the app of this worker if it is attached. An instance may only inherit the name."""
+    return "" if "CYME_WORKER" in os.environ else os.environ.get(APP_VARIABLE, "")
+
+
 def announce(
     hooks: Hooks, installed: list[str], missing: Mapping[str, str], disabled: list[str]
 ) -> None:

@@ -32,6 +32,7 @@ from celery.backends.base import Backend
 from celery.exceptions import Reject
 from kombu.utils.json import dumps
 
+from cyme.inside.worker.announcement import attached_app
 from cyme.inside.worker.deliveries import fields_of, note_queues, queue_of
 from cyme.inside.worker.hooks import Hooks
 from cyme.inside.worker.outbox.backlog import Backlog, Item, new_item
@@ -47,7 +48,6 @@ from cyme.inside.worker.storage.amqp_copies import AmqpCopies
 from cyme.inside.worker.storage.redis_copies import RedisCopies
 from cyme.inside.worker.workflows import outline_of
 from cyme.worker_protocol import local_channel
-from cyme.worker_protocol.additions import attached_app
 from cyme.worker_protocol.failed_tasks import BYTES_MAX, ROUTE_HEADER
 from cyme.worker_protocol.rabbitmq import body_sent
 from cyme.worker_protocol.storage.store import Copy

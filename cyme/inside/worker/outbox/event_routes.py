@@ -11,11 +11,12 @@ from amqp.exceptions import AccessRefused
 from kombu import Producer, serialization
 from kombu.exceptions import EncodeError
 
+from cyme.inside.worker.announcement import attached_app
 from cyme.inside.worker.outbox.backlog import Item, first_within
 from cyme.inside.worker.outbox.connection import BrokerRoute, Confirms, TooLarge
 from cyme.inside.worker.outbox.events import event_of, is_of_task, with_short_texts
 from cyme.inside.worker.storage.unread_events import UnreadEvents
-from cyme.worker_protocol.additions import APP_FIELD, attached_app
+from cyme.worker_protocol.additions import APP_FIELD
 
 #: The bound of a batch, unless it is one event. Monitors decode a message in one piece.
 EVENT_BATCH_BYTES = 128 * 1024
