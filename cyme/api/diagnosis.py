@@ -100,13 +100,29 @@ class BasisReply(msgspec.Struct, frozen=True, kw_only=True):
     earlier: int
 
 
+class FileNoteReply(msgspec.Struct, frozen=True, kw_only=True):
+    """A difference from the fleet file that the asked branch has started with, in sentences.
+
+    Its ``cause`` is ``changed-by-hand`` or ``no-longer-declared`` for a ``limit``, ``queue``,
+    ``scaling`` or ``schedule``. It is ``faulty`` or ``not-applied`` for the whole file; ``app``,
+    ``kind`` and ``name`` are empty then.
+    """
+
+    cause: str
+    app: str
+    kind: str
+    name: str
+    text: str
+
+
 class DiagnosisReply(msgspec.Struct, frozen=True, kw_only=True):
     """The diagnosis: the first finding is the cause, and ``verdict`` is the answer in one line.
 
     ``is_whole`` is false where evidence is missing, which ``unknown`` names. ``waiting`` counts the
     tasks in the queues (``depth``) and those that workers have taken and not begun (``reserved``).
     A finding that a mute covers is in ``muted``, and not in ``findings``. ``warnings`` has a clause
-    for each token in use that expires within a week.
+    for each token in use that expires within a week. ``fleet_file`` has the differences from the
+    file of ``--apply``.
     """
 
     stuck: bool
@@ -123,6 +139,7 @@ class DiagnosisReply(msgspec.Struct, frozen=True, kw_only=True):
     reserved: int
     as_of: datetime
     warnings: Sequence[str]
+    fleet_file: Sequence[FileNoteReply]
 
 
 class TaskNowReply(Figures, frozen=True, kw_only=True):
@@ -203,7 +220,15 @@ class DiagnosisResource(Resource):
             muted=muted,
             as_of=now,
             warnings=expiries,
+            fleet_file=self._file_notes(req),
         )
+
+    def _file_notes(self, req: ApiRequest) -> list[FileNoteReply]:
+        file = self._service.applied_file
+        notes = file.differences(req.caller.app or req.given.get("app"))
+        if req.caller.app is None:  # the faults of a file may be about any app
+            notes = [*file.troubles(), *notes]
+        return [reply(FileNoteReply, each) for each in notes]
 
     @operation("List the tasks that run now", "GET /cluster/tasks/running", takes=RunningParameters)
     def list_running(self, req: ApiRequest) -> Sequence[WorkerTasksReply]:

@@ -51,6 +51,7 @@ LEFT_OUT = {
     names.AUTHORITY_FILE: _DERIVED,
     names.APPLICATIONS_DIR: _DERIVED,
     names.LIMITS_DIR: _DERIVED,
+    names.LAST_FLEET_FILE: _DERIVED,
     "shared": _DERIVED,
     "errors.msgpack": "the branch learns the usual errors again",
     names.MOMENTS_FILE: "an old state would repeat periodic runs",
@@ -76,7 +77,7 @@ MACHINE_SETTINGS = frozenset({
     "id", "instance-dir", "db", "state-dir", "apply", "join", "alone", "advertise", "usual-address",
     "address", "bind", "cluster-address", "cluster-secret", "without-http", "tls-cert", "tls-key",
     "auto-tls", "insecure", "alert-secret-file", "logfile", "detach", "pidfile", "uid", "gid",
-    "workdir", "capacity",
+    "workdir", "capacity", "prune",
 })  # fmt: skip
 
 _RECORDS_IN_A_PART = 500

@@ -6,7 +6,6 @@ import platform
 import sys
 from collections.abc import Sequence
 from importlib import import_module
-from pathlib import Path
 from typing import Any
 
 import click
@@ -151,6 +150,8 @@ def _show_version(ctx: click.Context, _option: click.Parameter, is_asked: bool) 
 def _run(ready_fd: int | None, **given: Any) -> int:
     loaded = read_settings(*split(given))
     _check_watching(loaded)
+    if loaded.settings.prune and loaded.settings.fleet_file is None:
+        raise SettingsError(f"{loaded.sources['prune']}: it needs --apply.")
     if loaded.settings.detach and ready_fd is None:
         return daemon.detach(sys.argv[1:])
     for warning in loaded.warnings:
@@ -163,10 +164,9 @@ def _run(ready_fd: int | None, **given: Any) -> int:
 
     apply = None
     if (path := loaded.settings.fleet_file) is not None:
-        from cyme.branch.fleet_file import FleetFile  # noqa: PLC0415 - it imports the client
+        from cyme.branch.fleet_start import FleetStart  # noqa: PLC0415 - it imports the client
 
-        file = FleetFile.read((loaded.settings.workdir or Path()) / path, worker_environment())
-        apply = file.with_watched(loaded.settings).apply
+        apply = FleetStart(path, loaded.settings, worker_environment()).apply
     return serve(loaded, ready_fd=ready_fd, apply=apply)
 
 

@@ -34,6 +34,7 @@ CLUSTER_TOKENS_FILE = "cluster-tokens.json"
 ADOPTIONS_FILE = "adoptions.json"
 ALERT_TARGETS_FILE = "alert-targets.json"
 MUTES_FILE = "mutes.json"
+LAST_FLEET_FILE = "last-good-fleet.toml"  # what a watch has last applied in full
 DATABASE_FILE = "cyme.sqlite"
 TASKS_FILE = "tasks.sqlite"
 RESTORED_FILE = "restored"  # the digest of the backup that the branch began with

@@ -28,6 +28,8 @@ from cyme.events.feed import Feed
 from cyme.features.adoption.twins import Twins
 from cyme.features.adoption.use_cases import Adoptions
 from cyme.features.alerts.use_cases import Alerting
+from cyme.features.applying.declarations import Declarations
+from cyme.features.applying.use_cases import AppliedFile
 from cyme.features.audit.file import AUDIT_FILE, AuditFile
 from cyme.features.audit.use_cases import Audit
 from cyme.features.backups.use_cases import Backups
@@ -334,7 +336,6 @@ class Service:
             telemetry,
             gateway,
             parts.on_run_by_hand,
-            parts.watched_app,
         )
         self.schedule_runs = ScheduleRuns(context, self.running_tasks, reports, telemetry)
         self.beat_schedules = BeatSchedules(context, applications, self.schedules, gateway)
@@ -551,6 +552,8 @@ class Service:
             self.vitals,
             self.queue_monitor,
         )
+        self.declarations = Declarations(context)
+        self.applied_file = AppliedFile(context, self.declarations)
         self.alerting = Alerting(context, parts.alert_targets)
         self.mutes = Mutes(context, parts.mutes)
 

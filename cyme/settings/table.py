@@ -60,9 +60,15 @@ class Settings:
     fleet_file: Path | None = setting(
         kinds.path,
         "A fleet file to apply at the start, as 'cyme apply' does. It may refer to environment "
-        "variables. The branch deletes nothing, and does not start if the file has a fault.",
+        "variables. A pause or a limit that was set by hand lasts until its entry changes. If the "
+        "file has a fault, a watch keeps its last good file, and any other branch does not start.",
         key="apply",
         default_text="none",
+    )
+    prune: bool = setting(
+        kinds.switch,
+        "Delete the schedules and limits that the file of --apply once declared and now lacks.",
+        default=False,
     )
     cluster: str = setting(
         kinds.name,

@@ -26,7 +26,7 @@ from cyme.cli.text.tables import Column
 from cyme.client.errors import ClientError, NotSupported, Unavailable
 from cyme.client.info import InfoT, TypedInfo
 from cyme.client.replies.cluster import BranchInfo
-from cyme.client.replies.health import AlertInfo, DiagnosisInfo, FindingInfo
+from cyme.client.replies.health import AlertInfo, DiagnosisInfo, FileNoteInfo, FindingInfo
 from cyme.client.replies.workers import InstanceInfo, UnmanagedWorkerInfo
 from cyme.text.words import listed
 
@@ -71,6 +71,7 @@ class _Status(NamedTuple):
     not_well: _NotWell
     alerts: Sequence[AlertInfo]
     not_heard: Sequence[str]
+    fleet_file: Sequence[FileNoteInfo]
 
 
 @command(
@@ -156,6 +157,7 @@ def _cluster(session: Session) -> _Status:
         not_well=_NotWell({"instances": bad, "branches": lost}),
         alerts=list(alerts),
         not_heard=list(unheard),
+        fleet_file=list(diagnosis.fleet_file),
     )
 
 
@@ -249,6 +251,8 @@ def _warning_lines(session: Session, cluster: _Status) -> Iterator[str]:
     for warning in cluster.warnings:
         if warning not in (cluster.verdict or ""):
             yield f"warning    {session.painted(one_line(warning), Paint.BUSY)}"
+    for note in cluster.fleet_file:
+        yield f"file       {session.painted(one_line(note.text), Paint.BUSY)}"
 
 
 def _waiting_lines(cluster: _Status) -> Iterator[str]:

@@ -30,6 +30,8 @@ _VARIABLES = (_BROKER, "CELERY_BROKER_URL")
 #: The options that become part of the broker's URL, by their names there.
 _TLS = {"tls_ca": "ssl_ca_certs", "tls_cert": "ssl_certfile", "tls_key": "ssl_keyfile"}
 _FILE = click.Path(exists=True, dir_okay=False)
+#: If it is missing, the branch may still have the last good one.
+_FLEET_FILE = click.Path(readable=False)
 
 
 @command(
@@ -43,7 +45,7 @@ _FILE = click.Path(exists=True, dir_okay=False)
     """
     cyme watch redis://localhost:6379/0
     cyme watch -A shop.celery
-    cyme watch -a shop --apply fleet.toml
+    cyme watch -a shop --apply fleet.toml --prune
     cyme watch --worker-command "nautobot-server celery worker"
     cyme watch rediss://cache/0 --key-prefix shop: --tls-ca ca.pem
     CELERY_BROKER_URL=amqp://user:password@rabbit/shop cyme watch --port 5555
@@ -55,7 +57,8 @@ _FILE = click.Path(exists=True, dir_okay=False)
 @option("-A, --celery-app NAME", "The workers' application, as for Celery.")
 @option("--worker-command COMMAND", "Or the application's own command that starts a worker.")
 @option("--python FILE", "Its interpreter.  [default: the active environment, or .venv]")
-@option("--apply FILE", "A fleet file with the app's limits and schedules.", type=_FILE)
+@option("--apply FILE", "A fleet file with the apps' limits and schedules.", type=_FLEET_FILE)
+@option("--prune", "Delete those that the file once declared and now lacks.")
 @option("--show-arguments", "Store the arguments of tasks, to show and search them.")
 @option("--key-prefix TEXT", "The workers' global_keyprefix on Redis.")
 @option("--control-exchange NAME", "Their control_exchange.  [default: celery]")
@@ -72,6 +75,7 @@ def watch(
     worker_command: str | None = None,
     show_arguments: bool = False,
     apply: str | None = None,
+    prune: bool = False,
     **options: str | None,
 ) -> None:
     if IS_WINDOWS:
@@ -100,6 +104,8 @@ def watch(
         identity += "" if app == WATCHED_APP else f" {app}"
     if apply is not None:
         own["CYME_APPLY"] = str(Path(apply).absolute())
+    if prune:
+        own["CYME_PRUNE"] = "1"
     name = _cluster_name(identity)
     # A default broker from the environment must not override the application's.
     inherited = {key: value for key, value in environment.whole().items() if key != _BROKER}
@@ -109,6 +115,7 @@ def watch(
         variables["CYME_STATE_DIR"] = state_dir
     if state is not None:
         variables.setdefault("CYME_INSTANCE_DIR", str(state / "watch" / name))
+        variables |= _with_read_only(session, state, Path(variables["CYME_INSTANCE_DIR"]))
     if show_arguments:
         variables["CYME_WATCH_SHOW_ARGUMENTS"] = "1"
     if port is not None:
@@ -118,6 +125,25 @@ def watch(
     # the current directory, such as a project's celery.py, from shadowing a library.
     arguments = [sys.executable, "-P", "-m", "cyme.branch", "--watch", *words[len(given) :]]
     os.execve(sys.executable, arguments, variables)  # noqa: S606 - this interpreter
+
+
+def _with_read_only(session: Session, state: Path, own: Path) -> dict[str, str]:
+    """Return the variables with which a watch starts although only its volume can be written."""
+    if _is_writable(state) or not _is_writable(own):
+        return {}
+    shared = own / "shared"
+    session.warn(
+        f"{state} cannot be written, so the watch uses {shared}. Set CYME_STATE_DIR to a writable "
+        "directory, so that other commands find the watch."
+    )
+    return {"CYME_STATE_DIR": str(shared)}
+
+
+def _is_writable(directory: Path) -> bool:
+    """Return whether a directory can be written, or created."""
+    path = directory.absolute()
+    nearest = next(each for each in (path, *path.parents) if os.access(each, os.F_OK))
+    return os.access(nearest, os.W_OK)
 
 
 def _cluster_name(identity: str) -> str:

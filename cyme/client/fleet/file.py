@@ -63,6 +63,11 @@ _WANTED = {
 
 def read(path: str | PathLike[str], environ: Mapping[str, str]) -> Fleet:
     """Return the fleet in a file, which may refer to the variables in ``environ``."""
+    return parse(text_of(path), file=str(path), environ=environ)
+
+
+def text_of(path: str | PathLike[str]) -> str:
+    """Return the text of a fleet file, or raise ``InvalidFleet``."""
     file = str(path)
     try:
         with Path(path).open("rb") as opened:
@@ -75,7 +80,7 @@ def read(path: str | PathLike[str], environ: Mapping[str, str]) -> Fleet:
         raise InvalidFleet([FleetFault(file, "", "", str(exc))]) from exc
     if len(content) > FILE_BYTES_MAX:
         raise InvalidFleet([FleetFault(file, "", "", "it is larger than 16 MiB")])
-    return parse(text, file=file, environ=environ)
+    return text
 
 
 def parse(text: str, *, file: str = "fleet.toml", environ: Mapping[str, str]) -> Fleet:

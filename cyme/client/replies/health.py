@@ -160,6 +160,14 @@ class BasisInfo(TypedInfo):
     earlier: int
 
 
+class FileNoteInfo(TypedInfo):
+    cause: str
+    app: str
+    kind: str
+    name: str
+    text: str
+
+
 class DiagnosisInfo(TypedInfo):
     stuck: bool
     is_whole: bool = True
@@ -175,3 +183,4 @@ class DiagnosisInfo(TypedInfo):
     reserved: int
     as_of: str
     warnings: Sequence[str]
+    fleet_file: Sequence[FileNoteInfo]

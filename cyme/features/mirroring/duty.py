@@ -23,13 +23,20 @@ from cyme.controller.use_cases import UseCases
 from cyme.errors import BrokerRefused, CymeError
 from cyme.features.cancelling.file import CANCELLED_RETENTION_S, CancelledTasks
 from cyme.features.limits.rules import KIND
-from cyme.features.mirroring.entries import entries_of, fitting, milliseconds, task_limit_of
+from cyme.features.mirroring.entries import (
+    declaration_of,
+    entries_of,
+    fitting,
+    milliseconds,
+    task_limit_of,
+)
 from cyme.greenlets.gather import for_all
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.greenlets.threads import in_thread
 from cyme.models.access import Caller, Role
-from cyme.models.policies import policy_name
+from cyme.models.limits import TaskLimit
+from cyme.models.policies import content_of, policy_name, value_of
 from cyme.models.records import App, Broker, Policy, Record
 from cyme.reports.unmanaged_workers import UnmanagedWorkers
 from cyme.text.words import counted
@@ -160,6 +167,11 @@ class Mirroring(UseCases):
                 raise
         return mirror.left_out
 
+    def has_asked(self, broker: Broker) -> bool:
+        """Return whether a broker has said if it has a copy, or can have none."""
+        mirror = self._mirrors.get(broker, _Mirror())
+        return mirror.has_attached is not None or not _can_store(broker)
+
     # --- where the rules are needed --------------------------------------------------------------
 
     def _on_records(self, records: Sequence[Record], _is_own: bool) -> None:
@@ -229,16 +241,20 @@ class Mirroring(UseCases):
     def _take_over(self, app: str, task: str, entry: Mapping[str, Any]) -> None:
         """Record a stored limit with the time of its change, so that it is no new change."""
         limit, name = task_limit_of(task, entry), policy_name(KIND, task)
+        declaration = declaration_of(entry)
         deadline = self._deadlines.after(MIRROR_TIMEOUT_S)
         with self._writes.holding(KIND, app, task, deadline):
             before = self._records.policy(app, name)
-            if limit is None or (before is None and limit.is_removed):
+            if limit is None or (before is None and limit.is_removed and not declaration.declared):
                 return
             own = entries_of([before]).get(task) if before else None
             if own and (own["at"] > entry["at"] or own.items() <= entry.items()):
                 return
             policy = self._writes.policy_with(self._find.app(app), name, limit)
+            policy = replace(policy, content=content_of(declaration, policy))
             self._writes.commit([replace(policy, updated_at=entry["at"] / 1000)], deadline)
+        if before is not None and value_of(before, TaskLimit) == limit:
+            return  # only its declaration has changed
         kind, action = "limit.changed" if before else "limit.created", f"{task} limited to {limit}"
         if limit.is_removed:
             kind, action = "limit.deleted", f"the limit of {task} deleted"

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
+from dataclasses import asdict
 from typing import Any, Final
 
 from cyme.errors import InvalidRequest
 from cyme.features.limits.rules import changed_limit
+from cyme.models.fleet_entries import Declaration
 from cyme.models.limits import TaskLimit
 from cyme.models.policies import value_of
 from cyme.models.records import Policy
@@ -28,8 +30,22 @@ def entries_of(policies: Iterable[Policy]) -> dict[str, dict[str, Any]]:
         if limit := value_of(policy, TaskLimit):
             with suppress(InvalidRequest):  # a later Cyme may know other rates
                 change = {"rate": limit.rate, "at": milliseconds(policy.updated_at)}
-                entries[limit.task] = limit.for_workers(policy.app) | change
+                entries[limit.task] = limit.for_workers(policy.app) | change | _declared(policy)
     return entries
+
+
+def _declared(policy: Policy) -> dict[str, str]:
+    declaration = value_of(policy, Declaration)
+    return asdict(declaration) if declaration and declaration.declared else {}
+
+
+def declaration_of(entry: Mapping[str, Any]) -> Declaration:
+    """Return what a fleet file has last declared of an entry's limit."""
+    declared = entry.get("declared")
+    declared_by = entry.get("declared_by")
+    if isinstance(declared, str) and isinstance(declared_by, str):
+        return Declaration(declared=declared, declared_by=declared_by)
+    return Declaration()
 
 
 def task_limit_of(task: str, entry: Mapping[str, Any]) -> TaskLimit | None:

@@ -59,7 +59,6 @@ class Schedules(UseCases):
     _telemetry: TaskMonitor
     _gateway: TaskGateway
     _on_run_by_hand: Callable[[tuple[AppName, ScheduleName]], None]
-    _watched_app: str | None = None
 
     def all(self, app: str | None = None) -> list[Schedule]:
         """Return the schedules of an app, or of all apps (None), sorted by app and name."""
@@ -139,7 +138,7 @@ class Schedules(UseCases):
             message = self._gateway.prepare(
                 request,
                 broker=self._find.broker_of(app),
-                queue=undeclared(queue) if app.name == self._watched_app else queue,
+                queue=undeclared(queue) if app.name in self._telemetry.watched_apps else queue,
                 timeout_s=timeout_s,
             ).as_text()
         else:
