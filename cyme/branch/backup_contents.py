@@ -66,6 +66,7 @@ LEFT_OUT = {
     names.WORKERS_DIR: _OF_MACHINE,
     names.CHANNELS_DIR: _OF_MACHINE,
     names.DETACHED_LOG_FILE: _OF_MACHINE,
+    "state": _OF_MACHINE,
     "events.jsonl": _OF_MACHINE,
     names.ADDRESSES_FILE: _OF_MACHINE,
     names.OUTLIVED_FILE: _OF_MACHINE,

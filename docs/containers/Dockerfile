@@ -9,13 +9,16 @@ RUN useradd --uid 1000 --create-home cyme && install -d -o cyme -g cyme /var/lib
 COPY fleet.toml /srv/
 USER 1000
 # Kubernetes gives a volume's root to the user root, so the branch uses a directory below it.
-ENV CYME_APP=shop CYME_INSTANCE_DIR=/var/lib/cyme/branch CYME_STATE_DIR=/tmp/cyme
+ENV CYME_APP=shop CYME_INSTANCE_DIR=/var/lib/cyme/branch
+# This can be written also under a read-only root.
+ENV CYME_STATE_DIR=/dev/shm/cyme
 # A published port does not reach loopback. Requests then need a token, and travel without TLS.
 ENV CYME_ADDRESS=0.0.0.0:8000 CYME_INSECURE=true
 EXPOSE 8000
-CMD ["cyme", "watch", "--apply", "/srv/fleet.toml"]
+CMD ["cyme", "watch", "--apply", "/srv/fleet.toml", "--prune"]
 
 # Your own image needs only the small wheel, the two variables and '--include'.
+# The group 'mail' also needs gevent in requirements.txt.
 FROM python:3.12-slim AS workers
 COPY requirements.txt cyme_worker-*.whl /tmp/
 RUN pip install --no-cache-dir -r /tmp/requirements.txt /tmp/cyme_worker-*.whl

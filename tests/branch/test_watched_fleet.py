@@ -280,7 +280,8 @@ def test_a_watch_without_its_broker_starts_and_applies_the_file_later(watch, new
 
 
 @pytest.mark.parametrize(
-    "faulty", ["[apps", "", None, limit("pay", 0), "[apps.shop.instances.w1]", schedule("$UNSET")]
+    "faulty",
+    ["[apps", "", None, limit("pay", 0), "[apps.shop.instances.w1]", limit("pay", '"$UNSET"')],
 )
 def test_a_watch_keeps_the_last_good_file(watch, new_volume, caplog, faulty):
     with pytest.raises(SettingsError, match="Correct the file"):

@@ -1,5 +1,6 @@
 """``cyme watch``, and the commands that meet workers which Cyme did not start."""
 
+import json
 import os
 from dataclasses import replace
 from pathlib import Path
@@ -9,6 +10,7 @@ import pytest
 
 from cyme.cli.exits import Exit
 from cyme.features.watching.duty import ENABLE_EVENTS_PERIOD_S
+from cyme.models.fleet_entries import NoteCause
 from cyme.models.inspection import HeldTask, WorkerAnswer
 from cyme.models.records import Broker
 from cyme.models.running_workers import Announcement, WorkerProfile
@@ -67,6 +69,32 @@ def test_the_app_has_the_name_that_the_workers_have(cli, started, monkeypatch):
     (_, given), (_, unnamed), (_, inherited) = started
     assert (given["CYME_APPLY"], inherited["CYME_WATCH_NAME"]) == (__file__, "shop")
     assert given["CYME_CLUSTER"] == inherited["CYME_CLUSTER"] != unnamed["CYME_CLUSTER"]
+
+
+def test_the_branch_decides_about_a_missing_fleet_file(cli, started):
+    cli("watch redis://127.0.0.1:1/0 --apply missing.toml --prune")
+    ((_, given),) = started
+    assert (Path(given["CYME_APPLY"]).name, given["CYME_PRUNE"]) == ("missing.toml", "1")
+
+
+def test_a_read_only_root_leaves_the_volume_for_the_state(cli, started, monkeypatch, tmp_path):
+    (volume := tmp_path / "volume").mkdir()
+    monkeypatch.setenv("CYME_INSTANCE_DIR", str(volume / "branch"))
+    access = os.access
+    monkeypatch.setattr(
+        os, "access", lambda path, mode: access(path, mode) and (mode != os.W_OK or path == volume)
+    )
+    assert "CYME_STATE_DIR" in cli("watch redis://127.0.0.1:1/0").err
+    (tmp_path / "state").mkdir()  # it may have the cluster's secret
+    cli("watch redis://127.0.0.1:1/0")
+    directories = [given["CYME_STATE_DIR"] for _, given in started]
+    assert directories == [str(volume / "branch/state"), str(tmp_path / "state")]
+
+
+def test_the_status_shows_a_difference_from_the_fleet_file(cli, branch):
+    branch.service.applied_file.note_trouble(NoteCause.FAULTY, "fleet.toml is faulty.")
+    assert "file       fleet.toml is faulty." in cli("status").lines
+    assert json.loads(cli("status -o json").out)["fleet_file"][0]["cause"] == "faulty"
 
 
 def test_a_default_app_hides_no_history(cli, started, monkeypatch, tmp_path):

@@ -114,8 +114,7 @@ def _branch_only_parses(monkeypatch):
     monkeypatch.setattr(command_line, "_call", parse)
 
 
-def test_the_programs_accept_each_command_line(monkeypatch):
-    monkeypatch.chdir(ROOT / "docs/containers")  # --apply checks that fleet.toml exists
+def test_the_programs_accept_each_command_line():
     found = [f"{page.relative_to(ROOT)}: {it}" for page in PAGES for it in faults(page.read_text())]
     assert not found, "\n".join(found)
 

@@ -102,10 +102,7 @@ def watch(
     if app:
         own[_NAME] = app
         identity += "" if app == WATCHED_APP else f" {app}"
-    if apply is not None:
-        own["CYME_APPLY"] = str(Path(apply).absolute())
-    if prune:
-        own["CYME_PRUNE"] = "1"
+    own |= _with_fleet_file(apply, prunes=prune)
     name = _cluster_name(identity)
     # A default broker from the environment must not override the application's.
     inherited = {key: value for key, value in environment.whole().items() if key != _BROKER}
@@ -127,13 +124,20 @@ def watch(
     os.execve(sys.executable, arguments, variables)  # noqa: S606 - this interpreter
 
 
+def _with_fleet_file(path: str | None, *, prunes: bool) -> dict[str, str]:
+    variables = {"CYME_PRUNE": "1"} if prunes else {}
+    if path is not None:
+        variables["CYME_APPLY"] = str(Path(path).absolute())
+    return variables
+
+
 def _with_read_only(session: Session, state: Path, own: Path) -> dict[str, str]:
     """Return the variables with which a watch starts although only its volume can be written."""
-    if _is_writable(state) or not _is_writable(own):
+    if os.access(state, os.F_OK) or _is_writable(state) or not _is_writable(own):
         return {}
-    shared = own / "shared"
+    shared = own / "state"
     session.warn(
-        f"{state} cannot be written, so the watch uses {shared}. Set CYME_STATE_DIR to a writable "
+        f"{state} cannot be created, so the watch uses {shared}. Set CYME_STATE_DIR to a writable "
         "directory, so that other commands find the watch."
     )
     return {"CYME_STATE_DIR": str(shared)}

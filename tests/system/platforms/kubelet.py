@@ -1,6 +1,7 @@
 """Stands in for the scheduler and the kubelet: runs the pods of the API server with Podman.
 
-It knows the fields that the examples use: one container, variables, claims and HTTP probes.
+It knows the fields that the examples use: one container with its command, variables, a read-only
+root, volumes and HTTP probes.
 """
 
 import base64
@@ -90,7 +91,9 @@ class Pod:
         self._api("DELETE", path, {"gracePeriodSeconds": 0})
 
     def _run_container(self):
-        process = self._site.spawn(self.name, "podman", "run", *self._options(), self.image)
+        command = [*self._container.get("command", ()), *self._container.get("args", ())]
+        run = ("podman", "run", *self._options(), self.image, *command)
+        process = self._site.spawn(self.name, *run)
         startup, readiness, liveness = (
             Probe(self._container.get(f"{kind}Probe"), self._get)
             for kind in ("startup", "readiness", "liveness")
@@ -133,8 +136,15 @@ class Pod:
         for each in self._container["env"]:
             value = each.get("value") or self._secret(**each["valueFrom"]["secretKeyRef"])
             yield f"--env={each['name']}={value}"
+        if self._container.get("securityContext", {}).get("readOnlyRootFilesystem"):
+            yield from ("--read-only", "--read-only-tmpfs=false")
+        volumes = {each["name"]: each for each in self._spec.get("volumes", ())}
         for mount in self._container.get("volumeMounts", ()):
-            claim = self._site.room / f"{mount['name']}-{self.name}"
+            volume = volumes[mount["name"]]
+            if "emptyDir" in volume:
+                yield f"--tmpfs={mount['mountPath']}:mode=1777"
+                continue
+            claim = self._site.room / f"claim-{volume['persistentVolumeClaim']['claimName']}"
             claim.mkdir(exist_ok=True)
             os.chown(claim, 0, self._spec["securityContext"]["fsGroup"])
             claim.chmod(0o2775)

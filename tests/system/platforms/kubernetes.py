@@ -15,7 +15,7 @@ from tests.system.platforms.kubelet import Kubelet
 from tests.system.platforms.sites import SLOW_S
 from tests.waiting import eventually
 
-WORKERS, WATCH = "deployment/shop-workers", "shop-watch-0"
+WORKERS, WATCH = "deployment/shop-default", "shop-watch"
 _PORT = 6443
 
 needs_kubernetes = pytest.mark.skipif(
@@ -43,7 +43,7 @@ class Kubernetes:
         site.serve(
             *("controllers", "kube-controller-manager", f"--kubeconfig={site.room}/.kube/config"),
             *("--leader-elect=false", "--secure-port=0"),
-            "--controllers=deployment,replicaset,statefulset,endpoint",
+            "--controllers=deployment,replicaset,endpoint",
         )
         self._running = site.stack.enter_context(ThreadPoolExecutor(1)).submit(self.kubelet.run)
         site.stack.callback(self.kubelet.is_over.set)
@@ -51,6 +51,8 @@ class Kubernetes:
         self.kubectl("create", "secret", "generic", "broker", url)
         self.kubectl("apply", "--validate=strict", "-f", "kubernetes.yaml")
         self.settle(3, "v1")
+        for group in ("mail", "reports"):
+            self.kubectl("rollout", "status", f"deployment/shop-{group}", f"--timeout={SLOW_S}s")
         self.until(self.watch)
 
     def _start_api_server(self):
@@ -94,7 +96,7 @@ class Kubernetes:
         running = self._running
         return eventually(lambda: running.result() if running.done() else condition(), timeout_s)
 
-    def pods(self, prefix="shop-workers"):
+    def pods(self, prefix="shop-default"):
         pods = list(self.kubelet.pods.values())
         return [each for each in pods if each.name.startswith(prefix) and not each.is_gone]
 
@@ -103,7 +105,7 @@ class Kubernetes:
         return next((it for it in self.pods(WATCH) if it.is_ready and not it.is_deleted), None)
 
     def cyme(self, *words):
-        return self.site.attempt("podman", "exec", WATCH, "cyme", *words)
+        return self.site.attempt("podman", "exec", self.until(self.watch).name, "cyme", *words)
 
     def set_image(self, release):
         self.kubectl("set", "image", WORKERS, f"worker={self.site.build('workers', release)}")

@@ -86,7 +86,7 @@ class Site:
         shutil.copytree(EXAMPLES, self.project)
         shutil.copytree(wheels, self.project, dirs_exist_ok=True)
         shutil.copy(Path(__file__).with_name("shop.py"), self.project)
-        (self.project / "requirements.txt").write_text("celery\nredis\n")
+        (self.project / "requirements.txt").write_text("celery\ngevent\nredis\n")
         fleet = self.project / "fleet.toml"
         fleet.write_text(fleet.read_text().replace('"1h"', f'"{PERIOD_S}s"'))
         self.ledger.create()

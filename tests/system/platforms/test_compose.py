@@ -17,14 +17,15 @@ needs_compose = pytest.mark.skipif(
 )
 
 
-def compose_of(site, *services):
-    """Return Compose's command. Podman builds the images, because it has no BuildKit."""
+def compose_of(site, **targets):
+    """Return Compose's command. Podman builds each service's target, as it has no BuildKit."""
     site.start_broker("redis")
     site.env["DOCKER_HOST"] = "tcp://127.0.0.1:2375"  # in the site's own network namespace
     site.serve("podman", "podman", "system", "service", "--time=0", site.env["DOCKER_HOST"])
     site.await_port("127.0.0.1", 2375)
     added = {
-        it: {"image": site.build(it, "v1"), "volumes": [site.ledger.volume]} for it in services
+        service: {"image": site.build(target, "v1"), "volumes": [site.ledger.volume]}
+        for service, target in targets.items()
     }
     (site.project / "compose.override.yaml").write_text(json.dumps({"services": added}))
     return partial(site.run, "docker-compose")
@@ -43,14 +44,15 @@ def terminate_every_process(site, container):
 
 @needs_compose
 def test_three_replicas_share_a_limit_and_a_schedule_and_finish_their_tasks(site):
-    compose = compose_of(site, "workers", "watch")
+    compose = compose_of(site, default="workers", mail="workers", reports="workers", watch="watch")
     compose("up", "--detach", "--no-build")
-    replicas = compose("ps", "--quiet", "workers").split()
+    replicas = compose("ps", "--quiet", "default").split()
     assert len(replicas) == 3
     eventually(lambda: all(is_healthy(site, each) for each in replicas), SLOW_S)
     eventually(lambda: len(site.ledger.runs(task="shop.report")) >= 2, SLOW_S)
     assert site.get("127.0.0.1", 8000, "/readyz")[0] == 200
-    assert compose("exec", "-T", "watch", "cyme", "get", "workers").count("celery@") == 3
+    workers = partial(compose, "exec", "-T", "watch", "cyme", "get", "workers")
+    eventually(lambda: workers().count("celery@") == 5, SLOW_S)
 
     sent = site.send("call_api", 1, times=20)
     eventually(lambda: site.ledger.ended() >= set(sent), SLOW_S)
@@ -66,7 +68,7 @@ def test_three_replicas_share_a_limit_and_a_schedule_and_finish_their_tasks(site
 @needs_compose
 def test_a_branch_is_healthy_with_a_worker_and_survives_term_to_every_process(site):
     shutil.copytree(site.project / "branch", site.project, dirs_exist_ok=True)
-    compose = compose_of(site, "workers")
+    compose = compose_of(site, workers="workers")
     compose("up", "--detach", "--no-build")
     eventually(lambda: site.get("127.0.0.1", 8000, "/readyz")[0] == 503, SLOW_S)
     container = compose("ps", "--quiet")

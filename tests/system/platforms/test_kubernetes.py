@@ -57,7 +57,7 @@ class Day:
         return run, self.cluster.pods(run.pod)[0]
 
     def _verdict(self, release, exit_code):
-        done = self.cluster.cyme("wait", "release", release, "-a", "shop")
+        done = self.cluster.cyme("wait", "release", release, "-a", "shop", "--group", "default")
         text = f"verdict {done.returncode} on {release}: {done.stdout}{done.stderr}"
         self.expect(done.returncode == exit_code, text.strip())
 
@@ -105,9 +105,10 @@ class Day:
 
     def restart_watch(self, *, kills=False):
         began = time.time()
+        pod = self.cluster.watch()
         if kills:
-            assert self.cluster.watch().signal("KILL")
-        self.cluster.kubectl("delete", "pod", WATCH)
+            assert pod.signal("KILL")
+        self.cluster.kubectl("delete", "pod", pod.name)
         self.cluster.until(self.cluster.watch)
         self.unwatched.append(Span(began, time.time()))
 
@@ -132,7 +133,7 @@ class Day:
     # --- the comparison -------------------------------------------------------------------------
 
     def ask_as_keda(self):
-        _, scaled = yaml.safe_load_all((EXAMPLES / "keda.yaml").read_text())
+        _, scaled, *_ = yaml.safe_load_all((EXAMPLES / "keda.yaml").read_text())
         trigger = scaled["spec"]["triggers"][0]["metadata"]
         url = urlsplit(trigger["url"])
         endpoints = f"endpoints/{url.hostname.partition('.')[0]}"
@@ -158,7 +159,8 @@ class Day:
         self.expect(not twice, f"{len(twice)} tasks ran twice on healthy pods {twice[:5]}")
         most = self.ledger.most_at_once("shop.call_api", self.killed_at)
         self.expect(most == 2, f"{most} tasks ran at once under a limit of 2")
-        pods = [it for it in self.cluster.kubelet.pods.values() if it.name not in {WATCH, *harmed}]
+        pods = [it for it in self.cluster.kubelet.pods.values() if it.name not in harmed]
+        pods = [it for it in pods if not it.name.startswith(WATCH)]
         ends = {it.name: it.exit_codes for it in pods if not it.image.endswith("broken")}
         usual = ([], [0], [143])  # the last is a TERM during the imports
         crashed = {name: codes for name, codes in ends.items() if codes not in usual}
