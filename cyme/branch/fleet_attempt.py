@@ -98,10 +98,11 @@ class Attempt:
         return {find.broker_of(find.app(name)) for name in names if name in self.file.wanted.apps}
 
     def _write_apps(self, names: Collection[str]) -> fleet.Outcome:
+        """Write some apps with their queues, so that the diagnosis names a broker that is away."""
         apps = {}
         for name, app in self._wanted().apps.items():
             if name in names:
-                apps[name] = fleet.FleetApp(app.parameters)
+                apps[name] = fleet.FleetApp(app.parameters, app.queues)
         wanted = fleet.Fleet(apps)
         return fleet.apply(self.client, fleet.plan(fleet.observe(self.client, wanted), wanted))
 

@@ -274,6 +274,7 @@ def test_a_watch_without_its_broker_starts_and_applies_the_file_later(watch, new
         new_volume().start(limit("pay", 0))
     new = new_volume().start(text)
     assert (new.causes(), new.limits(), new.service.ready()) == ({"": "not-applied"}, {}, [])
+    assert new.records.queue("shop", "sales") is not None
     store.error = None
     eventually(lambda: new.causes() == {"pay": "changed-by-hand"})
     assert (new.limits(), new.schedules()) == ({"pay": 1}, {"report": True})

@@ -76,3 +76,10 @@ def test_a_cluster_of_another_name_is_reported(watch, room, redis_url):
     with attached_worker(redis_url, room, "-Q", "ticks", code=CODE):
         ours, _ = watch("ours", redis_url), watch("theirs", redis_url, "another")
         eventually(lambda: "beat-doubled" in causes(ours), 90)
+
+
+def test_a_watch_serves_its_page_while_its_broker_is_away(watch):
+    branch = watch("alone", "redis://127.0.0.1:1/0")
+    assert branch.get("/readyz")["ready"]
+    with Client(branch.url) as client:
+        assert [each.cause for each in client.why().fleet_file] == ["not-applied"]

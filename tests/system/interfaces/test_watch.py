@@ -287,3 +287,7 @@ def test_a_fleet_file_runs_a_worker_whose_lines_reach_the_output(start_branch, r
 def test_a_fleet_file_with_a_fault_ends_the_branch(room, text, fault):
     (room / "fleet.toml").write_text(text)
     start_refused(room, 2, "--apply", fault, arguments=("--apply", str(room / "fleet.toml")))
+
+
+def test_pruning_needs_a_fleet_file(room):
+    start_refused(room, 2, "--prune", "needs --apply", arguments=("--prune",))
