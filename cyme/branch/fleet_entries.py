@@ -16,7 +16,7 @@ from hashlib import blake2b
 
 from cyme.client import fleet
 from cyme.client.fleet.toml import key_text
-from cyme.models.fleet_entries import Declaration, Entry, EntryKey, EntryKind
+from cyme.features.applying.entries import Declaration, Entry, EntryKey, EntryKind
 from cyme.models.limits import TaskLimit
 
 Entries = Mapping[EntryKey, Entry]

@@ -28,10 +28,10 @@ from cyme.branch.shutdown_stack import ShutdownStack
 from cyme.client import Client
 from cyme.client.fleet.values import masked_text
 from cyme.errors import StartupError
+from cyme.features.applying.entries import NoteCause
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.threads import in_thread
 from cyme.models.access import Caller, Role
-from cyme.models.fleet_entries import NoteCause
 from cyme.service.service import Service
 from cyme.settings import Settings
 from cyme.store.files import replace_file

@@ -9,8 +9,8 @@ from urllib.parse import parse_qsl
 import pytest
 
 from cyme.cli.exits import Exit
+from cyme.features.applying.entries import NoteCause
 from cyme.features.watching.duty import ENABLE_EVENTS_PERIOD_S
-from cyme.models.fleet_entries import NoteCause
 from cyme.models.inspection import HeldTask, WorkerAnswer
 from cyme.models.records import Broker
 from cyme.models.running_workers import Announcement, WorkerProfile

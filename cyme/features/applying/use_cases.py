@@ -7,8 +7,8 @@ from typing import Final
 
 from cyme.controller.use_cases import UseCases
 from cyme.features.applying.declarations import Declarations
+from cyme.features.applying.entries import Entry, EntryKey, EntryKind, FileNote, NoteCause
 from cyme.features.schedules.rules.timetable import recurrence
-from cyme.models.fleet_entries import Entry, EntryKey, EntryKind, FileNote, NoteCause
 from cyme.models.limits import TaskLimit
 from cyme.models.policies import policy_name, value_of
 from cyme.models.records import Schedule
