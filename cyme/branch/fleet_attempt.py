@@ -11,7 +11,8 @@ from cyme.branch import fleet_entries
 from cyme.branch.fleet_file import FaultyFile, FleetFile
 from cyme.client import Client, fleet
 from cyme.errors import BrokerRefused, CymeError
-from cyme.features.applying.entries import Declaration, EntryKey, EntryKind
+from cyme.features.applying.entries import EntryKey, EntryKind
+from cyme.models.policies import Declaration
 from cyme.models.records import Broker
 from cyme.service.service import Service
 from cyme.text.words import counted

@@ -16,8 +16,9 @@ from hashlib import blake2b
 
 from cyme.client import fleet
 from cyme.client.fleet.toml import key_text
-from cyme.features.applying.entries import Declaration, Entry, EntryKey, EntryKind
+from cyme.features.applying.entries import Entry, EntryKey, EntryKind
 from cyme.models.limits import TaskLimit
+from cyme.models.policies import Declaration
 
 Entries = Mapping[EntryKey, Entry]
 Declared = Mapping[EntryKey, Declaration]

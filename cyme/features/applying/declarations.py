@@ -8,14 +8,13 @@ from typing import Final
 from cyme.controller.use_cases import UseCases
 from cyme.features.applying.entries import (
     DECLARATION,
-    Declaration,
     EntryKey,
     EntryKind,
     StoredDeclaration,
 )
 from cyme.features.limits.use_cases import CHANGES_APART_S
 from cyme.models.limits import TaskLimit
-from cyme.models.policies import policy_name, value_of
+from cyme.models.policies import Declaration, policy_name, value_of
 from cyme.models.records import Policy
 
 WRITE_TIMEOUT_S: Final = 10.0

@@ -10,6 +10,8 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final, NamedTuple
 
+from cyme.models.policies import Declaration
+
 #: The kind of the policies that contain a ``StoredDeclaration``.
 DECLARATION: Final = "declaration"
 
@@ -36,14 +38,6 @@ class Entry:
     digest: str  # of all its values
     is_paused: bool = False
     limit: str = ""  # as a ``TaskLimit`` describes itself
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Declaration:
-    """The digest of an entry as it was last applied, and whose file had it; empty if none had."""
-
-    declared: str = ""
-    declared_by: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -8,10 +8,9 @@ from dataclasses import asdict
 from typing import Any, Final
 
 from cyme.errors import InvalidRequest
-from cyme.features.applying.entries import Declaration
 from cyme.features.limits.rules import changed_limit
 from cyme.models.limits import TaskLimit
-from cyme.models.policies import value_of
+from cyme.models.policies import Declaration, value_of
 from cyme.models.records import Policy
 from cyme.worker_protocol.stored_rules.documents import merged_ids, packed
 
