@@ -91,7 +91,7 @@ def test_a_read_only_root_leaves_the_volume_for_the_state(cli, started, monkeypa
     assert directories == [str(volume / "branch/state"), str(tmp_path / "state")]
 
 
-@pytest.mark.usefixtures("served")
+@pytest.mark.usefixtures("url")
 def test_the_status_shows_a_difference_from_the_fleet_file(cli, branch):
     branch.service.applied_file.note_trouble(NoteCause.FAULTY, "fleet.toml is faulty.")
     assert "file       fleet.toml is faulty." in cli("status").lines
