@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 from typing import Annotated, Any
@@ -14,6 +15,8 @@ from cyme.api.inputs import Concurrency, Flag, Text, Texts, Until, moment_ahead,
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.replies import Figures, Ok, cooperatively, reply
 from cyme.errors import BrokerUnavailable, InvalidRequest, NotFound
+from cyme.features.scaling.rules.inputs import GroupReport
+from cyme.models.groups import Queues, group_name, sorted_queues
 from cyme.models.parameters import QUEUES_PER_INSTANCE_MAX
 from cyme.models.records import Policy
 from cyme.models.scaling import (
@@ -21,9 +24,7 @@ from cyme.models.scaling import (
     Bounds,
     GroupBounds,
     GroupScaling,
-    Queues,
     Scaling,
-    group_of,
 )
 from cyme.text.durations import seconds_in
 
@@ -75,10 +76,11 @@ class PoliciesParameters(Struct, kw_only=True):
 
 
 class WantedParameters(Struct, kw_only=True):
-    """The queue whose workers are counted, and the waiting time for an app without a policy."""
+    """The queue or group whose workers count, and the waiting time for an app without a policy."""
 
     queue: Text | None = None
     wait_under: Span | None = None
+    group: Text | None = None
 
 
 class BoundsReply(Struct, frozen=True, kw_only=True, rename=_PARAMETERS):
@@ -121,7 +123,7 @@ class GroupScalingReply(GroupBoundsReply, frozen=True, kw_only=True):
 
 
 class GroupReply(Figures, frozen=True, kw_only=True):
-    """The workers that consume from the same queues.
+    """The load of one group of workers.
 
     ``needed`` is ``wanted`` without the policy's bounds and its calm time. ``wait_s`` is how long a
     task that is sent now will wait. ``arrival_rate`` is in tasks a second.
@@ -137,6 +139,7 @@ class GroupReply(Figures, frozen=True, kw_only=True):
     runtime_s: float | None
     wait_s: float | None
     obstacle: str
+    name: str
 
 
 class WantedReply(Struct, frozen=True, kw_only=True):
@@ -259,17 +262,26 @@ class ScalingResource(Resource):
     def show_wanted(self, req: ApiRequest, app: str) -> WantedReply:
         """Return the workers that the app should have. It needs no policy for that."""
         queue = req.given.get("queue")
+        group = req.given.get("group")
         if queue is not None:
             self._service.applications.insist_on(self._service.find.app(app), CALL_TIMEOUT_S)
             self._service.find.queue(app, queue)
         status = self._service.scaler.status(
-            app, wait_under_s=req.given.get("wait_under"), queue=queue, timeout_s=CALL_TIMEOUT_S
+            app,
+            wait_under_s=req.given.get("wait_under"),
+            queue=queue,
+            group=group,
+            timeout_s=CALL_TIMEOUT_S,
         )
         if status.is_blind:  # a zero would make an autoscaler remove all workers
             raise BrokerUnavailable(f"The app {app!r} cannot be scaled: {status.obstacle}")
-        groups = [each for each in status.groups if queue is None or queue in each.queues]
+        groups = [replace(each, name=group_name(each.queues, each.name)) for each in status.groups]
+        if group is not None:
+            groups = [_named(group, app, groups)]
+        groups = [each for each in groups if queue is None or queue in each.queues]
         if queue is not None and not groups:
-            raise NotFound(f"No instance of the app {app!r} consumes from the queue {queue!r}.")
+            who = "instance of the app" if group is None else f"worker of the group {group!r} of"
+            raise NotFound(f"No {who} {app!r} consumes from the queue {queue!r}.")
         obstacles = (status.obstacle, *(each.obstacle for each in groups))
         return reply(
             WantedReply,
@@ -323,8 +335,15 @@ class ScalingResource(Resource):
         }
 
 
+def _named(name: str, app: str, groups: Sequence[GroupReport]) -> GroupReport:
+    for each in groups:
+        if each.name == name:
+            return each
+    raise NotFound.of("group", name, f"'cyme get groups -a {app}' lists the groups.")
+
+
 def _group_in(text: str) -> Queues:
-    queues = group_of(each.strip() for each in text.split(","))
+    queues = sorted_queues(each.strip() for each in text.split(","))
     if "" in queues or len(queues) > QUEUES_PER_INSTANCE_MAX:
         raise InvalidRequest.of(
             "queues", f"must be 1 to {QUEUES_PER_INSTANCE_MAX} names, separated by commas"

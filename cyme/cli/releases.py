@@ -14,7 +14,7 @@ from cyme.cli.options import COUNT_MAX
 from cyme.cli.printing import print_rows
 from cyme.cli.rows import infos
 from cyme.client.errors import NotFound
-from cyme.client.replies.releases import ReleaseInfo, ShipmentInfo, VerdictInfo
+from cyme.client.replies.releases import GroupVerdictInfo, ReleaseInfo, ShipmentInfo, VerdictInfo
 from cyme.models.status import ChangeState
 from cyme.text.words import counted, first_few
 
@@ -83,35 +83,70 @@ def check_outcome(session: Session, release: ReleaseInfo) -> None:
         raise CommandFailed(f"The app {release.app} runs as before: {release.reason}")
 
 
-def await_verdict(session: Session, name: str, *, strict: bool, timeout_s: float) -> Exit:
+def await_verdict(
+    session: Session,
+    name: str,
+    *,
+    group: str | None = None,
+    strict: bool,
+    allows_unknown: bool = False,
+    timeout_s: float,
+) -> Exit:
     """Wait for the verdict on a release of attached workers, and show it."""
     from cyme.models.releases import PLATFORM_ADVICE  # noqa: PLC0415 - slow to import
 
     history = session.client.apps.of(session.need_app()).releases
     answer = VerdictInfo({})
+    began_at = time.monotonic()
+    shown_at = began_at
 
     def poll(is_last: bool) -> bool:
-        nonlocal answer
-        before, answer = answer, history.verdict(name, strict=strict)
+        nonlocal answer, shown_at
+        before = _progress(answer)
+        answer = history.verdict(name, group=group, strict=strict)
         if is_last or answer.verdict not in ("absent", "pending"):
             return True
-        if answer.reason != before.reason:
-            session.info(f"{answer.verdict}: {answer.reason}")
+        now = time.monotonic()
+        if news := [line for line in _progress(answer) if line not in before]:
+            shown_at = now
+            for line in news:
+                session.info(line)
+        elif now - shown_at >= EXPLAIN_AFTER_S:
+            shown_at = now
+            session.info(f"still {answer.verdict} after {now - began_at:.0f} s of {timeout_s:g} s")
         return False
 
     # The rollout may restart the watch too.
     waiting.until(session, timeout_s, poll, answered_at=time.monotonic())
+    if len(answer.groups) > 1:
+        session.info("; ".join(f"{_group_text(it)}: {it.verdict}" for it in answer.groups))
     _show_doubts(session, answer)
     if session.given.output is not None and answer.number:
         release = ReleaseInfo({**history.get(answer.number).info, **answer})
         print_rows(session, kinds.RELEASES, [release], single=True)
     code, words = _VERDICTS.get(answer.verdict, _VERDICTS["unknown"])
-    text = f"{words.format(name)}: {answer.reason}."
+    subject = name if group is None else f"{name} of the group {group}"
+    text = f"{words.format(subject)}: {answer.reason}."
+    if allows_unknown and answer.verdict == "unknown":
+        session.warn(text)
+        return Exit.OK
     if code is Exit.OK:
         session.info(text)
         return code
     has_advice = code in (Exit.FAILED, Exit.NOT_FOUND)
     raise CommandFailed(f"{text} {PLATFORM_ADVICE}" if has_advice else text, code)
+
+
+def _progress(answer: VerdictInfo) -> list[str]:
+    """Return a line for each group, and one for the whole unless a group on trial explains it."""
+    lines = [f"{_group_text(each)}: {each.verdict}: {each.reason}" for each in answer.groups]
+    if not any(each.verdict == answer.verdict for each in answer.groups):
+        lines.append(f"{answer.verdict}: {answer.reason}")
+    return lines
+
+
+def _group_text(group: GroupVerdictInfo) -> str:
+    return f"group {group.name}" if group.name else "workers without a group"
 
 
 def start(session: Session, app: str, members: Mapping[str, Any]) -> ReleaseInfo:

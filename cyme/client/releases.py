@@ -136,13 +136,17 @@ class Releases:
 
     __getitem__ = get
 
-    def verdict(self, name: str, *, strict: bool = False, timeout_s: float = 0.0) -> VerdictInfo:
+    def verdict(
+        self, name: str, *, group: str | None = None, strict: bool = False, timeout_s: float = 0.0
+    ) -> VerdictInfo:
         """Wait for the verdict on a release of attached workers. Branches may restart meanwhile.
 
         The answer has a ``reason``, and the ``verdict``: ``good``, ``failed`` or ``unknown``. After
         the timeout it is ``pending`` or ``absent``. With ``strict``, a doubt fails the release.
+        ``groups`` has the verdict of each group of workers, and ``group`` waits for one of them.
         """
-        deadline, query = time.monotonic() + timeout_s, {"release": name, "strict": strict}
+        deadline = time.monotonic() + timeout_s
+        query = {"release": name, "group": group, "strict": strict}
         while True:
             is_last = time.monotonic() >= deadline
             try:

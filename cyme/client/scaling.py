@@ -97,13 +97,18 @@ class Scaling:
         self._calls.ask("POST", path_of(self._app, "scaling", "resume"))
 
     def wanted(
-        self, *, queue: str | None = None, wait_under: float | str | None = None
+        self,
+        *,
+        queue: str | None = None,
+        group: str | None = None,
+        wait_under: float | str | None = None,
     ) -> WantedInfo:
         """Return how many workers are ``wanted``, and the figures behind that number.
 
-        ``wait_under`` applies only if the app has no policy.
+        ``queue`` or ``group`` narrows it to some workers. ``wait_under`` applies only if the app
+        has no policy.
         """
-        query = {"queue": queue, "wait_under": wait_under}
+        query = {"queue": queue, "group": group, "wait_under": wait_under}
         return self._calls.read(WantedInfo, "GET", path_of(self._app, "wanted"), query=query)
 
     def __repr__(self) -> str:

@@ -8,10 +8,10 @@ compete with a caller or with a fleet file.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from dataclasses import asdict, dataclass, replace
 from typing import Any, Final
 
+from cyme.models.groups import Queues
 from cyme.models.pools import pool_named
 from cyme.models.records import Instance, WorkerSpec
 
@@ -30,13 +30,6 @@ CALM_S: Final = 600.0
 
 #: A pool grows to this size if neither Cyme nor the application sets its concurrency.
 CONCURRENCY_USUAL_MAX: Final = 4
-
-#: The queues of a group, sorted. They identify it within its app.
-Queues = tuple[str, ...]
-
-
-def group_of(queues: Iterable[str]) -> Queues:
-    return tuple(sorted(set(queues)))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

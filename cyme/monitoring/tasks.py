@@ -226,13 +226,13 @@ class TaskMonitor:
         app, release = self._worker_releases[worker]
         if release is None:
             app = self.watched_apps.of_worker(event.node) or app  # it may have answered since
-            release = self.attached_runs.number_of(event.node, task.release)
+            release = self.attached_runs.number_of(event.node, app, task.release)
         if release is not None:
             self._count(reported, app, release, now, is_biased=is_biased)
             return
         for task, event in reported:
-            enter = partial(self._count, [(copy(task), event)], app, is_biased=is_biased)
-            self.attached_runs.put_off(UnnumberedRun(event.node, task.release, now, enter))
+            enter = partial(self._count, [(copy(task), event)], is_biased=is_biased)
+            self.attached_runs.put_off(UnnumberedRun(event.node, app, task.release, now, enter))
 
     def _count(
         self, reported: Reported, app: str, release: int, now: float, *, is_biased: bool

@@ -61,6 +61,7 @@ from cyme.features.reachability.partitions import Partitions
 from cyme.features.releases.attached.duty import AttachedReleases
 from cyme.features.releases.attached.facts import AttachedFacts
 from cyme.features.releases.attached.use_cases import Verdicts
+from cyme.features.releases.attached.writer import GroupReleaseWriter
 from cyme.features.releases.checks import ReleaseChecks
 from cyme.features.releases.code_check import CodeChecker
 from cyme.features.releases.duty import ReleaseDriver
@@ -457,7 +458,13 @@ class Service:
             context, watched, tasks, reports, self.missing_periods, brokers, self.telemetry
         )
         self.attached_releases = AttachedReleases(
-            context, attached, writer, tasks, watched, self.telemetry
+            context,
+            attached,
+            writer,
+            GroupReleaseWriter(context, writer),
+            tasks,
+            watched,
+            self.telemetry,
         )
         self.verdicts = Verdicts(context, attached, writer, watched)
         inquiries = Inquiries(context, self.diagnoses)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from cyme.models.groups import Queues
 from cyme.models.policies import policy_name, value_of
 from cyme.models.records import Instance, Policy
 from cyme.models.scaling import (
@@ -12,7 +13,6 @@ from cyme.models.scaling import (
     GroupScaling,
     Mark,
     Pause,
-    Queues,
     Scaling,
 )
 from cyme.store.records import RecordStore

@@ -17,6 +17,7 @@ from cyme.api.inputs import (
     Flag,
     ListParameters,
     Since,
+    Text,
     Texts,
     WorkerParameters,
     moment_meant,
@@ -102,11 +103,24 @@ class ClusterReleasesParameters(Struct, kw_only=True):
 
 
 class VerdictParameters(Struct, kw_only=True):
-    """The name of a release, and how long to wait. With ``strict``, a doubt fails it."""
+    """The name of a release, and how long to wait. With ``strict``, a doubt fails it.
+
+    With ``group``, the verdict is that of one group of workers.
+    """
 
     release: ReleaseName
     timeout: VerdictWait = 0.0
     strict: Flag = False
+    group: Text | None = None
+
+
+class GroupVerdictReply(Struct, frozen=True, kw_only=True):
+    """The verdict in one group. ``name`` is empty for workers whose queues are not known."""
+
+    name: str
+    verdict: Verdict
+    reason: str
+    doubts: Sequence[str]
 
 
 class VerdictReply(Struct, frozen=True, kw_only=True):
@@ -119,6 +133,7 @@ class VerdictReply(Struct, frozen=True, kw_only=True):
     number: int | None
     doubts: Sequence[str]
     unseen: Sequence[str]
+    groups: Sequence[GroupVerdictReply]
 
 
 class ChangeReply(Struct, frozen=True):
@@ -225,7 +240,9 @@ class ReleasesResource(Resource):
     def await_verdict(self, req: ApiRequest, app: str) -> VerdictReply:
         """Judge a release that a platform rolls out. Every verdict has the status 200."""
         label, is_strict, wait_s = (req.given[each] for each in ("release", "strict", "timeout"))
-        judgement = self._service.verdicts.wait(app, label, is_strict=is_strict, wait_s=wait_s)
+        judgement = self._service.verdicts.wait(
+            app, label, group=req.given.get("group"), is_strict=is_strict, wait_s=wait_s
+        )
         return reply(VerdictReply, judgement, app=app, release=label)
 
     @operation(
@@ -304,7 +321,8 @@ class ReleasesResource(Resource):
         latest = history.latest_first[0].number if history.latest_first else 0
         return [
             _release_reply(
-                releases.superseded(each) if each.number < latest else each,
+                # Groups of attached workers may try several releases at a time.
+                releases.superseded(each) if each.number < latest and not each.label else each,
                 names,
                 req.caller,
                 history,

@@ -231,6 +231,8 @@ def _of_scaling(service: Service) -> Iterator[Family]:
     ):
         sums = [(app, sum(getattr(each, figure) for each in own)) for app, own in apps.items()]
         yield _family(metric, sums)
+    wanted = [((*app, each.name), each.wanted) for app, own in apps.items() for each in own]
+    yield _family("cyme_scaling_group_workers_wanted", wanted)
     waits = {
         app: [each.wait_s for each in own if each.wait_s is not None] for app, own in apps.items()
     }

@@ -153,6 +153,7 @@ _QUEUES: Final = (
 _SCALING: Final = (
     _gauge("cyme_scaling_workers", "Workers of an app that the scaler counts", "app"),
     _gauge("cyme_scaling_workers_wanted", "Workers that an app should have", "app"),
+    _gauge("cyme_scaling_group_workers_wanted", "Workers that a group should have", "app", "group"),
     _gauge("cyme_scaling_workers_needed", "Workers that it needs now, without its bounds", "app"),
     _gauge("cyme_scaling_wait_seconds", "How long a task that is sent now will wait", "app"),
 )

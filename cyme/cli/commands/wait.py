@@ -52,6 +52,7 @@ _VERDICT_TIMEOUT_S = 600.0
     cyme wait task 0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa
     cyme wait queue orders -a shop              until it is empty
     cyme wait release v42 -a shop               until Cyme has judged it
+    cyme wait release v42 -a shop --group mail --allow-unknown
     """,
 )
 @typed_words(_AWAITED, "TYPE NAME...")
@@ -61,10 +62,22 @@ _VERDICT_TIMEOUT_S = 600.0
     name="state",
     type=click.Choice(_STATES),
 )
+@option("--group NAME", "Wait for the verdict in this group of workers.")
 @option("--strict", "Let a doubt fail the release.")
+@option(
+    "--allow-unknown", "Exit with 0 if Cyme cannot tell, as for a first release or without tasks."
+)
 @WAIT_TIMEOUT
 @OUTPUT
-def wait(session: Session, words: Sequence[str], state: str | None, strict: bool) -> int:
+def wait(
+    session: Session,
+    words: Sequence[str],
+    state: str | None,
+    *,
+    group: str | None,
+    strict: bool,
+    allow_unknown: bool,
+) -> int:
     kind, names = split_types(words, _AWAITED)
     if not names:
         raise BadUsage(f"Which {kind.singular}?")
@@ -73,9 +86,21 @@ def wait(session: Session, words: Sequence[str], state: str | None, strict: bool
             raise BadUsage("Name only one release, and no state.")
         is_typed = "wait_timeout_s" in session.given.unread
         timeout_s = session.given.wait_timeout_s if is_typed else _VERDICT_TIMEOUT_S
-        return await_verdict(session, names[0], strict=strict, timeout_s=timeout_s)
-    if strict:
-        raise BadUsage("--strict is only for a release.")
+        return await_verdict(
+            session,
+            names[0],
+            group=group,
+            strict=strict,
+            allows_unknown=allow_unknown,
+            timeout_s=timeout_s,
+        )
+    for flag, is_given in (
+        ("--group", group),
+        ("--strict", strict),
+        ("--allow-unknown", allow_unknown),
+    ):
+        if is_given:
+            raise BadUsage(f"{flag} is only for a release.")
     if kind is kinds.TASKS:
         if len(names) > 1:
             raise BadUsage("Name only one task.")

@@ -128,7 +128,7 @@ class ScalingInfo(BoundsInfo):
 
 
 class GroupInfo(TypedInfo):
-    """The load of the workers that have the same queues."""
+    """The load of one group of workers."""
 
     queues: Sequence[str]
     workers: int
@@ -140,6 +140,7 @@ class GroupInfo(TypedInfo):
     runtime_s: float | None
     wait_s: float | None
     obstacle: str
+    name: str
 
 
 class WantedInfo(TypedInfo):

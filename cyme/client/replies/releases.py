@@ -159,6 +159,13 @@ class ReleaseInfo(TypedInfo):
     verdict: str | None
 
 
+class GroupVerdictInfo(TypedInfo):
+    name: str
+    verdict: str
+    reason: str
+    doubts: Sequence[str]
+
+
 class VerdictInfo(TypedInfo):
     app: str
     release: str
@@ -167,3 +174,4 @@ class VerdictInfo(TypedInfo):
     number: int | None
     doubts: Sequence[str]
     unseen: Sequence[str]
+    groups: Sequence[GroupVerdictInfo]

@@ -28,6 +28,7 @@ from cyme.models.worker_options import runs_beat
 from cyme.monitoring.vitals import QueueVitals
 from cyme.peers.peers import Peers
 from cyme.peers.ranking import RANKED
+from cyme.store.group_releases import foremost_releases
 from cyme.store.records import RecordStore
 from cyme.timers import timer_s
 
@@ -165,7 +166,7 @@ class OwnFindings:
 
     def _of_releases(self) -> Iterator[Finding]:
         now = self._sources.clock.wall()
-        for release in self._records.latest_releases():
+        for release in foremost_releases(self._records):
             # The first message can then report that the earlier code runs again.
             is_going_back = release.state in OPEN and now - release.updated_at < ROLLBACK_S
             if needs_attention(release, now) and not is_going_back and self._reports(release):

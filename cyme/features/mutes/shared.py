@@ -13,6 +13,7 @@ from cyme.models.clock import Clock
 from cyme.models.records import BranchId
 from cyme.peers.peers import Peers
 from cyme.peers.remote import remote
+from cyme.store.group_releases import foremost_release
 from cyme.store.records import RecordStore
 
 _TICK_S: Final = 0.001
@@ -44,7 +45,7 @@ class SharedMutes:
         return [each for each in self._shared.items if each.lasts(now, self._release_of)]
 
     def _release_of(self, app: str) -> int:
-        release = self._records.release(app)
+        release = foremost_release(self._records, app)
         return 0 if release is None else release.number
 
     def put(self, mute: Mute) -> Mute:

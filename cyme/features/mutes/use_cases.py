@@ -13,6 +13,7 @@ from cyme.features.mutes.shared import SharedMutes
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import BranchId
 from cyme.models.releases import needs_attention
+from cyme.store.group_releases import foremost_release
 from cyme.text.durations import duration_text
 from cyme.text.masking import masked_text
 
@@ -60,7 +61,7 @@ class Mutes(UseCases):
 
     def _failed_release(self, app: str) -> int:
         """Return the number of an app's latest release if that has failed; else 0."""
-        release = self._records.release(app)
+        release = foremost_release(self._records, app)
         return release.number if release and needs_attention(release, self._clock.wall()) else 0
 
     def end(self, mute_id: str, *, caller: Caller) -> None:

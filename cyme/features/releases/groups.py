@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
+from cyme.models.groups import group_name
 from cyme.models.names import is_stand_in
 from cyme.models.records import (
     App,
@@ -48,8 +49,8 @@ def _only_stand_ins(instances: Iterable[Instance]) -> bool:
     return all(is_stand_in(each.name, each.queues) for each in instances)
 
 
-def group_name(instance: Instance, queues: Iterable[str]) -> str:
-    """Return the kind of a worker, in words: its queues, and its own pool or code if it has any."""
+def kind_of(instance: Instance, queues: Iterable[str]) -> str:
+    """Return the kind of a worker, in words: its group, and its own pool or code if it has any."""
     own = instance.spec
     traits = filter(None, (own.pool, own.celery_app, own.worker_command, own.workdir, own.python))
-    return " with ".join(["+".join(sorted(queues)) or "no queue", *traits])
+    return " with ".join([group_name(queues) or "no queue", *traits])

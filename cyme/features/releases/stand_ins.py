@@ -14,8 +14,9 @@ from cyme.controller.branches import Branches
 from cyme.controller.instances import Instances
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError, NotSupported
-from cyme.features.releases.groups import enabled, group_name
+from cyme.features.releases.groups import enabled, kind_of
 from cyme.models.access import Caller, Role
+from cyme.models.groups import Queues
 from cyme.models.names import direct_queue, is_stand_in, stand_in_name
 from cyme.models.records import (
     App,
@@ -25,7 +26,6 @@ from cyme.models.records import (
     ReleaseState,
     WorkerSpec,
 )
-from cyme.models.scaling import Queues
 from cyme.models.worker_options import own_without_beat
 from cyme.peers.remote import remote
 from cyme.store.scaling import group_scalings_of, pause_of, scaling_of
@@ -90,7 +90,7 @@ class StandIns(UseCases):
         """Return the group of each instance of an app. A stand-in is in the group of its model."""
         instances = self._records.instances_of(app.name)
         groups = {
-            str(each.name): group_name(each, self._find.queues_consumed(each)) for each in instances
+            str(each.name): kind_of(each, self._find.queues_consumed(each)) for each in instances
         }
         of_models = {stand_in_name(name): group for name, group in groups.items()}
         return {name: of_models.get(name, group) for name, group in groups.items()}

@@ -49,6 +49,7 @@ from cyme.models.tasks import TaskState
 from cyme.models.workers import WorkerProgress
 from cyme.monitoring.errors.comparison import Sides
 from cyme.monitoring.errors.kinds import EPISODE_S
+from cyme.monitoring.errors.record import NameRecord
 from cyme.monitoring.missing_periods import Span, within
 from cyme.monitoring.performance import worker_releases
 from cyme.monitoring.task_filter import TaskFilter
@@ -153,24 +154,22 @@ class TrialTasks(UseCases):
     def _errors(self, release: Release, fleet: Fleet) -> errors.ErrorVerdict:
         outages = (each.broker_back_s for each in fleet.reports.values())
         back_s = min((each for each in outages if each is not None), default=inf)
-        return self.errors_of(release, back_s, expects_success=release.kind is ReleaseKind.DEPLOY)
-
-    def errors_of(
-        self, release: Release, broker_back_s: float, *, expects_success: bool
-    ) -> errors.ErrorVerdict:
-        since = release.created_at - max(EPISODE_S.values())
-        records = self._error_reports.of_app(release.app, since=since)
+        records = self.error_records(release.app, release.created_at)
         if records is None:
             return errors.UNKNOWN
         now = self._clock.wall()
         sides = Sides(
             release=release.number,
             rejected=worker_releases.rejected(self._records.releases_of(release.app)),
-            since=now - broker_back_s + RECONNECT_S,
-            expects_success=expects_success,
+            since=now - back_s + RECONNECT_S,
+            expects_success=release.kind is ReleaseKind.DEPLOY,
             title=release.title,
         )
         return errors.judged([each for each in records if each.name != release.gate], sides, now)
+
+    def error_records(self, app: str, began_at: float) -> list[NameRecord] | None:
+        """Return the errors of an app as a trial needs them; None if no branch has answered."""
+        return self._error_reports.of_app(app, since=began_at - max(EPISODE_S.values()))
 
     def _memory_of(self, release: Release) -> _Memory:
         identity = release.name, release.created_at

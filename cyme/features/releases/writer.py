@@ -23,8 +23,9 @@ from cyme.models.records import (
 )
 from cyme.models.releases import OPEN, RolloutOptions, Writer
 from cyme.models.status import InstanceState
+from cyme.store.group_releases import stored_histories
 
-#: Each app keeps this many releases, and those of its kept bundles.
+#: Each app keeps this many releases, those of its kept bundles, and those that its groups run.
 KEPT_MAX = 50
 #: In these states an instance has a worker that a change could break.
 _WORKING = frozenset({InstanceState.RUNNING, InstanceState.UNRESPONSIVE})
@@ -83,8 +84,14 @@ class ReleaseWriter(UseCases):
 
     def start(self, app: App, release: Release, deadline: float, *more: Record) -> Release:
         """Write a new release, and other records with it."""
-        records = releases.starting(app, self._records.release(app.name), release, self._writer())
-        stored, lasting = self._records.releases_of(app.name), keeping.lasting(self.all(app.name))
+        # Groups of attached workers may try releases of different names at the same time.
+        latest = self._records.release(app.name)
+        replaced = None if release.label and latest and latest.label else latest
+        records = releases.starting(app, replaced, release, self._writer())
+        stored = self._records.releases_of(app.name)
+        histories = stored_histories(self._records, app.name).values()
+        running = [releases.labelled(stored, history[0].label) for history in histories]
+        lasting = [*keeping.lasting(self.all(app.name)), *running]
         too_old = [each for each in stored[KEPT_MAX - 1 :] if each not in lasting]
         self._writes.commit([*more, *map(self._writes.tombstone, too_old), *records], deadline)
         for record in records[:-1]:  # the last is the release itself

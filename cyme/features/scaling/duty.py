@@ -9,6 +9,7 @@ The scaler also ends what people have asked for a limited time: temporary instan
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from math import inf
 from typing import Any, Final
@@ -18,13 +19,13 @@ from gevent.lock import BoundedSemaphore
 from cyme.brokers.interfaces import LoadProbe
 from cyme.controller.applications import Applications
 from cyme.controller.use_cases import UseCases
-from cyme.errors import CymeError, DeadlineExceeded, Unavailable
+from cyme.errors import CymeError, DeadlineExceeded, NotSupported, Unavailable
 from cyme.features.diagnosis.rules.findings import Cause, Finding
 from cyme.features.diagnosis.rules.observations import observed
 from cyme.features.scaling.expiry import Expiry
 from cyme.features.scaling.facts import ScalingFacts
 from cyme.features.scaling.question import Question
-from cyme.features.scaling.rules.inputs import Group, GroupReport, ScalingAction, Step
+from cyme.features.scaling.rules.inputs import GroupLoad, GroupReport, ScalingAction, Step
 from cyme.features.scaling.rules.plan import Memory, ScalingPlan, plan, retirements
 from cyme.features.scaling.steps import WRITE_TIMEOUT_S, ScalingSteps
 from cyme.features.scaling.use_cases import Scalings
@@ -32,6 +33,7 @@ from cyme.models.records import App, BranchId, Broker, Policy, Record
 from cyme.models.scaling import GROUP_SCALING, MARK, PAUSE, SCALING, WORKERS_MAX, Bounds
 from cyme.peers.duty import Duty
 from cyme.peers.remote import remote
+from cyme.store.groups import group_record
 from cyme.store.scaling import group_scalings_of, mark_of, pause_of, scaling_of
 from cyme.timers import timer_s
 
@@ -87,6 +89,7 @@ class _AppState:
     status_of: Question | None = None
     asked: Question | None = None  # the latest question about an app without a policy
     asked_at: float = -inf
+    asked_groups: dict[str, float] = field(default_factory=dict)  # when each was last asked for
 
     def rest(self) -> None:
         """Forget the app's figures, and close the connections."""
@@ -188,16 +191,22 @@ class Scaler(UseCases):
         *,
         wait_under_s: float | None = None,
         queue: str | None = None,
+        group: str | None = None,
         timeout_s: float,
     ) -> ScalingStatus:
         """Return the figures of an app. ``wait_under_s`` applies if the app has no policy."""
         deadline = self._deadlines.after(timeout_s)
         records = self._records
         self._find.app(app)
+        branch = self.duty.in_charge(app)
+        if group is not None:
+            with suppress(NotSupported):  # an earlier Cyme knows a group only by its queues
+                call = self.note_group_question_here
+                self._peers.ask(branch, call, app=app, group=group, timeout_s=timeout_s)
         # The policies travel with the question, because the caller may have just changed them.
         of_app = [records.policy_or_tombstone(app, each) for each in (SCALING, PAUSE)]
         return self._peers.ask(
-            self.duty.in_charge(app),
+            branch,
             self.scaling_figures_here,
             self._status_of_older,
             app=app,
@@ -206,6 +215,12 @@ class Scaler(UseCases):
             queue=queue,
             timeout_s=self._deadlines.left_s(deadline),
         )
+
+    @remote(writes=False)
+    def note_group_question_here(self, app: str, group: str) -> None:
+        """Note that a caller scales a group, so that a backlog wakes it."""
+        if group_record(self._records, app, group) is not None:
+            self._state(app).asked_groups[group] = self._clock.monotonic()
 
     def _status_of_older(
         self, branch: BranchId, *, app: str, policies: Sequence[Policy], **arguments: Any
@@ -275,8 +290,13 @@ class Scaler(UseCases):
         queues = state.asked.queues if state.asked else frozenset[str]()
         if queue:
             queues |= {queue}
-        state.asked = Question(bounds, is_advice=True, queues=queues)
-        state.asked_at = self._clock.monotonic()
+        now = self._clock.monotonic()
+        state.asked_groups = {
+            it: at for it, at in state.asked_groups.items() if now - at <= ASKED_S
+        }
+        groups = frozenset(state.asked_groups)
+        state.asked = Question(bounds, is_advice=True, queues=queues, groups=groups)
+        state.asked_at = now
 
     def statuses_here(self) -> Iterator[tuple[str, ScalingStatus]]:
         """Yield the status of each app that this branch measures."""
@@ -334,7 +354,7 @@ class Scaler(UseCases):
         marks = (mark_of(self._records, each) for each in self._find.instances_of(app))
         return any(each.is_retiring or (each.until or inf) <= now for each in marks)
 
-    def _measure(self, app: App, question: Question, state: _AppState) -> list[Group]:
+    def _measure(self, app: App, question: Question, state: _AppState) -> list[GroupLoad]:
         self._applications.insist_on(app, APPLICATION_TIMEOUT_S)
         broker = self._find.broker_of(app)
         if state.probe is None or state.probe[0] != broker:
@@ -342,10 +362,7 @@ class Scaler(UseCases):
             state.probe = broker, self._load_probe_of(broker)
         # Failures matter before a group grows, and until it is calm again.
         growing = [
-            queues
-            for queues, each in state.memory.items()
-            if not question.advises(queues)
-            if each.demand.waiting or each.demand.active
+            name for name, it in state.memory.items() if it.demand.waiting or it.demand.active
         ]
         return state.facts.groups(app, question, state.probe[1], with_outcomes=growing)
 
@@ -373,7 +390,7 @@ class Scaler(UseCases):
         state.status = replace(status, groups=planned.reports, obstacle=obstacle)
 
     def _plan(
-        self, app: App, question: Question, groups: Sequence[Group], state: _AppState
+        self, app: App, question: Question, groups: Sequence[GroupLoad], state: _AppState
     ) -> ScalingPlan:
         """Return the steps for the groups that have a policy, and the figures of all groups."""
         now, is_releasing = self._clock.monotonic(), state.facts.is_releasing(app)
@@ -392,7 +409,7 @@ class Scaler(UseCases):
         reports = [*planned.reports, *map(_as_advice, advised, advice.reports)]
         return ScalingPlan(tuple(steps), tuple(reports), {**planned.memory, **advice.memory})
 
-    def _retiring(self, groups: Sequence[Group], reason: str) -> Iterator[Step]:
+    def _retiring(self, groups: Sequence[GroupLoad], reason: str) -> Iterator[Step]:
         """Yield the steps that remove all added workers from some groups."""
         for group in groups:
             for worker in group.workers:
@@ -404,7 +421,7 @@ class Scaler(UseCases):
                     yield Step(ScalingAction.RETIRE, group.queues, instance.name, reason)
 
 
-def _as_advice(group: Group, report: GroupReport) -> GroupReport:
+def _as_advice(group: GroupLoad, report: GroupReport) -> GroupReport:
     if group.workers or not group.depth:
         return report
     where = ", ".join(group.queues)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from math import inf
@@ -16,16 +16,19 @@ from cyme.controller.use_cases import UseCases
 from cyme.errors import BrokerUnavailable, CymeError, InvalidRequest
 from cyme.features.limits.use_cases import AppLimits
 from cyme.features.scaling.question import Question
-from cyme.features.scaling.rules.inputs import Group, Outcome, Phase, Worker
+from cyme.features.scaling.rules.inputs import GroupLoad, Outcome, Phase, Worker
+from cyme.features.scaling.rules.queues import Claim, Remembered, scaled_to_zero, shares
 from cyme.features.schedules.rules.timetable import recurrence
 from cyme.features.schedules.runs import queue_of
 from cyme.models.application import Application
+from cyme.models.groups import GROUP, Group, Queues, group_name, sorted_queues
 from cyme.models.names import direct_queue, is_stand_in
+from cyme.models.policies import value_of
 from cyme.models.pools import pool_named
 from cyme.models.records import App, Instance, ReleaseState, WorkerSpec
 from cyme.models.releases import OPEN, is_admitted
 from cyme.models.running_workers import Presence, RunningWorker
-from cyme.models.scaling import Bounds, Queues, WorkerLoad, concurrency_max, group_of
+from cyme.models.scaling import Bounds, WorkerLoad, concurrency_max
 from cyme.models.status import InstanceState
 from cyme.monitoring.errors.evidence import Count
 from cyme.reports.errors import ErrorReports
@@ -81,7 +84,7 @@ class ScalingFacts(UseCases):
             if is_stand_in(each.name, each.queues):
                 continue  # it belongs to a release, and takes no task of a queue
             is_there = shares_queues(find.broker_of(each), broker, namespace_of)
-            queues = group_of(find.queues_consumed(each)) if is_there else ()
+            queues = sorted_queues(find.queues_consumed(each)) if is_there else ()
             groups.setdefault(queues, []).append(each)
         return groups
 
@@ -109,8 +112,8 @@ class ScalingFacts(UseCases):
         return tuple(sorted((self._find_application(None, app) or Application()).consumed))
 
     def groups(
-        self, app: App, question: Question, probe: LoadProbe, *, with_outcomes: Iterable[Queues]
-    ) -> list[Group]:
+        self, app: App, question: Question, probe: LoadProbe, *, with_outcomes: Collection[str]
+    ) -> list[GroupLoad]:
         """Return the groups of an app. The one without queues has the instances that do not scale.
 
         Raises:
@@ -120,8 +123,10 @@ class ScalingFacts(UseCases):
         instances = [each for group in members.values() for each in group]
         self._restarts = {each.name: self._restarts.get(each.name, 0) for each in instances}
         surveyed = self._unmanaged_of(app) if question.is_advice else ()
-        unmanaged = [each for each in surveyed if question.advises(group_of(each.shared_queues))]
-        names = self._group_names(app, members, unmanaged, question)
+        unmanaged = [each for each in surveyed if question.advises(_queues_of(each))]
+        elsewhere = self._groups_elsewhere(app, unmanaged, question)
+        claims = self._claims(app, members, elsewhere, unmanaged, question)
+        names = [each.queues for each in claims]
         unpaused = {name for group in names for name in group} - set(app.paused_queues)
 
         depths = self._depths(probe, unpaused, instances)
@@ -135,30 +140,31 @@ class ScalingFacts(UseCases):
         # Tasks that wait for a limit need one worker. Only those that may start are a backlog.
         due = due.union(*(each.waiting for each in limited))
 
-        # The narrowest group answers for a queue that several share.
-        group_of_queue = {queue: _narrowest(names, queue, question) for queue in unpaused}
+        parts = shares(claims, {queue: depths[queue] for queue in unpaused})
         groups = []
-        for queues in names:
-            own = [queue for queue, group in group_of_queue.items() if group == queues]
+        for claim in claims:
+            queues = claim.queues
+            own = parts[claim.name]
+            is_named = claim.name != group_name(queues)
             asked = question.about(queues)
-            workers = [
-                self._worker(app, each, loads, depths, asked) for each in members.get(queues, ())
-            ]
-            workers += _unmanaged_in(queues, unmanaged, loads)
+            of_instances = () if is_named else members.get(queues, ())
+            workers = [self._worker(app, each, loads, depths, asked) for each in of_instances]
+            workers += _unmanaged_in(claim.name, unmanaged, loads)
             _, new_slots = self._slots(app, self.model(app, queues), asked)
-            if workers and unmanaged and asked.is_advice:
-                new_slots = workers[-1].slots_max  # another program adds workers like its own
-            in_queues = sum(depths[each] for each in own)
-            in_lines = sum(each.ready_in(own) for each in limited)
+            if claim.name in elsewhere:  # another program adds workers like its own
+                last_slots = workers[-1].slots_max if workers else elsewhere[claim.name].slots
+                new_slots = last_slots or new_slots
+            has_outcomes = claim.name in with_outcomes and claim.is_scaled
             groups.append(
-                Group(
+                GroupLoad(
                     queues=queues,
+                    announced=claim.name if is_named else "",
                     policy=question.policies.get(queues),
                     workers=tuple(workers),
-                    depth=in_queues + in_lines,
+                    depth=sum(own.values()) + sum(each.ready_in(own) for each in limited),
                     new_slots=new_slots,
                     stays_awake=not due.isdisjoint(own),
-                    outcomes=self._outcomes(app, queues) if queues in with_outcomes else (),
+                    outcomes=self._outcomes(app, queues) if has_outcomes else (),
                 )
             )
         return groups
@@ -174,32 +180,57 @@ class ScalingFacts(UseCases):
             raise BrokerUnavailable(f"The broker does not report the queue {min(missed)!r}.")
         return depths
 
-    def _group_names(
+    def _groups_elsewhere(
+        self, app: App, unmanaged: Sequence[RunningWorker], question: Question
+    ) -> dict[str, Group]:
+        """Return the groups that another program scales, also those that have no worker now."""
+        running = {}
+        for each in sorted(unmanaged, key=lambda each: each.began_at or 0.0):
+            name = _group_of(each)
+            running[name] = Group(name=name, queues=_queues_of(each), slots=each.slots)
+        remembered = [
+            Remembered(group, record.created_at)
+            for record in self._records.policies_of(app.name, GROUP)
+            if (group := value_of(record, Group))
+        ]
+        empty = scaled_to_zero(remembered, running, question.groups)
+        return running | {each.name: each for each in empty if question.advises(each.queues)}
+
+    def _claims(
         self,
         app: App,
         members: Mapping[Queues, Sequence[Instance]],
+        elsewhere: Mapping[str, Group],
         unmanaged: Iterable[RunningWorker],
         question: Question,
-    ) -> list[Queues]:
+    ) -> list[Claim]:
+        """Return the groups of an app: those that exist, and those that its queues call for."""
         records = self._records
-        names = [*members, *(tuple(sorted(each.shared_queues)) for each in unmanaged)]
+        known = {group_name(queues): queues for queues in members}
+        known |= {name: group.queues for name, group in elsewhere.items()}
         in_groups = (each for queues, group in members.items() if queues for each in group)
         has_model = any(not mark_of(records, each).is_transient for each in in_groups)
         # A group may only seem to be empty, because its instances are not recognized for a moment.
         if not any(self._is_in_transit(app, each) for each in members.get((), ())):
-            usual = () if has_model else self._without_policy(app, question)
-            names += filter(None, [usual, *question.policies])
-        covered = {queue for group in names for queue in group}
-        names += [(queue,) for queue in sorted(question.queues - covered)]
-        return list(dict.fromkeys(names))
+            usual = () if has_model else self._without_group(app, elsewhere.values(), question)
+            known |= {group_name(it): it for it in (usual, *question.policies) if it}
+        covered = {queue for queues in known.values() for queue in queues}
+        for queue in sorted(question.queues - covered):
+            known.setdefault(queue, (queue,))
+        unattended = elsewhere.keys() - map(_group_of, unmanaged) - question.groups
+        return [
+            Claim(name, queues, not question.advises(queues), name not in unattended)
+            for name, queues in known.items()
+        ]
 
-    def _without_policy(self, app: App, question: Question) -> Queues:
-        """Return the usual queues. Declared ones are left to the groups that have a policy."""
-        usual = self.usual_queues(app)
-        if app.spec.application_name is not None:
-            return usual
-        taken = {name for queues in question.policies for name in queues}
-        return tuple(each for each in usual if each not in taken)
+    def _without_group(self, app: App, elsewhere: Iterable[Group], question: Question) -> Queues:
+        """Return the usual queues that are left to a group with the app's defaults."""
+        taken = {name for group in elsewhere for name in group.queues}
+        if question.is_advice:  # each queue that a caller asks for may have workers of its own
+            taken |= question.queues
+        if app.spec.application_name is None:
+            taken |= {name for queues in question.policies for name in queues}
+        return tuple(each for each in self.usual_queues(app) if each not in taken)
 
     def _is_in_transit(self, app: App, instance: Instance) -> bool:
         """Return whether an instance outside all groups may belong to one soon."""
@@ -312,7 +343,7 @@ class ScalingFacts(UseCases):
     def _unmanaged_of(self, app: App) -> Sequence[RunningWorker]:
         now = self._clock.monotonic()
         if now - self._surveyed_at >= SURVEY_PERIOD_S:
-            of_app = [each for each in self._unmanaged_workers.list() if app.name in each.apps]
+            of_app = [each for each in self._unmanaged_workers.list() if _works_for(each, app)]
             live = {each.node: each for each in of_app if each.state != Presence.GONE}
             # A busy worker can miss a survey, so it stays while it answers the scaler.
             answering = {each.node: each for each in self._unmanaged if each.node in self._loads}
@@ -348,10 +379,18 @@ class ScalingFacts(UseCases):
         )
 
 
-def _narrowest(names: Iterable[Queues], queue: str, question: Question) -> Queues:
-    """Return the group with the fewest queues among those of a queue; scaled ones come first."""
-    groups = (each for each in names if queue in each)
-    return min(groups, key=lambda each: (question.advises(each), len(each), each))
+def _works_for(worker: RunningWorker, app: App) -> bool:
+    """A worker whose app is not known works for each app whose queues it consumes from."""
+    return worker.app == app.name if worker.app else app.name in worker.apps
+
+
+def _queues_of(worker: RunningWorker) -> Queues:
+    """Return the queues that count for a worker. Only a watch reads which of them are lasting."""
+    return sorted_queues(worker.lasting_queues or worker.shared_queues)
+
+
+def _group_of(worker: RunningWorker) -> str:
+    return worker.group if worker.lasting_queues else group_name(worker.shared_queues)
 
 
 def _sets_concurrency(given: WorkerSpec, application: Application) -> bool:
@@ -359,13 +398,13 @@ def _sets_concurrency(given: WorkerSpec, application: Application) -> bool:
 
 
 def _unmanaged_in(
-    queues: Queues, unmanaged: Iterable[RunningWorker], loads: Mapping[str, WorkerLoad]
+    group: str, unmanaged: Iterable[RunningWorker], loads: Mapping[str, WorkerLoad]
 ) -> list[Worker]:
     """Return the unmanaged workers of a group that have answered, or may be too busy to."""
     return [
         _unmanaged_worker(each, loads.get(each.node))
         for each in unmanaged
-        if tuple(sorted(each.shared_queues)) == queues
+        if _group_of(each) == group
         if each.node in loads or each.state is Presence.SILENT
     ]
 

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from cyme.controller.use_cases import UseCases
 from cyme.models.access import Caller, Role
+from cyme.models.groups import Queues, sorted_queues
 from cyme.models.policies import policy_name
 from cyme.models.records import EPOCH_STAMP, Instance, Policy
 from cyme.models.scaling import (
@@ -20,8 +21,6 @@ from cyme.models.scaling import (
     MARK,
     SCALING,
     Mark,
-    Queues,
-    group_of,
 )
 from cyme.store.scaling import (
     group_policy_name,
@@ -81,7 +80,7 @@ class Marks(UseCases):
         for instance, mark in self.of_app(app):
             if not mark.concurrency:
                 continue
-            if queues is None or queues == group_of(self._find.queues_consumed(instance)):
+            if queues is None or queues == sorted_queues(self._find.queues_consumed(instance)):
                 yield self.record_of(instance, replace(mark, concurrency=None))
 
     # --- the policies that a mark depends on ----------------------------------------------------
@@ -92,7 +91,7 @@ class Marks(UseCases):
 
     def group_policy_of(self, instance: Instance) -> str:
         """Return the name that the policy of an instance's group has, or would have."""
-        return group_policy_name(group_of(self._find.queues_consumed(instance)))
+        return group_policy_name(sorted_queues(self._find.queues_consumed(instance)))
 
 
 def without_policy(mark: Mark) -> Mark:

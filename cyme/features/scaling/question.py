@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from cyme.models.scaling import Bounds, GroupBounds, Queues
+from cyme.models.groups import Queues
+from cyme.models.scaling import Bounds, GroupBounds
 
 
 @dataclass(frozen=True, slots=True)
@@ -18,12 +19,14 @@ class Question:
             their workers then count, also those that Cyme does not manage, and any of them may go.
         queues: Queues that get a group even if no worker consumes from them.
         policies: The bounds of the groups that have a policy.
+        groups: The groups that callers have asked for by name.
     """
 
     bounds: Bounds
     is_advice: bool = False
     queues: frozenset[str] = frozenset()
     policies: Mapping[Queues, GroupBounds] = field(default_factory=dict)
+    groups: frozenset[str] = frozenset()
 
     @property
     def of_app(self) -> Bounds | None:

@@ -21,6 +21,7 @@ from cyme.features.scaling.rules.policies import (
     check_minimums,
 )
 from cyme.models.access import Caller, Role, require
+from cyme.models.groups import Queues
 from cyme.models.records import App, Instance, Policy
 from cyme.models.scaling import (
     PAUSE,
@@ -29,7 +30,6 @@ from cyme.models.scaling import (
     GroupScaling,
     Mark,
     Pause,
-    Queues,
     Scaling,
 )
 from cyme.store.scaling import (

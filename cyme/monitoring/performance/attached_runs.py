@@ -18,39 +18,57 @@ UNNUMBERED_S: Final = 15.0
 
 
 class UnnumberedRun(NamedTuple):
-    """``enter`` takes the number of the release, and the time."""
+    """``enter`` takes the app, the number of the release, and the time."""
 
     node: str
+    app: str  # as far as it is known
     label: str  # from its worker's heartbeats; empty without any
     at: float
-    enter: Callable[[int, float], None]
+    enter: Callable[[str, int, float], None]
+
+
+class Announced(NamedTuple):
+    """The app of a worker, and the name of its release, which may be empty."""
+
+    app: str
+    label: str
 
 
 class AttachedRuns:
     def __init__(self) -> None:
-        self._labels: Mapping[str, str] = {}
-        self._numbers: Mapping[str, int] = {}
+        self._workers: Mapping[str, Announced] = {}
+        self._numbers: Mapping[str, Mapping[str, int]] = {}
         self._waiting: deque[UnnumberedRun] = deque()
 
-    def number_of(self, node: str, label: str) -> int | None:
+    def number_of(self, node: str, app: str, label: str) -> int | None:
         """Return the release of a worker; None while that is not known."""
-        announced = self._labels.get(node)
-        if announced == "" or not (label or self._numbers):
+        worker = self._workers.get(node)
+        if worker is None:  # it may be of another app, which has a release of the same name
+            return None if label or any(self._numbers.values()) else FIRST_CODE
+        if worker.app != app:
+            return None
+        if not worker.label:
             return FIRST_CODE
-        return self._numbers.get(label or announced or "")
+        return self._numbers.get(app, {}).get(label or worker.label)
 
     def put_off(self, run: UnnumberedRun) -> None:
         self._waiting.append(run)
         if len(self._waiting) > UNNUMBERED_MAX:
-            self._waiting.popleft().enter(FIRST_CODE, run.at)
+            oldest = self._waiting.popleft()
+            oldest.enter(oldest.app, FIRST_CODE, run.at)
 
-    def learn(self, labels: Mapping[str, str], numbers: Mapping[str, int], now: float) -> None:
-        """Take the label of each node, which may be empty, and the number of each label."""
-        self._labels, self._numbers = labels, numbers
-        waiting, self._waiting = self._waiting, deque()
+    def learn(
+        self, workers: Mapping[str, Announced], numbers: Mapping[str, Mapping[str, int]], now: float
+    ) -> None:
+        """Take the workers by their node names, and for each app the number of each label."""
+        self._workers = workers
+        self._numbers = numbers
+        waiting = self._waiting
+        self._waiting = deque()
         for run in waiting:
-            number = self.number_of(run.node, run.label)
+            app = workers[run.node].app if run.node in workers else run.app
+            number = self.number_of(run.node, app, run.label)
             if number is None and 0 <= now - run.at < UNNUMBERED_S:
                 self._waiting.append(run)
             else:
-                run.enter(number or FIRST_CODE, now)
+                run.enter(app, number or FIRST_CODE, now)

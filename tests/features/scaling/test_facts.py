@@ -16,7 +16,7 @@ from cyme.features.scaling.facts import (
     ScalingFacts,
 )
 from cyme.features.scaling.question import Question
-from cyme.features.scaling.rules.inputs import Group, Outcome, Phase, Worker
+from cyme.features.scaling.rules.inputs import GroupLoad, Outcome, Phase, Worker
 from cyme.models.application import Application, Declaration
 from cyme.models.limits import LimitUsage
 from cyme.models.records import ReleaseState
@@ -238,7 +238,7 @@ def test_advice_counts_the_workers_of_another_program(shop, look):
     assert slots == {"w1": 1, "busy@h": 1, "surveyed@h": 2, "asked@h": 8}
     assert groups[ORDERS].new_slots == 8
     mailer = Worker(name="mailer@h", slots_min=3, slots_max=3, is_added=True)
-    assert groups[MAIL] == Group(queues=MAIL, workers=(mailer,), new_slots=3)
+    assert groups[MAIL] == GroupLoad(queues=MAIL, workers=(mailer,), new_slots=3)
     for question in (SCALED, replace(ADVISED, policies={ORDERS: GroupBounds(max=2)})):
         assert len(look(question)[ORDERS].workers) == 1
 

@@ -4,7 +4,7 @@ import heapq
 from collections import deque
 from dataclasses import dataclass, field
 
-from cyme.features.scaling.rules.inputs import Group, Outcome, Phase, ScalingAction, Worker
+from cyme.features.scaling.rules.inputs import GroupLoad, Outcome, Phase, ScalingAction, Worker
 from cyme.features.scaling.rules.plan import plan
 from cyme.models.scaling import WorkerLoad
 from cyme.monitoring.errors.evidence import Count
@@ -118,7 +118,7 @@ class Plant:
 
     def _look(self):
         groups = [
-            Group(
+            GroupLoad(
                 queues=(name,),
                 policy=self.policies.get(name),
                 workers=tuple(self._seen(each) for each in self.workers if each.queue == name),

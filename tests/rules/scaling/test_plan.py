@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from cyme.features.scaling.rules.inputs import Group, Phase, ScalingAction, Worker
+from cyme.features.scaling.rules.inputs import GroupLoad, Phase, ScalingAction, Worker
 from cyme.features.scaling.rules.plan import LEAVE_QUEUES_TIMEOUT_S, plan, retirements
 from cyme.models.scaling import Bounds, WorkerLoad
 from tests.rules.scaling.plant import START_S, Plant
@@ -25,7 +25,7 @@ def looked_at(*workers, depth=0, bounds=BOUNDS, seconds=(0, 20), **group):
     """Return the last plan after some looks at a group that does not change."""
     memory = {}
     for now in seconds:
-        groups = [Group(queues=QUEUES, workers=workers, depth=depth, **group)]
+        groups = [GroupLoad(queues=QUEUES, workers=workers, depth=depth, **group)]
         planned = plan(bounds, groups, memory, now)
         memory = planned.memory
     return planned
@@ -101,7 +101,7 @@ def test_quick_tasks_add_workers_although_slots_are_idle_and_keep_them():
     ]:
         load = WorkerLoad(queues=QUEUES, begun=now * (200 if count == 1 else 150))
         workers = [Worker(name=f"w{n}", slots_min=8, slots_max=8, load=load) for n in range(count)]
-        group = Group(queues=QUEUES, workers=tuple(replace(w, is_added=True) for w in workers))
+        group = GroupLoad(queues=QUEUES, workers=tuple(replace(w, is_added=True) for w in workers))
         planned = plan(
             replace(BOUNDS, calm_s=120), [replace(group, depth=depth, new_slots=8)], memory, now
         )
@@ -113,7 +113,7 @@ def test_quick_tasks_add_workers_although_slots_are_idle_and_keep_them():
 def test_a_worker_that_restarts_counts_from_zero_again():
     memory = {}
     for now, begun in ((0, 1000), (60, 60)):
-        group = Group(queues=QUEUES, workers=(Worker(name="w", load=WorkerLoad(begun=begun)),))
+        group = GroupLoad(queues=QUEUES, workers=(Worker(name="w", load=WorkerLoad(begun=begun)),))
         planned = plan(BOUNDS, [group], memory, now)
         memory = planned.memory
     assert planned.reports[0].arrival_rate == 1.0
@@ -160,7 +160,7 @@ def test_a_slow_worker_with_free_slots_gets_help_unless_a_rate_limit_slows_it(is
     for now in (0, 10):
         load = WorkerLoad(begun=now, is_throttled=is_throttled)
         workers = (Worker(name="w", slots_min=4, slots_max=4, load=load),)
-        planned = plan(BOUNDS, [Group(queues=QUEUES, workers=workers, depth=90)], memory, now)
+        planned = plan(BOUNDS, [GroupLoad(queues=QUEUES, workers=workers, depth=90)], memory, now)
         memory = planned.memory
     assert (not planned.steps, planned.reports[0].wait_s) == (is_throttled, 90)
 
@@ -262,7 +262,7 @@ def test_the_last_worker_stays_for_eta_tasks_and_one_starts_for_a_run():
     ],
 )
 def test_a_retiring_worker_is_deleted_only_when_it_has_shown_that_it_is_done(retiring, is_deleted):
-    group = Group(queues=QUEUES, workers=(replace(retiring, is_retiring=True),))
+    group = GroupLoad(queues=QUEUES, workers=(replace(retiring, is_retiring=True),))
     assert [step.action for step in retirements([group])] == [ScalingAction.DELETE] * is_deleted
 
 

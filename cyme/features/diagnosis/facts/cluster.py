@@ -32,6 +32,7 @@ from cyme.models.releases import needs_attention
 from cyme.models.status import InstanceState
 from cyme.peers.remote import remote
 from cyme.reports.vitals import BRANCHES_TIMEOUT_S, Vitals
+from cyme.store.group_releases import foremost_releases
 
 #: The events that show why an instance is being started again.
 FAILED: Final = ("instance.failed", "instance.disabled")
@@ -132,7 +133,7 @@ class ClusterFactFinder(UseCases):
     def _fresh(self) -> Iterator[Finding]:
         if (here := self._peers.info(self._peers.here)) and (reason := self._not_joined()):
             yield observed(Cause.BRANCH_NOT_JOINED, here.id, reason, since=here.since)
-        for each in self._records.latest_releases():
+        for each in foremost_releases(self._records):
             if needs_attention(each, self._clock.wall()):
                 yield failed_release(each)
 

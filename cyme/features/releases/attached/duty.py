@@ -1,33 +1,41 @@
-"""Writes the releases of attached workers, and the steps of their trials.
+"""Writes the releases of attached workers, and the steps of the trials of their groups.
 
 The event leader of the watched broker does this, because only it knows the workers. After a restart
-it continues a trial from the record, the task history and the error record.
+it continues a trial from the records, the task history and the error record.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import logging
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
-from functools import partial
 from typing import Final
 
 from cyme.controller.use_cases import UseCases
+from cyme.errors import CymeError
 from cyme.features.releases.attached.facts import AttachedFacts
-from cyme.features.releases.code_check import without_secrets
-from cyme.features.releases.duty import WRITE_TIMEOUT_S
-from cyme.features.releases.rules.attached_trial import next_step
-from cyme.features.releases.rules.noticing import REPLACED_S, AttachedWorker, noticed
+from cyme.features.releases.attached.writer import GroupReleaseWriter
+from cyme.features.releases.rules.attached_trial import next_step, workers_of
+from cyme.features.releases.rules.noticing import REPLACED_S, AttachedWorker, Change, Sight
+from cyme.features.releases.rules.verdicts import Standing
 from cyme.features.releases.trial_tasks import TrialTasks
 from cyme.features.releases.writer import ReleaseWriter
+from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.models import releases
+from cyme.models.groups import GROUPS_MAX
 from cyme.models.records import App, Release, ReleaseKind
-from cyme.models.releases import OPEN, PLATFORM, RolloutOptions
+from cyme.models.releases import OPEN, PLATFORM, RolloutOptions, labelled
+from cyme.models.releases.groups import GroupRelease, on_trial_in
+from cyme.monitoring.performance.attached_runs import Announced
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.reports.unmanaged_workers import UnmanagedWorkers
+from cyme.store.group_releases import stored_histories
 from cyme.timers import timer_s
 
-#: Seconds between two steps. A step reads every worker, also those that have left. So outside a
-#: trial, each of them adds to the pause. The longest pause is well below ``UNNUMBERED_S``.
+logger = logging.getLogger(__name__)
+
+#: Seconds between two steps. A step reads each worker that runs or has just left, so each of them
+#: adds to the pause. The longest pause is well below ``UNNUMBERED_S``.
 NOTICE_PERIOD_S: Final = 1.0
 NOTICE_PERIOD_S_EACH: Final = 0.01
 NOTICE_PERIOD_S_MAX: Final = 10.0
@@ -38,6 +46,7 @@ WORKERS_RECONNECT_S: Final = 40.0
 class AttachedReleases(UseCases):
     _attached_facts: AttachedFacts
     _release_writer: ReleaseWriter
+    _group_writer: GroupReleaseWriter
     _trial_tasks: TrialTasks
     _unmanaged_workers: UnmanagedWorkers
     _telemetry: TaskMonitor
@@ -46,75 +55,99 @@ class AttachedReleases(UseCases):
         super().__post_init__()
         self._blind_at = self._clock.monotonic()  # when this branch last did not see the workers
         self._pause_s = NOTICE_PERIOD_S
+        self._log = RateLimitedLog(logger, self._clock)
 
     def pause_s(self) -> float:
         return self._pause_s
 
     def step(self) -> None:
-        self._pause_s = NOTICE_PERIOD_S
-        broker = self._unmanaged_workers.watched_broker
-        app = self._records.app(self._unmanaged_workers.watched_app_on(broker))
-        if app is None:
+        apps = self._unmanaged_workers.watched_apps()
+        if not apps:
             return
-        workers = self._attached_facts.workers(app.name)
-        if self._records.instances_of(app.name):  # the releases of such an app are Cyme's own
-            workers = [replace(each, label="") for each in workers]
-        self._number_runs(app, workers)
+        by_app = dict(self._attached_facts.workers(apps))
+        pause_s = NOTICE_PERIOD_S_EACH * sum(map(len, by_app.values()))
+        self._pause_s = min(max(NOTICE_PERIOD_S, pause_s), NOTICE_PERIOD_S_MAX)
+        for name, workers in by_app.items():
+            if self._records.instances_of(name):  # the releases of such an app are Cyme's own
+                by_app[name] = [replace(each, label="") for each in workers]
+        broker = self._unmanaged_workers.watched_broker
         is_able = self._leaders.is_here(broker) and self._can_write()
+        self._number_runs(by_app)
         if not (is_able and self._attached_facts.broker_back_s()):
             self._blind_at = self._clock.monotonic()
             return
-        latest = self._records.release(app.name)
-        if latest is not None and latest.label and latest.state in OPEN:
-            self._judge(app, latest, workers)
-        if any(each.label for each in workers) and self._notice(app, workers):
-            self._number_runs(app, workers)
-        elif latest is None or latest.state not in OPEN:
-            pause_s = max(NOTICE_PERIOD_S, NOTICE_PERIOD_S_EACH * len(workers))
-            self._pause_s = min(pause_s, NOTICE_PERIOD_S_MAX)
+        for name, workers in by_app.items():
+            try:
+                self._follow(self._find.app(name), workers)
+            except CymeError as exc:  # the other apps go on
+                self._log.warn(f"cannot judge the releases of {name}", exc.detail)
+        self._number_runs(by_app)
 
     @property
     def _seen_s(self) -> float:
         return self._clock.monotonic() - self._blind_at
 
-    def _number_runs(self, app: App, workers: Sequence[AttachedWorker]) -> None:
-        oldest_first = reversed(self._release_writer.all(app.name))
-        numbers = {each.label: each.number for each in oldest_first if each.label}
-        labels = {each.node: each.label for each in workers}
-        self._telemetry.attached_runs.learn(labels, numbers, self._clock.wall())
+    def _number_runs(self, by_app: Mapping[str, Sequence[AttachedWorker]]) -> None:
+        announced = {}
+        numbers = {}
+        for app, workers in by_app.items():
+            announced |= {each.node: Announced(app, each.label) for each in workers}
+            oldest_first = reversed(self._records.releases_of(app))
+            numbers[app] = {each.label: each.number for each in oldest_first if each.label}
+        self._telemetry.attached_runs.learn(announced, numbers, self._clock.wall())
 
-    def _notice(self, app: App, workers: Sequence[AttachedWorker]) -> bool:
-        writer, latest = self._release_writer, self._records.release(app.name)
-        running = releases.current(app, latest)
-        blank = writer.new(app, (running, running), ReleaseKind.DEPLOY, PLATFORM, RolloutOptions())
-        release = noticed(blank, writer.all(app.name), workers, self._clock.wall())
+    def _labelled(self, app: App) -> list[Release]:
+        return [each for each in self._release_writer.all(app.name) if each.label]
+
+    def _follow(self, app: App, workers: Sequence[AttachedWorker]) -> None:
+        trials = on_trial_in(stored_histories(self._records, app.name))
+        for trial in trials:
+            self._judge(app, trial, workers)
+        for _ in range(GROUPS_MAX):
+            if (change := self._next_change(app, workers)) is None:
+                break
+            self._group_writer.note(app, change)
+        self._sum_up(app, {each.label for each in trials})
+
+    def _next_change(self, app: App, workers: Sequence[AttachedWorker]) -> Change | None:
+        if not any(each.label for each in workers):
+            return None
+        running = releases.current(app, self._records.release(app.name))
+        blank = self._release_writer.new(
+            app, (running, running), ReleaseKind.DEPLOY, PLATFORM, RolloutOptions()
+        )
+        histories = stored_histories(self._records, app.name)
+        sight = Sight(blank, self._labelled(app), histories, workers, self._clock.wall())
+        if change := sight.arrival():
+            return change.watched_for(timer_s(self._trial_tasks.default_watch_s(app.name)))
         # Workers that this branch has not found yet would seem to be gone.
         may_reconnect = self._attached_facts.broker_back_s() < WORKERS_RECONNECT_S
-        if release is None or (release.undoes and (may_reconnect or self._seen_s < REPLACED_S)):
-            return False
-        release = replace(release, watch_s=timer_s(self._trial_tasks.default_watch_s(app.name)))
-        deadline = self._deadlines.after(WRITE_TIMEOUT_S)
-        with self._writes.holding_app(app.name, deadline, alone=True):
-            if self._is_unchanged(app, latest):
-                writer.start(app, release, deadline)
-        return True
+        return None if may_reconnect or self._seen_s < REPLACED_S else sight.rollback()
 
-    def _judge(self, app: App, release: Release, workers: Sequence[AttachedWorker]) -> None:
-        tasks, now = self._attached_facts.compared(release, workers), self._clock.wall()
-        back_s = self._attached_facts.broker_back_s()
-        watched_s = min(self._seen_s, back_s, now - release.created_at)
-        step = next_step(
-            release, workers, tasks, watched_s=watched_s, now=now, back_at=now - back_s
-        )
-        if step == release:
+    def _judge(self, app: App, trial: GroupRelease, workers: Sequence[AttachedWorker]) -> None:
+        record = labelled(self._labelled(app), trial.label)
+        have_joined_groups = not trial.group and not workers_of(trial, workers)
+        if record is None or have_joined_groups:
+            self._group_writer.delete(app, trial)
             return
-        masked = partial(without_secrets, release=release, instances=())
-        doubts = tuple(map(masked, step.doubts or ())) or None
-        step = replace(step, reason=masked(step.reason), doubts=doubts)
-        deadline = self._deadlines.after(WRITE_TIMEOUT_S)
-        with self._writes.holding_app(app.name, deadline, alone=True):
-            if self._is_unchanged(app, release):
-                self._release_writer.take_step(app, release, step, deadline)
+        tasks = self._attached_facts.compared(trial, record, workers)
+        now = self._clock.wall()
+        back_s = self._attached_facts.broker_back_s()
+        watched_s = min(self._seen_s, back_s, now - trial.began_at)
+        step = next_step(
+            trial, record, workers, tasks, watched_s=watched_s, now=now, back_at=now - back_s
+        )
+        self._group_writer.take_step(app, record, trial, step)
 
-    def _is_unchanged(self, app: App, latest: Release | None) -> bool:
-        return (self._records.app(app.name), self._records.release(app.name)) == (app, latest)
+    def _sum_up(self, app: App, tried: Collection[str]) -> None:
+        """Write the verdicts of groups into the records that are open, or were on trial."""
+        latest_first = self._labelled(app)
+        due = [each for each in latest_first if each.state in OPEN or each.label in tried]
+        if not due:
+            return
+        histories = stored_histories(self._records, app.name)
+        groups = self._attached_facts.groups(app.name)
+        standing = Standing(latest_first, histories, groups, self._clock.wall())
+        for record in due:
+            if record is labelled(latest_first, record.label or ""):
+                self._group_writer.sum_up(app, record, standing.summed_up(record))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from math import inf
@@ -12,9 +12,11 @@ from cyme.brokers.monitor import Brokers
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError
 from cyme.features.releases.facts import tasks_hang
-from cyme.features.releases.rules.attached_trial import START_MARGIN_S, workers_of
+from cyme.features.releases.rules import errors
+from cyme.features.releases.rules.attached_trial import START_MARGIN_S, as_release, workers_of
 from cyme.features.releases.rules.dropped_events import despite
-from cyme.features.releases.rules.noticing import AttachedWorker
+from cyme.features.releases.rules.group_errors import GroupRuns, earlier_code, judged_in_group
+from cyme.features.releases.rules.noticing import RESTARTED_S, AttachedWorker
 from cyme.features.releases.rules.task_comparison import (
     COMPARED_MAX,
     SLOW_S,
@@ -30,12 +32,14 @@ from cyme.features.releases.sightings import (
     distinct,
     run_of,
 )
-from cyme.features.releases.task_lists import EARLIER_S, WORKERS_MAX, TaskLists
+from cyme.features.releases.task_lists import EARLIER_S, TaskLists
 from cyme.features.releases.trial_tasks import CONFIRM_TIMEOUT_S, NAMES_MAX, TrialTasks, slow_names
+from cyme.models.groups import sorted_queues
 from cyme.models.records import Release
-from cyme.models.releases import completed
+from cyme.models.releases.groups import GroupRelease, group_title, on_trial_in
 from cyme.models.running_workers import Presence, WorkerProfile
 from cyme.models.tasks import TaskState
+from cyme.monitoring.errors.comparison import Sides
 from cyme.monitoring.missing_periods import within
 from cyme.monitoring.roster import WorkerPast
 from cyme.monitoring.task_filter import LIMIT_MAX, TaskFilter
@@ -44,16 +48,22 @@ from cyme.monitoring.vitals import TaskSighting
 from cyme.reports.missing_periods import MissingPeriods
 from cyme.reports.tasks import TaskReports
 from cyme.reports.unmanaged_workers import UnmanagedWorkers
+from cyme.store.group_releases import stored_histories
+from cyme.store.groups import stored_groups
 
 #: A list names at most this many workers, the latest.
 NODES_MAX = 200
+
+#: A worker that has shut down is read for this many seconds, so that no short life goes unnoticed.
+DEPARTED_S = 30.0
 
 
 @dataclass(frozen=True, slots=True)
 class _Memory:
     """What a branch remembers of a trial between two steps."""
 
-    release: tuple[str, float] | None = None  # its name and its start
+    trial: tuple[str, float]  # its name and its start
+    failing: set[str] = field(default_factory=set)  # the tasks that have raised an error
     retried: RetriedTasks = field(default_factory=RetriedTasks)
     known_to_end: set[str] = field(default_factory=set)
     earlier: list[TaskSighting] = field(default_factory=list)
@@ -70,13 +80,46 @@ class AttachedFacts(UseCases):
     def __post_init__(self) -> None:
         super().__post_init__()
         self._lists = TaskLists(self._task_reports, self._clock)
-        self._memory = _Memory()
+        self._memories: dict[tuple[str, str], _Memory] = {}  # by app and group
+        self._occupied: Mapping[str, Collection[str]] = {}  # the groups with workers, by app
 
-    def workers(self, app: str) -> list[AttachedWorker]:
-        """Return the watched workers that have shown whether they name a release. Never waits."""
-        pasts = self._unmanaged_workers.watched_pasts(self._unmanaged_workers.watched_broker)
-        workers = (_worker(each, app, self._clock.wall()) for each in pasts)
-        return sorted(filter(None, workers), key=lambda each: each.began_at)
+    def workers(self, apps: Collection[str]) -> Mapping[str, list[AttachedWorker]]:
+        """Return the workers of all watched apps, the oldest first. Never waits.
+
+        They have shown whether they name a release. One that has left is there only for a short
+        time, or while its group is on trial.
+        """
+        watched, now = self._unmanaged_workers, self._clock.wall()
+        began_at = {
+            (app, trial.group): trial.began_at
+            for app in apps
+            for trial in on_trial_in(stored_histories(self._records, app))
+        }
+        self._memories = {key: it for key, it in self._memories.items() if key in began_at}
+        forgotten_at = min([now - RESTARTED_S, now - DEPARTED_S, *began_at.values()])
+        has_one_app = len(apps) == 1
+        by_app: dict[str, list[AttachedWorker]] = {app: [] for app in apps}
+        for past in watched.watched_pasts(watched.watched_broker):
+            if past.has_ended and past.seen_at < forgotten_at:
+                continue
+            app = watched.app_of(past.node)
+            # Only its answer names the app of a worker.
+            if app not in by_app or not (past.profile or has_one_app):
+                continue
+            if past.has_ended and not _matters(past, began_at.get((app, past.group), inf), now):
+                continue
+            if worker := _worker(past, app, now):
+                by_app[app].append(worker)
+        self._occupied = {app: {it.group for it in own if it.runs} for app, own in by_app.items()}
+        return {app: sorted(own, key=lambda each: each.began_at) for app, own in by_app.items()}
+
+    def groups(self, app: str) -> dict[str, bool]:
+        """Return whether each group of an app had a worker when the workers were last read."""
+        stored = stored_groups(self._records, app)
+        is_leader = self._leaders.is_here(self._unmanaged_workers.watched_broker)
+        # Only the event leader knows the workers, so another branch assumes that they run.
+        occupied = self._occupied.get(app, ()) if is_leader else stored
+        return {name: name in occupied for name in (*stored, *occupied) if name}
 
     def broker_back_s(self) -> float:
         """Return the time since the broker's last outage: 0 during one, infinity without any."""
@@ -89,36 +132,82 @@ class AttachedFacts(UseCases):
         listened_s = inf if ledger is None else max(0.0, self._clock.wall() - ledger.back_at)
         return listened_s if back_s is None else min(back_s, listened_s)
 
-    def compared(self, release: Release, workers: Sequence[AttachedWorker]) -> Comparison:
-        if self._memory.release != (identity := (release.name, release.created_at)):
-            self._memory = _Memory(identity)
-        memory, new = self._memory, workers_of(release, workers)
+    def compared(
+        self, trial: GroupRelease, record: Release, workers: Sequence[AttachedWorker]
+    ) -> Comparison:
+        """Compare the tasks of a group's new workers with the earlier tasks of that group."""
+        release = as_release(trial, record)
+        memory = self._memory_of(record.app, trial)
+        history = stored_histories(self._records, record.app).get(trial.group, ())
+        kept = earlier_code(trial.label, history, self._records.releases_of(record.app))
+        new = workers_of(trial, workers)
         of_new = memory.retried.added_to(self._of_new(release, new))
-        runs = self._runs(of_new, workers)
+        runs = self._runs(of_new, trial, workers)
         memory.known_to_end.update(it.name for it in runs if it.has_ended and not it.is_retried)
-        old = [each for each in workers if each.label != release.label]
+        memory.failing.update(each.name for each in runs if each.error)
+        old = [each for each in workers if each.group == trial.group and each.label != trial.label]
         names = [*slow_names(runs, memory.known_to_end), *memory.retried.polls][:NAMES_MAX]
+        if not memory.earlier:
+            memory.earlier.extend(self._of_group(release, trial, old, workers))
+        earlier = _of_code(kept, self._earlier(release, memory, names))
         tasks = compare(
             runs,
-            self._runs(self._of_kept_code(release, self._lately(release, old)), workers),
-            self._runs(self._of_kept_code(release, self._earlier(release, names)), workers),
+            self._runs(_of_code(kept, self._lately(release, old)), trial, workers),
+            self._runs(earlier, trial, workers),
             known_to_end=memory.known_to_end,
             polled_s={name: each.lasted_s for name, each in memory.retried.polls.items()},
             watch_s=release.watch_s,
         )
-        # A watch that began during the rollout does not know how often the tasks usually fail.
-        has_past = bool(memory.earlier)
-        errors = self._trial_tasks.errors_of(
-            release, self.broker_back_s(), expects_success=has_past
+        tasks = replace(
+            self._confirmed(tasks, of_new, new, memory),
+            errors=self._errors(release, trial, kept, new, memory),
+            has_baseline=bool(memory.earlier),
         )
-        tasks = replace(self._confirmed(tasks, of_new, new), errors=errors, has_baseline=has_past)
         drops = self._missing_periods.recent_drops(release.app, since=release.created_at)
         return despite(tasks, within(drops, release.created_at, inf), self._clock.wall())
 
+    def _memory_of(self, app: str, trial: GroupRelease) -> _Memory:
+        identity = trial.label, trial.began_at
+        memory = self._memories.get((app, trial.group))
+        if memory is None or memory.trial != identity:
+            memory = self._memories[app, trial.group] = _Memory(identity)
+        return memory
+
+    def _errors(
+        self,
+        release: Release,
+        trial: GroupRelease,
+        kept: Sequence[Release],
+        new: Sequence[AttachedWorker],
+        memory: _Memory,
+    ) -> errors.ErrorVerdict:
+        records = self._trial_tasks.error_records(release.app, trial.began_at)
+        if records is None:
+            return errors.UNKNOWN
+        now = self._clock.wall()
+        stored = self._records.releases_of(release.app)
+        runs = GroupRuns(
+            new={each.number for each in stored if each.label == trial.label},
+            earlier={each.number for each in kept},
+            since=trial.began_at - START_MARGIN_S,
+            nodes={each.node for each in new},
+            queues=trial.queues,
+            failing=memory.failing,
+            names={each.name for each in memory.earlier},
+        )
+        # A watch that began during the rollout does not know how often the tasks usually fail.
+        own = (each for each in records if not each.queues.isdisjoint(trial.queues))
+        has_past = any(it.release in runs.earlier for each in own for it in each.periods)
+        sides = Sides(
+            release=release.number,
+            since=now - self.broker_back_s() + RECONNECT_S,
+            expects_success=has_past or bool(memory.earlier),
+            title=release.title,
+        )
+        return judged_in_group(records, runs, sides, now)
+
     def _of_new(self, release: Release, new: Sequence[AttachedWorker]) -> list[TaskSighting]:
-        tasks = []
-        for group in sorted({each.group for each in new})[:WORKERS_MAX]:
-            tasks += self._lately(release, [each for each in new if each.group == group])
+        tasks = self._lately(release, new)
         # A platform may give a new worker the node name of the one that it replaces.
         own = (each for each in tasks if each.release in (None, release.label))
         back_at = self._clock.wall() - self.broker_back_s()
@@ -137,36 +226,59 @@ class AttachedFacts(UseCases):
         filters = latest, long, replace(latest, states=HELD)
         return distinct(task for each in filters for task in self._lists.matching(release, each))
 
-    def _earlier(self, release: Release, names: Sequence[str]) -> list[TaskSighting]:
-        """Return the last tasks that ended before a release: of all, and of some names."""
-        began, memory = release.created_at, self._memory
-        every = TaskFilter(since=began - EARLIER_S, until=began, limit=LIMIT_MAX)
-        if not memory.earlier:
-            memory.earlier.extend(self._lists.matching(release, every))
+    def _of_group(
+        self,
+        release: Release,
+        trial: GroupRelease,
+        old: Sequence[AttachedWorker],
+        workers: Sequence[AttachedWorker],
+    ) -> list[TaskSighting]:
+        """Return the last tasks of a group before its trial.
+
+        Its earlier workers may be forgotten, so the tasks of its queues count too, unless a worker
+        of another group has run them. A new group compares with all tasks of its queues.
+        """
+        every = _before(release, LIMIT_MAX)
+        if not trial.queues:
+            return self._lists.matching(release, every)
+        stored = stored_groups(self._records, release.app).get(trial.group)
+        nodes = [*(stored.last_workers if stored else ()), *(it.node for it in old[-NODES_MAX:])]
+        of_nodes = (
+            self._lists.matching(release, replace(every, workers=tuple(nodes))) if nodes else []
+        )
+        of_queues = self._lists.matching(release, replace(every, queues=trial.queues))
+        foreign = {each.node for each in workers if each.group != trial.group}
+        own = [*of_nodes, *(each for each in of_queues if each.worker not in foreign)]
+        return [each for each in distinct(own or of_queues) if each.release != trial.label]
+
+    def _earlier(
+        self, release: Release, memory: _Memory, names: Sequence[str]
+    ) -> list[TaskSighting]:
+        """Return the last tasks that ended before a trial: of its group, and of some names."""
         tasks = list(memory.earlier)
         for name in names:
-            of_name = replace(every, names=(name,), limit=COMPARED_MAX)
+            of_name = replace(_before(release, COMPARED_MAX), names=(name,))
             tasks += self._lists.matching(release, of_name)
         return [each for each in distinct(tasks) if each.state != TaskState.STARTED]
 
-    def _of_kept_code(self, release: Release, tasks: Sequence[TaskSighting]) -> list[TaskSighting]:
-        kept = {each.label for each in completed(self._records.releases_of(release.app))}
-        return [each for each in tasks if each.release is None or each.release in kept]
-
     def _runs(
-        self, tasks: Sequence[TaskSighting], workers: Sequence[AttachedWorker]
+        self, tasks: Sequence[TaskSighting], trial: GroupRelease, workers: Sequence[AttachedWorker]
     ) -> list[TaskRun]:
-        """Return runs by groups, without those that only seem to go on in an ended process."""
+        """Return a group's runs, without those that only seem to go on in an ended process."""
         now, by_node = self._clock.wall(), {each.node: each for each in workers}
         runs = []
         for task in tasks:
             worker = by_node.get(task.worker)
             if task.state != TaskState.STARTED or (worker and _may_run(worker, task)):
-                runs.append(replace(run_of(task, now), instance=worker.group if worker else ""))
+                runs.append(replace(run_of(task, now), instance=group_title(trial.group)))
         return runs
 
     def _confirmed(
-        self, tasks: Comparison, of_new: Sequence[TaskSighting], new: Sequence[AttachedWorker]
+        self,
+        tasks: Comparison,
+        of_new: Sequence[TaskSighting],
+        new: Sequence[AttachedWorker],
+        memory: _Memory,
     ) -> Comparison:
         """Report tasks as hung only if their worker confirms it. Until then they are undecided."""
         if not tasks.hung:
@@ -186,8 +298,24 @@ class AttachedFacts(UseCases):
                 timeout_s=CONFIRM_TIMEOUT_S,
             )
         if hangs is False:
-            self._memory.known_to_end.add(tasks.hung_task)
+            memory.known_to_end.add(tasks.hung_task)
         return tasks.confirmed(hangs)
+
+
+def _before(release: Release, limit: int) -> TaskFilter:
+    began_at = release.created_at
+    return TaskFilter(since=began_at - EARLIER_S, until=began_at, limit=limit)
+
+
+def _of_code(releases: Iterable[Release], tasks: Iterable[TaskSighting]) -> list[TaskSighting]:
+    labels = {each.label for each in releases}
+    return [each for each in tasks if each.release is None or each.release in labels]
+
+
+def _matters(ended: WorkerPast, trial_began_at: float, now: float) -> bool:
+    """Return whether a worker that has ended may return, or was there during its group's trial."""
+    kept_s = max(RESTARTED_S, DEPARTED_S) if ended.is_lost else DEPARTED_S
+    return ended.seen_at >= min(trial_began_at, now - kept_s)
 
 
 def _may_run(worker: AttachedWorker, task: TaskSighting) -> bool:
@@ -197,7 +325,7 @@ def _may_run(worker: AttachedWorker, task: TaskSighting) -> bool:
 
 def _worker(past: WorkerPast, app: str, now: float) -> AttachedWorker | None:
     profile = past.profile or WorkerProfile()
-    label = (past.heard.release if past.heard else "") or profile.announcement.release
+    label = past.release
     # Only an answer names its app. A worker that crashes or blocks at once never gives one.
     has_had_time = now - past.began_at > START_MARGIN_S or past.deaths
     if past.profile is None and not (label and has_had_time):
@@ -210,7 +338,8 @@ def _worker(past: WorkerPast, app: str, now: float) -> AttachedWorker | None:
         node=past.node,
         label=label if profile.announcement.app in ("", app) else "",
         began_at=past.processes[-1].began_at if has_uptime else past.began_at,
-        queues=tuple(sorted(profile.lasting_queues)),
+        group=past.group,
+        queues=sorted_queues(profile.lasting_queues),
         registered=profile.registered,
         is_solo=past.is_solo or past.profile is None,
         silent_s=now - past.seen_at if is_silent else 0.0,

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final
 
 import gevent
@@ -10,23 +9,13 @@ import gevent
 from cyme.controller.use_cases import UseCases
 from cyme.features.releases.attached.facts import AttachedFacts
 from cyme.features.releases.rules.report import named
+from cyme.features.releases.rules.verdicts import Judgement, Standing
 from cyme.features.releases.writer import ReleaseWriter
-from cyme.models.releases import Verdict, labelled, verdict_of
-from cyme.models.releases.attached import is_cut_short
+from cyme.models.releases import Verdict
 from cyme.reports.unmanaged_workers import UnmanagedWorkers
+from cyme.store.group_releases import stored_histories
 
 VERDICT_POLL_S: Final = 0.5
-
-
-@dataclass(frozen=True, slots=True)
-class Judgement:
-    """A verdict with its evidence."""
-
-    verdict: Verdict
-    reason: str
-    number: int | None = None
-    doubts: tuple[str, ...] = ()
-    unseen: tuple[str, ...] = ()
 
 
 class Verdicts(UseCases):
@@ -34,36 +23,31 @@ class Verdicts(UseCases):
     _release_writer: ReleaseWriter
     _unmanaged_workers: UnmanagedWorkers
 
-    def wait(self, app: str, label: str, *, is_strict: bool, wait_s: float) -> Judgement:
+    def wait(
+        self, app: str, label: str, *, group: str | None = None, is_strict: bool, wait_s: float
+    ) -> Judgement:
         """Return the verdict once it is final, or else as it is after some time."""
         deadline = self._clock.monotonic() + wait_s
         while True:
-            release = labelled(self._release_writer.all(app), label)
+            judgement = self._standing(app).judgement(label, group=group, is_strict=is_strict)
             left_s = deadline - self._clock.monotonic()
-            if left_s <= 0 or (release and verdict_of(release).is_final):
-                break
+            if left_s <= 0 or (judgement and judgement.verdict.is_final):
+                return judgement or Judgement(Verdict.ABSENT, self._why_absent(app, label))
             gevent.sleep(min(VERDICT_POLL_S, left_s))
-        if release is None:
-            return Judgement(Verdict.ABSENT, self._why_absent(app, label))
-        verdict, reason = verdict_of(release), release.waits_for or release.reason
-        if is_cut_short(release):
-            reason = (
-                f"branch {release.stamp.origin} runs Cyme 0.4 or before, and has ended the trial; "
-                "upgrade all branches, or give the watch a cluster of its own"
-            )
-        if is_strict and release.doubts and verdict is Verdict.GOOD:
-            verdict = Verdict.FAILED
-            reason = f"{release.doubts[0]}. That is a doubt, and the verdict is strict"
-        return Judgement(
-            verdict, reason, release.number, release.doubts or (), release.unseen or ()
-        )
+
+    def _standing(self, app: str) -> Standing:
+        latest_first = self._release_writer.all(app)
+        histories = stored_histories(self._records, app)
+        groups = self._attached_facts.groups(app) if histories else {}
+        return Standing(latest_first, histories, groups, self._clock.wall())
 
     def _why_absent(self, app: str, label: str) -> str:
         if self._records.instances_of(app):
             return f"Cyme runs workers of {app} itself, so 'cyme deploy' judges its releases"
         if not self._unmanaged_workers.is_watched_app(app):
             return f"no worker has announced it, and this branch does not watch {app}"
-        running = [each for each in self._attached_facts.workers(app) if each.runs]
+        workers = self._attached_facts.workers(self._unmanaged_workers.watched_apps())
+        running = [each for each in workers.get(app, ()) if each.runs]
         if any(each.label == label for each in running):
             return "a worker has announced it, but Cyme has not begun its trial"
         notes = ["no worker has announced it"]

@@ -1,7 +1,7 @@
 """The trial of a release that a platform rolls out: that of a deploy, without its restarts.
 
-A platform replaces workers at any time. So all new workers with the same queues form a group, and
-each group takes the place of one worker on trial.
+A platform replaces workers at any time. So each group has a trial of its own, in which its new
+workers together take the place of the one worker on trial.
 """
 
 from __future__ import annotations
@@ -13,10 +13,11 @@ from math import inf
 from cyme.features.releases.rules.fleet import BranchReport, Fleet
 from cyme.features.releases.rules.noticing import AttachedWorker
 from cyme.features.releases.rules.report import named
-from cyme.features.releases.rules.rollout import TRIAL_MAX, Rollout
+from cyme.features.releases.rules.rollout import Rollout
 from cyme.features.releases.rules.task_comparison import Comparison
-from cyme.models.records import BranchId, Release, ReleaseState
-from cyme.models.releases import PLATFORM
+from cyme.models.records import BranchId, Release, ReleaseKind, ReleaseState
+from cyme.models.releases import Verdict, verdict_of
+from cyme.models.releases.groups import GroupRelease, group_title
 from cyme.models.workers import WorkerProgress
 from cyme.text.words import counted
 
@@ -25,52 +26,77 @@ START_MARGIN_S = 5.0
 
 
 def next_step(
-    release: Release,
+    trial: GroupRelease,
+    record: Release,
     workers: Sequence[AttachedWorker],
     tasks: Comparison,
     *,
     watched_s: float,
     now: float,
     back_at: float = -inf,
-) -> Release:
-    """Return the release after its next step. Cyme has seen its workers for ``watched_s``.
+) -> GroupRelease:
+    """Return a group's trial after its next step. Cyme has seen its workers for ``watched_s``.
 
     The broker's last outage ended at ``back_at``. A process that began before then may only have
     lost its connection, so its end is no crash.
     """
-    new = workers_of(release, workers)
+    new = workers_of(trial, workers)
     if all(each.is_gone(now) for each in new) and not tasks.errors.fault:
-        reason = "all its workers have ended before the verdict"
-        ended = replace(release, state=ReleaseState.REVERTED, taken_back_by=PLATFORM, reason=reason)
-        return ended if watched_s >= release.watch_s else release
-    groups: dict[str, list[AttachedWorker]] = {}
-    for each in new:
-        groups.setdefault(each.group, []).append(each)
-    since = max(release.created_at - START_MARGIN_S, back_at)
-    progress = [_progress(groups[name], since, watched_s, now) for name in sorted(groups)]
-    here = BranchId(release.stamp.origin)
+        if watched_s < trial.watch_s:
+            return trial
+        ended = replace(trial, verdict=Verdict.UNKNOWN, is_taken_back=True, ended_at=now)
+        return replace(ended, reason="all its workers have ended before the verdict", waits_for="")
+    title = group_title(trial.group)
+    since = max(trial.began_at - START_MARGIN_S, back_at)
+    here = BranchId(record.stamp.origin)
     fleet = Fleet(
         driver=here,
         instances=(),
-        reports={here: BranchReport(workers=tuple(progress[:TRIAL_MAX]))},
-        tasks=_with_missing_tasks(tasks, new, workers),
-        groups={it.group: it.group for it in workers if it.runs and it.label and it.queues},
+        reports={here: BranchReport(workers=(_progress(title, new, since, watched_s, now),))},
+        tasks=_with_missing_tasks(tasks, trial, new, workers),
     )
-    # The platform may reach the other groups later.
-    lacks_groups = fleet.groups.keys() - groups.keys() and watched_s < release.watch_s
-    trial = _Trial(replace(release, trial=tuple(sorted(groups))), fleet)
-    step = trial.step(may_pass=any(each.runs for each in new) and not lacks_groups)
-    return replace(step, trial=None, hung="", waits_for=trial.waits_for or None)
+    rollout = _Trial(as_release(trial, record), fleet)
+    step = rollout.step(may_pass=any(each.runs for each in new))
+    verdict = verdict_of(step)
+    return replace(
+        trial,
+        verdict=verdict,
+        reason=step.reason,
+        ended_at=now if verdict.is_final else 0.0,
+        waits_for=rollout.waits_for,
+        doubts=step.doubts or (),
+        unseen=step.unseen or (),
+        failed_once=step.failed_once or (),
+        recovered=step.recovered or (),
+    )
 
 
-def workers_of(release: Release, workers: Sequence[AttachedWorker]) -> list[AttachedWorker]:
-    """Return the workers of a release, without those of an earlier trial of its name."""
-    own = (each for each in workers if each.label == release.label)
-    return [each for each in own if each.ended_at is None or each.ended_at >= release.created_at]
+def as_release(trial: GroupRelease, record: Release) -> Release:
+    """Return a group's trial as the rules of a deploy read it."""
+    return replace(
+        record,
+        kind=ReleaseKind.DEPLOY,
+        state=ReleaseState.FIRST,
+        trial=(group_title(trial.group),),
+        created_at=trial.began_at,
+        watch_s=trial.watch_s,
+        reason=trial.reason,
+        has_passed=False,
+        doubts=trial.doubts,
+        unseen=None,
+        failed_once=trial.failed_once,
+        recovered=trial.recovered,
+    )
+
+
+def workers_of(trial: GroupRelease, workers: Sequence[AttachedWorker]) -> list[AttachedWorker]:
+    """Return the workers on trial, without those of an earlier trial of the same name."""
+    own = (each for each in workers if each.label == trial.label and each.group == trial.group)
+    return [each for each in own if each.ended_at is None or each.ended_at >= trial.began_at]
 
 
 def _progress(
-    group: Sequence[AttachedWorker], since: float, watched_s: float, now: float
+    title: str, group: Sequence[AttachedWorker], since: float, watched_s: float, now: float
 ) -> WorkerProgress:
     crashes = {it.node: sum(at >= since for at in it.crashes) for it in group}
     running = [each for each in group if each.runs]
@@ -78,9 +104,9 @@ def _progress(
     failures = max(crashes.values()) if running else sum(crashes.values())
     crashed = named(node for node, count in crashes.items() if count)
     silent_s = min((each.silent_s for each in running), default=0.0)
-    began_at = min(at for each in group for at in (each.began_at, *each.crashes))
+    began_at = min((at for each in group for at in (each.began_at, *each.crashes)), default=now)
     return WorkerProgress(
-        instance=group[0].group,
+        instance=title,
         is_current=not silent_s,
         failures=failures,
         trouble=f"{crashed} ended without a shutdown ({counted(sum(crashes.values()), 'time')})",
@@ -90,13 +116,17 @@ def _progress(
 
 
 def _with_missing_tasks(
-    tasks: Comparison, new: Sequence[AttachedWorker], workers: Sequence[AttachedWorker]
+    tasks: Comparison,
+    trial: GroupRelease,
+    new: Sequence[AttachedWorker],
+    workers: Sequence[AttachedWorker],
 ) -> Comparison:
     """Add doubts about earlier tasks that the new workers would discard, or have not run."""
-    groups = {each.group for each in new if each.registered}
-    known = {name for each in workers if each.group in groups for name in each.registered}
+    if not any(each.registered for each in new):
+        return tasks
+    known = {name for each in workers if each.group == trial.group for name in each.registered}
     lost = known.intersection(tasks.errors.unseen).difference(*(it.registered for it in new))
-    awaited = {name for each in groups for name in tasks.of(each).awaited} - lost
+    awaited = set(tasks.of(group_title(trial.group)).awaited) - lost
     doubts = list(tasks.errors.doubts)
     if lost:
         doubts.append(

@@ -1,23 +1,27 @@
-"""Decides when the attached workers of an app show a new release, or a rollback.
+"""Decides when a group of attached workers shows a new release, or a rollback.
 
 Laws:
 
-* A name without a record is a new release. More workers of a known name are none.
+* A name that is new to a group gets a trial there. More workers of a known name get none.
 * The first release that Cyme sees has no trial, because it may have run for months.
-* The platform has rolled back when workers of an earlier name have replaced all of the latest.
+* The platform has rolled a group back when workers of an earlier name have replaced all of its
+  latest name.
 * A name that has failed or was taken back gets another trial when it is rolled out again. A worker
   that restarts after a crash is no such rollout.
+* A name has one record, however many groups it reaches, until all groups have left it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Container, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
+from cyme.models.groups import Queues, group_name
 from cyme.models.names import as_name
 from cyme.models.records import Release, ReleaseKind, ReleaseState
-from cyme.models.releases import OPEN, labelled
+from cyme.models.releases import OPEN, Verdict, is_baseline, labelled, verdict_of
+from cyme.models.releases.groups import GroupRelease, Histories, named_in
 from cyme.monitoring.performance.worker_releases import rejected
 from cyme.timers import timer_s
 
@@ -25,6 +29,8 @@ from cyme.timers import timer_s
 #: Kubernetes waits up to five minutes between two restarts.
 REPLACED_S: Final = timer_s(10.0)
 RESTARTED_S: Final = timer_s(330.0)
+
+_FIRST: Final = "it is the first release that Cyme has seen, so there is none to compare it with"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,7 +40,8 @@ class AttachedWorker:
     node: str
     label: str  # empty if it names no release
     began_at: float
-    queues: tuple[str, ...] = ()  # sorted; empty until it has answered
+    group: str = ""  # empty until it has answered, as are its queues
+    queues: Queues = ()
     registered: tuple[str, ...] = ()
     is_solo: bool = False
     silent_s: float = 0.0
@@ -46,74 +53,208 @@ class AttachedWorker:
     def runs(self) -> bool:
         return self.ended_at is None
 
-    @property
-    def group(self) -> str:
-        return f"the group {','.join(self.queues)}" if self.queues else "a worker"
-
     def is_gone(self, now: float) -> bool:
         pause_s = RESTARTED_S if self.is_lost else REPLACED_S
         return self.ended_at is not None and now - self.ended_at >= pause_s
 
 
-def noticed(
-    blank: Release, latest_first: Sequence[Release], workers: Sequence[AttachedWorker], now: float
-) -> Release | None:
-    """Return the next release, as a change of a ``blank`` one; None if the workers show none."""
-    oldest_first = sorted((it for it in workers if it.label), key=lambda it: it.began_at)
-    latest_first = [each for each in latest_first if each.label]
-    if not latest_first:
-        return next((_first(blank, each) for each in oldest_first if each.runs), None)
-    taken_back = rejected(latest_first)
-    for worker in oldest_first:
-        if _needs_trial(worker, latest_first, taken_back):
-            return replace(
-                _of(blank, worker), state=ReleaseState.FIRST, reason=f"{worker.node} runs it first"
+@dataclass(frozen=True, slots=True)
+class Change:
+    """What the workers of one group show.
+
+    Attributes:
+        reached: The release that the group runs now.
+        left: The one that it ran, if the change takes that back.
+        record: The next record of the app, if the change needs one.
+    """
+
+    reached: GroupRelease
+    left: GroupRelease | None = None
+    record: Release | None = None
+
+    def watched_for(self, watch_s: float) -> Change:
+        """Return the change with the length of its trial, if it begins one."""
+        if not self.reached.is_on_trial:
+            return self
+        record = self.record and replace(self.record, watch_s=watch_s)
+        return Change(replace(self.reached, watch_s=watch_s), self.left, record)
+
+
+@dataclass(frozen=True, slots=True)
+class Sight:
+    """One look at an app. ``blank`` is its next record, which says nothing yet."""
+
+    blank: Release
+    latest_first: Sequence[Release]  # the records that have a label
+    histories: Histories
+    workers: Sequence[AttachedWorker]  # the oldest first
+    now: float
+
+    def arrival(self) -> Change | None:
+        """Return the next release that has reached a group; None if the workers show none."""
+        changes = (self._arrival_of(each) for each in self.workers if each.label)
+        return next(filter(None, changes), None)
+
+    def rollback(self) -> Change | None:
+        """Return the next group that has returned to an earlier release."""
+        changes = (self._rollback_of(history[0]) for history in self.histories.values())
+        return next(filter(None, changes), None)
+
+    # --- arrivals --------------------------------------------------------------------------------
+
+    def _arrival_of(self, worker: AttachedWorker) -> Change | None:
+        history = self.histories.get(worker.group, ())
+        if known := named_in(history, worker.label):
+            return self._trial(worker) if self._is_next_attempt(worker, known) else None
+        record = labelled(self.latest_first, worker.label)
+        if not worker.group and record is not None and record.state not in OPEN:
+            return None  # it is most likely one more worker of a group that has the release
+        if not history:
+            return self._in_new_group(worker, record)
+        is_forgotten = worker.began_at < history[-1].began_at
+        return None if is_forgotten else self._trial(worker)
+
+    def _is_next_attempt(self, worker: AttachedWorker, known: GroupRelease) -> bool:
+        latest = self.histories[worker.group][0]
+        if known.is_kept or latest.is_on_trial:
+            return False
+        still_rolls_out = known is latest and not known.is_taken_back
+        since = max(known.ended_at, latest.reached_at)
+        if known.is_taken_back and known is not latest:
+            since -= REPLACED_S  # a rollback is noticed that much later
+        is_fresh = worker.runs and not worker.crashes and worker.began_at > since
+        return is_fresh and not still_rolls_out
+
+    def _in_new_group(self, worker: AttachedWorker, record: Release | None) -> Change | None:
+        if record is None:
+            if self.latest_first and worker.began_at > self.latest_first[-1].updated_at:
+                return self._trial(worker)
+            first = replace(self._record(worker), state=ReleaseState.DONE, reason=_FIRST, tried=())
+            return Change(self._untried(worker, first), record=first) if worker.runs else None
+        if record.state in OPEN or not self._is_covered(worker, record):
+            return self._trial(worker)
+        return Change(self._untried(worker, record)) if worker.runs else None
+
+    def _is_covered(self, worker: AttachedWorker, record: Release) -> bool:
+        """Return whether the verdict of a record also stands for a group that is new to Cyme."""
+        if is_baseline(record):
+            return True
+        # A branch of 0.5 has judged the workers that ran then, and has stored no groups.
+        known = (named_in(history, record.label) for history in self.histories.values())
+        was_judged_by_groups = any(each.watch_s for each in filter(None, known))
+        stored_at = (history[-1].reached_at for history in self.histories.values())
+        return not was_judged_by_groups and worker.began_at <= min(stored_at, default=self.now)
+
+    def _untried(self, worker: AttachedWorker, record: Release) -> GroupRelease:
+        is_first = is_baseline(record) and not record.undoes
+        return replace(
+            self._reached(worker, record),
+            ended_at=self.now,
+            verdict=Verdict.UNKNOWN if is_first else verdict_of(record),
+            reason=_FIRST if is_first else record.reason,
+            doubts=() if is_first else record.doubts or (),
+        )
+
+    def _trial(self, worker: AttachedWorker) -> Change:
+        known = labelled(self.latest_first, worker.label)
+        joins = known is not None and not self._has_been_left(known, worker.group)
+        record = known if known is not None and joins else self._record(worker)
+        reached = replace(self._reached(worker, record), reason=f"{worker.node} runs it first")
+        latest = next(iter(self.histories.get(worker.group, ())), None)
+        left = self._taken_back(latest) if latest is not None and latest.is_on_trial else None
+        return Change(reached, left, None if joins else record)
+
+    def _has_been_left(self, record: Release, group: str) -> bool:
+        """Return whether an attempt to roll a name out is over, also in all other groups."""
+        if record.state in OPEN or record.number not in rejected(self.latest_first):
+            return False
+        running = {each.group for each in self.workers if each.runs and each.label == record.label}
+        known = (named_in(self.histories.get(it, ()), record.label) for it in running - {group})
+        return all(each.is_taken_back for each in filter(None, known))
+
+    def _record(self, worker: AttachedWorker) -> Release:
+        return replace(
+            self.blank,
+            label=worker.label,
+            created_at=worker.began_at,
+            tried=(as_name(worker.node),),
+            state=ReleaseState.FIRST,
+            reason=f"{worker.node} runs it first",
+        )
+
+    def _reached(self, worker: AttachedWorker, record: Release) -> GroupRelease:
+        return GroupRelease(
+            group=worker.group,
+            label=worker.label,
+            number=record.number,
+            queues=worker.queues,
+            began_at=worker.began_at,
+            reached_at=self._after_all_of(worker.group),
+        )
+
+    def _after_all_of(self, group: str) -> float:
+        """Return the present, unless that would not put a release first in a group's history."""
+        latest = (each.reached_at + 0.001 for each in self.histories.get(group, ()))
+        return max([self.now, *latest])
+
+    # --- rollbacks -------------------------------------------------------------------------------
+
+    def _rollback_of(self, latest: GroupRelease) -> Change | None:
+        own = (each for each in self.workers if each.label == latest.label)
+        remaining = {each.group for each in own if not each.is_gone(self.now)}
+        if latest.group in remaining:
+            return None
+        for worker in reversed(self.workers):
+            history = self.histories.get(worker.group, ())
+            # Another group can only take over with the release that it runs.
+            earlier = named_in(
+                history if worker.group == latest.group else history[:1], worker.label
             )
-    own = [each for each in workers if each.label == latest_first[0].label]
-    if not all(each.is_gone(now) for each in own):
+            if earlier is not None and _has_taken_over(worker, earlier, latest):
+                reached_at = self._after_all_of(worker.group)
+                reached = replace(earlier, reached_at=reached_at, is_taken_back=False)
+                record = None if remaining else self._return_to(earlier.label)
+                return Change(reached, self._taken_back(latest), record)
         return None
-    queues = {queue for each in own for queue in each.queues}
-    for worker in reversed(oldest_first):
-        earlier = labelled(latest_first, worker.label)
-        has_taken_over = worker.runs and (not queues or queues.intersection(worker.queues))
-        if has_taken_over and earlier and earlier.state is ReleaseState.DONE:
-            return _rollback(blank, earlier)
-    return None
+
+    def _taken_back(self, release: GroupRelease) -> GroupRelease:
+        left = replace(release, is_taken_back=True, ended_at=self.now, waits_for="")
+        if not release.is_on_trial:
+            return left
+        reason = f"release {release.number} ({release.label}) was replaced by a later release"
+        return replace(left, verdict=Verdict.UNKNOWN, reason=reason)
+
+    def _return_to(self, label: str) -> Release | None:
+        earlier = labelled(self.latest_first, label)
+        if earlier is None or earlier is self.latest_first[0]:
+            return None
+        if earlier.state is not ReleaseState.DONE:
+            return None
+        return replace(
+            self.blank,
+            label=label,
+            kind=ReleaseKind.ROLLBACK,
+            state=ReleaseState.DONE,
+            reason=f"the workers have returned to release {earlier.title}",
+            undoes=earlier.number + 1,
+            restores=earlier.number,
+            has_passed=earlier.has_passed,
+            doubts=earlier.doubts,
+        )
 
 
-def _needs_trial(
-    worker: AttachedWorker, latest_first: Sequence[Release], taken_back: Container[int]
-) -> bool:
-    known, latest = labelled(latest_first, worker.label), latest_first[0]
-    if known is None:  # unless it is older than all that Cyme remembers
-        return worker.began_at >= latest_first[-1].created_at
-    if latest.state in OPEN or known.number not in taken_back:
+def _has_taken_over(worker: AttachedWorker, own: GroupRelease, ended: GroupRelease) -> bool:
+    """Return whether a worker with the release ``own`` does the job of one that has ended."""
+    if not worker.runs or own.label == ended.label:
         return False
-    still_rolls_out = known is latest and known.state is ReleaseState.FAILED
-    since = max(known.updated_at, latest.created_at - (REPLACED_S if latest.undoes else 0.0))
-    is_fresh = worker.runs and not worker.crashes and worker.began_at > since
-    return is_fresh and not still_rolls_out
-
-
-def _of(blank: Release, worker: AttachedWorker) -> Release:
-    tried = (as_name(worker.node),)
-    return replace(blank, label=worker.label, created_at=worker.began_at, tried=tried)
-
-
-def _first(blank: Release, worker: AttachedWorker) -> Release:
-    reason = "it is the first release that Cyme has seen, so there is none to compare it with"
-    return replace(_of(blank, worker), state=ReleaseState.DONE, reason=reason, tried=())
-
-
-def _rollback(blank: Release, earlier: Release) -> Release:
-    return replace(
-        blank,
-        label=earlier.label,
-        kind=ReleaseKind.ROLLBACK,
-        state=ReleaseState.DONE,
-        reason=f"the workers have returned to release {earlier.title}",
-        undoes=earlier.number + 1,
-        restores=earlier.number,
-        has_passed=earlier.has_passed,
-        doubts=earlier.doubts,
-    )
+    if worker.group == ended.group:
+        return own.verdict in (Verdict.GOOD, Verdict.UNKNOWN)
+    if ended.is_taken_back or not own.is_kept or own.began_at > ended.began_at:
+        return False
+    if not ended.group:
+        return True
+    # A group without a name of its own becomes another one when a rollout changes its queues.
+    are_unnamed = all(each.group == group_name(each.queues) for each in (own, ended))
+    shares_a_queue = not set(ended.queues).isdisjoint(worker.queues)
+    has_returned = worker.began_at > ended.began_at and own.number < ended.number
+    return are_unnamed and shares_a_queue and has_returned and ended.verdict is Verdict.FAILED

@@ -30,7 +30,7 @@ def verdict(release: Release, fleet: Fleet, tried: Sequence[str]) -> str:
     has_groups = release.kind is ReleaseKind.DEPLOY and len(set(fleet.groups.values())) > 1
     notes = []
     for name in tried[:DESCRIBED_MAX]:
-        who = f"{name} ({groups[name]})" if has_groups and not release.label else name
+        who = f"{name} ({groups[name]})" if has_groups else name
         if name in stand_ins:
             notes.append(f"{who} answers, and takes no task because it only stands in")
         else:

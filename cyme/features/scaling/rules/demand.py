@@ -19,7 +19,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from cyme.features.scaling.rules.inputs import Group, Phase, Worker
+from cyme.features.scaling.rules.inputs import GroupLoad, Phase, Worker
 
 #: Rates are averaged over this long, in seconds.
 WINDOW_S: Final = 60.0
@@ -156,12 +156,12 @@ class Demand:
         return self.arrival_rate / (self.worker_rate * KEPT_BUSY_PART) if self.worker_rate else 0.0
 
 
-def observed(before: Demand, group: Group, now: float) -> Demand:
+def observed(before: Demand, group: GroupLoad, now: float) -> Demand:
     """Return the demand after another observation of a group."""
     return _with_restarts(before, _with_load(before, group, now), group, now)
 
 
-def _with_restarts(before: Demand, after: Demand, group: Group, now: float) -> Demand:
+def _with_restarts(before: Demand, after: Demand, group: GroupLoad, now: float) -> Demand:
     workers = group.counted
     started = {
         each.name for each in workers if each.phase is Phase.RUNNING or each.name in before.started
@@ -194,7 +194,7 @@ def _restarts(worker: Worker, before: Demand) -> bool:
     return worker.phase is Phase.STARTING and worker.name in before.started
 
 
-def _with_load(before: Demand, group: Group, now: float) -> Demand:
+def _with_load(before: Demand, group: GroupLoad, now: float) -> Demand:
     running = [each for each in group.counted if each.phase is Phase.RUNNING]
     counters = {each.name: each.load.begun for each in group.workers if each.load is not None}
     names = {each.name for each in group.workers}

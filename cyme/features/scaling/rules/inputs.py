@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import Enum, auto
 
+from cyme.models.groups import Queues, group_name
 from cyme.models.scaling import GroupBounds, WorkerLoad
 from cyme.monitoring.errors.evidence import Count
 
@@ -73,10 +74,11 @@ class Outcome:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Group:
-    """The instances of an app that consume from the same queues."""
+class GroupLoad:
+    """The workers of a group, and the tasks that wait for them."""
 
-    queues: tuple[str, ...]
+    queues: Queues
+    announced: str = ""  # its name, unless that follows from its queues
     policy: GroupBounds | None = None  # None leaves it to the app's bounds
     workers: tuple[Worker, ...] = ()  # the oldest first
     depth: int = 0  # the messages at the broker that this group is responsible for
@@ -84,6 +86,10 @@ class Group:
     #: Whether it needs a worker even without messages: for broadcasts, or for a run that is due.
     stays_awake: bool = False
     outcomes: tuple[Outcome, ...] = ()  # of its latest tasks
+
+    @property
+    def name(self) -> str:
+        return group_name(self.queues, self.announced)
 
     @property
     def counted(self) -> tuple[Worker, ...]:
@@ -126,3 +132,4 @@ class GroupReport:
     runtime_s: float | None
     wait_s: float | None  # how long a task that is sent now will wait
     obstacle: str = ""  # why it cannot keep the waiting time under the bound; empty if it can
+    name: str = ""  # empty from a branch of 0.5

@@ -25,7 +25,7 @@ from typing import Final
 from cyme.features.scaling.rules.demand import Demand, observed
 from cyme.features.scaling.rules.failures import Growth, grown, judged
 from cyme.features.scaling.rules.inputs import (
-    Group,
+    GroupLoad,
     GroupReport,
     Phase,
     ScalingAction,
@@ -68,8 +68,8 @@ class GroupMemory:
     behind_at: float = -math.inf
 
 
-#: The memory of each group, by its queues.
-Memory = Mapping[tuple[str, ...], GroupMemory]
+#: The memory of each group, by its name.
+Memory = Mapping[str, GroupMemory]
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +83,7 @@ class ScalingPlan:
 
 def plan(
     bounds: Bounds | None,
-    groups: Sequence[Group],
+    groups: Sequence[GroupLoad],
     memory: Memory,
     now: float,
     *,
@@ -94,7 +94,7 @@ def plan(
     ``bounds`` are those of the app. Without them, every group must have a policy.
     """
     sized = [
-        _Sizing(bounds, each, memory.get(each.queues), now, is_releasing=is_releasing)
+        _Sizing(bounds, each, memory.get(each.name), now, is_releasing=is_releasing)
         for each in groups
     ]
     least, most = (bounds.min, bounds.max) if bounds else (0, WORKERS_MAX)
@@ -108,7 +108,7 @@ def plan(
     return ScalingPlan(
         steps=(*steps, *retirements(groups, but={step.instance for step in steps})),
         reports=tuple(each.report(count) for each, count in zip(sized, counts, strict=True)),
-        memory={each.group.queues: each.memory for each in sized},
+        memory={each.group.name: each.memory for each in sized},
     )
 
 
@@ -125,7 +125,7 @@ def _divide(groups: Sequence[_Sizing], least: int, most: int) -> list[int]:
     return counts
 
 
-def retirements(groups: Iterable[Group], *, but: Iterable[str] = ()) -> Iterator[Step]:
+def retirements(groups: Iterable[GroupLoad], *, but: Iterable[str] = ()) -> Iterator[Step]:
     """Yield the steps for instances that have expired or retire. These need no policy."""
     left_out = set(but)
     for group in groups:
@@ -138,7 +138,7 @@ def retirements(groups: Iterable[Group], *, but: Iterable[str] = ()) -> Iterator
                 yield Step(ScalingAction.DELETE, group.queues, worker.name, "it has no tasks left")
 
 
-def _has_finished(worker: Worker, group: Group) -> bool:
+def _has_finished(worker: Worker, group: GroupLoad) -> bool:
     if worker.load is None:
         has_ended = worker.phase is Phase.STOPPED and not worker.is_up
         return has_ended or worker.phase is Phase.FAILING
@@ -175,7 +175,7 @@ class _Sizing:
     def __init__(
         self,
         of_app: Bounds | None,
-        group: Group,
+        group: GroupLoad,
         memory: GroupMemory | None,
         now: float,
         *,
@@ -406,6 +406,7 @@ class _Sizing:
             runtime_s=self.demand.runtime_s,
             wait_s=self.demand.wait_s,
             obstacle=self._obstacle(count),
+            name=self.group.name,
         )
 
 

@@ -1,0 +1,223 @@
+"""Joins the verdicts of groups into the verdict on a release of attached workers.
+
+Laws:
+
+* A release has failed if it has failed in any group. It is pending while any group is on trial.
+* It is good if it is good in some group. Each group that was not judged is then a doubt.
+* A release is *due* in a group that runs a name which the release has replaced elsewhere. A group
+  with names of its own has another image, and is no doubt.
+* A platform may reach the groups at slightly different times. So the verdict waits for the length
+  of a trial while the release is due in a group that has workers. A strict verdict waits on.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from cyme.features.releases.rules.report import DESCRIBED_MAX, named
+from cyme.features.releases.rules.rollout import DOUBTS_MAX, UNSEEN_MAX
+from cyme.models.groups import group_name
+from cyme.models.records import Release, ReleaseState
+from cyme.models.releases import OPEN, PLATFORM, Verdict, labelled, verdict_of
+from cyme.models.releases.attached import is_cut_short
+from cyme.models.releases.groups import GroupRelease, Histories, group_title, named_in
+
+
+@dataclass(frozen=True, slots=True)
+class GroupVerdict:
+    """The verdict in one group. It is absent until the release has reached the group."""
+
+    name: str
+    verdict: Verdict
+    reason: str
+    doubts: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Judgement:
+    """A verdict with its evidence."""
+
+    verdict: Verdict
+    reason: str
+    number: int | None = None
+    doubts: tuple[str, ...] = ()
+    unseen: tuple[str, ...] = ()
+    groups: tuple[GroupVerdict, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Standing:
+    """What is known of the releases of an app.
+
+    Attributes:
+        groups: Whether each group that still exists has a worker, by its name.
+    """
+
+    latest_first: Sequence[Release]
+    histories: Histories
+    groups: Mapping[str, bool]
+    now: float
+
+    def judgement(
+        self, label: str, *, group: str | None = None, is_strict: bool = False
+    ) -> Judgement | None:
+        """Return the verdict on a name, in one group or in all; None if no worker has had it."""
+        record = labelled(self.latest_first, label)
+        if record is None:
+            return None
+        reached = self._reached(label)
+        if is_cut_short(record) or not (reached or (group and self.histories)):
+            judgement = _of_record(record)
+        elif group is not None:
+            judgement = self._in_group(record, reached, group)
+        else:
+            judgement = self._in_all(record, reached, is_strict=is_strict)
+        if is_strict and judgement.doubts and judgement.verdict is Verdict.GOOD:
+            reason = f"{judgement.doubts[0]}. That is a doubt, and the verdict is strict"
+            return replace(judgement, verdict=Verdict.FAILED, reason=reason)
+        return judgement
+
+    def summed_up(self, record: Release) -> Release:
+        """Return the record of a release with the verdict of its groups."""
+        reached = self._reached(record.label or "")
+        if not reached:
+            is_over = record.state in OPEN and self.now - record.updated_at >= record.watch_s
+            reason = "all its workers have ended before the verdict"
+            return _reverted(record, reason) if is_over else record
+        judgement = self._in_all(record, reached, is_strict=False)
+        step = replace(record, doubts=judgement.doubts or None, unseen=judgement.unseen or None)
+        if judgement.verdict is Verdict.PENDING:
+            if record.state not in OPEN:
+                return record
+            waits_for = next((each.waits_for for each in reached if each.waits_for), None)
+            return replace(step, waits_for=waits_for)
+        step = replace(step, reason=judgement.reason, waits_for=None, taken_back_by="")
+        if judgement.verdict is Verdict.FAILED:
+            step = replace(step, state=ReleaseState.FAILED, has_passed=False)
+            # Of two versions of a record, one that is done wins, unless the other began later.
+            was_done = record.state is ReleaseState.DONE
+            return replace(step, created_at=record.created_at + 0.001) if was_done else step
+        is_good = judgement.verdict is Verdict.GOOD
+        if not is_good and all(each.is_taken_back for each in reached):
+            return _reverted(step, judgement.reason) if record.state in OPEN else record
+        return replace(step, state=ReleaseState.DONE, has_passed=is_good)
+
+    def _reached(self, label: str) -> list[GroupRelease]:
+        """Return a name in each group that has had it, but not from an earlier attempt."""
+        attempt = labelled([each for each in self.latest_first if not each.undoes], label)
+        first_number = 0 if attempt is None else attempt.number
+        known = filter(None, (named_in(history, label) for history in self.histories.values()))
+        return [each for each in known if each.number >= first_number or not each.is_taken_back]
+
+    def _in_group(self, record: Release, reached: Sequence[GroupRelease], group: str) -> Judgement:
+        own = next((each for each in reached if each.group == group), None)
+        if own is None:
+            absent = self._absent(group)
+            return Judgement(Verdict.ABSENT, absent.reason, record.number, groups=(absent,))
+        found = self._verdict_of(own)
+        return Judgement(own.verdict, found.reason, record.number, own.doubts, own.unseen, (found,))
+
+    def _in_all(
+        self, record: Release, reached: Sequence[GroupRelease], *, is_strict: bool
+    ) -> Judgement:
+        found = [self._verdict_of(each) for each in reached]
+        others = (self.groups.keys() & self.histories.keys()) - {each.group for each in reached}
+        due = self._due(reached, others)
+        verdict = _joined({each.verdict for each in found})
+        deciding = [each for each in found if each.verdict is verdict]
+        reasons = [_with_group(it) if len(found) > 1 else it.reason for it in deciding]
+        doubts = [doubt for each in reached for doubt in each.doubts]
+        awaited = [name for name in due if self.groups[name]]
+        may_follow = any(self.now - each.began_at < each.watch_s for each in reached)
+        if verdict is Verdict.GOOD and awaited and (may_follow or is_strict):
+            verdict = Verdict.PENDING
+            reasons.append(f"it has not reached {named(map(group_title, awaited))}")
+        elif verdict is Verdict.GOOD:
+            doubts += _unjudged(found, map(self._absent, due))
+        ran_nowhere = [name for each in reached for name in each.unseen]
+        return Judgement(
+            verdict,
+            "; ".join(_distinct(reasons, DESCRIBED_MAX)),
+            record.number,
+            _distinct(doubts, DOUBTS_MAX),
+            _distinct(ran_nowhere, UNSEEN_MAX),
+            tuple(sorted([*found, *map(self._absent, others)], key=lambda each: each.name)),
+        )
+
+    def _due(self, reached: Sequence[GroupRelease], others: Collection[str]) -> list[str]:
+        """Return those of some groups that run a name from before the release."""
+        replaced = {
+            earlier.label
+            for each in reached
+            for earlier in self.histories[each.group]
+            if earlier.began_at < each.began_at
+        }
+        running = [self.histories[name][0] for name in sorted(others)]
+        running = [each for each in running if not self._has_successor(each)]
+        if replaced:
+            return [each.group for each in running if each.label in replaced]
+        began_at = min(each.began_at for each in reached)
+        return [each.group for each in running if each.began_at < began_at]
+
+    def _has_successor(self, last: GroupRelease) -> bool:
+        """Return whether a group has become another one, in a release that changed its queues."""
+        if self.groups[last.group] or last.group != group_name(last.queues):
+            return False
+        firsts = (history[-1] for history in self.histories.values())
+        later = (it for it in firsts if it.began_at > last.began_at and it.label != last.label)
+        return any(not set(each.queues).isdisjoint(last.queues) for each in later)
+
+    def _verdict_of(self, release: GroupRelease) -> GroupVerdict:
+        reason = release.waits_for or release.reason
+        if release.is_on_trial and not release.waits_for:
+            title = group_title(release.group)
+            reason = f"{title} is on trial for about {release.watch_s:.0f} s at most: {reason}"
+        return GroupVerdict(release.group, release.verdict, reason, release.doubts)
+
+    def _absent(self, group: str) -> GroupVerdict:
+        title = group_title(group)
+        if group not in self.histories:
+            others = named(filter(None, self.histories))
+            reason = f"no worker of {title} has announced a release; the groups are {others}"
+        elif self.groups.get(group):
+            reason = f"{title} runs {self.histories[group][0].label}"
+        else:
+            reason = f"{title} has no worker, and ran {self.histories[group][0].label} last"
+        return GroupVerdict(group, Verdict.ABSENT, reason)
+
+
+def _of_record(record: Release) -> Judgement:
+    """Return the verdict of a release whose groups are not stored, as by an earlier Cyme."""
+    reason = record.waits_for or record.reason
+    if is_cut_short(record):
+        reason = (
+            f"branch {record.stamp.origin} runs Cyme 0.4 or before, and has ended the trial; "
+            "upgrade all branches, or give the watch a cluster of its own"
+        )
+    doubts = record.doubts or ()
+    return Judgement(verdict_of(record), reason, record.number, doubts, record.unseen or ())
+
+
+def _joined(verdicts: Collection[Verdict]) -> Verdict:
+    by_weight = (Verdict.FAILED, Verdict.PENDING, Verdict.GOOD)
+    return next((each for each in by_weight if each in verdicts), Verdict.UNKNOWN)
+
+
+def _unjudged(found: Iterable[GroupVerdict], absent: Iterable[GroupVerdict]) -> list[str]:
+    unknown = [each for each in found if each.verdict is Verdict.UNKNOWN]
+    return [f"not judged: {_with_group(each)}" for each in (*unknown, *absent)]
+
+
+def _with_group(found: GroupVerdict) -> str:
+    title = group_title(found.name)
+    return found.reason if title in found.reason else f"in {title}, {found.reason}"
+
+
+def _distinct(texts: Iterable[str], most: int) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(texts))[:most]
+
+
+def _reverted(record: Release, reason: str) -> Release:
+    ended = replace(record, state=ReleaseState.REVERTED, taken_back_by=PLATFORM)
+    return replace(ended, reason=reason, waits_for=None)

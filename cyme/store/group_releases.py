@@ -1,0 +1,36 @@
+"""Reads from the records which releases the groups of attached workers have had."""
+
+from __future__ import annotations
+
+from cyme.models.policies import policy_name, value_of
+from cyme.models.records import Release
+from cyme.models.releases import Verdict, has_gone_wrong, labelled
+from cyme.models.releases.groups import GROUP_RELEASE, GroupRelease, Histories, histories_of
+from cyme.store.records import RecordStore
+
+
+def group_release_name(release: GroupRelease) -> str:
+    return policy_name(GROUP_RELEASE, f"{release.group}\0{release.label}")
+
+
+def stored_histories(records: RecordStore, app: str) -> Histories:
+    releases = (value_of(each, GroupRelease) for each in records.policies_of(app, GROUP_RELEASE))
+    return histories_of(filter(None, releases))
+
+
+def foremost_release(records: RecordStore, app: str) -> Release | None:
+    """Return the release that findings are about: the latest, or a failed one that a group runs."""
+    latest = records.release(app)
+    if latest is None or not latest.label or has_gone_wrong(latest):
+        return latest
+    running = (history[0] for history in stored_histories(records, app).values())
+    failed = [it for it in running if it.verdict is Verdict.FAILED and not it.is_taken_back]
+    if not failed:
+        return latest
+    last = max(failed, key=lambda each: each.ended_at)
+    release = labelled(records.releases_of(app), last.label)
+    return release if release is not None and has_gone_wrong(release) else latest
+
+
+def foremost_releases(records: RecordStore) -> list[Release]:
+    return [foremost_release(records, each.app) or each for each in records.latest_releases()]
