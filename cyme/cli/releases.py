@@ -102,12 +102,12 @@ def await_verdict(
 
     def poll(is_last: bool) -> bool:
         nonlocal answer, shown_at
-        before = _progress(answer)
+        before = _verdict_lines(answer)
         answer = history.verdict(name, group=group, strict=strict)
         if is_last or answer.verdict not in ("absent", "pending"):
             return True
         now = time.monotonic()
-        if news := [line for line in _progress(answer) if line not in before]:
+        if news := [line for line in _verdict_lines(answer) if line not in before]:
             shown_at = now
             for line in news:
                 session.info(line)
@@ -127,7 +127,7 @@ def await_verdict(
     code, words = _VERDICTS.get(answer.verdict, _VERDICTS["unknown"])
     subject = name if group is None else f"{name} of the group {group}"
     text = f"{words.format(subject)}: {answer.reason}."
-    if allows_unknown and answer.verdict == "unknown":
+    if allows_unknown and _is_unknown(answer):
         session.warn(text)
         return Exit.OK
     if code is Exit.OK:
@@ -137,10 +137,16 @@ def await_verdict(
     raise CommandFailed(f"{text} {PLATFORM_ADVICE}" if has_advice else text, code)
 
 
-def _progress(answer: VerdictInfo) -> list[str]:
+def _is_unknown(answer: VerdictInfo) -> bool:
+    """Return whether Cyme cannot tell, also because the groups are scaled to zero."""
+    is_at_zero = bool(answer.groups) and not any(each.has_workers for each in answer.groups)
+    return answer.verdict == "unknown" or (answer.verdict == "absent" and is_at_zero)
+
+
+def _verdict_lines(answer: VerdictInfo) -> list[str]:
     """Return a line for each group, and one for the whole unless a group on trial explains it."""
     lines = [f"{_group_text(each)}: {each.verdict}: {each.reason}" for each in answer.groups]
-    if not any(each.verdict == answer.verdict for each in answer.groups):
+    if not any(each.verdict == "pending" for each in answer.groups):
         lines.append(f"{answer.verdict}: {answer.reason}")
     return lines
 

@@ -303,6 +303,7 @@ def test_a_viewer_of_the_app_reads_each_verdict_with_200(attached):
         "release=v2&timeout=600": (200, "good"),
         "release=v2&strict=true": (200, "failed"),
         "release=v3": (200, "absent"),
+        "release=v3&group=mail": (200, "absent"),
         "release=v2&timeout=601": (400, None),
         "release=" + "v" * 201: (400, None),
         "": (400, None),

@@ -10,6 +10,8 @@ from cyme.client.fleet import InvalidFleet, Prune, apply, export, observe, parse
 from cyme.client.fleet.exporting import written
 from cyme.client.fleet.procfile import as_procfile
 from cyme.errors import BrokerUnavailable
+from cyme.models.groups import GROUP, Group
+from cyme.models.policies import policy_name
 from tests.client.cluster import transport
 
 FILE = """
@@ -87,6 +89,21 @@ def test_the_wanted_number_is_an_error_and_not_zero_while_the_broker_is_away(bra
     branch.load.failure = BrokerUnavailable("It is away.")
     branch.service.scaler.scale("shop")
     assert branch.client.get("/shop/wanted/").status_code == 503
+
+
+def test_each_group_has_its_own_wanted_number(branch, shop):
+    shop.queues.add("reports")
+    for name in ("big", "spot"):
+        group = Group(name=name, queues=("reports",))
+        app, writes = branch.records.app("shop"), branch.service.context.writes
+        branch.records.commit([writes.policy_with(app, policy_name(GROUP, name), group)], 5.0)
+    branch.load.queues["reports"] = 3
+    wanted = shop.scaling.wanted(group="spot")
+    assert (wanted.wanted, wanted.waiting, [it.name for it in wanted.groups]) == (1, 3, ["spot"])
+    metrics = branch.client.get("/metrics").text
+    assert 'cyme_scaling_group_workers_wanted{app="shop",group="spot"} 1' in metrics
+    for query in ("group=none", "group=spot&queue=orders"):
+        assert branch.client.get(f"/shop/wanted/?{query}").status_code == 404
 
 
 def test_an_instance_is_temporary_until_it_is_made_permanent(shop):

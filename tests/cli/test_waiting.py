@@ -16,7 +16,9 @@ from cyme.client.errors import ConnectionFailed, NotFound
 from cyme.client.replies.workers import InstanceInfo
 from cyme.client.tasks import Task
 from cyme.errors import Conflict
+from cyme.features.releases.rules.verdicts import GroupVerdict, Judgement
 from cyme.models.application import Application, Declaration
+from cyme.models.releases import Verdict
 from cyme.models.tasks import TaskOutcome, TaskState
 from tests.cli.conftest import put_in_state, shown
 
@@ -317,3 +319,43 @@ def test_a_restart_does_not_report_the_old_worker_as_running(cli, branch, words)
     branch.supervisor.runs("w1", 1)
     ran = cli(f"restart {words} --wait-timeout 0", code=Exit.TIMED_OUT)
     assert "w1: running" not in ran.err
+
+
+def judgement(verdict, *, has_workers=True):
+    """Return a verdict that the group mail shares, beside a good group."""
+    mail = GroupVerdict("mail", Verdict(verdict), f"mail is {verdict}", has_workers)
+    others = [GroupVerdict("celery", Verdict.GOOD, "it ran", True)] if has_workers else []
+    return Judgement(mail.verdict, mail.reason, groups=(*others, mail))
+
+
+def test_the_wait_for_a_release_shows_the_progress_of_each_group(cli, branch, monkeypatch):
+    answers = [judgement("absent"), judgement("pending"), judgement("pending"), judgement("good")]
+    monkeypatch.setattr(branch.service.verdicts, "wait", wait := Mock(side_effect=answers))
+    monkeypatch.setattr("cyme.cli.releases.EXPLAIN_AFTER_S", 0.0)
+    lines = cli("wait release v2 -a shop --group mail").err.splitlines()
+    assert lines[0] == "group celery: good: it ran"
+    assert lines[3] == "group mail: pending: mail is pending"
+    assert lines[4].startswith("still pending after")
+    assert lines[-1] == "Release v2 of the group mail is good: mail is good."
+    assert wait.call_args.kwargs["group"] == "mail"
+
+
+@pytest.mark.parametrize(
+    ("answer", "code", "allowed_code"),
+    [
+        (judgement("unknown"), Exit.PARTLY, Exit.OK),
+        (judgement("absent", has_workers=False), Exit.NOT_FOUND, Exit.OK),
+        (judgement("absent"), Exit.NOT_FOUND, Exit.NOT_FOUND),
+        (judgement("failed"), Exit.FAILED, Exit.FAILED),
+    ],
+)
+def test_an_option_accepts_a_release_that_cannot_be_judged(
+    cli, branch, monkeypatch, *, answer, code, allowed_code
+):
+    monkeypatch.setattr(branch.service.verdicts, "wait", lambda *_, **__: answer)
+    cli("wait release v2 -a shop --wait-timeout 0", code=code)
+    cli("wait release v2 -a shop --wait-timeout 0 --allow-unknown", code=allowed_code)
+
+
+def test_the_options_of_a_release_are_refused_elsewhere(cli):
+    assert "--group is only for a release" in cli("wait app shop --group mail", code=2).err

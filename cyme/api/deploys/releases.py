@@ -120,6 +120,7 @@ class GroupVerdictReply(Struct, frozen=True, kw_only=True):
     name: str
     verdict: Verdict
     reason: str
+    has_workers: bool
     doubts: Sequence[str]
 
 

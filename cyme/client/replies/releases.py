@@ -163,6 +163,7 @@ class GroupVerdictInfo(TypedInfo):
     name: str
     verdict: str
     reason: str
+    has_workers: bool
     doubts: Sequence[str]
 
 

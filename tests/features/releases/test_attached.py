@@ -6,18 +6,27 @@ from uuid import uuid4
 import pytest
 
 from cyme.features.releases.attached import duty
+from cyme.features.releases.attached.facts import DEPARTED_S
 from cyme.models.branches import BranchInfo
-from cyme.models.records import ReleaseKind, ReleaseState
+from cyme.models.records import ReleaseKind
 from cyme.models.releases import Verdict
 from cyme.models.running_workers import Announcement, WorkerProfile
 from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
+from cyme.store.group_releases import foremost_release
 from tests.controller.house import BROKER, House
 
 STEP_S = 5.0
 
 
+def node_of(label, queue="celery", app="shop", group=""):
+    return (
+        "-".join([label, *(it for it in (queue, app, group) if it not in ("celery", "shop", ""))])
+        + "@pod"
+    )
+
+
 class Platform:
-    """Runs one worker for each of some releases, beside a branch that watches them."""
+    """Runs one worker for each of some releases and groups, beside a branch that watches them."""
 
     def __init__(self):
         self.house = House(BranchInfo(id="b1", instances_max=9), watched_app="shop")
@@ -26,20 +35,22 @@ class Platform:
         self.service.telemetry.collecting.judge()
         self.ends = {}
 
-    def start(self, label, end=TaskEventKind.SUCCEEDED, app="shop"):
+    def start(self, label, end=TaskEventKind.SUCCEEDED, app="shop", queue="celery", group=""):
         """Start a worker whose tasks all end in one way; with None, they never end."""
-        self.ends[f"{label}@pod"] = end
-        self.workers[f"{label}@pod"] = WorkerProfile(
-            queues=("celery",),
-            lasting_queues=("celery",),
+        node = node_of(label, queue, app, group)
+        self.ends[node] = end
+        self.workers[node] = WorkerProfile(
+            queues=(queue,),
+            lasting_queues=(queue,),
             registered=("pay",),
             uptime_s=0.0,
-            announcement=Announcement(app, label),
+            announcement=Announcement(app, label, group=group),
         )
 
-    def stop(self, label):
-        del self.workers[f"{label}@pod"]
-        self.deliver(WorkerEvent(f"{label}@pod", self.house.clock.wall(), online=False))
+    def stop(self, label, **where):
+        node = node_of(label, **where)
+        del self.workers[node]
+        self.deliver(WorkerEvent(node, self.house.clock.wall(), online=False))
 
     def deliver(self, event):
         self.house.listeners.deliver(BROKER, event)
@@ -49,22 +60,32 @@ class Platform:
             self.house.clock.advance(STEP_S)
             for node, profile in self.workers.items():
                 self.workers[node] = replace(profile, uptime_s=profile.uptime_s + STEP_S)
-                self._work(node, profile.announcement.release, self.house.clock.wall())
+                self._work(node, profile, self.house.clock.wall())
             self.service.unmanaged_workers.expire(BROKER)
             self.service.unmanaged_workers.list()
+            self.service.watching.step()
             self.service.attached_releases.step()
 
-    def _work(self, node, label, now):
+    def _work(self, node, profile, now):
+        label = profile.announcement.release
         self.deliver(WorkerEvent(node, now, online=True, period_s=STEP_S, release=label))
+        (queue,) = profile.queues
+        about = {"name": "pay" if queue == "celery" else queue, "queue": queue}
         for uuid in (str(uuid4()) for _ in range(3)):
             for kind in filter(
                 None, (TaskEventKind.RECEIVED, TaskEventKind.STARTED, self.ends[node])
             ):
                 error = "KeyError('hush-hush-hush')" if kind is TaskEventKind.FAILED else ""
-                self.deliver(TaskEvent(kind, uuid, node, now, name="pay", exception=error))
+                self.deliver(TaskEvent(kind, uuid, node, now, exception=error, **about))
 
-    def judgement(self, label, *, is_strict=False):
-        return self.service.verdicts.wait("shop", label, is_strict=is_strict, wait_s=0)
+    def judgement(self, label, *, app="shop", group=None, is_strict=False):
+        return self.service.verdicts.wait(app, label, group=group, is_strict=is_strict, wait_s=0)
+
+    def verdicts(self, label, **options):
+        return {each.name: each.verdict for each in self.judgement(label, **options).groups}
+
+    def records(self, app="shop"):
+        return [(it.label, it.state) for it in self.house.records.releases_of(app) if it.label]
 
 
 @pytest.fixture
@@ -86,18 +107,16 @@ def test_a_release_whose_tasks_succeed_is_good_after_its_trial(platform):
     assert platform.judgement("v2", is_strict=True).verdict is Verdict.GOOD
 
 
-def test_many_workers_lengthen_the_pause_except_during_a_trial(platform, monkeypatch):
+def test_only_workers_that_run_or_have_just_left_lengthen_the_pause(platform, monkeypatch):
     pause_s = platform.service.attached_releases.pause_s
     assert pause_s() == duty.NOTICE_PERIOD_S
     monkeypatch.setattr(duty, "NOTICE_PERIOD_S_EACH", 6.0)
+    platform.start("v1", queue="mail")
     platform.run(STEP_S)
-    assert pause_s() == 6.0
-    platform.start("v2")
-    for _ in range(2):
-        platform.run(STEP_S)
-        assert pause_s() == duty.NOTICE_PERIOD_S
-    platform.run(120)
     assert pause_s() == duty.NOTICE_PERIOD_S_MAX
+    platform.stop("v1", queue="mail")
+    platform.run(DEPARTED_S + STEP_S)
+    assert pause_s() == 6.0
 
 
 def test_a_release_whose_tasks_fail_has_failed(platform):
@@ -122,9 +141,7 @@ def test_tasks_count_as_hung_only_if_their_worker_confirms_it(platform, monkeypa
 def test_a_doubt_shows_no_secret_and_fails_only_a_strict_verdict(platform, monkeypatch):
     def doubt(release, *_, **__):
         text = "pay raised hush-hush-hush"
-        return replace(
-            release, state=ReleaseState.DONE, has_passed=True, reason=text, doubts=(text,)
-        )
+        return replace(release, verdict=Verdict.GOOD, reason=text, doubts=(text,))
 
     monkeypatch.setattr(duty, "next_step", doubt)
     platform.start("v2")
@@ -139,7 +156,7 @@ def test_a_step_that_a_newer_release_has_overtaken_is_not_written(platform, monk
         monkeypatch.undo()
         platform.start("v3")
         platform.run(STEP_S)
-        return replace(release, state=ReleaseState.FAILED, reason="stale")
+        return replace(release, verdict=Verdict.FAILED, reason="stale")
 
     monkeypatch.setattr(duty, "next_step", overtaken)
     platform.start("v2")
@@ -157,12 +174,87 @@ def test_the_end_of_all_new_workers_is_a_rollback(platform):
     assert (release.label, release.kind) == ("v1", ReleaseKind.ROLLBACK)
 
 
-def test_the_release_of_another_app_is_absent(platform):
-    platform.start("v2", app="blog")
+def test_each_app_has_its_own_releases_and_errors(platform):
+    platform.start("v1", app="blog")
+    platform.run(60)
+    platform.start("v2", TaskEventKind.FAILED, app="blog")
     platform.run(30)
-    judgement = platform.judgement("v2")
-    assert judgement.verdict is Verdict.ABSENT
-    assert "the workers run v1; Cyme cannot tell the release of v2@pod" in judgement.reason
+    assert platform.judgement("v2").reason == "no worker has announced it; the workers run v1"
+    platform.start("v2")
+    platform.run(120)
+    assert platform.judgement("v2", is_strict=True).verdict is Verdict.GOOD
+    assert platform.judgement("v2", app="blog").verdict is Verdict.FAILED
+
+
+@pytest.fixture
+def two_groups(platform):
+    """The group celery has been judged good with v2, and the group mail still runs v1."""
+    platform.start("v1", queue="mail")
+    platform.run(60)
+    platform.start("v2")
+    platform.stop("v1")
+    platform.run(130)
+    return platform
+
+
+def test_a_group_that_a_release_has_not_reached_is_a_doubt(two_groups):
+    judgement = two_groups.judgement("v2")
+    assert judgement.verdict is Verdict.GOOD
+    assert judgement.doubts == ("not judged: the group mail runs v1",)
+    assert two_groups.judgement("v2", is_strict=True).verdict is Verdict.PENDING
+    assert two_groups.judgement("v2", group="celery", is_strict=True).verdict is Verdict.GOOD
+    assert two_groups.judgement("v2", group="mail").verdict is Verdict.ABSENT
+    two_groups.stop("v1", queue="mail")
+    two_groups.run(STEP_S)
+    assert "mail has no worker" in two_groups.judgement("v2", is_strict=True).reason
+
+
+def test_a_later_group_fails_by_itself_and_is_rolled_back_by_itself(two_groups):
+    platform = two_groups
+    platform.start("v2", TaskEventKind.FAILED, queue="mail")
+    platform.stop("v1", queue="mail")
+    platform.run(60)
+    assert platform.verdicts("v2") == {"celery": "good", "mail": "failed"}
+    assert platform.records() == [("v2", "failed"), ("v1", "done")]
+    platform.start("v1", queue="mail")
+    platform.stop("v2", queue="mail")
+    platform.run(30)
+    platform.start("v2", queue="mail")
+    platform.run(60)
+    assert platform.judgement("v2", is_strict=True).verdict is Verdict.GOOD
+    assert platform.records() == [("v2", "done"), ("v1", "done")]
+
+
+def test_groups_that_share_a_task_are_judged_by_their_own_errors(platform):
+    platform.start("v1", group="spot")
+    platform.run(60)
+    platform.start("v2")
+    platform.start("v2", TaskEventKind.FAILED, group="spot")
+    platform.run(120)
+    assert platform.verdicts("v2") == {"celery": "good", "spot": "failed"}
+
+
+def test_images_with_different_names_are_tried_at_the_same_time(platform):
+    platform.start("m1", queue="mail")
+    platform.run(130)
+    platform.start("m2", TaskEventKind.FAILED, queue="mail")
+    platform.run(STEP_S)
+    platform.start("v2")
+    platform.run(60)
+    assert platform.judgement("v2", is_strict=True).verdict is Verdict.GOOD
+    assert platform.judgement("m2").verdict is Verdict.FAILED
+    assert foremost_release(platform.house.records, "shop").label == "m2"
+
+
+def test_a_long_verdict_fits_into_a_message(platform, monkeypatch):
+    def wordy(release, *_, **__):
+        doubts = tuple(f"{number}{'é' * 3000}" for number in range(20))
+        return replace(release, verdict=Verdict.GOOD, doubts=doubts)
+
+    monkeypatch.setattr(duty, "next_step", wordy)
+    platform.start("v2")
+    platform.run(2 * STEP_S)
+    assert len(platform.judgement("v2").doubts) == 20
 
 
 def test_other_branches_can_read_a_release_whose_worker_has_crashed(platform):

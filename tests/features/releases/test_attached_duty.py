@@ -8,26 +8,44 @@ import pytest
 
 from cyme.features.releases.attached import duty, use_cases
 from cyme.features.releases.attached.duty import WORKERS_RECONNECT_S, AttachedReleases
-from cyme.features.releases.attached.use_cases import VERDICT_POLL_S, Judgement, Verdicts
+from cyme.features.releases.attached.use_cases import VERDICT_POLL_S, Verdicts
+from cyme.features.releases.attached.writer import GroupReleaseWriter
 from cyme.features.releases.rules.noticing import REPLACED_S, AttachedWorker
+from cyme.features.releases.rules.verdicts import Judgement
 from cyme.features.releases.writer import ReleaseWriter
 from cyme.models.records import ReleaseState
 from cyme.models.releases import Verdict
+from cyme.models.releases.groups import GroupRelease
+from cyme.monitoring.performance.attached_runs import Announced
+from cyme.store.group_releases import group_release_name, stored_histories
 from tests.controller.house import BROKER
 from tests.features.shop import NOW
 
-WORKER = AttachedWorker(node="w@h", label="v1", began_at=NOW)
+WORKER = AttachedWorker(node="w@h", label="v1", began_at=NOW, group="a")
+
+
+def reach(shop, label, number, **more):
+    """Store that a release has reached the group of ``WORKER``."""
+    release = GroupRelease(group="a", label=label, number=number, reached_at=number, **more)
+    app = shop.records.app("shop")
+    policy = shop.context.writes.policy_with(app, group_release_name(release), release)
+    shop.records.commit([policy], 5.0)
+    return release
 
 
 @pytest.fixture
 def facts(shop):
     shop.admin.instances.delete("w1")
-    return Mock(**{"workers.return_value": [WORKER], "broker_back_s.return_value": inf})
+    return Mock(
+        workers=lambda _apps: {"shop": [WORKER]},
+        groups=lambda _app: {},
+        **{"broker_back_s.return_value": inf},
+    )
 
 
 @pytest.fixture
 def watched():
-    return Mock(watched_broker=BROKER, watched_app_on=lambda _broker: "shop")
+    return Mock(watched_broker=BROKER, watched_apps=lambda: ["shop"])
 
 
 @pytest.fixture
@@ -43,7 +61,10 @@ def telemetry():
 @pytest.fixture
 def step(shop, facts, writer, watched, telemetry):
     trial_tasks = Mock(default_watch_s=lambda _app: 60.0)
-    return AttachedReleases(shop.context, facts, writer, trial_tasks, watched, telemetry).step
+    groups = GroupReleaseWriter(shop.context, writer)
+    return AttachedReleases(
+        shop.context, facts, writer, groups, trial_tasks, watched, telemetry
+    ).step
 
 
 @pytest.fixture
@@ -55,7 +76,9 @@ def wait(shop, facts, writer, watched, monkeypatch):
 
 def test_the_runs_of_a_new_release_get_its_number_at_once(step, telemetry):
     step()
-    telemetry.attached_runs.learn.assert_called_with({"w@h": "v1"}, {"v1": 1}, NOW)
+    telemetry.attached_runs.learn.assert_called_with(
+        {"w@h": Announced("shop", "v1")}, {"shop": {"v1": 1}}, NOW
+    )
 
 
 @pytest.mark.parametrize("obstacle", ["fenced", "not leading", "broker away", "own instances"])
@@ -83,8 +106,9 @@ def test_a_branch_that_is_not_responsible_or_sees_nothing_writes_nothing(
 def test_missing_workers_are_a_rollback_only_after_they_could_be_found(
     shop, facts, step, seen_s, back_s, label
 ):
-    shop.release(1, label="v1")
-    shop.release(2, label="v2")
+    for number in (1, 2):
+        shop.release(number, label=f"v{number}")
+        reach(shop, f"v{number}", number, verdict=Verdict.GOOD)
     shop.clock.advance(seen_s)
     facts.broker_back_s.return_value = back_s
     step()
@@ -98,11 +122,23 @@ def test_a_trial_counts_only_the_time_in_which_it_was_watched(
     shop.clock.advance(seen_s)
     now = shop.clock.wall()
     release = shop.release(label="v1", state=ReleaseState.FIRST, created_at=now - age_s)
-    monkeypatch.setattr(duty, "next_step", rule := Mock(return_value=replace(release)))
+    trial = reach(shop, "v1", 1, began_at=now - age_s)
+    monkeypatch.setattr(duty, "next_step", rule := Mock(return_value=replace(trial)))
     facts.broker_back_s.return_value = back_s
     step()
     assert rule.call_args.kwargs == {"watched_s": 20, "now": now, "back_at": now - back_s}
     assert shop.records.release("shop") == release
+
+
+def test_workers_without_a_group_have_no_trial_once_they_have_answered(shop, step):
+    shop.release(label="v1", state=ReleaseState.FIRST, watch_s=60.0)
+    unanswered = GroupRelease(group="", label="v1", number=1)
+    name = group_release_name(unanswered)
+    shop.records.commit(
+        [shop.context.writes.policy_with(shop.records.app("shop"), name, unanswered)], 5.0
+    )
+    step()
+    assert list(stored_histories(shop.records, "shop")) == ["a"]
 
 
 def test_an_open_verdict_is_awaited_for_as_long_as_the_caller_wants(shop, wait):

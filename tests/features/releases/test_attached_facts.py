@@ -15,6 +15,7 @@ from cyme.features.releases.rules.task_comparison import SLOW_S, Comparison
 from cyme.features.releases.sightings import RECONNECT_S
 from cyme.features.releases.task_lists import EARLIER_S
 from cyme.models.records import ReleaseState
+from cyme.models.releases.groups import GroupRelease
 from cyme.models.running_workers import Announcement, WorkerProfile
 from cyme.monitoring.heard_workers import HeardWorker
 from cyme.monitoring.roster import Life, WorkerPast
@@ -22,9 +23,10 @@ from cyme.monitoring.vitals import TaskSighting
 from tests.features.shop import NOW
 
 BEGAN = NOW - 100
+TRIAL = GroupRelease(group="a", label="v2", number=2, began_at=BEGAN)
 PROFILE = WorkerProfile(announcement=Announcement("shop", "v2"))
-OLD = AttachedWorker(node="old@h", label="v1", began_at=BEGAN - 2 * EARLIER_S, queues=("a",))
-NEW = AttachedWorker(node="new@h", label="v2", began_at=BEGAN, queues=("a",))
+OLD = AttachedWorker(node="old@h", label="v1", began_at=BEGAN - 2 * EARLIER_S, group="a")
+NEW = AttachedWorker(node="new@h", label="v2", began_at=BEGAN, group="a")
 
 
 class History(list):
@@ -42,6 +44,7 @@ class History(list):
             if wanted.since <= each.at <= (inf if wanted.until is None else wanted.until)
             if each.state in wanted.states and each.name in (wanted.names or [each.name])
             if each.worker in (wanted.workers or [each.worker])
+            if each.queue in (wanted.queues or [each.queue])
         ][: wanted.limit]
 
 
@@ -57,7 +60,7 @@ def brokers():
 
 @pytest.fixture
 def facts(shop, history, brokers):
-    it, trial_tasks = shop.service, Mock(**{"errors_of.return_value": Comparison().errors})
+    it, trial_tasks = shop.service, Mock(**{"error_records.return_value": []})
     return AttachedFacts(
         shop.context,
         it.unmanaged_workers,
@@ -86,7 +89,7 @@ def compared(facts, release, compare):
     """Returns the names of the runs of the new code, of the old code, and from before."""
 
     def names(*workers):
-        facts.compared(release, workers or (OLD, NEW))
+        facts.compared(TRIAL, release, workers or (OLD, NEW))
         return [sorted(run.name for run in runs) for runs in compare.call_args.args]
 
     return names
@@ -127,7 +130,10 @@ def heard(ago_s, **more):
 def test_answers_and_events_together_describe_a_worker(shop, facts, past, expected):
     shop.watch(WorkerPast("w@h", profile=PROFILE, asked_at=NOW - 30, answers=True)._replace(**past))
     usual = AttachedWorker(node="w@h", label="v2", began_at=NOW - 30)
-    assert facts.workers("shop") == ([] if expected is None else [replace(usual, **expected)])
+    shop.service.unmanaged_workers.app_of = lambda _node: "shop"
+    assert facts.workers(["shop"])["shop"] == (
+        [] if expected is None else [replace(usual, **expected)]
+    )
 
 
 @pytest.mark.parametrize(
@@ -161,13 +167,28 @@ def test_each_task_counts_for_the_code_that_ran_it(history, compared):
     history.add("before", BEGAN - EARLIER_S, "FAILURE", "gone@h")
     history.add("ancient", BEGAN - EARLIER_S - 1, worker="gone@h")
     for label in ("v1", "v3"):
-        assert compared(
-            replace(OLD, label=label), NEW, replace(NEW, node="b@h", queues=("b",))
-        ) == [
-            ["at-the-start", "new", "other-group"],
+        assert compared(replace(OLD, label=label), NEW, replace(NEW, node="b@h", group="b")) == [
+            ["at-the-start", "new"],
             ["long", "old"],
             ["before"],
         ]
+
+
+def test_a_group_is_compared_with_its_own_earlier_tasks(facts, history, release, compare):
+    history.add("of-its-worker", BEGAN - 60, worker="old@h")
+    history.add("of-a-forgotten-worker", BEGAN - 60, worker="gone@h", queue="a")
+    history.add("of-a-wider-group", BEGAN - 60, worker="wide@h", queue="a")
+    history.add("of-another-queue", BEGAN - 60, worker="gone@h", queue="b")
+    wide = replace(OLD, node="wide@h", group="a+b")
+    facts.compared(replace(TRIAL, queues=("a",)), release, [OLD, wide, NEW])
+    earlier = sorted(run.name for run in compare.call_args.args[2])
+    assert earlier == ["of-a-forgotten-worker", "of-its-worker"]
+
+
+def test_among_several_apps_a_worker_counts_only_once_it_has_answered(shop, facts):
+    shop.watch(WorkerPast("w@h", heard=heard(30)))
+    shop.service.unmanaged_workers.app_of = lambda _node: "shop"
+    assert facts.workers(["shop", "blog"]) == {"shop": [], "blog": []}
 
 
 def test_many_recent_tasks_hide_neither_a_long_run_nor_its_usual_time(
@@ -213,7 +234,7 @@ def test_a_trial_remembers_which_tasks_end_and_the_next_one_does_not(
         history.add(state, NOW, state)
     history.add("before", BEGAN - 60)
     for name, known in (("2", {"SUCCESS"}), ("2", {"SUCCESS"}), ("3", set())):
-        tasks = facts.compared(replace(release, name=name), [NEW])
+        tasks = facts.compared(replace(TRIAL, began_at=BEGAN + int(name)), release, [NEW])
         assert (compare.call_args.kwargs["known_to_end"], tasks.has_baseline) == (
             known,
             bool(known),
@@ -237,10 +258,10 @@ def test_the_worker_that_runs_a_hung_task_is_asked(
     history.add("send", NOW - 70, "STARTED", "z@h")
     history.add("pay", NOW - 70, "RETRY", "a@h")
     history.add("pay", NOW - 60, "STARTED")
-    compare.return_value = Comparison(hung=NEW.group, hung_task="pay")
+    compare.return_value = Comparison(hung="the group a", hung_task="pay")
     control = brokers.control.return_value
     control.stats.side_effect, control.ask.return_value = [stats], {"new@h": []}
     workers = [replace(NEW, node=node, is_solo=is_solo) for node in ("a@h", "z@h", "new@h")]
-    assert bool(facts.compared(release, workers).hung) is is_hung
+    assert bool(facts.compared(TRIAL, release, workers).hung) is is_hung
     assert control.stats.call_args.args == ("new@h",)
     assert ("pay" in compare.call_args.kwargs["known_to_end"]) is is_known_to_end

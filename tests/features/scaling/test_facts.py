@@ -18,7 +18,9 @@ from cyme.features.scaling.facts import (
 from cyme.features.scaling.question import Question
 from cyme.features.scaling.rules.inputs import GroupLoad, Outcome, Phase, Worker
 from cyme.models.application import Application, Declaration
+from cyme.models.groups import GROUP, Group, group_name
 from cyme.models.limits import LimitUsage
+from cyme.models.policies import policy_name
 from cyme.models.records import ReleaseState
 from cyme.models.running_workers import Presence
 from cyme.models.scaling import CONCURRENCY_USUAL_MAX, Bounds, GroupBounds, WorkerLoad
@@ -243,6 +245,58 @@ def test_advice_counts_the_workers_of_another_program(shop, look):
         assert len(look(question)[ORDERS].workers) == 1
 
 
+def watched(name, queues, group="", **more):
+    group = group_name(queues, group)
+    usual = {"app": "shop", "group": group, "lasting_queues": queues, "state": Presence.SILENT}
+    return unmanaged(name, queues, **usual | more)
+
+
+def remember(shop, queues, name="", **more):
+    group = Group(name=group_name(queues, name), queues=queues, **more)
+    record = shop.records.app("shop")
+    policy = shop.context.writes.policy_with(record, policy_name(GROUP, group.name), group)
+    shop.records.commit([policy], 5.0)
+
+
+@pytest.fixture
+def depths(shop, facts):
+    """Returns the backlog and the new slots of each group of an app without instances."""
+    shop.admin.instances.delete("w1")
+    shop.load.queues["mail"] = 9
+
+    def by_name(*workers, **asked):
+        shop.service.unmanaged_workers.list = lambda: workers
+        shop.clock.advance(SURVEY_PERIOD_S)
+        question = replace(ADVISED, **asked)
+        found = facts.groups(shop.records.app("shop"), question, shop.load, with_outcomes=())
+        return {each.name: (each.depth, each.new_slots) for each in found}
+
+    return by_name
+
+
+def test_a_group_that_is_scaled_to_zero_keeps_its_queues_and_its_slots(shop, depths):
+    remember(shop, MAIL, slots=8)
+    assert depths(watched("a", ORDERS, slots=2)) == {"orders": (0, 2), "mail": (9, 8)}
+
+
+def test_a_queue_that_is_asked_for_has_its_own_group_until_a_worker_shows_another(depths):
+    assert depths(queues=frozenset(ORDERS)) == {"orders": (0, 1), "mail": (9, 1)}
+
+
+def test_named_groups_divide_a_queue_without_the_workers_of_another_app(shop, depths):
+    workers = [watched("a", BOTH, "big", slots=4), watched("b", MAIL, app="blog")]
+    remember(shop, BOTH, "spot", slots=2)
+    assert depths(*workers) == {"big": (9, 4), "spot": (0, 2)}
+    assert depths(*workers, groups=frozenset({"spot"})) == {"big": (5, 4), "spot": (4, 2)}
+
+
+def test_a_group_that_a_rollout_has_left_behind_takes_no_backlog(shop, depths):
+    remember(shop, MAIL, release="v1", slots=1)
+    remember(shop, BOTH, release="v2", slots=1)
+    assert depths(watched("a", BOTH)) == {"mail+orders": (9, 1)}
+    assert depths(watched("a", BOTH), groups=frozenset(MAIL))["mail"] == (9, 1)
+
+
 def test_a_worker_that_misses_the_next_survey_stays_while_it_answers(shop, look):
     surveys = [[unmanaged("a"), unmanaged("b", state=Presence.SILENT)], [unmanaged("c")]]
     shop.service.unmanaged_workers.list = Mock(side_effect=surveys)
@@ -285,6 +339,6 @@ def test_a_group_is_judged_by_the_recent_runs_that_may_be_its_own(shop, look):
     records = [record("orders", OUTCOMES_S + 1, OUTCOMES_S), record("mail", 9), record("", 5)]
     shop.service.error_reports.of_app = Mock(return_value=records)
     assert look()[ORDERS].outcomes == ()
-    assert look(with_outcomes=[ORDERS])[ORDERS].outcomes == tuple(
+    assert look(with_outcomes=["orders"])[ORDERS].outcomes == tuple(
         Outcome(shop.clock.monotonic() - age_s, Count(7, 10)) for age_s in (OUTCOMES_S, 5)
     )

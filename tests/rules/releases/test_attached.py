@@ -7,13 +7,19 @@ import pytest
 from cyme.features.diagnosis.rules.observations import failed_release
 from cyme.features.releases.rules.attached_trial import next_step
 from cyme.features.releases.rules.errors import ErrorVerdict
-from cyme.features.releases.rules.noticing import AttachedWorker, noticed
+from cyme.features.releases.rules.noticing import AttachedWorker
 from cyme.features.releases.rules.task_comparison import Comparison, Tally
 from cyme.models import releases
 from cyme.models.records import EPOCH_STAMP, App, ReleaseState
 from cyme.models.releases.attached import is_cut_short
+from cyme.models.releases.groups import GroupRelease
 from cyme.models.running_workers import release_name
-from cyme.monitoring.performance.attached_runs import UNNUMBERED_MAX, AttachedRuns, UnnumberedRun
+from cyme.monitoring.performance.attached_runs import (
+    UNNUMBERED_MAX,
+    Announced,
+    AttachedRuns,
+    UnnumberedRun,
+)
 from cyme.monitoring.performance.worker_releases import rejected, withdrawn
 from tests.rules.test_shipping import release
 
@@ -27,7 +33,12 @@ def record(number, label, state="done", **fields):
 
 
 def pod(label, began_at=200.0, **fields):
-    usual = {"node": f"{label}@{began_at:g}", "queues": ("celery",), "registered": ("pay",)}
+    usual = {
+        "node": f"{label}@{began_at:g}",
+        "group": "celery",
+        "queues": ("celery",),
+        "registered": ("pay",),
+    }
     return AttachedWorker(label=label, began_at=began_at, **usual | fields)
 
 
@@ -37,46 +48,19 @@ BACK = record(3, "v1", undoes=2, restores=1)
 OLD = pod("v1", 100)
 CRASHED = {"ended_at": 210.0, "is_lost": True, "crashes": (200.0,)}
 
-SIGHTS = {
-    "no name": ([], [pod("")], None),
-    "the oldest is the first": ([], [pod("v2"), OLD], "v1 deploy unknown"),
-    "a new name": ([V1], [OLD, pod("v2")], "v2 deploy pending"),
-    "a new name that crashed": ([V1], [OLD, pod("v2", **CRASHED)], "v2 deploy pending"),
-    "a name that began before the rollback": ([BACK, FAILED, V1], [pod("v3")], "v3 deploy pending"),
-    "a forgotten name": ([V1], [OLD, pod("v0", 50)], None),
-    "a scale-up": ([GOOD, V1], [pod("v2"), pod("v2", 390), pod("v1", 390)], None),
-    "a scale to zero": ([GOOD, V1], [pod("v2", ended_at=300)], None),
-    "workers of other queues": (
-        [GOOD, V1],
-        [pod("v2", ended_at=300), pod("v1", queues=("x",))],
-        None,
-    ),
-    "a rollback": ([FAILED, V1], [OLD, pod("v2", ended_at=300)], "v1 rollback good"),
-    "a replacement": ([GOOD, V1], [OLD, pod("v2", ended_at=395)], None),
-    "a crash loop": ([FAILED, V1], [OLD, pod("v2", **CRASHED)], None),
-    "more of a failed one": ([FAILED, V1], [pod("v2", 390)], None),
-    "a late restart": ([BACK, FAILED, V1], [OLD, pod("v2", 390, crashes=(200,))], None),
-    "a second attempt": ([BACK, FAILED, V1], [OLD, pod("v2", 390)], "v2 deploy pending"),
-    "a good one that was undone": ([BACK, GOOD, V1], [OLD, pod("v2", 390)], "v2 deploy pending"),
-}
-
-
-@pytest.mark.parametrize(("known", "workers", "expected"), SIGHTS.values(), ids=SIGHTS)
-def test_what_counts_as_a_release(known, workers, expected):
-    new = noticed(release(9, after=None), known, workers, 400.0)
-    assert (new and f"{new.label} {new.kind} {releases.verdict_of(new)}") == expected
-    assert not new or releases.is_baseline(new) != expected.endswith("pending")
+TRIAL = GroupRelease(group="celery", label="v2", number=2, began_at=200.0, watch_s=120.0)
 
 
 def judged(workers, tasks, age_s):
-    step = ON_TRIAL
+    step = TRIAL
     for _ in range(2):  # the first step may only note a crash
-        if step.state is ReleaseState.FIRST:
-            step = next_step(step, [OLD, *workers], tasks, watched_s=age_s, now=200.0 + age_s)
+        if step.is_on_trial:
+            everyone = [OLD, *workers]
+            step = next_step(step, ON_TRIAL, everyone, tasks, watched_s=age_s, now=200.0 + age_s)
     return step
 
 
-NEW, MAIL = pod("v2"), pod("v1", queues=("mail",))
+NEW, MAIL = pod("v2"), pod("v2", group="mail", crashes=(200, 205))
 KILLED = [pod("v2", node=name, **CRASHED) for name in "ab"]
 RAISING = replace(BUSY, errors=ErrorVerdict(fault="pay raised"))
 DOUBTED = replace(BUSY, errors=ErrorVerdict(doubts=("pay raised",), is_open=True))
@@ -94,8 +78,8 @@ TRIALS = {
     "crashes of earlier code": ([pod("v2", crashes=(100, 150))], BUSY, 20, "good", ""),
     "a lost machine": ([NEW, *KILLED], BUSY, 120, "good", "1 doubt"),
     "no survivor": (KILLED, BUSY, 20, "failed", "a, b ended"),
-    "another group may follow": ([NEW, MAIL], BUSY, 60, "pending", ""),
-    "it does not": ([NEW, MAIL], BUSY, 120, "good", "no worker of the group mail"),
+    "crashes in another group": ([NEW, MAIL], BUSY, 60, "good", ""),
+    "no answer yet": ([pod("v2", registered=())], BUSY, 60, "good", ""),
     "workers may return": ([], BUSY, 60, "pending", ""),
     "they do not": ([], BUSY, 120, "unknown", "have ended"),
 }
@@ -105,10 +89,9 @@ TRIALS = {
 def test_how_a_trial_ends(name):
     *facts, verdict, words = TRIALS[name]
     step = judged(*facts)
-    assert releases.verdict_of(step) == verdict
-    assert releases.verdict_of(step).is_final == (verdict != "pending")
+    assert step.verdict == verdict
+    assert step.verdict.is_final == (verdict != "pending")
     assert words in step.reason
-    assert releases.has_gone_wrong(step) == (verdict == "failed")
 
 
 def test_tasks_that_the_new_workers_lack_or_have_not_run_are_doubts():
@@ -141,25 +124,38 @@ def test_a_name_is_short_and_printable():
 
 def test_runs_wait_for_the_number_of_their_release_within_bounds():
     runs, entered = AttachedRuns(), []
-    assert (runs.number_of("plain", ""), runs.number_of("new", "v2")) == (0, None)
-    run = UnnumberedRun("new", "", 0.0, lambda number, _: entered.append(number))
+    assert (runs.number_of("plain", "shop", ""), runs.number_of("new", "shop", "v2")) == (0, None)
+    run = UnnumberedRun("new", "shop", "", 0.0, lambda _app, number, _at: entered.append(number))
     runs.put_off(run)
-    runs.learn({"new": "v2"}, {"v1": 1}, 1.0)
-    assert entered == []
-    runs.learn({"new": "v2"}, {"v1": 1, "v2": 2}, 2.0)
+    workers = {"new": Announced("shop", "v2"), "plain": Announced("shop", "")}
+    runs.learn(workers, {"shop": {"v1": 1}}, 1.0)
+    assert (entered, runs.number_of("plain", "shop", "")) == ([], 0)
+    runs.learn(workers, {"shop": {"v1": 1, "v2": 2}}, 2.0)
     for _ in range(UNNUMBERED_MAX + 1):
         runs.put_off(run)
     assert entered == [2, 0]
-    runs.learn({}, {"v1": 1}, 15.0)
+    runs.learn({}, {"shop": {"v1": 1}}, 15.0)
     assert entered.count(0) == UNNUMBERED_MAX + 1
 
 
+def test_a_run_waits_until_its_worker_has_named_its_app():
+    runs, entered = AttachedRuns(), []
+    numbers = {"shop": {"v2": 2}, "blog": {"v2": 7}}
+    runs.learn({}, numbers, 0.0)
+    assert runs.number_of("new", "shop", "v2") is None
+    runs.put_off(UnnumberedRun("new", "shop", "v2", 0.0, lambda *given: entered.append(given)))
+    runs.learn({"new": Announced("blog", "v2")}, numbers, 1.0)
+    assert (entered, runs.number_of("new", "shop", "v2")) == ([("blog", 7, 1.0)], None)
+
+
 def test_only_an_earlier_branch_cuts_a_trial_short():
-    assert not is_cut_short(judged([NEW], BUSY, 10))
+    assert not is_cut_short(GOOD)
     assert is_cut_short(replace(ON_TRIAL, state=ReleaseState.DONE, is_declared=True))
 
 
 @pytest.mark.parametrize(("back_at", "verdict"), [(199.0, "failed"), (215.0, "pending")])
 def test_workers_that_an_outage_has_cut_off_have_not_crashed(back_at, verdict):
-    step = next_step(ON_TRIAL, [OLD, *KILLED], BUSY, watched_s=15, now=230.0, back_at=back_at)
-    assert (releases.verdict_of(step), step.doubts) == (verdict, None)
+    step = next_step(
+        TRIAL, ON_TRIAL, [OLD, *KILLED], BUSY, watched_s=15, now=230.0, back_at=back_at
+    )
+    assert (step.verdict, step.doubts) == (verdict, ())

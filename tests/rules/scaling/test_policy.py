@@ -11,6 +11,7 @@ from cyme.features.scaling.rules.policies import (
     check_maximums,
     check_minimums,
 )
+from cyme.models.groups import sorted_queues
 from cyme.models.records import Instance, WorkerSpec
 from cyme.models.scaling import (
     Bounds,
@@ -20,7 +21,6 @@ from cyme.models.scaling import (
     Pause,
     Scaling,
     concurrency_max,
-    group_of,
 )
 
 STANDING = Scaling(standing=Bounds(wait_under_s=5, min=2, max=4))
@@ -109,7 +109,7 @@ def test_the_policy_of_an_app_stays_while_a_group_needs_its_maximum():
 
 
 def test_the_order_of_queues_does_not_matter_and_a_pause_may_end():
-    assert group_of(["b", "a", "b"]) == ("a", "b")
+    assert sorted_queues(["b", "a", "b"]) == ("a", "b")
     assert [each.lasts_at(5.0) for each in (Pause(), Pause(until=6), Pause(until=5))] == [
         True,
         True,

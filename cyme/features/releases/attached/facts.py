@@ -16,7 +16,7 @@ from cyme.features.releases.rules import errors
 from cyme.features.releases.rules.attached_trial import START_MARGIN_S, as_release, workers_of
 from cyme.features.releases.rules.dropped_events import despite
 from cyme.features.releases.rules.group_errors import GroupRuns, earlier_code, judged_in_group
-from cyme.features.releases.rules.noticing import RESTARTED_S, AttachedWorker
+from cyme.features.releases.rules.noticing import REPLACED_S, RESTARTED_S, AttachedWorker
 from cyme.features.releases.rules.task_comparison import (
     COMPARED_MAX,
     SLOW_S,
@@ -82,6 +82,7 @@ class AttachedFacts(UseCases):
         self._lists = TaskLists(self._task_reports, self._clock)
         self._memories: dict[tuple[str, str], _Memory] = {}  # by app and group
         self._occupied: Mapping[str, Collection[str]] = {}  # the groups with workers, by app
+        self._started_at = self._clock.monotonic()
 
     def workers(self, apps: Collection[str]) -> Mapping[str, list[AttachedWorker]]:
         """Return the workers of all watched apps, the oldest first. Never waits.
@@ -117,8 +118,9 @@ class AttachedFacts(UseCases):
         """Return whether each group of an app had a worker when the workers were last read."""
         stored = stored_groups(self._records, app)
         is_leader = self._leaders.is_here(self._unmanaged_workers.watched_broker)
-        # Only the event leader knows the workers, so another branch assumes that they run.
-        occupied = self._occupied.get(app, ()) if is_leader else stored
+        has_looked = self._clock.monotonic() - self._started_at >= REPLACED_S
+        # A branch that cannot know the workers assumes that they run.
+        occupied = self._occupied.get(app, ()) if is_leader and has_looked else stored
         return {name: name in occupied for name in (*stored, *occupied) if name}
 
     def broker_back_s(self) -> float:

@@ -11,7 +11,6 @@ from cyme.features.releases.attached.facts import AttachedFacts
 from cyme.features.releases.rules.report import named
 from cyme.features.releases.rules.verdicts import Judgement, Standing
 from cyme.features.releases.writer import ReleaseWriter
-from cyme.models.releases import Verdict
 from cyme.reports.unmanaged_workers import UnmanagedWorkers
 from cyme.store.group_releases import stored_histories
 
@@ -29,10 +28,11 @@ class Verdicts(UseCases):
         """Return the verdict once it is final, or else as it is after some time."""
         deadline = self._clock.monotonic() + wait_s
         while True:
-            judgement = self._standing(app).judgement(label, group=group, is_strict=is_strict)
+            standing = self._standing(app)
+            judgement = standing.judgement(label, group=group, is_strict=is_strict)
             left_s = deadline - self._clock.monotonic()
             if left_s <= 0 or (judgement and judgement.verdict.is_final):
-                return judgement or Judgement(Verdict.ABSENT, self._why_absent(app, label))
+                return judgement or standing.absence(self._why_absent(app, label), group=group)
             gevent.sleep(min(VERDICT_POLL_S, left_s))
 
     def _standing(self, app: str) -> Standing:

@@ -31,6 +31,7 @@ class GroupVerdict:
     name: str
     verdict: Verdict
     reason: str
+    has_workers: bool
     doubts: tuple[str, ...] = ()
 
 
@@ -78,6 +79,12 @@ class Standing:
             return replace(judgement, verdict=Verdict.FAILED, reason=reason)
         return judgement
 
+    def absence(self, reason: str, *, group: str | None = None) -> Judgement:
+        """Return the verdict on a name that no worker has had."""
+        known = sorted(self.groups.keys() & self.histories.keys())
+        groups = (self._absent(name) for name in known if group in (None, name))
+        return Judgement(Verdict.ABSENT, reason, groups=tuple(groups))
+
     def summed_up(self, record: Release) -> Release:
         """Return the record of a release with the verdict of its groups."""
         reached = self._reached(record.label or "")
@@ -113,8 +120,8 @@ class Standing:
     def _in_group(self, record: Release, reached: Sequence[GroupRelease], group: str) -> Judgement:
         own = next((each for each in reached if each.group == group), None)
         if own is None:
-            absent = self._absent(group)
-            return Judgement(Verdict.ABSENT, absent.reason, record.number, groups=(absent,))
+            absence = self.absence(self._absent(group).reason, group=group)
+            return replace(absence, number=record.number)
         found = self._verdict_of(own)
         return Judgement(own.verdict, found.reason, record.number, own.doubts, own.unseen, (found,))
 
@@ -173,7 +180,8 @@ class Standing:
         if release.is_on_trial and not release.waits_for:
             title = group_title(release.group)
             reason = f"{title} is on trial for about {release.watch_s:.0f} s at most: {reason}"
-        return GroupVerdict(release.group, release.verdict, reason, release.doubts)
+        has_workers = self.groups.get(release.group, False)
+        return GroupVerdict(release.group, release.verdict, reason, has_workers, release.doubts)
 
     def _absent(self, group: str) -> GroupVerdict:
         title = group_title(group)
@@ -184,7 +192,7 @@ class Standing:
             reason = f"{title} runs {self.histories[group][0].label}"
         else:
             reason = f"{title} has no worker, and ran {self.histories[group][0].label} last"
-        return GroupVerdict(group, Verdict.ABSENT, reason)
+        return GroupVerdict(group, Verdict.ABSENT, reason, self.groups.get(group, False))
 
 
 def _of_record(record: Release) -> Judgement:

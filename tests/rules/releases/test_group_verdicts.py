@@ -1,0 +1,159 @@
+"""How the verdicts of groups join, and which errors count for a group."""
+
+from dataclasses import replace
+
+import pytest
+
+from cyme.features.releases.rules.group_errors import GroupRuns, earlier_code, judged_in_group
+from cyme.features.releases.rules.verdicts import Standing
+from cyme.models.records.merging import merged
+from cyme.models.releases import has_gone_wrong, verdict_of
+from cyme.models.releases.groups import histories_of
+from cyme.monitoring.errors.comparison import Sides
+from cyme.monitoring.errors.record import Ending, ErrorRecord
+from cyme.monitoring.performance.runs import Series
+from tests.rules.releases.test_attached import FAILED, GOOD, ON_TRIAL, V1, record
+from tests.rules.releases.test_noticing import had
+
+CELERY = [had(1), had(2, reason="the group celery ran 20 tasks")]
+BEHIND = [*CELERY, had(1, group="mail")]
+
+
+def standing(known, *, empty=(), now=400.0, records=(GOOD, V1)):
+    histories = histories_of(known)
+    return Standing(records, histories, {name: name not in empty for name in histories}, now)
+
+
+def with_mail(verdict, **fields):
+    return [*BEHIND, had(2, verdict, "mail", **{"reason": "it is so"} | fields)]
+
+
+VERDICTS = {
+    "all are good": (standing(with_mail("good")), "good", "good", ""),
+    "one has failed": (standing(with_mail("failed")), "failed", "failed", ""),
+    "one is on trial": (standing(with_mail("pending")), "pending", "pending", ""),
+    "one got no task": (
+        standing(with_mail("unknown")),
+        "good",
+        "failed",
+        "in the group mail, it is so",
+    ),
+    "one may follow": (standing(BEHIND, now=300.0), "pending", "pending", ""),
+    "it has not": (standing(BEHIND), "good", "pending", "the group mail runs v1"),
+    "one is scaled to zero": (standing(BEHIND, empty=["mail"]), "good", "failed", "has no worker"),
+    "one has another image": (
+        standing([*CELERY, had(1, group="mail", label="m1")]),
+        "good",
+        "good",
+        "",
+    ),
+    "only a new group has it": (
+        standing([had(1), had(2, group="mail")]),
+        "good",
+        "pending",
+        "celery runs v1",
+    ),
+    "it has changed the queues": (
+        standing([had(1, group="mail"), had(2, group="mail+sms")], empty=["mail"]),
+        "good",
+        "good",
+        "",
+    ),
+    "an earlier attempt has failed": (
+        standing(
+            with_mail("failed", is_taken_back=True, reached_at=0.0), records=[record(4, "v2")]
+        ),
+        "good",
+        "pending",
+        "the group mail runs v1",
+    ),
+    "no group is stored": (standing([]), "good", "good", ""),
+    "0.4 has ended it": (
+        standing(CELERY, records=[record(2, "v2", is_declared=True)]),
+        "unknown",
+        "unknown",
+        "",
+    ),
+}
+
+
+@pytest.mark.parametrize("name", VERDICTS)
+def test_the_verdict_on_all_groups(name):
+    known, verdict, strict_verdict, doubt = VERDICTS[name]
+    judgement = known.judgement("v2")
+    assert (judgement.verdict, len(judgement.doubts)) == (verdict, bool(doubt))
+    assert doubt in "".join(judgement.doubts)
+    assert known.judgement("v2", is_strict=True).verdict == strict_verdict
+
+
+def test_the_verdict_in_one_group():
+    known = standing([*with_mail("failed"), had(1, group="reports")])
+    verdicts = {it: known.judgement("v2", group=it).verdict for it in ("celery", "mail", "reports")}
+    assert verdicts == {"celery": "good", "mail": "failed", "reports": "absent"}
+    assert {each.name: each.verdict for each in known.judgement("v2").groups} == verdicts
+    assert "the groups are celery, mail, reports" in known.judgement("v2", group="mial").reason
+
+
+def test_an_absent_name_lists_whether_the_groups_have_workers():
+    known = standing(BEHIND, empty=["mail"])
+    assert known.judgement("v3") is None
+    assert [each.has_workers for each in known.absence("none has it").groups] == [True, False]
+
+
+CUT = [had(1), had(2, "unknown", is_taken_back=True)]
+
+
+@pytest.mark.parametrize(
+    ("before", "known", "state", "verdict"),
+    [
+        (ON_TRIAL, CELERY, "done", "good"),
+        (ON_TRIAL, with_mail("pending", waits_for="an error"), "first", "pending"),
+        (GOOD, with_mail("pending"), "done", "good"),
+        (GOOD, with_mail("failed"), "failed", "failed"),
+        (FAILED, with_mail("good"), "done", "good"),
+        (ON_TRIAL, CUT, "reverted", "unknown"),
+        (ON_TRIAL, [], "reverted", "unknown"),
+        (GOOD, [], "done", "good"),
+    ],
+)
+def test_the_record_follows_its_groups_on_all_branches(before, known, state, verdict):
+    step = standing(known).summed_up(before)
+    assert (step.state, verdict_of(step)) == (state, verdict)
+    assert has_gone_wrong(step) == (verdict == "failed")
+    written = replace(step, version=before.version + 1)
+    assert merged(before, written) is written
+
+
+def test_a_group_compares_with_what_it_has_kept_itself():
+    records = [record(3, "v3", "first"), FAILED, V1]
+    assert earlier_code("v3", CELERY, records) == [FAILED, V1]
+    assert earlier_code("v3", [had(1, is_taken_back=True)], records) == []
+
+
+@pytest.fixture
+def errors():
+    """The task pay succeeds on release 5, and then fails on release 3 on the worker b."""
+    errors = ErrorRecord()
+    for second in range(60):
+        errors.take(Ending(Series("shop", "pay", 5), f"a{second}", "old", "celery"), second)
+        errors.take(Ending(Series("shop", "mail", 5), f"b{second}", "old", "mail"), second)
+    for second in range(100, 130):
+        failure = Ending(Series("shop", "pay", 3), f"c{second}", "b", "celery", "KeyError('x')")
+        errors.take(failure, second)
+    return list(errors)
+
+
+@pytest.mark.parametrize(
+    ("changes", "has_fault", "unseen"),
+    [
+        ({}, True, ()),
+        ({"nodes": {"a"}}, False, ()),
+        ({"nodes": {"a"}, "failing": {"pay"}}, True, ()),
+        ({"since": 200.0}, False, ("pay",)),
+        ({"names": {"mail"}}, True, ("mail",)),
+    ],
+)
+def test_a_group_answers_only_for_its_own_errors_and_tasks(errors, changes, has_fault, unseen):
+    runs = GroupRuns(new={3}, earlier={5}, since=100.0, nodes={"b"}, queues={"celery"})
+    verdict = judged_in_group(errors, replace(runs, **changes), Sides(release=3), 130.0)
+    assert (bool(verdict.fault), verdict.unseen) == (has_fault, unseen)
