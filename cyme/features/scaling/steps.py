@@ -17,13 +17,13 @@ from cyme.features.scaling.facts import ScalingFacts
 from cyme.features.scaling.marks import SCALER, Marks
 from cyme.features.scaling.question import Question
 from cyme.features.scaling.rules.inputs import ScalingAction, Step
+from cyme.models.groups import Queues
 from cyme.models.names import NAME_CHARS_MAX
 from cyme.models.records import App, Instance, Policy, Queue, QueueName, WorkerSpec
 from cyme.models.scaling import (
     WORKERS_MAX,
     Bounds,
     Mark,
-    Queues,
 )
 from cyme.models.worker_options import own_without_beat
 from cyme.peers.remote import remote

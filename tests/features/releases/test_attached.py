@@ -206,6 +206,8 @@ def test_a_group_that_a_release_has_not_reached_is_a_doubt(two_groups):
     assert two_groups.judgement("v2", group="mail").verdict is Verdict.ABSENT
     two_groups.stop("v1", queue="mail")
     two_groups.run(STEP_S)
+    assert two_groups.judgement("v2", is_strict=True).verdict is Verdict.PENDING
+    two_groups.run(DEPARTED_S)
     assert "mail has no worker" in two_groups.judgement("v2", is_strict=True).reason
 
 

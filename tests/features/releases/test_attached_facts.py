@@ -188,6 +188,7 @@ def test_a_group_is_compared_with_its_own_earlier_tasks(facts, history, release,
 def test_among_several_apps_a_worker_counts_only_once_it_has_answered(shop, facts):
     shop.watch(WorkerPast("w@h", heard=heard(30)))
     shop.service.unmanaged_workers.app_of = lambda _node: "shop"
+    shop.service.unmanaged_workers.watched_app_on = lambda _broker: "shop"
     assert facts.workers(["shop", "blog"]) == {"shop": [], "blog": []}
 
 

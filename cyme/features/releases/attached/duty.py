@@ -88,7 +88,7 @@ class AttachedReleases(UseCases):
         return self._clock.monotonic() - self._blind_at
 
     def _number_runs(self, by_app: Mapping[str, Sequence[AttachedWorker]]) -> None:
-        announced = {}
+        announced: dict[str, Announced] = {}
         numbers = {}
         for app, workers in by_app.items():
             announced |= {each.node: Announced(app, each.label) for each in workers}

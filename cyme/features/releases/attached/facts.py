@@ -98,24 +98,24 @@ class AttachedFacts(UseCases):
         }
         self._memories = {key: it for key, it in self._memories.items() if key in began_at}
         forgotten_at = min([now - RESTARTED_S, now - DEPARTED_S, *began_at.values()])
-        has_one_app = len(apps) == 1
+        # The events of a worker may lack its app, and it then seems to be of the watch's own.
+        uncertain = watched.watched_app_on(watched.watched_broker) if len(apps) > 1 else None
         by_app: dict[str, list[AttachedWorker]] = {app: [] for app in apps}
         for past in watched.watched_pasts(watched.watched_broker):
             if past.has_ended and past.seen_at < forgotten_at:
                 continue
             app = watched.app_of(past.node)
-            # Only its answer names the app of a worker.
-            if app not in by_app or not (past.profile or has_one_app):
+            if app not in by_app or (app == uncertain and past.profile is None):
                 continue
             if past.has_ended and not _matters(past, began_at.get((app, past.group), inf), now):
                 continue
             if worker := _worker(past, app, now):
                 by_app[app].append(worker)
-        self._occupied = {app: {it.group for it in own if it.runs} for app, own in by_app.items()}
+        self._occupied = {app: {it.group for it in own} for app, own in by_app.items()}
         return {app: sorted(own, key=lambda each: each.began_at) for app, own in by_app.items()}
 
     def groups(self, app: str) -> dict[str, bool]:
-        """Return whether each group of an app had a worker when the workers were last read."""
+        """Return whether each group of an app has a worker, or had one a moment ago."""
         stored = stored_groups(self._records, app)
         is_leader = self._leaders.is_here(self._unmanaged_workers.watched_broker)
         has_looked = self._clock.monotonic() - self._started_at >= REPLACED_S

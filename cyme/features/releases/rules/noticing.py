@@ -140,7 +140,7 @@ class Sight:
         if is_baseline(record):
             return True
         # A branch of 0.5 has judged the workers that ran then, and has stored no groups.
-        known = (named_in(history, record.label) for history in self.histories.values())
+        known = (named_in(history, worker.label) for history in self.histories.values())
         was_judged_by_groups = any(each.watch_s for each in filter(None, known))
         stored_at = (history[-1].reached_at for history in self.histories.values())
         return not was_judged_by_groups and worker.began_at <= min(stored_at, default=self.now)
@@ -157,19 +157,19 @@ class Sight:
 
     def _trial(self, worker: AttachedWorker) -> Change:
         known = labelled(self.latest_first, worker.label)
-        joins = known is not None and not self._has_been_left(known, worker.group)
+        joins = known is not None and not self._has_been_left(known, worker)
         record = known if known is not None and joins else self._record(worker)
         reached = replace(self._reached(worker, record), reason=f"{worker.node} runs it first")
         latest = next(iter(self.histories.get(worker.group, ())), None)
         left = self._taken_back(latest) if latest is not None and latest.is_on_trial else None
         return Change(reached, left, None if joins else record)
 
-    def _has_been_left(self, record: Release, group: str) -> bool:
+    def _has_been_left(self, record: Release, new: AttachedWorker) -> bool:
         """Return whether an attempt to roll a name out is over, also in all other groups."""
         if record.state in OPEN or record.number not in rejected(self.latest_first):
             return False
-        running = {each.group for each in self.workers if each.runs and each.label == record.label}
-        known = (named_in(self.histories.get(it, ()), record.label) for it in running - {group})
+        running = {each.group for each in self.workers if each.runs and each.label == new.label}
+        known = (named_in(self.histories.get(it, ()), new.label) for it in running - {new.group})
         return all(each.is_taken_back for each in filter(None, known))
 
     def _record(self, worker: AttachedWorker) -> Release:
