@@ -110,7 +110,10 @@ class TaskLedger:
         #: worker only the sender reports it, and the worker's ``received`` often arrives first.
         self._unplaced: deque[tuple[float, SeenTask]] = deque()
         self._workers: dict[str, WorkerRecord] = {}
+        self._present: dict[str, WorkerRecord] = {}  # all but those that are known to have departed
         self._labels: dict[str, dict[str, str]] = {}
+        #: The queue of each worker that has only one. A plain worker reports no queue with a task.
+        self._only_queues: Latest[str, str] = Latest(WORKERS_MAX)
 
     # --- recording ------------------------------------------------------------------------------
 
@@ -141,6 +144,10 @@ class TaskLedger:
         self.note_gap(now)
         self.reconciliation.begin(now)
 
+    def note_queues(self, node: str, queues: Sequence[str]) -> None:
+        """Record the queues that a worker has just named in an answer."""
+        self._only_queues[node] = queues[0] if len(queues) == 1 else ""
+
     def take(self, event: TaskEvent | WorkerEvent, now: float) -> SeenTask | None:
         """Record an event.
 
@@ -157,6 +164,8 @@ class TaskLedger:
         task = self.recents.take(event)
         if task is not None:
             task.uncounted += (event,)
+            if event.kind is RECEIVED and not task.queue:
+                task.queue = self._only_queues.get(event.node, "")
             if task.queue or event.kind is SENT:
                 self._count([task])
             elif len(task.uncounted) == 1:
@@ -177,6 +186,9 @@ class TaskLedger:
         if self._unplaced:
             self._count_unplaced(now)
         tasks = [self.recents.take_success(events, now) for events in successes]
+        for task in tasks:
+            if not task.queue:
+                task.queue = self._only_queues.get(task.worker, "")
         self._series.note(SUCCEEDED, now, len(tasks))
         for some in alike(tasks):
             first = some[0]
@@ -261,12 +273,15 @@ class TaskLedger:
             worker = self._workers[node] = WorkerRecord(now, now)
             if len(self._workers) > WORKERS_MAX:
                 self._forget_workers(set(least_needed(self._workers, now)))
-        worker.seen_at, worker.described = now, None
+        worker.seen_at = now
+        worker.described = None
+        self._present[node] = worker
         return worker
 
     def _forget_workers(self, nodes: Set[str]) -> None:
         for node in nodes:
             del self._workers[node]
+            self._present.pop(node, None)
         self.counters.forget(nodes, known=self._workers)
 
     def _take_worker(self, event: WorkerEvent, now: float) -> None:
@@ -279,6 +294,8 @@ class TaskLedger:
                 task.ignored_start = task.started_at
                 self._record_inactive(task)
             return
+        if event.is_start:  # another process of that name may have other queues
+            self._only_queues.pop(event.node, None)
         # The pid shows no restart in a container, where each worker has the same.
         if event.is_start and event.node in self._workers:
             self._workers[event.node].record_start(now)
@@ -351,7 +368,7 @@ class TaskLedger:
 
         A retry with an exception counts as a failure after ``outcomes.RETRIES_MIN`` retries.
         """
-        running = (each.active and each.online for each in self._workers.values())
+        running = (each.active and each.online for each in self._present.values())
         retried = (now - each.failed_at < _RETRIED_S for each in self.outcomes.by_name.values())
         return any(running) or self._series.totals(now).rate > 0 or any(retried)
 
@@ -370,6 +387,12 @@ class TaskLedger:
     def workers(self, now: float) -> list[HeardWorker]:
         """Return the workers that sent an event within the last hour."""
         return [each.heard(node, now) for node, each in self._workers.items()]
+
+    def present_workers(self, now: float) -> list[HeardWorker]:
+        """Return the same without the departed workers, which may be most of them."""
+        for node in [node for node, each in self._present.items() if each.has_departed(now)]:
+            del self._present[node]
+        return [each.heard(node, now) for node, each in self._present.items()]
 
 
 def _sender(node: str) -> str:
