@@ -104,8 +104,19 @@ class TaskLists:
 
     def matching(self, release: Release, task_filter: TaskFilter) -> list[TaskSighting]:
         """Return the matching tasks of the release's app that have had at least one try."""
+        return _tried(self._read(release, task_filter))
+
+    def whole(self, release: Release, task_filter: TaskFilter) -> list[TaskSighting] | None:
+        """Return those tasks and the retries that workers hold; None if the limit cuts the list."""
+        tasks = self._read(release, replace(task_filter, states=(*_RUN, *HELD)))
+        return _tried(tasks) if len(tasks) < task_filter.limit else None
+
+    def _read(self, release: Release, task_filter: TaskFilter) -> Sequence[TaskSighting]:
         if task_filter.instances == ():
             return []
         task_filter = replace(task_filter, apps=(release.app,), states=task_filter.states or _RUN)
-        tasks = self._task_reports.recent(task_filter, timeout_s=LIST_TIMEOUT_S)
-        return [task for task in tasks if task.retries or task.state not in HELD]
+        return self._task_reports.recent(task_filter, timeout_s=LIST_TIMEOUT_S)
+
+
+def _tried(tasks: Iterable[TaskSighting]) -> list[TaskSighting]:
+    return [task for task in tasks if task.retries or task.state not in HELD]

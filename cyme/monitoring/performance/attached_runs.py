@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from cyme.monitoring.performance.runs import FIRST_CODE
 
-#: At most this many runs wait, for at most this many seconds. Then they belong to no release.
+#: At most this many runs wait, for at most this many seconds. Then only their label counts.
 UNNUMBERED_MAX: Final = 10_000
 UNNUMBERED_S: Final = 15.0
 
@@ -70,5 +70,6 @@ class AttachedRuns:
             number = self.number_of(run.node, app, run.label)
             if number is None and 0 <= now - run.at < UNNUMBERED_S:
                 self._waiting.append(run)
-            else:
+            else:  # a worker that finishes its last tasks may have left the list
+                number = numbers.get(app, {}).get(run.label) if number is None else number
                 run.enter(app, number or FIRST_CODE, now)

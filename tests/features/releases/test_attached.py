@@ -1,6 +1,7 @@
 """From the answers and the events of attached workers to the verdict on their release."""
 
 from dataclasses import replace
+from unittest.mock import Mock
 from uuid import uuid4
 
 import pytest
@@ -117,6 +118,14 @@ def test_only_workers_that_run_or_have_just_left_lengthen_the_pause(platform, mo
     platform.stop("v1", queue="mail")
     platform.run(DEPARTED_S + STEP_S)
     assert pause_s() == 6.0
+
+
+def test_many_workers_are_judged_less_often(platform, monkeypatch):
+    monkeypatch.setattr(duty, "JUDGE_PERIOD_S_EACH", STEP_S)
+    monkeypatch.setattr(duty, "next_step", rule := Mock(side_effect=lambda trial, *_, **__: trial))
+    platform.start("v2")
+    platform.run(8 * STEP_S)
+    assert rule.call_count == 4
 
 
 def test_a_release_whose_tasks_fail_has_failed(platform):

@@ -155,7 +155,7 @@ def test_the_broker_is_back_since_polls_and_events_both_work(
 
 
 def test_each_task_counts_for_the_code_that_ran_it(history, compared):
-    history.add("new", NOW)
+    history.add("new", NOW - SLOW_S, "STARTED")
     history.add("other-group", NOW, worker="b@h")
     history.add("at-the-start", BEGAN - START_MARGIN_S, release="v2")
     history.add("too-early", BEGAN - START_MARGIN_S - 1, release="v2")
@@ -172,6 +172,14 @@ def test_each_task_counts_for_the_code_that_ran_it(history, compared):
             ["long", "old"],
             ["before"],
         ]
+
+
+def test_a_step_without_slow_tasks_reads_one_list(history, compared, monkeypatch):
+    history.add("before", BEGAN - 60)
+    history.add("new", NOW)
+    compared()
+    monkeypatch.setattr(History, "recent", recent := Mock(wraps=history.recent))
+    assert (compared(), recent.call_count) == ([["new"], [], ["before"]], 1)
 
 
 def test_a_group_is_compared_with_its_own_earlier_tasks(facts, history, release, compare):

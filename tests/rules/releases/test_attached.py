@@ -148,6 +148,13 @@ def test_a_run_waits_until_its_worker_has_named_its_app():
     assert (entered, runs.number_of("new", "shop", "v2")) == ([("blog", 7, 1.0)], None)
 
 
+def test_the_run_of_a_worker_that_has_left_counts_for_its_label_in_the_end():
+    runs, entered = AttachedRuns(), []
+    runs.put_off(UnnumberedRun("gone", "shop", "v2", 0.0, lambda *given: entered.append(given)))
+    runs.learn({}, {"shop": {"v2": 2}}, 15.0)
+    assert entered == [("shop", 2, 15.0)]
+
+
 def test_only_an_earlier_branch_cuts_a_trial_short():
     assert not is_cut_short(GOOD)
     assert is_cut_short(replace(ON_TRIAL, state=ReleaseState.DONE, is_declared=True))

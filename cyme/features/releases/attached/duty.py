@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
+from math import inf
 from typing import Final
 
 from cyme.controller.use_cases import UseCases
@@ -39,6 +40,9 @@ logger = logging.getLogger(__name__)
 NOTICE_PERIOD_S: Final = 1.0
 NOTICE_PERIOD_S_EACH: Final = 0.01
 NOTICE_PERIOD_S_MAX: Final = 10.0
+#: A step of a trial searches the recent tasks. Each worker adds this to the pause between two.
+JUDGE_PERIOD_S_EACH: Final = 0.02
+JUDGE_PERIOD_S_MAX: Final = 20.0
 #: Workers are back this many seconds after an outage. Celery pauses for up to 32 between attempts.
 WORKERS_RECONNECT_S: Final = 40.0
 
@@ -55,6 +59,7 @@ class AttachedReleases(UseCases):
         super().__post_init__()
         self._blind_at = self._clock.monotonic()  # when this branch last did not see the workers
         self._pause_s = NOTICE_PERIOD_S
+        self._judged_at = -inf
         self._log = RateLimitedLog(logger, self._clock)
 
     def pause_s(self) -> float:
@@ -65,7 +70,8 @@ class AttachedReleases(UseCases):
         if not apps:
             return
         by_app = dict(self._attached_facts.workers(apps))
-        pause_s = NOTICE_PERIOD_S_EACH * sum(map(len, by_app.values()))
+        count = sum(map(len, by_app.values()))
+        pause_s = NOTICE_PERIOD_S_EACH * count
         self._pause_s = min(max(NOTICE_PERIOD_S, pause_s), NOTICE_PERIOD_S_MAX)
         for name, workers in by_app.items():
             if self._records.instances_of(name):  # the releases of such an app are Cyme's own
@@ -76,9 +82,13 @@ class AttachedReleases(UseCases):
         if not (is_able and self._attached_facts.broker_back_s()):
             self._blind_at = self._clock.monotonic()
             return
+        now = self._clock.monotonic()
+        judges = now - self._judged_at >= min(JUDGE_PERIOD_S_EACH * count, JUDGE_PERIOD_S_MAX)
+        if judges:
+            self._judged_at = now
         for name, workers in by_app.items():
             try:
-                self._follow(self._find.app(name), workers)
+                self._follow(self._find.app(name), workers, judges=judges)
             except CymeError as exc:  # the other apps go on
                 self._log.warn(f"cannot judge the releases of {name}", exc.detail)
         self._number_runs(by_app)
@@ -99,9 +109,9 @@ class AttachedReleases(UseCases):
     def _labelled(self, app: App) -> list[Release]:
         return [each for each in self._release_writer.all(app.name) if each.label]
 
-    def _follow(self, app: App, workers: Sequence[AttachedWorker]) -> None:
+    def _follow(self, app: App, workers: Sequence[AttachedWorker], *, judges: bool) -> None:
         trials = on_trial_in(stored_histories(self._records, app.name))
-        for trial in trials:
+        for trial in trials if judges else ():
             self._judge(app, trial, workers)
         for _ in range(GROUPS_MAX):
             if (change := self._next_change(app, workers)) is None:

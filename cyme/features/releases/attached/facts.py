@@ -58,11 +58,12 @@ NODES_MAX = 200
 DEPARTED_S = 30.0
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class _Memory:
     """What a branch remembers of a trial between two steps."""
 
     trial: tuple[str, float]  # its name and its start
+    steps: int = 0
     failing: set[str] = field(default_factory=set)  # the tasks that have raised an error
     retried: RetriedTasks = field(default_factory=RetriedTasks)
     known_to_end: set[str] = field(default_factory=set)
@@ -149,12 +150,16 @@ class AttachedFacts(UseCases):
         memory.failing.update(each.name for each in runs if each.error)
         old = [each for each in workers if each.group == trial.group and each.label != trial.label]
         names = [*slow_names(runs, memory.known_to_end), *memory.retried.polls][:NAMES_MAX]
-        if not memory.earlier:
+        # An empty list is read again: the branch that has the tasks may not have answered in time.
+        if not memory.earlier and (runs or not memory.steps):
             memory.earlier.extend(self._of_group(release, trial, old, workers))
+        memory.steps += 1
         earlier = _of_code(kept, self._earlier(release, memory, names))
+        # The old workers' tasks only show how long a slow or retried task usually takes.
+        beside = _of_code(kept, self._lately(release, old)) if names else []
         tasks = compare(
             runs,
-            self._runs(_of_code(kept, self._lately(release, old)), trial, workers),
+            self._runs(beside, trial, workers),
             self._runs(earlier, trial, workers),
             known_to_end=memory.known_to_end,
             polled_s={name: each.lasted_s for name, each in memory.retried.polls.items()},
@@ -209,7 +214,12 @@ class AttachedFacts(UseCases):
         return judged_in_group(records, runs, sides, now)
 
     def _of_new(self, release: Release, new: Sequence[AttachedWorker]) -> list[TaskSighting]:
-        tasks = self._lately(release, new)
+        if not new:
+            return []
+        # Each list takes a search through all recent tasks, and one list is often enough.
+        tasks = self._lists.whole(release, _since_start(release, new))
+        if tasks is None:
+            tasks = self._lately(release, new)
         # A platform may give a new worker the node name of the one that it replaces.
         own = (each for each in tasks if each.release in (None, release.label))
         back_at = self._clock.wall() - self.broker_back_s()
@@ -219,12 +229,12 @@ class AttachedFacts(UseCases):
 
     def _lately(self, release: Release, workers: Sequence[AttachedWorker]) -> list[TaskSighting]:
         """Return the latest tasks of some workers, their retries and their long-running tasks."""
-        if not (nodes := tuple(each.node for each in workers[-NODES_MAX:])):
+        if not workers:
             return []
-        since = release.created_at - START_MARGIN_S
-        latest = TaskFilter(workers=nodes, since=since, limit=COMPARED_MAX)
+        latest = _since_start(release, workers)
+        since = release.created_at - START_MARGIN_S - EARLIER_S
         until = self._clock.wall() - SLOW_S
-        long = replace(latest, states=(TaskState.STARTED,), since=since - EARLIER_S, until=until)
+        long = replace(latest, states=(TaskState.STARTED,), since=since, until=until)
         filters = latest, long, replace(latest, states=HELD)
         return distinct(task for each in filters for task in self._lists.matching(release, each))
 
@@ -302,6 +312,11 @@ class AttachedFacts(UseCases):
         if hangs is False:
             memory.known_to_end.add(tasks.hung_task)
         return tasks.confirmed(hangs)
+
+
+def _since_start(release: Release, workers: Sequence[AttachedWorker]) -> TaskFilter:
+    nodes = tuple(each.node for each in workers[-NODES_MAX:])
+    return TaskFilter(workers=nodes, since=release.created_at - START_MARGIN_S, limit=COMPARED_MAX)
 
 
 def _before(release: Release, limit: int) -> TaskFilter:
