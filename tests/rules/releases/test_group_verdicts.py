@@ -94,6 +94,13 @@ def test_the_verdict_in_one_group():
     assert "the groups are celery, mail, reports" in known.judgement("v2", group="mial").reason
 
 
+def test_a_group_that_names_no_release_is_listed_and_is_no_doubt():
+    known = replace(standing(CELERY), groups={"celery": True, "plain": True})
+    judgement = known.judgement("v2", is_strict=True)
+    assert judgement.verdict == "good"
+    assert judgement.groups[1].reason == "no worker of the group plain has announced a release"
+
+
 def test_an_absent_name_lists_whether_the_groups_have_workers():
     known = standing(BEHIND, empty=["mail"])
     assert known.judgement("v3") is None

@@ -129,11 +129,12 @@ class Standing:
         self, record: Release, reached: Sequence[GroupRelease], *, is_strict: bool
     ) -> Judgement:
         found = [self._verdict_of(each) for each in reached]
-        others = (self.groups.keys() & self.histories.keys()) - {each.group for each in reached}
+        others = self.groups.keys() - {each.group for each in reached}
         due = self._due(reached, others)
         verdict = _joined({each.verdict for each in found})
         deciding = [each for each in found if each.verdict is verdict]
-        reasons = [_with_group(it) if len(found) > 1 else it.reason for it in deciding]
+        do_differ = len({each.reason for each in found}) > 1
+        reasons = [_with_group(each) if do_differ else each.reason for each in deciding]
         doubts = [doubt for each in reached for doubt in each.doubts]
         awaited = [name for name in due if self.groups[name]]
         may_follow = any(self.now - each.began_at < each.watch_s for each in reached)
@@ -160,7 +161,7 @@ class Standing:
             for earlier in self.histories[each.group]
             if earlier.began_at < each.began_at
         }
-        running = [self.histories[name][0] for name in sorted(others)]
+        running = [self.histories[name][0] for name in sorted(others) if name in self.histories]
         running = [each for each in running if not self._has_successor(each)]
         if replaced:
             return [each.group for each in running if each.label in replaced]
@@ -186,8 +187,9 @@ class Standing:
     def _absent(self, group: str) -> GroupVerdict:
         title = group_title(group)
         if group not in self.histories:
-            others = named(filter(None, self.histories))
-            reason = f"no worker of {title} has announced a release; the groups are {others}"
+            reason = f"no worker of {title} has announced a release"
+            if group not in self.groups:
+                reason += f"; the groups are {named(sorted(self.groups))}"
         elif self.groups.get(group):
             reason = f"{title} runs {self.histories[group][0].label}"
         else:
