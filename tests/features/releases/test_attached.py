@@ -7,12 +7,12 @@ from uuid import uuid4
 import pytest
 
 from cyme.features.releases.attached import duty
-from cyme.features.releases.attached.facts import DEPARTED_S
 from cyme.models.branches import BranchInfo
 from cyme.models.records import ReleaseKind
 from cyme.models.releases import Verdict
 from cyme.models.running_workers import Announcement, WorkerProfile
 from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
+from cyme.monitoring.heard_workers import DEPARTED_AFTER_S
 from cyme.store.group_releases import foremost_release
 from tests.controller.house import BROKER, House
 
@@ -116,7 +116,7 @@ def test_only_workers_that_run_or_have_just_left_lengthen_the_pause(platform, mo
     platform.run(STEP_S)
     assert pause_s() == duty.NOTICE_PERIOD_S_MAX
     platform.stop("v1", queue="mail")
-    platform.run(DEPARTED_S + STEP_S)
+    platform.run(DEPARTED_AFTER_S + STEP_S)
     assert pause_s() == 6.0
 
 
@@ -216,7 +216,7 @@ def test_a_group_that_a_release_has_not_reached_is_a_doubt(two_groups):
     two_groups.stop("v1", queue="mail")
     two_groups.run(STEP_S)
     assert two_groups.judgement("v2", is_strict=True).verdict is Verdict.PENDING
-    two_groups.run(DEPARTED_S)
+    two_groups.run(DEPARTED_AFTER_S)
     assert "mail has no worker" in two_groups.judgement("v2", is_strict=True).reason
 
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from cyme.features.releases.rules.group_errors import GroupRuns, earlier_code, judged_in_group
-from cyme.features.releases.rules.verdicts import Standing
+from cyme.features.releases.rules.verdicts import AppVerdicts
 from cyme.models.records.merging import merged
 from cyme.models.releases import has_gone_wrong, verdict_of
 from cyme.models.releases.groups import histories_of
@@ -21,7 +21,7 @@ BEHIND = [*CELERY, had(1, group="mail")]
 
 def standing(known, *, empty=(), now=400.0, records=(GOOD, V1)):
     histories = histories_of(known)
-    return Standing(records, histories, {name: name not in empty for name in histories}, now)
+    return AppVerdicts(records, histories, {name: name not in empty for name in histories}, now)
 
 
 def with_mail(verdict, **fields):

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from cyme.features.releases.rules.noticing import Sight
+from cyme.features.releases.rules.noticing import Observation
 from cyme.models import releases
 from cyme.models.groups import GROUPS_MAX
 from cyme.models.releases import Verdict
@@ -36,7 +36,7 @@ def mail(label, began_at=200.0, group="mail", **fields):
 
 
 def change_in(records, known, workers):
-    sight = Sight(release(9, after=None), records, histories_of(known), workers, 400.0)
+    sight = Observation(release(9, after=None), records, histories_of(known), workers, 400.0)
     return sight.arrival() or sight.rollback()
 
 

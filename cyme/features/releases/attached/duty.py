@@ -17,8 +17,8 @@ from cyme.errors import CymeError
 from cyme.features.releases.attached.facts import AttachedFacts
 from cyme.features.releases.attached.writer import GroupReleaseWriter
 from cyme.features.releases.rules.attached_trial import next_step, workers_of
-from cyme.features.releases.rules.noticing import REPLACED_S, AttachedWorker, Change, Sight
-from cyme.features.releases.rules.verdicts import Standing
+from cyme.features.releases.rules.noticing import REPLACED_S, AttachedWorker, Change, Observation
+from cyme.features.releases.rules.verdicts import AppVerdicts
 from cyme.features.releases.trial_tasks import TrialTasks
 from cyme.features.releases.writer import ReleaseWriter
 from cyme.greenlets.rate_limited_log import RateLimitedLog
@@ -127,12 +127,14 @@ class AttachedReleases(UseCases):
             app, (running, running), ReleaseKind.DEPLOY, PLATFORM, RolloutOptions()
         )
         histories = stored_histories(self._records, app.name)
-        sight = Sight(blank, self._labelled(app), histories, workers, self._clock.wall())
-        if change := sight.arrival():
+        observation = Observation(
+            blank, self._labelled(app), histories, workers, self._clock.wall()
+        )
+        if change := observation.arrival():
             return change.watched_for(timer_s(self._trial_tasks.default_watch_s(app.name)))
         # Workers that this branch has not found yet would seem to be gone.
         may_reconnect = self._attached_facts.broker_back_s() < WORKERS_RECONNECT_S
-        return None if may_reconnect or self._seen_s < REPLACED_S else sight.rollback()
+        return None if may_reconnect or self._seen_s < REPLACED_S else observation.rollback()
 
     def _judge(self, app: App, trial: GroupRelease, workers: Sequence[AttachedWorker]) -> None:
         record = labelled(self._labelled(app), trial.label)
@@ -157,7 +159,7 @@ class AttachedReleases(UseCases):
             return
         histories = stored_histories(self._records, app.name)
         groups = self._attached_facts.groups(app.name)
-        standing = Standing(latest_first, histories, groups, self._clock.wall())
+        verdicts = AppVerdicts(latest_first, histories, groups, self._clock.wall())
         for record in due:
             if record is labelled(latest_first, record.label or ""):
-                self._group_writer.sum_up(app, record, standing.summed_up(record))
+                self._group_writer.sum_up(app, record, verdicts.summed_up(record))

@@ -40,6 +40,7 @@ from cyme.models.releases.groups import GroupRelease, group_title, on_trial_in
 from cyme.models.running_workers import Presence, WorkerProfile
 from cyme.models.tasks import TaskState
 from cyme.monitoring.errors.comparison import Sides
+from cyme.monitoring.heard_workers import DEPARTED_AFTER_S
 from cyme.monitoring.missing_periods import within
 from cyme.monitoring.roster import WorkerPast
 from cyme.monitoring.task_filter import LIMIT_MAX, TaskFilter
@@ -53,9 +54,6 @@ from cyme.store.groups import stored_groups
 
 #: A list names at most this many workers, the latest.
 NODES_MAX = 200
-
-#: A worker that has shut down is read for this many seconds, so that no short life goes unnoticed.
-DEPARTED_S = 30.0
 
 
 @dataclass(slots=True)
@@ -98,11 +96,12 @@ class AttachedFacts(UseCases):
             for trial in on_trial_in(stored_histories(self._records, app))
         }
         self._memories = {key: it for key, it in self._memories.items() if key in began_at}
-        forgotten_at = min([now - RESTARTED_S, now - DEPARTED_S, *began_at.values()])
+        forgotten_at = min([now - RESTARTED_S, now - DEPARTED_AFTER_S, *began_at.values()])
         # The events of a worker may lack its app, and it then seems to be of the watch's own.
         uncertain = watched.watched_app_on(watched.watched_broker) if len(apps) > 1 else None
         by_app: dict[str, list[AttachedWorker]] = {app: [] for app in apps}
-        for past in watched.watched_pasts(watched.watched_broker):
+        read_pasts = watched.watched_pasts if began_at else watched.present_pasts
+        for past in read_pasts(watched.watched_broker):
             if past.has_ended and past.seen_at < forgotten_at:
                 continue
             app = watched.app_of(past.node)
@@ -331,7 +330,7 @@ def _of_code(releases: Iterable[Release], tasks: Iterable[TaskSighting]) -> list
 
 def _matters(ended: WorkerPast, trial_began_at: float, now: float) -> bool:
     """Return whether a worker that has ended may return, or was there during its group's trial."""
-    kept_s = max(RESTARTED_S, DEPARTED_S) if ended.is_lost else DEPARTED_S
+    kept_s = max(RESTARTED_S, DEPARTED_AFTER_S) if ended.is_lost else DEPARTED_AFTER_S
     return ended.seen_at >= min(trial_began_at, now - kept_s)
 
 

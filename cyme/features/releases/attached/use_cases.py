@@ -9,7 +9,7 @@ import gevent
 from cyme.controller.use_cases import UseCases
 from cyme.features.releases.attached.facts import AttachedFacts
 from cyme.features.releases.rules.report import named
-from cyme.features.releases.rules.verdicts import Judgement, Standing
+from cyme.features.releases.rules.verdicts import AppVerdicts, Judgement
 from cyme.features.releases.writer import ReleaseWriter
 from cyme.reports.unmanaged_workers import UnmanagedWorkers
 from cyme.store.group_releases import stored_histories
@@ -28,18 +28,18 @@ class Verdicts(UseCases):
         """Return the verdict once it is final, or else as it is after some time."""
         deadline = self._clock.monotonic() + wait_s
         while True:
-            standing = self._standing(app)
-            judgement = standing.judgement(label, group=group, is_strict=is_strict)
+            verdicts = self._verdicts(app)
+            judgement = verdicts.judgement(label, group=group, is_strict=is_strict)
             left_s = deadline - self._clock.monotonic()
             if left_s <= 0 or (judgement and judgement.verdict.is_final):
-                return judgement or standing.absence(self._why_absent(app, label), group=group)
+                return judgement or verdicts.absence(self._why_absent(app, label), group=group)
             gevent.sleep(min(VERDICT_POLL_S, left_s))
 
-    def _standing(self, app: str) -> Standing:
+    def _verdicts(self, app: str) -> AppVerdicts:
         latest_first = self._release_writer.all(app)
         histories = stored_histories(self._records, app)
         groups = self._attached_facts.groups(app) if histories else {}
-        return Standing(latest_first, histories, groups, self._clock.wall())
+        return AppVerdicts(latest_first, histories, groups, self._clock.wall())
 
     def _why_absent(self, app: str, label: str) -> str:
         if self._records.instances_of(app):

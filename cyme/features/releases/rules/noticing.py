@@ -81,7 +81,7 @@ class Change:
 
 
 @dataclass(frozen=True, slots=True)
-class Sight:
+class Observation:
     """One look at an app. ``blank`` is its next record, which says nothing yet."""
 
     blank: Release

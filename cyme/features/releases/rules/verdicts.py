@@ -48,7 +48,7 @@ class Judgement:
 
 
 @dataclass(frozen=True, slots=True)
-class Standing:
+class AppVerdicts:
     """What is known of the releases of an app.
 
     Attributes:
