@@ -28,6 +28,8 @@ from cyme.events.feed import Feed
 from cyme.features.adoption.twins import Twins
 from cyme.features.adoption.use_cases import Adoptions
 from cyme.features.alerts.use_cases import Alerting
+from cyme.features.applying.declarations import Declarations
+from cyme.features.applying.use_cases import AppliedFile
 from cyme.features.audit.file import AUDIT_FILE, AuditFile
 from cyme.features.audit.use_cases import Audit
 from cyme.features.backups.use_cases import Backups
@@ -61,6 +63,7 @@ from cyme.features.reachability.partitions import Partitions
 from cyme.features.releases.attached.duty import AttachedReleases
 from cyme.features.releases.attached.facts import AttachedFacts
 from cyme.features.releases.attached.use_cases import Verdicts
+from cyme.features.releases.attached.writer import GroupReleaseWriter
 from cyme.features.releases.checks import ReleaseChecks
 from cyme.features.releases.code_check import CodeChecker
 from cyme.features.releases.duty import ReleaseDriver
@@ -334,7 +337,6 @@ class Service:
             telemetry,
             gateway,
             parts.on_run_by_hand,
-            parts.watched_app,
         )
         self.schedule_runs = ScheduleRuns(context, self.running_tasks, reports, telemetry)
         self.beat_schedules = BeatSchedules(context, applications, self.schedules, gateway)
@@ -457,7 +459,13 @@ class Service:
             context, watched, tasks, reports, self.missing_periods, brokers, self.telemetry
         )
         self.attached_releases = AttachedReleases(
-            context, attached, writer, tasks, watched, self.telemetry
+            context,
+            attached,
+            writer,
+            GroupReleaseWriter(context, writer),
+            tasks,
+            watched,
+            self.telemetry,
         )
         self.verdicts = Verdicts(context, attached, writer, watched)
         inquiries = Inquiries(context, self.diagnoses)
@@ -551,6 +559,8 @@ class Service:
             self.vitals,
             self.queue_monitor,
         )
+        self.declarations = Declarations(context)
+        self.applied_file = AppliedFile(context, self.declarations)
         self.alerting = Alerting(context, parts.alert_targets)
         self.mutes = Mutes(context, parts.mutes)
 
