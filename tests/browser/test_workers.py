@@ -86,8 +86,9 @@ def test_the_overview_of_a_watch_takes_at_most_100_kb(watch, open_page):
     page = open_page(watch.branch, "/admin/about", alone=True)
     page.goto("/ping/")
     sizes = transferred(page)
-    page.goto("/admin/")
-    expect(page.get_by_role("region", name="Workers", exact=True)).to_contain_text("scaled to zero")
+    with page.expect_request_finished(lambda request: "/cluster/groups/" in request.url):
+        page.goto("/admin/")
+    expect(page.get_by_role("region", name="Workers", exact=True)).to_contain_text("3 slots")
     print(f"Overview of a watch: {sum(sizes.values())} bytes")  # noqa: T201
     assert 60_000 < sum(sizes.values()) <= 100_000
 
