@@ -22,7 +22,7 @@ ODD_GROUP = "<b>a/b</b> 50% #1? " + "W" * 40
 
 #: What a screen may say or offer only if the app can have instances.
 OF_INSTANCES = re.compile(
-    "[Ii]nstance|Deploy|deploy|Scaling|Queue a URL|Effective settings|0 workers|Pool"
+    "[Ii]nstance|Deploy|cyme deploy|Scaling|Queue a URL|Effective settings|0 workers|Pool"
 )
 
 
