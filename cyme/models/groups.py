@@ -30,7 +30,9 @@ def sorted_queues(queues: Iterable[str]) -> Queues:
 
 def group_name(queues: Iterable[str], announced: str = "") -> str:
     """Return the name of a worker's group; empty if the worker has neither a name nor a queue."""
-    return announced or "+".join(sorted_queues(queues))
+    name = announced or "+".join(sorted_queues(queues))
+    # A browser or a proxy would resolve such a name in a path, and reach the app in its place.
+    return f"({name})" if name in {".", ".."} else name
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -130,13 +130,12 @@ def test_a_group_at_zero_stays_until_it_is_forgotten(watch, open_page):
     assert [each["name"] for each in watch.branch.get("/cluster/groups/?app=shop")] == ["mail"]
 
 
-def test_a_group_whose_name_would_leave_the_path_has_no_button(cluster, open_page):
+def test_a_list_of_one_queue_explains_the_tasks_without_a_known_one(cluster, open_page):
     page = open_page(cluster[0], "/admin/about")
-    group = {"name": "..", "app": APP, "queues": [], "pool": "", "last_workers": []}
-    page.route("**/cluster/groups/", lambda route: route.fulfill(json=[group]))
-    page.evaluate(GO, "/admin/workers")
-    expect(page.locator(".worker-group", has_text="scaled to zero")).to_be_visible()
-    expect(page.get_by_role("button", name="Forget")).to_have_count(0)
+    count = {"count": 0, "is_exact": True, "note": "The queue of 2 other tasks is not known."}
+    page.route("**/cluster/tasks/count/*", lambda route: route.fulfill(json=count))
+    page.evaluate(GO, "/admin/tasks?queue=mail")
+    expect(page.locator("#main")).to_contain_text(count["note"])
 
 
 def test_the_worker_of_an_instance_leads_to_its_instance(cluster, open_page, axe):

@@ -68,7 +68,8 @@ class Shop(House):
             self._monkeypatch.setattr(type(self.context.leaders), name, staticmethod(method))
 
     def watch(self, *pasts):
-        self.service.unmanaged_workers.watched_pasts = lambda _broker, _app=None: list(pasts)
+        workers = self.service.unmanaged_workers
+        workers.watched_pasts = workers.present_pasts = lambda _broker, _app=None: list(pasts)
 
     def release(self, number=1, **changes):
         """Store a release that has moved the app to another directory."""

@@ -19,6 +19,7 @@ def worker(node="a@h", **more):
 def test_a_group_is_named_after_its_queues_unless_the_worker_names_it():
     assert group_name(["sms", "mail", "sms"]) == "mail+sms"
     assert group_name(["sms"], "texts") == "texts"
+    assert group_name(["sms"], "..") == "(..)"
 
 
 def test_the_newest_running_worker_describes_its_group():

@@ -7,7 +7,7 @@ import { seriesChart } from "../../widgets/chart.js";
 import { fill, h, icon, refill, write } from "../../dom.js";
 import { count, plural } from "../../format.js";
 import { guarded, roleRefusal } from "../../instances/instance-actions.js";
-import { button, empty, failed, panel, screenHead, searchBox, select } from "../../parts.js";
+import { button, empty, failed, notice, panel, screenHead, searchBox, select } from "../../parts.js";
 import { periodOf, periodQuery, periodText } from "../../widgets/periods.js";
 import { releaseAnnotations } from "../../apps/release-annotations.js";
 import { missingPeriods } from "../../tasks/missing-periods.js";
@@ -134,6 +134,7 @@ class TaskList {
       ],
     });
     this.privacy = h("div", { class: "trouble" });
+    this.queueNote = h("div", { class: "trouble" });
     this.total = h("span", { role: "status" });
     this.older = button("Show older tasks", { small: true, run: () => this.#showOlder() });
     this.older.hidden = true;
@@ -141,6 +142,7 @@ class TaskList {
     this.list = panel(
       { title: "Task list", note: this.total, flush: true, actions: [this.retry, this.pause] },
       this.trouble,
+      this.queueNote,
       this.gaps.node,
       this.table.node,
       h("div", { class: "list-foot" }, this.older, " ", this.urlButton),
@@ -320,6 +322,7 @@ class TaskList {
         const number = count(Math.max(total.count, this.rows.length));
         write(this.total, `${total.is_exact ? "" : "At least "}${number} tasks, newest first`);
       }
+      if (isThorough) await this.#explainQueue(query, signal);
       if (isThorough) await this.#countStates({ ...others, state: "" }, signal);
     } catch (error) {
       if (signal.aborted) return;
@@ -330,6 +333,11 @@ class TaskList {
     } finally {
       this.looksUnderWay -= 1;
     }
+  }
+
+  async #explainQueue(query, signal) {
+    const total = query.queue ? await this.context.api.get("/cluster/tasks/count/", { query, signal }) : null;
+    refill(this.queueNote, total?.note ?? "", () => total?.note && notice({ kind: "info", body: total.note }));
   }
 
   /** Writes into the options, so that an open menu stays open. A search is too slow to repeat for each state. */

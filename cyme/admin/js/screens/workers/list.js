@@ -20,9 +20,6 @@ import { kindOf, workerTable } from "../../workers/worker-table.js";
 /** A group shows this many workers, unless it is the only one on the screen. */
 const ROWS_MAX = 20;
 
-/** A browser would resolve such a name in a path, and so send the request to the app itself. */
-const DOT_SEGMENTS = [".", ".."];
-
 export function mount(root, /** @type {Context} */ context) {
   const screen = new WorkerList(root, context);
   return () => screen.close();
@@ -161,7 +158,6 @@ function groupSection(/** @type {Context} */ context, /** @type {Group} */ first
 }
 
 function forgetButton(/** @type {Context} */ { api, live, session }, /** @type {Group} */ { app, name }) {
-  if (DOT_SEGMENTS.includes(name)) return null;
   const run = async () => {
     const body = "Its queues stay. The group comes back when one of its workers starts.";
     if (!(await confirm({ title: `Forget the group ${name}?`, body, action: "Forget" }))) return;
