@@ -22,6 +22,13 @@ def present(session: Session) -> list[UnmanagedWorkerInfo]:
     return [row for row in rows if row.state != "gone"]
 
 
+def is_of(app: str, worker: UnmanagedWorkerInfo) -> bool:
+    """Return whether a worker belongs to an app. An earlier Cyme names only its queues' apps."""
+    if worker.is_watched and worker.app:
+        return worker.app == app
+    return app in {worker.announced_app, *worker.apps}
+
+
 def warn_of_pause(session: Session, app: str, queue: str) -> None:
     if nodes := [row.node for row in _of_app(session, app) if queue in row.queues]:
         session.warn(
@@ -33,7 +40,7 @@ def warn_of_pause(session: Session, app: str, queue: str) -> None:
 
 def warn_of_limit(session: Session, app: str, shown: str) -> None:
     """Name the workers that ignore a limit, unless the branch's warning has ``shown`` them."""
-    from cyme.models.unmanaged_workers import Announcement, ignoring_limits  # noqa: PLC0415 - heavy
+    from cyme.models.running_workers import Announcement, ignoring_limits  # noqa: PLC0415 - heavy
 
     workers = {
         row.node: Announcement(row.announced_app, additions=frozenset(row.additions))

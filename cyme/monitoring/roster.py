@@ -17,7 +17,8 @@ from collections.abc import Collection, Mapping, Set
 from math import inf
 from typing import Final, NamedTuple
 
-from cyme.models.unmanaged_workers import Presence, WorkerProfile
+from cyme.models.groups import group_name
+from cyme.models.running_workers import Presence, WorkerProfile
 from cyme.monitoring.heard_workers import PIDS_MAX, WORKER_KEPT_S, WORKERS_MAX, HeardWorker
 
 #: Two uptimes are those of one process if its starts differ by at most this many seconds.
@@ -89,6 +90,18 @@ class WorkerPast(NamedTuple):
         if self.heard is not None and (self.heard.beats or not starts):
             starts.append(self.heard.began_at)
         return max(starts, default=self.asked_at)
+
+    @property
+    def group(self) -> str:
+        """The name of its group; empty if it has never answered."""
+        profile = self.profile or _NO_PROFILE
+        return group_name(profile.lasting_queues, profile.announcement.group)
+
+    @property
+    def release(self) -> str:
+        """The name of its release. Its events have that before its first answer."""
+        profile = self.profile or _NO_PROFILE
+        return (self.heard.release if self.heard else "") or profile.announcement.release
 
     @property
     def is_solo(self) -> bool:
@@ -175,10 +188,7 @@ class Roster:
 
     def known(self, heard: Mapping[str, HeardWorker]) -> list[WorkerPast]:
         """Return the workers by name, without the findings about their queues."""
-        for node, each in heard.items():
-            past = self._known.get(node) or WorkerPast(node=node)
-            if past.heard is not each:
-                self._known[node] = past._replace(heard=each)
+        self._note_events(heard)
         for node in self._known.keys() - heard.keys():
             if (past := self._known[node]).heard is None:
                 continue
@@ -188,6 +198,18 @@ class Roster:
             else:
                 self._known[node] = past._replace(heard=None)
         return [self._known[node] for node in sorted(self._known)]
+
+    def present(self, heard: Mapping[str, HeardWorker]) -> list[WorkerPast]:
+        """Return the same without the departed workers, which ``heard`` may lack."""
+        self._note_events(heard)
+        unheard = {node for node, it in self._known.items() if it.heard is None or it.answers}
+        return [self._known[node] for node in sorted(heard.keys() | unheard)]
+
+    def _note_events(self, heard: Mapping[str, HeardWorker]) -> None:
+        for node, each in heard.items():
+            past = self._known.get(node) or WorkerPast(node=node)
+            if past.heard is not each:
+                self._known[node] = past._replace(heard=each)
 
     def pasts(self, heard: Mapping[str, HeardWorker]) -> list[WorkerPast]:
         """Return the workers by name. Those that have queues get the findings about queues."""
@@ -291,7 +313,7 @@ class Roster:
             since < each.changed_at(now) or (each.is_up and node not in self._surveyed)
             for node, each in heard.items()
         ) or any(
-            each._replace(heard=heard.get(node)).is_quiet
+            each._replace(heard=heard.get(node, each.heard)).is_quiet
             for node, each in self._known.items()
             if each.misses and not each.is_lost
         )

@@ -43,7 +43,7 @@ from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.throughput import merged_totals
 from cyme.monitoring.vitals import TaskSighting, TaskTotals
 from cyme.peers.remote import remote
-from cyme.text.words import listed
+from cyme.text.words import counted, listed
 
 #: Timeouts for all branches to answer, in seconds: in general, and with the figures of a period.
 TASK_QUERY_TIMEOUT_S: Final = 2.0
@@ -146,6 +146,18 @@ class TaskReports(UseCases):
             return self._total(wanted, list(chain(*parts)))
         return self._total(wanted, list(self._ask_all(self.count_tasks_here, wanted=wanted)))
 
+    def note_on_unknown_queues(self, wanted: TaskFilter) -> str:
+        """Explain which tasks a filter by queue cannot find; empty if there are none."""
+        if not wanted.queues:
+            return ""
+        unknown = self.count(replace(wanted, queues=("",))).count
+        if not unknown:
+            return ""
+        return (
+            f"The queue of {counted(unknown, 'other task')} is not known, because plain workers "
+            "do not report it. Set task_send_sent_event in the senders, or attach the workers."
+        )
+
     def count_states(self, wanted: TaskFilter) -> dict[str, TaskCount]:
         """Count the tasks of each state that match the other criteria of a filter."""
         filters = by_state(wanted, self._clock.wall())
@@ -208,16 +220,17 @@ class TaskReports(UseCases):
         records: Iterable[App | Instance] = chain(self._records.apps(), self._records.instances())
         return any(each.spec.show_arguments for each in records)
 
-    def apps_without_arguments(self, watched_app: str | None) -> list[str]:
+    def apps_without_arguments(self) -> list[str]:
         """Return the apps that have tasks whose arguments are not recorded.
 
         An app without an application runs only queued URLs, which a search finds by their URL.
         """
         apps = {app.name: app.spec for app in self._records.apps()}
+        watched = self._telemetry.watched_apps
         unrecorded = {
             name
             for name, spec in apps.items()
-            if (spec.application_name or name == watched_app) and not spec.show_arguments
+            if (spec.application_name or name in watched) and not spec.show_arguments
         }
         for instance in self._records.instances():
             own, of_app = instance.spec, apps.get(instance.app, instance.spec)

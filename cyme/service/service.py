@@ -28,6 +28,8 @@ from cyme.events.feed import Feed
 from cyme.features.adoption.twins import Twins
 from cyme.features.adoption.use_cases import Adoptions
 from cyme.features.alerts.use_cases import Alerting
+from cyme.features.applying.declarations import Declarations
+from cyme.features.applying.use_cases import AppliedFile
 from cyme.features.audit.file import AUDIT_FILE, AuditFile
 from cyme.features.audit.use_cases import Audit
 from cyme.features.backups.use_cases import Backups
@@ -61,6 +63,7 @@ from cyme.features.reachability.partitions import Partitions
 from cyme.features.releases.attached.duty import AttachedReleases
 from cyme.features.releases.attached.facts import AttachedFacts
 from cyme.features.releases.attached.use_cases import Verdicts
+from cyme.features.releases.attached.writer import GroupReleaseWriter
 from cyme.features.releases.checks import ReleaseChecks
 from cyme.features.releases.code_check import CodeChecker
 from cyme.features.releases.duty import ReleaseDriver
@@ -103,6 +106,7 @@ from cyme.features.shipping.use_cases import Bundles
 from cyme.features.tokens.of_branches import BranchTokens
 from cyme.features.tokens.use_cases import ClusterTokens
 from cyme.features.watching.duty import Watching
+from cyme.features.watching.groups import StoredGroups
 from cyme.features.watching.use_cases import WatchedWorkers
 from cyme.features.workflows.chords import Chords
 from cyme.features.workflows.facts import WorkflowFacts
@@ -127,6 +131,7 @@ from cyme.reports.running_tasks import RunningTasks
 from cyme.reports.tasks import TaskReports
 from cyme.reports.unmanaged_workers import UnmanagedWorkers
 from cyme.reports.vitals import Vitals
+from cyme.reports.workers import Workers
 from cyme.service.parts import Parts
 
 
@@ -246,9 +251,8 @@ class Service:
         self.missing_periods = MissingPeriods(context, telemetry)
         self.error_reports = ErrorReports(context, self.task_reports, telemetry)
         self.performance = PerformanceReports(context, telemetry)
-        self.unmanaged_workers = UnmanagedWorkers(
-            context, telemetry, parts.surveys, parts.watched_app
-        )
+        self.unmanaged_workers = UnmanagedWorkers(context, telemetry, parts.surveys)
+        self.running_workers = Workers(context, statuses, self.unmanaged_workers)
         self.running_tasks = RunningTasks(
             context,
             statuses,
@@ -333,7 +337,6 @@ class Service:
             telemetry,
             gateway,
             parts.on_run_by_hand,
-            parts.watched_app,
         )
         self.schedule_runs = ScheduleRuns(context, self.running_tasks, reports, telemetry)
         self.beat_schedules = BeatSchedules(context, applications, self.schedules, gateway)
@@ -375,12 +378,15 @@ class Service:
         self.scaler = Scaler(
             context, applications, self.scaling, expiry, steps, parts.load_probe_of, new_facts
         )
+        self.groups = StoredGroups(context, self.running_workers)
         self.watching = Watching(
             context,
             self.apps,
             self.queues,
             unmanaged,
             brokers,
+            self.telemetry.watched_apps,
+            self.groups,
             parts.watched_app,
             parts.watched_parameters,
         )
@@ -453,7 +459,13 @@ class Service:
             context, watched, tasks, reports, self.missing_periods, brokers, self.telemetry
         )
         self.attached_releases = AttachedReleases(
-            context, attached, writer, tasks, watched, self.telemetry
+            context,
+            attached,
+            writer,
+            GroupReleaseWriter(context, writer),
+            tasks,
+            watched,
+            self.telemetry,
         )
         self.verdicts = Verdicts(context, attached, writer, watched)
         inquiries = Inquiries(context, self.diagnoses)
@@ -547,6 +559,8 @@ class Service:
             self.vitals,
             self.queue_monitor,
         )
+        self.declarations = Declarations(context)
+        self.applied_file = AppliedFile(context, self.declarations)
         self.alerting = Alerting(context, parts.alert_targets)
         self.mutes = Mutes(context, parts.mutes)
 

@@ -1,5 +1,6 @@
 """``cyme watch``, and the commands that meet workers which Cyme did not start."""
 
+import json
 import os
 from dataclasses import replace
 from pathlib import Path
@@ -8,11 +9,12 @@ from urllib.parse import parse_qsl
 import pytest
 
 from cyme.cli.exits import Exit
+from cyme.features.applying.entries import NoteCause
 from cyme.features.watching.duty import ENABLE_EVENTS_PERIOD_S
 from cyme.models.inspection import HeldTask, WorkerAnswer
 from cyme.models.records import Broker
+from cyme.models.running_workers import Announcement, WorkerProfile
 from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
-from cyme.models.unmanaged_workers import Announcement, WorkerProfile
 from cyme.service.service import Service
 
 PLAIN = WorkerProfile(
@@ -69,6 +71,33 @@ def test_the_app_has_the_name_that_the_workers_have(cli, started, monkeypatch):
     assert given["CYME_CLUSTER"] == inherited["CYME_CLUSTER"] != unnamed["CYME_CLUSTER"]
 
 
+def test_the_branch_decides_about_a_missing_fleet_file(cli, started):
+    cli("watch redis://127.0.0.1:1/0 --apply missing.toml --prune")
+    ((_, given),) = started
+    assert (Path(given["CYME_APPLY"]).name, given["CYME_PRUNE"]) == ("missing.toml", "1")
+
+
+def test_a_read_only_root_leaves_the_volume_for_the_state(cli, started, monkeypatch, tmp_path):
+    (volume := tmp_path / "volume").mkdir()
+    monkeypatch.setenv("CYME_INSTANCE_DIR", str(volume / "branch"))
+    access = os.access
+    monkeypatch.setattr(
+        os, "access", lambda path, mode: access(path, mode) and (mode != os.W_OK or path == volume)
+    )
+    assert "CYME_STATE_DIR" in cli("watch redis://127.0.0.1:1/0").err
+    (tmp_path / "state").mkdir()  # it may have the cluster's secret
+    cli("watch redis://127.0.0.1:1/0")
+    directories = [given["CYME_STATE_DIR"] for _, given in started]
+    assert directories == [str(volume / "branch/state"), str(tmp_path / "state")]
+
+
+@pytest.mark.usefixtures("url")
+def test_the_status_shows_a_difference_from_the_fleet_file(cli, branch):
+    branch.service.applied_file.note_trouble(NoteCause.FAULTY, "fleet.toml is faulty.")
+    assert "file       fleet.toml is faulty." in cli("status").lines
+    assert json.loads(cli("status -o json").out)["fleet_file"][0]["cause"] == "faulty"
+
+
 def test_a_default_app_hides_no_history(cli, started, monkeypatch, tmp_path):
     cli(f"--state-dir {tmp_path} watch redis://127.0.0.1:1/0")
     Path(started[0][1]["CYME_INSTANCE_DIR"]).mkdir(parents=True)
@@ -91,7 +120,33 @@ def test_the_list_shows_what_a_worker_announces(watching, url, cli):
     watching.surveys.workers["celery@pod"] = attached
     _, plain, pod = cli("get workers").out.splitlines()
     assert ("no" in plain.split(), {"post", "yes", "v7"} <= set(pod.split())) == (True, True)
-    assert "It lacks the addition stacks. Its CYME_APP is not watched" in pod
+    assert pod.endswith("It lacks the addition stacks.")
+
+
+def test_a_search_by_queue_counts_the_tasks_without_a_known_one(watching, url, cli):
+    watching.surveys.workers["one@pod"] = WorkerProfile(queues=("orders",))
+    watching.service.telemetry.collecting.judge()
+    cli("get workers")
+
+    def receive(node):
+        event = TaskEvent(TaskEventKind.RECEIVED, node, node, watching.clock.wall(), name="pay")
+        watching.send_task_events("watched", event)
+        return cli("get tasks --queue orders -o name")
+
+    found = receive("one@pod")
+    assert (found.out.split(), "is not known" in found.err) == (["task/one@pod"], False)
+    assert "The queue of 1 other task is not known" in receive("celery@box").err
+
+
+def test_a_group_is_listed_without_workers_until_it_is_deleted(watching, url, cli):
+    watching.service.watching.step()
+    _, row = cli("get groups").out.splitlines()
+    assert row.split()[:4] == ["orders", "watched", "1", "orders"]
+    assert "has workers" in cli("delete group orders -a watched", code=None).err
+    watching.surveys.workers.clear()
+    assert cli("get groups").out.splitlines()[1].split()[2] == "0"
+    cli("delete group orders -a watched")
+    assert cli("get groups -o name").out == ""
 
 
 def test_the_description_of_the_app_warns_of_an_untested_celery(watching, url, cli):

@@ -18,7 +18,7 @@ from cyme.cli.reading import rows_of
 from cyme.cli.reading.cluster import EVENTS_MAX
 from cyme.cli.reading.history import read_audit, read_missing_periods
 from cyme.cli.reading.row_filter import RowFilter
-from cyme.cli.reading.tasks import note_unsearched_arguments
+from cyme.cli.reading.tasks import note_unknown_queues, note_unsearched_arguments
 from cyme.cli.session import Session
 from cyme.cli.text.columns import sorted_by
 from cyme.cli.text.figures import parsed
@@ -102,6 +102,7 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
     cyme get workflows --state failed           chains, groups and chords; or running, or done
     cyme get audit --by anna --since 30d        who changed what, was refused, or read a secret
     cyme get workers                            instances, and workers that Cyme did not start
+    cyme get groups                             workers that do the same job; also at zero
     cyme get unmanaged-workers                  workers on the brokers that Cyme did not start
     cyme get adoptions -o wide                  the progress of 'cyme adopt'
     cyme get instances -f                       and every change from now on
@@ -182,6 +183,8 @@ def _read(
     rows: Sequence[TypedInfo] = rows_of(session, kind, row_filter)
     if kind not in _OF_TASKS or row_filter.names:
         return rows, None
+    if row_filter.queue:
+        note_unknown_queues(session, row_filter)
     is_cut = len(rows) >= (row_filter.limit or _TASKS_LISTED)
     # The table does not reach earlier periods.
     if is_cut and isinstance(last := rows[-1], SeenTaskInfo) and form_of(session).is_table:

@@ -160,6 +160,14 @@ class ReleaseInfo(TypedInfo):
     verdict: str | None
 
 
+class GroupVerdictInfo(TypedInfo):
+    name: str
+    verdict: str
+    reason: str
+    has_workers: bool
+    doubts: Sequence[str]
+
+
 class VerdictInfo(TypedInfo):
     app: str
     release: str
@@ -168,3 +176,4 @@ class VerdictInfo(TypedInfo):
     number: int | None
     doubts: Sequence[str]
     unseen: Sequence[str]
+    groups: Sequence[GroupVerdictInfo]

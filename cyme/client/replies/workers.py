@@ -156,6 +156,46 @@ class UnmanagedWorkerInfo(TypedInfo):
     announced_release: str
     missing_additions: Sequence[str]
     is_attached: bool
+    app: str = ""
+    group: str = ""
+
+
+class RunningWorkerInfo(TypedInfo):
+    node: str
+    app: str
+    group: str
+    release: str
+    pool: str
+    slots: int | None
+    queues: Sequence[str]
+    abilities: Sequence[str]
+    state: str
+    instance: str | None
+    branch: str | None
+    is_attached: bool
+    broker: str
+    celery: str
+    began_at: str | None
+    seen_at: str
+    pid: int | None
+    busy: int | None
+    running: Sequence[UnmanagedTaskInfo]
+    problems: Sequence[str]
+    taken: int | None
+    failed: int
+    load: Sequence[float]
+
+
+class WorkerGroupInfo(TypedInfo):
+    name: str
+    app: str
+    queues: Sequence[str]
+    pool: str
+    slots: int | None
+    release: str
+    workers: Sequence[str]
+    last_workers: Sequence[str]
+    seen_at: str
 
 
 class ControlInfo(TypedInfo):

@@ -20,7 +20,7 @@ from cyme.models.access import Caller, Role, require
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.policies import policy_name, value_of
 from cyme.models.records import App, Broker, Policy
-from cyme.models.unmanaged_workers import limit_warnings
+from cyme.models.running_workers import limit_warnings
 from cyme.peers.remote import remote
 from cyme.reports.unmanaged_workers import UnmanagedWorkers
 
@@ -163,7 +163,7 @@ class AppLimits(UseCases):
                 "on to Celery's default strategy, which celery-batches does not."
             )
         if self._workers.is_watched_app(app):
-            profiles = self._workers.watched_profiles().items()
+            profiles = self._workers.watched_profiles(app).items()
             with_task = {node: it for node, it in profiles if task in it.registered}
             return " ".join(limit_warnings(app, with_task))
         return self._find.missing_addition("limits", [app])

@@ -1,4 +1,4 @@
-"""Reports a worker's app, release and additions, and why it lacks the other additions."""
+"""Reports a worker's app, group, release and additions, and why it lacks the other additions."""
 
 from __future__ import annotations
 
@@ -15,11 +15,17 @@ from cyme.worker_protocol.additions import (
     APP_VARIABLE,
     BROKER_FAULTS_KEY,
     DISABLED_KEY,
+    GROUP_VARIABLE,
     MISSING_KEY,
     described,
 )
 
 logger = logging.getLogger(__name__)
+
+
+def attached_app() -> str:
+    """Return the app of this worker if it is attached. An instance may only inherit the name."""
+    return "" if "CYME_WORKER" in os.environ else os.environ.get(APP_VARIABLE, "")
 
 
 def announce(
@@ -54,6 +60,7 @@ class Announcement(bootsteps.StartStopStep):  # type: ignore[misc]
         missing = {**self.missing, **self.points.faults}
         announcement = {
             "app": os.environ.get(APP_VARIABLE, ""),
+            "group": os.environ.get(GROUP_VARIABLE, ""),
             "release": self.points.release,
             "celery": __version__,
             "additions": [name for name in self.installed if name not in missing],

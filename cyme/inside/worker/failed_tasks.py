@@ -32,6 +32,7 @@ from celery.backends.base import Backend
 from celery.exceptions import Reject
 from kombu.utils.json import dumps
 
+from cyme.inside.worker.announcement import attached_app
 from cyme.inside.worker.deliveries import fields_of, note_queues, queue_of
 from cyme.inside.worker.hooks import Hooks
 from cyme.inside.worker.outbox.backlog import Backlog, Item, new_item
@@ -169,6 +170,8 @@ class FailedTaskKeeper:
             "worker": self._worker.hostname,
             "queue": queue_of(self._worker.consumer, message),
         }
+        if app := attached_app():
+            about["app"] = app
         name = self._name_of(message)
         if self._spool:
             if data := _described(about, message, SPOOLED_BYTES_MAX):

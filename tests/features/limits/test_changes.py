@@ -11,7 +11,7 @@ from cyme.models.application import Application
 from cyme.models.branches import BranchInfo
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.records import Broker
-from cyme.models.unmanaged_workers import WorkerProfile
+from cyme.models.running_workers import WorkerProfile
 from tests.controller.house import House
 
 
@@ -109,7 +109,7 @@ def test_a_limit_that_may_miss_its_task_has_a_warning(house, limits):
 
 def test_a_watched_worker_that_has_the_task_and_ignores_limits_is_named(house, reader):
     profiles = {"w1@box": WorkerProfile(registered=("pay",)), "w2@box": WorkerProfile()}
-    workers = Mock(watched_profiles=profiles.copy)
+    workers = Mock(watched_profiles=lambda _app: profiles)
     warning = use_cases.AppLimits(house.service.context, reader, workers, Mock()).warning
     assert warning("shop", "pay").startswith("w1@box ignores the limit")
 

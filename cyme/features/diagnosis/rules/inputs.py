@@ -19,9 +19,9 @@ from cyme.features.diagnosis.rules.limits import LimitFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.broker import BrokerKind
 from cyme.models.inspection import HeldTask, Holding, StrayQueue, WorkerAnswer
+from cyme.models.running_workers import RunningWorker
 from cyme.models.status import InstanceState
 from cyme.models.task_events import Follower
-from cyme.models.unmanaged_workers import UnmanagedWorker
 from cyme.monitoring.errors.comparison import Sides
 from cyme.monitoring.errors.record import NameRecord
 from cyme.monitoring.missing_periods import Outage, Span
@@ -497,7 +497,7 @@ class Facts:
         abandoned: The old ones that nobody sends to. They are not among ``strays``.
         known_tasks: The names of the tasks of the apps on this broker.
         unmanaged: The workers that Cyme neither manages nor watches.
-        watched_app: The app of the watched workers; empty unless they use this broker.
+        watched_apps: The apps of the watched workers; empty unless they use this broker.
         beats: The node names of the unmanaged workers that run a beat.
         has_schedules: Whether Cyme sends schedules on this broker.
         gaps: Descriptions of the facts that could not be gathered.
@@ -553,8 +553,8 @@ class Facts:
     strays: tuple[StrayQueue, ...] = ()
     abandoned: tuple[StrayQueue, ...] = ()
     known_tasks: frozenset[str] = frozenset()
-    unmanaged: tuple[UnmanagedWorker, ...] = ()
-    watched_app: str = ""
+    unmanaged: tuple[RunningWorker, ...] = ()
+    watched_apps: frozenset[str] = frozenset()
     beats: frozenset[str] = frozenset()
     has_schedules: bool = False
     doubled: tuple[DoubledSchedule, ...] = ()

@@ -7,7 +7,7 @@ import { seriesChart } from "../../widgets/chart.js";
 import { fill, h, icon, refill, write } from "../../dom.js";
 import { count, plural } from "../../format.js";
 import { guarded, roleRefusal } from "../../instances/instance-actions.js";
-import { button, empty, failed, panel, screenHead, searchBox, select } from "../../parts.js";
+import { button, empty, failed, notice, panel, screenHead, searchBox, select } from "../../parts.js";
 import { periodOf, periodQuery, periodText } from "../../widgets/periods.js";
 import { releaseAnnotations } from "../../apps/release-annotations.js";
 import { missingPeriods } from "../../tasks/missing-periods.js";
@@ -46,7 +46,7 @@ const HOURS = [
   ["24", "Last 24 hours"],
   ["all", "Whole history"],
 ];
-const FILTERS = ["q", "state", "app", "queue", "name", "instance", "failure"];
+const FILTERS = ["q", "state", "app", "queue", "name", "instance", "worker", "failure"];
 const TASK_ID = /^[0-9a-f]{8}-([0-9a-f]{4}-){3}[0-9a-f]{12}$/i;
 
 const hoursText = (wanted) => HOURS.find(([hours]) => hours === wanted)[1];
@@ -134,21 +134,18 @@ class TaskList {
       ],
     });
     this.privacy = h("div", { class: "trouble" });
+    this.queueNote = h("div", { class: "trouble" });
     this.total = h("span", { role: "status" });
     this.older = button("Show older tasks", { small: true, run: () => this.#showOlder() });
     this.older.hidden = true;
+    this.urlButton = button("Queue a URL", { small: true, run: () => this.#send(queueUrl), ...guard });
     this.list = panel(
       { title: "Task list", note: this.total, flush: true, actions: [this.retry, this.pause] },
       this.trouble,
+      this.queueNote,
       this.gaps.node,
       this.table.node,
-      h(
-        "div",
-        { class: "list-foot" },
-        this.older,
-        " ",
-        button("Queue a URL", { small: true, run: () => this.#send(queueUrl), ...guard }),
-      ),
+      h("div", { class: "list-foot" }, this.older, " ", this.urlButton),
     );
     this.namesPeriod = h("span");
     this.chartPeriod = h("span");
@@ -204,12 +201,14 @@ class TaskList {
     if (this.isFiltered && !this.list.nextSibling) this.list.after(...this.figures);
     else if (!this.isFiltered && this.list.nextSibling) this.list.before(...this.figures);
     this.states.input.value = this.filters.state;
+    this.urlButton.hidden = !live.supervises(this.filters.app);
     refill(this.selects, [apps, queues, this.filters, this.hours, this.past], () => [
       this.states,
       choice("app", "App", "All apps", apps),
       choice("queue", "Queue", "All queues", queues),
       this.filters.name ? choice("name", "Task", "All tasks", []) : null,
       this.filters.instance ? choice("instance", "Instance", "All instances", []) : null,
+      this.filters.worker ? choice("worker", "Worker", "All workers", []) : null,
       select({
         label: "Time",
         value: this.past ? "past" : this.hours,
@@ -323,6 +322,7 @@ class TaskList {
         const number = count(Math.max(total.count, this.rows.length));
         write(this.total, `${total.is_exact ? "" : "At least "}${number} tasks, newest first`);
       }
+      if (isThorough) await this.#explainQueue(query, signal);
       if (isThorough) await this.#countStates({ ...others, state: "" }, signal);
     } catch (error) {
       if (signal.aborted) return;
@@ -333,6 +333,11 @@ class TaskList {
     } finally {
       this.looksUnderWay -= 1;
     }
+  }
+
+  async #explainQueue(query, signal) {
+    const total = query.queue ? await this.context.api.get("/cluster/tasks/count/", { query, signal }) : null;
+    refill(this.queueNote, total?.note ?? "", () => total?.note && notice({ kind: "info", body: total.note }));
   }
 
   /** Writes into the options, so that an open menu stays open. A search is too slow to repeat for each state. */
