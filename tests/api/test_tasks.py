@@ -228,7 +228,7 @@ def test_a_search_says_which_arguments_it_cannot_find(branch):
         return branch.closed.get(path, headers=headers).headers.get("cyme-arguments-note", "")
 
     assert note("/cluster/tasks/?q=4711") == "", "queued URLs have no arguments"
-    branch.service.watching.app = "foo"
+    branch.service.telemetry.watched_apps.own = "foo"
     for path in ("tasks", "tasks/count", "failures"):
         assert "cyme set app foo show_arguments=true" in note(f"/cluster/{path}/?q=4711")
     assert note("/cluster/tasks/") == note("/cluster/tasks/?q=4711&app=other") == ""

@@ -136,7 +136,7 @@ def test_tasks_are_chosen_by_name_and_time_and_shown_with_those_that_they_sent(b
     for words in ("--state running", "u2"):
         assert "add STARTED 0 of 2 done" in " ".join(cli(f"get workflows {words}").lines[1].split())
     assert cli("get workflows --state failed -o name").lines == []
-    branch.service.watching.app = "shop"
+    branch.service.telemetry.watched_apps.own = "shop"
     assert "cyme set app shop show_arguments=true" in cli("get tasks -q 4711").err
 
 

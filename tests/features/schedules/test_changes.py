@@ -151,14 +151,17 @@ def test_a_pause_does_not_wait_for_the_application(house, schedules):
 
 
 def test_a_run_does_not_create_the_queue_of_a_watched_app():
-    house = House(BranchInfo(id="b1"), watched_app="shop")
+    house = House(BranchInfo(id="b1", instances_max=9), watched_app="shop")
+    house.declare("tasks", app="blog")
+    house.put("w1", app="blog")
     house.tasks.prepare = prepare = Mock(wraps=house.tasks.prepare)
     for app in ("blog", "shop", "tours"):
         house.declare("tasks", app=app)
         house.operator.schedules.put(app, "s", {**EACH_MINUTE, "queue": "tasks"})
     house.stop()
     queues = [each.kwargs["queue"] for each in prepare.call_args_list]
-    assert [each.app for each in queues if each == use_cases.undeclared(each)] == ["shop"]
+    undeclared = [each.app for each in queues if each == use_cases.undeclared(each)]
+    assert undeclared == ["shop", "tours"]
 
 
 def test_a_change_under_way_holds_up_those_of_the_whole_app(house, schedules, monkeypatch):
