@@ -335,7 +335,7 @@ class TaskList {
     }
   }
 
-  async #explainQueue(query, signal) {
+  async #explainQueue(/** @type {Record<string, string>} */ query, signal) {
     const total = query.queue ? await this.context.api.get("/cluster/tasks/count/", { query, signal }) : null;
     refill(this.queueNote, total?.note ?? "", () => total?.note && notice({ kind: "info", body: total.note }));
   }
