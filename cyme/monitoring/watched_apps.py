@@ -114,8 +114,8 @@ class WatchedApps:
         app = self._records.app(name)
         if app is None:
             return False
-        has_had_workers = bool(self._records.policies_of(name, GROUP))
-        return (has_had_workers or not self.runs_own_workers(app)) and self._shares_queues(app)
+        may_be_watched = self._has_had_workers(app) or not self.runs_own_workers(app)
+        return may_be_watched and self._is_on_broker(app)
 
     def runs_own_workers(self, app: App) -> bool:
         """Return whether an app has code of its own, or instances now or on demand."""
@@ -153,15 +153,23 @@ class WatchedApps:
 
     def _accepts(self, name: str) -> bool:
         if app := self._records.app(name):
-            return self._shares_queues(app)
+            return self._is_on_broker(app)
         try:
             check_name("app", name)
         except InvalidRequest:
             return False
         return self.broker_parameters() is not None
 
-    def _shares_queues(self, app: App) -> bool:
-        return shares_queues(self._broker_of(app), self.broker, self._namespace_of)
+    def _has_had_workers(self, app: App) -> bool:
+        return bool(self._records.policies_of(app.name, GROUP))
+
+    def _is_on_broker(self, app: App) -> bool:
+        broker = self._broker_of(app)
+        # 'cyme apply' resets the options that its file omits, until the watch sets them again.
+        is_reset = broker.options == PLAIN and not self.runs_own_workers(app)
+        if is_reset and self._has_had_workers(app):
+            broker = replace(broker, options=self.broker.options)
+        return shares_queues(broker, self.broker, self._namespace_of)
 
     def _broker_of(self, app: App | None) -> Broker:
         if app is None:

@@ -19,18 +19,24 @@ def stored_histories(records: RecordStore, app: str) -> Histories:
 
 
 def foremost_release(records: RecordStore, app: str) -> Release | None:
-    """Return the release that findings are about: the latest, or a failed one that a group runs."""
+    """Return the release that findings are about: the latest, or a failed one that a group runs.
+
+    Returns None if the latest has failed only in groups that have left it again.
+    """
     latest = records.release(app)
-    if latest is None or not latest.label or has_gone_wrong(latest):
+    if latest is None or not latest.label:
         return latest
-    running = (history[0] for history in stored_histories(records, app).values())
-    failed = [it for it in running if it.verdict is Verdict.FAILED and not it.is_taken_back]
-    if not failed:
-        return latest
-    last = max(failed, key=lambda each: each.ended_at)
+    histories = stored_histories(records, app).values()
+    failed = [each for history in histories for each in history if each.verdict is Verdict.FAILED]
+    running = [history[0] for history in histories]
+    lasting = [each for each in failed if each in running and not each.is_taken_back]
+    if not lasting:
+        return None if any(each.label == latest.label for each in failed) else latest
+    last = max(lasting, key=lambda each: (each.label == latest.label, each.ended_at))
     release = labelled(records.releases_of(app), last.label)
     return release if release is not None and has_gone_wrong(release) else latest
 
 
 def foremost_releases(records: RecordStore) -> list[Release]:
-    return [foremost_release(records, each.app) or each for each in records.latest_releases()]
+    releases = (foremost_release(records, each.app) for each in records.latest_releases())
+    return [each for each in releases if each is not None]

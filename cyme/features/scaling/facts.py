@@ -119,6 +119,19 @@ class ScalingFacts(UseCases):
         Raises:
             BrokerUnavailable: The broker does not answer.
         """
+        surveyed_at = self._surveyed_at
+        groups = self._measure(app, question, probe, with_outcomes)
+        # A platform may have replaced all workers of a group since the last survey.
+        emptied = {each.name for each in groups if not each.workers and not each.policy}
+        has_lost_group = any(_group_of(each) in emptied for each in self._unmanaged)
+        if question.is_advice and has_lost_group and surveyed_at == self._surveyed_at:
+            self._surveyed_at = -inf
+            return self._measure(app, question, probe, with_outcomes)
+        return groups
+
+    def _measure(
+        self, app: App, question: Question, probe: LoadProbe, with_outcomes: Collection[str]
+    ) -> list[GroupLoad]:
         members = self.members(app)
         instances = [each for group in members.values() for each in group]
         self._restarts = {each.name: self._restarts.get(each.name, 0) for each in instances}

@@ -64,12 +64,14 @@ class Watching(UseCases):
         return ENABLE_EVENTS_PERIOD_S if self._has_stepped else LISTEN_S
 
     def keep_app(self) -> None:
-        """Create the app, and follow a change of the options, such as a new password."""
+        """Create the app, and let all follow a change of the options, such as a new password."""
         if self.app is None or not self._can_write():
             return
-        self._watched_apps.review()
         try:
             self._keep(self.app, {"broker": self._default_broker, **(self._parameters or {})})
+            self._watched_apps.review()
+            for name in self._watched_apps.names():
+                self._keep_announced(name, has_workers=False)
         except CymeError as exc:
             self._log.warn("cannot watch the workers", exc.detail)
 

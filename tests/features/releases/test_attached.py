@@ -227,9 +227,11 @@ def test_a_later_group_fails_by_itself_and_is_rolled_back_by_itself(two_groups):
     platform.run(60)
     assert platform.verdicts("v2") == {"celery": "good", "mail": "failed"}
     assert platform.records() == [("v2", "failed"), ("v1", "done")]
+    assert foremost_release(platform.house.records, "shop").label == "v2"
     platform.start("v1", queue="mail")
     platform.stop("v2", queue="mail")
     platform.run(30)
+    assert foremost_release(platform.house.records, "shop") is None
     platform.start("v2", queue="mail")
     platform.run(60)
     assert platform.judgement("v2", is_strict=True).verdict is Verdict.GOOD

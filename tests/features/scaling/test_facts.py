@@ -297,6 +297,14 @@ def test_a_group_that_a_rollout_has_left_behind_takes_no_backlog(shop, depths):
     assert depths(watched("a", BOTH), groups=frozenset(MAIL))["mail"] == (9, 1)
 
 
+def test_a_group_whose_workers_were_just_replaced_is_not_empty(shop, look):
+    for name in ("old", "new"):
+        worker = watched(name, MAIL, state=Presence.RUNNING)
+        shop.service.unmanaged_workers.list = lambda worker=worker: [worker]
+        shop.load.workers = {name: WorkerLoad(slots=2)}
+        assert [each.name for each in look(ADVISED)[MAIL].workers] == [f"{name}@h"]
+
+
 def test_a_worker_that_misses_the_next_survey_stays_while_it_answers(shop, look):
     surveys = [[unmanaged("a"), unmanaged("b", state=Presence.SILENT)], [unmanaged("c")]]
     shop.service.unmanaged_workers.list = Mock(side_effect=surveys)

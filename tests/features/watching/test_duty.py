@@ -92,6 +92,18 @@ def test_an_announced_app_follows_a_new_password_of_the_watch(fleet, watching):
     assert [fleet.records.app(it).spec.broker for it in ("shop", "billing")] == [renewed] * 2
 
 
+def test_an_announced_app_gets_the_key_prefix_back_that_a_caller_has_reset(fleet, watching):
+    prefix = """'broker_transport_options={"global_keyprefix": "acme:"}'"""
+    watching._parameters = {"extra_config": prefix}
+    join(fleet, "bills@h", "bills", announcement=BILLING)
+    step(fleet)
+    for app in ("shop", "billing"):
+        fleet.admin.apps.put(app, {"extra_config": None})
+    watching.keep_app()
+    assert fleet.records.app("billing").spec.extra_config == prefix
+    assert fleet.unmanaged.app_of("bills@h") == "billing"
+
+
 def test_a_deleted_app_returns_only_with_a_worker(fleet):
     join(fleet, "bills@h", "bills", announcement=BILLING)
     step(fleet)
