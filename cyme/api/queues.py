@@ -12,7 +12,7 @@ import msgspec
 from cyme.api.conditions import CONDITIONS, send_tag, tag_of
 from cyme.api.inputs import DeletionParameters, ListParameters, Name, QueueParameters, whole
 from cyme.api.operations import ApiRequest, Resource, operation
-from cyme.api.replies import Ok, Reply, cooperatively, reply
+from cyme.api.replies import Ok, Reply, cooperatively, ok_with, reply
 from cyme.api.vitals import QueueVitalsReply
 from cyme.errors import CymeError, InvalidRequest
 from cyme.models.application import Declaration
@@ -212,13 +212,14 @@ class QueuesResource(Resource):
 
     @operation("Pause a queue", "POST /{app}/queues/{name}/pause")
     def pause_queue(self, req: ApiRequest, app: str, name: str) -> Ok:
-        self._service.queues.pause(app, name, **req.call)
-        return Ok()
+        """Pause a queue. ``note`` names the workers that only a running watch keeps from it."""
+        note = self._service.queue_pauses.pause(app, name, **req.call)
+        return ok_with(None, note)
 
     @operation("Resume a paused queue", "POST /{app}/queues/{name}/resume")
     def resume_queue(self, req: ApiRequest, app: str, name: str) -> Ok:
-        self._service.queues.resume(app, name, **req.call)
-        return Ok()
+        note = self._service.queue_pauses.resume(app, name, **req.call)
+        return ok_with(None, note)
 
     def _listed(self, app: str | None) -> Sequence[ListedQueueReply]:
         queues = self._service.queues.all(app)

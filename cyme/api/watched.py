@@ -10,7 +10,7 @@ from typing import Any
 
 import falcon
 
-from cyme.api.operations import SLASH_IN_NAME, ApiRequest
+from cyme.api.operations import ApiRequest
 from cyme.errors import Conflict
 from cyme.features.watching.duty import Watching
 from cyme.models.releases import PLATFORM_ADVICE
@@ -35,14 +35,6 @@ class WatchedAppGuard:
             return
         template = req.uri_template or ""
         noun = next((each for each in template.split("/")[2:] if each != "!"), "")
-        if noun == "queues" and template.endswith("/pause"):
-            queue = params["name"].replace(SLASH_IN_NAME, "/")
-            raise Conflict(
-                f"The queue {queue!r} is not paused: a pause does not reach "
-                f"{listed(self._watching.nodes(app, queue)) or 'workers'}, which Cyme only "
-                "watches. "
-                f"'cyme control WORKER cancel_consumer queue={queue}' does, until add_consumer."
-            )
         if noun in {"releases", "rollback"} and req.method not in _HARMLESS:
             raise Conflict(
                 f"Cyme only watches the workers of {app!r}. {PLATFORM_ADVICE} 'cyme wait release "

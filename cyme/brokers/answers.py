@@ -28,7 +28,7 @@ from cyme.worker_protocol.additions import (
     KEEPS_KEY,
     MISSING_KEY,
 )
-from cyme.worker_protocol.commands import REQUESTED_LIMITS_KEY, ROUTE_KEY, UNLISTED_KEY
+from cyme.worker_protocol.commands import PAUSED_KEY, REQUESTED_LIMITS_KEY, ROUTE_KEY, UNLISTED_KEY
 from cyme.worker_protocol.handles import HIDES_KEY
 from cyme.worker_protocol.outbox import OUTBOX_KEY
 
@@ -108,6 +108,21 @@ def lasting_queue_names(reply: object) -> tuple[str, ...]:
     own = ("auto_delete", "exclusive")  # as the queue of a broadcast is
     names = (str(each.get("name") or "") for each in _maps(reply) if not any(map(each.get, own)))
     return tuple(name for name in names if name and not name.endswith(_WORKER_DIRECT))
+
+
+def paused_queue_names(reply: object) -> tuple[str, ...]:
+    """Return the queues in an answer to ``active_queues`` that the worker has paused."""
+    return tuple(str(each.get("name")) for each in _maps(reply) if each.get(PAUSED_KEY))
+
+
+def fanout_queue_names(reply: object) -> tuple[str, ...]:
+    """Return the queues in an answer to ``active_queues`` that have a fanout exchange."""
+    names = []
+    for each in _maps(reply):
+        match each:
+            case {"name": str(name), "exchange": {"type": "fanout"}}:
+                names.append(name)
+    return tuple(names)
 
 
 def limits(stats: object) -> tuple[int, int] | None:

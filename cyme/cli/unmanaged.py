@@ -30,11 +30,20 @@ def is_of(app: str, worker: UnmanagedWorkerInfo) -> bool:
 
 
 def warn_of_pause(session: Session, app: str, queue: str) -> None:
-    if nodes := [row.node for row in _of_app(session, app) if queue in row.queues]:
+    """Name the workers that neither read a pause at the broker, nor get it from a watch."""
+    from cyme.models.running_workers import Announcement, reads_pauses  # noqa: PLC0415 - heavy
+
+    nodes = []
+    for row in _of_app(session, app):
+        announcement = Announcement(row.announced_app, additions=frozenset(row.additions))
+        is_reached = reads_pauses(app, announcement) or (row.is_watched and is_of(app, row))
+        if queue in row.queues and not is_reached:
+            nodes.append(row.node)
+    if nodes:
         session.warn(
-            f"{does(nodes, 'keep')} consuming from {queue}, because a pause reaches only workers "
-            f"that Cyme started. 'celery -A APP control cancel_consumer {queue} -d "
-            f"{','.join(nodes)}' reaches the others."
+            f"{does(nodes, 'keep')} consuming from {queue}, because the pause reaches only the "
+            f"workers of {app}: instances, attached workers and watched ones. 'celery -A APP "
+            f"control cancel_consumer {queue} -d {','.join(nodes)}' reaches the others."
         )
 
 

@@ -13,6 +13,7 @@ from cyme.client.messages import path_of, written_path
 from cyme.client.models import Field, Model, name_of
 from cyme.client.replies.apps import PurgedInfo, QueueInfo, WaitingTaskInfo
 from cyme.client.replies.health import QueueVitalsInfo
+from cyme.client.replies.workers import OkInfo
 from cyme.client.sections import Section
 from cyme.client.tasks import Task, queue_url
 
@@ -71,13 +72,16 @@ class Queue(Model):
         query = {"expect": self.stats().depth if expect is None else expect}
         return int(self._calls.info("POST", path_of(*self._path, "purge"), query=query)["purged"])
 
-    def pause(self) -> None:
-        """Pause the queue: no worker of its app consumes from it until it is resumed."""
-        self._calls.ask("POST", path_of(*self._path, "pause"))
+    def pause(self) -> OkInfo:
+        """Pause the queue: no worker of its app consumes from it until it is resumed.
 
-    def resume(self) -> None:
+        The answer's ``note`` names the workers that only a running watch keeps from it.
+        """
+        return self._calls.read(OkInfo, "POST", path_of(*self._path, "pause"))
+
+    def resume(self) -> OkInfo:
         """Resume the queue: workers consume from it again."""
-        self._calls.ask("POST", path_of(*self._path, "resume"))
+        return self._calls.read(OkInfo, "POST", path_of(*self._path, "resume"))
 
     def update(self, *, if_match: str | None = None, **changes: Unpack[QueueChanges]) -> Self:  # type: ignore[override]
         """Change parameters, and return the queue. None resets a parameter."""

@@ -13,7 +13,7 @@ from cyme.models.inspection import HeldTask, OwnCount
 from cyme.models.names import WATCHED_APP
 from cyme.models.task_events import REFUSALS
 from cyme.text.words import counted, does, first_few
-from cyme.worker_protocol.additions import LIMITS_ADDITION, RULES_ADDITION
+from cyme.worker_protocol.additions import LIMITS_ADDITION, PAUSE_ADDITION, RULES_ADDITION
 
 #: A sentence names at most this many tasks or queues.
 NAMED_MAX: Final = 5
@@ -91,6 +91,8 @@ class WorkerProfile:
     missing_additions: tuple[str, ...] = ()  # those that it should have, and has not installed
     broker_faults: Mapping[str, str] = field(default_factory=dict)  # as in ``WorkerAnswer``
     own_count: OwnCount | None = None
+    paused_queues: tuple[str, ...] = ()  # those of its queues that a pause keeps it from
+    published_queues: tuple[str, ...] = ()  # those whose tasks reach only a consumer that listens
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -259,6 +261,12 @@ _WITHOUT_PERMISSION = {
     LIMITS_ADDITION: "cannot start limited tasks",
     RULES_ADDITION: "cannot read new or changed limits",
 }
+
+
+def reads_pauses(app: str, worker: Announcement) -> bool:
+    """Return whether a worker follows the pauses of an app by itself, also while no branch runs."""
+    has_additions = worker.additions >= {PAUSE_ADDITION, RULES_ADDITION}
+    return has_additions and (worker.app or WATCHED_APP) == app
 
 
 def ignoring_limits(app: str, workers: Mapping[str, Announcement]) -> list[str]:

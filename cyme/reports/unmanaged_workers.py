@@ -40,6 +40,7 @@ from cyme.peers.remote import remote
 from cyme.reports.broker_plans import BrokerPlan, broker_plans
 from cyme.reports.watch_coverage import WatchCoverage
 from cyme.reports.worker_descriptions import WorkerDescriptions
+from cyme.store.pauses import stored_pauses, with_taken_queue
 
 logger = logging.getLogger(__name__)
 
@@ -303,7 +304,7 @@ class UnmanagedWorkers(UseCases):
         wait_s = FIRST_PING_S if heard - answered_before else PING_TIMEOUT_S
         call = self._surveys.enable_events(broker, wait_s=_timeout_s(wait_s, len(heard)))
         responders = call.nodes
-        profiles = self._profiles(broker, answered_before | responders)
+        profiles = self._with_taken_queues(self._profiles(broker, answered_before | responders))
         answered = {node for node in responders if not self.is_managed(node)} | profiles.keys()
         for node, profile in profiles.items():
             self._apps.note(node, profile.announcement.app)
@@ -313,6 +314,19 @@ class UnmanagedWorkers(UseCases):
         if coverage.is_empty or coverage.deaf:
             coverage.note_mailboxes(self._surveys.other_mailboxes(broker))
         return responders, profiles
+
+    def _with_taken_queues(
+        self, profiles: Mapping[str, WorkerProfile]
+    ) -> Mapping[str, WorkerProfile]:
+        """Add the queues that the watch has taken for a pause. They are still the workers' own."""
+        completed = dict(profiles)
+        for app in self._apps.names():
+            for pause in stored_pauses(self._records, app).values():
+                for node in pause.taken.keys() & completed.keys():
+                    completed[node] = with_taken_queue(
+                        completed[node], pause.queue, pause.taken[node], self._clock.wall()
+                    )
+        return completed
 
     def _compare_counts(
         self, broker: Broker, call: RollCall, profiles: Mapping[str, WorkerProfile]

@@ -107,6 +107,8 @@ from cyme.features.tokens.of_branches import BranchTokens
 from cyme.features.tokens.use_cases import ClusterTokens
 from cyme.features.watching.duty import Watching
 from cyme.features.watching.groups import StoredGroups
+from cyme.features.watching.pauses import QueuePauses
+from cyme.features.watching.stored_pauses import StoredPauses
 from cyme.features.watching.use_cases import WatchedWorkers
 from cyme.features.workflows.chords import Chords
 from cyme.features.workflows.facts import WorkflowFacts
@@ -287,7 +289,11 @@ class Service:
         gateway, cancelled, unmanaged = parts.gateway, parts.cancelled, self.unmanaged_workers
         self.tasks = Tasks(context, applications, reports, telemetry, gateway)
         self.task_sending = TaskSending(context, applications, telemetry, gateway, unmanaged)
-        self.mirroring = Mirroring(context, unmanaged, cancelled, parts.open_rules)
+        pauses = StoredPauses(context)
+        self.mirroring = Mirroring(context, unmanaged, cancelled, parts.open_rules, pauses)
+        self.queue_pauses = QueuePauses(
+            context, self.queues, pauses, unmanaged, parts.brokers, self.mirroring.merge
+        )
         self.limits = AppLimits(context, parts.limit_reader, unmanaged, self.mirroring.merge)
         self.task_limits = TaskLimits(context, applications, parts.brokers, unmanaged)
         new_run = partial(
@@ -387,6 +393,7 @@ class Service:
             brokers,
             self.telemetry.watched_apps,
             self.groups,
+            self.queue_pauses,
             parts.watched_app,
             parts.watched_parameters,
         )

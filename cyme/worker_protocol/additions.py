@@ -27,6 +27,8 @@ KEEPS_KEY = "cyme_keeps_messages"
 KEEPING_ADDITIONS = frozenset({"reliable-fetch", "sqs-visibility"})
 #: The addition with which an attached worker reads limits and cancelled ids at its broker.
 RULES_ADDITION = "rules"
+#: The addition with which an attached worker applies the pauses of its app.
+PAUSE_ADDITION = "pause"
 #: The addition that applies the limits.
 LIMITS_ADDITION = "limits"
 #: The reason for an addition that the variable names.
@@ -47,6 +49,7 @@ ADDITIONS = {
     "handover": "a successor starts only after the last task of this worker",
     "limits": "the worker ignores limits",
     "local-channel": "a worker on a relayed broker, such as SQS, cannot be supervised",
+    "pause": "only a running watch keeps an attached worker from a paused queue",
     "probes": "the probes of an attached worker fail",
     "qos": "an attached worker may fail to consume from a quorum queue",
     "queues": "the worker consumes only from the queues that -Q can name",
@@ -55,7 +58,7 @@ ADDITIONS = {
     "release": "the worker does not report the commit of its code",
     "reliable-fetch": "on Redis, the visibility timeout alone decides when a task returns",
     "revokes": "the id of an expired task stays revoked after a restart",
-    "rules": "an attached worker reads no limits, and no cancels from before its start",
+    "rules": "an attached worker reads no limits or pauses, and no cancels from before its start",
     "scheduled-runs": "a run of a schedule that is delivered again runs again",
     "shortcuts": "a task costs more processor time",
     "slots": "the pool may stay below max_concurrency",

@@ -17,6 +17,9 @@ UNLISTED_KEY = "unlisted"
 #: The last item of a brief reply to ``active_queues`` may name a route for the next poll.
 ROUTE_KEY = "route"
 
+#: Marks a queue in the reply to ``active_queues`` that an attached worker has paused.
+PAUSED_KEY = "cyme_paused"
+
 #: The argument by which a ``revoke`` command shows that a branch sent it. Other workers ignore it.
 FROM_BRANCH = "from_cyme"
 

@@ -11,7 +11,9 @@ from cyme.worker_protocol.stored_rules.documents import (
     limits_document,
     merged_ids,
     merged_limits,
+    merged_pauses,
     packed,
+    pauses_document,
     unpacked,
 )
 
@@ -36,9 +38,21 @@ def store_limit(url, app, task, **numbers):
         store.replace(limits_document(app), (), packed({task: entry}))
 
 
+def stored_pauses(url, app):
+    with open_store(url) as store:
+        return merged_pauses(unpacked(store.read(pauses_document(app))))
+
+
+def store_pause(url, app, queue, *, is_paused):
+    with open_store(url) as store:
+        entry = {"at": time.time_ns() // 10**6, "revision": 0, "is_paused": is_paused}
+        store.replace(pauses_document(app), (), packed({queue: entry}))
+
+
 def lose_rules(url, app="watched"):
     with Connection(url) as connection:
         channel = connection.default_channel
         delete = channel.queue_delete if url.startswith("amqp") else channel.client.delete
         delete(limits_document(app))
+        delete(pauses_document(app))
         delete(CANCELLED_DOCUMENT)

@@ -322,11 +322,13 @@ def test_a_worker_that_misses_one_answer_keeps_its_queues(watching):
     assert (worker.state, worker.queues) == ("silent", PLAIN.queues)
 
 
-def test_watched_workers_are_rows_and_a_pause_is_refused(watching, url, cli):
+def test_watched_workers_are_rows_and_a_pause_names_the_plain_ones(watching, url, cli):
     row = cli("get workers").lines[1].split()
     assert row[:8] == ["celery@box", "watched", "running", "-", "orders,all", "4", "1", "shop.pay"]
-    assert "does not reach celery@box" in cli("pause orders -a watched", code=Exit.CONFLICT).err
-    assert watching.records.app("watched").paused_queues == ()
+    warned = cli("pause orders -a watched").err
+    assert "celery@box cannot read the pause at the broker, so the watch keeps it up" in warned
+    assert "keeps consuming" not in warned
+    assert watching.records.app("watched").paused_queues == ("orders",)
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,13 @@
 
 from dataclasses import replace
 
-from cyme.models.running_workers import Announcement, Presence, RunningWorker, ignoring_limits
+from cyme.models.running_workers import (
+    Announcement,
+    Presence,
+    RunningWorker,
+    ignoring_limits,
+    reads_pauses,
+)
 
 
 def worker(state=Presence.RUNNING, **fields):
@@ -65,3 +71,12 @@ def test_a_worker_that_only_keeps_failed_tasks_is_not_attached():
         for each in (("failed-tasks",), ("failed-tasks", "probes"))
     )
     assert (keeping.is_attached, attached.is_attached) == (False, True)
+
+
+def test_a_worker_reads_the_pauses_of_its_own_app_with_both_additions():
+    both = frozenset({"pause", "rules"})
+    assert reads_pauses("shop", Announcement("shop", additions=both))
+    assert reads_pauses("watched", Announcement(additions=both))
+    assert not reads_pauses("shop", Announcement(additions=both))
+    assert not reads_pauses("shop", Announcement("shop", additions=both - {"pause"}))
+    assert not reads_pauses("shop", Announcement("shop", additions=both - {"rules"}))

@@ -14,10 +14,12 @@ from typing import Any, TypeGuard
 from cyme.brokers.answers import (
     announcement,
     broker_faults,
+    fanout_queue_names,
     held_tasks,
     lasting_queue_names,
     missing_additions,
     own_count,
+    paused_queue_names,
     pool_name,
     queue_names,
     registered_tasks,
@@ -146,7 +148,11 @@ class CelerySurveys:
         self._ask(broker, commands, timeout_s)
         return {
             node: _profile(
-                answer, registered.answers[node], stats.answers.get(node), active.answers.get(node)
+                broker,
+                answer,
+                registered.answers[node],
+                stats.answers.get(node),
+                active.answers.get(node),
             )
             for node, answer in queues.answers.items()
             if node in registered.answers
@@ -224,7 +230,9 @@ class CelerySurveys:
                 mailbox.close(CLOSE_TIMEOUT_S)
 
 
-def _profile(queues: object, registered: object, stats: object, active: object) -> WorkerProfile:
+def _profile(
+    broker: Broker, queues: object, registered: object, stats: object, active: object
+) -> WorkerProfile:
     figures: Mapping[str, Any] = stats if isinstance(stats, Mapping) else {}
     pid, uptime = figures.get("pid"), figures.get("uptime")
     return WorkerProfile(
@@ -241,6 +249,8 @@ def _profile(queues: object, registered: object, stats: object, active: object) 
         missing_additions=tuple(sorted(missing_additions(stats))),
         broker_faults=broker_faults(stats),
         own_count=own_count(stats, registered),
+        paused_queues=paused_queue_names(queues),
+        published_queues=fanout_queue_names(queues) if broker.kind is REDIS else (),
     )
 
 

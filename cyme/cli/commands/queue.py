@@ -255,12 +255,14 @@ _SWITCHED = _words("[APP] QUEUE | schedule NAME", kinds.SCHEDULES)
 @_SWITCHED
 def pause(session: Session, words: Sequence[str]) -> None:
     kind, app, name = _named(session, words, kinds.SCHEDULES)
-    section_of(session, kind, app).of(name).pause()
+    done = section_of(session, kind, app).of(name).pause()
     of_type, again = "", "lets workers consume again"
     if kind is kinds.SCHEDULES:
         of_type, again = "schedule ", "lets it run again"
     session.info(f"{name} is paused: 'cyme resume {of_type}{name} -a {app}' {again}.")
     if kind is kinds.QUEUES:
+        if done.note:
+            session.warn(done.note)
         unmanaged.warn_of_pause(session, app, name)
 
 
@@ -275,11 +277,13 @@ def pause(session: Session, words: Sequence[str]) -> None:
 @_SWITCHED
 def resume(session: Session, words: Sequence[str]) -> None:
     kind, app, name = _named(session, words, kinds.SCHEDULES)
-    section_of(session, kind, app).of(name).resume()
+    done = section_of(session, kind, app).of(name).resume()
     is_queue = kind is kinds.QUEUES
     session.info(
         f"Workers of {app} consume from {name} again." if is_queue else f"{name} runs again."
     )
+    if is_queue and done.note:
+        session.warn(done.note)
 
 
 @command(

@@ -97,7 +97,7 @@ class TasksInfo(TypedInfo):
 
 
 class OkInfo(TypedInfo):
-    """The reply to a stop, a restart or a deletion."""
+    """The reply to a stop, a restart, a pause or a deletion."""
 
     ok: str
     tasks: TasksInfo | None

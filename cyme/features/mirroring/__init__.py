@@ -1,1 +1,1 @@
-"""Mirrors limits and cancelled ids at the brokers of attached workers."""
+"""Mirrors limits, pauses and cancelled ids at the brokers of attached workers."""

@@ -1,10 +1,10 @@
-"""Merges the limits and the cancelled ids of a branch with the documents at its brokers.
+"""Merges the limits, pauses and cancelled ids of a branch with the documents at its brokers.
 
 ``cyme.worker_protocol.stored_rules`` explains why that is safe. Laws:
 
 * A broker without attached workers gets no cancelled ids, and no periodic call. It gets the limits
-  of an app, for the first such worker.
-* A branch takes over the stored limits of the watched app, and of apps that workers announce.
+  and pauses of an app, for the first such worker.
+* A branch takes over the limits and pauses of the watched apps, and of apps that workers announce.
 * It takes over cancelled ids only from the watched broker, because they apply to all its apps.
 """
 
@@ -26,10 +26,13 @@ from cyme.features.limits.rules import KIND
 from cyme.features.mirroring.entries import (
     declaration_of,
     entries_of,
+    entry_of_pause,
     fitting,
     milliseconds,
+    pause_of,
     task_limit_of,
 )
+from cyme.features.watching.stored_pauses import StoredPauses
 from cyme.greenlets.gather import for_all
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.rate_limited_log import RateLimitedLog
@@ -39,6 +42,7 @@ from cyme.models.limits import TaskLimit
 from cyme.models.policies import content_of, policy_name, value_of
 from cyme.models.records import App, Broker, Policy, Record
 from cyme.reports.unmanaged_workers import UnmanagedWorkers
+from cyme.store.pauses import PAUSE
 from cyme.text.words import counted
 from cyme.timers import timer_s
 from cyme.worker_protocol.additions import RULES_ADDITION
@@ -48,7 +52,9 @@ from cyme.worker_protocol.stored_rules.documents import (
     limits_document,
     merged_ids,
     merged_limits,
+    merged_pauses,
     packed,
+    pauses_document,
     unpacked,
 )
 from cyme.worker_protocol.stored_rules.store import RuleStore
@@ -92,11 +98,12 @@ class Mirroring(UseCases):
     _workers: UnmanagedWorkers
     _cancelled: CancelledTasks
     _open_rules: OpenRules
+    _pauses: StoredPauses
 
     def __post_init__(self) -> None:
         super().__post_init__()
         self._mirrors: dict[Broker, _Mirror] = {}
-        self._changed: set[str] = set()  # apps with a change of a limit that is not stored yet
+        self._changed: set[str] = set()  # apps with a changed rule that is not stored yet
         self._log = RateLimitedLog(logger, self._clock, period_s=LOG_PERIOD_S)
         self._rounds = PeriodicTask(
             self.step, period_s=MIRROR_PERIOD_S, is_due=True, what="mirroring limits and cancels"
@@ -152,9 +159,11 @@ class Mirroring(UseCases):
                     mirror.has_attached or announced or store.exists(CANCELLED_DOCUMENT)
                 )
                 for app in apps:
+                    takes_over = app in announced or self._workers.is_watched_app(app)
                     if app in announced or self._is_stored(store, mirror, app):
-                        takes_over = app in announced or self._workers.is_watched_app(app)
                         self._merge_limits(store, mirror, app, takes_over=takes_over)
+                    if self._has_pauses(app) or (takes_over and store.exists(pauses_document(app))):
+                        self._merge_pauses(store, mirror, app, takes_over=takes_over)
                 if mirror.has_attached:
                     self._merge_ids(store, mirror, takes_over=self._workers.is_watched(broker))
             mirror.inputs, mirror.merged_at = inputs, self._clock.monotonic()
@@ -176,8 +185,11 @@ class Mirroring(UseCases):
 
     def _on_records(self, records: Sequence[Record], _is_own: bool) -> None:
         for record in records:
-            if isinstance(record, Policy) and record.kind == KIND:
+            if isinstance(record, Policy) and record.kind in {KIND, PAUSE}:
                 self._changed.add(record.app)
+                self._rounds.wake()
+            elif isinstance(record, App) and self._pauses.is_behind(record):
+                self._changed.add(record.name)
                 self._rounds.wake()
             elif isinstance(record, App) and self._workers.is_watched_app(record.name):
                 self._rounds.wake()
@@ -205,7 +217,9 @@ class Mirroring(UseCases):
             is_old = self._clock.monotonic() - mirror.merged_at >= QUIET_MIRROR_PERIOD_S
             return is_old or mirror.inputs != self._inputs(broker, apps)
         return mirror.has_attached is None and any(
-            self._workers.is_watched_app(app) or self._records.policies_of(app, KIND)
+            self._workers.is_watched_app(app)
+            or self._records.policies_of(app, KIND)
+            or self._has_pauses(app)
             for app in apps
         )
 
@@ -259,6 +273,36 @@ class Mirroring(UseCases):
         if limit.is_removed:
             kind, action = "limit.deleted", f"the limit of {task} deleted"
         self._writes.record(kind, _CALLER, action, app=app, task=task)
+
+    # --- pauses ----------------------------------------------------------------------------------
+
+    def _has_pauses(self, name: str) -> bool:
+        app = self._records.app(name)
+        return bool(app and app.paused_queues) or bool(self._records.policies_of(name, PAUSE))
+
+    def _merge_pauses(
+        self, store: RuleStore, mirror: _Mirror, app: str, *, takes_over: bool
+    ) -> None:
+        document = pauses_document(app)
+        own = {queue: entry_of_pause(it) for queue, it in self._pauses.current(app).items()}
+        takes_over &= self._can_write()
+        state = store.version(document), own, takes_over
+        now = self._clock.monotonic()
+        if mirror.is_current(document, state, now):
+            return
+        snapshots = store.read(document)
+        stored = merged_pauses(unpacked(snapshots))
+        # A stored entry of the same change may have fields of a later Cyme.
+        news = {k: it for k, it in own.items() if not it.items() <= stored.get(k, {}).items()}
+        merged = merged_pauses([stored, news])
+        if merged != stored:
+            store.replace(document, snapshots, packed(merged))
+        for queue, entry in merged.items() if takes_over else ():
+            pause = pause_of(queue, entry)
+            if pause is not None and entry_of_pause(pause) != own.get(queue):
+                self._pauses.take_over(app, pause, caller=_CALLER)
+                self._workers.expire(self._workers.watched_broker)  # its workers may lack the queue
+        mirror.merged[document] = state, now
 
     # --- cancelled ids ---------------------------------------------------------------------------
 

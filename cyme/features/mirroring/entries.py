@@ -1,4 +1,4 @@
-"""Converts between a branch's limits and cancelled ids, and the entries of the documents."""
+"""Converts between a branch's limits, pauses and cancelled ids, and the documents' entries."""
 
 from __future__ import annotations
 
@@ -7,11 +7,15 @@ from contextlib import suppress
 from dataclasses import asdict
 from typing import Any, Final
 
+import msgspec
+
 from cyme.errors import InvalidRequest
 from cyme.features.limits.rules import changed_limit
 from cyme.models.limits import TaskLimit
+from cyme.models.names import check_name
 from cyme.models.policies import Declaration, value_of
 from cyme.models.records import Policy
+from cyme.store.pauses import QueuePause
 from cyme.worker_protocol.stored_rules.documents import merged_ids, packed
 
 #: Ids differ in how well they compress, so an estimate of how many fit aims at this part.
@@ -56,6 +60,21 @@ def task_limit_of(task: str, entry: Mapping[str, Any]) -> TaskLimit | None:
     except InvalidRequest:
         return None
     return limit if limit.for_workers(entry.get("app", "")).items() <= entry.items() else None
+
+
+def entry_of_pause(pause: QueuePause) -> dict[str, Any]:
+    entry: dict[str, Any] = msgspec.to_builtins(pause)
+    del entry["queue"]
+    return entry
+
+
+def pause_of(queue: str, entry: Mapping[str, Any]) -> QueuePause | None:
+    """Return the pause of an entry; None if this branch cannot read it, or have that queue."""
+    try:
+        check_name("queue", queue)
+        return msgspec.convert({**entry, "queue": queue}, QueuePause)
+    except (InvalidRequest, msgspec.ValidationError):
+        return None
 
 
 def fitting(ids: dict[str, int], room_bytes: int) -> tuple[dict[str, int], bytes]:

@@ -3,8 +3,8 @@
 The queues become records, so everything that works on declared queues works on them. A record
 outlives the last worker of its queue, which is how that loss is noticed.
 
-The only command that changes a worker is ``enable_events``. Cyme declares a queue at the broker
-only for an instance or a task that it sends, so these records change nothing there.
+Without a pause, the only command that changes a worker is ``enable_events``. Cyme declares a queue
+at the broker only for an instance or a task that it sends, so these records change nothing there.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from cyme.controller.queues import Queues
 from cyme.controller.use_cases import UseCases
 from cyme.errors import BrokerUnavailable, Conflict, CymeError, InvalidRequest
 from cyme.features.watching.groups import StoredGroups
+from cyme.features.watching.pauses import QueuePauses
 from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.models.access import Caller, Role
 from cyme.models.changes import spec_with
@@ -51,6 +52,7 @@ class Watching(UseCases):
     _brokers: Brokers
     _watched_apps: WatchedApps
     _groups: StoredGroups
+    _pauses: QueuePauses
     app: str | None  # None if this branch watches no workers
     _parameters: Mapping[str, object] | None = None  # that the branch's options give to the app
 
@@ -89,6 +91,8 @@ class Watching(UseCases):
                 if workers.may_broadcast() and not workers.are_all_attached():
                     control = self._brokers.control(workers.watched_broker)
                     control.tell_all("enable_events", {}, timeout_s=COMMAND_TIMEOUT_S)
+                for app in self._watched_apps.names():
+                    self._pauses.keep(app)
         except BrokerUnavailable:
             pass  # the broker's monitor reports that
         except CymeError as exc:
@@ -104,10 +108,10 @@ class Watching(UseCases):
         has_had_workers = bool(stored_groups(self._records, app))
         return has_had_workers and not self._watched_apps.runs_own_workers(record)
 
-    def nodes(self, app: str, queue: str | None = None) -> list[str]:
-        """Return an app's known workers of a queue, or of any, without waiting."""
+    def nodes(self, app: str) -> list[str]:
+        """Return an app's known workers, without waiting."""
         workers = self._unmanaged_workers.watched_profiles(app).items()
-        return [node for node, each in workers if each.queues and queue in {None, *each.queues}]
+        return [node for node, each in workers if each.queues]
 
     def check_can_limit(self, app: str) -> None:
         """Raise if workers of an app run, and none of them would apply a limit."""

@@ -83,8 +83,9 @@ ALL = (
             {"kombu.transport.virtual.base": "_deliver"},
         ),
     ),
-    # It comes before the two additions that apply its rules.
+    # It comes before the additions that apply its rules.
     Addition("rules", "stored_rules", ({_REDIS: "async_pool"},)),
+    Addition("pause", "paused_queues"),
     Addition(
         "cancel",
         "cancelled_tasks",
@@ -206,7 +207,7 @@ SUPERVISED_ONLY = frozenset(
     }
 )
 #: A branch does the work of these for its own workers, or ``queues`` does.
-ATTACHED_ONLY = frozenset({"probes", "qos", "rules"})
+ATTACHED_ONLY = frozenset({"pause", "probes", "qos", "rules"})
 
 #: The documented names of ``celery.worker.state`` that additions read only while the worker runs.
 #: No import would notice that one is missing.

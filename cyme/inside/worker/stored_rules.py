@@ -1,4 +1,4 @@
-"""Gives an attached worker the limits and the cancelled ids that are stored at its broker.
+"""Gives an attached worker the limits, pauses and cancelled ids that are stored at its broker.
 
 ``cyme.worker_protocol.stored_rules`` explains why that is safe. A thread follows the documents,
 because the event loop stands still while a solo pool runs a task, and while a stopping worker
@@ -12,7 +12,7 @@ import os
 import random
 import threading
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from itertools import chain
 from math import inf
 from typing import Any
@@ -32,7 +32,9 @@ from cyme.worker_protocol.stored_rules.documents import (
     limits_document,
     merged_ids,
     merged_limits,
+    merged_pauses,
     packed,
+    pauses_document,
     unpacked,
 )
 from cyme.worker_protocol.stored_rules.store import READER_HEARTBEAT_S, RuleStore, store_on
@@ -87,6 +89,9 @@ class StoredRules:
     def __init__(self, celery_app: Any, app: str, points: Points) -> None:
         self.limits = Limits()
         self.cancelled: Mapping[str, int] = {}
+        self.paused: frozenset[str] = frozenset()
+        self.on_pauses: list[Callable[[], None]] = []  # the thread calls these after a change
+        self._pauses: Mapping[str, Any] = {}  # in their stored form, with the resumes
         self._celery_app = celery_app
         self._app = app
         self._faults = points.faults
@@ -149,6 +154,8 @@ class StoredRules:
         self._is_unsure = False
         if limits := self._read_if_changed(store, document):
             self._apply(merged_limits([self._entries, *unpacked(limits)]))
+        if pauses := self._read_if_changed(store, pauses_document(self._app)):
+            self._apply_pauses(merged_pauses([self._pauses, *unpacked(pauses)]))
         if cancelled := self._read_if_changed(store, CANCELLED_DOCUMENT):
             self.cancelled = merged_ids(chain([self.cancelled], unpacked(cancelled)))
         self._faults.pop(RULES_ADDITION, None)
@@ -158,11 +165,14 @@ class StoredRules:
         if limits is not None and merged_limits(unpacked(limits)) != self._entries:
             store.replace(document, limits, packed(self._entries))
             logger.warning("Cyme: the broker had lost limits. The worker has stored them again.")
+        if pauses is not None and merged_pauses(unpacked(pauses)) != self._pauses:
+            store.replace(pauses_document(self._app), pauses, packed(self._pauses))
+            logger.warning("Cyme: the broker had lost pauses. The worker has stored them again.")
         if cancelled is not None and not cancelled:
             store.replace(CANCELLED_DOCUMENT, (), packed({}))
-        if not (self._entries or self._has_asked_others):
+        if not (self._entries or self._pauses or self._has_asked_others):
             self._has_asked_others = True
-            store.notify()  # running workers may have limits that the broker has lost
+            store.notify()  # running workers may have rules that the broker has lost
 
     def _read_if_changed(self, store: RuleStore, document: str) -> Mapping[str, bytes] | None:
         version, now = store.version(document), time.monotonic()
@@ -182,8 +192,16 @@ class StoredRules:
             tasks = ", ".join(sorted(each.task for each in limits if not each.is_removed))
             logger.info("Cyme: the app %s limits %s.", self._app, tasks or "no task")
 
+    def _apply_pauses(self, entries: Mapping[str, Any]) -> None:
+        self._pauses = entries
+        paused = frozenset(queue for queue, entry in entries.items() if entry["is_paused"])
+        if paused != self.paused:
+            self.paused = paused
+            for listener in self.on_pauses:
+                listener()
+
     def _note_fault(self, exc: Exception, *, is_refused: bool) -> None:
-        if CANCELLED_DOCUMENT not in self._versions:  # this connection has not read both
+        if CANCELLED_DOCUMENT not in self._versions:  # this connection has not read them all
             self._faults[RULES_ADDITION] = f"reading cyme.rules.* raised {type(exc).__name__}"
             if refusal := missing_permission(exc):
                 self._refusals[RULES_ADDITION] = refusal

@@ -1,8 +1,9 @@
-"""The limits and the cancelled ids at a broker, for attached workers, which have no branch's files.
+"""The limits, pauses and cancelled ids at a broker, for attached workers, which have no branch.
 
-A broker has one *document* with the limits of each app, and one with all cancelled ids. A document
-is a set of *snapshots*, usually one. Its content is their merge (``documents``): the later change
-of each limit wins, and ids add up. A removed limit is a change too.
+A broker has *documents* with the limits and the pauses of each app, and one with all cancelled
+ids. A document is a set of *snapshots*, usually one. Its content is their merge (``documents``):
+the later change of each limit or pause wins, and ids add up. A removed limit and a resume are
+changes too. All that follows about limits applies to pauses.
 
 Why no writer undoes the work of another, although they share no lock and no cluster:
 
@@ -15,7 +16,7 @@ Why no writer undoes the work of another, although they share no lock and no clu
 
 Why a new worker exceeds no stored limit:
 
-1. It reads both documents before it consumes. A read returns all snapshots, or fails.
+1. It reads its documents before it consumes. A read returns all snapshots, or fails.
 2. From there on it runs the same code as under a branch, with the same counters at the broker.
 
 Why a change reaches a running worker at once: the worker subscribes before it reads, and a writer
@@ -26,7 +27,7 @@ document is down, or fails the read for a long time. Plain Celery would work the
 that, and leaves ``rules`` out of its announcement.
 
 Why a loss at the broker ends no limit: a worker merges too, so it keeps its rules. It writes the
-limits back, and a branch writes both documents back. A worker that starts in between lacks them
+limits back, and a branch writes all documents back. A worker that starts in between lacks them
 until then. So a new worker that finds no limits notifies the others.
 
 A worker creates the document of cancelled ids, empty. That shows a branch that the broker has

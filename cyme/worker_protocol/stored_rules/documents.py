@@ -1,7 +1,7 @@
-"""The format and the merge of the two documents.
+"""The format and the merge of the documents.
 
 A snapshot is a compressed JSON object. A reader skips what it cannot use, and keeps the unknown
-fields of a limit. Times are milliseconds since 1970.
+fields of a limit or a pause. Times are milliseconds since 1970.
 """
 
 from __future__ import annotations
@@ -21,6 +21,8 @@ DEFAULT_APP = "watched"
 STORED_IDS_MAX = 50_000
 #: An app has up to 100 limits and as many removed ones, and two branches may have different ones.
 STORED_LIMITS_MAX = 400
+#: An app has up to 1,000 paused queues. The rest is for the queues that were resumed last.
+STORED_PAUSES_MAX = 1_200
 UNPACKED_BYTES_MAX = 32 * 1024 * 1024
 
 _NAME_CHARS_MAX = 255
@@ -29,6 +31,10 @@ _NUMBER_MAX = 2**43  # as a time, in the year 2248
 
 def limits_document(app: str) -> str:
     return f"cyme.rules.limits.{app}"
+
+
+def pauses_document(app: str) -> str:
+    return f"cyme.rules.pauses.{app}"
 
 
 def packed(entries: Mapping[str, Any]) -> bytes:
@@ -70,6 +76,18 @@ def merged_limits(parts: Iterable[Mapping[str, Any]]) -> dict[str, dict[str, Any
     return dict(by_need[:STORED_LIMITS_MAX])
 
 
+def merged_pauses(parts: Iterable[Mapping[str, Any]]) -> dict[str, dict[str, Any]]:
+    """Return the last pause or resume of each queue. Beyond the bound, resumes go first."""
+    valid = [each for part in parts for each in part.items() if _is_pause(*each)]
+    valid.sort(
+        key=lambda each: (each[1]["at"], each[1]["revision"], json.dumps(each, sort_keys=True))
+    )
+    by_need = sorted(
+        dict(valid).items(), key=lambda each: (not each[1]["is_paused"], -each[1]["at"], each[0])
+    )
+    return dict(by_need[:STORED_PAUSES_MAX])
+
+
 def limit_of(app: str, task: str, entry: Mapping[str, Any]) -> Limit:
     fields = {name: entry[name] for name in Limit._fields if name in entry}
     return Limit(**{**fields, "app": app, "task": task})
@@ -84,6 +102,12 @@ def _is_limit(task: str, entry: object) -> bool:
         and all(each is None or _is_name(each) for each in (limit.per, entry.get("rate")))
         and (limit.period_s == 0 if limit.starts is None else _is_number(limit.period_s))
     )
+
+
+def _is_pause(queue: str, entry: object) -> bool:
+    if not (_is_name(queue) and isinstance(entry, dict) and _is_number(entry.get("at"))):
+        return False
+    return type(entry.get("is_paused")) is bool and type(entry.get("revision")) is int
 
 
 def _is_number(value: object) -> bool:

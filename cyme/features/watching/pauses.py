@@ -1,0 +1,233 @@
+"""Pauses and resumes a queue for every worker of its app, whoever has started it.
+
+A supervisor follows the app's record, and an attached worker follows the broker's copy of it. The
+watch takes the queue from each other worker with ``cancel_consumer``, and gives it back later.
+
+Laws:
+
+* a worker is noted before it gets ``cancel_consumer``, and forgotten only after an answer has shown
+  the queue again. So no crash of the watch leaves a worker without its queue;
+* only the process that has lost a queue gets ``add_consumer``. It still has the declaration, so the
+  command has only the name, and the broker gets no declaration that it could refuse.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+from gevent.lock import BoundedSemaphore
+
+from cyme.brokers.monitor import Brokers
+from cyme.controller.queues import Queues
+from cyme.controller.use_cases import UseCases
+from cyme.errors import CymeError
+from cyme.features.watching.stored_pauses import StoredPauses
+from cyme.models.access import Caller, Role, require
+from cyme.models.records import Broker
+from cyme.models.running_workers import Announcement, RunningWorker, reads_pauses
+from cyme.monitoring.roster import WorkerPast
+from cyme.reports.unmanaged_workers import UnmanagedWorkers
+from cyme.store.pauses import QueuePause, Taking
+from cyme.text.words import does, listed
+
+logger = logging.getLogger(__name__)
+
+#: The timeouts for the broker's copy, and for the workers' replies to a command, in seconds.
+MERGE_TIMEOUT_S: Final = 5.0
+COMMAND_TIMEOUT_S: Final = 1.0
+#: A worker confirms a command at once, and a pool of greenlets performs it up to 2 seconds later.
+SETTLE_S: Final = 3.0
+
+#: A pause remembers this many workers that have lost its queue, so that it fits into a record.
+TAKEN_MAX: Final = 500
+
+_CANCEL: Final = "cancel_consumer"
+_ADD: Final = "add_consumer"
+
+
+class _Sent(NamedTuple):
+    """The last command about one queue to one worker, and its time in seconds since 1970 UTC."""
+
+    command: str
+    at: float
+
+
+class QueuePauses(UseCases):
+    _queues: Queues
+    _pauses: StoredPauses
+    _workers: UnmanagedWorkers
+    _brokers: Brokers
+    _merge_stored: Callable[[Broker, float], object]  # with the rules for attached workers
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        self._sent: dict[tuple[str, str], dict[str, _Sent]] = {}  # by app and queue, and by node
+        self._keeping = BoundedSemaphore()
+
+    def pause(self, app: str, queue: str, *, caller: Caller, timeout_s: float) -> str:
+        """Pause a queue, and return sentences about the workers that do not pause themselves."""
+        trouble = self._switch(self._queues.pause, app, queue, caller, timeout_s)
+        if not self._workers.is_watched_app(app):
+            return trouble
+        workers = [each for each in self._survey(app) if queue in each.queues]
+        trouble = self._keep_now(app) or trouble
+        fleeting = [each.node for each in workers if not self._keeps_tasks(each, queue)]
+        plain = [each.node for each in workers if _is_plain(each) and each.node not in fleeting]
+        sentences = []
+        if plain:
+            sentences.append(
+                f"{listed(plain)} cannot read the pause at the broker, so the watch keeps it up "
+                "while it runs. Such a worker takes tasks after its start, until the watch has "
+                f"found it. 'import cyme_worker.attach' with CYME_APP={app} prevents that."
+            )
+        if fleeting:
+            sentences.append(
+                f"{does(fleeting, 'keep')} consuming from {queue}, because the broker would "
+                "drop its tasks without a consumer."
+            )
+        return " ".join(filter(None, [*sentences, trouble]))
+
+    def resume(self, app: str, queue: str, *, caller: Caller, timeout_s: float) -> str:
+        """Resume a queue, and return a sentence if that has not reached all workers."""
+        trouble = self._switch(self._queues.resume, app, queue, caller, timeout_s)
+        if not self._workers.is_watched_app(app):
+            return trouble
+        self._survey(app)
+        return self._keep_now(app) or trouble
+
+    def keep(self, app: str) -> None:
+        """Take the paused queues from an app's plain workers, and give the resumed ones back."""
+        with self._keeping:
+            pauses = self._pauses.current(app).values()
+            due = [each for each in pauses if each.is_paused or each.taken]
+            if not due:
+                return
+            pasts = self._workers.present_pasts(self._workers.watched_broker, app)
+            for pause in due:
+                self._keep(app, pause, [each for each in pasts if each.profile])
+
+    # --- a caller's change -----------------------------------------------------------------------
+
+    def _switch(
+        self, change: Callable[..., None], app: str, queue: str, caller: Caller, timeout_s: float
+    ) -> str:
+        """Change the record and the broker's copy; return a sentence if the copy has failed."""
+        require(caller, Role.OPERATOR, "pause and resume queues")
+        broker = self._find.broker_of(self._find.app(app))
+        # Any other app gets its copy in the background, so a broker that is away delays nobody.
+        is_read = self._workers.is_watched_app(app) or bool(self._workers.announcements(broker))
+        if is_read:
+            with suppress(CymeError):  # an unrelated branch may have changed the pause
+                self._merge_stored(broker, MERGE_TIMEOUT_S)
+        change(app, queue, caller=caller, timeout_s=timeout_s)
+        try:
+            if is_read:
+                self._merge_stored(broker, MERGE_TIMEOUT_S)
+        except CymeError as exc:
+            return f"Attached workers miss this change until the broker has it. {exc.detail}"
+        return ""
+
+    def _survey(self, app: str) -> list[RunningWorker]:
+        """Return the running workers of an app, after a new survey."""
+        self._workers.expire(self._workers.watched_broker)
+        with suppress(CymeError):  # the change has succeeded anyway
+            return [each for each in self._workers.list() if each.app == app and each.runs]
+        return []
+
+    def _keep_now(self, app: str) -> str:
+        try:
+            if self._leaders.is_here(self._workers.watched_broker):
+                self.keep(app)
+        except CymeError as exc:
+            return f"Plain workers miss this change until the watch reaches them. {exc.detail}"
+        return ""
+
+    def _keeps_tasks(self, worker: RunningWorker, queue: str) -> bool:
+        profile = self._workers.watched_profiles().get(worker.node)
+        return queue in worker.lasting_queues and not (
+            profile and queue in profile.published_queues
+        )
+
+    # --- plain workers ---------------------------------------------------------------------------
+
+    def _keep(self, app: str, pause: QueuePause, pasts: Sequence[WorkerPast]) -> None:
+        queue = pause.queue
+        now = self._clock.wall()
+        taken = _still_taken(pause.taken, pasts)
+        sent = self._sent.pop((app, queue), {})
+        nodes = []
+        for past in pasts:
+            if past.has_ended or not (past.node in taken or _must_take(app, pause, past)):
+                continue
+            assert past.profile is not None
+            last = sent.get(past.node) if past.node in taken else None
+            is_settled = last is None or past.asked_at > last.at + SETTLE_S
+            consumes = queue not in past.profile.paused_queues
+            if last is not None and not is_settled:
+                consumes = last.command == _ADD
+                if past.answers:
+                    self._workers.expire(self._workers.watched_broker)
+            if pause.is_paused and consumes:
+                taken[past.node] = Taking(pid=past.profile.pid, at=round(now))
+                nodes.append(past.node)
+            elif not pause.is_paused and consumes and is_settled:
+                del taken[past.node]
+            elif not pause.is_paused and not consumes and (past.answers or past.is_solo):
+                nodes.append(past.node)
+        taken = _bounded(taken, pause.taken, {each.node for each in pasts if not each.has_ended})
+        sent = {node: each for node, each in sent.items() if node in taken}
+        if taken:
+            self._sent[app, queue] = sent
+        self._pauses.note_taken(app, queue, taken)
+        if nodes := [node for node in nodes if node in taken]:
+            command = _CANCEL if pause.is_paused else _ADD
+            sent.update(dict.fromkeys(nodes, _Sent(command, now)))
+            self._send(command, queue, nodes)
+
+    def _send(self, command: str, queue: str, nodes: Sequence[str]) -> None:
+        """A busy solo worker does not reply, and performs the command after its task."""
+        broker = self._workers.watched_broker
+        logger.info("Sending %s for the queue %s to %s.", command, queue, listed(nodes))
+        self._workers.expire(broker)
+        control = self._brokers.control(broker)
+        control.ask(nodes, command, {"queue": queue}, timeout_s=COMMAND_TIMEOUT_S)
+
+
+def _is_plain(worker: RunningWorker) -> bool:
+    announcement = Announcement(worker.announced_app, additions=frozenset(worker.additions))
+    return not reads_pauses(worker.app, announcement)
+
+
+def _must_take(app: str, pause: QueuePause, past: WorkerPast) -> bool:
+    """Return whether a worker consumes from a paused queue until the watch takes that."""
+    profile = past.profile
+    if profile is None or not pause.is_paused or reads_pauses(app, profile.announcement):
+        return False
+    return pause.queue in profile.lasting_queues and pause.queue not in profile.published_queues
+
+
+def _still_taken(taken: Mapping[str, Taking], pasts: Sequence[WorkerPast]) -> dict[str, Taking]:
+    """Leave out the processes that have certainly ended. An unknown worker may only be busy."""
+    kept = dict(taken)
+    for past in pasts:
+        taking = kept.get(past.node)
+        if taking is None or past.profile is None:
+            continue
+        began_at = past.processes[-1].began_at if past.processes else None
+        if past.left_at is not None or not taking.is_from(past.profile.pid, began_at):
+            del kept[past.node]
+    return kept
+
+
+def _bounded(
+    taken: Mapping[str, Taking], before: Mapping[str, Taking], present: set[str]
+) -> dict[str, Taking]:
+    """Forget absent workers first. Beyond that, a new worker keeps the queue."""
+
+    def need(node: str) -> tuple[bool, bool, int]:
+        return node in present, node in before, taken[node].at
+
+    return {node: taken[node] for node in sorted(taken, key=need)[-TAKEN_MAX:]}
