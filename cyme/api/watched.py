@@ -42,6 +42,12 @@ class WatchedAppGuard:
             )
         if noun == "limits" and req.method not in _HARMLESS:
             self._watching.check_can_limit(app)
+        if app != self._watching.app and noun == "scaling" and req.method not in _HARMLESS:
+            raise Conflict(
+                f"Cyme only watches the workers of {app!r}, and lacks their code. So the instances "
+                "of a scaling policy would discard their tasks. Let the platform scale by "
+                f"GET /{app}/wanted, or give the app its celery_app first."
+            )
         if app != self._watching.app:
             return  # a caller may move an announced app to instances, step by step
         if noun == "queue" or not (req.method in _HARMLESS or noun in _CHANGEABLE):

@@ -66,6 +66,8 @@ class Lookup:
 
     def instance(self, name: str, app: str | None = None) -> Instance:
         instance = self._records.instance(name)
+        if instance is None and "@" in name:
+            raise NotFound.of("instance", name, self._why_no_instance(name))
         if instance is None:
             raise NotFound.of("instance", name, Remedy("list", name="instances"))
         if app is not None and instance.app != app:
@@ -74,6 +76,15 @@ class Lookup:
                 "instance", name, f"The app {instance.app!r} has an instance of that name."
             )
         return instance
+
+    def _why_no_instance(self, node: str) -> str:
+        instance = self._records.instance(node.partition("@")[0])
+        if instance is not None and instance.node == node:
+            return f"That is the worker of the instance {instance.name!r}; use that instance."
+        return (
+            "That is the name of a worker. If Cyme did not start it, its platform has its log and "
+            "restarts it. 'cyme adopt' replaces such a worker with an instance."
+        )
 
     def instances_of(self, app: str) -> list[Instance]:
         return self._records.instances_of(self.app(app).name)

@@ -3,6 +3,7 @@
 import time
 from itertools import permutations
 
+import psutil
 import pytest
 from redis import Redis
 
@@ -83,10 +84,8 @@ def test_a_pause_outlasts_a_reconnect_and_a_loss_and_keeps_the_priorities(redis_
         send(url, high, "urgent")
         lose_rules(url, app)
         with Redis.from_url(url) as server:
-            own = server.client_info()
-            for client in server.client_list():
-                if client["db"] == str(own["db"]) and client["id"] != str(own["id"]):
-                    server.client_kill_filter(_id=client["id"])
+            for each in psutil.Process(worker.process.pid).net_connections("tcp"):
+                server.client_kill_filter(addr=f"{each.laddr.ip}:{each.laddr.port}")
         eventually(lambda: worker.log.count("is paused") == 2, 60)
         send(url, low, "usual")
         worker.await_line("ran usual")

@@ -7,14 +7,15 @@ import re
 import shutil
 import tempfile
 import time
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 
+from cyme.worker_protocol.commands import PAUSED_KEY
 from tests import servers
-from tests.brokers.tasks.ground import unique
+from tests.brokers.tasks.ground import celery_app, unique
 from tests.inside.attached.workers import APPLICATION, attached_worker
 from tests.system.branches import Branch
 from tests.system.command import Cyme
@@ -93,7 +94,7 @@ class Worker:
     name: str
     branch: Branch
     room: Path
-    is_redis: bool
+    url: str
 
     def cyme(self, *words):
         ran = Cyme()("--url", self.branch.url, "-a", self.app, *words, code=None)
@@ -117,35 +118,42 @@ class Worker:
     def hold(self):
         """Start a task that runs until its file is removed."""
         uuid, file = self.send("hold")
-        eventually(lambda: file.exists() and self.state(uuid) == "STARTED", 60)
+        eventually(lambda: file.exists() and self.state(uuid) == "STARTED", 15)
         return uuid, file
 
     def depth(self):
         return self.branch.member(f"/{self.app}/queues/{self.queue}/stats", "depth")
 
+    def causes(self):
+        findings = self.branch.member(f"/cluster/why?app={self.app}", "findings")
+        return [each["cause"] for each in findings]
+
     def groups(self):
         return [(each["name"], each["queues"], each["workers"]) for each in self.rows("groups")]
 
-    def pause(self):
-        """Pause the queue, and wait until the broker has no consumer of it."""
-        warning = self.cyme("pause", self.queue).err
+    def consumes(self):
+        with celery_app(self.url) as app:
+            replies = app.control.inspect([self.node], timeout=30).active_queues()
+        return any(it["name"] == self.queue and PAUSED_KEY not in it for it in replies[self.node])
 
-        def is_paused():
-            if self.way == "run":
-                path = f"/{self.app}/instances/{self.name}/queues/"
-                return self.queue not in self.branch.get(path)
-            queues = self.branch.member(f"/cluster/unmanaged-workers/{self.node}", "queues")
-            return all(each.get("cyme_paused") for each in queues)
-
-        eventually(is_paused, 60)
-        return warning
+    @contextmanager
+    def paused(self):
+        """Pause the queue, and yield what the command has said."""
+        try:
+            said = self.cyme("pause", self.queue).err
+            eventually(lambda: not self.consumes(), 15)
+            time.sleep(TAKES_S)  # its last request for a task may still be open
+            yield said
+        finally:
+            self.cyme("resume", self.queue)
+            eventually(self.consumes, 15)
 
 
 @pytest.fixture(scope="module", params=BROKERS)
 def workers(request):
-    is_redis = request.param == "redis"
+    server = servers.rabbitmq if request.param == "rabbitmq" else servers.redis_database
     with ExitStack() as stack:
-        url = stack.enter_context(servers.redis_database() if is_redis else servers.rabbitmq())
+        url = stack.enter_context(server())
         room = Path(tempfile.mkdtemp(prefix="cyme-"))
         stack.callback(shutil.rmtree, room, ignore_errors=True)
         branch = Branch(room / "branch1", ("--watch", "--broker", url))
@@ -158,7 +166,7 @@ def workers(request):
         branch.put("/shop/", celery_app="shop", workdir=str(room / "run"), broker=url)
         branch.put("/shop/queues/orders/")
         branch.put("/shop/instances/w1/", queues="orders", min_concurrency=2, max_concurrency=2)
-        found = {"run": Worker("run", "shop", "orders", "w1@branch1", "w1", branch, room, is_redis)}
+        found = {"run": Worker("run", "shop", "orders", "w1@branch1", "w1", branch, room, url)}
 
         attached = {"code": f"{TASKS}import cyme.attach", "CYME_APP": "mail", "CYME_RELEASE": "v1"}
         for way, app, options in [
@@ -166,7 +174,7 @@ def workers(request):
             ("attach", "mail", attached),
         ]:
             it = stack.enter_context(attached_worker(url, room / way, "-c", "2", "-E", **options))
-            found[way] = Worker(way, app, it.queue, it.node, it.node, branch, room, is_redis)
+            found[way] = Worker(way, app, it.queue, it.node, it.node, branch, room, url)
 
         branch.running("shop", "w1")
         for each in found.values():
@@ -192,35 +200,39 @@ def check_details(worker):
 
 def check_tasks(worker):
     uuid, _ = worker.send("touch")
-    eventually(lambda: worker.state(uuid) == "SUCCESS", 60)
+    eventually(lambda: worker.state(uuid) == "SUCCESS", 15)
     rows = worker.rows("tasks", "--queue", worker.queue)
     assert (uuid, worker.queue) in {(each["uuid"], each["queue"]) for each in rows}
 
 
 def check_send(worker):
     _, file = worker.send("touch")
-    eventually(file.exists, 60)
+    eventually(file.exists, 15)
 
 
 def check_cancel(worker):
     uuid, file = worker.send("touch", "--countdown", "3")
     worker.cyme("cancel", uuid)
-    eventually(lambda: worker.state(uuid) == "REVOKED", 60)
+    eventually(lambda: worker.state(uuid) == "REVOKED", 15)
     assert not file.exists()
 
 
 def check_terminate(worker):
     uuid, _ = worker.hold()
-    worker.cyme("cancel", uuid, "--terminate")
-    eventually(lambda: worker.state(uuid) == "REVOKED", 60)
+    if worker.way == "watch":
+        with pytest.raises(Refused, match="cannot confirm that a task has ended"):
+            worker.cyme("cancel", uuid, "--terminate")
+    else:
+        worker.cyme("cancel", uuid, "--terminate")
+    eventually(lambda: worker.state(uuid) == "REVOKED", 15)
 
 
 def check_retry(worker):
     uuid, file = worker.send("need")
-    eventually(lambda: worker.state(uuid) == "FAILURE", 60)
+    eventually(lambda: worker.state(uuid) == "FAILURE", 15)
     file.touch()
     worker.cyme("retry", uuid)
-    eventually(lambda: not file.exists(), 60)
+    eventually(lambda: not file.exists(), 15)
 
 
 def check_limit(worker):
@@ -229,46 +241,39 @@ def check_limit(worker):
 
     assert "ignore" not in worker.cyme("limit", "hold", "--at-once", "1").err
     _, first = worker.hold()
-    eventually(lambda: figures() == [(1, 0)], 60)
+    eventually(lambda: figures() == [(1, 0)], 15)
     _, second = worker.send("hold")
-    eventually(lambda: figures() == [(1, 1)], 60)
+    eventually(lambda: figures() == [(1, 1)], 15)
     worker.cyme("delete", "limit", "hold")
     first.unlink()
-    eventually(second.exists, 60)
+    eventually(second.exists, 15)
     second.unlink()
 
 
 def check_pause(worker):
     groups = worker.groups()
-    warning = worker.pause()
-    assert (f"{worker.node} cannot read the pause" in warning) == (worker.way == "watch")
-    assert "keeps consuming" not in warning
-    _, file = worker.send("touch")
-    time.sleep(TAKES_S)
-    eventually(lambda: worker.depth() == 1, 60)
-    assert not file.exists()
-    if worker.way != "run":
+    with worker.paused() as said:
+        assert (f"{worker.node} cannot read the pause" in said) == (worker.way == "watch")
+        assert "keeps consuming" not in said
+        _, file = worker.send("touch")
+        time.sleep(TAKES_S)
+        assert (worker.depth(), file.exists()) == (1, False)
         assert worker.groups() == groups
-    findings = worker.branch.member(f"/cluster/why?app={worker.app}", "findings")
-    assert [each["cause"] for each in findings if each["queue"] == worker.queue] == ["queue-paused"]
-    worker.cyme("resume", worker.queue)
-    eventually(file.exists, 60)
+        eventually(lambda: worker.causes() == ["queue-paused"], 15)
+    eventually(file.exists, 15)
     assert worker.groups() == groups
 
 
 def check_peek_and_purge(worker):
-    worker.pause()
-    uuid, file = worker.send("touch")
-    time.sleep(TAKES_S)
-    try:
-        if worker.is_redis:
+    with worker.paused():
+        uuid, file = worker.send("touch")
+        eventually(worker.depth, 15)
+        if worker.url.startswith("redis"):
             assert uuid in worker.cyme("peek", worker.queue).out
         else:
             with pytest.raises(Refused, match="RabbitMQ"):
                 worker.cyme("peek", worker.queue)
         assert "Deleted 1 message" in worker.cyme("purge", worker.queue, "--yes").err
-    finally:
-        worker.cyme("resume", worker.queue)
     check_send(worker)
     assert not file.exists()
 
@@ -277,13 +282,12 @@ def check_schedule(worker):
     file = worker.room / unique("scheduled")
     parameters = ("task=touch", f'args=["{file}"]', f"queue={worker.queue}", "every=1s")
     worker.cyme("create", "schedule", "often", *parameters)
-    eventually(file.exists, 60)
+    eventually(file.exists, 15)
     worker.cyme("delete", "schedule", "often", "--yes")
 
 
 def check_why(worker):
-    findings = worker.branch.member(f"/cluster/why?app={worker.app}", "findings")
-    assert findings == []
+    eventually(lambda: worker.causes() == [], 15)
     worker.cyme("why", worker.name)
 
 
@@ -298,7 +302,7 @@ def check_stack(worker):
 def check_logs(worker):
     worker.cyme("logs", worker.name)
     _, file = worker.send("touch")
-    eventually(lambda: f"touches {file}" in worker.cyme("logs", worker.name).out, 60)
+    eventually(lambda: f"touches {file}" in worker.cyme("logs", worker.name).out, 15)
 
 
 def check_wanted(worker):
@@ -331,7 +335,7 @@ def check_restart(worker):
 
     before = pids()
     worker.cyme("restart", worker.name, "--wait")
-    eventually(lambda: pids() not in (before, []), 60)
+    eventually(lambda: pids() not in (before, []), 15)
 
 
 OPERATIONS = {
