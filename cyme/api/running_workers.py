@@ -27,7 +27,9 @@ class RunningWorkerReply(msgspec.Struct, frozen=True, kw_only=True):
     it. ``app``, ``group``, ``release`` and ``pool`` are empty if they are not known. ``abilities``
     names what Cyme can do with it: ``limits``, ``retries``, ``stacks``, ``commands``, ``logs`` and
     ``restarts``. It runs ``busy`` tasks, and ``running`` has the oldest eight; for an instance,
-    the vitals have these. ``problems`` has all that is wrong, in sentences.
+    the vitals have these. ``problems`` has all that is wrong, in sentences. A worker without an
+    instance has begun ``taken`` tasks, of which ``failed`` failed, and reports its machine's
+    ``load``.
     """
 
     node: str
@@ -50,6 +52,9 @@ class RunningWorkerReply(msgspec.Struct, frozen=True, kw_only=True):
     busy: int | None
     running: Sequence[UnmanagedTaskReply]
     problems: Sequence[str]
+    taken: int | None
+    failed: int
+    load: Sequence[float]
 
 
 class WorkerGroupReply(msgspec.Struct, frozen=True, kw_only=True):
