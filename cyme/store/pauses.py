@@ -14,7 +14,7 @@ from cyme.models.policies import value_of
 from cyme.models.running_workers import WorkerProfile
 from cyme.store.records import RecordStore
 
-PAUSE: Final = "pause"
+QUEUE_PAUSE: Final = "queue-pause"
 
 #: A start that is computed from an uptime may be late by this many seconds.
 _START_ERROR_S: Final = 4.0
@@ -53,7 +53,7 @@ class QueuePause:
 
 def stored_pauses(records: RecordStore, app: str) -> dict[str, QueuePause]:
     """Return the last pause or resume of each queue of an app that has had one."""
-    pauses = (value_of(record, QueuePause) for record in records.policies_of(app, PAUSE))
+    pauses = (value_of(record, QueuePause) for record in records.policies_of(app, QUEUE_PAUSE))
     return {pause.queue: pause for pause in pauses if pause is not None}
 
 

@@ -22,7 +22,9 @@ from cyme.worker_protocol.stored_rules.documents import (
     limits_document,
     merged_ids,
     merged_limits,
+    merged_pauses,
     packed,
+    pauses_document,
     unpacked,
 )
 from tests.controller.house import BROKER, OPERATOR, House
@@ -312,3 +314,53 @@ def test_the_ids_that_fit_do_not_depend_on_their_order():
     ids = [(chance.randbytes(16).hex(), 1000 + number // 100) for number in range(1000)]
     shuffled = chance.sample(ids, len(ids))
     assert fitting(dict(shuffled), 10_000) == fitting(dict(ids), 10_000)
+
+
+def paused(*branches):
+    return [each.records.app(APP).paused_queues for each in branches]
+
+
+def test_a_pause_reaches_other_branches_and_a_resume_wins_with_a_slow_clock(store, new_branch):
+    old, new = new_branch(), new_branch()
+    old.clock.advance(86_400)
+    old.admin.queues.put(APP, "mail")
+    old.service.queue_pauses.pause(APP, "mail", **CALL)
+    assert merged_pauses(unpacked(store.read(pauses_document(APP))))["mail"]["is_paused"]
+    assert old.service.scaling.pause_of(APP) is None
+    settle(store, old, new)
+    assert paused(old, new) == [("mail",)] * 2
+    store.documents.clear()
+    settle(store, new)
+    assert store.exists(pauses_document(APP))
+    new.service.queue_pauses.resume(APP, "mail", **CALL)
+    settle(store, old, new)
+    assert paused(old, new) == [()] * 2
+
+
+def test_a_branch_with_an_empty_disk_can_resume_at_once(store, new_branch):
+    old, new = new_branch(), new_branch()
+    old.admin.queues.put(APP, "mail")
+    old.service.queue_pauses.pause(APP, "mail", **CALL)
+    new.service.queue_pauses.resume(APP, "mail", **CALL)
+    settle(store, old, new)
+    assert paused(old, new) == [()] * 2
+
+
+def test_the_deletion_of_a_queue_ends_its_stored_pause(store, new_branch):
+    branch = new_branch()
+    branch.admin.queues.put(APP, "mail")
+    branch.service.queue_pauses.pause(APP, "mail", **CALL)
+    branch.admin.queues.delete(APP, "mail")
+    settle(store, branch)
+    assert not merged_pauses(unpacked(store.read(pauses_document(APP))))["mail"]["is_paused"]
+
+
+def test_a_pause_that_the_broker_has_missed_says_so_and_is_stored_later(store, new_branch):
+    branch = new_branch()
+    branch.admin.queues.put(APP, "mail")
+    settle(store, branch)
+    store.error = BrokerUnavailable("The broker is away.")
+    assert "Attached workers miss" in branch.service.queue_pauses.pause(APP, "mail", **CALL)
+    store.error = None
+    settle(store, branch)
+    assert store.exists(pauses_document(APP))

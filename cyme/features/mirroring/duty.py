@@ -42,7 +42,7 @@ from cyme.models.limits import TaskLimit
 from cyme.models.policies import content_of, policy_name, value_of
 from cyme.models.records import App, Broker, Policy, Record
 from cyme.reports.unmanaged_workers import UnmanagedWorkers
-from cyme.store.pauses import PAUSE
+from cyme.store.pauses import QUEUE_PAUSE
 from cyme.text.words import counted
 from cyme.timers import timer_s
 from cyme.worker_protocol.additions import RULES_ADDITION
@@ -185,7 +185,7 @@ class Mirroring(UseCases):
 
     def _on_records(self, records: Sequence[Record], _is_own: bool) -> None:
         for record in records:
-            if isinstance(record, Policy) and record.kind in {KIND, PAUSE}:
+            if isinstance(record, Policy) and record.kind in {KIND, QUEUE_PAUSE}:
                 self._changed.add(record.app)
                 self._rounds.wake()
             elif isinstance(record, App) and self._pauses.is_behind(record):
@@ -278,7 +278,7 @@ class Mirroring(UseCases):
 
     def _has_pauses(self, name: str) -> bool:
         app = self._records.app(name)
-        return bool(app and app.paused_queues) or bool(self._records.policies_of(name, PAUSE))
+        return bool(app and app.paused_queues) or bool(self._records.policies_of(name, QUEUE_PAUSE))
 
     def _merge_pauses(
         self, store: RuleStore, mirror: _Mirror, app: str, *, takes_over: bool

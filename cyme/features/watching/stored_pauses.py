@@ -11,7 +11,7 @@ from cyme.controller.use_cases import UseCases
 from cyme.models.access import Caller
 from cyme.models.policies import policy_name
 from cyme.models.records import App, Policy, QueueName, Record
-from cyme.store.pauses import PAUSE, QueuePause, Taking, stored_pauses
+from cyme.store.pauses import QUEUE_PAUSE, QueuePause, Taking, stored_pauses
 from cyme.worker_protocol.stored_rules.documents import STORED_PAUSES_MAX
 
 WRITE_TIMEOUT_S: Final = 10.0
@@ -83,9 +83,11 @@ class StoredPauses(UseCases):
         resumes.sort(key=lambda each: each.at, reverse=True)
         paused = self._find.app(name).paused_queues
         oldest = resumes[STORED_PAUSES_MAX - QUEUES_PAUSED_MAX :]
-        names = [policy_name(PAUSE, each.queue) for each in oldest if each.queue not in paused]
+        names = [
+            policy_name(QUEUE_PAUSE, each.queue) for each in oldest if each.queue not in paused
+        ]
         records = [self._records.policy(name, each) for each in names]
         return [self._writes.tombstone(each) for each in records if each is not None]
 
     def _policy(self, app: App, pause: QueuePause) -> Policy:
-        return self._writes.policy_with(app, policy_name(PAUSE, pause.queue), pause)
+        return self._writes.policy_with(app, policy_name(QUEUE_PAUSE, pause.queue), pause)

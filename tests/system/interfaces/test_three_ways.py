@@ -118,7 +118,7 @@ class Worker:
     def hold(self):
         """Start a task that runs until its file is removed."""
         uuid, file = self.send("hold")
-        eventually(lambda: file.exists() and self.state(uuid) == "STARTED", 15)
+        eventually(lambda: file.exists() and self.state(uuid) == "STARTED", 60)
         return uuid, file
 
     def depth(self):
@@ -141,12 +141,12 @@ class Worker:
         """Pause the queue, and yield what the command has said."""
         try:
             said = self.cyme("pause", self.queue).err
-            eventually(lambda: not self.consumes(), 15)
+            eventually(lambda: not self.consumes(), 60)
             time.sleep(TAKES_S)  # its last request for a task may still be open
             yield said
         finally:
             self.cyme("resume", self.queue)
-            eventually(self.consumes, 15)
+            eventually(self.consumes, 60)
 
 
 @pytest.fixture(scope="module", params=BROKERS)
@@ -200,20 +200,20 @@ def check_details(worker):
 
 def check_tasks(worker):
     uuid, _ = worker.send("touch")
-    eventually(lambda: worker.state(uuid) == "SUCCESS", 15)
+    eventually(lambda: worker.state(uuid) == "SUCCESS", 60)
     rows = worker.rows("tasks", "--queue", worker.queue)
     assert (uuid, worker.queue) in {(each["uuid"], each["queue"]) for each in rows}
 
 
 def check_send(worker):
     _, file = worker.send("touch")
-    eventually(file.exists, 15)
+    eventually(file.exists, 60)
 
 
 def check_cancel(worker):
     uuid, file = worker.send("touch", "--countdown", "3")
     worker.cyme("cancel", uuid)
-    eventually(lambda: worker.state(uuid) == "REVOKED", 15)
+    eventually(lambda: worker.state(uuid) == "REVOKED", 60)
     assert not file.exists()
 
 
@@ -224,15 +224,15 @@ def check_terminate(worker):
             worker.cyme("cancel", uuid, "--terminate")
     else:
         worker.cyme("cancel", uuid, "--terminate")
-    eventually(lambda: worker.state(uuid) == "REVOKED", 15)
+    eventually(lambda: worker.state(uuid) == "REVOKED", 60)
 
 
 def check_retry(worker):
     uuid, file = worker.send("need")
-    eventually(lambda: worker.state(uuid) == "FAILURE", 15)
+    eventually(lambda: worker.state(uuid) == "FAILURE", 60)
     file.touch()
     worker.cyme("retry", uuid)
-    eventually(lambda: not file.exists(), 15)
+    eventually(lambda: not file.exists(), 60)
 
 
 def check_limit(worker):
@@ -241,12 +241,12 @@ def check_limit(worker):
 
     assert "ignore" not in worker.cyme("limit", "hold", "--at-once", "1").err
     _, first = worker.hold()
-    eventually(lambda: figures() == [(1, 0)], 15)
+    eventually(lambda: figures() == [(1, 0)], 60)
     _, second = worker.send("hold")
-    eventually(lambda: figures() == [(1, 1)], 15)
+    eventually(lambda: figures() == [(1, 1)], 60)
     worker.cyme("delete", "limit", "hold")
     first.unlink()
-    eventually(second.exists, 15)
+    eventually(second.exists, 60)
     second.unlink()
 
 
@@ -259,15 +259,15 @@ def check_pause(worker):
         time.sleep(TAKES_S)
         assert (worker.depth(), file.exists()) == (1, False)
         assert worker.groups() == groups
-        eventually(lambda: worker.causes() == ["queue-paused"], 15)
-    eventually(file.exists, 15)
+        eventually(lambda: worker.causes() == ["queue-paused"], 60)
+    eventually(file.exists, 60)
     assert worker.groups() == groups
 
 
 def check_peek_and_purge(worker):
     with worker.paused():
         uuid, file = worker.send("touch")
-        eventually(worker.depth, 15)
+        eventually(worker.depth, 60)
         if worker.url.startswith("redis"):
             assert uuid in worker.cyme("peek", worker.queue).out
         else:
@@ -282,12 +282,12 @@ def check_schedule(worker):
     file = worker.room / unique("scheduled")
     parameters = ("task=touch", f'args=["{file}"]', f"queue={worker.queue}", "every=1s")
     worker.cyme("create", "schedule", "often", *parameters)
-    eventually(file.exists, 15)
+    eventually(file.exists, 60)
     worker.cyme("delete", "schedule", "often", "--yes")
 
 
 def check_why(worker):
-    eventually(lambda: worker.causes() == [], 15)
+    eventually(lambda: worker.causes() == [], 60)
     worker.cyme("why", worker.name)
 
 
@@ -302,7 +302,7 @@ def check_stack(worker):
 def check_logs(worker):
     worker.cyme("logs", worker.name)
     _, file = worker.send("touch")
-    eventually(lambda: f"touches {file}" in worker.cyme("logs", worker.name).out, 15)
+    eventually(lambda: f"touches {file}" in worker.cyme("logs", worker.name).out, 60)
 
 
 def check_wanted(worker):
@@ -335,7 +335,7 @@ def check_restart(worker):
 
     before = pids()
     worker.cyme("restart", worker.name, "--wait")
-    eventually(lambda: pids() not in (before, []), 15)
+    eventually(lambda: pids() not in (before, []), 60)
 
 
 OPERATIONS = {

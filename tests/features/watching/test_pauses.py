@@ -1,0 +1,167 @@
+"""A watch takes a paused queue from plain workers, and gives it back to the same processes."""
+
+from dataclasses import replace
+from unittest.mock import create_autospec
+
+import pytest
+
+from cyme.errors import BrokerUnavailable, Forbidden
+from cyme.features.watching import pauses
+from cyme.models.access import Caller, Role
+from cyme.models.running_workers import Announcement
+from cyme.store.groups import stored_groups
+from cyme.store.pauses import stored_pauses
+from cyme.testing.brokers import FakeControl
+from tests.controller.house import OPERATOR
+from tests.reports.fleet import watched  # noqa: F401 - a fixture
+
+CALL = {"caller": OPERATOR, "timeout_s": 5.0}
+ATTACHED = Announcement("shop", additions=frozenset({"pause", "rules"}))
+CANCEL, ADD = "cancel_consumer", "add_consumer"
+
+
+class Pods:
+    """Workers that perform the commands of a pause, unless they are ``deaf``."""
+
+    def __init__(self, fleet, monkeypatch):
+        self.fleet, self.deaf = fleet, set()
+        self._commands, self._began_at = [], {}
+        self.ask = create_autospec(FakeControl.ask, side_effect=self._perform)
+        monkeypatch.setattr(FakeControl, "ask", self.ask)
+
+    def _perform(self, _control, nodes, command, arguments, **_):
+        (queue,) = arguments.values()
+        self._commands += [(command, node) for node in sorted(nodes)]
+        workers = self.fleet.surveys.workers
+        for node in workers.keys() & set(nodes) - self.deaf:
+            queues = tuple(each for each in workers[node].queues if each != queue)
+            queues += (queue,) if command == ADD else ()
+            workers[node] = replace(workers[node], queues=queues, lasting_queues=queues)
+        return {}
+
+    def start(self, node, *queues, **profile):
+        self._began_at[node] = self.fleet.clock.wall()
+        self.fleet.joins(node, queues=queues, lasting_queues=queues, pid=1, **profile)
+
+    def step(self):
+        self.fleet.clock.advance(61)
+        workers = self.fleet.surveys.workers
+        for node, profile in workers.items():
+            uptime_s = self.fleet.clock.wall() - self._began_at[node]
+            workers[node] = replace(profile, uptime_s=uptime_s)
+        self.fleet.service.watching.step()
+
+    def pause(self):
+        return self.fleet.service.queue_pauses.pause("shop", "mail", **CALL)
+
+    def resume(self):
+        return self.fleet.service.queue_pauses.resume("shop", "mail", **CALL)
+
+    def commands(self):
+        """Return the commands since the last call."""
+        commands, self._commands = self._commands, []
+        return commands
+
+    def taken(self):
+        return set(stored_pauses(self.fleet.records, "shop")["mail"].taken)
+
+
+@pytest.fixture
+def pods(watched, monkeypatch):  # noqa: F811
+    pods = Pods(watched, monkeypatch)
+    pods.start("a@h", "mail", "orders")
+    pods.start("b@h", "orders")
+    pods.step()
+    return pods
+
+
+def test_only_the_plain_workers_of_the_queue_and_the_app_get_commands(pods):
+    pods.start("attached@h", "mail", announcement=ATTACHED)
+    pods.start("earlier@h", "mail", announcement=replace(ATTACHED, additions=frozenset({"rules"})))
+    pods.start("other@h", "mail", announcement=Announcement("billing"))
+    pods.start("fanout@h", "mail", published_queues=("mail",))
+    pods.step()
+    note = pods.pause()
+    assert note.startswith("a@h and earlier@h cannot read the pause")
+    assert "fanout@h keeps consuming" in note
+    pods.step()
+    assert pods.commands() == [(CANCEL, "a@h"), (CANCEL, "earlier@h")]
+    pods.resume()
+    pods.step()
+    assert pods.commands() == [(ADD, "a@h"), (ADD, "earlier@h")]
+    assert pods.taken() == set()
+
+
+def test_a_paused_worker_keeps_its_queues_and_its_group(pods):
+    pods.pause()
+    pods.step()
+    worker = pods.fleet.listed()["a@h"]
+    assert (sorted(worker.queues), worker.group) == (["mail", "orders"], "mail+orders")
+    assert stored_groups(pods.fleet.records, "shop").keys() == {"mail+orders", "orders"}
+
+
+def test_a_new_and_a_restarted_worker_lose_the_queue_too(pods):
+    pods.pause()
+    pods.step()
+    pods.commands()
+    pods.start("a@h", "mail")
+    pods.start("c@h", "mail")
+    pods.step()
+    assert pods.commands() == [(CANCEL, "a@h"), (CANCEL, "c@h")]
+
+
+def test_a_later_process_of_the_same_name_gets_no_queue_that_it_never_had(pods):
+    pods.pause()
+    pods.step()
+    pods.commands()
+    pods.start("a@h", "orders")
+    pods.step()
+    assert pods.fleet.listed()["a@h"].group == "orders"
+    pods.resume()
+    pods.step()
+    assert (pods.commands(), pods.taken()) == ([], set())
+
+
+def test_a_resume_also_undoes_a_command_that_the_worker_has_not_performed_yet(pods):
+    pods.deaf.add("a@h")
+    pods.pause()
+    pods.resume()
+    assert (pods.commands(), pods.taken()) == ([(CANCEL, "a@h"), (ADD, "a@h")], {"a@h"})
+
+
+def test_a_silent_worker_gets_its_queue_back_when_it_answers(pods):
+    pods.pause()
+    pods.step()
+    pods.commands()
+    profile = pods.fleet.surveys.workers.pop("a@h")
+    pods.resume()
+    pods.step()
+    assert pods.commands() == []
+    pods.fleet.surveys.workers["a@h"] = profile
+    pods.step()
+    pods.step()
+    assert (pods.commands(), pods.taken()) == ([(ADD, "a@h")], set())
+
+
+def test_a_worker_is_noted_although_the_command_fails(pods):
+    pods.ask.side_effect = BrokerUnavailable("The broker is away.")
+    assert "Plain workers miss this change" in pods.pause()
+    assert pods.taken() == {"a@h"}
+
+
+def test_a_worker_that_cannot_be_remembered_keeps_the_queue(pods, monkeypatch):
+    monkeypatch.setattr(pauses, "TAKEN_MAX", 1)
+    pods.pause()
+    pods.start("c@h", "mail")
+    pods.step()
+    assert (pods.commands(), pods.taken()) == ([(CANCEL, "a@h")], {"a@h"})
+    pods.fleet.leaves("a@h")
+    pods.step()
+    assert (pods.commands(), pods.taken()) == ([(CANCEL, "c@h")], {"c@h"})
+
+
+def test_a_viewer_pauses_nothing(pods):
+    with pytest.raises(Forbidden):
+        pods.fleet.service.queue_pauses.pause(
+            "shop", "mail", caller=Caller(Role.VIEWER, "anna"), timeout_s=5.0
+        )
