@@ -177,6 +177,13 @@ def _has_driver(scheme: str) -> bool:
         return False
 
 
+#: The serializers that Cyme has without an application, by their names and their content types.
+_STOCK_SERIALIZERS = frozenset({
+    "json", "application/json", "msgpack", "application/x-msgpack", "yaml", "application/x-yaml",
+    "pickle", "application/x-python-serialize",
+})  # fmt: skip
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BrokerOptions:
     """The options, besides the URL, that are needed to reach a broker and its workers.
@@ -198,6 +205,11 @@ class BrokerOptions:
     app: str = ""
     #: The application's directory, if the URL or these options name files relative to it.
     directory: str = ""
+
+    @property
+    def needs_own_serializer(self) -> bool:
+        """Whether only the application can write a command, once its app has that code."""
+        return _STOCK_SERIALIZERS.isdisjoint(self.accepts)
 
 
 PLAIN = BrokerOptions()

@@ -95,6 +95,7 @@ def test_periodic_tasks_that_cannot_be_read_are_taken_from_the_settings(house, i
     house.tasks.beat_schedule = Mock(side_effect=[answer])
     plan = house.admin.plans.make("shop", SHOP)
     assert (plan.periodic_tasks, plan.periodic_origin) == (("nightly",), "application")
+    assert plan.needs_beat is is_refused
     assert "******** is wrong" in plan.warnings[-2]
     assert plan.warnings[-1] == "Cyme cannot send odd: it has no period"
 
@@ -165,3 +166,14 @@ def test_only_the_other_apps_are_compared_and_only_by_the_queues_of_their_worker
     plan = house.admin.plans.make("shop", SHOP)
     assert plan.shared == (SharedQueues("wiki", ("orders",)),)
     assert "the queues with zoo:" in plan.warnings[-1]
+
+
+@pytest.mark.parametrize(("accepted", "step"), [("own_json", None), ("pickle", "broker")])
+def test_a_broker_is_not_asked_in_a_serializer_that_only_the_application_has(house, accepted, step):
+    loaded = house.code.there["shop"]
+    options = replace(loaded.broker_options, accepts=(accepted,))
+    house.code.there["shop"] = replace(loaded, broker_options=options)
+    house.controls.down.add(BROKER.url)
+    plan = house.admin.plans.make("shop", SHOP)
+    assert plan.failed_step == step
+    assert any("cannot check the broker" in each for each in plan.warnings) is (step is None)

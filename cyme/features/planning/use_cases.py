@@ -43,6 +43,8 @@ PLAN_WAIT_S = 3.0
 PLAN_KEPT_S = 10.0
 PERIODIC_MAX = 1000
 
+_OWN_SERIALIZER = "Cyme cannot check the broker yet: the application has its own serializer."
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeployPlan:
@@ -64,6 +66,7 @@ class DeployPlan:
     start_timeout: float = START_TIMEOUT_S
     warnings: tuple[str, ...] = ()
     cores: int | None = None
+    needs_beat: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,7 +152,9 @@ class Plans(UseCases):
         broker = broker_of(None, app, self._default_broker, lambda *_: application)
         plan = self._with_application(plan, request, application, broker)
         try:
-            if broker.kind.has_remote_control:  # an empty poll shows that it answers
+            if broker.options.needs_own_serializer:
+                plan = replace(plan, warnings=(*plan.warnings, _OWN_SERIALIZER))
+            elif broker.kind.has_remote_control:  # an empty poll shows that it answers
                 self._brokers.control(broker).poll(
                     [], with_limits=False, timeout_s=BROKER_TIMEOUT_S
                 )
@@ -217,6 +222,7 @@ class Plans(UseCases):
             notes = [f"Cyme cannot read all periodic tasks yet: {' '.join(exc.detail.split())}"]
         else:
             notes = [f"Cyme can send no periodic task: {beat.refusal}."] if beat.refusal else []
+            plan = replace(plan, needs_beat=bool(beat.refusal))
             if not beat.refusal:
                 entries, origin = tuple((it.name, it.why) for it in beat.entries or ()), beat.source
         some = (entries or ())[:PERIODIC_MAX]

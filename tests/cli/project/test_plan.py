@@ -8,6 +8,7 @@ import pytest
 from cyme.client.errors import Timeout
 from cyme.client.releases import Releases
 from cyme.client.replies.releases import BundleInfo
+from cyme.errors import WorkerStartFailed
 from cyme.models.application import Application, Declaration
 from cyme.models.branches import BranchInfo
 from cyme.models.bundles import Build, StepState
@@ -15,6 +16,7 @@ from cyme.models.records import BranchId, Broker
 from tests.api.branch import TOKENS
 from tests.api.routing import quick_app
 from tests.cli.conftest import served
+from tests.cli.dev.projects import write
 from tests.controller.house import House
 
 QUEUES = tuple(
@@ -173,7 +175,7 @@ def test_a_script_is_a_guess_and_the_named_option_takes_the_other_command(cli, t
     (tmp_path / "run").write_text("celery -A shop.app worker -c 4 2> log")
     plan = cli("deploy shop --from . --dry-run").err
     assert "max_concurrency=4 (a guess from run:1)" in plan
-    assert "a worker with -P solo; --workers-from README.md:3 takes it" in plan
+    assert "-P solo for the default queues; --workers-from README.md:3 takes it" in plan
     plan = cli("deploy shop --from . --dry-run --workers-from README.md:3").err
     assert "pool=solo (a guess from README.md:3)" in plan
     assert "all that the project names" in cli("deploy x --from . --dry-run --workers-from ''").err
@@ -214,3 +216,92 @@ def test_a_later_deploy_keeps_include_until_it_is_dropped(cli, house, monkeypatc
     monkeypatch.setattr(house.service.bundles, "included", lambda *_, **__: ["local.py"])
     said = cli(f"deploy shop --from . --dry-run {words}", code=2 * is_kept).err
     assert ("keeps --include local.py" in said) is ("matches no file" in said) is is_kept
+
+
+@pytest.mark.parametrize(
+    ("words", "fault", "is_taken"),
+    [("", "", True), ("--extra ''", "", False), ("", "resolve", False), ("", "build", False)],
+)
+def test_a_first_deploy_has_the_packages_of_the_dockerfile_if_it_can(
+    cli, house, tmp_path, monkeypatch, words, fault, is_taken
+):
+    with_pdf = "1" * 16
+
+    def make_bundle(_self, _project, parameters, _explain):
+        if not parameters.get("extras"):
+            return BundleInfo(BUNDLE)
+        bundle = None if fault == "resolve" else with_pdf
+        return BundleInfo({**BUNDLE, "bundle": bundle, "extras": parameters["extras"]})
+
+    def build(app):
+        fails = fault == "build" and app.spec.bundle == with_pdf
+        return Build("b1", StepState.FAILED if fails else StepState.DONE)
+
+    monkeypatch.setattr(Releases, "make_bundle", make_bundle)
+    monkeypatch.setattr(house.service.builder, "build_ahead", build)
+    (tmp_path / "Dockerfile").write_text("FROM python\nRUN uv sync --extra pdf")
+    said = cli(f"deploy shop --from . --nowait {words}").err
+    assert (house.records.release("shop").after.spec.bundle == with_pdf) is is_taken
+    assert ("--extra pdf is from Dockerfile" in said) is is_taken
+    assert ("Dockerfile installs other packages; --extra pdf takes" in said) is not is_taken
+    assert ("goes on without --extra pdf" in said) is bool(fault)
+
+
+@pytest.mark.usefixtures("house")
+def test_the_queue_of_another_command_is_named_with_an_option_that_consumes_it(cli, tmp_path):
+    (tmp_path / "run").write_text("celery -A shop worker -Q celery,mails")
+    (tmp_path / "README.md").write_text("celery -A shop worker -Q exports")
+    plan = cli("deploy shop --from . --dry-run").err
+    assert "the queue exports, which no worker of run consumes from; --workers-from ''" in plan
+    assert "queues=celery,mails,exports" in cli("deploy x --from . --dry-run --workers-from ''").err
+
+
+@pytest.mark.usefixtures("house")
+@pytest.mark.parametrize(("file", "is_doubted"), [("README.md", True), ("helm/run.yaml", False)])
+def test_the_solo_pool_of_production_is_not_doubted(cli, tmp_path, file, is_doubted):
+    write(tmp_path, {file: "celery -A shop worker -P solo"})
+    plan = cli("deploy shop --from . --dry-run").err
+    assert "pool=solo" in plan
+    assert ("pool=prefork replaces it" in plan) is is_doubted
+
+
+def test_a_beat_that_cyme_cannot_replace_gets_no_such_advice(cli, house, tmp_path):
+    house.tasks.beat = replace(house.tasks.beat, refusal="its scheduler has its own storage")
+    (tmp_path / "Procfile").write_text("w: celery -A shop worker\nb: celery -A shop beat")
+    plan = cli("deploy shop --from . --dry-run").err
+    assert "only the application's own beat can send them" in plan
+    assert "--take-over" not in plan
+
+
+@pytest.mark.parametrize(
+    ("error", "is_named"),
+    [
+        ("OSError: File not found (/b/site-packages/dotenv/main.py, line 378)", True),
+        ("FileNotFoundError: No such file or directory: '/b/.env'", True),
+        ("KeyError: 'KEY' in os.environ", False),
+    ],
+)
+def test_an_application_that_reads_the_env_file_itself_gets_advice(cli, house, error, is_named):
+    house.code.check = Mock(side_effect=WorkerStartFailed(error))
+    assert ("never ships" in cli("deploy shop --from .", code=1).err) is is_named
+
+
+@pytest.mark.usefixtures("house")
+def test_the_plan_names_the_packages_that_only_the_dockerfile_has(cli, tmp_path):
+    command = "pip install -U pip Py_YAML --no-binary lxml 'psycopg2>=2' https://example/a.zip"
+    write(tmp_path, {"Dockerfile": f"FROM python\nRUN {command}", "uv.lock": 'name = "py-yaml"'})
+    assert "Dockerfile also installs psycopg2; add" in cli("deploy shop --from . --dry-run").err
+
+
+@pytest.mark.parametrize("usual_loads", [True, False])
+def test_the_file_of_the_dockerfile_yields_only_to_one_that_loads(
+    cli, house, tmp_path, monkeypatch, usual_loads
+):
+    usual = {**BUNDLE, "file": "requirements.txt", "unused_files": ["requirements/web.txt"]}
+    other = {**BUNDLE, "file": "requirements/web.txt", "bundle": "1" * 16}
+    loaded = Mock(side_effect=[WorkerStartFailed("first"), None, None])
+    house.code.check = loaded if usual_loads else Mock(side_effect=WorkerStartFailed("all"))
+    monkeypatch.setattr(Releases, "make_bundle", Mock(side_effect=map(BundleInfo, [usual, other])))
+    (tmp_path / "Dockerfile").write_text("FROM python\nRUN pip install -r requirements/web.txt")
+    plan = cli("deploy shop --from . --dry-run").err
+    assert ("dependencies  requirements.txt" in plan) is usual_loads
