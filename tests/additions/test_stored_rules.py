@@ -83,7 +83,7 @@ def test_an_unchanged_document_is_read_seldom_and_never_written(rules, store, cl
     store.changes = [lambda: clock.sleep(0.6 * stored_rules.REREAD_PERIOD_S)] * 3
     store.replace = Mock()
     rules._follow()
-    assert (store.reads, store.replace.called) == (4, False)
+    assert (store.reads, store.replace.called) == (6, False)
 
 
 def test_a_worker_without_limits_asks_the_others_once(rules, store):
@@ -158,9 +158,9 @@ def test_a_relayed_broker_stores_no_rules(worker):
 
 
 def test_a_version_that_another_reader_hides_is_asked_for_again_at_once(rules, store):
-    store.version = Mock(side_effect=[None, "1", None, None, "1", "1"])
+    store.version = Mock(side_effect=[None, "1", "1", None, None, None, "1", "1", "1"])
     rules._follow()
-    assert (store.version.call_count, store.reads) == (6, 3)
+    assert (store.version.call_count, store.reads) == (9, 4)
 
 
 def test_the_log_has_the_limited_tasks_and_each_outage(rules, store, caplog):
