@@ -94,6 +94,7 @@ def test_the_overview_tells_what_needs_somebody_and_what_waits(cluster, open_pag
         muted=(),
         as_of=0.0,
         verdict=found.summary,
+        fleet_file=(),
         warnings=(),
     )
     page = open_page(cluster[0], "/admin/about")

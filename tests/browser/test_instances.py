@@ -275,7 +275,7 @@ def test_details_and_forms_have_no_barrier(workshop, open_page, axe):
     found["change"] = barriers(page, axe)
     for path in ("apps/plain", "queues/plain/orders", "tasks/plain/0-0"):
         page.evaluate(GO, f"/admin/{path}")
-        expect(page.locator("#main:not([aria-busy]) .panel").first).to_be_visible()
+        expect(page.locator("#main:not([aria-busy]) .panel:not([hidden])").first).to_be_visible()
         found[path] = violations(page, axe)
     assert {place: words for place, words in found.items() if words} == {}
 

@@ -33,6 +33,8 @@ READERS = {
     ROOT / "cyme/models/command_lines.py",
     ROOT / "cyme/application/worker_commands.py",
     ROOT / "cyme/models/worker_options.py",
+    ROOT / "cyme/cli/project/installs.py",
+    ROOT / "cyme/cli/shipping/production.py",
     ROOT / "cyme/client/packing.py",
     ROOT / "cyme/client/git_versions.py",
     ROOT / "cyme/features/shipping/tools.py",

@@ -70,6 +70,7 @@ class QueueScreen {
     this.usage = null;
     /** @type {Awaited<ReturnType<typeof otherConsumers>>} */
     this.others = [];
+    this.hasFailed = false;
     this.charts = queueCharts(context, app, name);
     this.limited = limitedTasks(context, () => this.#drawFigures(this.usage));
     this.unsubscribe = [
@@ -151,8 +152,9 @@ class QueueScreen {
 
   async #setPause(/** @type {"pause" | "resume"} */ verb) {
     const { api } = this.context;
-    await api.post(`${this.path}${verb}/`);
-    toast(`${this.name} ${verb === "pause" ? "is paused" : "is resumed"}`);
+    /** @type {Schema.Ok} */
+    const { note } = await api.post(`${this.path}${verb}/`);
+    toast(`${this.name} ${verb === "pause" ? "is paused" : "is resumed"}`, { detail: note });
     const isReached = (/** @type {Schema.RunningWorkerReply} */ worker) =>
       worker.instance || worker.is_attached || worker.abilities.includes("commands");
     const nodes = this.workers.filter((worker) => !isReached(worker)).map((worker) => worker.node);
@@ -263,17 +265,21 @@ class QueueScreen {
     try {
       this.#drawFigures(await this.context.api.get(`${this.path}stats/`, { signal: this.context.signal }));
     } catch (error) {
-      if (error.name !== "AbortError" && error.status !== 404 && this.panels)
-        refill(this.panels.trouble, error, () => failed(error, () => this.#look()));
+      if (error.name === "AbortError" || error.status === 404 || !this.panels) return;
+      this.hasFailed = true;
+      refill(this.panels.trouble, error, () => failed(error, () => this.#look()));
     }
   }
 
   #drawFigures(/** @type {Schema.QueueVitalsReply} */ vitals) {
     if (!vitals || !this.panels) return;
+    // A failure stays on the screen until newer figures arrive.
+    if (vitals !== this.usage) this.hasFailed = false;
     this.usage = vitals;
     const usage = withAllConsumers(this.context.live, vitals);
     void this.#findOthers();
     for (const { words, node } of this.figures) write(node, words(this.limited.added(usage)));
+    if (this.hasFailed) return;
     const isStuck = usage.depth > 0 && usage.consumers === 0 && !this.isPaused;
     refill(this.panels.trouble, [usage.error, isStuck, Boolean(usage.rates_max)], () => {
       if (usage.error) return notice({ kind: "warn", title: "The queue cannot be inspected", body: usage.error });
