@@ -232,7 +232,8 @@ def test_are_we_fine(begin, shop, branch, cluster, open_page):
     expect(job.main.get_by_text("All is well.")).to_be_hidden()
     job.took(0)
 
-    job.click(findings.locator("summary", has_text=shop.worker))
+    # Once the task is measured, the finding about its queue names the worker too.
+    job.click(findings.locator("summary", has_text=shop.worker).first)
     job.press(f"Start {shop.worker}")
     shop.has(1, "SUCCESS", "version")
     job.took(2)
