@@ -48,7 +48,7 @@ def test_a_watch_with_an_empty_disk_resumes_all_workers(start_branch, room, empt
         with attached_worker(url, room, "-Q", "mail,orders", code=ATTACHED) as attached:
             new = Watch(start_branch, url, "new")
             eventually(lambda: groups(new) == {("mail+orders", 2)}, 60)
-            time.sleep(3)
+            time.sleep(3)  # a worker that ignored the pause would take the task in this time
             assert new.branch.member("/watched/queues/mail/stats", "depth") == 1
             assert new.branch.member("/watched/wanted?wait_under=1s", "wanted") <= 2
             assert "ran late" not in plain.log + attached.log

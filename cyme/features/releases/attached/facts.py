@@ -89,7 +89,8 @@ class AttachedFacts(UseCases):
         They have shown whether they name a release. One that has left is there only for a short
         time, or while its group is on trial.
         """
-        watched, now = self._unmanaged_workers, self._clock.wall()
+        watched = self._unmanaged_workers
+        now = self._clock.wall()
         began_at = {
             (app, trial.group): trial.began_at
             for app in apps
