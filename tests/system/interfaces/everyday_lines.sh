@@ -16,6 +16,8 @@ cyme apply -f other.toml -f fleet.toml
 cyme diff -f fleet.toml
 
 # Dependencies. With --nowait, a first deploy starts no worker.
+# The apps come first, because such a deploy of 0.4 often uses a new app before that exists.
+for app in loose tight patch moved; do cyme create app $app || exit; done
 cyme deploy loose --from loose env.QUEUE=loose $SHIPPED --before 'python report.py'
 cyme deploy tight --from tight env.QUEUE=tight $SHIPPED --before 'python report.py' --frozen
 cyme deploy patch --from patch env.QUEUE=patch $SHIPPED --before 'python report.py'
