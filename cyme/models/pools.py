@@ -26,6 +26,11 @@ class Pool:
     #: for events, it is not waiting for a task.
     runs_greenlets: bool = False
 
+    @property
+    def can_terminate(self) -> bool:
+        """Whether it can end one task and go on with the others."""
+        return self.runs_greenlets or self.name == "prefork"
+
 
 _ALL = (
     # Celery lets the application's setting override "-P prefork", but not the alias "processes".

@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 from cyme.models.groups import LAST_WORKERS_MAX, Group, sorted_queues
 from cyme.models.inspection import HeldTask, OwnCount
 from cyme.models.names import WATCHED_APP
+from cyme.models.pools import pool_named
 from cyme.models.task_events import REFUSALS
 from cyme.text.words import counted, does, first_few
 from cyme.worker_protocol.additions import LIMITS_ADDITION, PAUSE_ADDITION, RULES_ADDITION
@@ -121,9 +122,9 @@ class RunningWorker:
     """
 
     node: str
-    broker: str
-    state: Presence
-    seen_at: float
+    broker: str = ""
+    state: Presence = Presence.GONE
+    seen_at: float = 0.0
     queues: tuple[str, ...] = ()
     apps: tuple[str, ...] = ()
     shared_queues: tuple[str, ...] = ()
@@ -155,13 +156,28 @@ class RunningWorker:
     branch: str | None = None
 
     @property
+    def name(self) -> str:
+        """The name that a user knows it by: that of its instance, or else its node name."""
+        return self.instance or self.node
+
+    @property
     def runs(self) -> bool:
         return self.state is not Presence.GONE
 
     @property
+    def is_supervised(self) -> bool:
+        """Whether a branch polls it, and starts it again when it ends."""
+        return self.instance is not None
+
+    @property
+    def can_terminate(self) -> bool:
+        """Whether its pool can end a single task."""
+        return pool_named(self.pool).can_terminate
+
+    @property
     def abilities(self) -> tuple[Ability, ...]:
         abilities = [it for name, it in _ABILITIES_OF_ADDITIONS.items() if name in self.additions]
-        if self.instance is not None:
+        if self.is_supervised:
             abilities += [Ability.LOGS, Ability.RESTARTS]
         elif self.is_watched:
             abilities.append(Ability.COMMANDS)
@@ -175,7 +191,7 @@ class RunningWorker:
     def is_attached(self) -> bool:
         """Whether it has more than the one addition of ``cyme.inside.keep_failed_tasks``."""
         additions = {*self.additions, *self.missing_additions}
-        return self.instance is None and bool(additions - {"failed-tasks"})
+        return not self.is_supervised and bool(additions - {"failed-tasks"})
 
     def may_serve_limits(self, app: str, queue: str) -> bool:
         """Return whether it may take the tasks of a queue that wait for a limit of an app."""

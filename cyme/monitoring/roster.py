@@ -18,7 +18,7 @@ from math import inf
 from typing import Final, NamedTuple
 
 from cyme.models.groups import group_name
-from cyme.models.running_workers import Presence, WorkerProfile
+from cyme.models.running_workers import Presence, RunningWorker, WorkerProfile
 from cyme.monitoring.heard_workers import PIDS_MAX, WORKER_KEPT_S, WORKERS_MAX, HeardWorker
 
 #: Two uptimes are those of one process if its starts differ by at most this many seconds.
@@ -29,6 +29,9 @@ _VANISHED_MAX: Final = 8
 
 #: The most counts of deliveries that are remembered.
 _COUNTS_MAX: Final = 120
+
+#: The pools whose modules have other names.
+_POOLS: Final = {"thread": "threads"}
 
 _NO_PROFILE: Final = WorkerProfile()
 
@@ -130,6 +133,29 @@ class WorkerPast(NamedTuple):
         heard = self.heard
         has_stopped = heard is not None and heard.beats and self.asked_at < heard.overdue_at <= now
         return Presence.RUNNING if self.answers and not has_stopped else Presence.SILENT
+
+    def as_worker(self, profile: WorkerProfile, app: str, now: float) -> RunningWorker:
+        """Return the worker as one of its answers describes it."""
+        announced = profile.announcement
+        return RunningWorker(
+            node=self.node,
+            state=self.presence(now),
+            seen_at=self.seen_at,
+            began_at=self.began_at,
+            app=app,
+            group=self.group,
+            release=self.release,
+            pool=_POOLS.get(profile.pool, profile.pool),
+            slots=profile.slots,
+            queues=profile.queues,
+            pid=profile.pid,
+            uptime_s=profile.uptime_s,
+            taken=profile.taken,
+            announced_app=announced.app,
+            announced_release=announced.release,
+            additions=tuple(sorted(announced.additions)),
+            missing_additions=profile.missing_additions,
+        )
 
     @property
     def is_quiet(self) -> bool:

@@ -25,9 +25,6 @@ RUNNING_MAX: Final = 8
 #: An answer shows a worker's running tasks for this many seconds, which is the time of a survey.
 FRESH_ANSWER_S: Final = 6.0
 
-#: The pools whose modules have other names.
-_POOLS: Final = {"thread": "threads"}
-
 _NO_PROFILE: Final = WorkerProfile()
 
 
@@ -76,38 +73,22 @@ class WorkerDescriptions:
         apps = sorted({app for queue in shared for app in plan.queues[queue]})
         app = self.app_of(past.node) if self.is_watched else _app_among(apps, announced)
         tasks_of_apps = tuple(frozenset(plan.tasks[each]) for each in apps)
-        return RunningWorker(
-            node=past.node,
+        return replace(
+            past.as_worker(profile, app, self.now),
             broker=plan.broker.masked_url,
-            state=state,
-            seen_at=past.seen_at,
-            queues=profile.queues,
             apps=tuple(apps),
             shared_queues=shared,
             missing_tasks=_missing(tasks_of_apps, profile.registered),
             failures={} if counts is None else dict(counts.failures),
             sends_events=self._sends_events(past, profile),
-            slots=profile.slots,
-            pid=profile.pid,
-            uptime_s=profile.uptime_s,
-            taken=profile.taken,
             is_watched=self.is_watched,
             busy=None if running is None else len(running),
             running=() if running is None else tuple(running[:RUNNING_MAX]),
             lasting_queues=profile.lasting_queues if self.is_watched else (),
             load=heard.load if heard else (),
             is_unasked=self.awaits_load,
-            announced_app=announced.app,
-            additions=tuple(sorted(announced.additions)),
-            announced_release=announced.release,
-            missing_additions=profile.missing_additions,
             expected_app=app if self.is_watched and _has_other_limits(announced, app) else "",
             celery=announced.celery or (heard.celery if heard else ""),
-            app=app,
-            group=past.group,
-            release=past.release,
-            pool=_POOLS.get(profile.pool, profile.pool),
-            began_at=past.began_at,
         )
 
     def _running(

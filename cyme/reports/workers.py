@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from cyme.controller.results import FreshStatus
 from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.use_cases import UseCases
 from cyme.models.application import Application
@@ -46,8 +47,10 @@ class Workers(UseCases):
 
     def all(self) -> list[RunningWorker]:
         """Return all workers by name. One that has ended is there only if tasks failed on it."""
-        supervised = filter(None, map(self._of_instance, self._records.instances()))
-        workers = [*supervised, *self._unmanaged_workers.list()]
+        instances = (it for it in self._records.instances() if not is_stand_in(it.name, it.queues))
+        supervised = (self.of_instance(each, self._statuses.of(each)) for each in instances)
+        workers = [each for each in supervised if each.runs]
+        workers += self._unmanaged_workers.list()
         return sorted(workers, key=lambda each: each.node)
 
     def of_app(self, app: str) -> list[RunningWorker]:
@@ -74,11 +77,9 @@ class Workers(UseCases):
             for name in sorted(groups)
         ]
 
-    def _of_instance(self, instance: Instance) -> RunningWorker | None:
-        fresh = self._statuses.of(instance)
+    def of_instance(self, instance: Instance, fresh: FreshStatus) -> RunningWorker:
+        """Return the worker of an instance. It is gone while the instance has no process."""
         status = fresh.status
-        if status.state not in _PRESENCES or is_stand_in(instance.name, instance.queues):
-            return None
         spec = self._find.effective(instance)
         queues = self._find.queues_consumed(instance)
         app = self._records.app(instance.app)
@@ -89,9 +90,10 @@ class Workers(UseCases):
         return RunningWorker(
             node=instance.node,
             broker=self._find.broker_of(instance).masked_url,
-            state=_PRESENCES[status.state],
+            state=_PRESENCES.get(status.state, Presence.GONE),
             seen_at=fresh.as_of,
             app=instance.app,
+            apps=(instance.app,),
             group=group_name(queues),
             release="" if release == FIRST_CODE else str(release),
             pool=spec.pool or "",

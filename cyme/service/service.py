@@ -514,6 +514,7 @@ class Service:
         self._cluster_facts = cluster = ClusterFactFinder(
             context,
             statuses,
+            self.running_workers,
             self.vitals,
             self.feed,
             parts.cluster_tokens,

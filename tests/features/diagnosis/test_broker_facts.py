@@ -23,12 +23,14 @@ from cyme.features.diagnosis.rules.inputs import (
 from cyme.models.application import Application
 from cyme.models.inspection import DeliveredTask, Failure, HeldTask, Inspection
 from cyme.models.limits import LimitUsage
+from cyme.models.running_workers import RunningWorker
 from cyme.models.stacks import StackFrame, Thread
 from cyme.models.status import InstanceState
 from cyme.monitoring.missing_periods import Reason, Span
 from cyme.worker_protocol.additions import KEEPING_ADDITIONS
 from tests.controller.house import BROKER, RESULTS
 from tests.features.shop import IDLE, NOW, RABBIT, past, stranger
+from tests.rules.diagnosis.builders import supervised
 
 
 @pytest.fixture
@@ -103,8 +105,8 @@ def test_events_show_what_a_worker_holds_and_has_done(shop, gather):
             ids(it.seen),
             it.took_s,
             it.done_lately,
-            it.slots,
-            it.can_terminate,
+            it.model.slots,
+            it.model.can_terminate,
         )
         for it in facts.workers
     ] == [("w1", True, ["held"], 20, 1, 1, True), ("a2", False, [], 0, 0, 3, False)]
@@ -245,7 +247,7 @@ def test_a_stack_that_may_not_be_read_is_empty(shop, gather):
 
 
 def with_history(shop, kind=BROKER, depth=0, lost=(), **changes):
-    worker = WorkerFacts(**{"instance": "w1", "queues": frozenset({"orders"})} | changes)
+    worker = WorkerFacts(**{"model": supervised(app=""), "queues": frozenset({"orders"})} | changes)
     queue = QueueFacts(name="orders", depth=depth)
     facts = Facts(now=NOW, kind=kind.kind, workers=(worker,), queues=(queue,), lost=lost)
     finder = HistoryFactFinder(shop.context, shop.service.events, shop.service.logs)
@@ -259,7 +261,7 @@ def with_history(shop, kind=BROKER, depth=0, lost=(), **changes):
         ({"kind": RABBIT}, False),
         ({"kind": RABBIT, "depth": 1}, True),
         ({"kind": RABBIT, "depth": 1, "state": InstanceState.STOPPED}, False),
-        ({"kind": RABBIT, "depth": 1, "instance": "watched@h"}, False),
+        ({"kind": RABBIT, "depth": 1, "model": RunningWorker(node="watched@h")}, False),
         ({"lost": (TroubledTask(uuid="t", name="pay", instance="w1"),)}, True),
         ({"answer": replace(IDLE, reserved=1)}, True),
         ({"answer": replace(IDLE, reserved=1, tasks=(HeldTask(uuid="t", name="pay"),))}, False),

@@ -1,7 +1,7 @@
 """What a diagnosis learns of branches and instances without a broker."""
 
 from dataclasses import replace
-from unittest.mock import Mock
+from unittest.mock import ANY, Mock
 
 import pytest
 
@@ -34,6 +34,7 @@ def finder(shop, vitals, not_joined):
     return ClusterFactFinder(
         shop.context,
         service.statuses,
+        service.running_workers,
         Mock(cluster=lambda: vitals),
         service.feed,
         shop.shared_tokens,
@@ -100,7 +101,8 @@ def test_an_earlier_branch_is_silent_only_if_its_vitals_are_missing_too(shop, fi
 
 
 def test_the_ages_of_a_worker_follow_the_clock_of_its_branch(shop, finder):
-    record, plain = shop.records.instance("w1"), WorkerFacts(instance="w1", app="shop", changed_s=0)
+    record = shop.records.instance("w1")
+    plain = WorkerFacts(model=ANY, changed_s=0)
     for since in (0.0, NOW + 5):
         status = InstanceStatus(state=InstanceState.RUNNING, reason="", since=since)
         assert finder.worker(record, FreshStatus(status=status, as_of=NOW)) == plain

@@ -33,6 +33,7 @@ from cyme.monitoring.recent_tasks import SeenTask
 from tests.controller.house import BROKER
 from tests.features.schedules.test_broker_schedules import schedule
 from tests.features.shop import IDLE, NOW, RABBIT, named, stranger
+from tests.rules.diagnosis.builders import supervised
 
 
 @pytest.fixture
@@ -274,7 +275,7 @@ def test_a_backlog_outlasts_an_unknown_depth_and_ends_with_an_empty_queue(shop, 
 
 
 THROTTLED = WorkerFacts(
-    instance="w1",
+    model=supervised(app=""),
     queues=frozenset({"orders"}),
     answer=replace(IDLE, rate_limits={"pay": "1/m"}),
     seen=(HeldTask(uuid="t1", name="pay", holding=Holding.RESERVED),),

@@ -16,6 +16,8 @@ from cyme.features.diagnosis.rules.limits import LimitFacts, Rise
 from cyme.models.broker import RABBITMQ
 from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
 from cyme.models.limits import LimitUsage
+from cyme.models.running_workers import RunningWorker
+from cyme.worker_protocol.additions import ADDITIONS
 
 NOW = 1_000_000.0
 HOUR_S = 3600.0
@@ -33,7 +35,29 @@ def scheduled(in_s, uuid="t3", name="mail", **facts):
     return HeldTask(uuid=uuid, name=name, holding=Holding.SCHEDULED, eta=NOW + in_s, **facts)
 
 
-def worker(name="w1", *tasks, queues=("orders",), answers=True, has=None, **facts):
+def supervised(name="w1", app="shop", **fields):
+    """The worker of an instance, with all additions."""
+    additions = tuple(ADDITIONS)
+    return RunningWorker(node=f"{name}@b1", instance=name, app=app, additions=additions, **fields)
+
+
+def watched(known, additions=()):
+    """The same facts about a worker that no branch has started."""
+    model = replace(known.model, node=known.instance, instance=None, additions=tuple(additions))
+    return replace(known, model=model, has_known_settings=False)
+
+
+def worker(
+    name="w1",
+    *tasks,
+    queues=("orders",),
+    answers=True,
+    has=None,
+    app="shop",
+    slots=1,
+    pool="",
+    **facts,
+):
     """A worker that runs and answers, with its tasks."""
     answer = WorkerAnswer(
         queues=queues,
@@ -45,12 +69,10 @@ def worker(name="w1", *tasks, queues=("orders",), answers=True, has=None, **fact
         registered=("mail", "report"),
     )
     return WorkerFacts(
-        instance=name,
-        app="shop",
+        model=supervised(name, app, slots=slots, pool=pool),
         queues=frozenset(queues),
         state_s=HOUR_S,
         **{
-            "slots": 1,
             "answer": replace(answer, **(has or {})) if answers else None,
             "seen": () if answers else tasks,
         }

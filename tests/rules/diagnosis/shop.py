@@ -21,6 +21,7 @@ from cyme.monitoring.missing_periods import Drops, Reason, Span
 from cyme.monitoring.queue_history import QueueHistory
 from cyme.monitoring.seen_workers import per_minute, workers_seen
 from cyme.monitoring.task_stats import TaskLedger
+from tests.rules.diagnosis.builders import supervised
 
 BEGIN = 1_000_000.0
 
@@ -223,8 +224,7 @@ class Shop:
         limits = {"mail": f"{3600 / worker.interval_s:g}/h"} if worker.interval_s else {}
         events = by_node.get(f"{worker.name}@b1")
         return WorkerFacts(
-            instance=worker.name,
-            app="shop",
+            model=supervised(worker.name, slots=worker.slots),
             queues=frozenset({"orders"}),
             state_s=self.now - worker.started_at,
             answer=WorkerAnswer(
@@ -238,7 +238,6 @@ class Shop:
             seen=tuple(events.tasks) if events else (),
             took_s=self.now - events.took_at if events else None,
             done_lately=sum(map(len, events.done.values())) if events else 0,
-            slots=worker.slots,
         )
 
     def story(self):

@@ -31,7 +31,7 @@ from cyme.monitoring.reserved import reserved_by_queue
 from cyme.monitoring.task_charts import NameFigures
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.vitals import QueueVitals
-from tests.rules.diagnosis.builders import NOW, active, facts, reserved, worker
+from tests.rules.diagnosis.builders import NOW, active, facts, reserved, supervised, worker
 
 GROWS = {"depth": 500, "queue": {"is_growing": True, "per_minute": 20.0, "oldest_s": 50.0}}
 DRAINS = {"depth": 500, "queue": {"in_rate": 0.0, "out_rate": 1.0, "per_minute": 60.0}}
@@ -364,7 +364,7 @@ def test_reserved_tasks_are_counted_by_queue():
     assert reserved_by_queue(queues, None, seen) == {"orders": 2}
     cut = WorkerAnswer(tasks=tasks[:1], reserved=500)
     assert reserved_by_queue(queues, cut, ()) == {"orders": 500}
-    assert WorkerFacts(instance="w1", seen=seen).reserved == 2
+    assert WorkerFacts(model=supervised(), seen=seen).reserved == 2
     row = QueueVitals(app="shop", name="orders", broker="", depth=3, reserved=2)
     assert (row.waiting, QueueVitals(app="", name="", broker="").waiting) == (5, None)
 

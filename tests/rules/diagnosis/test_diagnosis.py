@@ -102,7 +102,7 @@ STUCK = {
         Cause.TASK_HANGS, "mail runs much longer than usual", "cyme cancel t1 --terminate",
     ),
     "a task hangs in a pool that cannot end it": (
-        facts(worker("w1", active(720.0), can_terminate=False), usual_s={"mail": 2.0}),
+        facts(worker("w1", active(720.0), pool="threads"), usual_s={"mail": 2.0}),
         Cause.TASK_HANGS, "mail runs much longer than usual", "cyme restart w1 --stop-timeout 0",
     ),
     "two tasks hang": (

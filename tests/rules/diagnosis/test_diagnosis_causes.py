@@ -61,8 +61,8 @@ def stray(**given):
     return (StrayQueue(name="orders", location="database 2", depth=3, **given),)
 
 
-def of_bank(**more):
-    return replace(worker("w2", has={"registered": ("bill",)}, **more), app="bank")
+def of_bank(app="bank", **more):
+    return worker("w2", has={"registered": ("bill",)}, app=app, **more)
 
 
 SIX = [reserved(str(number)) for number in range(6)]
@@ -143,7 +143,7 @@ STUCK = {
         ),
     ),
     "one worker of an app runs older code": (
-        idle(worker(), replace(of_bank(), app="shop"), not_run=(unrun(UNKNOWN, "bill"),)),
+        idle(worker(), of_bank(app="shop"), not_run=(unrun(UNKNOWN, "bill"),)),
         Cause.TASK_NOT_REGISTERED, "w1 does not know the task bill",
     ),
     "an id has succeeded twice": (

@@ -211,7 +211,8 @@ def test_a_worker_that_keeps_its_messages_may_exceed_the_visibility_timeout():
     ],
 )
 def test_a_busy_watched_worker_may_have_other_priorities(is_watched, slots, seen, is_found):
-    busy = replace(worker("w1", active(1.0), has={"slots": slots}), is_watched=is_watched)
+    busy = worker("w1", active(1.0), has={"slots": slots})
+    busy = replace(busy, has_known_settings=not is_watched)
     known = idle(busy, strays=(replace(PRIORITY, **seen),), known_tasks={"mail"})
     causes = {each.cause for each in diagnose(known).findings}
     assert (Cause.SENT_ELSEWHERE in causes) is is_found

@@ -8,6 +8,7 @@ from cyme.features.diagnosis.rules.observations import observed
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.broker import REDIS
 from cyme.models.status import InstanceState
+from tests.rules.diagnosis.builders import supervised
 
 
 def own(cause, subject):
@@ -39,7 +40,11 @@ def test_nobody_is_told_to_start_a_branch_that_runs_behind_a_partition():
     facts = ClusterFacts(
         now=0.0,
         branches=(BranchInfo(id="b2", state=BranchState.FAILED),),
-        instances=(WorkerFacts(instance="w2", state=InstanceState.UNKNOWN, lost_branch="b2"),),
+        instances=(
+            WorkerFacts(
+                model=supervised("w2", app=""), state=InstanceState.UNKNOWN, lost_branch="b2"
+            ),
+        ),
         observed=(own(Cause.PARTITION, "b2"),),
     )
     partition, instance = with_cluster(Diagnosis(), facts).findings
@@ -66,7 +71,7 @@ def test_a_full_disk_comes_before_what_fails_on_its_branch():
     def causes(owner, *findings):
         facts = ClusterFacts(
             now=0.0,
-            instances=(WorkerFacts(instance="w2", state=InstanceState.DISABLED),),
+            instances=(WorkerFacts(model=supervised("w2", app=""), state=InstanceState.DISABLED),),
             owners={"w2": owner},
             observed=(own(Cause.DISK_NEARLY_FULL, "b2"), *findings),
         )

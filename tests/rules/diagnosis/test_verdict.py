@@ -17,6 +17,7 @@ from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.alerts import Alert, AlertKind
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.status import InstanceState
+from tests.rules.diagnosis.builders import supervised
 
 
 def verdict(*of_brokers, alerts=(), **facts):
@@ -31,8 +32,7 @@ def causes(found):
 def instance(state, name="w1", state_s=1.0, is_enabled=True, **facts):
     return WorkerFacts(
         is_enabled=is_enabled,
-        instance=name,
-        app="shop",
+        model=supervised(name),
         state=InstanceState(state),
         state_s=state_s,
         **facts,

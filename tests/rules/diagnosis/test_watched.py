@@ -26,7 +26,7 @@ from cyme.monitoring.roster import Roster
 from cyme.monitoring.seen_workers import workers_seen
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.worker_protocol.additions import ADDITIONS
-from tests.rules.diagnosis.builders import NOW, facts, unrun
+from tests.rules.diagnosis.builders import NOW, facts, supervised, unrun, watched
 from tests.rules.diagnosis.test_diagnosis import STUCK
 
 
@@ -203,7 +203,7 @@ _NEEDS_INSTANCE = re.compile(
 @pytest.mark.parametrize("name", [name for name in STUCK if not STUCK[name][0].limits])
 def test_no_advice_needs_an_instance(name):
     known = STUCK[name][0]
-    workers = tuple(replace(each, is_watched=True, lacks=set(ADDITIONS)) for each in known.workers)
+    workers = tuple(watched(each) for each in known.workers)
     for found in diagnose(
         replace(known, workers=workers, watched_apps=frozenset({"shop"}))
     ).findings:
@@ -295,7 +295,7 @@ def test_an_attached_worker_drops_no_message_unseen():
 @pytest.mark.parametrize("name", STUCK)
 def test_an_attached_worker_gets_the_remedies_that_need_no_supervisor(name):
     known = STUCK[name][0]
-    workers = tuple(replace(each, is_watched=True) for each in known.workers)
+    workers = tuple(watched(each, ADDITIONS) for each in known.workers)
     attached = diagnose(replace(known, workers=workers, watched_apps=frozenset({"shop"}))).findings
     text = " ".join(f"{each.command} {each.advice}" for each in attached)
     assert not re.search(r"cyme (restart|start|scale|logs|rollback|set)|cyme_worker", text)
@@ -305,7 +305,7 @@ def test_an_attached_worker_gets_the_remedies_that_need_no_supervisor(name):
 
 def test_a_missing_addition_is_confirmed_in_the_environment():
     answer = WorkerAnswer(queues=("orders",), slots=1, missing_additions={"limits": "too new"})
-    worker = WorkerFacts(instance="c@a", app="shop", is_watched=True, answer=answer)
+    worker = watched(WorkerFacts(model=supervised("c@a"), answer=answer), ADDITIONS)
     (found,) = additions_missing(facts(worker, watched_apps=frozenset({"shop"})))
     assert (found.command, "CYME_DISABLED_ADDITIONS=limits" in found.advice) == ("", True)
 

@@ -15,7 +15,6 @@ from typing import Final
 import gevent
 from gevent.pool import Group
 
-from cyme.application.launch import pool_of
 from cyme.brokers.interfaces import Inspections
 from cyme.brokers.urls import tool_options
 from cyme.controller.statuses import InstanceStatuses
@@ -421,8 +420,6 @@ class BrokerFactFinder(UseCases):
             seen=tuple(events.tasks) if asked.concerns(instance.name) else (),
             took_s=None if events.took_at is None else max(0.0, now - events.took_at),
             done_lately=sum(map(len, events.done.values())),
-            slots=mark.concurrency or spec.max_concurrency,
-            can_terminate=pool_of(spec).name not in {"threads", "solo", "custom"},
         )
 
 

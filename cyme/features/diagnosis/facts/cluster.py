@@ -32,6 +32,7 @@ from cyme.models.releases import needs_attention
 from cyme.models.status import InstanceState
 from cyme.peers.remote import remote
 from cyme.reports.vitals import BRANCHES_TIMEOUT_S, Vitals
+from cyme.reports.workers import Workers
 from cyme.store.group_releases import foremost_releases
 
 #: The events that show why an instance is being started again.
@@ -57,6 +58,7 @@ LOADS_OF_START: Final = 2
 
 class ClusterFactFinder(UseCases):
     _statuses: InstanceStatuses
+    _workers: Workers
     _vitals: Vitals
     _feed: Feed
     _tokens: SharedTokens
@@ -143,8 +145,7 @@ class ClusterFactFinder(UseCases):
         now, status = self._clock.wall() - self._clock_behind_s(instance.owner), fresh.status
         application = self._find_application(instance, self._records.app(instance.app))
         return WorkerFacts(
-            instance=instance.name,
-            app=instance.app,
+            model=self._workers.of_instance(instance, fresh),
             is_enabled=self._find.effective(instance).is_enabled is not False,
             state=status.state,
             reason=status.reason,

@@ -83,6 +83,6 @@ def _suspects(facts: Facts) -> dict[str, tuple[WorkerFacts, HeldTask]]:
         is_old = all(facts.age(task.began_at) >= LASTING_S for _, task in running)
         if case.waiting and is_full and is_old:
             # An attached worker signals its task for a stack, so only a user may ask for that.
-            own = [(each, task) for each, task in running if not each.is_watched]
+            own = [(each, task) for each, task in running if each.model.is_supervised]
             suspects |= {task.uuid: (each, task) for each, task in own[:STACKS_MAX]}
     return suspects

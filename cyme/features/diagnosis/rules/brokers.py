@@ -219,8 +219,8 @@ def _is_meant_for(case: Case, stray: StrayQueue) -> bool:
 
 
 def _may_be_read(case: Case, stray: StrayQueue) -> bool:
-    """Return whether workers may read the list of a priority. A watch knows no priority_steps."""
-    if not any(each.is_watched for each in case.workers) or not _has_work(case):
+    """Return whether workers may read the list of a priority. That depends on priority_steps."""
+    if all(each.has_known_settings for each in case.workers) or not _has_work(case):
         return False
     is_neglected = stray.depth >= UNREAD_DEPTH or (stray.idle_s or 0.0) >= UNREAD_S
     return not (is_neglected and any(each.has_free_slot for each in case.workers))

@@ -88,7 +88,7 @@ def instance_down(worker: WorkerFacts) -> Finding:
     if worker.state is InstanceState.STARTING and worker.failures:
         how = "is starting again after it has failed"
         how += f": {worker.failure}" if worker.failure else ""
-    if worker.is_watched:
+    if not worker.model.is_supervised:
         how = worker.reason
     if not worker.is_reported:
         how = "has not been reported by its branch yet"
@@ -102,7 +102,7 @@ def instance_down(worker: WorkerFacts) -> Finding:
             "they are pinned or use its embedded broker."
         )
     text = f"{worker.instance} has been in the state {worker.state} for {duration(worker.state_s)}"
-    if worker.is_watched:
+    if not worker.model.is_supervised:
         text = f"its last sign was {duration(worker.state_s)} ago"
     elif worker.reason:
         text += f": {worker.reason}"
@@ -149,7 +149,7 @@ def not_running(case: Case) -> Verdict:
         return None
     if case.may_grow and (case.queue.oldest_s or 0.0) < WAKE_S:
         return f"the scaler starts a worker for {case.queue.name}"
-    if all(each.is_watched for each in case.workers):
+    if not any(each.model.is_supervised for each in case.workers):
         return _no_watched_worker(case)
     worst = min(case.workers, key=lambda each: list(_DOWN).index(each.state))
     finding = instance_down(worst)
@@ -233,7 +233,7 @@ def _is_watched(case: Case) -> bool:
 def strangers(facts: Facts) -> list[WorkerFacts]:
     """Return the workers that have never named their queues."""
     is_there = (each for each in facts.workers if each.runs or each.state in _COMING)
-    return [each for each in is_there if each.is_watched and not (each.answer or each.slots)]
+    return [each for each in is_there if not (each.answer or each.model.slots)]
 
 
 def _no_watched_worker(case: Case) -> Finding | None:

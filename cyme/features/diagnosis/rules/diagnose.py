@@ -201,7 +201,7 @@ def _basis(facts: Facts) -> Basis:
         ),
         died=sum(map(restarts.has_just_died, facts.concerned)),
         uncounted=sum(map(unreported.hides_drops, cases_of(facts))),
-        plain=len(facts.unmanaged) + sum(each.is_watched for each in facts.workers),
+        plain=len(facts.unmanaged) + sum(not each.model.is_supervised for each in facts.workers),
     )
 
 

@@ -79,7 +79,7 @@ def _by_cluster(schedule: DoubledSchedule) -> Finding:
 
 
 def _doubled(facts: Facts, schedule: DoubledSchedule) -> Finding:
-    watched = [each.instance for each in facts.workers if each.is_watched and each.answer]
+    watched = [it.instance for it in facts.workers if it.answer and not it.model.is_supervised]
     nodes = sorted(facts.beats) or [it.node for it in facts.unmanaged if it.answers] + watched
     suspects = (Evidence(f"workers that Cyme does not manage: {listed(nodes)}"),) if nodes else ()
     task, every = schedule.task, f"every {duration(schedule.period_s)}"

@@ -87,12 +87,11 @@ class QueueFacts:
 
 @dataclass(frozen=True, kw_only=True)
 class WorkerFacts:
-    """A worker, whoever started it.
+    """What a diagnosis has found out about a worker, whoever started it.
 
     Attributes:
-        instance: The name of its instance, or its node name if it is watched.
-        is_watched: Whether Cyme only watches it. Its past then takes the place of a supervisor.
-        lacks: The additions that a watched worker does not announce; all for a plain one.
+        model: The worker itself, as it last was if it has ended.
+        has_known_settings: Whether Cyme has read the settings of its application.
         earlier: The names of the watched workers that it has replaced.
         deaths_s: How long ago it or they ended without a shutdown, in seconds; the latest first.
         vanished: By queue, when messages were found to have left it while no worker took a task.
@@ -113,15 +112,13 @@ class WorkerFacts:
         seen: Its tasks according to its events.
         took_s: Seconds since it last received a task; None if no event shows that.
         done_lately: How many tasks it ended within the last minute.
-        slots: How many tasks it was started to run at a time.
         timeouts: How often RabbitMQ ended a delivery to it recently, according to its log.
         losses: How often a process of its pool was killed recently, according to its log.
         late_starts: How many processes of its pool did not start in time, according to its log.
         refused: Why the broker refused queues to it, by their names, according to its log.
     """
 
-    instance: str
-    app: str = ""
+    model: RunningWorker
     queues: frozenset[str] = frozenset()
     state: InstanceState = InstanceState.RUNNING
     reason: str = ""
@@ -137,8 +134,6 @@ class WorkerFacts:
     seen: tuple[HeldTask, ...] = ()
     took_s: float | None = None
     done_lately: int = 0
-    slots: int | None = None
-    can_terminate: bool = True  # whether its pool can end a single task
     keeps_messages: bool = False  # beyond the visibility timeout
     is_enabled: bool = True
     failures: int = 0
@@ -147,8 +142,7 @@ class WorkerFacts:
     losses: int = 0
     late_starts: int = 0
     refused: Mapping[str, str] = field(default_factory=dict)
-    is_watched: bool = False
-    lacks: Set[str] = frozenset()
+    has_known_settings: bool = True
     earlier: frozenset[str] = frozenset()
     deaths_s: tuple[float, ...] = ()
     vanished: Mapping[str, tuple[float, ...]] = field(default_factory=dict)
@@ -156,6 +150,15 @@ class WorkerFacts:
     deliveries: tuple[Deliveries, ...] = ()
     is_asked: bool = True
     shortfall: Shortfall | None = None
+
+    @property
+    def instance(self) -> str:
+        """The name of its instance, or its node name if it has none."""
+        return self.model.name
+
+    @property
+    def app(self) -> str:
+        return self.model.app
 
     @property
     def names(self) -> frozenset[str]:
@@ -199,7 +202,7 @@ class WorkerFacts:
     @property
     def slots_max(self) -> int | None:
         """How many tasks it can run at a time, from its own answer if that has the number."""
-        return (self.answer.slots if self.answer else None) or self.slots
+        return (self.answer.slots if self.answer else None) or self.model.slots
 
     @property
     def has_free_slot(self) -> bool:

@@ -11,6 +11,7 @@ from cyme.features.diagnosis.rules.findings import LATELY_S, TASKS_MAX, Cause, E
 from cyme.features.diagnosis.rules.inputs import Facts, UnrunTask, WorkerFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.features.diagnosis.rules.rule import Fallback, Note, unless_named
+from cyme.models.running_workers import RunningWorker
 from cyme.models.task_events import EXPIRED, REFUSALS, exception_class
 from cyme.monitoring.baselines import SAMPLES_MIN
 from cyme.text.words import counted, listed
@@ -41,7 +42,8 @@ def not_run(facts: Facts) -> Iterator[Finding]:
     for task in facts.not_run:
         if task.is_open:  # its worker may be gone by now
             app = next((each.app for each in facts.names if each.name == task.name), "")
-            workers.setdefault(task.instance, WorkerFacts(instance=task.instance, app=app))
+            gone = RunningWorker(node=task.instance, app=app)
+            workers.setdefault(task.instance, WorkerFacts(model=gone))
         if (task.is_open or task.at_s < LATELY_S) and task.instance in workers:
             alike.setdefault((workers[task.instance].app, task.name, _refusal(task)), []).append(
                 task

@@ -67,7 +67,7 @@ def silences(facts: Facts) -> Iterator[Doubt]:
         yield Doubt(
             f"whether {listed(names(unknown))} will take the tasks of {queues} (no answer yet)"
         )
-    elif not any(each.is_watched for each in facts.workers):
+    elif facts.watched_apps.isdisjoint(each.app for each in facts.workers):
         yield Doubt(f"whether any worker consumes from {queues} (none has answered)")
     elif waiting := [it.queue.name for it in unserved if it.workers and it.queue.depth]:
         yield Doubt(
@@ -86,7 +86,7 @@ def _is_mute(facts: Facts, worker: WorkerFacts) -> bool:
         )
     if worker.is_heard and not worker.is_asked:  # as in a large fleet; its events are the evidence
         return False
-    return worker.is_watched  # a supervisor polls its own worker, and reports it as unresponsive
+    return not worker.model.is_supervised  # a supervisor reports its own worker as unresponsive
 
 
 # --- dropped events ------------------------------------------------------------------------------

@@ -81,7 +81,7 @@ def _without_answer(case: Case, worker: WorkerFacts) -> Finding | None:
         return None
     if not worker.is_silent:
         return _frozen(case, worker)
-    return _blocks(case, worker) if (worker.slots or 1) > 1 else _silent(case, worker)
+    return _blocks(case, worker) if (worker.model.slots or 1) > 1 else _silent(case, worker)
 
 
 def _frozen(case: Case, worker: WorkerFacts) -> Finding | None:
@@ -305,7 +305,7 @@ def _leaves_slots(case: Case, worker: WorkerFacts, answer: WorkerAnswer) -> bool
 
 def _is_blocked(facts: Facts, worker: WorkerFacts) -> bool:
     """Return whether one task blocks a whole worker, as a greenlet that waits in C code does."""
-    if worker.answer is not None or not worker.is_silent or (worker.slots or 1) == 1:
+    if worker.answer is not None or not worker.is_silent or (worker.model.slots or 1) == 1:
         return False
     is_sure = worker.state is InstanceState.UNRESPONSIVE
     return is_sure or any(facts.age(task.began_at) >= LONG_S for task in worker.active)
@@ -422,7 +422,7 @@ def _is_hung(facts: Facts, task: HeldTask) -> bool:
 def _ending(running: _Running) -> Remedy:
     """Return the remedy that ends some tasks, with their workers if their pools need that."""
     app = running[0][0].app
-    if all(worker.can_terminate for worker, _ in running):
+    if all(each.model.can_terminate for each, _ in running):
         return Remedy(RemedyAction.TERMINATE, app, tasks=tuple(task.uuid for _, task in running))
     instances = tuple(dict.fromkeys(worker.instance for worker, _ in running))
     return Remedy(RemedyAction.RESTART_NOW, app, instances=instances)

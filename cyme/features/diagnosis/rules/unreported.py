@@ -211,7 +211,7 @@ def unexplained_absences(facts: Facts) -> Iterator[Question]:
 
 
 def _drops_silently(worker: WorkerFacts) -> bool:
-    return "refused-messages" in worker.lacks
+    return "refused-messages" not in worker.model.additions
 
 
 def hides_drops(case: Case) -> bool:
@@ -262,7 +262,8 @@ def _without_outcome(case: Case) -> Iterator[HeldTask]:
     """Yield the tasks that began after the last one ended, and that their worker no longer has."""
     facts = case.facts
     within_s = min(case.ended_s, facts.age(facts.missed_at), LATELY_S)
-    for worker in (each for each in case.consuming if each.is_watched):
+    # With the settings, Cyme checks the result backend itself.
+    for worker in (each for each in case.consuming if not each.has_known_settings):
         held = {each.uuid for each in worker.tasks}
         for task in worker.seen:
             is_gone = task.holding is Holding.ACTIVE and task.uuid not in held

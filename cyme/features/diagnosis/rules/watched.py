@@ -44,7 +44,6 @@ from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.roster import Life, WorkerPast
 from cyme.monitoring.seen_workers import WorkerSeen
 from cyme.text.words import duration
-from cyme.worker_protocol.additions import ADDITIONS
 
 #: The successor of a worker may take this many seconds more than ``SETTLED_S`` to appear.
 SUCCESSOR_DELAY_S: Final = 10.0
@@ -233,10 +232,8 @@ def _facts(
     profile = past.profile or _NO_PROFILE
     additions = profile.announcement.additions
     worker = WorkerFacts(
-        instance=past.node,
-        app=app,
-        is_watched=True,
-        lacks=ADDITIONS.keys() - additions,
+        model=past.as_worker(profile, app, now),
+        has_known_settings=False,
         keeps_messages=answer.keeps_messages if answer else "reliable-fetch" in additions,
         queues=watched_queues(past, answer),
         state_s=max(0.0, now - past.began_at),
@@ -246,11 +243,9 @@ def _facts(
         seen=tuple(events.tasks),
         took_s=None if events.took_at is None else max(0.0, now - events.took_at),
         done_lately=sum(map(len, events.done.values())),
-        slots=profile.slots,
         vanished=past.vanished,
         unvisited=past.unvisited,
         deliveries=past.deliveries,
-        can_terminate=profile.pool not in {"thread", "solo"},
     )
     if answer is not None:
         return worker
@@ -258,9 +253,12 @@ def _facts(
         return _ended(worker, past, now)
     if past.is_solo:
         task = HeldTask(uuid="", name=UNREPORTED, began_at=past.seen_at, is_acknowledged=True)
-        is_reported = worker.active and "event-batches" not in worker.lacks
+        is_reported = worker.active and "event-batches" in additions
         return replace(
-            worker, is_silent=True, slots=1, seen=worker.seen if is_reported else (task,)
+            worker,
+            model=replace(worker.model, slots=1),
+            is_silent=True,
+            seen=worker.seen if is_reported else (task,),
         )
     if past.profile is None and worker.state_s < SETTLED_S:
         return replace(worker, state=InstanceState.STARTING, reason="has not answered yet")

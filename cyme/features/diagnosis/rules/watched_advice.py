@@ -15,6 +15,7 @@ from cyme.features.diagnosis.rules.findings import Cause, Finding
 from cyme.features.diagnosis.rules.inputs import Facts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.text.words import listed
+from cyme.worker_protocol.additions import ADDITIONS
 
 _RESTART: Final = "Restart {workers} on your platform; Cyme only watches."
 _STACK: Final = "'py-spy dump' on the machine of {workers} shows what a process waits for."
@@ -81,9 +82,10 @@ def for_watched(facts: Facts, finding: Finding) -> Finding:
         return finding
     remedy = finding.remedy
     nodes = (remedy.instances if remedy else ()) or finding.instances
-    workers = [each for each in facts.workers if each.is_watched and each.app == finding.app]
+    of_app = [each for each in facts.workers if each.app == finding.app]
+    workers = [each for each in of_app if not each.model.is_supervised]
     named = [each for each in workers if not each.names.isdisjoint(nodes)]
-    lacks = set[str]().union(*(each.lacks for each in named or workers))
+    lacks = {name for it in named or workers for name in ADDITIONS.keys() - it.model.additions}
     advice = _ADVICE.get(finding.cause, finding.advice)
     needed, gain = _NEEDS.get(remedy.action if remedy else "", ("", ""))
     if remedy and remedy.action in _STEPS and not _works(remedy, needed, lacks):
