@@ -248,6 +248,7 @@ class InstancesResource(Resource):
     ) -> InstanceReply:
         service = self._service
         changes = instance_changes(service, app, name, given)
+        service.watching.check_can_consume(app, changes)
         branch = changes.pop("branch", None)
         pinned = bool(changes.pop("pinned")) if "pinned" in changes else None
         wait_s = preferred_wait_s(req)

@@ -15,6 +15,7 @@ from typing import Final
 
 from cyme.brokers.monitor import Brokers
 from cyme.controller.apps import Apps
+from cyme.controller.proposals import queues_after
 from cyme.controller.queues import Queues
 from cyme.controller.use_cases import UseCases
 from cyme.errors import BrokerUnavailable, Conflict, CymeError, InvalidRequest
@@ -127,6 +128,18 @@ class Watching(UseCases):
                 f"Cyme only watches {listed([each.node for each in workers])}, and no worker "
                 "announces the addition for limits. Add 'import cyme_worker.attach' to the "
                 "application, or use 'cyme adopt'."
+            )
+
+    def check_can_consume(self, app: str, changes: Mapping[str, object]) -> None:
+        """Raise if a new instance would take tasks of watched workers, and lacks their code."""
+        if not self.only_watches(app) or changes.get("celery_app") or changes.get("worker_command"):
+            return
+        groups = stored_groups(self._records, app).values()
+        theirs = {name for each in groups for name in each.queues}
+        if shared := [name for name in queues_after(changes) if name in theirs]:
+            raise Conflict(
+                f"Cyme only watches the workers of {listed(shared)}, and lacks their code. So an "
+                "instance would discard their tasks. Give the app or the instance its celery_app."
             )
 
     def _keep(self, name: str, parameters: Mapping[str, object]) -> None:
