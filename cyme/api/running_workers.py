@@ -10,7 +10,7 @@ import msgspec
 from cyme.api.inputs import Name
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Ok, reply
-from cyme.api.unmanaged_workers import UnmanagedTaskReply
+from cyme.api.unmanaged_workers import UnmanagedWorkerReply
 from cyme.reports.workers import GroupReport
 
 
@@ -20,7 +20,7 @@ class WorkerFilter(msgspec.Struct, kw_only=True):
     app: Name | None = None
 
 
-class RunningWorkerReply(msgspec.Struct, frozen=True, kw_only=True):
+class RunningWorkerReply(UnmanagedWorkerReply, frozen=True, kw_only=True):
     """A worker; it is ``running``, ``silent`` or ``gone``.
 
     It runs for an ``instance`` on a ``branch``, or both are null and something else has started
@@ -29,32 +29,17 @@ class RunningWorkerReply(msgspec.Struct, frozen=True, kw_only=True):
     ``restarts``. It runs ``busy`` tasks, and ``running`` has the oldest eight; for an instance,
     the vitals have these. ``problems`` has all that is wrong, in sentences. A worker without an
     instance has begun ``taken`` tasks, of which ``failed`` failed, and reports its machine's
-    ``load``.
+    ``load``. The other fields mean the same as in ``GET /cluster/unmanaged-workers``.
     """
 
-    node: str
-    app: str
-    group: str
     release: str
     pool: str
-    slots: int | None
-    queues: Sequence[str]
     abilities: Sequence[str]
-    state: str
     instance: str | None
     branch: str | None
-    is_attached: bool
-    broker: str
     celery: str
     began_at: datetime | None
-    seen_at: datetime
-    pid: int | None
-    busy: int | None
-    running: Sequence[UnmanagedTaskReply]
-    problems: Sequence[str]
-    taken: int | None
     failed: int
-    load: Sequence[float]
 
 
 class WorkerGroupReply(msgspec.Struct, frozen=True, kw_only=True):

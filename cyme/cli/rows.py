@@ -7,7 +7,7 @@ from cyme.client.info import Info, InfoT, TypedInfo
 from cyme.client.replies.apps import LimitInfo, QueueInfo, ScalingInfo
 from cyme.client.replies.cluster import TokenInfo
 from cyme.client.replies.health import QueueVitalsInfo
-from cyme.client.replies.workers import UnmanagedWorkerInfo
+from cyme.client.replies.workers import RunningWorkerInfo
 
 Info_co = TypeVar("Info_co", bound=Info, covariant=True)
 
@@ -52,11 +52,10 @@ class TokenRow(TokenInfo):
     scope: str
 
 
-class WorkerRow(UnmanagedWorkerInfo):
+class WorkerRow(RunningWorkerInfo):
     """An instance, or a worker that Cyme did not start."""
 
     name: str
-    branch: str | None
     reason: str
 
 

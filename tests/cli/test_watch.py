@@ -362,6 +362,30 @@ def test_a_pause_and_a_limit_name_the_workers_that_they_do_not_reach(branch, url
     assert cli("get workers --queue orders -o name").lines == ["worker/w1", "worker/celery@box"]
 
 
+def test_the_row_of_an_instance_has_the_fields_of_its_worker(branch, url, cli):
+    branch.surveys.workers = {"celery@box": replace(PLAIN, pool="thread")}
+    cli("create app shop")
+    cli("create queue orders -a shop")
+    cli("create instance w1 -a shop pool=gevent")
+    supervised, plain = json.loads(cli("get workers -o json").out)
+    assert (supervised["pool"], "restarts" in supervised["abilities"]) == ("gevent", True)
+    assert (plain["pool"], plain["abilities"]) == ("threads", [])
+
+
+def test_an_instance_without_the_code_of_an_announced_app_gets_none_of_its_queues(
+    watching, url, cli
+):
+    queues = {"queues": ("bills",), "lasting_queues": ("bills",)}
+    watching.surveys.workers["pod@a"] = WorkerProfile(announcement=Announcement("bank"), **queues)
+    cli("get workers")
+    watching.service.watching.step()
+    for words in ("scale bank 2 -q bills", "scale bank --wait-under 10s --max 2"):
+        assert "would discard their tasks" in cli(words, code=Exit.CONFLICT).err
+    assert watching.records.instances_of("bank") == []
+    cli("create queue hooks -a bank")
+    cli("create instance w1 -a bank -q hooks")
+
+
 @pytest.mark.parametrize(
     ("app", "additions", "warning"),
     [

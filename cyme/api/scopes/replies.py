@@ -23,7 +23,7 @@ def rows(it: Scoped, body: Sequence[Any]) -> list[Any]:
     return [each for each in body if each.app == it.app]
 
 
-def unmanaged(it: Scoped, body: Sequence[UnmanagedWorkerReply]) -> list[UnmanagedWorkerReply]:
+def workers(it: Scoped, body: Sequence[UnmanagedWorkerReply]) -> list[UnmanagedWorkerReply]:
     return [
         replace(each, apps=[app for app in each.apps if app == it.app])
         for each in body

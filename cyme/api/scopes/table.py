@@ -124,9 +124,13 @@ _TABLE: Final = {
         "list_running": Rule(checks.one_app, checks.own_instance, narrow=replies.rows),
         "show_stack": _TASK,
     },
-    "RunningWorkers": {"list_workers list_groups": Rule(checks.one_app), "delete_group": _BY_PATH},
+    "RunningWorkers": {
+        "list_workers": Rule(checks.one_app, narrow=replies.workers),
+        "list_groups": Rule(checks.one_app),
+        "delete_group": _BY_PATH,
+    },
     "UnmanagedWorkers": {
-        "list_unmanaged": Rule(narrow=replies.unmanaged),
+        "list_unmanaged": Rule(narrow=replies.workers),
         "show_watched control_watched": Rule(checks.own_worker),
     },
     "Adoptions": {"list_adoptions": _ROWS},

@@ -12,12 +12,13 @@ from cyme.cli.reading.cluster import vitals
 from cyme.cli.reading.lookup import row_named, rows_in, rows_named
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.rows import ConsumerRow, WorkerRow
-from cyme.client.errors import ClientError, NotFound
+from cyme.client.errors import ClientError, NotFound, NotSupported
 from cyme.client.replies.health import InstanceVitalsInfo
 from cyme.client.replies.workers import (
     AdoptionInfo,
     EarlierWorkerInfo,
     InstanceInfo,
+    RunningWorkerInfo,
     UnmanagedWorkerInfo,
     WorkerGroupInfo,
 )
@@ -76,34 +77,48 @@ def read_consumers(session: Session, row_filter: RowFilter) -> list[ConsumerRow]
 
 
 def read_workers(session: Session, row_filter: RowFilter) -> list[WorkerRow]:
-    """Return the instances, and then the workers that Cyme did not start."""
+    """Return the instances with their workers, and then the workers without an instance."""
+    workers = _running_workers(session)
+    rows = _instance_rows(session, {each.instance: each for each in workers if each.instance})
+    rows += [
+        _worker_row(each)
+        for each in workers
+        if not each.instance and (session.app is None or unmanaged.is_of(session.app, each))
+    ]
+    if row_filter.names:
+        rows = rows_named(rows, lambda it: it.name, row_filter.names, "There is no worker")
+    return [row for row in rows if row_filter.fits(row) and row_filter.queue in {None, *row.queues}]
+
+
+def _running_workers(session: Session) -> list[RunningWorkerInfo]:
+    try:
+        return [each for each in session.client.workers() if each.state != "gone"]
+    except (NotFound, NotSupported):  # an earlier Cyme lists only the workers without an instance
+        return [RunningWorkerInfo(dict(each)) for each in unmanaged.present(session)]
+
+
+def _worker_row(worker: RunningWorkerInfo) -> WorkerRow:
+    app = worker.app or worker.announced_app or ",".join(worker.apps)
+    reason = " ".join(worker.problems)
+    return WorkerRow({**worker, "name": worker.node, "app": app, "reason": reason})
+
+
+def _instance_rows(session: Session, workers: Mapping[str, RunningWorkerInfo]) -> list[WorkerRow]:
+    """Return a row for each instance, also if it has no worker. Its own state says more."""
     instances = _with_queues(session, read_instances(session, RowFilter()))
     usage: Mapping[str, InstanceVitalsInfo] = {}
     if instances:
         with suppress(ClientError):
             usage = vitals(session).instances
-    rows: list[WorkerRow] = []
-    for row, queues in instances:
-        used = usage.get(row.name, InstanceVitalsInfo({}))
-        figures = {"slots": used.slots, "busy": used.busy, "uptime_s": used.uptime_s}
-        pid = next(iter(row.pids), None)
-        group = group_name(queues)
-        rows.append(WorkerRow({**row, **figures, "queues": queues, "group": group, "pid": pid}))
-    rows += [
-        WorkerRow(
-            {
-                **row,
-                "name": row.node,
-                "app": row.app or row.announced_app or ",".join(row.apps),
-                "reason": " ".join(row.problems),
-            }
-        )
-        for row in unmanaged.present(session)
-        if session.app is None or unmanaged.is_of(session.app, row)
-    ]
-    if row_filter.names:
-        rows = rows_named(rows, lambda it: it.name, row_filter.names, "There is no worker")
-    return [row for row in rows if row_filter.fits(row) and row_filter.queue in {None, *row.queues}]
+    rows = []
+    for instance, queues in instances:
+        used = usage.get(instance.name, InstanceVitalsInfo({}))
+        fields = {**workers.get(instance.name, {}), **instance}
+        fields |= {"slots": used.slots, "busy": used.busy, "uptime_s": used.uptime_s}
+        fields |= {"queues": queues, "group": group_name(queues)}
+        fields["pid"] = next(iter(instance.pids), None)
+        rows.append(WorkerRow(fields))
+    return rows
 
 
 def read_groups(session: Session, row_filter: RowFilter) -> list[WorkerGroupInfo]:

@@ -160,30 +160,15 @@ class UnmanagedWorkerInfo(TypedInfo):
     group: str = ""
 
 
-class RunningWorkerInfo(TypedInfo):
-    node: str
-    app: str
-    group: str
+class RunningWorkerInfo(UnmanagedWorkerInfo):
     release: str
     pool: str
-    slots: int | None
-    queues: Sequence[str]
     abilities: Sequence[str]
-    state: str
     instance: str | None
     branch: str | None
-    is_attached: bool
-    broker: str
     celery: str
     began_at: str | None
-    seen_at: str
-    pid: int | None
-    busy: int | None
-    running: Sequence[UnmanagedTaskInfo]
-    problems: Sequence[str]
-    taken: int | None
     failed: int
-    load: Sequence[float]
 
 
 class WorkerGroupInfo(TypedInfo):
