@@ -367,6 +367,7 @@ def test_the_row_of_an_instance_has_the_fields_of_its_worker(branch, url, cli):
     cli("create app shop")
     cli("create queue orders -a shop")
     cli("create instance w1 -a shop pool=gevent")
+    branch.supervisor.runs("w1", 7)
     supervised, plain = json.loads(cli("get workers -o json").out)["items"]
     assert (supervised["pool"], "restarts" in supervised["abilities"]) == ("gevent", True)
     assert (plain["pool"], plain["abilities"]) == ("threads", [])

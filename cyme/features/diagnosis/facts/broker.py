@@ -249,7 +249,10 @@ class BrokerFactFinder(UseCases):
         longest_s = seen.longest_runtimes(tasks)
         returning = set(leaving(pasts, by_node, now, longest_s))
         known_tasks = self._known_tasks(asked, workers)
-        others = self._unmanaged_workers.known_here(asked.broker)
+        doubled = tuple(self._outcome_facts.doubled(asked, apps, tasks))
+        # Describing a large fleet is costly, and ``workers`` has the watched ones already.
+        needs_others = doubled or not self._unmanaged_workers.is_watched(asked.broker)
+        others = self._unmanaged_workers.known_here(asked.broker) if needs_others else ()
         unmanaged = [
             each for each in others if not each.is_watched and asked.includes_any(each.queues)
         ]
@@ -289,7 +292,7 @@ class BrokerFactFinder(UseCases):
             beats=frozenset(each.node for each in others if self._runs_beat(each)),
             has_schedules=any(map(self._records.has_schedules, apps)),
             periodic=self._outcome_facts.periodic(apps),
-            doubled=tuple(self._outcome_facts.doubled(asked, apps, tasks)),
+            doubled=doubled,
         )
 
     def _by_app(self, broker: Broker, pasts: Iterable[WorkerPast]) -> dict[str, list[WorkerPast]]:

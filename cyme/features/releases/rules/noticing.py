@@ -129,8 +129,10 @@ class Observation:
         if record is None:
             if self.latest_first and worker.began_at > self.latest_first[-1].updated_at:
                 return self._trial(worker)
+            if not worker.runs:
+                return None
             first = replace(self._record(worker), state=ReleaseState.DONE, reason=_FIRST, tried=())
-            return Change(self._untried(worker, first), record=first) if worker.runs else None
+            return Change(self._untried(worker, first), record=first)
         if record.state in OPEN or not self._is_covered(worker, record):
             return self._trial(worker)
         return Change(self._untried(worker, record)) if worker.runs else None
