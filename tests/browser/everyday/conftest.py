@@ -1,0 +1,33 @@
+"""The six shops, and the person who works with them."""
+
+import pytest
+
+from tests.browser.conftest import opening
+from tests.browser.everyday.person import Person
+from tests.browser.everyday.shop import KINDS, open_shop
+
+#: The shop that is not rare. A plain worker can do only some of the jobs.
+USUAL = ("attached", "redis")
+
+
+def _set_up(kind, broker):
+    marks = [getattr(pytest.mark, broker)]
+    if (kind, broker) != USUAL:
+        marks.append(pytest.mark.rare)
+    return pytest.param((kind, broker), marks=marks, id=f"{kind}-{broker}")
+
+
+SET_UPS = [_set_up(kind, broker) for broker in ("redis", "rabbitmq") for kind in KINDS]
+
+
+@pytest.fixture(scope="module", params=SET_UPS)
+def shop(request, browser):
+    with open_shop(*request.param) as running:
+        yield running
+
+
+@pytest.fixture
+def person(shop, browser):
+    """Yield a person at the Overview. ``person.start()`` returns there, and counts anew."""
+    with opening(browser, {}) as open_page:
+        yield Person(open_page(shop.branch, alone=True))
