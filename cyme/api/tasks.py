@@ -19,6 +19,7 @@ from cyme.http.problems import StillWaiting
 from cyme.models.access import Clearance, Role, require
 from cyme.models.task_ids import origin_hint
 from cyme.models.tasks import TaskOutcome, TaskState
+from cyme.monitoring.attempts.attempt import Attempt
 from cyme.monitoring.task_filter import LIMIT_MAX, SCHEDULED, TaskFilter, only_scheduled, state_of
 from cyme.peers.late_branches import late_branches
 from cyme.service.service import Service
@@ -182,6 +183,27 @@ class ChildReply(msgspec.Struct, frozen=True, kw_only=True):
     state: str
 
 
+class AttemptReply(msgspec.Struct, frozen=True, kw_only=True):
+    """One attempt of a task. What its events did not report is null.
+
+    Its ``state`` stays ``STARTED`` if no end was reported. ``next_cause`` is what has started the
+    next attempt: Celery's ``retry``, the ``operator`` ``next_by`` at ``next_at``, a ``redelivery``
+    by the broker, or ``unknown``. A gap in ``number`` is attempts that the history has dropped.
+    """
+
+    number: int
+    state: str
+    started_at: datetime | None
+    ended_at: datetime | None
+    worker: str | None
+    release: str | None
+    exception: str | None
+    traceback: str | None
+    next_cause: str | None
+    next_by: str | None
+    next_at: datetime | None
+
+
 class TaskDetailsReply(SeenTaskReply, frozen=True, kw_only=True):
     """All known details of a task.
 
@@ -189,8 +211,13 @@ class TaskDetailsReply(SeenTaskReply, frozen=True, kw_only=True):
     all tasks of its workflow. Both cover about 1,000 tasks, unless ``is_workflow_whole``. Viewers
     see neither the traceback nor the arguments. The arguments are null unless the app's settings
     allow showing them.
+
+    ``attempts`` begin with the first. Some may be missing unless ``are_attempts_whole``, because a
+    branch did not answer or is of an earlier version.
     """
 
+    attempts: Sequence[AttemptReply]
+    are_attempts_whole: bool
     waited_s: float | None
     cpu_s: float | None
     peak_bytes: int | None
@@ -296,9 +323,12 @@ class TasksResource(Resource):
         seen = self._service.task_reports.find(task)
         relatives = self._service.workflows.relatives(seen)
         hidden = {} if req.caller.role >= Role.OPERATOR else dict.fromkeys(_FOR_OPERATORS)
+        attempts, are_whole = self._service.task_reports.attempts(seen)
         return reply(
             TaskDetailsReply,
             seen,
+            attempts=_attempts(attempts, shows_tracebacks=req.caller.role >= Role.OPERATOR),
+            are_attempts_whole=are_whole,
             waited_s=seen.waited_s,
             children=[
                 ChildReply(uuid=it.uuid, name=it.name, state=it.state) for it in relatives.children
@@ -308,6 +338,15 @@ class TasksResource(Resource):
             is_workflow_whole=relatives.is_whole,
             **hidden,
         )
+
+
+def _attempts(attempts: Sequence[Attempt], *, shows_tracebacks: bool) -> list[AttemptReply]:
+    replies, number = [], 1
+    for each in attempts:
+        traceback = each.traceback if shows_tracebacks else None
+        replies.append(reply(AttemptReply, each, number=number, traceback=traceback))
+        number += 1 + each.left_out
+    return replies
 
 
 def wanted_tasks(req: ApiRequest, service: Service) -> TaskFilter:

@@ -29,6 +29,7 @@ from cyme.latest import Latest
 from cyme.models.task_events import (
     CONCLUDED,
     FAILED,
+    LOST,
     RECEIVED,
     RETRIED,
     SENT,
@@ -42,6 +43,7 @@ from cyme.models.task_events import (
     Usage,
     location_in,
 )
+from cyme.monitoring.attempts.attempt import Attempt, Cause
 from cyme.monitoring.successes import Success
 from cyme.monitoring.vitals import TaskSighting
 
@@ -76,6 +78,11 @@ _NO_TRY: Final[dict[str, Any]] = dict.fromkeys(
 
 _UNMEASURED: Final = Usage()
 
+#: These end an attempt without success, also one whose start was not reported.
+_FAILURES: Final = frozenset(
+    TaskEventKind(kind) for kind in ("failed", "retried", "rejected", "lost")
+)
+
 #: After these events, a worker has the task.
 _HELD: Final = frozenset({RECEIVED, STARTED})
 
@@ -99,6 +106,9 @@ class SeenTask(Struct, eq=False, gc=False):
         ignored_start: The start of its latest run that has raised ``Ignore``.
         overtaken: The ``run_times`` of a try whose retry was received before its own end.
         is_unlisted: Whether the history has counted its success without a row.
+        attempt: The attempt that its latest event has ended or overtaken, for the history. None
+            also for a success, which its row shows.
+        unended: An attempt that was overtaken by the next receipt, and whose end may still come.
     """
 
     uuid: str
@@ -150,6 +160,8 @@ class SeenTask(Struct, eq=False, gc=False):
     due_at: float | None = None
     overtaken: tuple[float | None, float | None, float | None] | None = None
     is_unlisted: bool = False
+    attempt: Attempt | None = None
+    unended: Attempt | None = None
 
     @property
     def run_times(self) -> tuple[float | None, float | None, float | None]:
@@ -188,10 +200,13 @@ class SeenTask(Struct, eq=False, gc=False):
 
     def take(self, event: TaskEvent) -> None:
         kind, retries = event.kind, event.retries or 0
+        self.attempt = None
         if kind is RECEIVED:
             self._take_receipt(event, retries)
         elif kind is STARTED:
             self.overtaken = None
+        elif kind is not SENT and (kind is not SUCCEEDED or self.unended):
+            self._take_end(event)
         self._take_texts(event)
         self.starts += kind is STARTED
         self.successes += kind is SUCCEEDED
@@ -221,6 +236,58 @@ class SeenTask(Struct, eq=False, gc=False):
                 self.started_at = self.ended_at = self.runtime_s = None
         if event.runtime_s is not None:
             self.runtime_s = event.runtime_s
+
+    def _take_end(self, end: TaskEvent) -> None:
+        """Note the attempt that an event ends. It must see the task as it was before the event."""
+        if self.unended is not None and self._ends_overtaken(self.unended, end):
+            begun, self.unended = self.unended, None
+        elif end.kind in _FAILURES or (self.kind is STARTED and end.kind is not SUCCEEDED):
+            begun = self._present_attempt(end.node)
+        else:
+            return
+        if end.kind is TaskEventKind.REQUEUED:
+            why = end.returned or "its worker ended while it ran"
+            self.attempt = replace(
+                begun, state=STATES[LOST], exception=why, next_cause=Cause.REDELIVERY
+            )
+        elif end.kind is not TaskEventKind.PARKED:
+            self.attempt = replace(
+                begun,
+                state=STATES[end.kind],
+                ended_at=end.at,
+                exception=end.exception or None,
+            )
+
+    def _ends_overtaken(self, overtaken: Attempt, end: TaskEvent) -> bool:
+        if end.node != overtaken.worker:
+            return False
+        is_its_retry = end.kind is RETRIED and overtaken.next_cause is Cause.RETRY
+        return is_its_retry or end.node != self.worker
+
+    def _present_attempt(self, node: str) -> Attempt:
+        # A worker reports no receipt of a message that it refuses, so the start may be an old one.
+        is_begun = node == self.worker and self.kind not in {FAILED, RETRIED}
+        return Attempt(
+            uuid=self.uuid,
+            state=STATES[self.kind],
+            started_at=self.started_at if is_begun and not self.waits_again else None,
+            worker=node,
+            release=(self.release or None) if node == self.worker else None,
+        )
+
+    def _overtake(self, receipt: TaskEvent) -> None:
+        """Note the attempt before a receipt, unless the event of its end has said all."""
+        if self.kind in {FAILED, RETRIED} or self.waits_again:
+            return
+        attempt = self._present_attempt(self.worker)
+        if self.kind is not STARTED:
+            attempt = replace(attempt, ended_at=self.ended_at, exception=self.exception or None)
+        if self.kind is STARTED and (receipt.retries or 0) > self.received_retries:
+            attempt = replace(attempt, state=STATES[RETRIED], next_cause=Cause.RETRY)
+        elif not self._is_sent_anew(receipt) and self.kind is not SUCCEEDED:
+            attempt = replace(attempt, next_cause=Cause.REDELIVERY)
+        self.attempt = attempt
+        self.unended = attempt if self.kind is STARTED else None
 
     def _take_sending(self, event: TaskEvent, retries: int) -> None:
         self.sent_at = event.at
@@ -269,6 +336,8 @@ class SeenTask(Struct, eq=False, gc=False):
         return is_other_call or (self.sent_at or 0.0) > (self.ended_at or receipt.at)
 
     def _take_receipt(self, event: TaskEvent, retries: int) -> None:
+        if self.started_at is not None and self.started_at < event.at:
+            self._overtake(event)
         self._take_due_time(event, is_retry=retries > self.received_retries)
         if self._is_sent_anew(event):
             self.deliveries = self.starts = self.successes = 0

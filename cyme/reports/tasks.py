@@ -24,6 +24,8 @@ from cyme.events.feed import Feed
 from cyme.models.records import App, BranchId, Instance
 from cyme.models.task_events import STATES
 from cyme.models.tasks import TaskState
+from cyme.monitoring.attempts.attempt import Attempt
+from cyme.monitoring.attempts.timeline import timeline
 from cyme.monitoring.failure_groups import failure_id
 from cyme.monitoring.periods import Minutes, PeriodFigures, together
 from cyme.monitoring.positions import first_position, position_of
@@ -352,6 +354,18 @@ class TaskReports(UseCases):
     @remote(writes=False)
     def task_sighting_here(self, uuid: str, *, timeout_s: float) -> TaskSighting | None:
         return next(iter(self._telemetry.find((uuid,), timeout_s=timeout_s)), None)
+
+    def attempts(self, task: TaskSighting) -> tuple[list[Attempt], bool]:
+        """Return the attempts of a task, and whether all branches that matter answered."""
+        needed = self._telemetry.copies.needed()
+        parts = self._peers.ask_all(
+            needed, self.task_attempts_here, timeout_s=TASK_QUERY_TIMEOUT_S, uuid=task.uuid
+        )
+        return timeline(task, chain(*parts.values())), len(parts) == len(needed)
+
+    @remote(writes=False)
+    def task_attempts_here(self, uuid: str, *, timeout_s: float) -> tuple[Attempt, ...]:
+        return tuple(self._telemetry.history.attempts(uuid, timeout_s=timeout_s))
 
     def without_news(self, since: Mapping[str, float]) -> set[str]:
         """Return the tasks of which every branch confirms that it saw nothing after given times."""

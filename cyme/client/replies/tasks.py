@@ -43,7 +43,23 @@ class ChildInfo(TypedInfo):
     state: str
 
 
+class AttemptInfo(TypedInfo):
+    number: int
+    state: str
+    started_at: str | None
+    ended_at: str | None
+    worker: str | None
+    release: str | None
+    exception: str | None
+    traceback: str | None
+    next_cause: str | None
+    next_by: str | None
+    next_at: str | None
+
+
 class TaskDetailsInfo(SeenTaskInfo):
+    attempts: Sequence[AttemptInfo]
+    are_attempts_whole: bool
     waited_s: float | None
     cpu_s: float | None
     peak_bytes: int | None

@@ -58,7 +58,8 @@ class RetryRun:
         since: Tasks that failed before this Unix time are skipped.
         has_succeeded: Returns whether a task outside ``selected`` has succeeded since it failed.
         rate: Tasks per second; 0 only counts them.
-        on_sent: Called before a task is sent, and again with False if no queue accepted it.
+        on_sent: Called with a task's id and the time of its failure before it is sent, and again
+            with False if no queue accepted it.
     """
 
     tasks: TaskGateway
@@ -70,7 +71,7 @@ class RetryRun:
     since: float = 0.0
     has_succeeded: Callable[[str], bool]
     rate: float
-    on_sent: Callable[[str, bool], None]
+    on_sent: Callable[[str, float, bool], None]
 
     def __post_init__(self) -> None:
         self._due_at = self.clock.monotonic()
@@ -159,7 +160,7 @@ class RetryRun:
                 self._sent |= kept.sent
                 self.refused |= kept.refused
                 for uuid in kept.refused | kept.vanished:
-                    self.on_sent(uuid, False)
+                    self.on_sent(uuid, self._seen[uuid], False)
                 self.unsure |= kept.unsure
 
     def _count_missing(self, kept: FailedTasks) -> None:
@@ -224,7 +225,7 @@ class RetryRun:
         if task.queue:
             self._queues.setdefault(task.id, set()).add(task.queue)
         self._wait_for_turn(kept)
-        self.on_sent(task.id, True)  # before the send, as a worker may be quick
+        self.on_sent(task.id, task.failed_at, True)  # before the send, as a worker may be quick
         kept.send(task)
 
     def _meet_again(self, task: FailedTask, kept: FailedTasks) -> None:

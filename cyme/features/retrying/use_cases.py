@@ -31,6 +31,7 @@ from cyme.features.retrying.run import RetryRun
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import BranchId, Broker
 from cyme.models.tasks import KeptDetails
+from cyme.monitoring.attempts.attempt import operators_note
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.peers.remote import remote
@@ -334,7 +335,7 @@ class TaskRetries(UseCases):
             ),
             has_succeeded=facts.has_succeeded,
             rate=retry.rate,
-            on_sent=self._note_resent,
+            on_sent=partial(self._note_resent, caller),
             selected=set() if uuid is None else {uuid},
             since=(task_filter.since or 0.0) if is_by_id else 0.0,
             unreported=partial(facts.unreported, retry.began_at) if is_by_filter else None,
@@ -399,7 +400,8 @@ class TaskRetries(UseCases):
             gave_way=run.gave_way,
         )
 
-    def _note_resent(self, uuid: str, is_sent: bool) -> None:
+    def _note_resent(self, caller: Caller, uuid: str, failed_at: float, is_sent: bool) -> None:
         at = self._clock.wall() if is_sent else None
+        self._telemetry.history.note_attempt(operators_note(uuid, failed_at, by=caller.name, at=at))
         for ledger in self._telemetry.collecting.ledgers().values():
             ledger.recents.set_resent(uuid, at)

@@ -47,8 +47,11 @@ MEASURING_SHARE: Final = 0.05
 #: A file keeps this many spans, the latest. The time before them counts as missing.
 SPANS_MAX: Final = 5_000
 
-#: The tables whose rows tasks share, and the columns of ``tasks`` that refer to them.
-_SHARED: Final = {"texts": ("exception", "traceback", "url"), "labels": ("labels",)}
+#: The tables whose rows tasks share, and the tables and columns that refer to them.
+_SHARED: Final = {
+    "texts": {"tasks": ("exception", "traceback", "url"), "attempts": ("exception", "traceback")},
+    "labels": {"tasks": ("labels",)},
+}
 
 _FIRST_ID: Final = -(2**63)
 
@@ -179,6 +182,7 @@ def clear_if_without_tasks(db: sqlite3.Connection) -> None:
         for table in (
             *_SHARED,
             "due_times",
+            "attempts",
             *(table for each in _FIGURES for table in each.tables),
         ):
             db.execute(f"DELETE FROM {table}")
@@ -201,11 +205,8 @@ def _remove_for_room(db: sqlite3.Connection, count: int) -> int:
 
 def _remove_tasks(db: sqlite3.Connection, last: int) -> int:
     """Remove the tasks up to a position, with the rows that only they use; return their number."""
-    referred = {}
-    for table, columns in _SHARED.items():
-        lists = ", ".join(f"json_group_array(DISTINCT {each})" for each in columns)
-        row = db.execute(f"SELECT {lists} FROM tasks WHERE position <= ?", (last,)).fetchone()
-        referred[table] = [each for ids in row for each in json.loads(ids)]
+    referred = {table: _referred_up_to(db, table, last) for table in _SHARED}
+    db.execute("DELETE FROM attempts WHERE position <= ?", (last,))
     removed = db.execute("DELETE FROM tasks WHERE position <= ?", (last,)).rowcount
     db.execute("DELETE FROM due_times WHERE task <= ?", (last,))
     for table, ids in referred.items():
@@ -213,11 +214,22 @@ def _remove_tasks(db: sqlite3.Connection, last: int) -> int:
     return removed
 
 
+def _referred_up_to(db: sqlite3.Connection, table: str, last: int) -> list[int | None]:
+    """Return the ids in a shared table that the rows up to a position refer to."""
+    referred = []
+    for user, columns in _SHARED[table].items():
+        lists = ", ".join(f"json_group_array(DISTINCT {each})" for each in columns)
+        row = db.execute(f"SELECT {lists} FROM {user} WHERE position <= ?", (last,)).fetchone()
+        referred += [each for ids in row for each in json.loads(ids)]
+    return referred
+
+
 def _remove_unused(db: sqlite3.Connection, table: str, ids: str, value: object) -> int:
     """Remove the rows that no task refers to, among those that the query ``ids`` selects."""
     is_unused = " AND ".join(
-        f"NOT EXISTS (SELECT 1 FROM tasks WHERE tasks.{column} = {table}.id)"
-        for column in _SHARED[table]
+        f"NOT EXISTS (SELECT 1 FROM {user} WHERE {user}.{column} = {table}.id)"
+        for user, columns in _SHARED[table].items()
+        for column in columns
     )
     return db.execute(f"DELETE FROM {table} WHERE id IN ({ids}) AND {is_unused}", (value,)).rowcount
 

@@ -36,7 +36,16 @@ from cyme.latest import Latest
 from cyme.models.clock import Clock
 from cyme.models.task_events import SENT, SUCCEEDED, TaskEvent
 from cyme.models.tasks import TaskState
-from cyme.monitoring.history import charts, performance, schema, search, volume_file, workflows
+from cyme.monitoring.attempts.attempt import Attempt
+from cyme.monitoring.history import (
+    attempts,
+    charts,
+    performance,
+    schema,
+    search,
+    volume_file,
+    workflows,
+)
 from cyme.monitoring.history.bounds import SPANS_MAX
 from cyme.monitoring.history.rows import unlisted_minutes
 from cyme.monitoring.history.shelf import Shelf
@@ -83,6 +92,9 @@ LISTENING_PERIOD_S: Final = 20.0
 #: Maximum number of ended spans that wait to be written.
 UNWRITTEN_SPANS_MAX: Final = 1_000
 
+#: A reader gets at most this many records of a task that are not written yet.
+UNWRITTEN_ATTEMPTS_SHOWN: Final = 50
+
 T = TypeVar("T")
 
 
@@ -123,6 +135,7 @@ class TaskHistory:
         self._is_written = BoundedSemaphore()
         self._queues_at = float("-inf")
         self._unwritten: dict[str, _Unwritten] = {}
+        self._attempts: list[Attempt] = []
         self._runs: list[Run] = []
         self._unlisted: list[tuple[str, Run]] = []  # those without a row, and their queues
         self._round = 0
@@ -186,6 +199,9 @@ class TaskHistory:
         """Queue a task for writing after one of its events."""
         if self.writer is None:
             return
+        if task.attempt is not None and event is not None:
+            app = self.sighting(task).app
+            self.note_attempt(replace(task.attempt, app=app, traceback=event.traceback or None))
         if task.is_unlisted:
             if event is not None and event.kind in {SENT, SUCCEEDED}:
                 return
@@ -199,6 +215,16 @@ class TaskHistory:
         )
         if len(self._unwritten) > self._room:
             self._drop_some()
+
+    def note_attempt(self, attempt: Attempt) -> None:
+        """Queue the record of an attempt for writing."""
+        if self.writer is None:
+            return
+        if len(self._attempts) < self._room:
+            self._attempts.append(attempt)
+        else:
+            now = self.clock.wall()
+            self.note_loss(Span(now - IN_FLIGHT_S, now, Reason.DROPPED.value))
 
     @property
     def is_crowded(self) -> bool:
@@ -279,7 +305,7 @@ class TaskHistory:
     def _has_other_work(self, *, is_listening: bool) -> bool:
         now = self.clock.wall()
         return (
-            bool(self._runs or self._spans or self._removed)
+            bool(self._runs or self._spans or self._removed or self._attempts)
             or not 0 <= now - self._queues_at < QUEUE_SAMPLE_PERIOD_S
             or (is_listening and not 0 <= now - self._spans_at < LISTENING_PERIOD_S)
             or (self.writer is not None and self.writer.is_behind)
@@ -293,6 +319,7 @@ class TaskHistory:
         runs, self._runs, unlisted, self._unlisted = self._runs, [], self._unlisted, []
         batch = Batch(now=now, runs=runs, spans=spans, handed_over=list(self._removed))
         self._removed.clear()
+        batch.attempts = list(self._attempts)  # readers find them here until they are written
         if not 0 <= now - self._queues_at < QUEUE_SAMPLE_PERIOD_S:
             self._queues_at, batch.queues = now, [each for each in self.queues() if each.depth]
         if spans:
@@ -312,6 +339,7 @@ class TaskHistory:
             self._removed += batch.handed_over
             self._log.warn("cannot write the task history", str(exc))
             return False
+        del self._attempts[: len(batch.attempts)]
         return True
 
     def _row(self, waiting: _Unwritten) -> TaskSighting:
@@ -397,6 +425,12 @@ class TaskHistory:
         if not (rows or is_whole):
             self._raise_if_slow()
         return rows
+
+    def attempts(self, uuid: str, *, timeout_s: float) -> list[Attempt]:
+        """Return the records of a task's attempts, the latest first. Raises like ``tied``."""
+        waiting = [each for each in reversed(self._attempts) if each.uuid == uuid]
+        parts = self._read_whole(attempts.find, uuid, timeout_s=timeout_s)
+        return [*waiting[:UNWRITTEN_ATTEMPTS_SHOWN], *chain(*parts)]
 
     def without_news(self, since: Mapping[str, float], *, timeout_s: float) -> list[str]:
         """Return the tasks that certainly had no end and no other event here after given times.

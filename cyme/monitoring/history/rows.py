@@ -92,29 +92,40 @@ def write(db: sqlite3.Connection, tasks: Sequence[TaskSighting]) -> None:
     whole = [_with_known(db, task) for task in tasks]
     labels = list(map(_labels_of, whole))
     ids = _label_ids(db, list(set(labels)))
-    texts = {
-        (text_id(text), text, int(task.at // _DAY_S))
+    texts = [
+        (text, task.at)
         for task in whole
         if task.exception or task.traceback or task.url
         for text in (task.exception, task.traceback, task.url)
-        if text
-    }
-    _execute(db, _INSERT_TEXTS, list(texts))
+    ]
+    write_texts(db, texts)
     rows = [_row(task, ids[key]) for task, key in zip(whole, labels, strict=True)]
     uncounted = _place(db, rows)
     _insert(db, rows)
     placed = zip(rows, whole, strict=True)
     due = [(row[0], ms_before(task.at, task.due_at)) for row, task in placed if task.due_at]
-    _execute(db, "INSERT OR REPLACE INTO due_times VALUES {}", due)
+    execute(db, "INSERT OR REPLACE INTO due_times VALUES {}", due)
     db.execute(_COUNT, (json.dumps(uncounted),))
 
 
+def write_texts(db: sqlite3.Connection, texts: Iterable[tuple[str | None, float]]) -> None:
+    """Store the texts that rows refer to. Each comes with the time of its row."""
+    distinct = {(text, int(at // _DAY_S)) for text, at in texts if text}
+    execute(db, _INSERT_TEXTS, [(text_id(text), text, day) for text, day in distinct])
+
+
+def known(db: sqlite3.Connection, uuid: str) -> TaskSighting | None:
+    """Return a task as its row has it."""
+    row = db.execute(_KNOWN, (packed_id(uuid),)).fetchone()
+    return None if row is None else sighting(row)
+
+
 def remove(db: sqlite3.Connection, uuids: Sequence[str]) -> None:
-    _execute(db, "DELETE FROM tasks WHERE uuid IN ({})", [(packed_id(each),) for each in uuids])
+    execute(db, "DELETE FROM tasks WHERE uuid IN ({})", [(packed_id(each),) for each in uuids])
 
 
 def add_minutes(db: sqlite3.Connection, minutes: Sequence[Minute]) -> None:
-    _execute(db, f"INSERT INTO minutes VALUES {{}} {_OR_ADD}", minutes)
+    execute(db, f"INSERT INTO minutes VALUES {{}} {_OR_ADD}", minutes)
 
 
 def unlisted_minutes(successes: Iterable[tuple[str, Run]]) -> list[Minute]:
@@ -138,10 +149,10 @@ def _insert(db: sqlite3.Connection, rows: Sequence[list[Any]]) -> None:
     columns = zip(_TASK_COLUMNS, zip(*rows, strict=True), strict=False)
     used = {name: values for name, values in columns if values.count(None) < len(rows)}
     statement = f"INSERT OR REPLACE INTO tasks ({', '.join(used)}) VALUES {{}}"
-    _execute(db, statement, list(zip(*used.values(), strict=True)))
+    execute(db, statement, list(zip(*used.values(), strict=True)))
 
 
-def _execute(db: sqlite3.Connection, statement: str, rows: Sequence[Sequence[object]]) -> list[Any]:
+def execute(db: sqlite3.Connection, statement: str, rows: Sequence[Sequence[object]]) -> list[Any]:
     """Execute a statement with many rows in place of its ``{}``, and return its results.
 
     ``executemany`` would wait for Python's global lock after each row, while the branch is busy.
@@ -159,8 +170,8 @@ def _execute(db: sqlite3.Connection, statement: str, rows: Sequence[Sequence[obj
 def _label_ids(db: sqlite3.Connection, labels: Sequence[Any]) -> dict[object, int]:
     """Return the id of each set of labels, and store the new ones."""
     numbered = [(number, *(it or "" for it in each)) for number, each in enumerate(labels)]
-    _execute(db, _INSERT_LABELS, [each[1:] for each in numbered])
-    found = (json.loads(ids) for (ids,) in _execute(db, _LABEL_IDS, numbered))
+    execute(db, _INSERT_LABELS, [each[1:] for each in numbered])
+    found = (json.loads(ids) for (ids,) in execute(db, _LABEL_IDS, numbered))
     return {labels[number]: id_ for number, id_ in chain.from_iterable(found)}
 
 
@@ -227,10 +238,9 @@ def _row(task: TaskSighting, labels: int) -> list[Any]:
 def _with_known(db: sqlite3.Connection, task: TaskSighting) -> TaskSighting:
     """Fill the missing fields of a task from its earlier row."""
     is_whole = task.name and (task.traceback or not task.exception)
-    row = None if is_whole else db.execute(_KNOWN, (packed_id(task.uuid),)).fetchone()
-    if row is None:
+    earlier = None if is_whole else known(db, task.uuid)
+    if earlier is None:
         return task
-    earlier = sighting(row)
     if earlier.exception == task.exception:
         task = replace(task, traceback=task.traceback or earlier.traceback)
     return completed(task, earlier)

@@ -157,6 +157,16 @@ CREATE INDEX IF NOT EXISTS tied_tasks ON tasks (position) WHERE {IS_TIED};
 CREATE INDEX IF NOT EXISTS tasks_by_traceback ON tasks (traceback) WHERE traceback IS NOT NULL;
 -- The few tasks that have a ``due_at``, in milliseconds before the moment of their position.
 CREATE TABLE IF NOT EXISTS due_times (task INTEGER PRIMARY KEY, due INTEGER);
+-- ``cyme.monitoring.history.attempts``. The position is that of an attempt's end.
+CREATE TABLE IF NOT EXISTS attempts (
+    uuid BLOB, is_note INTEGER, at REAL, position INTEGER, state TEXT, started REAL, ended REAL,
+    app TEXT, worker TEXT, "release" TEXT, exception INTEGER, traceback INTEGER,
+    next_cause TEXT, next_by TEXT, next_at REAL, left_out INTEGER DEFAULT 0,
+    UNIQUE (uuid, is_note, at)
+);
+CREATE INDEX IF NOT EXISTS attempts_by_position ON attempts (position);
+CREATE INDEX IF NOT EXISTS attempts_by_exception ON attempts (exception);
+CREATE INDEX IF NOT EXISTS attempts_by_traceback ON attempts (traceback);
 CREATE TABLE IF NOT EXISTS volume (label BLOB);
 CREATE TABLE IF NOT EXISTS spans (
     since REAL, until REAL, reason TEXT, broker TEXT, PRIMARY KEY (reason, broker, since)

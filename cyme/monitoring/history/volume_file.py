@@ -19,7 +19,8 @@ from typing import BinaryIO
 import msgspec
 
 from cyme.compressed import inflated
-from cyme.monitoring.history import rows, schema
+from cyme.monitoring.attempts.attempt import Attempt
+from cyme.monitoring.history import attempts, rows, schema
 from cyme.monitoring.history.bounds import SPANS_MAX
 from cyme.monitoring.history.search import reading
 from cyme.monitoring.history.volumes import Mark, Volume
@@ -51,6 +52,7 @@ class Batch(msgspec.Struct, kw_only=True):
     after: Mark | None = None
     mark: Mark | None = None
     minutes: Sequence[rows.Minute] = ()
+    attempts: Sequence[Attempt] = ()
 
     def packed(self) -> bytes:
         return zlib.compress(msgspec.msgpack.encode(self), 1)
@@ -75,7 +77,7 @@ def write_original(writer: HistoryWriter, batch: Batch, branch: str, life: str) 
             if db.execute("SELECT 1 FROM tasks LIMIT 1").fetchone():
                 # An earlier Cyme wrote them, and did not record when it listened.
                 began_at, batch.spans = 0.0, [Span(0.0, batch.now), *batch.spans]
-            elif not (batch.tasks or batch.spans or batch.runs):
+            elif not (batch.tasks or batch.spans or batch.runs or batch.attempts):
                 return
             volume = Volume(secrets.token_hex(8), branch, began_at, batch.now, Mark(0, life))
         batch.after, batch.mark = volume.mark, Mark(volume.mark.serial + 1, life)
@@ -102,6 +104,7 @@ def write_copy(writer: HistoryWriter, batch: Batch) -> Volume:
 def _advance(db: sqlite3.Connection, volume: Volume, batch: Batch) -> Volume:
     assert batch.mark is not None
     db.executemany("INSERT OR REPLACE INTO spans VALUES (?, ?, ?, ?)", batch.spans)
+    attempts.write(db, batch.attempts)
     rows.remove(db, batch.handed_over)
     rows.add_minutes(db, batch.minutes)
     volume = volume._replace(mark=batch.mark, written_at=batch.now)

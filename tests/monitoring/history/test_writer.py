@@ -171,9 +171,10 @@ def test_a_file_that_is_damaged_later_is_replaced(tmp_path):
     history.write([task(number) for number in range(1_000)], NOW)
     history.close()
     path = tmp_path / "tasks.sqlite"
+    half = path.stat().st_size // 2  # the definitions of the tables stay, so the file opens
     with path.open("r+b") as file:
-        file.seek(4096)
-        file.write(os.urandom(path.stat().st_size - 4096))
+        file.seek(half)
+        file.write(os.urandom(half))
     with pytest.raises(sqlite3.DatabaseError):
         history.write([task(1)], NOW)
     history.write([task(2)], NOW)

@@ -1,0 +1,127 @@
+"""Writes and reads the records of attempts.
+
+They are rows of their own, so a task's next attempt cannot replace them, however late it comes. A
+task that succeeds at once has none. Each leaves the history with the tasks of its time.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any, Final
+
+from cyme.monitoring.attempts.attempt import ATTEMPTS_MAX, Attempt, Cause
+from cyme.monitoring.attempts.timeline import attempts_in
+from cyme.monitoring.history import rows
+from cyme.monitoring.history.schema import packed_id, text_id
+from cyme.monitoring.history.search import reading
+from cyme.monitoring.positions import first_position
+
+#: In the order of ``_row``. A later record of an attempt replaces the earlier one.
+_INSERT: Final = """
+INSERT INTO attempts (
+    uuid, is_note, at, position, state, started, ended, app, worker, "release",
+    exception, traceback, next_cause, next_by, next_at
+) VALUES {}
+ON CONFLICT DO UPDATE SET
+    position = excluded.position, state = excluded.state, ended = excluded.ended,
+    exception = excluded.exception, traceback = excluded.traceback,
+    next_cause = excluded.next_cause, next_by = excluded.next_by, next_at = excluded.next_at
+"""
+
+_CROWDED: Final = f"""
+SELECT uuid, is_note FROM attempts WHERE uuid IN (VALUES {{}})
+GROUP BY uuid, is_note HAVING count(*) > {ATTEMPTS_MAX}
+"""
+
+_OF_TASK: Final = "uuid = :uuid AND is_note = :is_note"
+_FIRST: Final = f"(SELECT min(at) FROM attempts WHERE {_OF_TASK})"
+
+_DROP_MIDDLE: Final = f"""
+DELETE FROM attempts WHERE {_OF_TASK} AND at > {_FIRST}
+AND at NOT IN (SELECT at FROM attempts WHERE {_OF_TASK} ORDER BY at DESC LIMIT {ATTEMPTS_MAX - 1})
+"""
+
+_COUNT_DROPPED: Final = f"""
+UPDATE attempts SET left_out = left_out + :dropped WHERE {_OF_TASK} AND at = {_FIRST}
+"""
+
+_SELECT: Final = """
+SELECT
+    state, started, ended, app, worker, "release",
+    (SELECT text FROM texts WHERE id = attempts.exception),
+    (SELECT text FROM texts WHERE id = attempts.traceback),
+    next_cause, next_by, next_at, left_out
+FROM attempts WHERE uuid = ?
+"""
+
+
+def write(db: sqlite3.Connection, attempts: Sequence[Attempt]) -> None:
+    """Store records. Call it before the rows of their tasks are replaced."""
+    retried = {each.uuid for each in attempts if each.is_operators_note}
+    attempts = [*(each for uuid in retried for each in _only_in_row(db, uuid)), *attempts]
+    texts = [(text, each.at) for each in attempts for text in (each.exception, each.traceback)]
+    rows.write_texts(db, texts)
+    rows.execute(db, _INSERT, list(map(_row, attempts)))
+    uuids = {(packed_id(each.uuid),) for each in attempts}
+    for uuid, is_note in rows.execute(db, _CROWDED, list(uuids)):
+        task = {"uuid": uuid, "is_note": is_note}
+        dropped = db.execute(_DROP_MIDDLE, task).rowcount
+        if not is_note:
+            db.execute(_COUNT_DROPPED, {**task, "dropped": dropped})
+
+
+def _only_in_row(db: sqlite3.Connection, uuid: str) -> list[Attempt]:
+    """Return the attempts of a task that an earlier Cyme has written, without such records."""
+    if db.execute("SELECT 1 FROM attempts WHERE uuid = ?", (packed_id(uuid),)).fetchone():
+        return []
+    task = rows.known(db, uuid)
+    return [] if task is None else list(attempts_in(task))
+
+
+def _row(attempt: Attempt) -> tuple[Any, ...]:
+    return (
+        packed_id(attempt.uuid),
+        attempt.is_operators_note,
+        attempt.at,
+        first_position(attempt.ended_at or attempt.at),
+        attempt.state,
+        attempt.started_at,
+        attempt.ended_at,
+        attempt.app,
+        attempt.worker,
+        attempt.release,
+        text_id(attempt.exception),
+        text_id(attempt.traceback),
+        attempt.next_cause,
+        attempt.next_by,
+        attempt.next_at,
+    )
+
+
+def find(path: Path, uuid: str, timeout_s: float) -> list[Attempt]:
+    """Return the records of a task. Raises the same errors as ``search``."""
+    with reading(path, timeout_s) as db:
+        found = db.execute(_SELECT, (packed_id(uuid),)).fetchall()
+    return [_attempt(uuid, row) for row in found]
+
+
+def _attempt(uuid: str, row: Sequence[Any]) -> Attempt:
+    state, started, ended, app, worker, release, exception, traceback, *rest = row
+    next_cause, next_by, next_at, left_out = rest
+    return Attempt(
+        uuid=uuid,
+        state=state,
+        started_at=started,
+        ended_at=ended,
+        app=app,
+        worker=worker,
+        release=release,
+        exception=exception,
+        traceback=traceback,
+        next_cause=Cause(next_cause) if next_cause else None,
+        next_by=next_by,
+        next_at=next_at,
+        left_out=left_out,
+    )
