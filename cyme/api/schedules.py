@@ -93,6 +93,12 @@ class ScheduleReply(Struct, frozen=True, kw_only=True):
     trouble: str
 
 
+class ScheduleDetailsReply(ScheduleReply, frozen=True, kw_only=True):
+    """One schedule. ``last_success`` is null if the task history has none that Cyme can find."""
+
+    last_success: PastRunReply | None
+
+
 class TakenOverReply(Struct, frozen=True, kw_only=True):
     """The outcome of taking over a beat entry: created, changed, deleted, kept or refused.
 
@@ -134,14 +140,16 @@ class SchedulesResource(Resource):
         return self._listed(req, schedules)
 
     @operation("Show a schedule", "GET /{app}/schedules/{name}")
-    def show_schedule(self, req: ApiRequest, app: str, name: str) -> ScheduleReply:
-        """Show a schedule with its next and its last five runs."""
+    def show_schedule(self, req: ApiRequest, app: str, name: str) -> ScheduleDetailsReply:
+        """Show a schedule with its next and its last five runs, and its last success."""
         schedule = self._service.schedules.get(app, name)
         last = self._service.schedule_runs.last([schedule])
         # The runs change while the version does not, so this never answers 304.
         req.resp.set_header("ETag", tag_of(schedule))
         finding = self._service.diagnoses.of_schedules([schedule]).get((app, name))
-        return self._reply(req, schedule, last[app, name], finding)
+        success = self._service.schedule_runs.last_success(schedule, last[app, name])
+        shown = self._reply(req, schedule, last[app, name], finding)
+        return reply(ScheduleDetailsReply, shown, last_success=success and _past_run(success, None))
 
     @operation(
         "Create or change a schedule",

@@ -125,6 +125,13 @@ def next_run(row: ScheduleInfo) -> str:
     return figures.clock_time(row.next_runs[0].at) if row.next_runs else ""
 
 
+def last_success(row: ScheduleInfo) -> str:
+    run = row.last_success
+    if run is None:
+        return "none found in the task history"
+    return f"the run of {figures.clock_time(run.due)}, task {run.uuid}"
+
+
 def of_last_run(title: str, column: Column[PastRunInfo]) -> Column[ScheduleInfo]:
     """Return a schedule column that applies a run column to the last run."""
 
@@ -151,6 +158,10 @@ def change_text(change: ChangeInfo) -> str:
 
 def first_release(failure: FailureGroupInfo) -> str:
     return text_of(failure.new_in_label or failure.new_in_release)
+
+
+def release_state(row: ReleaseInfo) -> str:
+    return f"{row.state} with doubts" if row.state == "done" and row.doubts else row.state
 
 
 def release_changes(release: ReleaseInfo) -> str:

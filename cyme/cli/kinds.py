@@ -290,7 +290,7 @@ RELEASES: ResourceKind[ReleaseInfo] = ResourceKind(
     (
         column("APP", lambda it: it.app, flexible=True),
         number("NUMBER", lambda it: it.number),
-        state(lambda it: it.state),
+        state(cells.release_state),
         column("BY", lambda it: it.by),
         age("AGE", lambda it: it.created_at),
         Column("NAME", lambda it: it.label or "", flexible=True),

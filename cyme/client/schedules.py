@@ -104,6 +104,10 @@ class Schedule(Model):
     trouble: Field[str] = Field("The finding about its runs; usually empty.")
     next_runs: Field[tuple[NextRun, ...]] = Field("The next runs, the earliest first.", _next_runs)
     last_runs: Field[tuple[PastRun, ...]] = Field("The last runs, the latest first.", _past_runs)
+    last_success: Field[PastRun | None] = Field(
+        "The latest run that has succeeded. None if none is found, and in a list of schedules.",
+        lambda run: _past_runs([run])[0] if run else None,
+    )
 
     @property
     def app(self) -> str:

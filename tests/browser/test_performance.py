@@ -15,9 +15,9 @@ pytestmark = pytest.mark.rare
 #: The measure that each fault raises, and about what it is afterwards.
 FAULTS = {
     "shop.payments.charge": ("Running", r"1\.[2-6] s"),
-    "shop.prices.recalculate": ("Processor time", r"[78]\d\d ms"),
-    "shop.orders.export": ("Peak of memory", r"(29|30)\d MB"),
-    "shop.search.index_product": ("Memory kept", r"(1\.9|2\.[01]) MB"),
+    "shop.prices.recalculate": ("CPU time", r"[78]\d\d ms"),
+    "shop.orders.export": ("Peak memory", r"(29|30)\d MB"),
+    "shop.search.index_product": ("Memory growth", r"(1\.9|2\.[01]) MB"),
 }
 
 
@@ -50,7 +50,7 @@ def test_a_name_has_its_releases_and_leads_to_its_runs(week, open_page, axe):
     expect(region(page, "Ranking")).to_contain_text("1 of 30 names")
     assert barriers(page, axe) == []
     region(page, "Ranking").get_by_role("link").click()
-    peak = region(page, "Peak of memory")
+    peak = region(page, "Peak memory")
     expect(peak.locator(".chart-flag")).to_have_count(4)
     expect(region(page, "Histogram")).to_contain_text(re.compile(r"95th percentile\d{3} MB"))
     schedule = page.get_by_role("link", name="Schedule", exact=True)
@@ -58,8 +58,8 @@ def test_a_name_has_its_releases_and_leads_to_its_runs(week, open_page, axe):
     assert barriers(page, axe) == []
 
     page.route("**/wait/*", lambda route: route.fulfill(json={"state": "SUCCESS"}))
-    region(page, "Largest runs").get_by_role("link").first.click()
-    expect(page.locator(".task-story")).to_contain_text(re.compile(r"Peak of memory3\d\d MB"))
+    region(page, "Runs with the most memory").get_by_role("link").first.click()
+    expect(page.locator(".task-story")).to_contain_text(re.compile(r"Peak memory3\d\d MB"))
     page.locator(".task-story").get_by_role("link", name="shop.orders.export").click()
     expect(peak.locator(".chart-flag")).to_have_count(1)
 
@@ -69,11 +69,11 @@ def test_what_is_unknown_or_missing_reads_so(week, open_page):
     page.get_by_role("link", name=ODD_NAME).click()
     page.reload()
     expect(page.locator("h1")).to_have_text(ODD_NAME)
-    expect(tile(page, "Processor time")).to_have_text("unknown")
-    expect(region(page, "Processor time")).to_contain_text("a gevent pool share one thread")
+    expect(tile(page, "CPU time")).to_have_text("unknown")
+    expect(region(page, "CPU time")).to_contain_text("a gevent pool share one thread")
 
     page.evaluate(GO, "/admin/performance/task?name=billing.invoices.render")
-    expect(region(page, "Peak of memory")).to_contain_text("a pool of threads share their memory")
+    expect(region(page, "Peak memory")).to_contain_text("a pool of threads share their memory")
     reply = week.get("/cluster/performance/task/?name=billing.invoices.render&hours=168")
     partial = {**reply, "missing": ["branch7"]}
     page.route("**/performance/task/*168", lambda route: route.fulfill(json=partial))

@@ -9,6 +9,7 @@ from typing import Any
 
 from cyme.cli import (
     application,
+    attempts,
     earlier_workers,
     inheritance,
     kinds,
@@ -17,7 +18,7 @@ from cyme.cli import (
     storage,
     workflows,
 )
-from cyme.cli.cells import instance_queues, release_changes, when
+from cyme.cli.cells import instance_queues, last_success, release_changes, when
 from cyme.cli.completing import typed_words
 from cyme.cli.exits import BadUsage
 from cyme.cli.given import warn_of_ignored
@@ -54,7 +55,7 @@ from cyme.errors import InvalidRequest
 _EVENTS_MAX = 10
 _TASKS_MAX = 20
 #: Fields that are shown first.
-_FIRST = ("state", "reason", "since", "trouble", "when")
+_FIRST = ("state", "exception", "reason", "since", "trouble", "last_success", "when")
 #: Advice for each kind and state.
 _ADVICE: Mapping[kinds.ResourceKind[Any], Mapping[str, str]] = {
     kinds.INSTANCES: {
@@ -92,7 +93,7 @@ _OF_PROCESSES: Sequence[Column[ProcessMemoryInfo]] = (
 _SHOWN_BELOW: Mapping[kinds.ResourceKind[Any], Sequence[str]] = {
     **dict.fromkeys(_WITH_INSTANCES, ("alerts", "instances")),
     kinds.SCHEDULES: ("next_runs", "last_runs", "cron", "every", "solar"),
-    kinds.TASKS: ("children", "workflow", "is_workflow_whole"),
+    kinds.TASKS: ("attempts", "are_attempts_whole", "children", "workflow", "is_workflow_whole"),
     kinds.WORKFLOWS: ("rows", "progress"),
 }
 #: Parameters that are rarely set, and are shown only then.
@@ -224,6 +225,8 @@ def _in_words(row: TypedInfo) -> Row:
     shown = dict(row)
     if isinstance(row, ScheduleInfo):
         shown = {"when": when(row), **row, **_arguments(row)}
+        if "last_success" in row:
+            shown.update(last_success=last_success(row))
         shown.pop("at", None)  # "when" already shows it
     elif isinstance(row, ReleaseInfo):
         shown.update(changes=release_changes(row))
@@ -253,6 +256,8 @@ def _sections(session: Session, kind: kinds.ResourceKind[Any], row: TypedInfo) -
             yield from scaling.lines_of(session, row.name)
         yield from _instances(session, kind, row)
     elif isinstance(row, SeenTaskInfo | ListedWorkflowInfo):
+        if isinstance(row, TaskDetailsInfo):
+            yield from attempts.lines_of(row)
         yield from _relatives(session, row)
     elif isinstance(row, FailureGroupInfo):
         yield from _example(session, row)

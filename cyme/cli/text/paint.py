@@ -27,7 +27,7 @@ _BY_STATE = {
         (
             *("pending", "starting", "restarting", "stopping", "backoff"),
             *("suspect", "leaving", "drained", "paused"),
-            *("checking", "first", "reverting", "reverted"),
+            *("checking", "first", "reverting", "reverted", "done with doubts"),
             *("STARTED", "RETRY", "started", "retried", "received", "requeued", "sent"),
         ),
         Paint.BUSY,

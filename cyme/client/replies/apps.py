@@ -68,6 +68,7 @@ class ScheduleInfo(TypedInfo):
     hook: str
     next_runs: Sequence[NextRunInfo]
     last_runs: Sequence[PastRunInfo]
+    last_success: PastRunInfo | None
     trouble: str
 
 

@@ -14,12 +14,21 @@ import gevent
 from cyme.brokers.keys import broker_key
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError
-from cyme.features.schedules.rules.timetable import Key, Run, key_of, last_due, recurrence, run_id
+from cyme.features.schedules.rules.timetable import (
+    Key,
+    Run,
+    is_run_id,
+    key_of,
+    last_due,
+    recurrence,
+    run_id,
+)
 from cyme.models.inspection import TASKS_MAX
 from cyme.models.prepared_tasks import fields_of
 from cyme.models.records import Broker, Schedule
 from cyme.models.task_events import SentTask
 from cyme.models.tasks import TaskState
+from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.vitals import TaskSighting
 from cyme.reports.running_tasks import RunningTasks
@@ -44,6 +53,9 @@ SENT_MAX: Final = 10_000
 
 #: Number of earlier runs that are checked for an overlap if this branch did not send the last one.
 OVERLAP_RUNS: Final = 20
+
+#: The search for a schedule's last success checks this many successes of its task.
+SUCCESSES_CHECKED: Final = 200
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -107,6 +119,29 @@ class ScheduleRuns(UseCases):
             for key, runs in due.items()
         }
 
+    def last_success(self, schedule: Schedule, last: Sequence[PastRun]) -> PastRun | None:
+        """Return the latest run that has succeeded; ``last`` are the schedule's last runs.
+
+        A schedule may have failed thousands of times since. So this starts at the successes of its
+        task, and checks whether one has the id of a run that was due just before it was sent.
+        """
+        for run in last:
+            if run.task is not None and run.task.state == TaskState.SUCCESS:
+                return run
+        if len(last) < RUNS_SHOWN:
+            return None
+        successes = TaskFilter(
+            apps=(schedule.app,),
+            names=(schedule.task,),
+            states=(str(TaskState.SUCCESS),),
+            limit=SUCCESSES_CHECKED,
+        )
+        for task in self._task_reports.recent(successes):
+            if is_run_id(task.uuid) and (run := _run_of(schedule, task)):
+                return run
+            gevent.sleep(YIELD_S)
+        return None
+
     def note_sent(self, broker: Broker, runs: Sequence[Run]) -> None:
         """Report to the event leader that this branch has sent runs."""
         for run in runs:
@@ -166,6 +201,15 @@ class ScheduleRuns(UseCases):
         due = last_due(run.schedule, run.due - 0.001, OVERLAP_RUNS)
         later = [run_id(run.schedule, at) for at in due if sent is None or at > sent.due]
         return [sent.id, *later] if sent else later
+
+
+def _run_of(schedule: Schedule, task: TaskSighting) -> PastRun | None:
+    # The clock of a worker may be a little behind.
+    sent_at = (task.sent_at or task.received_at or task.at) + 1.0
+    for due in last_due(schedule, sent_at, RUNS_SHOWN):
+        if run_id(schedule, due) == task.uuid:
+            return PastRun(due=due, uuid=task.uuid, task=task)
+    return None
 
 
 def queue_of(schedule: Schedule) -> str:

@@ -1,11 +1,105 @@
 """The jobs about failures and attempts."""
 
-from tests.browser.everyday.shop import new_order
+import re
+
+from playwright.sync_api import expect
+
+from tests.browser.actions import WORKER_MS
+from tests.browser.chromium import barriers
+from tests.browser.conftest import wait_live
+from tests.browser.everyday.shop import STEP_S, new_order
+from tests.waiting import eventually
+
+
+def attempts(person):
+    return person.main.get_by_role("region", name="Attempts").get_by_role("listitem")
+
+
+def test_see_the_first_error_of_a_task_that_later_succeeded(shop, person, axe):
+    uuid = shop.reaches(shop.send("charge", new_order()), "SUCCESS")
+    person.go("Tasks")
+    person.click(person.main.locator(f"table a[href$='{uuid}']").first)
+    person.reads("after 1 failed attempt")
+    first = attempts(person).first
+    person.reads("TimeoutError('the bank did not answer')", first)
+    person.reads("Celery retried the task.", first)
+    person.reads(shop.node, first)
+    if shop.kind == "attached":
+        person.reads("Release v1", first)
+    person.click(first.get_by_text("Traceback", exact=True))
+    person.reads("in charge", first)
+    expect(attempts(person).last).to_contain_text(re.compile("^Attempt 2done"))
+    assert barriers(person.page, axe) == []
 
 
 def test_share_a_failure(shop, person):
-    uuid = shop.fail_mail(new_order())
+    order = new_order()
+    uuid = shop.fail_mail(order)
+    page = person.page
+    page.context.grant_permissions(["clipboard-read", "clipboard-write"])
     person.go("Tasks")
     person.follow("the mailbox is full")
-    person.reads("MailboxFull")
-    assert uuid in person.page.url
+    expect(person.main.get_by_text("the mailbox is full").first).to_be_in_viewport()
+    person.press("Copy link")
+    person.reads("Copied")
+    shared = page.evaluate("navigator.clipboard.readText()")
+    assert uuid in shared
+
+    shop.mend(order)
+    if shop.kind == "plain":  # it keeps no message, so its application sends the task again
+        shop.send("send_mail", order, task_id=uuid)
+    else:
+        shop.cyme("retry", uuid)
+    shop.reaches(uuid, "SUCCESS")
+    page.goto(shared)
+    wait_live(page)
+    person.reads("MailboxFull('the mailbox is full')", attempts(person).first)
+    cause = "No event says why" if shop.kind == "plain" else "Retried by local"
+    person.reads(cause, attempts(person).first)
+    expect(attempts(person)).to_have_count(2)
+    described = shop.cyme("describe", "task", uuid).out
+    assert re.search(r"1\. FAILURE.*in send_mail.*MailboxFull.*2\. SUCCESS", described, re.DOTALL)
+
+
+def test_retry_one_kind_of_failure(shop, person):
+    orders = [new_order() for _ in range(3)]
+    other = shop.fail_mail(orders[0], "full")
+    wanted = [shop.fail_mail(order, "unknown") for order in orders[1:]]
+    for order in orders:
+        shop.mend(order)
+    person.go("Tasks")
+    group = person.main.get_by_role("listitem").filter(has_text="UnknownAddress")
+    person.press("again", group)
+    if shop.kind == "plain":
+        person.reads("import cyme_worker.attach", person.page)
+        return
+    person.press("again", person.page.get_by_role("dialog"))
+    for uuid in wanted:
+        shop.reaches(uuid, "SUCCESS")
+    assert shop.task(other)["state"] == "FAILURE"
+
+
+def test_find_the_last_success_of_a_schedule(shop, person):
+    order, path = new_order(), f"/{shop.app}/schedules/reminder/"
+
+    def states():
+        return [each["state"] for each in shop.branch.member(path, "last_runs")]
+
+    shop.branch.put(path, task="shop.send_mail", args=[order], queue=shop.queue, every=1)
+    try:
+        eventually(lambda: "SUCCESS" in states(), STEP_S)
+        (shop.room / f"full-{order}").touch()
+        eventually(lambda: "FAILURE" in states() and "SUCCESS" not in states(), STEP_S)
+        person.go("Schedules")
+        person.follow("reminder")
+        success = person.main.locator(".facts > div", has_text="Last success")
+        expect(success).to_be_in_viewport()
+        person.click(success.get_by_role("link"))
+        expect(person.main.locator(".task-state")).to_have_text("done", timeout=WORKER_MS)
+
+        latest = shop.branch.get("/cluster/tasks/?name=shop.send_mail&state=SUCCESS")[0]["uuid"]
+        assert latest in person.page.url
+        assert f"task {latest}" in shop.cyme("describe", "schedule", "reminder").out
+    finally:
+        shop.cyme("delete", "schedule", "reminder", "--yes")
+        shop.mend(order)

@@ -92,11 +92,11 @@ class Shop:
     def cyme(self, *words, code=0):
         return Cyme()("--url", self.branch.url, "-a", self.app, *words, code=code)
 
-    def send(self, task, *args, countdown=None, **kwargs):
+    def send(self, task, *args, countdown=None, task_id=None, **kwargs):
         """Send a task as the shop's own code does, and return its id."""
         options = {"queue": self.queue, "countdown": countdown, "ignore_result": True}
         with celery_app(self.url) as app:
-            return app.send_task(f"shop.{task}", args, kwargs, **options).id
+            return app.send_task(f"shop.{task}", args, kwargs, task_id=task_id, **options).id
 
     def task(self, uuid):
         """Return what the API knows of a task, or an empty dict."""

@@ -5,7 +5,7 @@
 import { fill, h, refill } from "../dom.js";
 import { plural } from "../format.js";
 import { badge, button, code, failed, link, notice, time } from "../parts.js";
-import { toneOf } from "./release-annotations.js";
+import { stateOf, toneOf } from "./release-annotations.js";
 import { changeList, rollbackButton } from "./rollback.js";
 import { waiting } from "../widgets/waiting.js";
 
@@ -92,7 +92,7 @@ function releaseRow(/** @type {Context} */ { href, live }, /** @type {Schema.Rel
     "li",
     {},
     h("strong", {}, `Release ${release.number}`, release.label && ` (${release.label})`),
-    badge(release.state, toneOf(release)),
+    badge(stateOf(release), toneOf(release)),
     h(
       "span",
       { class: "row-note" },
@@ -102,9 +102,9 @@ function releaseRow(/** @type {Context} */ { href, live }, /** @type {Schema.Rel
       release.code_state && ` · ${CODE_STATES[release.code_state]}`,
     ),
     goBack,
+    release.doubts.length > 0 && doubtsOf(release, href),
     !release.label && changeList(release),
     h("p", { class: "release-reason" }, progress, release.reason),
-    release.doubts.length > 0 && doubtsOf(release, href),
     release.shipment && shipmentParts(release.shipment, Boolean(release.ended_at)),
     release.code.map((each) => each.digest && h("p", { class: "release-reason" }, codeText(each))),
     release.unseen.length > 0 &&
@@ -134,7 +134,7 @@ function shipmentParts(
   // A release that has ended follows its builds and its command no further.
   const isKnown = (/** @type {Schema.BuildReply | Schema.CommandReply} */ step) =>
     !hasEnded || step.state === "done" || step.state === "failed";
-  const stateOf = (/** @type {Schema.BuildReply | Schema.CommandReply} */ step) =>
+  const badgeOf = (/** @type {Schema.BuildReply | Schema.CommandReply} */ step) =>
     isKnown(step) && badge(step.state, toneOf(step));
   const line = (...parts) => h("p", { class: "release-reason" }, parts);
   const output = (text) => text && h("div", { class: "release-changes" }, code(text));
@@ -146,10 +146,10 @@ function shipmentParts(
       builds.length > 0 && `Built on ${built.length} of ${plural(builds.length, "machine")}.`,
     ),
     ...notable.flatMap((each) => [
-      line(h("strong", {}, each.branch), " ", stateOf(each), " ", each.detail),
+      line(h("strong", {}, each.branch), " ", badgeOf(each), " ", each.detail),
       output(each.log),
     ]),
-    before && line(h("code", {}, before.command), ` on ${before.branch} `, stateOf(before)),
+    before && line(h("code", {}, before.command), ` on ${before.branch} `, badgeOf(before)),
     before && output(before.output),
   ];
 }

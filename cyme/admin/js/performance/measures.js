@@ -37,9 +37,9 @@ export function factorText(factor) {
 export const MEASURES = {
   run_s: { label: "Running", words: seconds },
   wait_s: { label: "Waiting", words: seconds },
-  cpu_s: { label: "Processor time", words: seconds },
-  peak_bytes: { label: "Peak of memory", words: size },
-  kept_bytes: { label: "Memory kept", words: size },
+  cpu_s: { label: "CPU time", words: seconds },
+  peak_bytes: { label: "Peak memory", words: size },
+  kept_bytes: { label: "Memory growth", words: size },
 };
 
 /** The history does not record the pool of a run, so the present pools stand for it. */
@@ -79,7 +79,7 @@ export function usageFacts(/** @type {Schema.TaskDetailsReply} */ task) {
     MEASURES[measure].label,
     MEASURES[measure].words(task[measure]),
   ];
-  if (!has("cpu_s")) return [["Processor time, memory", unknown("cpu_s")]];
+  if (!has("cpu_s")) return [["CPU time, memory", unknown("cpu_s")]];
   if (!has("peak_bytes")) return [known("cpu_s"), ["Memory", unknown("peak_bytes")]];
   const kept = has("kept_bytes") ? known("kept_bytes") : [MEASURES.kept_bytes.label, unknown("kept_bytes")];
   return [known("cpu_s"), known("peak_bytes"), kept];

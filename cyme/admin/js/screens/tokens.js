@@ -80,7 +80,7 @@ class TokensScreen {
           render: (row) => badge(row.role, TONES[row.role]),
         },
         { id: "reach", label: "For", value: reachOf },
-        { id: "made_by", label: "Made by", value: (row) => row.made_by.join(" ← ") },
+        { id: "made_by", label: "Created by", value: (row) => row.made_by.join(" ← ") },
         {
           id: "expires_at",
           label: "Expires",

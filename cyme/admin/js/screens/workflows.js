@@ -144,7 +144,7 @@ function workflowTable(/** @type {Context} */ { href, go }, whenEmpty) {
     key: (row) => row.uuid,
     /** @type {TableColumn<Schema.ListedWorkflowReply>[]} */
     columns: [
-      { id: "at", label: "Began", value: (row) => row.began_at, first: "down", render: (row) => time(row.began_at) },
+      { id: "at", label: "Started", value: (row) => row.began_at, first: "down", render: (row) => time(row.began_at) },
       { id: "state", label: "State", value: (row) => row.state, render: (row) => taskBadge(row.state) },
       {
         id: "name",

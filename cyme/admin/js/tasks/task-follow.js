@@ -1,17 +1,20 @@
 /* Follows one task until it reaches a final state.
 
    const follow = new TaskFollow({ api, app, uuid, changed(state) {} });    app: "" where it is not known
-   follow.node          the state, the history, and finally the result
+   follow.node          the state, the error or the result, and the times
+   follow.relatives     the parent, the children and the workflow; empty if it has none
+   follow.story         the other facts
    follow.close() */
 
-import { fill, h } from "../dom.js";
+import { fill, h, write } from "../dom.js";
 import { duration } from "../format.js";
-import { code, facts, failed, link, notice, time } from "../parts.js";
+import { facts, failed, link, notice, time } from "../parts.js";
 import { performanceOf } from "../performance/address.js";
 import { usageFacts } from "../performance/measures.js";
 import { href } from "../router.js";
+import { earlierFailures } from "./task-attempts.js";
 import { taskTimeline } from "./task-timeline.js";
-import { isFinal, progressText, resultView, shownState, taskBadge } from "./task-view.js";
+import { failureView, isFinal, progressText, resultView, shownState, taskBadge } from "./task-view.js";
 import { pause } from "../widgets/waiting.js";
 
 /** A request waits only briefly for the result, as all tabs share six connections. */
@@ -38,7 +41,10 @@ export class TaskFollow {
     this.story = h("div", { class: "task-story" });
     this.outcome = h("div", { class: "task-outcome" });
     this.timeline = taskTimeline();
-    this.node = h("div", { class: "task-follow" }, this.badge, this.timeline.node, this.story, this.outcome);
+    this.relatives = h("div");
+    this.past = h("span", { class: "quiet" });
+    const head = h("p", { class: "attempt-head" }, this.badge, this.past);
+    this.node = h("div", { class: "task-follow" }, head, this.outcome, this.timeline.node);
     if (app) void this.#wait();
     void this.#look();
   }
@@ -66,14 +72,14 @@ export class TaskFollow {
             title: "Viewers do not see results",
             body: "Log in with an operator's token to see the result of this task.",
           });
-          fill(this.outcome, this.#refusal);
+          fill(this.outcome, this.#failure(), this.#refusal);
           return;
         } else if (error.status >= 400 && error.status < 500) {
-          fill(this.outcome, failed(error));
+          fill(this.outcome, this.#failure(), failed(error));
           this.close();
           return;
         } else {
-          fill(this.outcome, failed(error));
+          fill(this.outcome, this.#failure(), failed(error));
           await pause(PAUSE_MS);
         }
       }
@@ -113,19 +119,22 @@ export class TaskFollow {
     if (state && !isFinal(this.state)) this.state = state;
     this.#draw();
     if (!isFinal(this.state)) fill(this.outcome, this.#waiting());
-    else if (!this.app) fill(this.outcome, this.#traceback());
+    else if (!this.hasResult) fill(this.outcome, this.#failure(), this.#refusal);
   }
 
   #draw() {
     fill(this.badge, taskBadge(shownState(this.state, this.sighting?.due_at)));
     if (this.sighting) this.timeline.update(this.sighting);
+    write(this.past, earlierFailures(this.sighting));
     fill(this.story, this.#facts());
+    fill(this.relatives, this.#relatives());
     this.changed(this.state);
   }
 
-  #traceback() {
-    const { traceback } = this.sighting ?? {};
-    return traceback ? code(traceback, { copy: true }) : null;
+  /** The error as the events report it. The stored result may come later, or never. */
+  #failure() {
+    const { exception, traceback } = this.sighting ?? {};
+    return exception && isFinal(this.state) ? failureView(exception, traceback) : null;
   }
 
   #waiting() {
@@ -156,32 +165,26 @@ export class TaskFollow {
         ["Last event", time(seen.at)],
         seen.runtime_s === null || seen.runtime_s === undefined ? null : ["Took", duration(seen.runtime_s)],
         ...usageFacts(seen),
-        // A result shows the exception in full, but an app may keep its results elsewhere.
-        seen.exception && !this.hasResult
-          ? ["Failed with", h("span", { class: "problem-text" }, seen.exception)]
-          : null,
         seen.retries ? ["Retries", seen.retries] : null,
-        seen.returned ? ["Returned because", seen.returned] : null,
+        seen.returned ? ["Redelivered because", seen.returned] : null,
         seen.args || seen.kwargs
           ? ["Arguments", h("code", { class: "wrap-anywhere" }, [seen.args, seen.kwargs].filter(Boolean).join(" "))]
-          : null,
-        seen.parent ? ["Sent by", this.#task(seen.parent)] : null,
-        seen.workflow?.total > 1 ? ["Workflow", this.#workflow(seen)] : null,
-        seen.children?.length
-          ? [
-              "Child tasks",
-              h(
-                "ul",
-                { class: "plain-list" },
-                seen.children.map((child) =>
-                  h("li", {}, this.#task(child.uuid, child.name), " ", taskBadge(child.state)),
-                ),
-              ),
-            ]
           : null,
       );
     }
     return facts(rows);
+  }
+
+  #relatives() {
+    const seen = this.sighting;
+    const child = (/** @type {Schema.ChildReply} */ { uuid, name, state }) =>
+      h("li", {}, this.#task(uuid, name), " ", taskBadge(state));
+    const rows = [
+      seen?.parent && ["Parent task", this.#task(seen.parent)],
+      seen?.workflow?.total > 1 && ["Workflow", this.#workflow(seen)],
+      seen?.children?.length > 0 && ["Child tasks", h("ul", { class: "plain-list" }, seen.children.map(child))],
+    ].filter(Boolean);
+    return rows.length ? facts(rows) : null;
   }
 
   #workflow(/** @type {Schema.TaskDetailsReply} */ { workflow, is_workflow_whole: isWhole }) {
@@ -196,13 +199,22 @@ export class TaskFollow {
   async #end(/** @type {Schema.TaskResultReply} */ result) {
     this.state = result.state;
     this.hasResult = true;
+    await this.#lookOnceMore();
+    fill(this.outcome, resultView(result));
+    // The result may arrive before the event that ends the last attempt.
+    for (let looks = 0; looks < LOOKS_MAX && this.sighting && !isFinal(this.sighting.state); looks += 1) {
+      await pause(LOOK_MS);
+      await this.#lookOnceMore();
+    }
+    this.close();
+  }
+
+  async #lookOnceMore() {
     try {
-      this.sighting = (await this.#seen()) ?? this.sighting;
+      this.sighting = (await this.#seen(this.#abort.signal)) ?? this.sighting;
     } catch {
       // The history is optional once the result has arrived.
     }
-    this.close();
-    this.#draw();
-    fill(this.outcome, resultView(result));
+    if (!this.#abort.signal.aborted) this.#draw();
   }
 }

@@ -65,7 +65,7 @@ function isResponse(result) {
   return result !== null && typeof result === "object" && "status_code" in result;
 }
 
-function failureView(result, traceback) {
+export function failureView(result, traceback) {
   const message = formatException(result);
   return h(
     "div",

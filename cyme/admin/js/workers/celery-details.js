@@ -90,7 +90,7 @@ function views(
         ["Id"],
         revoked.map((uuid) => [taskLink(uuid)]),
       ),
-      pairs("Begun", total),
+      pairs("Accepted since the worker started", total),
     ],
     Limits: () =>
       table(

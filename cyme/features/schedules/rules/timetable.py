@@ -64,6 +64,11 @@ def run_id(schedule: Schedule, due: float) -> str:
     return str(uuid5(_RUNS, name))
 
 
+def is_run_id(uuid: str) -> bool:
+    """Return whether an id can be that of a run: a UUID of version 5. Celery's have version 4."""
+    return uuid[13:15] == "-5"
+
+
 @dataclass(frozen=True, slots=True)
 class Run:
     """A run that is due."""

@@ -22,7 +22,7 @@ const PERCENTILES = [
   { name: "Median", tone: "accent", part: "median" },
 ];
 /** @type {{ name: string, tone: string, part: keyof Schema.DistributionReply }[]} */
-const MEAN = [{ name: "Mean of a run", tone: "accent", part: "mean" }];
+const MEAN = [{ name: "Mean per run", tone: "accent", part: "mean" }];
 const COUNTS = [
   { name: "Runs", tone: "accent" },
   { name: "Failed", tone: "bad" },

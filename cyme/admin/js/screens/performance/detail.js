@@ -132,7 +132,12 @@ function figuresView(/** @type {Context} */ context) {
     refill(comparison, [reply.compared, reply.regression], () => releaseComparison(reply));
     refill(extremes, [reply.slowest, reply.largest], () => [
       extremePanel(context, reply, { title: "Slowest runs", runs: reply.slowest, measure: "run_s", why }),
-      extremePanel(context, reply, { title: "Largest runs", runs: reply.largest, measure: "peak_bytes", why }),
+      extremePanel(context, reply, {
+        title: "Runs with the most memory",
+        runs: reply.largest,
+        measure: "peak_bytes",
+        why,
+      }),
     ]);
   };
   const pair = h("div", { class: "columns measure-pair" }, histogram.node, comparison);

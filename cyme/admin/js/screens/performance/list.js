@@ -30,7 +30,7 @@ const CRITERIA = {
     order: "by their share of the workers' time",
     amount: (/** @type {RankedRow} */ row) => row.time_share,
   },
-  cpu: { label: "Processor", order: "by processor time", amount: (/** @type {RankedRow} */ row) => row.cpu_s?.total },
+  cpu: { label: "CPU time", order: "by CPU time", amount: (/** @type {RankedRow} */ row) => row.cpu_s?.total },
   memory: {
     label: "Memory",
     order: "by their peak, or by what all their runs keep",
@@ -212,10 +212,10 @@ function rankingTable(/** @type {Context} */ { go }, span, nothing) {
     { id: "bar", label: "", name: "Compared with the first", value: (row) => row.part, render: barOf, card: "wide" },
     figureColumn("share", "Share of time", (row) => row.time_share, shareText),
     figureColumn("runs", "Runs", (row) => row.runs, count, { hide: "narrow", card: "none" }),
-    measured("mean", "Mean run", "run_s", "mean", seconds, { hide: "medium" }),
-    measured("cpu", "Processor", "cpu_s", "total", duration),
-    measured("peak", "Peak", "peak_bytes", "largest", size),
-    measured("kept", "Kept a run", "kept_bytes", "mean", size),
+    measured("mean", "Mean runtime", "run_s", "mean", seconds, { hide: "medium" }),
+    measured("cpu", "CPU time", "cpu_s", "total", duration),
+    measured("peak", "Peak memory", "peak_bytes", "largest", size),
+    measured("kept", "Growth per run", "kept_bytes", "mean", size),
     figureColumn("change", "Change", (row) => row.change, factorText),
   ];
   return createTable({

@@ -1,4 +1,4 @@
-/* One schedule: its next and last runs, its task and its actions. */
+/* One schedule: its last success, its last and next runs, its task and its actions. */
 
 import { fill, h, refill } from "../../dom.js";
 import { dayIn, duration } from "../../format.js";
@@ -41,7 +41,7 @@ class ScheduleScreen {
     const { api, live, session } = context;
     this.path = api.path(app, "schedules", name);
     this.mayChange = session.may("operator");
-    /** @type {ScheduleRow} */
+    /** @type {ScheduleRow & Schema.ScheduleDetailsReply} */
     this.row = null;
     this.unsent = new UnsentRuns(context, () => this.row && this.#draw());
     const key = live.schedules.key(/** @type {ScheduleRow} */ ({ app, name }));
@@ -124,9 +124,22 @@ class ScheduleScreen {
         notice({ title: `This schedule comes from ${followed(row)}`, body: "Change the task and the times there." }),
     ]);
     if (this.pause) this.pause.hidden = !row.is_enabled || !isPausedHere(row);
+    const runs = this.unsent.annotated(row).last_runs;
+    refill(this.panels.summary, [row.last_success, runs[0], row.next_runs[0]], () => this.#summary(runs[0]));
     this.#drawNext();
-    this.lastRuns.setRows(this.unsent.annotated(row).last_runs);
+    this.lastRuns.setRows(runs);
     refill(this.panels.settings, row, () => this.#settings());
+  }
+
+  #summary(/** @type {Schema.PastRunReply} */ last) {
+    const { last_success: success, next_runs: next } = this.row;
+    const task = (/** @type {Schema.PastRunReply} */ run) =>
+      isSent(run) ? link(time(run.due), this.context.href("tasks", this.app, run.uuid)) : time(run.due);
+    return facts([
+      ["Last success", success ? task(success) : "None found in the task history"],
+      ["Last run", last ? [task(last), " ", runBadge(last)] : "No run was due yet"],
+      next.length > 0 && ["Next run", time(next[0].at, "until")],
+    ]);
   }
 
   /** Also shows the schedule's time zone if it differs from the user's. */
@@ -151,6 +164,7 @@ class ScheduleScreen {
       lead: h("span", { class: "wrap-anywhere" }),
       notices: h("div", { class: "trouble" }),
       now: h("div", { class: "trouble" }),
+      summary: h("div"),
       next: h("div"),
       settings: h("div"),
     };
@@ -177,8 +191,9 @@ class ScheduleScreen {
       this.panels.now,
       detailGrid(
         [
-          panel({ title: "Next runs", flush: true }, this.panels.next),
+          panel({ title: "Status" }, this.panels.summary),
           panel({ title: "Last runs", note: "Newest first.", flush: true }, this.lastRuns.node),
+          panel({ title: "Next runs", flush: true }, this.panels.next),
         ],
         [panel({ title: "Settings" }, this.panels.settings)],
       ),

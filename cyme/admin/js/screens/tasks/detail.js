@@ -2,8 +2,9 @@
 
 import { fill, h, write } from "../../dom.js";
 import { guarded } from "../../instances/instance-actions.js";
-import { button, link, panel, screenHead } from "../../parts.js";
+import { button, copyButton, detailGrid, link, panel, screenHead } from "../../parts.js";
 import { cancelTask, retryTask, showStack } from "../../tasks/task-actions.js";
+import { attemptList } from "../../tasks/task-attempts.js";
 import { TaskFollow } from "../../tasks/task-follow.js";
 import { isFinal } from "../../tasks/task-view.js";
 import { followWorkers } from "../../workers/follow.js";
@@ -17,6 +18,10 @@ export function mount(root, /** @type {Context} */ context) {
   const { api, href, live, session } = context;
   context.setTitle("Task");
   const container = h("div", {});
+  const [story, relatives] = [h("div"), h("div")];
+  const details = panel({ title: "Details" }, story);
+  const related = panel({ title: "Related tasks" }, relatives);
+  const attempts = attemptList();
   const log = taskLog(context);
   /** @type {TaskFollow} */
   let follow = null;
@@ -45,6 +50,9 @@ export function mount(root, /** @type {Context} */ context) {
   const workflow = link("Workflow", href("tasks", app, uuid, "workflow"), { class: "button" });
   const refresh = (state) => {
     workflow.hidden = !(follow.sighting?.workflow?.total > 1);
+    details.hidden = !follow.sighting;
+    related.hidden = !follow.relatives.hasChildNodes();
+    attempts.update(follow.sighting);
     log.update(follow.sighting);
     if (state === "STARTED" && follow.sighting && !follow.sighting.instance && !followsWorkers) {
       followsWorkers = true;
@@ -58,6 +66,8 @@ export function mount(root, /** @type {Context} */ context) {
     follow?.close();
     follow = new TaskFollow({ api, app: app === "-" ? "" : app, uuid, changed: refresh });
     fill(container, follow.node);
+    fill(story, follow.story);
+    fill(relatives, follow.relatives);
     refresh(follow.state);
   };
   fill(
@@ -68,7 +78,10 @@ export function mount(root, /** @type {Context} */ context) {
       back: { href: href("tasks"), label: "Tasks" },
       actions: [workflow, ...actions.map((each) => each.node)],
     }),
-    panel({ title: "Status" }, container),
+    detailGrid(
+      [panel({ title: "Status", actions: [copyButton(() => location.href, "Copy link")] }, container), attempts.node],
+      [related, details],
+    ),
     log.node,
   );
   begin();

@@ -147,7 +147,7 @@ class WorkerScreen {
       ["Queues", queues.length ? queues : NOTHING],
       instance && ["Instance", link(instance, href("instances", instance))],
       branch && ["Branch", link(branch, href("branches", branch))],
-      worker.taken !== null && ["Tasks", `${count(worker.taken)} begun, ${count(worker.failed)} failed`],
+      worker.taken !== null && ["Tasks", `${count(worker.taken)} started, ${count(worker.failed)} failed`],
       worker.load.length > 0 && ["Load", worker.load.map(figure).join(", ")],
       worker.began_at && ["Started", time(worker.began_at)],
       worker.state !== "running" && ["Last seen", time(worker.seen_at)],

@@ -181,6 +181,10 @@ function describe(/** @type {Group} */ { workers, stored }) {
 }
 
 function lastWorkers(/** @type {Schema.WorkerGroupReply} */ { last_workers: nodes, release, seen_at: seenAt }) {
-  const rows = [["Last workers", nodes.join(", ")], release && ["Release", release], ["Had a worker", time(seenAt)]];
+  const rows = [
+    ["Last workers", nodes.join(", ")],
+    release && ["Release", release],
+    ["Last worker seen", time(seenAt)],
+  ];
   return h("div", { class: "row-more" }, facts(rows));
 }

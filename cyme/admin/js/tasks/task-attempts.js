@@ -1,0 +1,85 @@
+/* The attempts of a task, the first one first, each with what started the next.
+
+   const attempts = attemptList();   attempts.node   attempts.update(task)
+   earlierFailures(task)             such as "after 2 failed attempts"; "" if there were none */
+
+import { h, refill } from "../dom.js";
+import { duration, millis, plural } from "../format.js";
+import { badge, breakable, code, link, panel, time } from "../parts.js";
+import { href } from "../router.js";
+import { isFinal, taskBadge } from "./task-view.js";
+
+const CAUSES = {
+  retry: "Celery retried the task.",
+  redelivery: "The broker delivered the task again.",
+  unknown: "The task ran again. No event says why.",
+};
+const FAILED = new Set(["FAILURE", "RETRY", "LOST", "REJECTED"]);
+const INCOMPLETE = "Attempts may be missing, because a branch did not answer or is of an earlier version.";
+
+export function attemptList() {
+  const list = h("ol", { class: "attempts" });
+  const note = h("p", { class: "quiet-note" }, INCOMPLETE);
+  const node = panel({ title: "Attempts" }, list, note);
+  node.hidden = true;
+  const update = (/** @type {Schema.TaskDetailsReply} */ task) => {
+    const attempts = task?.attempts ?? [];
+    node.hidden = !attempts.length;
+    note.hidden = task?.are_attempts_whole !== false;
+    refill(list, [attempts, task?.state], () => attempts.map((each, at) => item(task, each, attempts[at + 1])));
+  };
+  return { node, update };
+}
+
+export function earlierFailures(/** @type {Schema.TaskDetailsReply} */ task) {
+  const attempts = task?.attempts ?? [];
+  const failures = attempts.filter((each) => each.next_cause && FAILED.has(each.state)).length;
+  const hasGap = attempts.at(-1)?.number > attempts.length;
+  return failures ? `after ${hasGap ? "at least " : ""}${plural(failures, "failed attempt")}` : "";
+}
+
+function item(
+  /** @type {Schema.TaskDetailsReply} */ task,
+  /** @type {Schema.AttemptReply} */ attempt,
+  /** @type {Schema.AttemptReply} */ next,
+) {
+  const isShownAbove = !attempt.next_cause && isFinal(task.state) && attempt.exception === task.exception;
+  const dropped = next ? next.number - attempt.number - 1 : 0;
+  return h(
+    "li",
+    { value: attempt.number },
+    h("p", { class: "attempt-head" }, h("strong", {}, `Attempt ${attempt.number}`), stateOf(attempt)),
+    !isShownAbove && errorOf(attempt),
+    h("p", { class: "attempt-facts" }, factsOf(attempt)),
+    attempt.next_cause && h("p", { class: "attempt-next" }, causeOf(attempt)),
+    dropped > 0 && h("p", { class: "quiet-note" }, `The history has dropped the next ${plural(dropped, "attempt")}.`),
+  );
+}
+
+function stateOf(/** @type {Schema.AttemptReply} */ { state, next_cause: cause }) {
+  if (state === "STARTED" && cause) return badge("no end reported", "warn");
+  return state === "RETRY" ? badge("retried", "warn", state) : taskBadge(state);
+}
+
+function errorOf(/** @type {Schema.AttemptReply} */ { state, exception, traceback }) {
+  if (!exception) return FAILED.has(state) && h("p", { class: "quiet-note" }, "The history does not have its error.");
+  return [
+    h("p", { class: "problem-text" }, exception),
+    traceback && h("details", {}, h("summary", {}, "Traceback"), code(`${traceback}\n${exception}`, { copy: true })),
+  ];
+}
+
+function factsOf(/** @type {Schema.AttemptReply} */ { started_at: start, ended_at: end, worker, release }) {
+  const facts = [
+    start && ["Started ", time(start, "moment")],
+    end && ["Ended ", time(end, start ? "clock" : "moment")],
+    start && end && `Took ${duration((millis(end) - millis(start)) / 1000)}`,
+    worker && ["On ", link(breakable(worker), href("workers", worker))],
+    release && `Release ${release}`,
+  ];
+  return facts.filter(Boolean).map((fact) => h("span", {}, fact));
+}
+
+function causeOf(/** @type {Schema.AttemptReply} */ { next_cause: cause, next_by: by, next_at: at }) {
+  return cause === "operator" ? ["Retried by ", h("strong", {}, by), ", ", time(at), "."] : CAUSES[cause];
+}
