@@ -189,6 +189,7 @@ class AttemptReply(msgspec.Struct, frozen=True, kw_only=True):
     Its ``state`` stays ``STARTED`` if no end was reported. ``next_cause`` is what has started the
     next attempt: Celery's ``retry``, the ``operator`` ``next_by`` at ``next_at``, a ``redelivery``
     by the broker, or ``unknown``. A gap in ``number`` is attempts that the history has dropped.
+    ``release`` is the name that its worker reports, and ``release_number`` that of a deploy.
     """
 
     number: int
@@ -197,6 +198,7 @@ class AttemptReply(msgspec.Struct, frozen=True, kw_only=True):
     ended_at: datetime | None
     worker: str | None
     release: str | None
+    release_number: int | None
     exception: str | None
     traceback: str | None
     next_cause: str | None
@@ -212,8 +214,8 @@ class TaskDetailsReply(SeenTaskReply, frozen=True, kw_only=True):
     see neither the traceback nor the arguments. The arguments are null unless the app's settings
     allow showing them.
 
-    ``attempts`` begin with the first. Some may be missing unless ``are_attempts_whole``, because a
-    branch did not answer or is of an earlier version.
+    ``attempts`` begin with the first. Some may be missing unless ``are_attempts_whole``, because
+    the history of a branch could not be read.
     """
 
     attempts: Sequence[AttemptReply]

@@ -27,15 +27,16 @@ def lines_of(task: TaskDetailsInfo) -> Iterator[str]:
         expected = attempt.number + 1
         yield from map(one_line, _lines(attempt))
     if not task.are_attempts_whole:
-        yield "  Some may be missing, because a branch did not answer or is of an earlier version."
+        yield "  Some may be missing, because the history of a branch could not be read."
 
 
 def _lines(attempt: AttemptInfo) -> Iterator[str]:
+    release = attempt.release or attempt.release_number
     facts = [
         attempt.started_at and f"started {figures.clock_time(attempt.started_at)}",
         attempt.ended_at and f"ended {figures.clock_time(attempt.ended_at)}",
         attempt.worker and f"on {attempt.worker}",
-        attempt.release and f"release {attempt.release}",
+        release and f"release {release}",
     ]
     is_cut_off = attempt.state == "STARTED" and attempt.next_cause is not None
     state = "no end reported" if is_cut_off else attempt.state
@@ -45,6 +46,7 @@ def _lines(attempt: AttemptInfo) -> Iterator[str]:
     if attempt.exception:
         yield f"     {attempt.exception}"
     if attempt.next_cause == "operator":
-        yield f"     then {attempt.next_by} retried it, {figures.clock_time(attempt.next_at)}"
+        at = figures.clock_time(attempt.next_at)
+        yield f"     then the operator {attempt.next_by} retried it at {at}"
     elif attempt.next_cause:
         yield f"     then {_CAUSES.get(attempt.next_cause, attempt.next_cause)}"

@@ -84,7 +84,7 @@ class TaskMethods:
         )
 
     def task(self, uuid: str) -> TaskDetailsInfo:
-        """Return the details of a task, as recorded from its events."""
+        """Return the details of a task and its ``attempts``, as recorded from its events."""
         return self._calls.read(TaskDetailsInfo, "GET", path_of("cluster", "tasks", uuid))
 
     def failures(self, **filters: Unpack[TaskFilters]) -> FailuresInfo:

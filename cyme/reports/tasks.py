@@ -27,6 +27,7 @@ from cyme.models.tasks import TaskState
 from cyme.monitoring.attempts.attempt import Attempt
 from cyme.monitoring.attempts.timeline import timeline
 from cyme.monitoring.failure_groups import failure_id
+from cyme.monitoring.performance.worker_releases import certain_release_at
 from cyme.monitoring.periods import Minutes, PeriodFigures, together
 from cyme.monitoring.positions import first_position, position_of
 from cyme.monitoring.task_charts import ChartFilter, ChartPoint, NameFigures, added_up, by_name
@@ -356,16 +357,29 @@ class TaskReports(UseCases):
         return next(iter(self._telemetry.find((uuid,), timeout_s=timeout_s)), None)
 
     def attempts(self, task: TaskSighting) -> tuple[list[Attempt], bool]:
-        """Return the attempts of a task, and whether all branches that matter answered."""
+        """Return the attempts of a task, and whether all histories could be read."""
         needed = self._telemetry.copies.needed()
         parts = self._peers.ask_all(
             needed, self.task_attempts_here, timeout_s=TASK_QUERY_TIMEOUT_S, uuid=task.uuid
         )
-        return timeline(task, chain(*parts.values())), len(parts) == len(needed)
+        records = [each for some, _ in parts.values() for each in some]
+        are_whole = sum(is_whole for _, is_whole in parts.values()) == len(needed)
+        return [self._numbered(each) for each in timeline(task, records)], are_whole
+
+    def _numbered(self, attempt: Attempt) -> Attempt:
+        where = self._telemetry.locate(attempt.worker or "")
+        if where.app is None or where.instance is None:
+            return attempt
+        releases = self._records.releases_of(where.app)
+        number = certain_release_at(attempt.at, where.instance, releases)
+        return replace(attempt, release_number=number)
 
     @remote(writes=False)
-    def task_attempts_here(self, uuid: str, *, timeout_s: float) -> tuple[Attempt, ...]:
-        return tuple(self._telemetry.history.attempts(uuid, timeout_s=timeout_s))
+    def task_attempts_here(
+        self, uuid: str, *, timeout_s: float
+    ) -> tuple[tuple[Attempt, ...], bool]:
+        records, is_whole = self._telemetry.history.attempts(uuid, timeout_s=timeout_s)
+        return tuple(records), is_whole
 
     def without_news(self, since: Mapping[str, float]) -> set[str]:
         """Return the tasks of which every branch confirms that it saw nothing after given times."""

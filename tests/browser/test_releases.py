@@ -80,6 +80,9 @@ def test_shipped_releases_show_their_doubts_and_what_the_role_may_do(
     page.route("**/shipped/releases/", lambda route: route.fulfill(json=listed))
     page.route("**/cluster/failures/*", lambda route: route.fulfill(json=failures))
     log_in(page, workshop, "operator")
+    expect(page.locator(".badge", has_text="done with doubts")).to_have_attribute(
+        "data-tone", "warn"
+    )
     doubt = page.locator(".notice", has_text="shop.pay raised KeyError once")
     doubt.get_by_role("link", name="Show the failed tasks").click()
     page.get_by_role("link", name="new in release 2").click()

@@ -114,11 +114,12 @@ class ReleaseSummaryReply(SummaryReply, frozen=True, kw_only=True):
 
 
 class ReleaseMarkReply(Struct, frozen=True, kw_only=True):
-    """When a release began, and its state."""
+    """When a release began, its state, and the evidence that was too thin to fail it."""
 
     number: int
     at: datetime
     state: str
+    doubts: Sequence[str]
 
 
 class BarReply(Struct, frozen=True, kw_only=True):

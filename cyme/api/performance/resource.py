@@ -134,7 +134,12 @@ def _of_name(report: NamePerformance) -> Members:
             for measure in DISTRIBUTED
         },
         "releases": [
-            {"number": each.number, "at": each.created_at, "state": str(each.state)}
+            {
+                "number": each.number,
+                "at": each.created_at,
+                "state": str(each.state),
+                "doubts": each.doubts or (),
+            }
             for each in reversed(report.releases)
         ],
         "compared": [

@@ -83,6 +83,7 @@ class ReleaseMarkInfo(TypedInfo):
     number: int
     at: str
     state: str
+    doubts: Sequence[str]
 
 
 class BarInfo(TypedInfo):

@@ -50,6 +50,7 @@ class AttemptInfo(TypedInfo):
     ended_at: str | None
     worker: str | None
     release: str | None
+    release_number: int | None
     exception: str | None
     traceback: str | None
     next_cause: str | None

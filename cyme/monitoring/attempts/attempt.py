@@ -28,6 +28,7 @@ class Attempt:
         next_cause: None while nothing has started a further attempt.
         next_by: The operator who has retried it, and ``next_at`` when, by the branch's clock.
         left_out: How many attempts after this one were dropped for ``ATTEMPTS_MAX``.
+        release_number: The release that its instance ran. It is not stored, but looked up.
     """
 
     uuid: str
@@ -43,6 +44,7 @@ class Attempt:
     next_by: str | None = None
     next_at: float | None = None
     left_out: int = 0
+    release_number: int | None = None
 
     @property
     def at(self) -> float:

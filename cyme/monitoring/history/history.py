@@ -426,11 +426,11 @@ class TaskHistory:
             self._raise_if_slow()
         return rows
 
-    def attempts(self, uuid: str, *, timeout_s: float) -> list[Attempt]:
-        """Return the records of a task's attempts, the latest first. Raises like ``tied``."""
+    def attempts(self, uuid: str, *, timeout_s: float) -> tuple[list[Attempt], bool]:
+        """Return the records of a task's attempts, and whether all files could be read."""
         waiting = [each for each in reversed(self._attempts) if each.uuid == uuid]
-        parts = self._read_whole(attempts.find, uuid, timeout_s=timeout_s)
-        return [*waiting[:UNWRITTEN_ATTEMPTS_SHOWN], *chain(*parts)]
+        parts, is_whole = self._read(attempts.find, uuid, timeout_s=timeout_s)
+        return [*waiting[:UNWRITTEN_ATTEMPTS_SHOWN], *chain(*parts)], is_whole and self.is_well
 
     def without_news(self, since: Mapping[str, float], *, timeout_s: float) -> list[str]:
         """Return the tasks that certainly had no end and no other event here after given times.

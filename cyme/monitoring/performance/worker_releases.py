@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from cyme.models.records import Release, ReleaseState
-from cyme.models.releases import completed, is_admitted, undone_by
+from cyme.models.releases import OPEN, completed, is_admitted, undone_by
 from cyme.monitoring.performance.runs import FIRST_CODE
 
 _ADVANCING = frozenset({ReleaseState.FIRST, ReleaseState.RUNNING})
@@ -29,6 +29,15 @@ def release_at(moment: float, instance: str, releases: Sequence[Release]) -> int
     if begun and moment <= begun[0].updated_at and _has_reached(begun[0], instance):
         return begun[0].number
     return release_of(instance, begun)
+
+
+def certain_release_at(moment: float, instance: str, releases: Sequence[Release]) -> int | None:
+    """Like ``release_at``, but None before the first release and while one was under way."""
+    for each in releases:
+        if each.created_at <= moment and (each.state in OPEN or moment <= each.updated_at):
+            return None
+    number = release_at(moment, instance, releases)
+    return None if number == FIRST_CODE else number
 
 
 def withdrawn(releases: Sequence[Release]) -> frozenset[int]:

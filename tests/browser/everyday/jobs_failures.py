@@ -54,7 +54,7 @@ def test_share_a_failure(shop, person):
     page.goto(shared)
     wait_live(page)
     person.reads("MailboxFull('the mailbox is full')", attempts(person).first)
-    cause = "No event says why" if shop.kind == "plain" else "Retried by local"
+    cause = "No event says why" if shop.kind == "plain" else "Retried by the operator local"
     person.reads(cause, attempts(person).first)
     expect(attempts(person)).to_have_count(2)
     described = shop.cyme("describe", "task", uuid).out

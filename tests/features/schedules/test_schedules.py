@@ -66,6 +66,24 @@ def test_runs_are_known_by_their_tasks_and_those_before_a_change_stay_so(house):
     assert house.service.schedule_runs.next(paused) == []
 
 
+def test_the_last_success_is_found_behind_many_runs_and_those_of_another_schedule(
+    house, monkeypatch
+):
+    made, other = put(house, EACH_MINUTE), put(house, EACH_MINUTE, name="other")
+    house.clock.advance(1_000_000.0)
+    runs = house.service.schedule_runs
+    last = runs.last([made])["shop", "s"]
+    assert runs.last_success(made, last) is None
+    own = Run(made, made.since + 120)
+    successes = [
+        TaskSighting(uuid=run.id, state="SUCCESS", at=run.due + 900, received_at=run.due + 70)
+        for run in (Run(other, other.since + 600), own, Run(made, made.since + 60))
+    ]
+    monkeypatch.setattr(house.service.task_reports, "recent", lambda _wanted: successes)
+    success = runs.last_success(made, last)
+    assert (success.uuid, success.due) == (own.id, own.due)
+
+
 def test_others_run_while_the_runs_of_many_schedules_are_worked_out(house):
     made = put(house, EACH_MINUTE)
     house.clock.advance(130.0)

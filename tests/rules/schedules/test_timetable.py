@@ -7,6 +7,7 @@ from cyme.features.schedules.rules.timetable import (
     LATE_S_MAX,
     Run,
     Timetable,
+    is_run_id,
     last_run,
     recurrence,
     run_id,
@@ -133,6 +134,8 @@ def test_a_run_has_the_same_id_on_every_branch_and_no_two_runs_have_one():
     assert Run(one, NOON).id == run_id(replace(one, task="other", version=2), NOON)
     others = [run_id(one, NOON + 1), run_id(replace(one, created_at=NOON + 1), NOON)]
     assert UUID(run_id(one, NOON)).version == 5
+    assert is_run_id(run_id(one, NOON))
+    assert not is_run_id(str(UUID(int=1, version=4)))
     assert len({run_id(one, NOON), *others}) == 3
 
 

@@ -15,7 +15,7 @@ const CAUSES = {
   unknown: "The task ran again. No event says why.",
 };
 const FAILED = new Set(["FAILURE", "RETRY", "LOST", "REJECTED"]);
-const INCOMPLETE = "Attempts may be missing, because a branch did not answer or is of an earlier version.";
+const INCOMPLETE = "Attempts may be missing, because the history of a branch could not be read.";
 
 export function attemptList() {
   const list = h("ol", { class: "attempts" });
@@ -69,7 +69,9 @@ function errorOf(/** @type {Schema.AttemptReply} */ { state, exception, tracebac
   ];
 }
 
-function factsOf(/** @type {Schema.AttemptReply} */ { started_at: start, ended_at: end, worker, release }) {
+function factsOf(/** @type {Schema.AttemptReply} */ attempt) {
+  const { started_at: start, ended_at: end, worker } = attempt;
+  const release = attempt.release ?? attempt.release_number;
   const facts = [
     start && ["Started ", time(start, "moment")],
     end && ["Ended ", time(end, start ? "clock" : "moment")],
@@ -81,5 +83,5 @@ function factsOf(/** @type {Schema.AttemptReply} */ { started_at: start, ended_a
 }
 
 function causeOf(/** @type {Schema.AttemptReply} */ { next_cause: cause, next_by: by, next_at: at }) {
-  return cause === "operator" ? ["Retried by ", h("strong", {}, by), ", ", time(at), "."] : CAUSES[cause];
+  return cause === "operator" ? ["Retried by the operator ", h("strong", {}, by), ", ", time(at), "."] : CAUSES[cause];
 }

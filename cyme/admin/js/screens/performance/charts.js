@@ -4,7 +4,7 @@
 
    A point stands at the end of its step, so that a rise never appears before the release that caused it. */
 
-import { toneOf } from "../../apps/release-annotations.js";
+import { stateOf, toneOf } from "../../apps/release-annotations.js";
 import { h, refill, svg } from "../../dom.js";
 import { clock, count, duration, millis, shortly } from "../../format.js";
 import { panel } from "../../parts.js";
@@ -74,7 +74,8 @@ function stepsOf(/** @type {NamePerformance} */ { steps_since: since, step_s: st
 }
 
 function annotationOf(/** @type {Schema.ReleaseMarkReply} */ release) {
-  const { number, at, state } = release;
+  const { number, at } = release;
+  const state = stateOf(release);
   return { at: millis(at) / 1000, label: `#${number}`, text: `Release ${number}: ${state}`, tone: toneOf(release) };
 }
 

@@ -112,8 +112,8 @@ class Ranking {
       h(
         "p",
         { class: "footnote" },
-        "Processor is the sum of all runs. Peak is the most that one run added to its process. " +
-          "Kept is how much a warmed-up process grows in a mean run. " +
+        "CPU time is the sum of all runs. Peak memory is the most that one run added to its process. " +
+          "Growth per run is how much the memory of a warmed-up process grows, on average. " +
           "The leak may be in another task of that process. " +
           "Change compares the mean run with that of the day before. " +
           "The screen of a name explains why a figure is unknown.",

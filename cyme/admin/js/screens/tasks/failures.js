@@ -1,12 +1,13 @@
 /* Failed tasks, grouped by their exception and source location.
 
    const failures = failureGroups(context, { chosen(id) {}, retry(id) {} });
-   failures.node    await failures.show(query, id)    failures.hide()    with an id, that group alone */
+   failures.node    await failures.show(query, id)    failures.hide()    with an id, that group alone,
+   and the traceback of its latest task */
 
-import { h, refill, write } from "../../dom.js";
+import { fill, h, refill, write } from "../../dom.js";
 import { count, plural } from "../../format.js";
 import { guarded } from "../../instances/instance-actions.js";
-import { badge, button, failed, link, panel, time } from "../../parts.js";
+import { badge, button, code, failed, link, panel, time } from "../../parts.js";
 
 const SHOWN_FIRST = 5;
 
@@ -16,7 +17,10 @@ export function failureGroups(
 ) {
   const container = h("div");
   const note = h("span");
-  const node = panel({ title: "Failures", note }, container);
+  const frames = h("div", { class: "failure-frames" });
+  const node = panel({ title: "Failures", note }, container, frames);
+  /** The group whose traceback is shown. All its tasks have failed at one place. */
+  let traced = "";
   node.hidden = true;
   let asking = new AbortController();
   let showsAll = false;
@@ -69,13 +73,24 @@ export function failureGroups(
         h(
           "p",
           { class: "quiet" },
-          "This group has no failed tasks now. ",
+          "This group has no failed tasks now. A task that ran again shows its failure among its attempts. ",
           button("All failures", { small: true, run: () => chosen("") }),
         ),
       !id &&
         groups.length > shown.length &&
         h("p", { class: "inline-form" }, button(`Show all ${groups.length} groups`, { small: true, run: more })),
     ]);
+  };
+  const showTraceback = async (/** @type {Schema.FailureGroupReply} */ group, signal) => {
+    if (traced === (group?.id ?? "")) return;
+    traced = "";
+    fill(frames);
+    if (!group) return;
+    // The group is useful without it, and the next look tries again.
+    const task = await api.get(api.path("cluster", "tasks", group.example), { signal }).catch(() => null);
+    if (!task?.exception) return;
+    traced = group.id;
+    fill(frames, task.traceback && code(`${task.traceback}\n${task.exception}`, { copy: true }));
   };
   const hide = () => {
     asking.abort();
@@ -91,6 +106,7 @@ export function failureGroups(
       write(note, `${isComplete ? "" : "At least "}${plural(total, "task")}, by exception and source location`);
       node.hidden = !groups.length && !id;
       draw(groups, id);
+      await showTraceback(groups.find((group) => group.id === id), signal);
     } catch (error) {
       if (signal.aborted) return;
       node.hidden = false;

@@ -1,0 +1,102 @@
+"""The attempts of a task outlast the branch's memory, a change of the leader, and a retry."""
+
+import sqlite3
+from contextlib import closing
+
+from cyme.models.access import Caller, Role
+from cyme.monitoring.attempts.attempt import ATTEMPTS_MAX
+from cyme.monitoring.history.writer import DAY_S
+from cyme.monitoring.task_filter import TaskFilter
+from cyme.testing import WALL_S
+from cyme.testing.tasks import FailedTask, FakeFailedTasks
+from tests.controller.house import BROKER
+from tests.monitoring.collecting import collector, task_event
+from tests.reports.test_task_search import hand_over, town  # noqa: F401 - a fixture
+
+# ruff: noqa: F811
+
+
+def run(town, after_s, end, retries=0, uuid="u1", **more):
+    """Have the leader hear of one attempt, and write it down."""
+    house, _ = collector(town)
+    house.listeners.deliver(
+        BROKER,
+        task_event("received", uuid, after_s, name="add", queue="q", retries=retries),
+        task_event("started", uuid, after_s + 1),
+        task_event(end, uuid, after_s + 2, **more),
+    )
+    house.service.telemetry.history.write(whole=True)
+    return house
+
+
+def attempts_at(house):
+    reports = house.service.task_reports
+    return reports.attempts(reports.find("u1"))
+
+
+def forget(house):
+    for ledger in house.service.telemetry.collecting.ledgers().values():
+        ledger.recents._ended.clear()
+
+
+def retry(house, failed_after_s):
+    kept = house.tasks.failed[BROKER.url] = FakeFailedTasks()
+    kept.kept.append(FailedTask("u1", WALL_S + failed_after_s, None))
+    ada = Caller(Role.OPERATOR, "ada")
+    retries = house.service.task_retries
+    retries.retry_on_broker_here(BROKER, TaskFilter(), "u1", 50.0, caller=ada, timeout_s=5.0)
+
+
+def query(house, statement):
+    with closing(sqlite3.connect(house.service.telemetry.history.writer.path)) as db, db:
+        return db.execute(statement).fetchall()
+
+
+def assert_failure_stays(house):
+    (first, second), are_whole = attempts_at(house)
+    assert (first.exception, first.traceback, first.next_by) == ("E()", "  in add", "ada")
+    assert (first.worker, second.state, are_whole) == ("w1@b1", "SUCCESS", True)
+
+
+def test_a_failure_stays_if_it_is_retried_under_the_next_leader(town):
+    former = run(town, 0, "failed", exception="E()", traceback="  in add")
+    hand_over(town)
+    retry(collector(town)[0], 2)
+    run(town, 10, "succeeded")
+    for house in town.houses.values():
+        assert_failure_stays(house)
+    town.cut.add(former.records.branch_id)
+    assert attempts_at(collector(town)[0])[1] is False
+
+
+def test_a_failure_that_an_earlier_version_wrote_stays_if_it_is_retried(town):
+    house = run(town, 0, "failed", exception="E()", traceback="  in add")
+    query(house, "DROP TABLE attempts")
+    history = house.service.telemetry.history
+    history.in_writer(history.writer.close)
+    forget(house)
+    retry(house, 2)
+    run(town, 10, "succeeded")
+    assert_failure_stays(house)
+
+
+def test_a_task_keeps_its_first_attempt_and_its_latest_ones(town):
+    for number in range(ATTEMPTS_MAX + 5):
+        house = run(town, 10 * number, "retried", number, exception=f"E({number})")
+    forget(house)
+    kept = query(house, "SELECT count(*) FROM attempts")
+    attempts, _ = attempts_at(house)
+    assert [each.exception for each in attempts[:2]] == ["E(0)", "E(6)"]
+    assert (attempts[0].left_out, len(attempts), kept) == (5, ATTEMPTS_MAX, [(ATTEMPTS_MAX,)])
+
+
+def test_an_error_outlasts_the_sweep_and_leaves_with_the_tasks_of_its_time(town):
+    run(town, 0, "retried", exception="E()", traceback="  in add")
+    house = run(town, 10, "succeeded", 1)
+    history = house.service.telemetry.history
+    assert history.in_writer(lambda: history.writer.expire(WALL_S + DAY_S / 2))
+    assert attempts_at(house)[0][0].traceback == "  in add"
+    run(town, DAY_S, "succeeded", uuid="u2")
+    history.in_writer(lambda: history.writer.expire(WALL_S + DAY_S + 20))
+    assert query(house, "SELECT count(*) FROM tasks") == [(1,)]
+    assert query(house, "SELECT 1 FROM attempts UNION ALL SELECT 1 FROM texts") == []
