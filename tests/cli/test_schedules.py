@@ -30,7 +30,7 @@ def test_what_runs_once_shows_when(cli):
     cli("create", "schedule", "sync", "-a", "shop", "task=x", "queue=reports", f"at={when}")
     assert columns_of(cli("get schedules"))[2:] == [f"once, {when}", f"{when}:00"]
     assert [line for line in cli("describe schedule sync").lines if when in line] == [
-        f"  when        once, {when}", f"  {when}:00",
+        f"  when          once, {when}", f"  {when}:00",
     ]  # fmt: skip
 
 

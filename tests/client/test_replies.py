@@ -22,6 +22,7 @@ SCHEMAS = {
     "PurgedInfo": "Purged",
     "QueueInfo": "ListedQueueReply",
     "ScalingInfo": "GroupScalingReply",
+    "ScheduleInfo": "ScheduleDetailsReply",
     "TokenInfo": "AnyTokenReply",
 }
 #: A backup has its description in its file. The others are compared through their subclasses.

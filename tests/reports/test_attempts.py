@@ -3,8 +3,13 @@
 import sqlite3
 from contextlib import closing
 
+import msgspec
+
+from cyme.api.tasks import _attempts
+from cyme.cli.attempts import lines_of
+from cyme.client.replies.tasks import TaskDetailsInfo
 from cyme.models.access import Caller, Role
-from cyme.monitoring.attempts.attempt import ATTEMPTS_MAX
+from cyme.monitoring.attempts.attempt import ATTEMPTS_MAX, Attempt, Cause
 from cyme.monitoring.history.writer import DAY_S
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.testing import WALL_S
@@ -100,3 +105,17 @@ def test_an_error_outlasts_the_sweep_and_leaves_with_the_tasks_of_its_time(town)
     history.in_writer(lambda: history.writer.expire(WALL_S + DAY_S + 20))
     assert query(house, "SELECT count(*) FROM tasks") == [(1,)]
     assert query(house, "SELECT 1 FROM attempts UNION ALL SELECT 1 FROM texts") == []
+
+
+def test_the_api_and_the_command_count_the_attempts_that_were_dropped():
+    first = Attempt(uuid="u", state="STARTED", worker="w", next_cause=Cause.REDELIVERY, left_out=5)
+    last = Attempt(uuid="u", state="FAILURE", worker="w", exception="E()", traceback="  in hush")
+    replies = msgspec.to_builtins(_attempts([first, last], shows_tracebacks=False))
+    assert list(lines_of(TaskDetailsInfo({"attempts": replies, "are_attempts_whole": True}))) == [
+        "attempts",
+        "  1. no end reported: on w",
+        "     then the broker delivered it again",
+        "  (5 more, which the history has dropped)",
+        "  7. FAILURE: on w",
+        "     E()",
+    ]

@@ -2,6 +2,7 @@
 
 import re
 
+import pytest
 from playwright.sync_api import expect
 
 from tests.browser.actions import WORKER_MS
@@ -30,6 +31,15 @@ def test_see_the_first_error_of_a_task_that_later_succeeded(shop, person, axe):
     person.reads("in charge", first)
     expect(attempts(person).last).to_contain_text(re.compile("^Attempt 2done"))
     assert barriers(person.page, axe) == []
+
+
+@pytest.mark.rare
+def test_see_that_the_broker_delivered_a_task_again(shop, person):
+    uuid = shop.reaches(shop.send("resize", new_order()), "SUCCESS")
+    person.go("Tasks")
+    person.click(person.main.locator(f"table a[href$='{uuid}']").first)
+    expect(attempts(person)).to_have_count(2)
+    person.reads("The broker delivered the task again.", attempts(person).first)
 
 
 def test_share_a_failure(shop, person):

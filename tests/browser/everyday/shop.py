@@ -50,6 +50,13 @@ def export(order):
     while os.path.exists(f"export-{order}"):
         time.sleep(0.05)
 
+@app.task(name="shop.resize", acks_late=True, reject_on_worker_lost=True)
+def resize(order):
+    if not os.path.exists(f"crashed-{order}"):
+        pathlib.Path(f"crashed-{order}").touch()
+        time.sleep(0.2)  # its worker reports the start first
+        os._exit(1)
+
 @app.task(name="shop.report")
 def report():
     return "written"
