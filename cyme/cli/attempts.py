@@ -36,7 +36,7 @@ def _lines(attempt: AttemptInfo) -> Iterator[str]:
         attempt.started_at and f"started {figures.clock_time(attempt.started_at)}",
         attempt.ended_at and f"ended {figures.clock_time(attempt.ended_at)}",
         attempt.worker and f"on {attempt.worker}",
-        release and f"release {release}",
+        f"release {release}" if release else None,
     ]
     is_cut_off = attempt.state == "STARTED" and attempt.next_cause is not None
     state = "no end reported" if is_cut_off else attempt.state

@@ -83,6 +83,9 @@ _FAILURES: Final = frozenset(
     TaskEventKind(kind) for kind in ("failed", "retried", "rejected", "lost")
 )
 
+#: These end an attempt that runs.
+_ENDINGS: Final = _OVER | {RETRIED, TaskEventKind.REQUEUED}
+
 #: After these events, a worker has the task.
 _HELD: Final = frozenset({RECEIVED, STARTED})
 
@@ -205,7 +208,7 @@ class SeenTask(Struct, eq=False, gc=False):
             self._take_receipt(event, retries)
         elif kind is STARTED:
             self.overtaken = None
-        elif kind is not SENT and (kind is not SUCCEEDED or self.unended):
+        elif kind in _ENDINGS and (kind is not SUCCEEDED or self.unended):
             self._take_end(event)
         self._take_texts(event)
         self.starts += kind is STARTED
@@ -250,7 +253,7 @@ class SeenTask(Struct, eq=False, gc=False):
             self.attempt = replace(
                 begun, state=STATES[LOST], exception=why, next_cause=Cause.REDELIVERY
             )
-        elif end.kind is not TaskEventKind.PARKED:
+        else:
             self.attempt = replace(
                 begun,
                 state=STATES[end.kind],

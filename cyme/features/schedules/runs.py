@@ -137,8 +137,8 @@ class ScheduleRuns(UseCases):
             limit=SUCCESSES_CHECKED,
         )
         for task in self._task_reports.recent(successes):
-            if is_run_id(task.uuid) and (run := _run_of(schedule, task)):
-                return run
+            if is_run_id(task.uuid) and (found := _run_of(schedule, task)):
+                return found
             gevent.sleep(YIELD_S)
         return None
 

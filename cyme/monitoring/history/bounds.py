@@ -48,7 +48,7 @@ MEASURING_SHARE: Final = 0.05
 SPANS_MAX: Final = 5_000
 
 #: The tables whose rows tasks share, and the tables and columns that refer to them.
-_SHARED: Final = {
+_SHARED: Final[dict[str, dict[str, tuple[str, ...]]]] = {
     "texts": {"tasks": ("exception", "traceback", "url"), "attempts": ("exception", "traceback")},
     "labels": {"tasks": ("labels",)},
 }
