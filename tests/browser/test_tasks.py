@@ -71,7 +71,7 @@ def test_a_url_is_queued_and_followed_to_its_result(workshop, open_page, target,
     expect(page).to_have_url(re.compile("state=FAILURE"))
     row.get_by_role("link", name="http://127.0.0.1:1/nobody").click()
     state(page, "failed")
-    expect(page.get_by_role("link", name="caller")).to_be_visible()
+    expect(page.get_by_role("link", name="caller", exact=True)).to_be_visible()
 
 
 @pytest.mark.rare
