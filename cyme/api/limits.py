@@ -27,6 +27,7 @@ _Count = Annotated[int, Meta(ge=1, le=AT_ONCE_MAX, description=f"a number from 1
 _Rate = Annotated[str, Meta(max_length=64, description="starts in a period, like 100/m or 5/10s")]
 _Wait = Annotated[float, Meta(gt=0, le=USAGES_S, description=f"at most {USAGES_S:g} seconds")]
 _Argument = Annotated[str, Meta(max_length=TASK_CHARS_MAX, description="the name of an argument")]
+_Value = Annotated[str, Meta(description="an argument and its value, like tenant=acme")]
 
 
 class SharedLimitParameters(Struct, kw_only=True):
@@ -41,6 +42,12 @@ class SharedLimitParameters(Struct, kw_only=True):
     total: _Count | None = None
 
 
+class TaskPauseParameters(Struct, kw_only=True):
+    """With ``only``, the request concerns just the calls with one value of an argument."""
+
+    only: _Value | None = None
+
+
 class LimitListParameters(Struct, kw_only=True):
     """Whether the brokers are asked for the figures, and how long the branch waits for them."""
 
@@ -52,7 +59,9 @@ class LimitReply(Struct, frozen=True, kw_only=True):
     """A limit, named after its task. The figures are null if the broker was not asked or failed.
 
     Of the ``waiting`` tasks, ``ready`` ones lack only a free worker. They have ``waiting_values``
-    different values of ``per``. A limit with ``is_deleted`` is listed until its tasks have run.
+    different values of ``per``. A limit with ``is_deleted`` has no numbers. It is listed while
+    its task is paused, and until its tasks have run. ``paused`` counts the waiting tasks that
+    ``is_paused`` or the values in ``paused_for`` hold back.
     """
 
     app: str
@@ -68,6 +77,9 @@ class LimitReply(Struct, frozen=True, kw_only=True):
     waiting_values: int | None
     waiting_by_queue: Mapping[str, int] | None
     warning: str
+    is_paused: bool
+    paused_for: Sequence[str]
+    paused: int | None
 
 
 class LimitsResource(Resource):
@@ -82,7 +94,9 @@ class LimitsResource(Resource):
     @operation("List the limits of all apps", "GET /cluster/limits", takes=LimitListParameters)
     def list_all_limits(self, req: ApiRequest) -> Sequence[LimitReply]:
         limits, apps = self._service.limits, self._service.limits.limited_apps()
-        replies_by_app = {app: [self._reply(app, each) for each in limits.all(app)] for app in apps}
+        # Without the figures the list has only what a fleet file can declare, so no mere pause.
+        listed = limits.in_effect if req.given["usage"] else limits.all
+        replies_by_app = {app: [self._reply(app, each) for each in listed(app)] for app in apps}
         if req.given["usage"]:
             read, timeout_s = self._with_usage, req.given["timeout"]
             replies_by_app |= for_all(apps, read, at_once_max=APPS_AT_A_TIME, timeout_s=timeout_s)
@@ -119,6 +133,23 @@ class LimitsResource(Resource):
         self._write(req, delete, app, "limits", name, find=find)
         return Ok()
 
+    @operation("Pause a task", "POST /{app}/limits/{name}/pause", takes=TaskPauseParameters)
+    def pause_task(self, req: ApiRequest, app: str, name: str) -> LimitReply:
+        """Start no task of that name, while the rest of its queue goes on. Its limit stays.
+
+        ``warning`` names the workers that ignore the pause.
+        """
+        limits = self._service.limits
+        limit = limits.pause(app, name, req.given.get("only"), **req.call)
+        warnings = (limits.warning(app, name), self._service.pause_reach.warning(app, limit))
+        return self._reply(app, limit, warning=" ".join(filter(None, warnings)))
+
+    @operation("Resume a task", "POST /{app}/limits/{name}/resume", takes=TaskPauseParameters)
+    def resume_task(self, req: ApiRequest, app: str, name: str) -> LimitReply:
+        """End all pauses of the task or, with ``only``, that of one value."""
+        limit = self._service.limits.resume(app, name, req.given.get("only"), **req.call)
+        return self._reply(app, limit)
+
     def _with_usage(self, app: str, limits: Sequence[TaskLimit] = ()) -> list[LimitReply]:
         limits = limits or self._service.limits.all(app, removed=True)
         usages, fault = {}, ""
@@ -131,7 +162,7 @@ class LimitsResource(Resource):
         return [
             self._reply(app, each, usages.get(each.task), fault)
             for each in limits
-            if each.task in usages or not each.is_removed
+            if each.task in usages or each.has_effect
         ]
 
     def _reply(
@@ -148,5 +179,6 @@ class LimitsResource(Resource):
             ready=usage and usage.ready,
             waiting_values=usage and usage.values,
             waiting_by_queue=usage and usage.waiting,
+            paused=usage and usage.paused,
             warning=warning or self._service.limits.warning(app, limit.task),
         )

@@ -69,6 +69,54 @@ class WaitingTaskReply(msgspec.Struct, frozen=True, kw_only=True):
     kwargs: str | None
 
 
+class QueueTaskReply(msgspec.Struct, frozen=True, kw_only=True):
+    """An unfinished task. Its ``stage`` is one of the fields of ``counts``.
+
+    ``uuid`` is empty for a message that cannot be read. A task with ``is_cancelled`` keeps its
+    place until a worker discards it.
+    """
+
+    uuid: str
+    name: str
+    stage: str
+    worker: str | None
+    sent_at: datetime | None
+    eta: datetime | None
+    runs_s: float | None
+    retries: int
+    args: str | None
+    kwargs: str | None
+    is_cancelled: bool
+
+
+class StageCountsReply(msgspec.Struct, frozen=True, kw_only=True):
+    """The number of all tasks at each stage; null if it is not known.
+
+    Workers have the ``running`` and ``reserved`` tasks, and keep the ``scheduled`` ones until their
+    ETA. ``queued`` tasks are in the queue. The others wait for a limit, or their task is paused.
+    """
+
+    running: int | None
+    reserved: int | None
+    queued: int | None
+    limited: int | None
+    paused: int | None
+    scheduled: int | None
+
+
+class QueueContentsReply(msgspec.Struct, frozen=True, kw_only=True):
+    """The first tasks of each stage, and the number of all.
+
+    With ``needs_peek``, the broker has tasks that only a peek lists. ``notes`` has the other
+    reasons why tasks are missing.
+    """
+
+    tasks: Sequence[QueueTaskReply]
+    counts: StageCountsReply
+    needs_peek: bool
+    notes: Sequence[str]
+
+
 class QueueReply(msgspec.Struct, frozen=True, kw_only=True):
     """A queue declaration. A null field has its default."""
 
@@ -196,6 +244,24 @@ class QueuesResource(Resource):
         return [reply(WaitingTaskReply, each) for each in tasks]
 
     @operation(
+        "List the unfinished tasks of a queue",
+        "GET /{app}/queues/{name}/contents",
+        takes=WaitingParameters,
+    )
+    def show_contents(self, req: ApiRequest, app: str, name: str) -> QueueContentsReply:
+        """List up to ``limit`` tasks of each stage. No message is changed."""
+        return self._contents(req, app, name, may_take=False)
+
+    @operation(
+        "Peek at the messages of a queue",
+        "POST /{app}/queues/{name}/peek",
+        takes=WaitingParameters,
+    )
+    def peek(self, req: ApiRequest, app: str, name: str) -> QueueContentsReply:
+        """List the same with the messages that RabbitMQ has. It marks them as redelivered."""
+        return self._contents(req, app, name, may_take=True)
+
+    @operation(
         "Remove all messages that wait in a queue",
         "PUT /{app}/queues/{name}/purge",
         takes=PurgeParameters,
@@ -220,6 +286,19 @@ class QueuesResource(Resource):
     def resume_queue(self, req: ApiRequest, app: str, name: str) -> Ok:
         note = self._service.queue_pauses.resume(app, name, **req.call)
         return ok_with(None, note)
+
+    def _contents(
+        self, req: ApiRequest, app: str, name: str, *, may_take: bool
+    ) -> QueueContentsReply:
+        contents = self._service.queue_tasks.contents(
+            app, name, count=req.given["limit"], may_take=may_take, caller=req.caller
+        )
+        return QueueContentsReply(
+            tasks=[reply(QueueTaskReply, each) for each in contents.tasks],
+            counts=StageCountsReply(**contents.counts),
+            needs_peek=contents.needs_peek,
+            notes=contents.notes,
+        )
 
     def _listed(self, app: str | None) -> Sequence[ListedQueueReply]:
         queues = self._service.queues.all(app)

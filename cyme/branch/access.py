@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from cyme.brokers.control.result_backends import backend_fault
 from cyme.brokers.interfaces import Control, Inspections, LoadProbe, ProbeOf
 from cyme.brokers.schedules.interfaces import Lease
-from cyme.brokers.surveys import LimitReader, WorkerSurveys
+from cyme.brokers.surveys import LimitReader, WaitingLine, WorkerSurveys
 from cyme.brokers.task_interfaces import ListenerOf
 from cyme.brokers.tasks.routes import TaskRoute
 from cyme.models.inspection import Failure, Inspection, StrayQueue, StraySearch, WorkerAnswer
@@ -145,6 +145,12 @@ class AnyLimitReader:
         self, broker: Broker, app: str, limits: Sequence[TaskLimit], *, timeout_s: float
     ) -> Sequence[LimitUsage]:
         return self.access_to(broker).limit_reader.usage(broker, app, limits, timeout_s=timeout_s)
+
+    def lines_of_queue(
+        self, broker: Broker, app: str, limits: Sequence[TaskLimit], queue: str, *, timeout_s: float
+    ) -> Sequence[WaitingLine]:
+        reader = self.access_to(broker).limit_reader
+        return reader.lines_of_queue(broker, app, limits, queue, timeout_s=timeout_s)
 
     def lines(
         self, broker: Broker, app: str, limits: Sequence[TaskLimit], *, timeout_s: float

@@ -141,7 +141,8 @@ def announcement(stats: object) -> Announcement:
             celery = str(later.get("celery", ""))[:VERSION_CHARS_MAX]
             group = release_name(str(later.get("group", "")))
             additions = frozenset(map(str, names))
-            return Announcement(app, release_name(release), additions, celery, group)
+            pauses_tasks = later.get("pauses_tasks") is True
+            return Announcement(app, release_name(release), additions, celery, group, pauses_tasks)
     return Announcement()
 
 

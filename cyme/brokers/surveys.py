@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence, Set
 from contextlib import AbstractContextManager
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
 from cyme.models.running_workers import MailboxName, RollCall, WorkerProfile
+from cyme.models.tasks import WaitingTask
 from cyme.worker_protocol.stored_rules.store import RuleStore
 
 
@@ -96,6 +97,13 @@ class QueuePass(Protocol):
         """Yield the tasks, some maybe twice; raise ``BrokerUnavailable`` if the broker fails."""
 
 
+class Peek(NamedTuple):
+    """The first tasks of some queues, and why the others cannot be read. Both by queue."""
+
+    tasks: Mapping[str, Sequence[WaitingTask]]
+    unreadable: Mapping[str, str]
+
+
 class QueueBrowser(Protocol):
     """Reads the tasks that wait in queues."""
 
@@ -114,10 +122,24 @@ class QueueBrowser(Protocol):
             BrokerUnavailable: The broker cannot be reached.
         """
 
+    def peek(self, broker: Broker, queues: Sequence[str], count: int, *, timeout_s: float) -> Peek:
+        """Take the first ``count`` messages of each queue, and return them to it at once.
+
+        This is for a broker that ``lends_messages``. It changes them, and raises, as a pass does.
+        """
+
 
 #: Connects to the stored rules of a broker, for a block of at most so many seconds. It raises like
 #: a ``LimitReader``.
 OpenRules = Callable[[Broker, float], AbstractContextManager[RuleStore]]
+
+
+class WaitingLine(NamedTuple):
+    """A queue in which tasks wait for a limit. Its name is empty if it cannot be read."""
+
+    name: str
+    length: int
+    is_paused: bool
 
 
 class LimitReader(Protocol):
@@ -135,6 +157,11 @@ class LimitReader(Protocol):
         self, broker: Broker, app: str, limits: Sequence[TaskLimit], *, timeout_s: float
     ) -> Sequence[LimitUsage]:
         """Return the figures of each of an app's limits."""
+
+    def lines_of_queue(
+        self, broker: Broker, app: str, limits: Sequence[TaskLimit], queue: str, *, timeout_s: float
+    ) -> Sequence[WaitingLine]:
+        """Return the lines in which tasks of one queue wait for these limits."""
 
     def lines(
         self, broker: Broker, app: str, limits: Sequence[TaskLimit], *, timeout_s: float

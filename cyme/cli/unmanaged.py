@@ -47,7 +47,7 @@ def warn_of_pause(session: Session, app: str, queue: str) -> None:
         )
 
 
-def warn_of_limit(session: Session, app: str, shown: str) -> None:
+def warn_of_limit(session: Session, app: str, shown: str, what: str = "the limit") -> None:
     """Name the workers that ignore a limit, unless the branch's warning has ``shown`` them."""
     from cyme.models.running_workers import Announcement, ignoring_limits  # noqa: PLC0415 - heavy
 
@@ -55,8 +55,9 @@ def warn_of_limit(session: Session, app: str, shown: str) -> None:
         row.node: Announcement(row.announced_app, additions=frozenset(row.additions))
         for row in _of_app(session, app)
     }
-    for sentence in ignoring_limits(app, workers):
-        if sentence not in shown:
+    for sentence in ignoring_limits(app, workers, what):
+        nodes, _, reason = sentence.partition(what)
+        if not (nodes in shown and reason in shown):
             session.warn(sentence)
 
 

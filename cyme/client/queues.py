@@ -11,7 +11,7 @@ from cyme.client.calls import Calls
 from cyme.client.errors import NotFound
 from cyme.client.messages import path_of, written_path
 from cyme.client.models import Field, Model, name_of
-from cyme.client.replies.apps import PurgedInfo, QueueInfo, WaitingTaskInfo
+from cyme.client.replies.apps import PurgedInfo, QueueContentsInfo, QueueInfo, WaitingTaskInfo
 from cyme.client.replies.health import QueueVitalsInfo
 from cyme.client.replies.workers import OkInfo
 from cyme.client.sections import Section
@@ -63,6 +63,19 @@ class Queue(Model):
         return self._calls.read_all(
             WaitingTaskInfo, "GET", path_of(*self._path, "tasks"), query={"limit": limit}
         )
+
+    def contents(self, limit: int = 20, *, redeliver: bool = False) -> QueueContentsInfo:
+        """Return the first unfinished ``tasks`` of each stage, and the ``counts`` of all.
+
+        A task is ``running``, ``reserved``, ``queued``, ``limited``, ``paused`` or ``scheduled``.
+
+        Args:
+            redeliver: Also list the messages that RabbitMQ has, which marks them as redelivered.
+                Without it, ``needs_peek`` shows whether there are any.
+        """
+        verb, last = ("POST", "peek") if redeliver else ("GET", "contents")
+        path = path_of(*self._path, last)
+        return self._calls.read(QueueContentsInfo, verb, path, query={"limit": limit})
 
     def purge(self, expect: int | None = None) -> int:
         """Delete the waiting messages, and return their number.

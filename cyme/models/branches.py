@@ -108,6 +108,11 @@ class BranchInfo:
         """Whether its version has the audit record."""
         return self.knows_doubts
 
+    @property
+    def pauses_tasks(self) -> bool:
+        """Whether its version passes the pause of a task on to workers."""
+        return self.knows_doubts and not self.version.startswith("0.5.")
+
     def can_use(self, kind: BrokerKind) -> bool:
         """Return whether its version can run and watch the workers on a kind of broker."""
         return self.relays or not kind.needs_local_channel

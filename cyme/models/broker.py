@@ -25,6 +25,7 @@ class BrokerKind:
     is_relayed: bool = False
     counts_consumers: bool = False  # of a queue, including the unmanaged workers
     shows_messages: bool = False  # without delivering them
+    lends_messages: bool = False  # a reader can take them, and return them as redelivered
     #: Asking for a queue that does not exist leaves an error in the broker's log.
     logs_missing_queues: bool = False
     has_queue_arguments: bool = False  # such as ``x-max-length`` and ``x-message-ttl``
@@ -98,6 +99,7 @@ class BrokerKind:
 
 RABBITMQ = BrokerKind(
     name="RabbitMQ",
+    lends_messages=True,
     counts_consumers=True,
     logs_missing_queues=True,
     has_queue_arguments=True,

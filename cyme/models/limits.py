@@ -1,7 +1,8 @@
 """Limits over all workers of an app. ``cyme.inside.worker.limits`` applies them.
 
 A removed limit stays as a policy without numbers. Tasks may still wait for it at the broker, and
-workers find them only by the name of its task.
+workers find them only by the name of its task. The pause of a task is part of the same policy, and
+leaves the numbers as they are.
 """
 
 from __future__ import annotations
@@ -56,10 +57,30 @@ class TaskLimit:
     rate: str | None = None
     per: str | None = None  # the name of an argument
     total: int | None = None  # at once, over all values of ``per``
+    is_paused: bool = False
+    paused_for: tuple[str, ...] = ()  # only the tasks with such a value, each as ``tenant=acme``
 
     @property
     def is_removed(self) -> bool:
         return self.at_once is None and self.rate is None and self.total is None
+
+    @property
+    def has_pause(self) -> bool:
+        return self.is_paused or bool(self.paused_for)
+
+    @property
+    def has_effect(self) -> bool:
+        return self.has_pause or not self.is_removed
+
+    @property
+    def pause_text(self) -> str:
+        """Its pause in words, such as ``paused for tenant=acme``; empty if it has none."""
+        if self.is_paused:
+            return "paused"
+        return f"paused for {', '.join(self.paused_for)}" if self.paused_for else ""
+
+    def without_numbers(self) -> TaskLimit:
+        return TaskLimit(task=self.task, is_paused=self.is_paused, paused_for=self.paused_for)
 
     def __str__(self) -> str:
         at_once = [] if self.at_once is None else [f"{self.at_once} at once"]
@@ -69,10 +90,16 @@ class TaskLimit:
         return ", ".join([*parts, *total])
 
     def for_workers(self, app: str) -> dict[str, Any]:
-        """Return the fields of the workers' own ``TaskLimit``."""
+        """Return the fields of the workers' own ``Limit``, in which a pause is a zero."""
+        zero = {"at_once" if self.per is None else "total": 0}
+        return self.fields_beside_pause(app) | (zero if self.is_paused else {})
+
+    def fields_beside_pause(self, app: str) -> dict[str, Any]:
+        """Return the same with the numbers that apply when the whole task is not paused."""
         starts, period_s = (None, 0) if self.rate is None else read_rate(self.rate)
         numbers = {"at_once": self.at_once, "starts": starts, "total": self.total}
-        return {"app": app, "task": self.task, "per": self.per, "period_s": period_s, **numbers}
+        fields = {"app": app, "task": self.task, "per": self.per, "period_s": period_s, **numbers}
+        return {**fields, "paused_for": list(self.paused_for)} if self.paused_for else fields
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -83,6 +110,7 @@ class LimitUsage:
         waiting: How many tasks wait, by the queue that they came from.
         ready: How many of those the limit would let start now. They wait for a free worker.
         values: For how many values of ``per`` tasks wait.
+        paused: How many of the waiting tasks a pause holds back.
     """
 
     task: str
@@ -90,6 +118,7 @@ class LimitUsage:
     waiting: Mapping[str, int] = field(default_factory=dict)
     ready: int = 0
     values: int = 0
+    paused: int = 0
 
     @property
     def waiting_count(self) -> int:

@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 
 from cyme.models.groups import LAST_WORKERS_MAX, Group, sorted_queues
 from cyme.models.inspection import HeldTask, OwnCount
+from cyme.models.limits import TaskLimit
 from cyme.models.names import WATCHED_APP
 from cyme.models.task_events import REFUSALS
 from cyme.text.words import counted, does, first_few
@@ -72,6 +73,7 @@ class Announcement:
     additions: frozenset[str] = frozenset()
     celery: str = ""
     group: str = ""
+    pauses_tasks: bool = False  # workers before Cyme 0.6 know only the numbers of a limit
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -269,19 +271,23 @@ def reads_pauses(app: str, worker: Announcement) -> bool:
     return has_additions and (worker.app or WATCHED_APP) == app
 
 
-def ignoring_limits(app: str, workers: Mapping[str, Announcement]) -> list[str]:
+def ignoring_limits(
+    app: str, workers: Mapping[str, Announcement], what: str = "the limit"
+) -> list[str]:
     """Return sentences that name the workers which ignore the limits of an app."""
     nodes_by_reason: dict[str, list[str]] = {}
     for node in sorted(workers):
         if reason := _why_unlimited(app, workers[node]):
             nodes_by_reason.setdefault(reason, []).append(node)
     return [
-        f"{does(nodes, 'ignore')} the limit, because {reason}"
+        f"{does(nodes, 'ignore')} {what}, because {reason}"
         for reason, nodes in nodes_by_reason.items()
     ]
 
 
-def limit_warnings(app: str, workers: Mapping[str, WorkerProfile]) -> list[str]:
+def limit_warnings(
+    app: str, workers: Mapping[str, WorkerProfile], limit: TaskLimit | None = None
+) -> list[str]:
     """Return sentences that name the workers which lack a permission for limits, or ignore them."""
     sentences = []
     others = dict(workers)
@@ -291,7 +297,20 @@ def limit_warnings(app: str, workers: Mapping[str, WorkerProfile]) -> list[str]:
             sentences.append(f"{_named(nodes)} {effect}, for lack of a permission: {error}.")
             others = {node: it for node, it in others.items() if node not in nodes}
     announcements = {node: it.announcement for node, it in others.items()}
-    return [*sentences, *ignoring_limits(app, announcements)]
+    if limit is None or not limit.has_pause:
+        return [*sentences, *ignoring_limits(app, announcements)]
+    what = "the pause" if limit.is_removed else "the pause and the limit"
+    limited = {node: it for node, it in announcements.items() if not _why_unlimited(app, it)}
+    return [*sentences, *ignoring_limits(app, announcements, what), *too_early_for_pauses(limited)]
+
+
+def too_early_for_pauses(workers: Mapping[str, Announcement]) -> list[str]:
+    """Return a sentence that names the workers whose Cyme knows no pause of a task, if any."""
+    nodes = sorted(node for node, it in workers.items() if not it.pauses_tasks)
+    if not nodes:
+        return []
+    effect = f"{does(nodes, 'ignore')} the pause, and may also run the tasks that wait behind it."
+    return [f"{effect} A worker needs Cyme 0.6 for a pause: upgrade it, and restart it."]
 
 
 def _why_unlimited(app: str, worker: Announcement) -> str:

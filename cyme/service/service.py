@@ -51,6 +51,7 @@ from cyme.features.diagnosis.facts.subjects import SubjectFinder
 from cyme.features.diagnosis.use_cases import Diagnoses
 from cyme.features.joining.cluster_address import ClusterAddress
 from cyme.features.joining.use_cases import Joining
+from cyme.features.limits.pause_reach import PauseReach
 from cyme.features.limits.per_worker import TaskLimits
 from cyme.features.limits.use_cases import AppLimits
 from cyme.features.mirroring.duty import Mirroring
@@ -105,6 +106,7 @@ from cyme.features.shipping.transfer import Transfers
 from cyme.features.shipping.use_cases import Bundles
 from cyme.features.tokens.of_branches import BranchTokens
 from cyme.features.tokens.use_cases import ClusterTokens
+from cyme.features.waiting.use_cases import QueueTasks
 from cyme.features.watching.duty import Watching
 from cyme.features.watching.groups import StoredGroups
 from cyme.features.watching.pauses import QueuePauses
@@ -295,6 +297,7 @@ class Service:
             context, self.queues, pauses, unmanaged, parts.brokers, self.mirroring.merge
         )
         self.limits = AppLimits(context, parts.limit_reader, unmanaged, self.mirroring.merge)
+        self.pause_reach = PauseReach(context, self.statuses, parts.surveys)
         self.task_limits = TaskLimits(context, applications, parts.brokers, unmanaged)
         new_run = partial(
             CancelRun,
@@ -318,6 +321,19 @@ class Service:
             cancelled,
             new_run,
             self.mirroring.store,
+        )
+        self.queue_tasks = QueueTasks(
+            context,
+            applications,
+            self.limits,
+            self.statuses,
+            unmanaged,
+            telemetry,
+            self.queue_monitor,
+            cancelled,
+            parts.inspections,
+            parts.browser,
+            parts.limit_reader,
         )
         retry_facts = RetryFacts(context, reports, telemetry, cancelled, unmanaged)
         self._workflow_facts = facts = WorkflowFacts(context, reports, telemetry)
@@ -623,8 +639,8 @@ class Service:
             *(self.contacts, self.partitions),
             *(self.schedules, self.application_runs, self.beat_schedules),
             *(self.workflows, self.workflow_lists, self._workflow_facts, self._chords),
-            *(self.task_retries, self.task_cancelling),
-            *(self.limits, self.task_limits),
+            *(self.task_retries, self.task_cancelling, self.queue_tasks),
+            *(self.limits, self.pause_reach, self.task_limits),
             *(self.tasks, self.task_sending),
             *(self.builder, self._transfers, self._release_commands, self._command_runner),
         ]

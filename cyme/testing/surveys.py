@@ -8,10 +8,12 @@ from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence, Set
 from contextlib import contextmanager
 
+from cyme.brokers.surveys import Peek
 from cyme.errors import CymeError
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
 from cyme.models.running_workers import MailboxName, RollCall, WorkerProfile
+from cyme.models.tasks import WaitingTask
 
 
 class FakeSurveys:
@@ -117,6 +119,15 @@ class FakeBrowser:
         yield FakePass(
             tasks, is_shown=is_shown, shows_taken=not self.must_take, unreadable=self.unreadable
         )
+
+    def peek(self, broker: Broker, queues: Sequence[str], count: int, *, timeout_s: float) -> Peek:
+        with self.browse(broker, queues, may_take=True, timeout_s=timeout_s) as waiting:
+            read = list(waiting)
+        tasks = {
+            queue: [WaitingTask(uuid=it.uuid, name=it.name) for it in read if it.queue == queue]
+            for queue in queues
+        }
+        return Peek({queue: each[:count] for queue, each in tasks.items()}, self.unreadable)
 
 
 class FakePass:

@@ -57,7 +57,7 @@ _TABLE: Final = {
     "Queues": {
         "list_queues show_queue put_queue put_named delete_queue delete_named": _BY_PATH,
         "show_stats pause_queue resume_queue": _BY_PATH,
-        "list_waiting purge_queue": Rule(checks.own_queue),
+        "list_waiting show_contents peek purge_queue": Rule(checks.own_queue),
         "list_all": _ROWS,
     },
     "QueuedUrls": {"queue_url": _BY_PATH},
@@ -84,7 +84,10 @@ _TABLE: Final = {
         "take_over run_now pause resume": _BY_PATH,
         "list_all": _ROWS,
     },
-    "Limits": {"list_limits show_limit put_limit delete_limit": _BY_PATH, "list_all_limits": _ROWS},
+    "Limits": {
+        "list_limits show_limit put_limit delete_limit pause_task resume_task": _BY_PATH,
+        "list_all_limits": _ROWS,
+    },
     "TaskCharts": {"show_series list_names": _FILTERED, "show_period": _BY_CALLER},
     "Performance": {
         "rank_names list_regressions": Rule(checks.one_app),

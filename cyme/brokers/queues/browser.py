@@ -32,11 +32,12 @@ from cyme.brokers.connection.connections import (
     temporary_connection,
 )
 from cyme.brokers.queues.copies import Copier
-from cyme.brokers.queues.readers import sent_at
-from cyme.brokers.surveys import QueuePass
+from cyme.brokers.queues.readers import sent_at, waiting_task
+from cyme.brokers.surveys import Peek, QueuePass
 from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.open_tasks import OpenTask
 from cyme.models.records import Broker
+from cyme.models.tasks import WaitingTask
 from cyme.worker_protocol.rabbitmq import differences, is_absent
 
 CONNECT_TIMEOUT_S: Final = 5.0
@@ -94,6 +95,18 @@ class KombuBrowser:
                 )
             with closing(_Pass(reader, broker)) as tasks:
                 yield tasks
+
+    def peek(self, broker: Broker, queues: Sequence[str], count: int, *, timeout_s: float) -> Peek:
+        deadline = time.monotonic() + timeout_s
+        with temporary_connection(broker, self._name) as connection:
+            with answering(broker, CONNECT_TIMEOUT_S):
+                connect(connection)
+                reader = _FirstMessages(connection, queues, deadline, count)
+            with closing(_Pass(reader, broker)) as steps:
+                list(steps)
+        # A queue that has withheld its messages is not an empty one.
+        read = {it: tasks for it, tasks in reader.tasks.items() if tasks or it not in reader.unread}
+        return Peek(read, reader.unreadable)
 
 
 class _Pass:
@@ -289,6 +302,40 @@ class _AmqpReader:
                 return None
             raise  # the node that has the queue is down
         return messages, consumers
+
+
+class _FirstMessages(_AmqpReader):
+    """Takes only the first messages of each queue, and keeps their details in ``tasks``."""
+
+    def __init__(
+        self, connection: Connection, queues: Sequence[str], deadline: float, count: int
+    ) -> None:
+        super().__init__(connection, queues, deadline, may_take=True)
+        self.tasks: dict[str, list[WaitingTask]] = {queue: [] for queue in queues}
+        self._count = count
+
+    def read(self) -> Iterator[OpenTask | None]:
+        for queue in self._queues:
+            yield from self._read_queue(queue)
+
+    def _prepare(self, queue: str, declared: Mapping[str, Any]) -> _Taken | None:
+        depth, _ = self._counts(queue) or (0, 0)
+        if declared["x-queue-type"] == "quorum" and depth > WINDOW:
+            self.unreadable[queue] = (
+                "A quorum queue keeps its order only if all its messages are read, and it has "
+                f"more than {WINDOW}."
+            )
+            return None
+        return super()._prepare(queue, declared)
+
+    def _room(self, taken: _Taken) -> int:
+        if taken.originals is not None:  # copies go to the end, so all must go there
+            return super()._room(taken)
+        return self._count - len(self.tasks[taken.queue])
+
+    def _task(self, message: Any, queue: str) -> None:
+        if len(self.tasks[queue]) < self._count:
+            self.tasks[queue].append(waiting_task(message.headers or {}, message.properties))
 
 
 def _harm_of_reading(queue: str, declared: Mapping[str, Any], consumers: int) -> str | None:

@@ -14,6 +14,7 @@ from cyme.brokers.connection.connections import (
     connect,
     temporary_connection,
 )
+from cyme.brokers.surveys import WaitingLine
 from cyme.errors import BrokerRefused
 from cyme.models.broker import RABBITMQ
 from cyme.models.limits import LimitUsage, TaskLimit
@@ -52,9 +53,21 @@ class KombuLimitReader:
             usages = [LimitUsage(**usage_of(session, _at_broker(app, each))) for each in limits]
             # Reading needs fewer permissions than the workers do. The trial comes last, because
             # during an alarm RabbitMQ stops reading a connection that has published.
-            for limit in [each for each in limits if not each.is_removed][:1]:
+            for limit in [each for each in limits if each.has_effect][:1]:
                 session.try_permissions(_at_broker(app, limit))
             return usages
+
+    def lines_of_queue(
+        self, broker: Broker, app: str, limits: Sequence[TaskLimit], queue: str, *, timeout_s: float
+    ) -> list[WaitingLine]:
+        with self._connection(broker) as connection, _asking(broker, timeout_s):
+            session = _session(connection)
+            return [
+                WaitingLine(line.name, length, limit.pauses(line.key))
+                for limit in (_at_broker(app, each) for each in limits)
+                for line, length in sorted(lines_of(session, limit).items())
+                if line.queue == queue and length
+            ]
 
     @contextmanager
     def lines(
@@ -99,4 +112,4 @@ def _session(connection: Any) -> Session:
 
 
 def _at_broker(app: str, limit: TaskLimit) -> definitions.Limit:
-    return definitions.Limit(**limit.for_workers(app))
+    return definitions.Limit.of(limit.for_workers(app))

@@ -75,7 +75,8 @@ class KombuProbe:
         if not self._broker.kind.shows_messages:
             raise NotSupported(
                 f"On {self._broker.kind.name}, reading a waiting task marks it as redelivered. "
-                "'cyme why QUEUE' shows what is known without reading the queue."
+                "'cyme peek QUEUE --redeliver' does that, and 'cyme why QUEUE' shows what is known "
+                "without reading the queue."
             )
         return self._calls.make(lambda _: waiting_tasks(self._open(), queue, count), timeout_s)
 

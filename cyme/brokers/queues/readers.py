@@ -156,12 +156,11 @@ def waiting_tasks(channel: Any, queue: str, count: int) -> Sequence[WaitingTask]
         if left <= 0:
             break
         messages = evaluate(channel, READ_SCRIPT, [key], left, MESSAGE_BYTES_MAX)
-        tasks += map(_waiting_task, reversed(messages))
+        tasks += (waiting_task(*headers_and_properties(each)) for each in reversed(messages))
     return tasks
 
 
-def _waiting_task(message: bytes) -> WaitingTask:
-    headers, properties = headers_and_properties(message)
+def waiting_task(headers: Mapping[str, Any], properties: Mapping[str, Any]) -> WaitingTask:
     retries = headers.get("retries")
     return WaitingTask(
         uuid=_text(headers.get("id")) or _text(properties.get("correlation_id")) or "",

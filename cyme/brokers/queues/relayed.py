@@ -11,6 +11,7 @@ from math import inf
 
 from cyme.brokers.interfaces import QueueStatus
 from cyme.brokers.relay import BrokerLate, Relay
+from cyme.brokers.surveys import WaitingLine
 from cyme.errors import Conflict, CymeError
 from cyme.models.broker import BrokerStorage
 from cyme.models.limits import LimitUsage, TaskLimit
@@ -80,6 +81,16 @@ class RelayedLimitReader:
         asked = [each.for_workers(app) for each in limits]
         usages = self.relay.at_broker(broker, "limits", asked, timeout_s=timeout_s)
         return [LimitUsage(**each) for each in usages]
+
+    def lines_of_queue(
+        self, broker: Broker, app: str, limits: Sequence[TaskLimit], queue: str, *, timeout_s: float
+    ) -> Sequence[WaitingLine]:
+        usages = self.usage(broker, app, limits, timeout_s=timeout_s)
+        return [
+            WaitingLine("", each.waiting[queue], each.paused == each.waiting_count)
+            for each in usages
+            if queue in each.waiting
+        ]
 
     def lines(
         self, broker: Broker, app: str, limits: Sequence[TaskLimit], *, timeout_s: float

@@ -11,7 +11,7 @@ from typing import Any
 
 import click
 
-from cyme.cli import actions, kinds, unmanaged, waiting
+from cyme.cli import actions, kinds, task_pauses, unmanaged, waiting
 from cyme.cli.completing import names
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.files import read_bytes
@@ -28,6 +28,7 @@ from cyme.cli.options import (
     option,
 )
 from cyme.cli.printing import print_data, print_result, print_rows
+from cyme.cli.queue_contents import print_contents
 from cyme.cli.reading.lookup import section_of
 from cyme.cli.reading.queues import limited, limits_of
 from cyme.cli.session import Session
@@ -239,21 +240,31 @@ def _named(
     return kind, session.need_app(*apps), given_names[0]
 
 
-_SWITCHED = _words("[APP] QUEUE | schedule NAME", kinds.SCHEDULES)
+_SWITCHED = _words("[APP] QUEUE | task NAME | schedule NAME", kinds.SCHEDULES)
+_ONLY = option(
+    "--only ARGUMENT=VALUE", "For a task: only its calls with this value of an argument."
+)
 
 
 @command(
     "pause",
-    "Pause a queue or a schedule until 'cyme resume'. No worker of the app consumes from a paused "
-    "queue, so its messages wait. A paused schedule does not run, and does not catch up on the "
+    "Pause a queue, a task or a schedule until 'cyme resume'. No worker of the app consumes from a "
+    "paused queue, so its messages wait. The calls of a paused task wait at the broker, while the "
+    "rest of their queue goes on. A paused schedule does not run, and does not catch up on the "
     "runs that it missed.",
     """
     cyme pause orders -a shop
+    cyme pause task shop.send_mail -a shop
+    cyme pause task shop.export -a shop --only tenant=acme
     cyme pause schedule nightly -a shop
     """,
 )
 @_SWITCHED
-def pause(session: Session, words: Sequence[str]) -> None:
+@_ONLY
+def pause(session: Session, words: Sequence[str], only: str | None) -> None:
+    if (task := task_pauses.task_in(session, words, only)) is not None:
+        task_pauses.pause(session, task, only)
+        return
     kind, app, name = _named(session, words, kinds.SCHEDULES)
     done = section_of(session, kind, app).of(name).pause()
     of_type, again = "", "lets workers consume again"
@@ -268,14 +279,20 @@ def pause(session: Session, words: Sequence[str]) -> None:
 
 @command(
     "resume",
-    "Resume a paused queue or schedule.",
+    "Resume a paused queue, task or schedule.",
     """
     cyme resume orders -a shop
+    cyme resume task shop.send_mail -a shop                 also for all its paused values
+    cyme resume task shop.export -a shop --only tenant=acme
     cyme resume schedule nightly -a shop
     """,
 )
 @_SWITCHED
-def resume(session: Session, words: Sequence[str]) -> None:
+@_ONLY
+def resume(session: Session, words: Sequence[str], only: str | None) -> None:
+    if (task := task_pauses.task_in(session, words, only)) is not None:
+        task_pauses.resume(session, task, only)
+        return
     kind, app, name = _named(session, words, kinds.SCHEDULES)
     done = section_of(session, kind, app).of(name).resume()
     is_queue = kind is kinds.QUEUES
@@ -288,24 +305,38 @@ def resume(session: Session, words: Sequence[str]) -> None:
 
 @command(
     "peek",
-    "Show the first tasks that wait in a queue, without changing them. RabbitMQ shows none.",
+    "Show the first tasks that wait in a queue, without changing them. RabbitMQ shows them "
+    "only with --redeliver.",
     """
     cyme peek orders -a shop
     cyme peek orders -a shop -n 100 -o json     with their arguments, if the app shows arguments
+    cyme peek orders -a shop --all              also those at workers, and those behind a limit
     """,
 )
 @_words("[APP] QUEUE")
 @option(
     "-n, --limit N", "Show at most this many tasks.  [default: 20]", type=click.IntRange(1, 100)
 )
+@option(
+    "--all",
+    "Also show the tasks that run, that workers have reserved, and that wait for a time, a limit "
+    "or a pause. --limit then applies to each of these.",
+    name="all_stages",
+)
+@option("--redeliver", "Like --all, with RabbitMQ's messages. It marks them as redelivered.")
 @LISTED
-def peek(session: Session, words: Sequence[str], limit: int | None) -> None:
+def peek(
+    session: Session, words: Sequence[str], limit: int | None, all_stages: bool, redeliver: bool
+) -> None:
     _, app, name = _named(session, words)
+    if all_stages or redeliver:
+        print_contents(session, app, name, limit or 20, redeliver=redeliver)
+        return
     tasks = session.client.apps.of(app).queues.of(name).waiting(limit or 20)
     limited = actions.for_limits(session, app, name)
     print_rows(session, _WAITING, tasks, nothing=_nothing_in(app, name, limited))
     if limited:
-        session.info(f"{limited} This list does not show such tasks.")
+        session.info(f"{limited} This list does not show such tasks; --all does.")
 
 
 def _nothing_in(app: str, queue: str, limited: str) -> str:

@@ -20,11 +20,13 @@ from cyme.cli.reading.queues import limited, limits_at_hand
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.rows import infos
 from cyme.cli.session import Session
+from cyme.cli.task_pauses import pause_text
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.paint import Paint, state_paint
 from cyme.cli.text.tables import Column
 from cyme.client.errors import ClientError, NotSupported, Unavailable
 from cyme.client.info import InfoT, TypedInfo
+from cyme.client.replies.apps import LimitInfo
 from cyme.client.replies.cluster import BranchInfo
 from cyme.client.replies.health import AlertInfo, DiagnosisInfo, FileNoteInfo, FindingInfo
 from cyme.client.replies.workers import InstanceInfo, UnmanagedWorkerInfo
@@ -72,6 +74,7 @@ class _Status(NamedTuple):
     alerts: Sequence[AlertInfo]
     not_heard: Sequence[str]
     fleet_file: Sequence[FileNoteInfo]
+    paused_tasks: Sequence[LimitInfo]
 
 
 @command(
@@ -111,9 +114,9 @@ def _cluster(session: Session) -> _Status:
         report = vitals(session)
         alerts = [each for each in alerts_in(session, report) if each.holds]
         unheard = report.missing
-    for_limits = None
+    limits: Sequence[LimitInfo] | None = None
     with suppress(ClientError):
-        for_limits = limited(limits_at_hand(session))
+        limits = limits_at_hand(session)
     others: Sequence[UnmanagedWorkerInfo] = []
     if not instances or (diagnosis.basis and diagnosis.basis.plain):  # the question takes a second
         with suppress(ClientError):
@@ -149,7 +152,7 @@ def _cluster(session: Session) -> _Status:
         waiting=diagnosis.waiting,
         depth=diagnosis.depth,
         reserved=diagnosis.reserved,
-        limited=for_limits,
+        limited=None if limits is None else limited(limits),
         warnings=list(diagnosis.warnings),
         findings=list(findings),
         muted=list(diagnosis.muted),
@@ -158,6 +161,11 @@ def _cluster(session: Session) -> _Status:
         alerts=list(alerts),
         not_heard=list(unheard),
         fleet_file=list(diagnosis.fleet_file),
+        paused_tasks=[
+            each
+            for each in limits or ()
+            if pause_text(each) and session.given.app in {None, each.app}
+        ],
     )
 
 
@@ -259,8 +267,16 @@ def _waiting_lines(cluster: _Status) -> Iterator[str]:
     if cluster.waiting:
         where = f"{cluster.depth} in queues, {cluster.reserved} reserved by workers"
         yield f"tasks      {cluster.waiting} waiting ({where})"
-    if cluster.limited:
-        yield f"limits     {cluster.limited} waiting for a limit (see 'cyme get limits')"
+    behind_pauses = sum(each.paused or 0 for each in cluster.paused_tasks)
+    if cluster.limited and cluster.limited > behind_pauses:
+        for_limits = cluster.limited - behind_pauses
+        yield f"limits     {for_limits} waiting for a limit (see 'cyme get limits')"
+    for each in cluster.paused_tasks:
+        behind = "an unknown number" if each.paused is None else each.paused
+        pause = one_line(f"{each.name} of {each.app} is {pause_text(each)}")
+        yield f"paused     {pause}, with {behind} waiting"
+        if each.warning:
+            yield f"warning    {one_line(each.warning)}"
 
 
 def _counted(session: Session, states: Mapping[str, int]) -> str:

@@ -10,6 +10,7 @@ from cyme.cli.reading.cluster import vitals
 from cyme.cli.reading.lookup import rows_in_apps
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.rows import LimitRow, QueueRow, infos
+from cyme.cli.task_pauses import pause_text
 from cyme.client.errors import ClientError, InvalidRequest, NotFound, NotSupported
 from cyme.client.replies.apps import LimitInfo
 from cyme.client.replies.health import AlertInfo, ClusterVitalsInfo, QueueVitalsInfo
@@ -89,11 +90,16 @@ def queues_in(vitals: ClusterVitalsInfo) -> list[QueueRow]:
 
 
 def read_limits(session: Session, row_filter: RowFilter) -> list[LimitRow]:
-    deleted = "it is deleted; its waiting tasks run as workers become free"
     rows = rows_in_apps(session, kinds.LIMITS, row_filter.names)
-    return [
-        LimitRow({**row, "trouble": deleted if row.is_deleted else row.warning}) for row in rows
-    ]
+    return [LimitRow({**row, "trouble": _trouble_of(row)}) for row in rows]
+
+
+def _trouble_of(limit: LimitInfo) -> str:
+    if pause := pause_text(limit):
+        return f"the task is {pause}. {limit.warning}" if limit.warning else f"the task is {pause}"
+    if limit.is_deleted:
+        return "it is deleted; its waiting tasks run as workers become free"
+    return limit.warning
 
 
 def limits_of(session: Session, app: str | None = None) -> list[LimitInfo]:

@@ -28,6 +28,36 @@ class WaitingTaskInfo(TypedInfo):
     kwargs: str | None
 
 
+class QueueTaskInfo(TypedInfo):
+    uuid: str
+    name: str
+    stage: str
+    worker: str | None
+    sent_at: str | None
+    eta: str | None
+    runs_s: float | None
+    retries: int
+    args: str | None
+    kwargs: str | None
+    is_cancelled: bool
+
+
+class StageCountsInfo(TypedInfo):
+    running: int | None
+    reserved: int | None
+    queued: int | None
+    limited: int | None
+    paused: int | None
+    scheduled: int | None
+
+
+class QueueContentsInfo(TypedInfo):
+    tasks: Sequence[QueueTaskInfo]
+    counts: StageCountsInfo
+    needs_peek: bool
+    notes: Sequence[str]
+
+
 class PurgedInfo(TypedInfo):
     purged: int
     limited: int | None
@@ -93,6 +123,9 @@ class LimitInfo(TypedInfo):
     waiting_values: int | None
     waiting_by_queue: Mapping[str, int] | None
     warning: str
+    is_paused: bool
+    paused_for: Sequence[str]
+    paused: int | None
 
 
 class StorageInfo(TypedInfo):

@@ -14,7 +14,14 @@ from cyme.controller.results import Written
 from cyme.controller.use_cases import UseCases
 from cyme.controller.writes import check_match
 from cyme.errors import BrokerRefused, CymeError, NotFound, Remedy, TooLarge
-from cyme.features.limits.rules import KIND, LIMITS_PER_APP_MAX, changed_limit, limits_in
+from cyme.features.limits.rules import (
+    KIND,
+    LIMITS_PER_APP_MAX,
+    changed_limit,
+    limits_in,
+    with_pause,
+    without_pause,
+)
 from cyme.greenlets.gather import Results, for_all
 from cyme.models.access import Caller, Role, require
 from cyme.models.limits import LimitUsage, TaskLimit
@@ -76,6 +83,15 @@ class AppLimits(UseCases):
         limits = limits_in(self._records.policies_of(app, KIND))
         return [each for each in limits if removed or not each.is_removed]
 
+    def in_effect(self, app: str) -> list[TaskLimit]:
+        """Return the limits of an app, and those that only pause their task."""
+        return [each for each in self.all(app, removed=True) if each.has_effect]
+
+    def stored(self, app: str, task: str) -> TaskLimit:
+        """Return the limit of a task with its pause; one without effect if there is neither."""
+        policy = self._records.policy(app, policy_name(KIND, task))
+        return (policy and value_of(policy, TaskLimit)) or TaskLimit(task=task)
+
     def get(self, app: str, task: str) -> Policy:
         policy = self._policy(self._find.app(app).name, task)
         if policy is None:
@@ -84,12 +100,12 @@ class AppLimits(UseCases):
 
     def proposal(self, app: str, task: str, changes: Mapping[str, Any]) -> TaskLimit:
         """Return a limit as a change would leave it, or raise the fault of the change."""
-        policy = self._policy(app, task)
-        if policy is None and len(self.all(app)) >= LIMITS_PER_APP_MAX:
+        self._check_room(app, task)
+        return changed_limit(self.stored(app, task), changes)
+
+    def _check_room(self, app: str, task: str) -> None:
+        if not self.stored(app, task).has_effect and len(self.in_effect(app)) >= LIMITS_PER_APP_MAX:
             raise TooLarge(f"The app {app!r} has {LIMITS_PER_APP_MAX} limits already. Delete one.")
-        return changed_limit(
-            (policy and value_of(policy, TaskLimit)) or TaskLimit(task=task), changes
-        )
 
     def put(
         self,
@@ -117,6 +133,42 @@ class AppLimits(UseCases):
         self._writes.record(kind, caller, f"{task} limited to {limit}", app=app, task=task)
         return Written(policy, created=before is None, changed=True)
 
+    def pause(
+        self, app: str, task: str, only: str | None, *, caller: Caller, timeout_s: float
+    ) -> TaskLimit:
+        """Hold back the calls of a task, or ``only`` those with one value. Its numbers stay."""
+        require(caller, Role.OPERATOR, "pause tasks")
+        deadline = self._deadlines.after(timeout_s)
+        self._check_broker(app, with_pause(self.stored(app, task), only), timeout_s)
+        with self._writes.holding(KIND, app, task, deadline):
+            self._check_room(app, task)
+            before = self.stored(app, task)
+            limit = with_pause(before, only)
+            if limit == before:
+                return limit
+            self._writes.commit([self._policy_with(self._find.app(app), limit)], deadline)
+        action = f"{task} paused for {only}" if only else f"{task} paused"
+        self._writes.record("limit.paused", caller, action, app=app, task=task)
+        return limit
+
+    def resume(
+        self, app: str, task: str, only: str | None, *, caller: Caller, timeout_s: float
+    ) -> TaskLimit:
+        """End all pauses of a task, or ``only`` that of one value. Its numbers apply again."""
+        require(caller, Role.OPERATOR, "resume tasks")
+        deadline = self._deadlines.after(timeout_s)
+        record = self._find.app(app)
+        with self._writes.holding(KIND, app, task, deadline):
+            before = self.stored(app, task)
+            limit = without_pause(before, only)
+            if limit == before:
+                return limit
+            policies = [self._policy_with(record, limit), *self._oldest_removed(app)]
+            self._writes.commit(policies, deadline)
+        action = f"{task} resumed for {only}" if only else f"{task} resumed"
+        self._writes.record("limit.resumed", caller, action, app=app, task=task)
+        return limit
+
     def _check_broker(self, app: str, limit: TaskLimit, timeout_s: float) -> None:
         """Raise if the broker would refuse the limit. A broker that is away is no obstacle."""
         broker, timeout_s = (
@@ -142,12 +194,14 @@ class AppLimits(UseCases):
     def delete(
         self, app: str, task: str, *, caller: Caller, if_match: int | None = None, timeout_s: float
     ) -> None:
-        """Remove a limit. The tasks that wait for it run as workers become free."""
+        """Remove a limit. The tasks that wait for it run as workers become free, unless paused."""
         require(caller, Role.OPERATOR, "delete limits")
         deadline = self._deadlines.after(timeout_s)
         with self._writes.holding(KIND, app, task, deadline):
             check_match(KIND, self.get(app, task), if_match)
-            removed = self._policy_with(self._find.app(app), TaskLimit(task=task))
+            removed = self._policy_with(
+                self._find.app(app), self.stored(app, task).without_numbers()
+            )
             self._writes.commit([removed, *self._oldest_removed(app)], deadline)
         action = f"the limit of {task} deleted"
         self._writes.record("limit.deleted", caller, action, app=app, task=task)
@@ -165,7 +219,7 @@ class AppLimits(UseCases):
         if self._workers.is_watched_app(app):
             profiles = self._workers.watched_profiles(app).items()
             with_task = {node: it for node, it in profiles if task in it.registered}
-            return " ".join(limit_warnings(app, with_task))
+            return " ".join(limit_warnings(app, with_task, self.stored(app, task)))
         return self._find.missing_addition("limits", [app])
 
     def cost_warning(self, app: str, limit: TaskLimit) -> str:
@@ -209,7 +263,7 @@ class AppLimits(UseCases):
             return last.usages
         broker, began = self._find.broker_of(self._find.app(app)), self._clock.monotonic()
         read = zip(limits, reader.usage(broker, app, limits, timeout_s=timeout_s), strict=True)
-        usages = tuple(usage for limit, usage in read if usage.waiting or not limit.is_removed)
+        usages = tuple(usage for limit, usage in read if usage.waiting or limit.has_effect)
         now = self._clock.monotonic()
         since = inf if usages else min(now, last.empty_since if last else inf)
         self._read[app] = _Reading(
@@ -231,7 +285,7 @@ class AppLimits(UseCases):
 
     def _oldest_removed(self, app: str) -> list[Policy]:
         """Return tombstones for the removed limits beyond the number that an app keeps."""
-        removed = filter(_is_removed, self._records.policies_of(app, KIND))
+        removed = filter(_has_no_effect, self._records.policies_of(app, KIND))
         by_age = sorted(removed, key=lambda policy: policy.updated_at)
         return [self._writes.tombstone(each) for each in by_age[:-LIMITS_PER_APP_MAX]]
 
@@ -239,3 +293,8 @@ class AppLimits(UseCases):
 def _is_removed(policy: Policy) -> bool:
     limit = value_of(policy, TaskLimit)
     return limit is None or limit.is_removed
+
+
+def _has_no_effect(policy: Policy) -> bool:
+    limit = value_of(policy, TaskLimit)
+    return limit is None or not limit.has_effect

@@ -259,7 +259,7 @@ class Mirroring(UseCases):
         deadline = self._deadlines.after(MIRROR_TIMEOUT_S)
         with self._writes.holding(KIND, app, task, deadline):
             before = self._records.policy(app, name)
-            if limit is None or (before is None and limit.is_removed and not declaration.declared):
+            if limit is None or not (before or limit.has_effect or declaration.declared):
                 return
             own = entries_of([before]).get(task) if before else None
             if own and (own["at"] > entry["at"] or own.items() <= entry.items()):
@@ -267,8 +267,13 @@ class Mirroring(UseCases):
             policy = self._writes.policy_with(self._find.app(app), name, limit)
             policy = replace(policy, content=content_of(declaration, policy))
             self._writes.commit([replace(policy, updated_at=entry["at"] / 1000)], deadline)
-        if before is not None and value_of(before, TaskLimit) == limit:
-            return  # only its declaration has changed
+        earlier = (before and value_of(before, TaskLimit)) or TaskLimit(task=task)
+        if earlier.without_numbers() != limit.without_numbers():
+            kind = "limit.paused" if limit.has_pause else "limit.resumed"
+            action = f"{task} {limit.pause_text or 'resumed'}"
+            self._writes.record(kind, _CALLER, action, app=app, task=task)
+        if str(earlier) == str(limit):
+            return  # its numbers are the same
         kind, action = "limit.changed" if before else "limit.created", f"{task} limited to {limit}"
         if limit.is_removed:
             kind, action = "limit.deleted", f"the limit of {task} deleted"

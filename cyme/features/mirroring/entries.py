@@ -10,7 +10,7 @@ from typing import Any, Final
 import msgspec
 
 from cyme.errors import InvalidRequest
-from cyme.features.limits.rules import changed_limit
+from cyme.features.limits.rules import changed_limit, with_pause
 from cyme.models.limits import TaskLimit
 from cyme.models.names import check_name
 from cyme.models.policies import Declaration, value_of
@@ -33,8 +33,12 @@ def entries_of(policies: Iterable[Policy]) -> dict[str, dict[str, Any]]:
         if limit := value_of(policy, TaskLimit):
             with suppress(InvalidRequest):  # a later Cyme may know other rates
                 change = {"rate": limit.rate, "at": milliseconds(policy.updated_at)}
-                entries[limit.task] = limit.for_workers(policy.app) | change | _declared(policy)
+                entries[limit.task] = _fields_of(policy.app, limit) | change | _declared(policy)
     return entries
+
+
+def _fields_of(app: str, limit: TaskLimit) -> dict[str, Any]:
+    return limit.fields_beside_pause(app) | ({"is_paused": True} if limit.is_paused else {})
 
 
 def _declared(policy: Policy) -> dict[str, str]:
@@ -57,9 +61,13 @@ def task_limit_of(task: str, entry: Mapping[str, Any]) -> TaskLimit | None:
     limit = TaskLimit(task=task)
     try:
         limit = changed_limit(limit, fields) if any(fields.values()) else limit
+        for only in entry.get("paused_for", ()):
+            limit = with_pause(limit, only)
+        if entry.get("is_paused") is True:
+            limit = with_pause(limit, None)
     except InvalidRequest:
         return None
-    return limit if limit.for_workers(entry.get("app", "")).items() <= entry.items() else None
+    return limit if _fields_of(entry.get("app", ""), limit).items() <= entry.items() else None
 
 
 def entry_of_pause(pause: QueuePause) -> dict[str, Any]:

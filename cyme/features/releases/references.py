@@ -98,7 +98,7 @@ class References(UseCases):
         for schedule in self._records.schedules_of(app.name):
             if schedule.task in users:
                 users[schedule.task].append(f"the schedule {schedule.name}")
-        for limit in self._limits.all(app.name):
+        for limit in self._limits.in_effect(app.name):
             if limit.task in users:
                 users[limit.task].append("a limit")
         return users

@@ -64,6 +64,7 @@ class Announcement(bootsteps.StartStopStep):  # type: ignore[misc]
             "release": self.points.release,
             "celery": __version__,
             "additions": [name for name in self.installed if name not in missing],
+            "pauses_tasks": True,
         }
         return {
             ANNOUNCEMENT_KEY: announcement,

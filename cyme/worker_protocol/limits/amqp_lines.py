@@ -32,7 +32,7 @@ from cyme.worker_protocol.limits.amqp import (
     AmqpSession,
     list_of,
 )
-from cyme.worker_protocol.limits.definitions import SHARED, Limit, Line, digest, servers_of
+from cyme.worker_protocol.limits.definitions import PAUSED, SHARED, Limit, Line, digest, servers_of
 from cyme.worker_protocol.limits.session import UNDER_WAY_S_MAX, Call, NotParked, Outcome, Waiter
 from cyme.worker_protocol.queue_arguments import EXPIRING
 
@@ -174,7 +174,7 @@ class AmqpLines(AmqpSession):
         listed, waiting = self._listed.get(limit.name, ()), self._due.get(own[:2], ())
         has_room = len(listed) < LINES_MAX and shared not in waiting
         has_many = len(listed) < 2 * LINES_MAX and self._shared[key] >= MANY
-        if not (own in listed or has_room or has_many):
+        if not (own in listed or has_room or has_many or key.startswith(PAUSED)):
             if len(self._shared) >= VALUES_MAX:
                 self._shared.clear()
             self._shared[key] += 1
@@ -271,6 +271,8 @@ class AmqpLines(AmqpSession):
 
     def _take_first(self, limit: Limit, line: Line, called: Sequence[_Called]) -> _Called | Outcome:
         """Take the first message of a line, if its value has room."""
+        if limit.pauses(line.key):
+            return Outcome.BLOCKED
         each, call = limit.for_each, Call("")
         if each is not None:
             call = Call(line.key)

@@ -22,6 +22,8 @@ VARIABLE = "CYME_LIMITS"
 
 #: The key of all tasks of a limit without ``per``, and of a line that several values share.
 SHARED = "all"
+#: The key of the tasks with a paused value begins with this. No digest does.
+PAUSED = "paused"
 
 _DIGEST_BYTES = 10
 
@@ -34,7 +36,10 @@ class Counter(NamedTuple):
 
 
 class Limit(NamedTuple):
-    """A limit on one task of an app. A removed limit has no numbers."""
+    """A limit on one task of an app. A removed limit has no numbers, and a pause is a zero.
+
+    The tasks with a paused value have a key of their own, whatever ``per`` is. Its limit is zero.
+    """
 
     app: str
     task: str
@@ -43,6 +48,13 @@ class Limit(NamedTuple):
     period_s: float = 0.0
     per: str | None = None
     total: int | None = None  # at once, over all values of ``per``
+    paused_for: tuple[str, ...] = ()  # each as ``argument=value``
+
+    @classmethod
+    def of(cls, fields: Mapping[str, Any]) -> Limit:
+        """Return the limit in a JSON object, which may lack fields or have further ones."""
+        limit = cls(**{name: fields[name] for name in cls._fields if name in fields})
+        return limit._replace(paused_for=tuple(limit.paused_for))
 
     @property
     def name(self) -> str:
@@ -51,7 +63,27 @@ class Limit(NamedTuple):
 
     @property
     def is_removed(self) -> bool:
-        return self.at_once is None and self.starts is None and self.total is None
+        return not (self.has_numbers or self.paused_for)
+
+    @property
+    def has_numbers(self) -> bool:
+        return self.at_once is not None or self.starts is not None or self.total is not None
+
+    @property
+    def paused_keys(self) -> list[str]:
+        return [_paused_key(each) for each in self.paused_for]
+
+    def at_zero(self) -> Limit:
+        """Return the limit under which no task starts. It counts the running tasks as before."""
+        return self._replace(at_once=0) if self.per is None else self._replace(total=0)
+
+    def pauses(self, key: str) -> bool:
+        """Return whether no task of a key may start, however few of them run."""
+        return self.over_all.at_once == 0 or key in self.paused_keys
+
+    def applies_to(self, key: str) -> bool:
+        """Return whether the tasks of a key need a permit."""
+        return self.has_numbers or key in self.paused_keys
 
     @property
     def in_use(self) -> str:
@@ -72,10 +104,12 @@ class Limit(NamedTuple):
 
     @property
     def _counts_values(self) -> bool:
-        return self.at_once is not None and (self.total is None or self.at_once < self.total)
+        return self.at_once is not None and (not self.total or self.at_once < self.total)
 
     def counters(self, key: str) -> tuple[Counter, ...]:
         """Return the counters in which a running task takes part."""
+        if key in self.paused_keys:
+            return (Counter(self.in_use, 0),)
         if self.per is None:
             return (Counter(self.in_use, self.at_once),)
         # On RabbitMQ each counter is a queue. A task that the total refuses makes none.
@@ -145,20 +179,35 @@ def key_of(
 
     Tasks without the argument count as having None. ``42`` and ``"42"`` are one value.
     """
+    for paused in limit.paused_for:
+        argument, _, value = paused.partition("=")
+        if _value_of(argument, function, args, kwargs) == value:
+            return _paused_key(paused)
     if limit.per is None:
         return SHARED
+    return digest(limit.name, _value_of(limit.per, function, args, kwargs))
+
+
+def _paused_key(paused: str) -> str:
+    return PAUSED + digest(paused)
+
+
+def _value_of(
+    argument: str, function: Callable[..., Any], args: Sequence[Any], kwargs: Mapping[str, Any]
+) -> str:
+    """Return the value of one argument of a call, as text."""
     value = None
     with suppress(TypeError, ValueError):  # the arguments do not fit, and the task will fail
-        if limit.per in kwargs:
-            value = kwargs[limit.per]
+        if argument in kwargs:
+            value = kwargs[argument]
         else:
             bound = _signature_of(function).bind_partial(*args)
             bound.apply_defaults()
-            value = bound.arguments.get(limit.per)
+            value = bound.arguments.get(argument)
     if isinstance(value, (dict, list)):
         with suppress(TypeError, ValueError):  # keys that have no order
             value = json.dumps(value, sort_keys=True, default=str)
-    return digest(limit.name, str(value))
+    return str(value)
 
 
 _signature_of = lru_cache(maxsize=256)(signature_of)
@@ -188,6 +237,13 @@ class Limits:
         """Leave a removed limit out until the limits change."""
         with self._changing:
             self._limits = {name: each for name, each in self._limits.items() if each != limit}
+
+
+def _whole_limit(fields: Mapping[str, Any]) -> Limit:
+    """Return a limit of the file. A number that is missing there must not read as no limit."""
+    if missing := set(Limit._fields).difference(fields, ["paused_for"]):
+        raise LookupError(f"a limit lacks {sorted(missing)}")
+    return Limit.of(fields)
 
 
 class LimitsFile(Limits):
@@ -220,10 +276,7 @@ class LimitsFile(Limits):
         version = (file_stat.st_ino, file_stat.st_mtime_ns, file_stat.st_size)
         if version != self._version:
             try:
-                self.replace(
-                    Limit(**{name: each[name] for name in Limit._fields})
-                    for each in json.loads(self._path.read_bytes())
-                )
+                self.replace(map(_whole_limit, json.loads(self._path.read_bytes())))
             except (OSError, ValueError, LookupError, TypeError):
                 logger.exception("The file of limits cannot be read")
             self._version = version

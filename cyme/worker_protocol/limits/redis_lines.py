@@ -89,6 +89,7 @@ end
 
 -- Returns nothing if one more task of the value can start, or else when to look again.
 local function blocked_until(key)
+    if task.paused[key] then return moment + {CHECK_MS * 1000} end
     if not task.each then return end
     local counter, at_once, window, starts, period = unpack(task.each)
     local wanted = under_way(calls .. key) + 1
@@ -260,7 +261,8 @@ class RedisLines(RepairingSession):
             "prefix": prefix,
             "queue": queue,
             "most": most,
-            "numbers": json.dumps(limit),
+            "numbers": _numbers_of(limit),
+            "paused": dict.fromkeys(limit.paused_keys, True),
             "over_all": self._terms(limit.over_all, SHARED),
             "ranks": [
                 [
@@ -340,6 +342,11 @@ class RedisLines(RepairingSession):
 
     def _turns_of(self, line: Line) -> str:
         return f"{line.limit}.turns.{digest(line.queue)}.{self._channel.priority(line.rank)}"
+
+
+def _numbers_of(limit: Limit) -> str:
+    """Return a text that changes with a limit. Without a paused value, all releases agree on it."""
+    return json.dumps(limit if limit.paused_for else limit[:-1])
 
 
 def _delivery_keys_of(message: Any) -> tuple[str, ...]:

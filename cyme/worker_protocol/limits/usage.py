@@ -42,6 +42,8 @@ def usage_of(session: Session, limit: Limit) -> dict[str, Any]:
         by_queue[line.queue] += length
         by_key[line.key] += length
     in_use = session.running(limit)
+    values = len((+by_key).keys() - {SHARED}) + by_key[SHARED] if limit.per else 0
+    paused = sum(by_key.pop(key) for key in list(by_key) if limit.pauses(key))
     # The values in a shared line are not known, so each of its tasks counts as one with room.
     shared = by_key.pop(SHARED, 0) if limit.per else 0
     ready = shared if limit.starts is None else 0
@@ -55,5 +57,6 @@ def usage_of(session: Session, limit: Limit) -> dict[str, Any]:
         "in_use": in_use,
         "waiting": dict(+by_queue),
         "ready": ready if limit.total is None else max(0, min(ready, limit.total - in_use)),
-        "values": len(+by_key) + shared if limit.per else 0,
+        "values": values,
+        "paused": paused,
     }

@@ -89,14 +89,18 @@ def merged_pauses(parts: Iterable[Mapping[str, Any]]) -> dict[str, dict[str, Any
 
 
 def limit_of(app: str, task: str, entry: Mapping[str, Any]) -> Limit:
-    fields = {name: entry[name] for name in Limit._fields if name in entry}
-    return Limit(**{**fields, "app": app, "task": task})
+    """Return the limit of an entry. Earlier releases drop a zero, so a pause has its own field."""
+    limit = Limit.of({**entry, "app": app, "task": task})
+    return limit.at_zero() if entry.get("is_paused") is True else limit
 
 
 def _is_limit(task: str, entry: object) -> bool:
     if not (_is_name(task) and isinstance(entry, dict) and _is_number(entry.get("at"))):
         return False
-    limit = limit_of("", task, entry)
+    paused_for = entry.get("paused_for", [])
+    if not (isinstance(paused_for, list) and all(map(_is_name, paused_for))):
+        return False
+    limit = Limit.of({**entry, "app": "", "task": task})
     return (
         all(each is None or _is_number(each) for each in (limit.at_once, limit.starts, limit.total))
         and all(each is None or _is_name(each) for each in (limit.per, entry.get("rate")))

@@ -8,6 +8,7 @@ import { count } from "../format.js";
 import { roleRefusal } from "../instances/instance-actions.js";
 import { badge, breakable, failed, iconButton, link } from "../parts.js";
 import { performanceOf } from "../performance/address.js";
+import { pauseText, resumeTask } from "../tasks/task-pauses.js";
 import { toast } from "../toast.js";
 import { waiting } from "../widgets/waiting.js";
 
@@ -35,7 +36,7 @@ export function limitList(/** @type {Context} */ context, app) {
   };
   // The figures are changed in place, so that a button keeps its focus.
   const draw = (/** @type {Schema.LimitReply[]} */ limits) => {
-    const shape = limits.map((each) => [each.name, each.at_once, each.rate, each.per, each.total, each.warning]);
+    const shape = limits.map((each) => [each.name, limitText(each), pauseText(each), each.warning]);
     refill(node, shape, () =>
       limits.length
         ? h("ul", { class: "row-list" }, limits.map(row))
@@ -57,7 +58,7 @@ export function limitList(/** @type {Context} */ context, app) {
           {},
           link(breakable(limit.name), performanceOf({ app, name: limit.name })),
           " ",
-          limit.is_deleted && badge("deleted"),
+          pauseText(limit) ? badge(pauseText(limit), "warn") : limit.is_deleted && badge("deleted"),
         ),
         h("span", { class: "row-note" }, [limitText(limit), limit.warning].filter(Boolean).join(". ")),
       ),
@@ -65,6 +66,9 @@ export function limitList(/** @type {Context} */ context, app) {
         "span",
         { class: "row-end limit-usage" },
         h("span", { "data-usage": "" }),
+        pauseText(limit) && !roleRefusal(context.session)
+          ? iconButton(`Resume ${limit.name}`, "play", () => resumeTask(context, limit).then(() => load()))
+          : null,
         !limit.is_deleted &&
           !roleRefusal(context.session) && [
             iconButton(`Edit the limit of ${limit.name}`, "edit", () => edit(limit)),

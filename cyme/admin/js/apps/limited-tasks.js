@@ -2,6 +2,7 @@
 
    const limited = limitedTasks(context, changed)     asks with each vitals, until the screen closes
    limited.waiting            the number in the cluster
+   limited.limits             all limits and paused tasks        limited.refresh()
    limited.added(usage)       the vitals of a queue, with its number as "limited" */
 
 export function limitedTasks(/** @type {Context} */ { api, live, signal }, changed) {
@@ -23,6 +24,10 @@ export function limitedTasks(/** @type {Context} */ { api, live, signal }, chang
   const sum = (/** @type {(limit: Schema.LimitReply) => unknown} */ numberOf) =>
     limits.reduce((total, each) => total + (Number(numberOf(each)) || 0), 0);
   return {
+    refresh: ask,
+    get limits() {
+      return limits;
+    },
     get waiting() {
       return sum((each) => each.waiting);
     },

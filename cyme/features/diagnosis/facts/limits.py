@@ -47,7 +47,9 @@ class LimitFactFinder(UseCases):
         trends = []
         for each in limits:
             key = each.app, each.limit
-            rise = self._rises.get(key, Rise()).after(now, each.usage.waiting_count)
+            rise = self._rises.get(key, Rise()).after(
+                now, each.usage.waiting_count - each.usage.paused
+            )
             self._rises[key] = rise
             trends.append(replace(each, rise=rise, done_lately=done[each.limit.task]))
         return tuple(trends)
@@ -66,7 +68,7 @@ class LimitFactFinder(UseCases):
             app = self._records.app(name)
             paused = frozenset(app.paused_queues if app else ())
             if refusal:  # the usage is not known, but each limit gets the finding
-                of_app = [LimitUsage(task=each.task) for each in self._limits.all(name)]
+                of_app = [LimitUsage(task=each.task) for each in self._limits.in_effect(name)]
             consumed = self._consumed(name)
             if app and (rest := {it for each in of_app for it in each.waiting} - consumed - paused):
                 known = self._workers.known_here(self._find.broker_of(app))

@@ -62,7 +62,7 @@ class OutcomeFactFinder(UseCases):
         loops = Counter(self_sent(tasks, now))  # by name, and by whether the task repeats itself
         runs = _runs_by_name(asked, outcomes, locate, now)
         periods = self._beat_periods(apps)
-        limited = {each.task for app in apps for each in self._limits.all(app)}
+        limited = {each.task for app in apps for each in self._limits.in_effect(app)}
         latest_first = {app: self._records.releases_of(app) for app in apps}
         deployed = {app: _deployed(each) for app, each in latest_first.items()}
         for name, stats in outcomes.by_name.items():

@@ -81,8 +81,12 @@ def findings_of_limits(limits: Sequence[LimitFacts], known: Sequence[Finding]) -
 def _too_low(facts: LimitFacts) -> Finding | None:
     """More tasks arrive than a limit lets start, and over a minute's work waits."""
     limit, usage, rise = facts.limit, facts.usage, facts.rise
-    count = usage.waiting_count
-    if rise.at - rise.since < RISING_S or count <= max(facts.done_lately, 2 * usage.ready):
+    count = usage.waiting_count - usage.paused
+    if (
+        limit.is_removed
+        or rise.at - rise.since < RISING_S
+        or count <= max(facts.done_lately, 2 * usage.ready)
+    ):
         return None
     needed = ceil(_HEADROOM * (rise.per_minute + facts.done_lately))
     action, size = RemedyAction.LIMIT_RATE, needed
@@ -127,6 +131,10 @@ def _waiting(facts: LimitFacts) -> str:
     limit, usage = facts.limit, facts.usage
     count = usage.waiting_count
     waits = f"{counted(count, 'task')} of {limit.task} {'waits' if count == 1 else 'wait'}"
+    if usage.paused == count:
+        return f"{waits}, because the task is {limit.pause_text}"
+    if usage.paused:
+        return f"{waits}, {usage.paused} of them because the task is {limit.pause_text}"
     if limit.is_removed:
         return f"{waits} for a free worker; the limit is deleted"
     values = f" with {counted(usage.values, 'value')} of {limit.per}" if limit.per else ""
@@ -135,7 +143,7 @@ def _waiting(facts: LimitFacts) -> str:
 
 def _state(facts: LimitFacts) -> str:
     usage = facts.usage
-    if facts.limit.is_removed:
+    if facts.limit.is_removed or usage.paused:
         return f"{_waiting(facts)}."
     ready = f" {usage.ready} could start on a free worker." if usage.ready else ""
     return f"{_waiting(facts)}, and {usage.in_use} run now.{ready}"

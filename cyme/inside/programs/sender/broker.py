@@ -216,7 +216,7 @@ def _limits(app: Any, limits: list[dict[str, Any]], _until: float) -> list[dict[
     with app.connection_for_read() as connection:
         connection.ensure_connection(max_retries=1, interval_start=0, interval_step=0)
         session = reading_session(connection)
-        return [usage_of(session, Limit(**each)) for each in limits]
+        return [usage_of(session, Limit.of(each)) for each in limits]
 
 
 def _publish(app: Any, messages: list[dict[str, Any]], until: float) -> list[str]:

@@ -35,6 +35,9 @@ A call grants nothing. The broker counts the calls that are under way, each for 
 ``UNDER_WAY_S_MAX``, only so that workers call no more tasks than can start. A wrong count costs
 time, and no safety.
 
+A pause is a limit of zero: for the whole task, or for the key of the tasks with one value. The gate
+refuses such a task without asking the broker, and no worker calls one from its line.
+
 Why a task that waited is the same task:
 
 1. A task runs only from a delivery of its own queue, on Celery's own channel. So the queue decides

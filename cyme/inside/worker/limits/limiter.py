@@ -181,7 +181,7 @@ class Limiter(Gate):
             key = key_of(limit, self._app.tasks[limit.task].run, args, kwargs)
         except Exception:  # noqa: BLE001 - Celery refuses it, or the gate decides
             return False
-        waiter = None if limit.is_removed else self._waiter(limit, key, message)
+        waiter = self._waiter(limit, key, message)
         if waiter is None or not self._lines.must_yield(waiter):
             return False
         self._lines.refuse(waiter)
@@ -189,7 +189,9 @@ class Limiter(Gate):
         return True
 
     def _waiter(self, limit: Limit, key: str, message: Any) -> Waiter | None:
-        """Return how a message would wait; None for a broadcast, which is for this worker alone."""
+        """Return how a message would wait; None if it never does, as a broadcast to this worker."""
+        if not limit.applies_to(key):
+            return None
         name = queue_of(self._consumer, message)
         queue = self._app.amqp.queues.get(name) or Queue(name)
         if getattr(queue.exchange, "type", "") == "fanout" and (
@@ -221,7 +223,8 @@ class Limiter(Gate):
         if waiter is None:
             self._permits.running.add(request)
         is_admitted = waiter is None or (
-            not self._lines.must_yield(waiter)
+            not waiter.limit.pauses(waiter.key)  # or a spare permit would let it pass
+            and not self._lines.must_yield(waiter)
             and self._permits.acquire(request, waiter.limit, waiter.key)
         )
         self._lines.end_call(request.id)
@@ -340,7 +343,12 @@ class Limiter(Gate):
         for limit in set(limits) - self._checked:
             self._checked.add(limit)
             task = self._app.tasks.get(limit.task)
-            if limit.per and task is not None and not takes_argument(task.run, limit.per):
+            if task is None:
+                continue
+            for argument in {each.partition("=")[0] for each in limit.paused_for}:
+                if not takes_argument(task.run, argument):
+                    logger.warning("The paused task %s has no argument %r", limit.task, argument)
+            if limit.per and not takes_argument(task.run, limit.per):
                 logger.warning(
                     "The task %s has no argument %r, so all its calls share one limit",
                     limit.task,

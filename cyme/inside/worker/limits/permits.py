@@ -232,9 +232,10 @@ def open_session(app: Any) -> tuple[Session, Callable[[], None]]:
 
 def key_of_request(limit: Limit, request: Any) -> str:
     cached_keys = vars(request).setdefault("limit_keys", {})
-    if limit.per not in cached_keys:
-        cached_keys[limit.per] = key_of(limit, request.task.run, request.args, request.kwargs)
-    return str(cached_keys[limit.per])
+    terms = limit.per, limit.paused_for
+    if terms not in cached_keys:
+        cached_keys[terms] = key_of(limit, request.task.run, request.args, request.kwargs)
+    return str(cached_keys[terms])
 
 
 def _names(limit: Limit, key: str) -> list[str]:

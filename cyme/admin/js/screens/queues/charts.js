@@ -15,7 +15,7 @@ export function queueCharts(/** @type {Context} */ { api, signal }, app, queue) 
   const depth = seriesChart({
     label: "Messages in the queue",
     height: 130,
-    series: [{ name: "Waiting", tone: "warn" }],
+    series: [{ name: "In the queue", tone: "warn" }],
   });
   const ended = seriesChart({
     label: "Tasks a minute",

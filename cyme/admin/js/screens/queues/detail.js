@@ -1,4 +1,4 @@
-/* One queue: its figures, charts, consumers and declaration. */
+/* One queue: its figures, unfinished tasks, charts, consumers and declaration. */
 
 import { boundsNotice } from "./rate-bounds.js";
 import { diagnosisView } from "../../diagnosis/diagnosis.js";
@@ -26,6 +26,8 @@ import { toast } from "../../toast.js";
 import { loaded, waiting } from "../../widgets/waiting.js";
 import { adderForm, changeConsumer } from "../../instances/consumers.js";
 import { queueCharts } from "./charts.js";
+import { queueContents } from "./contents.js";
+import { pauseNotice, pauseTask, pauseText } from "../../tasks/task-pauses.js";
 import { otherConsumers } from "./other-consumers.js";
 import { withAllConsumers, workersOfQueue, workersText } from "../../workers/figures.js";
 import { followWorkers } from "../../workers/follow.js";
@@ -47,10 +49,19 @@ export async function mount(root, /** @type {Context} */ context) {
 
 const back = (/** @type {Context} */ { href }) => ({ href: href("queues"), label: "Queues" });
 
-/** @type {[label: string, words: (usage: QueueUsage) => string][]} */
+/** The list of tasks is newer than the queue's figures, so its counts come first. */
+function waitingFigure(/** @type {QueueUsage} */ usage, /** @type {Schema.StageCountsReply} */ counts) {
+  if (!counts) return waitingText(usage);
+  const waiting = counts.queued === null ? null : counts.queued + counts.reserved;
+  const paused = counts.paused ? ` + ${count(counts.paused)} paused` : "";
+  return waitingText({ ...usage, age_s: 0, waiting, limited: counts.limited }) + paused;
+}
+
+/** @type {[label: string, words: (usage: QueueUsage, counts?: Schema.StageCountsReply) => string][]} */
 const FIGURES = [
-  ["Waiting", waitingText],
-  ["Reserved", (usage) => count(usage.reserved)],
+  ["Waiting", waitingFigure],
+  ["Running", (_, counts) => count(counts?.running)],
+  ["Scheduled", (_, counts) => count(counts?.scheduled)],
   ["Oldest message", oldestWait],
   ["In", (usage) => queueRate(usage, "in")],
   ["Out", (usage) => queueRate(usage, "out")],
@@ -72,7 +83,8 @@ class QueueScreen {
     this.others = [];
     this.hasFailed = false;
     this.charts = queueCharts(context, app, name);
-    this.limited = limitedTasks(context, () => this.#drawFigures(this.usage));
+    this.limited = limitedTasks(context, () => this.#takeLimits());
+    this.contents = queueContents(context, { app, name }, () => this.#drawFigures(this.usage));
     this.unsubscribe = [
       live.queues.subscribe(({ changed, gone }) => (changed.has(this.key) || gone.has(this.key)) && this.#draw()),
       live.apps.subscribe(() => this.panels && this.#drawPause()),
@@ -114,7 +126,23 @@ class QueueScreen {
     );
     this.#drawConsumers();
     this.#drawPause();
+    this.#takeLimits();
     this.#drawFigures(this.context.live.queueUsage(this.app, this.name));
+  }
+
+  #takeLimits() {
+    if (!this.panels) return;
+    const paused = this.limited.limits.filter((limit) => limit.app === this.app && pauseText(limit));
+    const signature = paused.map((limit) => [limit.name, pauseText(limit), limit.warning]);
+    refill(this.panels.pausedTasks, signature, () =>
+      paused.map((limit) => pauseNotice(this.context, limit, () => this.#refreshTasks())),
+    );
+    this.#drawFigures(this.usage);
+  }
+
+  #refreshTasks() {
+    void this.limited.refresh();
+    void this.contents.refresh();
   }
 
   #takeWorkers() {
@@ -189,11 +217,12 @@ class QueueScreen {
     const row = { app: this.app, name: this.name };
     this.figures = FIGURES.map(([label, words]) => ({ label, words, node: h("dd", {}) }));
     this.stepper = workerStepper(context, row, { isTimed: true });
-    this.pause = button("Pause", { icon: "pause", run: () => this.#setPause("pause"), ...guard });
+    this.pause = button("Pause the queue", { icon: "pause", run: () => this.#setPause("pause"), ...guard });
     this.wasSupervised = this.isSupervised;
     this.table = workerTable(context, "Workers");
     this.panels = {
       paused: h("div", { class: "trouble" }),
+      pausedTasks: h("div", { class: "trouble" }),
       trouble: h("div", { class: "trouble" }),
       diagnosis: h("div", { class: "trouble" }),
       consumers: h("div"),
@@ -211,6 +240,11 @@ class QueueScreen {
           button("Why is it stuck?", { icon: "search", run: () => this.#diagnose() }),
           this.isSupervised && button("Change", { icon: "edit", run: () => this.#change(), ...guard }),
           this.pause,
+          button("Pause a task", {
+            icon: "pause",
+            run: async () => (await pauseTask(context, { app: this.app })) && this.#refreshTasks(),
+            ...guard,
+          }),
           button("Purge", {
             icon: "drain",
             run: async () => (await purgeQueue(context, row)) !== undefined && this.#look(),
@@ -230,8 +264,10 @@ class QueueScreen {
         this.figures.map((each) => h("div", { class: "stat" }, h("dt", {}, each.label), each.node)),
       ),
       this.panels.paused,
+      this.panels.pausedTasks,
       this.panels.trouble,
       this.panels.diagnosis,
+      this.contents.nodes,
       this.charts,
       // The record of a watched queue has neither instances nor the queue's real declaration.
       !this.isSupervised
@@ -262,6 +298,7 @@ class QueueScreen {
 
   /** Requests the current figures. */
   async #look() {
+    void this.contents.refresh();
     try {
       this.#drawFigures(await this.context.api.get(`${this.path}stats/`, { signal: this.context.signal }));
     } catch (error) {
@@ -278,9 +315,9 @@ class QueueScreen {
     this.usage = vitals;
     const usage = withAllConsumers(this.context.live, vitals);
     void this.#findOthers();
-    for (const { words, node } of this.figures) write(node, words(this.limited.added(usage)));
+    for (const { words, node } of this.figures) write(node, words(this.limited.added(usage), this.contents.counts));
     if (this.hasFailed) return;
-    const isStuck = usage.depth > 0 && usage.consumers === 0 && !this.isPaused;
+    const isStuck = (this.contents.counts?.queued ?? usage.depth) > 0 && usage.consumers === 0 && !this.isPaused;
     refill(this.panels.trouble, [usage.error, isStuck, Boolean(usage.rates_max)], () => {
       if (usage.error) return notice({ kind: "warn", title: "The queue cannot be inspected", body: usage.error });
       if (usage.rates_max && !isStuck) return boundsNotice();

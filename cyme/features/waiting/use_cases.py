@@ -1,0 +1,263 @@
+"""Lists the unfinished tasks of a queue: in the queue, in the lines of limits, and at workers.
+
+The event leader of the queue's broker does the work. It reads the broker first, because tasks move
+from there to workers. It changes no message unless an operator asks for a peek.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, suppress
+from dataclasses import replace
+from typing import Final
+
+from cyme.brokers.interfaces import Inspections
+from cyme.brokers.surveys import LimitReader, Peek, QueueBrowser, WaitingLine
+from cyme.controller.applications import Applications
+from cyme.controller.statuses import InstanceStatuses
+from cyme.controller.use_cases import UseCases
+from cyme.controller.workers import ASKABLE
+from cyme.errors import CymeError, Unavailable
+from cyme.features.cancelling.file import CancelledTasks
+from cyme.features.limits.use_cases import AppLimits
+from cyme.features.waiting.rules import (
+    Part,
+    QueueContents,
+    QueueTask,
+    Stage,
+    WorkerFacts,
+    contents_of,
+    part_at_broker,
+    parts_at_worker,
+)
+from cyme.models.access import Caller, Role, require
+from cyme.models.limits import TaskLimit
+from cyme.models.records import Broker
+from cyme.monitoring.queues import QueueMonitor
+from cyme.monitoring.seen_workers import WorkerSeen, workers_seen
+from cyme.monitoring.tasks import TaskMonitor
+from cyme.monitoring.vitals import TaskSighting
+from cyme.peers.remote import remote
+from cyme.reports.broker_plans import BrokerPlan, broker_plans
+from cyme.reports.unmanaged_workers import UnmanagedWorkers
+from cyme.text.words import counted, first_few
+
+#: The time for the whole list, and for one of its steps, in seconds.
+CONTENTS_TIMEOUT_S: Final = 20.0
+STEP_S: Final = 4.0
+#: Workers have this many seconds to answer.
+ANSWER_S: Final = 1.0
+
+#: At most this many workers are asked. The tasks of the others are known from their events.
+WORKERS_MAX: Final = 100
+#: At most this many lines are read, of limits and of pauses each. The others are only counted.
+LINES_MAX: Final = 20
+
+
+class QueueTasks(UseCases):
+    _applications: Applications
+    _limits: AppLimits
+    _statuses: InstanceStatuses
+    _unmanaged_workers: UnmanagedWorkers
+    _telemetry: TaskMonitor
+    _queue_monitor: QueueMonitor
+    _cancelled: CancelledTasks
+    _inspections: Inspections
+    _browser: QueueBrowser
+    _limit_reader: LimitReader
+
+    def contents(
+        self, app: str, queue: str, *, count: int, may_take: bool = False, caller: Caller
+    ) -> QueueContents:
+        """Return the first ``count`` tasks of each stage.
+
+        Operators see their arguments if the app has ``show_arguments``.
+
+        Args:
+            may_take: Also list the messages of a broker that marks them as redelivered for it.
+        """
+        if may_take:
+            require(caller, Role.OPERATOR, "peek at messages, which changes them")
+        contents = self._leaders.ask(
+            self._broker_of(app, queue),
+            self.queue_contents_here,
+            app=app,
+            queue=queue,
+            count=count,
+            may_take=may_take,
+            timeout_s=CONTENTS_TIMEOUT_S,
+        )
+        if caller.role >= Role.OPERATOR and self._find.app(app).spec.show_arguments:
+            return contents
+        tasks = tuple(replace(each, args=None, kwargs=None) for each in contents.tasks)
+        return replace(contents, tasks=tasks)
+
+    @remote(writes=False)
+    def queue_contents_here(
+        self, app: str, queue: str, count: int, may_take: bool
+    ) -> QueueContents:
+        broker = self._broker_of(app, queue)
+        notes: list[str] = []
+        at_broker = self._at_broker(broker, app, queue, count, may_take, notes)
+        contents = contents_of([*at_broker, *self._at_workers(broker, app, queue, notes)], count)
+        is_unread = broker.kind.lends_messages and not may_take
+        return replace(
+            contents,
+            tasks=self._with_events(contents.tasks),
+            needs_peek=is_unread and any(each.more for each in at_broker),
+            notes=tuple(dict.fromkeys(notes)),
+        )
+
+    def _broker_of(self, app: str, queue: str) -> Broker:
+        record = self._find.app(app)
+        self._applications.insist_on(record, STEP_S)
+        _, instance = self._find.direct_or_declared(app, queue)
+        return self._find.broker_of(record if instance is None else instance)
+
+    # --- at the broker ---------------------------------------------------------------------------
+
+    def _at_broker(
+        self, broker: Broker, app: str, queue: str, count: int, may_take: bool, notes: list[str]
+    ) -> list[Part]:
+        figures = self._queue_monitor.look(broker, app, queue, timeout_s=STEP_S)
+        depth = 0 if figures.is_missing else figures.depth
+        if depth is None and figures.error:
+            notes.append(f"The queue cannot be read: {figures.error}")
+        places: list[tuple[Stage, str, int | None]] = [(Stage.QUEUED, queue, depth)]
+        limits: Sequence[TaskLimit] = ()
+        try:
+            limits, lines = self._lines(broker, app, queue)
+        except CymeError as exc:
+            notes.append(f"The tasks that wait for a limit are not known. {exc.detail}")
+            places += [(Stage.LIMITED, "", None), (Stage.PAUSED, "", None)]
+        else:
+            places += [(_stage_of(each), each.name, each.length) for each in lines]
+        names = _worth_reading(places, count)
+        peek = self._read(broker, app, limits, names, count, may_take)
+        notes += peek.unreadable.values()
+        return [
+            part_at_broker(stage, length, peek.tasks.get(name), count)
+            for stage, name, length in places
+        ]
+
+    def _lines(
+        self, broker: Broker, app: str, queue: str
+    ) -> tuple[Sequence[TaskLimit], Sequence[WaitingLine]]:
+        """Return the limits for which tasks of a queue wait, and their lines."""
+        usages = self._limits.usage(app, timeout_s=STEP_S)
+        limits = [self._limits.stored(app, each.task) for each in usages if queue in each.waiting]
+        if not limits:
+            return (), ()
+        reader = self._limit_reader
+        return limits, reader.lines_of_queue(broker, app, limits, queue, timeout_s=STEP_S)
+
+    def _read(
+        self,
+        broker: Broker,
+        app: str,
+        limits: Sequence[TaskLimit],
+        names: Sequence[str],
+        count: int,
+        may_take: bool,
+    ) -> Peek:
+        """Return the first tasks of queues and lines. One that was not read has no entry."""
+        kind = broker.kind
+        if not names or (kind.lends_messages and not may_take):
+            return Peek({}, {})
+        if kind.lends_messages:
+            with ExitStack() as kept:
+                if limits:  # a worker would delete a line that looks empty during the peek
+                    kept.enter_context(
+                        self._limit_reader.lines(broker, app, limits, timeout_s=STEP_S)
+                    )
+                return self._browser.peek(broker, names, count, timeout_s=STEP_S)
+        if not kind.shows_messages:
+            return Peek({}, dict.fromkeys(names, f"{kind.name} does not show a queue's messages."))
+        read = self._queue_monitor.waiting
+        return Peek({name: read(broker, name, count=count, timeout_s=STEP_S) for name in names}, {})
+
+    # --- at workers ------------------------------------------------------------------------------
+
+    def _at_workers(self, broker: Broker, app: str, queue: str, notes: list[str]) -> list[Part]:
+        plan = next((each for each in broker_plans(self._context) if each.is_of(broker)), None)
+        queues_by_node = dict(self._workers_of(plan, app, queue)) if plan else {}
+        if plan is None or not queues_by_node:
+            return []
+        asked = sorted(queues_by_node)[:WORKERS_MAX]
+        answers = {}
+        if not self._unmanaged_workers.is_backed_off(broker):
+            answers = dict(self._inspections.inspect(broker, asked, timeout_s=ANSWER_S).workers)
+        if silent := sorted(queues_by_node.keys() - answers.keys()):
+            notes.append(
+                f"Only events show the tasks of {counted(len(silent), 'worker')} without an "
+                f"answer: {first_few(silent, most=3)}."
+            )
+        now, ledgers = self._clock.wall(), self._telemetry.collecting.ledgers().values()
+        seen = workers_seen((task for each in ledgers for task in each.recents.held()), now)
+        parts = []
+        for node, queues in sorted(queues_by_node.items()):
+            behind_s = max((each.clocks.behind_s(node) for each in ledgers), key=abs, default=0.0)
+            worker = WorkerFacts(
+                node=node,
+                queues=queues,
+                answer=answers.get(node),
+                seen=seen.get(node, WorkerSeen()).tasks,
+                now=now - behind_s,
+            )
+            parts += parts_at_worker(worker, queue, plan.queues)
+        return parts
+
+    def _workers_of(
+        self, plan: BrokerPlan, app: str, queue: str
+    ) -> Iterator[tuple[str, Sequence[str]]]:
+        """Yield the node and the queues of each worker that may have tasks of a queue."""
+        for node, instance in plan.instances.items():
+            queues = self._find.queues_consumed(instance)
+            may_have = instance.app == app or queue in queues
+            if may_have and self._statuses.of(instance).status.state in ASKABLE:
+                yield node, queues
+        for worker in self._unmanaged_workers.known_on(plan):
+            if worker.runs and (worker.app == app or queue in worker.queues):
+                yield worker.node, worker.queues
+
+    # --- from events -----------------------------------------------------------------------------
+
+    def _with_events(self, tasks: Sequence[QueueTask]) -> tuple[QueueTask, ...]:
+        """Add what only events show of the tasks at workers, and mark the cancelled ones."""
+        held = [each.uuid for each in tasks if each.worker]
+        sightings: Mapping[str, TaskSighting] = {}
+        with suppress(Unavailable):  # the list is still right without these details
+            found = self._telemetry.find(held, timeout_s=STEP_S) if held else ()
+            sightings = {each.uuid: each for each in found}
+        detailed = (_with_sighting(each, sightings.get(each.uuid)) for each in tasks)
+        return tuple(replace(it, is_cancelled=it.uuid in self._cancelled) for it in detailed)
+
+
+def _stage_of(line: WaitingLine) -> Stage:
+    return Stage.PAUSED if line.is_paused else Stage.LIMITED
+
+
+def _worth_reading(places: Sequence[tuple[Stage, str, int | None]], count: int) -> list[str]:
+    """Return the names of as many queues and lines as fill the list of each stage."""
+    names = []
+    for stage in Stage:
+        filled = [(name, length) for of, name, length in places if of is stage and name and length]
+        found = 0
+        for name, length in filled[:LINES_MAX]:
+            if found < count:
+                names.append(name)
+                found += length
+    return names
+
+
+def _with_sighting(task: QueueTask, seen: TaskSighting | None) -> QueueTask:
+    if seen is None:
+        return task
+    return replace(
+        task,
+        sent_at=seen.sent_at or seen.received_at,
+        eta=task.eta or (seen.due_at if task.stage is Stage.SCHEDULED else None),
+        retries=seen.retries,
+        args=seen.args,
+        kwargs=seen.kwargs,
+    )
