@@ -35,8 +35,20 @@ def contents(shop):
     return shop.branch.get(f"/{shop.app}/queues/{shop.queue}/contents/")
 
 
-def consumers(shop):
-    return shop.branch.get(f"/{shop.app}/queues/{shop.queue}/stats/")["consumers"]
+def held_task(shop, task, stage):
+    """Send tasks until one stays at a stage, because a worker follows a pause after a moment."""
+    sent = []
+
+    def is_held():
+        sent.append(shop.send(task, new_order()))
+        eventually(lambda: is_at_stage() or shop.task(sent[-1]).get("state") == "SUCCESS", STEP_S)
+        return is_at_stage()
+
+    def is_at_stage():
+        return contents(shop)["counts"][stage] == 1
+
+    eventually(is_held, STEP_S)
+    return sent[-1]
 
 
 @contextmanager
@@ -92,8 +104,7 @@ def test_pause_a_queue(shop, person):
     open_queue(shop, person)
     person.click(person.main.get_by_role("button", name="Pause the queue"))
     person.reads("The queue is paused")
-    eventually(lambda: consumers(shop) == 0, STEP_S)
-    uuid = shop.send("total", new_order())
+    uuid = held_task(shop, "total", "queued")
     expect(panel(person, "Waiting tasks")).to_contain_text("1 in the queue", timeout=STEP_MS)
 
     person.press("Resume")
@@ -112,17 +123,10 @@ def test_pause_one_task(shop, person):
         shop.cyme("resume", "task", "shop.send_mail")
         return
 
-    def is_held():
-        """A worker follows a pause within about a second."""
-        mails.append(shop.send("send_mail", new_order()))
-        shop.reaches(shop.send("total", new_order()), "SUCCESS")
-        return contents(shop)["counts"]["paused"]
-
-    mails = []
-    eventually(is_held, STEP_S)
+    mail = held_task(shop, "send_mail", "paused")
     shop.reaches(shop.send("total", new_order()), "SUCCESS")
     expect(figure(person, "Waiting")).to_contain_text("paused", timeout=STEP_MS)
-    assert shop.task(mails[-1]).get("state") != "SUCCESS"
+    assert shop.task(mail).get("state") != "SUCCESS"
 
     person.main.get_by_role("button", name="Resume the task").click()
-    shop.reaches(mails[-1], "SUCCESS")
+    shop.reaches(mail, "SUCCESS")
