@@ -162,6 +162,7 @@ class WorkerOptions(TypedDict, total=False):
     disabled_additions: Sequence[str] | str | None
     worker_command: str | None
     bundle: str | None
+    masked_keys: str | None
     hostname: str | None
     port: int | None
     userid: str | None
@@ -198,6 +199,7 @@ class RunsWorkers(Model):
         "Seconds that a stopping worker has to finish its tasks."
     )
     show_arguments: Field[bool | None] = Field("Whether arguments of tasks are shown.")
+    masked_keys: Field[str | None] = Field("Further keys whose values are masked in arguments.")
     restart_order: Field[str | None] = Field("``start-first`` or ``stop-first``, if it is set.")
     max_memory: Field[int | None] = Field("The memory limit of a worker, in bytes.")
     preload: Field[bool | None] = Field("Whether workers are forked from a loaded application.")

@@ -38,6 +38,7 @@ from cyme.models.worker_options import (
 )
 from cyme.models.worker_settings import read_settings
 from cyme.models.worker_spec import WORKER_PARAMETERS
+from cyme.text.arguments import keys_in
 from cyme.text.masking import masked_text
 from cyme.text.sizes import size_form
 from cyme.text.urls import check, parts_of, urls_in
@@ -87,6 +88,7 @@ SAFE_URL_OPTIONS = frozenset({
 
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*\Z")
 _VARIABLE_PATTERN = re.compile(r"[A-Za-z_*][A-Za-z0-9_*]*\Z")
+_MASKED_KEY = re.compile(r"_*[^\W_][\w.-]*")
 #: Celery imports a module by any name, such as ``celery-worker``.
 _DOTTED = r"\w[\w-]*(\.\w[\w-]*)*"
 _SYMBOL = re.compile(rf"{_DOTTED}(:[A-Za-z_]\w*(\.[A-Za-z_]\w*)*)?\Z")
@@ -222,6 +224,8 @@ def role_needed(changes: Mapping[str, object]) -> tuple[Role, str]:
         reasons += _unsafe_in_urls("result_backend", backend, SAFE_BACKEND_SCHEMES)
     if not reasons and changes.get("show_arguments"):
         return Role.ADMIN, "show the arguments of tasks, which may contain secrets,"
+    if not reasons and "masked_keys" in changes:
+        return Role.ADMIN, "choose which arguments of tasks are masked,"
     if not reasons:
         return Role.OPERATOR, ""
     listed = ", ".join(reasons)
@@ -383,6 +387,12 @@ def _check_unset_env(value: object) -> None:
             raise _fault(f"{name!r} is not the name of a variable, or a pattern such as AWS_*")
 
 
+def _check_masked_keys(value: object) -> None:
+    for key in keys_in(_text(value, TEXT_CHARS_MAX)):
+        if _MASKED_KEY.fullmatch(key) is None:
+            raise _fault(f"{key!r} is not a key; separate keys with commas, as in iban,card")
+
+
 def _pairs(value: object) -> list[tuple[str, str]]:
     """Return the environment as pairs, from a map or from pairs."""
     items = list(value.items() if isinstance(value, Mapping) else _items(value))
@@ -465,6 +475,7 @@ _RULES: Mapping[str, Callable[[object], object]] = {
     ),
     "bundle": _check_bundle,
     "unset_env": _check_unset_env,
+    "masked_keys": _check_masked_keys,
 }
 
 _CHECKS: Mapping[str, Callable[[object], object]] = {

@@ -1,7 +1,8 @@
 """The fields of Celery's task and worker events that Cyme uses: plain values.
 
 Celery's "Monitoring and Management Guide" defines the events in its section "Event Reference". The
-event reader leaves out arguments and results, because they may contain secrets.
+event reader leaves out arguments and results unless their app shows them, because they may contain
+secrets.
 """
 
 from __future__ import annotations
@@ -14,8 +15,9 @@ from functools import lru_cache
 from typing import Final
 from urllib.parse import urlsplit, urlunsplit
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
+from cyme.text.arguments import ArgumentMask
 from cyme.worker_protocol.sessions.returns import REBOOTED, SILENT
 
 UUID_CHARS_MAX = 255
@@ -26,6 +28,7 @@ EXCEPTION_CHARS_MAX = 200
 URL_CHARS_MAX = 500
 TRACEBACK_CHARS_MAX = 4_000
 ARGUMENTS_CHARS_MAX = 500
+RESULT_CHARS_MAX = 2_000  # Celery's own limit of 1,024 does not count brackets and commas
 PLAN_CHARS_MAX = 8_000
 
 #: An event whose timestamp is more than this many seconds from now gets the current time instead.
@@ -157,6 +160,15 @@ class TaskEvent(Struct, frozen=True, gc=False):
     usage: Usage | None = None  # of a run that has ended, if its worker measures it
     eta: float | None = None  # that ETA in seconds since 1970 UTC, if it names its time zone
     clock: int = 0  # the logical clock of its worker, which orders all events of that worker
+    result: str = ""  # what it returned, like ``args``
+
+    def masked(self, mask: ArgumentMask) -> TaskEvent:
+        return structs.replace(
+            self,
+            args=self.args and mask.applied(self.args, ARGUMENTS_CHARS_MAX),
+            kwargs=self.kwargs and mask.applied(self.kwargs, ARGUMENTS_CHARS_MAX),
+            result=self.result and mask.applied(self.result, RESULT_CHARS_MAX),
+        )
 
 
 @dataclass(frozen=True, slots=True)

@@ -206,7 +206,8 @@ class WorkerSpec:
         Parameter(
             Kind.FLAG,
             "Show arguments of tasks",
-            "Operators can read them. Leave it off if arguments contain secrets.",
+            "Operators can read and search them, and the results. Leave it off if they contain "
+            "secrets that Cyme does not mask.",
             usual="no",
             group=WORK,
         ),
@@ -299,6 +300,18 @@ class WorkerSpec:
             group=CODE,
             effect=Effect.RESTART,
             role=Role.ADMIN,
+        ),
+    )
+    masked_keys: str | None = declared(
+        None,
+        Parameter(
+            Kind.TEXT,
+            "Masked keys",
+            "Such as iban,card. In the arguments and results of tasks, Cyme masks the value under "
+            "each key that contains one of these.",
+            most=1024,
+            usual="only password, token and the like",
+            group=WORK,
         ),
     )
     unknown: UnknownFields | None = unknown_fields()

@@ -23,6 +23,7 @@ from cyme.monitoring.recent_tasks import OPEN_MAX, SeenTask, alike
 from cyme.monitoring.reconciliation import Sends
 from cyme.monitoring.successes import WAITING_MAX, Detail, Success, Successes, affordable_detail
 from cyme.monitoring.task_stats import TaskLedger
+from cyme.text.arguments import ArgumentMask
 from cyme.text.masking import masked_text
 
 logger = logging.getLogger(__name__)
@@ -79,7 +80,7 @@ class Collected:
     followers: Sequence[TaskFollower]
     shows_arguments: Callable[[str], bool]
     note_app: Callable[[str, str], None]
-    secrets_of: Callable[[str], Collection[str]]
+    mask_of: Callable[[str], ArgumentMask]
     record: TaskRecorder
     history: TaskHistory
 
@@ -119,6 +120,7 @@ class Collected:
 
     def take(self, events: Sequence[TaskEvent | WorkerEvent]) -> None:
         now = self.clock.wall()
+        events = self._masked(events)
         # The events may have waited for long, as behind a broker that hangs.
         sent_at = min(now, events[-1].at) if events else now
         self._heard_until = max(self._heard_until, sent_at)
@@ -132,6 +134,17 @@ class Collected:
         self._take_now(events)
         if len(self._held) > HELD_EVENTS_MAX:
             self.release()
+
+    def _masked(self, events: Sequence[TaskEvent | WorkerEvent]) -> list[TaskEvent | WorkerEvent]:
+        """Mask arguments and results, before anything keeps them."""
+        masked = list(events)
+        masks: dict[str, ArgumentMask] = {}
+        for at, event in enumerate(events):
+            if isinstance(event, TaskEvent) and (event.args or event.kwargs or event.result):
+                if event.node not in masks:
+                    masks[event.node] = self.mask_of(event.node)
+                masked[at] = event.masked(masks[event.node])
+        return masked
 
     def _take_now(self, events: Sequence[TaskEvent | WorkerEvent]) -> None:
         if len(self._last) > LAST_EVENTS_MAX:  # each process that sends tasks is a node
@@ -177,7 +190,7 @@ class Collected:
 
     def _enter_event(self, event: TaskEvent, now: float, is_biased: bool) -> None:
         if event.exception:  # every caller may read it, so it must not show the worker's secrets
-            exception = masked_text(event.exception, self.secrets_of(event.node))
+            exception = masked_text(event.exception, self.mask_of(event.node).secrets)
             event = structs.replace(event, exception=exception)
         for aside in (self._doubted, self._adopted):
             if event.uuid in aside:

@@ -34,6 +34,7 @@ from cyme.monitoring.task_stats import TaskLedger
 from cyme.peers.failures import Failures
 from cyme.peers.peers import Peers
 from cyme.store.records import RecordStore
+from cyme.text.arguments import ArgumentMask
 from cyme.timers import timer_s
 
 #: Seconds between two choices of the event leaders.
@@ -107,7 +108,7 @@ class Collecting(PeriodicTask):
     followers: Sequence[TaskFollower]
     shows_arguments: Callable[[str], bool]
     note_app: Callable[[str, str], None]
-    secrets_of: Callable[[str], Collection[str]]
+    mask_of: Callable[[str], ArgumentMask]
     history: TaskHistory
 
     def __post_init__(self) -> None:
@@ -410,7 +411,7 @@ class Collecting(PeriodicTask):
                 self.followers,
                 self.shows_arguments,
                 self.note_app,
-                self.secrets_of,
+                self.mask_of,
                 self.record,
                 self.history,
             ),

@@ -116,6 +116,7 @@ class SeenTask(Struct, eq=False, gc=False):
     group: str = ""
     args: str = ""
     kwargs: str = ""
+    result: str = ""
     exception: str = ""
     place: str = ""
     retries: int = 0
@@ -214,7 +215,7 @@ class SeenTask(Struct, eq=False, gc=False):
             setattr(self, _MOMENTS[kind], event.at)
         if latest:
             self.kind, self.at, self.worker, self.pid = kind, event.at, event.node, event.pid
-            self.exception = event.exception
+            self.exception, self.result = event.exception, event.result
             self.place = event.traceback and location_in(event.traceback)
             self.usage = event.usage or _UNMEASURED
             if kind is RECEIVED:  # a new attempt, so clear the times of the last one
@@ -251,6 +252,7 @@ class SeenTask(Struct, eq=False, gc=False):
         self.kind, self.at, self.worker, self.pid = end.kind, end.at, end.node, end.pid
         self.received_at, self.started_at, self.ended_at = receipt.at, start.at, end.at
         self.runtime_s, self.usage = end.runtime_s, end.usage or _UNMEASURED
+        self.result = end.result
         self.deliveries = self.starts = self.successes = 1
 
     def note_return(self, event: TaskEvent) -> None:
@@ -308,7 +310,7 @@ class SeenTask(Struct, eq=False, gc=False):
         return (*tries[:1], *tries[1:][2 - TRIES_MAX :], last)
 
     def sighting(self, *, app: str | None = None, instance: str | None = None) -> TaskSighting:
-        """Return the task as a ``TaskSighting``, without its arguments."""
+        """Return the task as a ``TaskSighting``."""
         sighting = TaskSighting(
             uuid=self.uuid,
             name=self.name,
@@ -331,6 +333,9 @@ class SeenTask(Struct, eq=False, gc=False):
             group=self.group or None,
             resent_at=self.resent_at,
             release=self.release or None,
+            args=self.args or None,
+            kwargs=self.kwargs or None,
+            result=None if self.url else self.result or None,  # a response may contain secrets
             place=self.place or None,
             returned=self.returned or None,
             cpu_s=self.usage.cpu_s,

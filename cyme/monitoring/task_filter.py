@@ -25,6 +25,9 @@ COUNTED_MAX: Final = 100_000
 #: Filters and counts use this for a task whose ETA has not come. Its own state stays Celery's.
 SCHEDULED: Final = "SCHEDULED"
 
+#: A search of arguments finds a task by a part of its id only from this length on.
+ID_PART_CHARS_MIN: Final = 8
+
 #: The fields of a filter that match an attribute of a task. The attributes lack the plural ``s``.
 _PLURALS: Final = ("states", "names", "queues", "workers", "releases")
 
@@ -40,9 +43,10 @@ class TaskFilter:
 
     Attributes:
         apps: The task's app must be one of these. A task with an unknown app does not match.
-        text: Text that must occur in the id, the name, the URL, the queue, the worker, its release
-            or the exception, ignoring case. For a task that ended long ago, an id must be complete.
-        in_arguments: Whether ``text`` may also be in the arguments, as ``has_argument`` defines.
+        text: Text that must occur in the id, the name, the queue, the worker or its release,
+            ignoring case, or else in the URL or the exception, as ``has_text`` defines. For a task
+            that ended long ago, an id must be complete.
+        in_arguments: Whether ``text`` may also be in the arguments and the result.
         limit: The maximum number of tasks, 1 to ``LIMIT_MAX``.
         workers: Celery's node names of the workers that have the task, or had it last.
         since: Its latest event was at this time or later, in seconds since 1970 UTC.
@@ -142,7 +146,7 @@ def matcher(
         first, end = bounds_of(wanted)
         checks.append(lambda task: first <= position_of(task.at, task.uuid) < end)
     if wanted.text:
-        checks.append(partial(_contains, wanted.text.lower(), wanted.in_arguments))
+        checks.append(partial(_contains, wanted))
     return lambda task: all(check(task) for check in checks)
 
 
@@ -157,20 +161,40 @@ def _is_one_of(value_of: Callable[[Any], object], values: frozenset[str], task: 
     return value_of(task) in values
 
 
-def _contains(text: str, in_arguments: bool, task: SeenTask | TaskSighting) -> bool:
-    texts = (task.uuid, task.name, task.url, task.queue, task.worker, task.exception, task.release)
-    if any(text in each.lower() for each in texts if each):
+def _contains(wanted: TaskFilter, task: SeenTask | TaskSighting) -> bool:
+    text = (wanted.text or "").lower()
+    labels: list[str | None] = [task.name, task.queue]
+    if not is_number_in_arguments(wanted):
+        labels += task.worker, task.release
+    if not wanted.in_arguments or len(text) >= min(ID_PART_CHARS_MIN, len(task.uuid)):
+        labels.append(task.uuid)
+    if any(text in each.lower() for each in labels if each):
         return True
-    return in_arguments and has_argument(text, task.args, task.kwargs)
+    texts = [task.exception, task.url]
+    if wanted.in_arguments:
+        texts += task.args, task.kwargs, task.result
+    return has_text(text, "\n".join(filter(None, texts)))
 
 
-def has_argument(text: str, args: str | None, kwargs: str | None) -> bool:
-    """Return whether arguments contain a text. A number must be whole: 471 does not find 4711."""
-    return _argument_pattern(text).search(f"{args or ''}\n{kwargs or ''}") is not None
+def is_number_in_arguments(wanted: TaskFilter) -> bool:
+    """Return whether a filter asks for a number, which workers and releases contain by chance."""
+    return wanted.in_arguments and (wanted.text or "").isdecimal()
+
+
+def has_text(text: str, whole: str) -> bool:
+    """Return whether a text occurs, in any case. A number must be whole: 471 is not in 4711."""
+    return _pattern(text).search(folded(whole)) is not None
+
+
+def folded(text: str) -> str:
+    """Return a text in lower case. Unlike ``lower``, it treats a letter the same everywhere."""
+    return text.lower().replace(
+        "\N{GREEK SMALL LETTER FINAL SIGMA}", "\N{GREEK SMALL LETTER SIGMA}"
+    )
 
 
 @lru_cache(maxsize=16)
-def _argument_pattern(text: str) -> re.Pattern[str]:
-    before = r"(?<!\d)" if text[:1].isdecimal() else ""
-    after = r"(?!\d)" if text[-1:].isdecimal() else ""
-    return re.compile(before + re.escape(text) + after, re.IGNORECASE)
+def _pattern(text: str) -> re.Pattern[str]:
+    before = "(?<![0-9])" if re.match("[0-9]", text[:1]) else ""
+    after = "(?![0-9])" if re.match("[0-9]", text[-1:]) else ""
+    return re.compile(before + re.escape(folded(text)) + after)

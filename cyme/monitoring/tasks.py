@@ -48,6 +48,7 @@ from cyme.monitoring.workflows import Lead, Leads, Tally, Ties, WorkflowTask, ke
 from cyme.peers.peers import Peers
 from cyme.peers.remote import remote
 from cyme.store.records import RecordStore
+from cyme.text.arguments import ArgumentMask, keys_in
 
 #: Maximum number of sent tasks that wait to be reported. The oldest are dropped first.
 WAITING_MAX: Final = 2_000
@@ -166,7 +167,7 @@ class TaskMonitor:
             followers=self._followers,
             shows_arguments=self._shows_arguments,
             note_app=self.watched_apps.note,
-            secrets_of=self._secrets_of,
+            mask_of=self._mask_of_worker,
             history=self.history,
         )
         self._sent = SentTasks(self.enter_sent, peers)
@@ -273,8 +274,20 @@ class TaskMonitor:
         flags = (record.spec.show_arguments for record in records if record is not None)
         return next((each for each in flags if each is not None), False)
 
-    def _secrets_of(self, node: str) -> frozenset[str]:
-        return self._records.secrets.of(self.locate(node).app or "")
+    def _mask_of_worker(self, node: str) -> ArgumentMask:
+        where = self.locate(node)
+        mask = self.mask_of(where.app or "")
+        if where.instance is not None:
+            return mask
+        # A sender announces no app, so the keys of all watched apps apply to it.
+        keys = (key for app in self.watched_apps.names() for key in self.mask_of(app).keys)
+        return replace(mask, keys=tuple(sorted({*mask.keys, *keys})))
+
+    def mask_of(self, app: str) -> ArgumentMask:
+        """Return what an app and its instances hide in the arguments and results of tasks."""
+        records = (self._records.app(app), *self._records.instances_of(app))
+        keys = {key for each in records if each for key in keys_in(each.spec.masked_keys)}
+        return ArgumentMask(tuple(sorted(keys)), self._records.secrets.of(app))
 
     def note_sent(
         self, broker: Broker, *, uuid: str, name: str, app: str, queue: str, url: str

@@ -173,7 +173,7 @@ NO_TASKS = TaskTotals()
 # No code changes one. It is not frozen, because that takes much longer to create for each task.
 @dataclass(unsafe_hash=True, slots=True, kw_only=True)
 class TaskSighting:
-    """A task as its events show it. It never contains the task's result.
+    """A task as its events show it.
 
     Attributes:
         name: Its name; empty if no event with the name was seen.
@@ -195,9 +195,9 @@ class TaskSighting:
         release: Which release of the code its worker runs, if the worker reports that.
         place: The call in the application's code in which it failed.
         returned: Why it last returned to its queue from a dead worker.
-        traceback: Where it failed. This and the arguments are set only in a lookup by id.
-        args: Its positional arguments, truncated as in Celery's events. None unless its app's
-            settings allow showing them.
+        traceback: Where it failed. It is set only in a lookup by id.
+        args: Its positional arguments, as ``ArgumentMask`` leaves them. None unless its app's
+            settings allow showing them. The same holds for ``kwargs`` and ``result``.
         plan: As in ``TaskEvent``, like ``outer_group``. These and the earlier ``tries`` are set
             only in a lookup by id.
         cpu_s: As in ``Usage``, like ``peak_bytes`` and ``kept_bytes``, for its last run.
@@ -238,6 +238,7 @@ class TaskSighting:
     peak_bytes: int | None = None
     kept_bytes: int | None = None
     due_at: float | None = None
+    result: str | None = None
 
     @property
     def waited_s(self) -> float | None:

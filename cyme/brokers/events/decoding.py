@@ -2,7 +2,7 @@
 
 Laws:
 
-* results are skipped and never decoded; arguments are decoded only if users may see them;
+* arguments and results are decoded only if users may see them;
 * any message yields either events or a ``ValueError``;
 * an odd event costs no other event of its batch, and an odd field no other field of its event.
 """
@@ -34,6 +34,8 @@ from cyme.models.task_events import (
     PLAN_CHARS_MAX,
     QUEUE_CHARS_MAX,
     QUEUED_URL_TASK,
+    RESULT_CHARS_MAX,
+    SUCCEEDED,
     UUID_CHARS_MAX,
     Follower,
     TaskEvent,
@@ -100,6 +102,7 @@ class RawEvent(msgspec.Struct, gc=False):
     traceback: str | None = None
     args: msgspec.Raw = msgspec.Raw()
     kwargs: msgspec.Raw = msgspec.Raw()
+    result: msgspec.Raw = msgspec.Raw()
     active: int | None = None
     freq: float | None = None
     pid: int | None = None
@@ -303,6 +306,7 @@ def _event(
         return _return(raw, at) if raw.type == RETURNED_EVENT else _worker_event(raw, node, at)
     if not 1 <= len(raw.uuid) <= UUID_CHARS_MAX:
         return None
+    has_result = kind is SUCCEEDED and shows_arguments(node)
     event = TaskEvent(
         kind,
         raw.uuid,
@@ -319,6 +323,7 @@ def _event(
         followers=_followers(raw) if raw.cyme_followers else (),
         usage=_usage(*raw.cyme_usage) if raw.cyme_usage else None,
         clock=raw.clock,
+        result=_text(raw.result, text)[:RESULT_CHARS_MAX] if has_result else "",
     )
     return event if raw.name is None else _named(event, raw, text, shows_arguments)
 

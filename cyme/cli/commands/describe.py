@@ -96,7 +96,9 @@ _SHOWN_BELOW: Mapping[kinds.ResourceKind[Any], Sequence[str]] = {
     kinds.WORKFLOWS: ("rows", "progress"),
 }
 #: Parameters that are rarely set, and are shown only then.
-_RARE = frozenset({"bundle", "disabled_additions", "own_env", "unset_env", "worker_command"})
+_RARE = frozenset(
+    {"bundle", "disabled_additions", "masked_keys", "own_env", "unset_env", "worker_command"}
+)
 #: Timestamps, which are shown with their age.
 _MOMENTS = frozenset(
     {

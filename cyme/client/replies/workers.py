@@ -39,6 +39,7 @@ class WorkerInfo(TypedInfo):
     disabled_additions: Sequence[str] | None
     worker_command: str | None
     bundle: str | None
+    masked_keys: str | None
 
 
 class AppInfo(WorkerInfo):

@@ -36,7 +36,8 @@ def check_change(before: WorkerSpec, after: WorkerSpec) -> None:
         return
     changed = set(what_changed(before, after))
     risky = changed & _URLS if _is_shipped(after) else changed
-    role, action = role_needed({name: getattr(after, name) for name in risky - {"show_arguments"}})
+    risky = risky - {"show_arguments", "masked_keys"}
+    role, action = role_needed({name: getattr(after, name) for name in risky})
     if role is Role.ADMIN:
         raise Forbidden(
             f"To {action} you need a token for all apps here, because the branch's user would run "

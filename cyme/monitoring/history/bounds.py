@@ -2,7 +2,8 @@
 
 Laws:
 
-* every table gives way: texts and labels go with their last task, and figures have a share;
+* every table gives way: texts, labels and the parts of the index of words go with their last task,
+  and figures have a share;
 * the figures of a full file take half of it at most, so new tasks always have room;
 * a write to a full file frees at least the bytes that it has added;
 * all other upkeep takes small steps, so that it delays no task.
@@ -16,6 +17,7 @@ from contextlib import closing
 from typing import Final, NamedTuple
 
 from cyme.monitoring import periods
+from cyme.monitoring.history import words
 from cyme.monitoring.history.charts import MINUTE_S
 from cyme.monitoring.missing_periods import Reason
 from cyme.monitoring.positions import first_position, moment_at
@@ -176,6 +178,7 @@ def oldest_at(db: sqlite3.Connection) -> float | None:
 
 def clear_if_without_tasks(db: sqlite3.Connection) -> None:
     if db.execute("SELECT 1 FROM tasks LIMIT 1").fetchone() is None:
+        words.remove_unused(db)
         for table in (
             *_SHARED,
             "due_times",
@@ -208,6 +211,7 @@ def _remove_tasks(db: sqlite3.Connection, last: int) -> int:
         referred[table] = [each for ids in row for each in json.loads(ids)]
     removed = db.execute("DELETE FROM tasks WHERE position <= ?", (last,)).rowcount
     db.execute("DELETE FROM due_times WHERE task <= ?", (last,))
+    words.remove_unused(db)
     for table, ids in referred.items():
         _remove_unused(db, table, "SELECT value FROM json_each(?)", json.dumps(ids))
     return removed

@@ -318,15 +318,11 @@ class TaskHistory:
         task = waiting.task
         seen = self.sighting(task)
         traceback = waiting.traceback if seen.exception else ""  # not that of an earlier try
-        if not (
-            traceback or task.args or task.kwargs or task.plan or task.outer_group or task.tries
-        ):
+        if not (traceback or task.plan or task.outer_group or task.tries):
             return seen
         return replace(
             seen,
             traceback=traceback or None,
-            args=task.args or None,
-            kwargs=task.kwargs or None,
             plan=task.plan or None,
             outer_group=task.outer_group or None,
             tries=task.tries,

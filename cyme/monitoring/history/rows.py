@@ -43,7 +43,7 @@ _labels_of: Final = attrgetter("name", "queue", "worker", "instance", "app", "st
 _TASK_COLUMNS: Final = (
     *("position", "uuid", "labels", "sent", "received", "started", "run_us", "retries"),
     *("exception", "traceback", "url", "root", "parent", "args", "kwargs", "in_group"),
-    *("outer_group", "plan", "tries", "returned", "cpu_us", "peak_kib", "kept_kib"),
+    *("outer_group", "plan", "tries", "returned", "cpu_us", "peak_kib", "kept_kib", "result"),
 )
 
 _LABELS: Final = 'name, queue, worker, instance, app, state, "release"'
@@ -221,6 +221,7 @@ def _row(task: TaskSighting, labels: int) -> list[Any]:
         None if task.cpu_s is None else round(task.cpu_s * 1e6),
         None if task.peak_bytes is None else task.peak_bytes // 1024,
         None if task.kept_bytes is None else task.kept_bytes // 1024,
+        task.result,
     ]
 
 

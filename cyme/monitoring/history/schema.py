@@ -161,7 +161,17 @@ CREATE TABLE IF NOT EXISTS volume (label BLOB);
 CREATE TABLE IF NOT EXISTS spans (
     since REAL, until REAL, reason TEXT, broker TEXT, PRIMARY KEY (reason, broker, since)
 ) WITHOUT ROWID;
+-- ``cyme.monitoring.history.words`` has the meaning of these two.
+CREATE TABLE IF NOT EXISTS word_parts (
+    id INTEGER PRIMARY KEY AUTOINCREMENT, first INTEGER, last INTEGER, chars INTEGER
+);
+CREATE TABLE IF NOT EXISTS vocabulary (
+    part INTEGER, word TEXT, PRIMARY KEY (part, word)
+) WITHOUT ROWID;
 """
+
+#: Later columns of ``tasks``, likewise.
+_ADDED_COLUMNS: Final = {"result": "TEXT", "is_indexed": "INTEGER"}
 
 
 def connect(path: Path) -> sqlite3.Connection:
@@ -253,21 +263,25 @@ def _prepare(db: sqlite3.Connection) -> None:
         error.sqlite_errorcode = sqlite3.SQLITE_NOTADB
         raise error
     db.executescript(_ADDITIONS)
+    present = {name for (name,) in db.execute("SELECT name FROM pragma_table_info('tasks')")}
+    for name, kind_of_column in _ADDED_COLUMNS.items():
+        if name not in present:
+            db.execute(f"ALTER TABLE tasks ADD COLUMN {name} {kind_of_column}")
 
 
 # --- how a task is written and read -------------------------------------------------------------
 
 DUE: Final = "(SELECT due FROM due_times WHERE task = tasks.position)"
 
-#: The columns of a task as ``sighting`` reads them; the arguments follow for a single task.
+#: The columns of a task as ``sighting`` reads them; ``DETAILS`` follow for a single task.
 COLUMNS: Final = f"""
     tasks.position, tasks.uuid, labels.name, labels.queue, labels.worker, labels.instance,
     labels.app, labels.state, labels."release", sent, received, started, run_us, retries,
     (SELECT text FROM texts WHERE id = tasks.exception), (SELECT text FROM texts WHERE id = url),
     root, parent, in_group, (SELECT text FROM texts WHERE id = traceback), returned,
-    cpu_us, peak_kib, kept_kib, {DUE}
+    cpu_us, peak_kib, kept_kib, {DUE}, args, kwargs, result
 """
-DETAILS: Final = "args, kwargs, plan, outer_group, tries"
+DETAILS: Final = "plan, outer_group, tries"
 
 #: The columns of a task as ``workflow_task`` reads them.
 WORKFLOW_COLUMNS: Final = """
@@ -318,8 +332,8 @@ def sighting(row: Sequence[Any]) -> TaskSighting:
     def moment(before_ms: int | None) -> float | None:
         return None if before_ms is None else at - before_ms / 1000
 
-    frames, returned, cpu_us, peak_kib, kept_kib, due, *arguments = details
-    args, kwargs, plan, outer_group, tries = arguments or (None,) * 5
+    frames, returned, cpu_us, peak_kib, kept_kib, due, args, kwargs, result, *of_one = details
+    plan, outer_group, tries = of_one or (None,) * 3
     return TaskSighting(
         uuid=id_text(uuid),
         name=name,
@@ -342,7 +356,7 @@ def sighting(row: Sequence[Any]) -> TaskSighting:
         group=None if group is None else id_text(group),
         release=release or None,
         place=location_in(frames or "") or None,
-        traceback=frames if arguments else None,
+        traceback=frames if of_one else None,
         args=args,
         kwargs=kwargs,
         plan=plan,
@@ -353,6 +367,7 @@ def sighting(row: Sequence[Any]) -> TaskSighting:
         peak_bytes=None if peak_kib is None else peak_kib * 1024,
         kept_bytes=None if kept_kib is None else kept_kib * 1024,
         due_at=moment(due),
+        result=result,
     )
 
 

@@ -1,25 +1,33 @@
 """Finds tasks in the history, the newest first, however rare they are.
 
-A search scans the newest rows first, because most matches are there. It finds the rest through the
-indexes, which list the tasks of each set of labels and each text in time order. Arguments have no
-index: the search scans the rows from the newest until its time is used up.
+A search by labels scans the newest rows first, because most matches are there. It finds the rest
+through the index that lists the tasks of each set of labels in time order. A text may also be in
+the arguments, the result, the exception or the URL, which have an index of their own (``words``).
 """
 
 from __future__ import annotations
 
 import json
+import re
 import sqlite3
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, contextmanager
 from heapq import heappush, heapreplace
 from pathlib import Path
 from typing import Final
 
-from cyme.monitoring.history import schema
+from cyme.monitoring.history import schema, words
 from cyme.monitoring.history.schema import COLUMNS, DETAILS, packed_id, sighting
 from cyme.monitoring.positions import ID_BITS, moment_at
-from cyme.monitoring.task_filter import COUNTED_MAX, TaskCount, TaskFilter, bounds_of, has_argument
+from cyme.monitoring.task_filter import (
+    COUNTED_MAX,
+    TaskCount,
+    TaskFilter,
+    bounds_of,
+    has_text,
+    is_number_in_arguments,
+)
 from cyme.monitoring.vitals import TaskSighting
 from cyme.monitoring.workflows import Ties, WorkflowTask
 
@@ -28,8 +36,8 @@ from cyme.monitoring.workflows import Ties, WorkflowTask
 NEWEST_ROWS: Final = 2_000
 NEWEST_READ: Final = 400
 
-#: Maximum number of matching texts. Tasks that have only further matching texts are not found.
-TEXTS_MAX: Final = 1_000
+#: Rows that the index of words lacks are read in portions of this many.
+SCANNED_AT_ONCE: Final = 20_000
 
 #: SQLite checks the deadline after this many steps.
 _STEPS: Final = 20_000
@@ -49,20 +57,16 @@ _RELATED: Final = {
 }
 
 _LIKE: Final = "LIKE :text ESCAPE '\\'"
-_LABELS_FIT: Final = f"(name {_LIKE} OR queue {_LIKE} OR worker {_LIKE} OR labels.release {_LIKE})"
-_TEXTS_FIT: Final = f"(SELECT id FROM texts WHERE text {_LIKE})"
-_FITS: Final = f"""
-({_LABELS_FIT} OR uuid = :uuid OR exception IN {_TEXTS_FIT} OR url IN {_TEXTS_FIT})
-"""
+_NAMES_FIT: Final = f"name {_LIKE} OR queue {_LIKE}"
+_WORKERS_FIT: Final = f"worker {_LIKE} OR labels.release {_LIKE}"
 
-#: LIKE filters first, because the function is slow. LIKE ignores case only for ASCII letters.
-_ARGUMENTS_FIT: Final = """
-((args LIKE :loose ESCAPE '\\' OR kwargs LIKE :loose ESCAPE '\\')
-    AND has_argument(:plain, args, kwargs))
-"""
+#: ``has_text`` in SQL, because each call of Python waits for its global lock. LIKE filters first,
+#: because GLOB is slow. Both know the cases of ASCII letters only.
+_HAS_ASCII: Final = f"({{0}} {_LIKE} AND lower(' ' || {{0}} || ' ') GLOB :glob)"
+_HAS_OTHER: Final = "has_text(:plain, {0})"
 
-#: The fraction of a search's time that the scan of arguments may take.
-_ARGUMENTS_PART: Final = 0.7
+#: The fraction of a search's time that the reading of texts may take.
+_TEXTS_PART: Final = 0.7
 
 
 def find(path: Path, uuids: Sequence[str], timeout_s: float) -> list[TaskSighting]:
@@ -91,11 +95,12 @@ def search(path: Path, wanted: TaskFilter, limit: int, timeout_s: float) -> list
     """
     began = time.monotonic()
     with reading(path, timeout_s) as db:
+        db.execute("BEGIN")  # the writer moves tasks into the index of words meanwhile
         finder = _Search(db, wanted, limit)
         positions = finder.positions()
-        if wanted.text and wanted.in_arguments:
-            _limit_time(db, began + timeout_s * _ARGUMENTS_PART)
-            positions = finder.with_arguments(positions)
+        if wanted.text:
+            _limit_time(db, began + timeout_s * _TEXTS_PART)
+            positions, _ = finder.with_texts(positions)
             _limit_time(db, began + timeout_s)
         rows = db.execute(
             f"SELECT {COLUMNS} {_FROM} WHERE position IN (SELECT value FROM json_each(?))"
@@ -142,7 +147,7 @@ def counts(
 
 
 def conditions_of(db: sqlite3.Connection, wanted: TaskFilter) -> tuple[str, dict[str, object]]:
-    """Return the SQL condition of a filter and its values, without the time and the arguments."""
+    """Return the SQL condition of a filter and its values, without the time."""
     return _Search(db, wanted, wanted.limit).conditions()
 
 
@@ -159,17 +164,24 @@ def reading(path: Path, timeout_s: float) -> Iterator[sqlite3.Connection]:
         yield db
 
 
+def _glob(text: str) -> str:
+    before = "[^0-9]" if re.match("[0-9]", text[:1]) else ""
+    after = "[^0-9]" if re.match("[0-9]", text[-1:]) else ""
+    escaped = re.sub(r"[*?[]", r"[\g<0>]", text.lower())
+    return f"*{before}{escaped}{after}*"
+
+
 class _Search:
     def __init__(self, db: sqlite3.Connection, wanted: TaskFilter, limit: int) -> None:
         self._db = db
-        db.create_function("has_argument", 3, has_argument, deterministic=True)
+        db.create_function("has_text", 2, has_text, deterministic=True)
         self._wanted = wanted
         self._limit = limit
         self._from, self._until = bounds_of(wanted)
         escaped = (wanted.text or "").replace("\\", "\\\\").replace("%", "\\%").replace("_", "\\_")
         self._values: dict[str, object] = {
             "text": f"%{escaped}%",
-            "loose": "%" + "".join(each if each.isascii() else "_" for each in escaped) + "%",
+            "glob": _glob(wanted.text or ""),
             "due": 1000 * (wanted.due_after or 0),
             "plain": wanted.text,
             "uuid": packed_id(wanted.text or ""),
@@ -185,12 +197,23 @@ class _Search:
         self._is_related = bool(related)
         #: All conditions but the text and the time.
         self._chosen = " AND ".join([*related, *has_labels]) or "true"
+        has_no_worker = is_number_in_arguments(wanted)
+        self._labels_fit = f"({_NAMES_FIT} OR {'false' if has_no_worker else _WORKERS_FIT})"
+        has = _HAS_ASCII if (wanted.text or "").isascii() else _HAS_OTHER
+        texts = words.WHOLE_TEXT if wanted.in_arguments else words.PUBLIC_TEXT
+        self._texts_fit = has.format(f"({texts})")
 
     def conditions(self) -> tuple[str, dict[str, object]]:
-        return f"{self._chosen} AND {_FITS if self._wanted.text else 'true'}", self._values
+        if not self._wanted.text:
+            return self._chosen, self._values
+        fits = f"{self._labels_fit} OR uuid = :uuid OR ({words.HAS_TEXT} AND {self._texts_fit})"
+        return f"{self._chosen} AND ({fits})", self._values
 
     def positions(self) -> list[int]:
-        fits, _ = self.conditions()
+        """Return the newest tasks that match by their labels or their ids."""
+        fits = self._chosen
+        if self._wanted.text:
+            fits += f" AND ({self._labels_fit} OR uuid = :uuid)"
         if self._is_related or (self._chosen == "true" and not self._wanted.text):
             return self._newest(fits, self._from, self._until)
         row = self._db.execute(
@@ -203,25 +226,69 @@ class _Search:
             positions += self._by_indexes(first, self._limit - len(positions))
         return positions
 
-    def with_arguments(self, found: Sequence[int]) -> list[int]:
-        """Add the tasks whose arguments match, searching back until the time is used up."""
-        first = found[-1] if len(found) >= self._limit else self._from
-        positions = set(found)
-        # A cursor reads one row ahead, so an interruption would lose the row that it has found.
-        self._db.create_function("note", 1, positions.add)
-        with suppress(sqlite3.OperationalError):
-            self._db.execute(
-                f"SELECT note(position) {_FROM} WHERE {_ARGUMENTS_FIT} AND {self._chosen}"
-                " AND position >= :first AND position < :until ORDER BY position DESC LIMIT :limit",
-                {**self._values, "first": first, "until": self._until, "limit": self._limit},
-            ).fetchall()
-        return sorted(positions, reverse=True)[: self._limit]
+    def with_texts(self, found: Sequence[int]) -> tuple[list[int], bool]:
+        """Add the tasks whose texts match, and return whether there was time to read them all."""
+        positions = sorted(found, reverse=True)
+        try:
+            for source in self._text_sources():
+                first = positions[-1] + 1 if len(positions) >= self._limit else self._from
+                for some in self._matching_in(source, first):
+                    positions = sorted({*positions, *some}, reverse=True)[: self._limit]
+        except sqlite3.OperationalError as exc:
+            if exc.sqlite_errorcode != sqlite3.SQLITE_INTERRUPT:
+                raise
+            return positions, False
+        return positions, True
+
+    def _text_sources(self) -> list[words.Part | str]:
+        """Return the parts of the index, and a condition for the rows that they lack."""
+        if self._is_related or not words.has_fts5():
+            return [words.HAS_TEXT]
+        return [*words.parts(self._db), words.UNINDEXED]
+
+    def _matching_in(self, source: words.Part | str, first: int) -> Iterator[list[int]]:
+        """Yield the newest matches of a source, in portions, so that a timeout loses few."""
+        if isinstance(source, str):
+            yield from self._scanned(source, first, self._until)
+            return
+        first, until = max(first, source.first), min(self._until, source.last + 1)
+        if first >= until:
+            return
+        query = words.query_for(self._db, source, self._wanted.text or "")
+        if query:
+            yield self._looked_up(source.table, query, first, until)
+        elif query is not None:
+            yield from self._scanned(words.HAS_TEXT, first, until)
+
+    def _looked_up(self, table: str, query: str, first: int, until: int) -> list[int]:
+        return self._positions_of(
+            f"SELECT position FROM {table} CROSS JOIN tasks ON position = {table}.rowid"
+            f" CROSS JOIN labels ON labels.id = tasks.labels WHERE {table} MATCH :query"
+            f" AND {table}.rowid >= :first AND {table}.rowid < :until"
+            f" AND {self._chosen} AND {self._texts_fit} ORDER BY {table}.rowid DESC LIMIT :limit",
+            {"query": query, "first": first, "until": until},
+        )
+
+    def _scanned(self, rows: str, first: int, until: int) -> Iterator[list[int]]:
+        left = self._limit
+        while left > 0 and first < until:
+            row = self._db.execute(
+                f"SELECT position FROM tasks WHERE {rows} AND position >= ? AND position < ?"
+                " ORDER BY position DESC LIMIT 1 OFFSET ?",
+                (first, until, SCANNED_AT_ONCE),
+            ).fetchone()
+            low = first if row is None or self._is_related else row[0]
+            some = self._newest(f"{rows} AND {self._chosen} AND {self._texts_fit}", low, until)
+            yield some
+            left, until = left - len(some), low
 
     def count(self) -> TaskCount:
-        fits = _FITS if self._wanted.text else "true"
-        if self._wanted.text and self._wanted.in_arguments:
-            fits = f"({fits} OR {_ARGUMENTS_FIT})"
-        where = f"{self._chosen} AND {fits} AND position >= :first AND position < :until"
+        if self._wanted.text:
+            positions, is_whole = self.with_texts(self.positions())
+            left_out = {each for (each,) in self._db.execute("SELECT id FROM left_out")}
+            is_exact = is_whole and len(positions) < self._limit
+            return TaskCount(len(set(positions) - left_out), is_exact)
+        where = f"{self._chosen} AND position >= :first AND position < :until"
         values = {**self._values, "first": self._from, "until": self._until, "limit": self._limit}
         # The index of labels reaches the tasks of a rare state without reading the others.
         source = _FROM_LABELS if self._wanted.states and not self._is_related else _FROM
@@ -254,26 +321,29 @@ class _Search:
 
         ``latest`` is the position of the latest such task before ``until``.
         """
-        fits = _LABELS_FIT if self._wanted.text else "true"
-        chosen = {"labels": f"SELECT id FROM labels WHERE {self._has_labels} AND {fits}"}
+        fits = self._labels_fit if self._wanted.text else "true"
         if self._wanted.text:
-            texts = f"SELECT id FROM texts WHERE text {_LIKE} LIMIT {TEXTS_MAX}"
-            chosen |= {"exception": texts, "url": texts}
             of_id = f"SELECT position, 'position', position {_FROM} WHERE uuid = :uuid"
             yield from self._db.execute(of_id, self._values)
-        for column, query in chosen.items():
-            yield from self._db.execute(
-                f"SELECT latest, '{column}', id FROM (SELECT id, (SELECT position FROM tasks"
-                f" WHERE {column} = chosen.id AND position < :until ORDER BY position DESC LIMIT 1)"
-                f" AS latest FROM ({query}) AS chosen) WHERE latest >= :first",
-                {**self._values, "first": self._from, "until": until},
-            )
+        yield from self._db.execute(
+            "SELECT latest, 'labels', id FROM (SELECT id, (SELECT position FROM tasks WHERE"
+            " tasks.labels = labels.id AND position < :until ORDER BY position DESC LIMIT 1)"
+            f" AS latest FROM labels WHERE {self._has_labels} AND {fits}) WHERE latest >= :first",
+            {**self._values, "first": self._from, "until": until},
+        )
 
     def _newest(self, where: str, first: int, until: int) -> list[int]:
         """Return the newest tasks between two positions that satisfy an SQL condition."""
-        rows = self._db.execute(
+        return self._positions_of(
             f"SELECT position {_FROM} WHERE {where} AND position >= :first AND position < :until"
             " ORDER BY position DESC LIMIT :limit",
-            {**self._values, "first": first, "until": until, "limit": self._limit},
+            {"first": first, "until": until},
         )
-        return [position for (position,) in rows]
+
+    def _positions_of(self, query: str, values: dict[str, object]) -> list[int]:
+        """Return the result of a query. It comes as one row, as each row waits for Python."""
+        (positions,) = self._db.execute(
+            f"SELECT json_group_array(position) FROM ({query})",
+            {**self._values, **values, "limit": self._limit},
+        ).fetchone()
+        return sorted(json.loads(positions), reverse=True)

@@ -16,6 +16,7 @@ from typing import Final
 from cyme.monitoring.history import bounds, rows, schema
 from cyme.monitoring.history.charts import MINUTE_S
 from cyme.monitoring.history.performance import PerformanceWriter
+from cyme.monitoring.history.words import WordWriter
 from cyme.monitoring.performance.runs import Run
 from cyme.monitoring.vitals import QueueVitals, TaskSighting
 
@@ -38,11 +39,12 @@ class HistoryWriter:
         self._db: sqlite3.Connection | None = None
         self._bounds = bounds.Bounds()
         self._performance = PerformanceWriter()
+        self._words = WordWriter()
 
     @property
     def is_behind(self) -> bool:
         """Whether the next write has upkeep to do, even without a task."""
-        return self._performance.is_behind
+        return self._performance.is_behind or self._words.is_behind
 
     def write(
         self,
@@ -73,6 +75,7 @@ class HistoryWriter:
             if queues is not None:
                 self._write_depths(db, now, queues)
             self._bounds.expire(db, now, self.kept_s, max(bounds.PRUNED_MIN, 2 * len(tasks)))
+            self._index(db, len(tasks))
             self._bounds.make_room(db, target=target, room=self.bytes_max)
 
     def expire(self, now: float) -> bool:
@@ -80,10 +83,14 @@ class HistoryWriter:
         with self._transaction() as db:
             self._performance.write(db, (), now)
             removed = self._bounds.expire(db, now, self.kept_s, bounds.PRUNED_IN_UPKEEP)
+            self._index(db, 0)
         bounds.free_pages(db)
         return not (
             removed == bounds.PRUNED_IN_UPKEEP or self.is_behind or self._bounds.is_sweeping
         )
+
+    def _index(self, db: sqlite3.Connection, added: int) -> None:
+        self._words.write(db, added, kept_s=self.kept_s, bytes_max=self.bytes_max)
 
     def shrink(self, excess: int, room: int) -> None:
         """Do a step towards a file with fewer bytes.

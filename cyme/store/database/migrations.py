@@ -223,4 +223,9 @@ MIGRATIONS: Sequence[Migration] = (
         AddColumn("cyme_app", "bundle", "{text}"),
         AddColumn("cyme_instance", "bundle", "{text}"),
     ),
+    # The keys whose values are masked in the arguments and results of tasks.
+    (
+        AddColumn("cyme_app", "masked_keys", "{text}"),
+        AddColumn("cyme_instance", "masked_keys", "{text}"),
+    ),
 )

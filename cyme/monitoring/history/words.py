@@ -1,0 +1,241 @@
+"""The index of the words and numbers in the arguments, results, exceptions and URLs of tasks.
+
+The index only names candidates, and the search checks their rows. So an outdated entry does no
+harm, and no single entry is ever removed, which SQLite's full-text index would pay for with more
+bytes. The index has *parts* instead, and a part goes as a whole with its last task.
+
+Laws:
+
+* a task with such a text is either in a part, or its row is ``UNINDEXED``. A search reads both. So
+  it also finds the rows of an earlier Cyme, and works in an SQLite without FTS5;
+* the tables raise no version of the file, because an earlier Cyme can ignore them;
+* numbers match as a whole. A word also matches inside longer ones, which ``vocabulary`` lists.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import sqlite3
+from collections.abc import Sequence
+from contextlib import closing
+from functools import cache
+from typing import Final, NamedTuple
+
+from cyme.monitoring.positions import POSITION_MAX, moment_at
+from cyme.monitoring.task_filter import folded
+
+#: A full history has about this many parts. In a quiet one, a part covers this share of its age.
+PARTS: Final = 32
+PART_CHARS_MIN: Final = 32 * 1024
+
+#: A write also indexes this many tasks of an earlier Cyme.
+CAUGHT_UP_MAX: Final = 10_000
+#: The tasks of one statement. Decoding more would keep Python's global lock for too long.
+TASKS_AT_ONCE: Final = 1_000
+
+#: A word that occurs inside more words than this narrows no search.
+LONGER_WORDS_MAX: Final = 200
+#: A number of this many digits is rare enough to spare a search the reading of the vocabulary.
+RARE_DIGITS: Final = 4
+#: A search looks up this many of its words and numbers, the longest.
+TERMS_MAX: Final = 6
+
+#: The texts of a task: those that every caller may search, and all.
+PUBLIC_TEXT: Final = """
+coalesce((SELECT text FROM texts WHERE id = tasks.exception), '') || char(10)
+|| coalesce((SELECT text FROM texts WHERE id = tasks.url), '')
+"""
+WHOLE_TEXT: Final = f"""
+{PUBLIC_TEXT} || char(10) || coalesce(args, '') || char(10) || coalesce(kwargs, '')
+|| char(10) || coalesce(result, '')
+"""
+
+HAS_TEXT: Final = "coalesce(args, kwargs, result, exception, url) IS NOT NULL"
+UNINDEXED: Final = f"is_indexed IS NULL AND {HAS_TEXT}"
+
+_TERM: Final = re.compile(r"[0-9]+|[^\W0-9_]+")
+
+_NEW_PART: Final = """
+CREATE VIRTUAL TABLE words_{} USING fts5(
+    words, content = '', columnsize = 0, detail = none, tokenize = ascii
+)
+"""
+
+_NEWEST_UNINDEXED: Final = f"""
+SELECT json_group_array(json_array(position, text)) FROM (
+    SELECT position, {WHOLE_TEXT} AS text FROM tasks
+    WHERE {UNINDEXED} AND position >= ? AND position < ? ORDER BY position DESC LIMIT ?
+)
+"""
+
+
+class Part(NamedTuple):
+    """A table of the index, the outer positions of its tasks, and the size of their texts."""
+
+    id: int
+    first: int
+    last: int
+    chars: int
+
+    @property
+    def table(self) -> str:
+        return f"words_{self.id:d}"
+
+
+@cache
+def has_fts5() -> bool:
+    with closing(sqlite3.connect(":memory:")) as db:
+        try:
+            db.execute(_NEW_PART.format(0))
+        except sqlite3.OperationalError:
+            return False
+    return True
+
+
+def parts(db: sqlite3.Connection) -> list[Part]:
+    """Return the parts, that of the newest task first."""
+    return [Part(*row) for row in db.execute("SELECT * FROM word_parts ORDER BY last DESC")]
+
+
+# --- writing ------------------------------------------------------------------------------------
+
+
+class WordWriter:
+    """Indexes the tasks of one file, within the transactions of the history's writer."""
+
+    def __init__(self) -> None:
+        self.is_behind = False
+
+    def write(self, db: sqlite3.Connection, added: int, *, kept_s: float, bytes_max: int) -> None:
+        """Index the tasks that were just added, and some earlier ones."""
+        # Not among the tables, because a large file would keep the branch from starting.
+        db.execute(f"CREATE INDEX IF NOT EXISTS unindexed ON tasks (position) WHERE {UNINDEXED}")
+        if not has_fts5():
+            return
+        chars_max = max(PART_CHARS_MIN, bytes_max // PARTS)
+        left = added + CAUGHT_UP_MAX
+        while left > 0 and (count := _index_some(db, chars_max, kept_s / PARTS)):
+            left -= count
+        self.is_behind = left <= 0
+
+
+def _index_some(db: sqlite3.Connection, chars_max: int, span_s: float) -> int:
+    """Index the newest tasks that need it, and return their number."""
+    known = parts(db)
+    oldest = min(known, key=lambda each: each.first, default=None)
+    # Old tasks stay out of the newest part, where their words would outlive them for long.
+    border = 0 if oldest is None else oldest.first
+    part = known[0] if known else None
+    tasks = _newest_unindexed(db, border, POSITION_MAX)
+    if not tasks:
+        part, tasks = oldest, _newest_unindexed(db, 0, border)
+    if not tasks:
+        return 0
+    newest = tasks[0][0]
+    if part is None or part.chars >= chars_max or _span_with_s(part, newest) > span_s:
+        part = _new_part(db, newest)
+    taken, chars = [], part.chars
+    for task in tasks:
+        taken.append(task)
+        chars += len(task[1])
+        if chars >= chars_max:
+            break
+    _add(db, part, taken[::-1], chars)
+    return len(taken)
+
+
+def _span_with_s(part: Part, position: int) -> float:
+    """Return the time that a part would span with a further task; 0 if it covers the task."""
+    if position > part.last:
+        return moment_at(position) - moment_at(part.first)
+    return moment_at(part.last) - moment_at(position) if position < part.first else 0.0
+
+
+def _newest_unindexed(db: sqlite3.Connection, first: int, until: int) -> list[tuple[int, str]]:
+    (tasks,) = db.execute(_NEWEST_UNINDEXED, (first, until, TASKS_AT_ONCE)).fetchone()
+    return sorted(json.loads(tasks), reverse=True)
+
+
+def _new_part(db: sqlite3.Connection, position: int) -> Part:
+    added = db.execute("INSERT INTO word_parts VALUES (NULL, ?, ?, 0)", (position, position))
+    assert added.lastrowid is not None
+    db.execute(_NEW_PART.format(added.lastrowid))
+    return Part(added.lastrowid, position, position, 0)
+
+
+def _add(db: sqlite3.Connection, part: Part, tasks: Sequence[tuple[int, str]], chars: int) -> None:
+    """Add tasks to a part. FTS5 is quick only if their positions rise."""
+    terms = {position: _TERM.findall(folded(text)) for position, text in tasks}
+    entries = json.dumps({position: " ".join(each) for position, each in terms.items()})
+    db.execute(
+        f"INSERT INTO {part.table} (rowid, words)"
+        " SELECT CAST(key AS INTEGER), value FROM json_each(?)",
+        (entries,),
+    )
+    words = [each for each in set().union(*terms.values()) if not _is_number(each)]
+    db.execute(
+        "INSERT OR IGNORE INTO vocabulary SELECT ?, value FROM json_each(?)",
+        (part.id, json.dumps(words)),
+    )
+    db.execute(
+        "UPDATE tasks SET is_indexed = 1 WHERE position IN (SELECT value FROM json_each(?))",
+        (json.dumps(list(terms)),),
+    )
+    db.execute(
+        "UPDATE word_parts SET first = min(first, ?), last = max(last, ?), chars = ? WHERE id = ?",
+        (tasks[0][0], tasks[-1][0], chars, part.id),
+    )
+
+
+def remove_unused(db: sqlite3.Connection) -> None:
+    """Remove the parts whose tasks have all gone."""
+    (oldest,) = db.execute("SELECT min(position) FROM tasks").fetchone()
+    for part in parts(db):
+        if oldest is not None and part.last >= oldest:
+            continue
+        if has_fts5():
+            db.execute(f"DROP TABLE {part.table}")
+        else:  # another SQLite has created it, and this one can only empty it
+            db.execute(f"DELETE FROM {part.table}_data")
+            db.execute(f"DELETE FROM {part.table}_idx")
+        db.execute("DELETE FROM vocabulary WHERE part = ?", (part.id,))
+        db.execute("DELETE FROM word_parts WHERE id = ?", (part.id,))
+
+
+# --- reading ------------------------------------------------------------------------------------
+
+
+def query_for(db: sqlite3.Connection, part: Part, text: str) -> str | None:
+    """Return a query of FTS5 that finds at least the tasks of a part that contain a text.
+
+    It is empty if the index cannot narrow the search, and None if no task has the text.
+    """
+    text = folded(text)
+    terms = sorted(_TERM.finditer(text), key=lambda each: -len(each[0]))[:TERMS_MAX]
+    is_narrow = any(_is_number(each[0]) and len(each[0]) >= RARE_DIGITS for each in terms)
+    choices = []
+    for term in terms:
+        is_at_edge = term.start() == 0 or term.end() == len(text)
+        if _is_number(term[0]) or not is_at_edge:
+            choices.append([term[0]])
+        elif not is_narrow:
+            choices.append(_words_around(db, part, term[0]))
+    if not all(choices):
+        return None
+    useful = (each for each in choices if len(each) <= LONGER_WORDS_MAX)
+    return " AND ".join(map(_any_of, useful))
+
+
+def _words_around(db: sqlite3.Connection, part: Part, word: str) -> list[str]:
+    query = "SELECT word FROM vocabulary WHERE part = ? AND instr(word, ?) LIMIT ?"
+    return [each for (each,) in db.execute(query, (part.id, word, LONGER_WORDS_MAX + 1))]
+
+
+def _any_of(terms: Sequence[str]) -> str:
+    quoted = " OR ".join(f'"{each}"' for each in terms)  # no term has a quote
+    return f"({quoted})"
+
+
+def _is_number(term: str) -> bool:
+    return "0" <= term[0] <= "9"
