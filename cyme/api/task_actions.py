@@ -53,11 +53,12 @@ class CancelParameters(Struct, kw_only=True):
 
 
 class CancelAllParameters(TaskFilterParameters, kw_only=True):
-    """Which tasks are cancelled."""
+    """Which tasks are cancelled. A dry run's ``selection`` narrows them to those it counted."""
 
     limit: Count = SELECTED_MAX
     terminate: Flag = False
     dry_run: Flag = False
+    selection: Text | None = None
 
 
 class LimitParameters(Struct, kw_only=True):
@@ -113,6 +114,7 @@ class CancelledReply(Struct, frozen=True, kw_only=True):
     and ``missed`` ones ran while the cancel was on its way. ``unread`` messages in RabbitMQ were
     not counted, and are cancelled if they match. At most ``out_of_reach`` more tasks may match and
     run. ``unreached`` are brokers that did not answer. ``warnings`` explain all of that.
+    ``selection`` names the tasks that the dry run of a search has counted.
     """
 
     count: int
@@ -124,6 +126,7 @@ class CancelledReply(Struct, frozen=True, kw_only=True):
     unreached: Sequence[str]
     is_complete: bool
     warnings: Sequence[str]
+    selection: str | None
 
 
 class TaskTypeReply(Struct, frozen=True, kw_only=True):
@@ -223,6 +226,7 @@ class TaskActionsResource(Resource):
             wanted_tasks(req, self._service),
             terminate=req.given["terminate"],
             dry_run=req.given["dry_run"],
+            selection=req.given.get("selection"),
             caller=req.caller,
             timeout_s=CANCEL_TIMEOUT_S,
         )

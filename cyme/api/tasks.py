@@ -20,6 +20,7 @@ from cyme.models.access import Clearance, Role, require
 from cyme.models.task_ids import origin_hint
 from cyme.models.tasks import TaskOutcome, TaskState
 from cyme.monitoring.task_filter import LIMIT_MAX, SCHEDULED, TaskFilter, only_scheduled, state_of
+from cyme.monitoring.vitals import TaskSighting
 from cyme.peers.late_branches import late_branches
 from cyme.service.service import Service
 from cyme.text.masking import masked_text, masked_value
@@ -27,8 +28,11 @@ from cyme.text.words import listed
 
 WAIT_S_MAX = 600.0
 
-#: The fields of a task that viewers cannot see.
-_FOR_OPERATORS = ("traceback", "args", "kwargs")
+#: The fields of a listed task that viewers cannot see, and those of a single task.
+_VALUES = ("args", "kwargs", "result")
+_FOR_OPERATORS = ("traceback", *_VALUES)
+
+_NOT_FOR_VIEWERS = "Viewers do not see the arguments and results of tasks."
 
 #: The header of a search that has not covered all arguments. It has the reason, as a sentence.
 ARGUMENTS_HEADER = "Cyme-Arguments-Note"
@@ -51,8 +55,8 @@ class TaskFilterParameters(msgspec.Struct, kw_only=True):
     """Filters for tasks. A task must match all of them.
 
     ``since`` and ``until`` apply to the task's latest event. With ``arguments``, an operator's
-    ``q`` also searches the recorded arguments. That is the default for reading tasks, but not for
-    retrying or cancelling them.
+    ``q`` also searches the recorded arguments and results. That is the default for reading tasks.
+    A retry or a cancel must ask for it.
     """
 
     app: Texts | None = None
@@ -134,9 +138,11 @@ class TaskResultReply(msgspec.Struct, frozen=True):
 
 
 class SeenTaskReply(msgspec.Struct, frozen=True, kw_only=True):
-    """A task as its events show it, without arguments or result. Unreported fields are null.
+    """A task as its events show it. Unreported fields are null.
 
-    ``due_at`` is its ETA, or the time of its retry. Its wait counts from then.
+    ``due_at`` is its ETA, or the time of its retry. Its wait counts from then. ``args``, ``kwargs``
+    and ``result`` are texts as Celery writes them, with their secrets masked. Only operators see
+    them, and only if the app had ``show_arguments`` when the task ran.
     """
 
     uuid: str
@@ -158,6 +164,9 @@ class SeenTaskReply(msgspec.Struct, frozen=True, kw_only=True):
     started_at: datetime | None
     ended_at: datetime | None
     returned: str | None
+    args: str | None
+    kwargs: str | None
+    result: str | None
 
 
 class ProgressReply(msgspec.Struct, frozen=True, kw_only=True):
@@ -187,8 +196,8 @@ class TaskDetailsReply(SeenTaskReply, frozen=True, kw_only=True):
 
     ``siblings`` are the members of its group, or the tasks with the same parent. ``workflow`` are
     all tasks of its workflow. Both cover about 1,000 tasks, unless ``is_workflow_whole``. Viewers
-    see neither the traceback nor the arguments. The arguments are null unless the app's settings
-    allow showing them.
+    do not see the traceback. ``arguments_note`` and ``result_note`` explain why the arguments, or
+    the result of a success, are not known.
     """
 
     waited_s: float | None
@@ -202,8 +211,16 @@ class TaskDetailsReply(SeenTaskReply, frozen=True, kw_only=True):
     workflow: WorkflowProgressReply
     is_workflow_whole: bool
     traceback: str | None
-    args: str | None
-    kwargs: str | None
+    arguments_note: str | None
+    result_note: str | None
+
+
+class WholeArgumentsReply(msgspec.Struct, frozen=True, kw_only=True):
+    """The masked arguments in a kept message. ``note`` explains why they are not whole."""
+
+    args: str
+    kwargs: str
+    note: str | None
 
 
 class TasksResource(Resource):
@@ -262,7 +279,8 @@ class TasksResource(Resource):
             req.resp.append_link(f"/cluster/tasks/{query}", "next")
         if late or not page.tasks or self._service.task_reports.absent_branches():
             note_missing_periods(req, self._service, selection, without=late)
-        return [reply(SeenTaskReply, each) for each in page.tasks]
+        hidden = {} if req.caller.role >= Role.OPERATOR else dict.fromkeys(_VALUES)
+        return [reply(SeenTaskReply, each, **hidden) for each in page.tasks]
 
     @operation("Count the recorded tasks", "GET /cluster/tasks/count", takes=TaskFilterParameters)
     def count_seen(self, req: ApiRequest) -> MatchCountReply:
@@ -306,8 +324,28 @@ class TasksResource(Resource):
             siblings=relatives.siblings,
             workflow=relatives.workflow,
             is_workflow_whole=relatives.is_whole,
+            **self._notes_on_values(req, seen),
             **hidden,
         )
+
+    def _notes_on_values(self, req: ApiRequest, seen: TaskSighting) -> dict[str, str | None]:
+        is_viewer = req.caller.role < Role.OPERATOR
+        why = _NOT_FOR_VIEWERS if is_viewer else self._service.task_reports.why_without_values(seen)
+        lacks_arguments = is_viewer or not (seen.args or seen.kwargs)
+        lacks_result = seen.state == TaskState.SUCCESS and (is_viewer or not seen.result)
+        return {
+            "arguments_note": why if lacks_arguments else None,
+            "result_note": why if lacks_result else None,
+        }
+
+    @operation(
+        "Show the whole arguments of a failed task",
+        "GET /cluster/tasks/{task}/arguments",
+        role=Role.OPERATOR,
+    )
+    def show_arguments(self, req: ApiRequest, task: str) -> WholeArgumentsReply:
+        """Read the arguments from the message that the task's worker has kept at the broker."""
+        return reply(WholeArgumentsReply, self._service.kept_arguments.read(task, **req.call))
 
 
 def wanted_tasks(req: ApiRequest, service: Service) -> TaskFilter:

@@ -70,7 +70,8 @@ class FailedTasks(Protocol):
     def count_given_way(self, task_ids: Collection[str], /) -> int:
         """Return how many of some tasks are known to have lost their copies to the budget."""
 
-    def details(self, task: FailedTask) -> KeptDetails: ...
+    def details(self, task: FailedTask, *, is_whole: bool = False) -> KeptDetails:
+        """With ``is_whole``, the arguments come from the body of the message."""
 
     def send(self, task: FailedTask) -> None:
         """Resend a task's original message. It is no longer kept once the broker accepts it."""

@@ -24,6 +24,8 @@ from cyme.client.replies.tasks import (
 )
 from cyme.client.replies.workers import InstanceInfo, WorkerInfo
 
+_NO_ARGUMENTS = frozenset({"()", "[]", "{}"})
+
 
 def queue_rate(index: int, title: str, **options: Any) -> Column[QueueRow]:
     """Return a column for the rate into (0) or out of (1) a queue, or else for its bound."""
@@ -82,6 +84,10 @@ def task_runner(task: SeenTaskInfo) -> str:
     """Return a task's instance, or the node name of a worker that Cyme did not start."""
     is_received = task.state != "PENDING"  # until then, the node is that of its sender
     return text_of(task.instance or (task.worker if is_received else None))
+
+
+def task_arguments(task: SeenTaskInfo) -> str:
+    return " ".join(each for each in (task.args, task.kwargs) if each and each not in _NO_ARGUMENTS)
 
 
 def alert_reason(alert: AlertInfo) -> str:

@@ -18,6 +18,7 @@ from cyme.client.replies.tasks import (
     StackInfo,
     TaskDetailsInfo,
     TaskRetryInfo,
+    WholeArgumentsInfo,
     WorkerTasksInfo,
     WorkflowInfo,
     WorkflowListInfo,
@@ -54,9 +55,9 @@ class TaskMethods:
     ) -> list[SeenTaskInfo]:
         """Return the tasks recorded from task events, newest first.
 
-        A task must match every filter. ``q`` is part of its name or id, ``worker`` is a node name,
-        and ``release`` is the release that its worker ran. ``since`` and ``until`` apply to the
-        task's last event; a number is seconds ago.
+        A task must match every filter. ``q`` is its id, or a part of its name, arguments, result or
+        exception. ``worker`` is a node name, and ``release`` is the release that its worker ran.
+        ``since`` and ``until`` apply to the task's last event; a number is seconds ago.
         """
         filters = {each: value for each, value in locals().items() if each != "self"}
         return self._calls.read_all(SeenTaskInfo, "GET", "/cluster/tasks/", query=filters)
@@ -87,6 +88,11 @@ class TaskMethods:
         """Return the details of a task, as recorded from its events."""
         return self._calls.read(TaskDetailsInfo, "GET", path_of("cluster", "tasks", uuid))
 
+    def task_arguments(self, uuid: str) -> WholeArgumentsInfo:
+        """Return the whole ``args`` and ``kwargs`` of a failed task, from its kept message."""
+        path = path_of("cluster", "tasks", uuid, "arguments")
+        return self._calls.read(WholeArgumentsInfo, "GET", path)
+
     def failures(self, **filters: Unpack[TaskFilters]) -> FailuresInfo:
         """Return the failed tasks as ``groups``, by exception and location in the code.
 
@@ -109,8 +115,9 @@ class TaskMethods:
     ) -> list[TaskRetryInfo]:
         """Run failed tasks again, or count them; return the progress for each broker.
 
-        The filters are those of ``tasks``, and ``rate`` is in tasks per second. The retry continues
-        in the cluster; ``task_retries`` returns its progress.
+        The filters are those of ``tasks``, and ``rate`` is in tasks per second. ``q`` searches
+        arguments and results only with ``arguments=True``. The retry continues in the cluster;
+        ``task_retries`` returns its progress.
         """
         query = {"rate": rate, "dry_run": dry_run, **filters}
         return self._calls.read_all(
@@ -179,14 +186,22 @@ class TaskMethods:
         )
 
     def cancel_matching(
-        self, *, terminate: bool = False, dry_run: bool = False, **filters: Unpack[TaskFilters]
+        self,
+        *,
+        terminate: bool = False,
+        dry_run: bool = False,
+        selection: str | None = None,
+        **filters: Unpack[TaskFilters],
     ) -> CancelledInfo:
         """Cancel the unfinished tasks that match the filters of ``tasks``, or count them.
 
         The result has the ``count`` of cancelled tasks and the number still ``running``. If
         ``is_complete`` is false, ``warnings`` lists the tasks that may still run.
+
+        ``q`` searches arguments only with ``arguments=True``. With the ``selection`` of a dry run,
+        only the tasks that it has counted are cancelled.
         """
-        query = {"terminate": terminate, "dry_run": dry_run, **filters}
+        query = {"terminate": terminate, "dry_run": dry_run, "selection": selection, **filters}
         timeout_s = max(CANCEL_TIMEOUT_S, self._calls.timeout_s)
         return self._calls.read(
             CancelledInfo, "POST", "/cluster/tasks/cancel/", query=query, timeout_s=timeout_s

@@ -17,6 +17,8 @@ class OpenTask(NamedTuple):
     #: When it was sent, in seconds since 1970 UTC. Only messages that Cyme sends have this.
     sent_at: float | None = None
     is_retry: bool = False
+    args: str = ""  # as the header of its message has them; not masked
+    kwargs: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -149,3 +149,6 @@ class KeptDetails:
     chords: tuple[KeptChord, ...] = ()  # those that wait for it, the innermost first
     later: tuple[str, ...] = ()  # the ids of the tasks that follow it, if it is in a chord
     app: str = ""  # the one that its attached worker announced
+    args: str = ""  # as its sender wrote them, or whole if that was asked for; not masked
+    kwargs: str = ""
+    why_not_whole: str = ""  # a sentence if the whole arguments were asked for in vain

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, deque
-from collections.abc import Callable, Iterable, Sequence, Set
+from collections.abc import Callable, Collection, Iterable, Sequence, Set
 from contextlib import suppress
 from copy import copy
 from dataclasses import replace
@@ -22,9 +22,9 @@ from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.latest import Latest
 from cyme.models.application import FindApplication
 from cyme.models.clock import Clock
-from cyme.models.records import BranchId, Broker
+from cyme.models.records import BranchId, Broker, WorkerSpec
 from cyme.models.records.tombstones import is_old
-from cyme.models.task_events import LOST, SENT, SUCCEEDED, SentTask
+from cyme.models.task_events import ARGUMENTS_CHARS_MAX, LOST, SENT, SUCCEEDED, SentTask
 from cyme.monitoring.collected import Reported, TaskFollower
 from cyme.monitoring.collector import Collecting
 from cyme.monitoring.errors.endings import ENDINGS, ending_of_event
@@ -268,26 +268,40 @@ class TaskMonitor:
         return where.app, release_of(where.instance, self._records.releases_of(where.app))
 
     def _shows_arguments(self, node: str) -> bool:
-        """Return whether the arguments of a worker's tasks may be shown."""
         where = self.locate(node)
-        records = (self._records.instance(where.instance or ""), self._records.app(where.app or ""))
-        flags = (record.spec.show_arguments for record in records if record is not None)
+        return self.shows_arguments(where.app, where.instance)
+
+    def shows_arguments(self, app: str | None, instance: str | None = None) -> bool:
+        """Return whether the arguments and results of some tasks may be shown."""
+        flags = (spec.show_arguments for spec in self._specs_of(app, instance))
         return next((each for each in flags if each is not None), False)
+
+    def mask_of(self, app: str | None, instance: str | None = None) -> ArgumentMask:
+        """Return what an app and its instance hide in the arguments and results of tasks."""
+        keys = (key for spec in self._specs_of(app, instance) for key in keys_in(spec.masked_keys))
+        return ArgumentMask(tuple(keys), self._records.secrets.of(app or ""))
+
+    def shown_arguments(self, apps: Collection[str], args: str, kwargs: str) -> tuple[str, str]:
+        """Return the arguments of a message as the history of each of some apps would have them."""
+        if not apps or not all(map(self.shows_arguments, apps)):
+            return "", ""
+        for mask in map(self.mask_of, apps):
+            args = mask.applied(args, ARGUMENTS_CHARS_MAX)
+            kwargs = mask.applied(kwargs, ARGUMENTS_CHARS_MAX)
+        return args, kwargs
+
+    def _specs_of(self, app: str | None, instance: str | None) -> list[WorkerSpec]:
+        records = (self._records.instance(instance or ""), self._records.app(app or ""))
+        return [each.spec for each in records if each is not None]
 
     def _mask_of_worker(self, node: str) -> ArgumentMask:
         where = self.locate(node)
-        mask = self.mask_of(where.app or "")
-        if where.instance is not None:
+        mask = self.mask_of(where.app, where.instance)
+        if where.instance is not None or where.app != self.watched_apps.own:
             return mask
-        # A sender announces no app, so the keys of all watched apps apply to it.
-        keys = (key for app in self.watched_apps.names() for key in self.mask_of(app).keys)
-        return replace(mask, keys=tuple(sorted({*mask.keys, *keys})))
-
-    def mask_of(self, app: str) -> ArgumentMask:
-        """Return what an app and its instances hide in the arguments and results of tasks."""
-        records = (self._records.app(app), *self._records.instances_of(app))
-        keys = {key for each in records if each for key in keys_in(each.spec.masked_keys)}
-        return ArgumentMask(tuple(sorted(keys)), self._records.secrets.of(app))
+        # It may be a sender, which announces no app. So the keys of every app apply.
+        keys = (key for app in self._records.apps() for key in keys_in(app.spec.masked_keys))
+        return replace(mask, keys=tuple(keys))
 
     def note_sent(
         self, broker: Broker, *, uuid: str, name: str, app: str, queue: str, url: str

@@ -134,7 +134,7 @@ class TaskReports(UseCases):
         unsure = [task.uuid for task in tasks if task.state != TaskState.SUCCESS or not task.name]
         sightings = self.sightings(unsure, timeout_s=timeout_s) if unsure else {}
         latest = (sightings.get(task.uuid, task) for task in tasks)
-        # A sighting may lack the arguments that its task was found by.
+        # The sighting of an earlier Cyme may lack the arguments that its task was found by.
         recheck = replace(wanted, text=None) if wanted.in_arguments else wanted
         matches = matcher(recheck, self._telemetry.locate)
         return tuple(task for task in latest if matches(task))
@@ -216,9 +216,22 @@ class TaskReports(UseCases):
         return tuple(self._telemetry.counts(filters, timeout_s=timeout_s))
 
     def keeps_arguments(self) -> bool:
-        """Return whether any task's arguments are recorded. Searching them is slow."""
+        """Return whether any task's arguments are recorded."""
         records: Iterable[App | Instance] = chain(self._records.apps(), self._records.instances())
         return any(each.spec.show_arguments for each in records)
+
+    def why_without_values(self, task: TaskSighting) -> str:
+        """Return a sentence on why the history lacks the arguments or the result of a task."""
+        if task.url:
+            return "The history has only the address of a queued URL."
+        if task.app and not self._telemetry.shows_arguments(task.app, task.instance):
+            return (
+                f"Cyme does not record the arguments and results of {task.app}. 'cyme set app "
+                f"{task.app} show_arguments=true' records those of new tasks."
+            )
+        if task.state == TaskState.PENDING and not task.received_at:
+            return "No worker has reported this task yet."
+        return "The task ran before Cyme recorded this, or its event did not arrive."
 
     def apps_without_arguments(self) -> list[str]:
         """Return the apps that have tasks whose arguments are not recorded.

@@ -77,6 +77,7 @@ from cyme.features.releases.stand_ins import StandIns
 from cyme.features.releases.trial_tasks import TrialTasks
 from cyme.features.releases.use_cases import Releases
 from cyme.features.releases.writer import ReleaseWriter
+from cyme.features.retrying.arguments import KeptArguments
 from cyme.features.retrying.by_id import RetriesById
 from cyme.features.retrying.facts import RetryFacts
 from cyme.features.retrying.use_cases import TaskRetries
@@ -331,6 +332,9 @@ class Service:
         )
         self.retries_by_id = RetriesById(
             context, self.task_retries, retry_facts, self.workflows, reports, cancelled
+        )
+        self.kept_arguments = KeptArguments(
+            context, self.task_retries, retry_facts, reports, telemetry
         )
         self.application_runs = runs = ApplicationRuns(
             context, applications, gateway, parts.machine
@@ -623,7 +627,7 @@ class Service:
             *(self.contacts, self.partitions),
             *(self.schedules, self.application_runs, self.beat_schedules),
             *(self.workflows, self.workflow_lists, self._workflow_facts, self._chords),
-            *(self.task_retries, self.task_cancelling),
+            *(self.task_retries, self.kept_arguments, self.task_cancelling),
             *(self.limits, self.task_limits),
             *(self.tasks, self.task_sending),
             *(self.builder, self._transfers, self._release_commands, self._command_runner),

@@ -295,7 +295,7 @@ class FakeFailedTasks:
     def count_given_way(self, task_ids: Collection[str]) -> int:
         return len(self.given_way.intersection(task_ids))
 
-    def details(self, task: FailedTask) -> KeptDetails:
+    def details(self, task: FailedTask, *, is_whole: bool = False) -> KeptDetails:
         return self.described.get(task.id, KeptDetails())
 
     def send(self, task: FailedTask) -> None:

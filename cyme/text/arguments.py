@@ -74,7 +74,7 @@ def _without_keyed_values(text: str, keys: tuple[str, ...]) -> str:
         return text
     parts, done = [], 0
     while key := before_value.search(text, done):
-        parts += text[done : key.end()], f"'{MASK}'"
+        parts += text[done : key.end()], MASK
         done = _end_of_value(text, key.end())
     return "".join(parts) + text[done:]
 

@@ -77,7 +77,9 @@ def role_meant(verb, template):
         return "admin"  # which chooses code, or reads the processes of the machine
     if template == "/cluster/trial":  # which writes nothing
         return "viewer"
-    is_for_operators = template.startswith(QUEUES_URLS) or template.endswith("/stack")
+    is_for_operators = template.startswith(QUEUES_URLS) or template.endswith(
+        ("/stack", "{task}/arguments")
+    )
     return "operator" if is_for_operators or verb not in READS else "viewer"
 
 

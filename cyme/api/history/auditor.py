@@ -44,7 +44,7 @@ _WITH_SECRETS = {
         "/{app}", "/instances", "/instances/{name}", "/{app}/instances/{name}",
         "/{app}/instances/{name}/stats",
         "/instances/{name}/log", "/{app}/instances/{name}/log", "/instances/{name}/log/chunk",
-        "/instances/{name}/log/tasks/{task}",
+        "/instances/{name}/log/tasks/{task}", "/cluster/tasks/{task}/arguments",
         "/cluster/releases", "/{app}/releases", "/{app}/releases/{number}",
         "/cluster/schedules", "/{app}/schedules/{name}",
         "/cluster/unmanaged-workers/{node}", "/cluster/adoptions/candidates",

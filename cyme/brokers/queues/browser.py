@@ -37,6 +37,7 @@ from cyme.brokers.surveys import QueuePass
 from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.open_tasks import OpenTask
 from cyme.models.records import Broker
+from cyme.models.task_events import ARGUMENTS_CHARS_MAX
 from cyme.worker_protocol.rabbitmq import differences, is_absent
 
 CONNECT_TIMEOUT_S: Final = 5.0
@@ -423,6 +424,8 @@ def _task(
         tuple(each for each in groups if isinstance(each, str)),
         sent_at=sent_at(headers),
         is_retry=bool(fields.get("retries")),
+        args=str(headers.get("argsrepr") or "")[:ARGUMENTS_CHARS_MAX],
+        kwargs=str(headers.get("kwargsrepr") or "")[:ARGUMENTS_CHARS_MAX],
     )
 
 

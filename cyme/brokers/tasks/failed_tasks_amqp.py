@@ -141,9 +141,9 @@ class FailedTaskQueue:
     def count_given_way(self, _task_ids: Collection[str], /) -> int:
         return 0  # RabbitMQ does not report what a full queue drops
 
-    def details(self, task: FailedTask) -> KeptDetails:
+    def details(self, task: FailedTask, *, is_whole: bool = False) -> KeptDetails:
         _, sent, body = cast(_Kept, task.message)
-        return kept_details(sent, sent["headers"], sent, body)
+        return kept_details(sent, sent["headers"], sent, body, is_whole=is_whole)
 
     def send(self, task: FailedTask) -> None:
         kept = cast(_Kept, task.message)

@@ -69,9 +69,11 @@ class FailedTaskFiles:
     def count_given_way(self, _task_ids: Collection[str], /) -> int:
         return 0  # workers do not note which files they drop
 
-    def details(self, task: FailedTask) -> KeptDetails:
+    def details(self, task: FailedTask, *, is_whole: bool = False) -> KeptDetails:
         about, body = self._kept(*self._files[task.id][-1])
-        return kept_details(about, about["headers"], about, body) if about else KeptDetails()
+        if not about:
+            return KeptDetails()
+        return kept_details(about, about["headers"], about, body, is_whole=is_whole)
 
     def send(self, task: FailedTask) -> None:
         """Send the latest message of a task to each queue where the task has failed."""

@@ -68,7 +68,7 @@ class FailedTaskHash:
         digests = (digest(each.encode())[: scripts.DIGEST_CHARS] for each in task_ids)
         return sum(each.encode() in noted for each in digests) if noted else 0
 
-    def details(self, task: FailedTask) -> KeptDetails:
+    def details(self, task: FailedTask, *, is_whole: bool = False) -> KeptDetails:
         kept = evaluate(self._channel, READ_SCRIPT, [MESSAGES], task.id)
         if kept is None:
             return KeptDetails()
@@ -77,7 +77,7 @@ class FailedTaskHash:
         properties = message["properties"]
         body = self._channel.decode_body(message.get("body") or "", properties.get("body_encoding"))
         route = properties.get("delivery_info") or {}
-        return kept_details(about, message.get("headers") or {}, route, body)
+        return kept_details(about, message.get("headers") or {}, route, body, is_whole=is_whole)
 
     def send(self, task: FailedTask) -> None:
         kept = evaluate(self._channel, READ_SCRIPT, [MESSAGES], task.id)

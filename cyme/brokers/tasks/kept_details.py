@@ -6,15 +6,22 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
+from cyme.brokers.tasks.kept_arguments import short_arguments, whole_arguments
 from cyme.models.tasks import KeptChord, KeptDetails
 
 
 def kept_details(
-    about: Mapping[str, Any], headers: Mapping[str, Any], route: Mapping[str, Any], body: bytes
+    about: Mapping[str, Any],
+    headers: Mapping[str, Any],
+    route: Mapping[str, Any],
+    body: bytes,
+    *,
+    is_whole: bool = False,
 ) -> KeptDetails:
     """Return the details; workers of release 0.1 noted neither their name nor the chord."""
     is_in_chord = about.get("is_in_chord")
     by_default_exchange = "" if route.get("exchange") else route.get("routing_key") or ""
+    args, kwargs, why = whole_arguments(headers, body) if is_whole else short_arguments(headers)
     return KeptDetails(
         name=str(headers.get("shadow") or headers.get("task") or ""),
         queue=str(about.get("queue") or by_default_exchange),
@@ -24,6 +31,9 @@ def kept_details(
         chords=tuple(map(_chord, about.get("chords") or ())),
         later=tuple(about.get("later") or ()),
         app=str(about.get("app") or ""),
+        args=args,
+        kwargs=kwargs,
+        why_not_whole=why,
     )
 
 

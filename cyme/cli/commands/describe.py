@@ -23,7 +23,7 @@ from cyme.cli.exits import BadUsage
 from cyme.cli.given import warn_of_ignored
 from cyme.cli.options import OUTPUT, command
 from cyme.cli.printing import form_of, print_rows, table, warn_of_periods
-from cyme.cli.reading import rows_of, rows_to_describe
+from cyme.cli.reading import rows_of, rows_to_describe, task_values
 from cyme.cli.reading.cluster import vitals
 from cyme.cli.reading.history import read_missing_periods
 from cyme.cli.reading.row_filter import RowFilter
@@ -92,7 +92,7 @@ _OF_PROCESSES: Sequence[Column[ProcessMemoryInfo]] = (
 _SHOWN_BELOW: Mapping[kinds.ResourceKind[Any], Sequence[str]] = {
     **dict.fromkeys(_WITH_INSTANCES, ("alerts", "instances")),
     kinds.SCHEDULES: ("next_runs", "last_runs", "cron", "every", "solar"),
-    kinds.TASKS: ("children", "workflow", "is_workflow_whole"),
+    kinds.TASKS: ("children", "workflow", "is_workflow_whole", *task_values.NOTES),
     kinds.WORKFLOWS: ("rows", "progress"),
 }
 #: Parameters that are rarely set, and are shown only then.
@@ -211,6 +211,8 @@ def print_details(session: Session, kind: kinds.ResourceKind[Any], names: Sequen
 def _described(session: Session, kind: kinds.ResourceKind[Any], row: TypedInfo) -> Iterator[str]:
     yield session.painted(f"{kind.singular} {one_line(str(row[kind.key]))}", Paint.BOLD)
     shown = _in_words(row)
+    if isinstance(row, TaskDetailsInfo):
+        shown = task_values.explained(session, row, shown)
     first = {name: shown[name] for name in _FIRST if shown.get(name)}
     advice = _advice(kind, row)
     if advice:

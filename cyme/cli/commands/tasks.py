@@ -31,6 +31,7 @@ from cyme.cli.options import (
 )
 from cyme.cli.parameters import json_or_text
 from cyme.cli.printing import print_data, print_rows
+from cyme.cli.reading.tasks import note_unsearched_arguments
 from cyme.cli.session import Session, present
 from cyme.cli.text import figures
 from cyme.cli.text.columns import column
@@ -43,10 +44,6 @@ from cyme.text.words import counted
 PROGRESS_S = 2.0
 
 _CHORD = "A chord's callback does not run after a retry; 'cyme continue TASK' runs it too."
-_NO_ARGUMENTS = (
-    "-q does not search arguments here, unlike in 'cyme get tasks'. To choose tasks by an "
-    "argument, list them there and name their ids."
-)
 
 _TAKEN: kinds.ResourceKind[TakenOverInfo] = kinds.ResourceKind(
     TakenOverInfo, "schedules", "schedule", (), "name",
@@ -163,9 +160,10 @@ _FILTERS = together(
     option("--group ID", "Choose the tasks of this group."),
     option(
         "-q, --search TEXT",
-        "Choose tasks with this in their name or error, not arguments.",
+        "Choose tasks with this in their arguments, result, error or name.",
         name="q",
     ),
+    option("--no-arguments", "Do not search arguments and results."),
     since("tasks", verb="Choose"),
     until("tasks", verb="Choose"),
     option("--dry-run", "Only count the tasks."),
@@ -177,7 +175,7 @@ def _chosen(
 ) -> dict[str, Any]:
     """Return the given filters. Refuse a mix of filters and task ids."""
     is_all = filters["is_all"]
-    chosen = present({**filters, "is_all": None})
+    chosen = present({**filters, "is_all": None, "no_arguments": None})
     if uuids and (chosen or is_all):
         raise BadUsage("Name tasks, or choose them by options, but not both.")
     if uuids and dry_run:
@@ -190,8 +188,9 @@ def _chosen(
     if uuids:
         return {}
     session.check_app()
-    if chosen.get("q"):
-        session.warn(_NO_ARGUMENTS)
+    if chosen.get("q") and not filters["no_arguments"]:
+        chosen["arguments"] = True
+        note_unsearched_arguments(session)
     return present({"app": session.app, **chosen})
 
 
@@ -205,6 +204,7 @@ none of them can be sent.""",
     """
     cyme retry 0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa
     cyme retry -a shop --name shop.tasks.charge --since 2h --dry-run
+    cyme retry -q ann@example.com               those of 'cyme get tasks -q' that have failed
     cyme retry --failure 3f7b0c61d2 --rate 200  a row of 'cyme get failures'
     cyme retry --stop                           stop a retry that is under way
     """,
@@ -258,6 +258,8 @@ def retry(
         f"Run {counted(count, 'failed task')} again{chords if in_chord else ''}",
         count,
     )
+    if count and "q" in chosen:  # tasks that have failed since the count were not confirmed
+        chosen.setdefault("until", figures.parsed(dry[0].began_at))
     begun = session.patient_client.retry_tasks(rate=rate, **chosen) if count else dry
     retries = begun if session.given.nowait else _ended(session, begun)
     _print_retries(session, retries)
@@ -384,6 +386,7 @@ exits with 8 if it cannot reach or end a task, and explains why.""",
     cyme cancel 0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa
     cyme cancel 0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa --terminate
     cyme cancel -a shop --name shop.tasks.remind --dry-run
+    cyme cancel -q 4711                         the unfinished tasks of one order
     """,
 )
 @_TASKS
@@ -415,6 +418,7 @@ def cancel(
             most = forecast.count + forecast.unread
             bound = "up to " if forecast.unread else ""
             session.confirm(f"Cancel {bound}{counted(most, 'task')}", most)
+            chosen["selection"] = forecast.selection
         results.append(matching(dry_run=dry_run))
         # The count is the command's result, unless another format has it.
         report = session.out if session.given.output is None else session.info

@@ -25,6 +25,9 @@ class SeenTaskInfo(TypedInfo):
     started_at: str | None
     ended_at: str | None
     returned: str | None
+    args: str | None = None
+    kwargs: str | None = None
+    result: str | None = None
 
 
 class ProgressInfo(TypedInfo):
@@ -55,8 +58,14 @@ class TaskDetailsInfo(SeenTaskInfo):
     workflow: WorkflowProgressInfo
     is_workflow_whole: bool
     traceback: str | None
-    args: str | None
-    kwargs: str | None
+    arguments_note: str | None = None
+    result_note: str | None = None
+
+
+class WholeArgumentsInfo(TypedInfo):
+    args: str
+    kwargs: str
+    note: str | None
 
 
 class MatchCountInfo(TypedInfo):
@@ -124,6 +133,7 @@ class CancelledInfo(TypedInfo):
     unreached: Sequence[str]
     is_complete: bool = True
     warnings: Sequence[str]
+    selection: str | None = None
 
 
 class TaskNowInfo(TypedInfo):

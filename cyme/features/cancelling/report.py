@@ -21,6 +21,7 @@ class Cancelled:
         unreached: The brokers that did not answer.
         is_complete: Whether all matching tasks are cancelled, and ended if that was requested.
         warnings: Sentences that explain why the cancel is incomplete, and other notes.
+        selection: Names the tasks that a dry run of a search has counted.
     """
 
     count: int = 0
@@ -32,6 +33,7 @@ class Cancelled:
     unreached: tuple[str, ...] = ()
     is_complete: bool = True
     warnings: tuple[str, ...] = ()
+    selection: str | None = None
 
 
 def combined(parts: Iterable[Cancelled]) -> Cancelled:

@@ -87,6 +87,7 @@ class CancelRun(UseCases):
     def __post_init__(self) -> None:
         super().__post_init__()
         self._began_at = self._clock.monotonic()
+        self.found: frozenset[str] = frozenset()
         self._reports: list[Cancelled] = []
         #: The workers that are expected to answer, and the answers of those that did.
         self._nodes: dict[str, Broker] = {}
@@ -104,7 +105,8 @@ class CancelRun(UseCases):
             cancelled=self._cancelled,
         )
 
-    def run(self, timeout_s: float) -> Cancelled:
+    def run(self, timeout_s: float, only: Container[str] | None = None) -> Cancelled:
+        """Cancel the matching tasks, or those of them that are in ``only``."""
         request = self._request
         search = self._new_search()
         with ExitStack() as passes:
@@ -116,6 +118,10 @@ class CancelRun(UseCases):
             finding.get()
             self._ask_workers(search)
             matches, doubtful = self._chosen(search)
+            if only is not None:
+                matches = {uuid: match for uuid, match in matches.items() if uuid in only}
+                doubtful = [each for each in doubtful if each in only]
+            self.found = frozenset([*matches, *doubtful])
             if not request.dry_run:
                 self._cancel(search, [*matches, *doubtful])
             outcomes = self._outcomes(matches)
@@ -158,6 +164,7 @@ class CancelRun(UseCases):
             cancelled=self._cancelled,
             heard_of=heard_of,
             locate=self._telemetry.locate,
+            shown_arguments=self._telemetry.shown_arguments,
         )
 
     def _failed_and_returning(self) -> list[TaskSighting]:

@@ -10,7 +10,7 @@ later tasks. The search therefore collects ids, from three sources:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Iterable, Mapping
+from collections.abc import Callable, Collection, Container, Iterable, Mapping
 from dataclasses import KW_ONLY, dataclass, field, replace
 from typing import NamedTuple
 
@@ -33,6 +33,7 @@ class CancelRequest:
     terminate: bool = False
     dry_run: bool = False
     is_confined: bool = False  # whether a task that may also be another app's is left alone
+    selection: str = ""  # names the tasks that a dry run has counted
 
     @property
     def lasting_id(self) -> str | None:
@@ -66,6 +67,7 @@ class CancelSearch:
         by_events: The open tasks that match according to their events, ignoring the time range.
         cancelled: The ids that are cancelled already.
         heard_of: Returns the latest events of any task.
+        shown_arguments: Returns the arguments of a message as its apps let a search see them.
 
     Attributes:
         matches: The tasks that were seen in a queue or at a worker.
@@ -81,6 +83,7 @@ class CancelSearch:
     cancelled: Container[str]
     heard_of: Callable[[str], TaskSighting | None]
     locate: Callable[[str], WorkerLocation]
+    shown_arguments: Callable[[Collection[str], str, str], tuple[str, str]]
 
     def __post_init__(self) -> None:
         task_filter = self.request.wanted
@@ -164,6 +167,9 @@ class CancelSearch:
         # Events add the URL, the release, a retry's exception, and the group on an old worker.
         base = heard or TaskSighting(uuid=task.uuid, at=task.sent_at or 0.0)
         queue = task.queue or base.queue or None
+        if self.request.wanted.in_arguments and not (base.args or base.kwargs):
+            args, kwargs = self.shown_arguments(self._apps_of(task, node), task.args, task.kwargs)
+            base = replace(base, args=args, kwargs=kwargs)
         return replace(base, name=task.name, queue=queue, worker=node, state=state)
 
     def _apps_of(self, task: OpenTask, node: str) -> frozenset[str]:

@@ -13,7 +13,9 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any, Final
+from uuid import uuid4
 
+from cyme.brokers.keys import broker_key
 from cyme.brokers.monitor import Brokers
 from cyme.brokers.surveys import WorkerSurveys
 from cyme.controller.applications import Applications
@@ -25,6 +27,7 @@ from cyme.features.cancelling.run import UNDER_WAY, CancelRun, is_task_id
 from cyme.features.cancelling.search import CancelRequest
 from cyme.features.sending.use_cases import TASK_ID_CHARS_MAX
 from cyme.greenlets.gather import for_all
+from cyme.latest import Latest
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import App, BranchId, Broker
 from cyme.models.tasks import TaskState
@@ -60,6 +63,9 @@ COMMAND_TIMEOUT_S: Final = 2.0
 #: A shorter id may be a part of another one, so a search for its text is not exact.
 UNIQUE_ID_CHARS_MIN: Final = 32
 
+#: A branch remembers the tasks of this many dry runs.
+SELECTIONS_MAX: Final = 20
+
 #: Pools that cannot end a running task.
 _UNSTOPPABLE: Final = frozenset({"threads", "solo"})
 
@@ -72,6 +78,11 @@ class TaskCancelling(UseCases):
     _cancelled: CancelledTasks
     _new_run: Callable[..., CancelRun]  # takes the plan, the request and ``publish``
     _store_at: Callable[[Broker], str]  # for attached workers; returns a warning
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        #: The ids that each dry run has counted on a broker; None if it could not read them all.
+        self._selections: Latest[tuple[str, str], frozenset[str] | None] = Latest(SELECTIONS_MAX)
 
     def cancel(
         self, uuid: str, *, terminate: bool = False, caller: Caller, timeout_s: float
@@ -122,20 +133,28 @@ class TaskCancelling(UseCases):
         *,
         terminate: bool = False,
         dry_run: bool = False,
+        selection: str | None = None,
         caller: Caller,
         timeout_s: float,
     ) -> Cancelled:
         """Cancel all unfinished tasks that match, including those that wait in queues.
 
-        ``terminate`` also ends running tasks, if their pools can. ``dry_run`` only counts.
+        ``terminate`` also ends running tasks, if their pools can. ``dry_run`` only counts. That of
+        a search returns a ``selection``, with which a cancel leaves later matches alone.
         """
         require(caller, Role.OPERATOR, "cancel tasks")
         if task_filter.group is not None:
             _check_id("group", task_filter.group)
         if task_filter.states is not None and set(UNDER_WAY).isdisjoint(task_filter.states):
             return Cancelled()
-        request = CancelRequest(wanted=task_filter, terminate=terminate, dry_run=dry_run)
-        return self._cancel(request, caller, timeout_s)
+        if not task_filter.text and selection:
+            raise InvalidRequest.of("selection", "needs the search q of its dry run")
+        if task_filter.text and dry_run:
+            selection = uuid4().hex
+        request = CancelRequest(
+            wanted=task_filter, terminate=terminate, dry_run=dry_run, selection=selection or ""
+        )
+        return replace(self._cancel(request, caller, timeout_s), selection=selection)
 
     def _will_run_again(self, task: TaskSighting) -> bool:
         """Return whether a task has failed, and its broker will deliver it again."""
@@ -214,7 +233,22 @@ class TaskCancelling(UseCases):
             raise Conflict(f"The branch {self._records.branch_id} does not know that broker yet.")
         publish = partial(self._publish, plan, request.terminate, caller)
         run = self._new_run(plan, request, publish)
-        return combined([run.run(timeout_s), unloaded])
+        return combined([self._run_selected(run, request, plan.broker, timeout_s), unloaded])
+
+    def _run_selected(
+        self, run: CancelRun, request: CancelRequest, broker: Broker, timeout_s: float
+    ) -> Cancelled:
+        """Remember which tasks a dry run counts, or cancel only those."""
+        if not request.selection:
+            return run.run(timeout_s)
+        key = request.selection, broker_key(broker)
+        if request.dry_run:
+            forecast = run.run(timeout_s)
+            self._selections[key] = None if forecast.unread else run.found
+            return forecast
+        if key not in self._selections:
+            raise Conflict("The branch no longer knows which tasks were counted. Count them again.")
+        return run.run(timeout_s, only=self._selections[key])
 
     def _learn_queues(self, request: CancelRequest, timeout_s: float) -> Cancelled:
         """Wait for applications that are not loaded yet; they name their brokers and queues."""

@@ -104,6 +104,8 @@ class RetryFacts(UseCases):
             apps = {details.app}
         if only_app is not None and apps != {only_app}:
             return False
+        args, kwargs = self._telemetry.shown_arguments(apps, details.args, details.kwargs)
+        details = replace(details, args=args, kwargs=kwargs)
         return rules.matches_message(
             task_filter, task.id, task.failed_at, details, apps=apps, locate=self._telemetry.locate
         )

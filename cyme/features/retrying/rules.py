@@ -163,6 +163,8 @@ def matches_message(
         worker=details.worker,
         state=TaskState.FAILURE,
         at=failed_at,
+        args=details.args,
+        kwargs=details.kwargs,
     )
     matches = matcher(replace(task_filter, apps=None), locate)
     return matches(sighting)

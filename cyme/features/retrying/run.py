@@ -128,14 +128,14 @@ class RetryRun:
                 self._seen = {each: at for each, at in self._seen.items() if each in dealt_with}
                 gevent.sleep(AWAY_RETRY_S)
 
-    def details(self) -> dict[str, KeptDetails]:
+    def details(self, *, is_whole: bool = False) -> dict[str, KeptDetails]:
         """Return the details of the selected tasks that are kept, and change nothing."""
         by_id: dict[str, KeptDetails] = {}
         began = self.clock.monotonic()
         with self.tasks.failed_tasks(self.broker) as kept:
             for task in kept:
                 if task.id in self.selected:
-                    by_id[task.id] = kept.details(task)
+                    by_id[task.id] = kept.details(task, is_whole=is_whole)
                 if len(by_id) == len(self.selected):
                     break
                 if self.clock.monotonic() - began >= SLICE_S:

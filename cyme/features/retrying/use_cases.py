@@ -23,7 +23,7 @@ from gevent.pool import Group
 from cyme.brokers.keys import broker_key, queues_at, shares_queues
 from cyme.brokers.task_interfaces import TaskGateway
 from cyme.controller.use_cases import UseCases
-from cyme.errors import Conflict, CymeError, DeadlineExceeded
+from cyme.errors import Conflict, CymeError, DeadlineExceeded, Unavailable
 from cyme.features.retrying import rules
 from cyme.features.retrying.facts import RetryFacts
 from cyme.features.retrying.rules import RetryState, TaskRetry
@@ -232,6 +232,28 @@ class TaskRetries(UseCases):
         chosen.get()  # raises what ``choose`` has raised
         greenlet.join(timeout=min(SHORT_RETRY_S, timeout_s * (1 - CHOICE_PART) / 2))
         return self._progress_of(retry_id)
+
+    def kept_details(
+        self, broker: Broker, uuid: str, *, caller: Caller, timeout_s: float
+    ) -> KeptDetails | None:
+        """Read a task's kept message with its whole arguments, in turn with the retries."""
+        self._check_free([broker], caller)
+        found: dict[str, KeptDetails] = {}
+
+        def select(run: RetryRun) -> None:
+            found.update(run.details(is_whole=True))
+            run.select(())
+
+        retry_id, greenlet = self._start(broker, TaskFilter(), uuid, 0.0, caller, select)
+        greenlet.join(timeout=timeout_s * CHOICE_PART)
+        greenlet.kill(timeout=timeout_s * (1 - CHOICE_PART) / 2)
+        reading = self._retries[retry_id]
+        if greenlet.dead:
+            del self._retries[retry_id]  # it was no retry
+        if not found and reading.state is not RetryState.DONE:
+            why = reading.reason or "The broker took too long."
+            raise Unavailable(f"The kept messages cannot be read. {why}")
+        return found.get(uuid)
 
     def _check_free(self, brokers: Sequence[Broker], caller: Caller) -> None:
         require(caller, Role.OPERATOR, "run tasks again")

@@ -27,6 +27,14 @@ def shop(request, browser):
 
 
 @pytest.fixture
+def recording(shop):
+    """Let the shop show arguments and results for one job."""
+    shop.branch.put(f"/{shop.app}/", show_arguments=True)
+    yield
+    shop.branch.put(f"/{shop.app}/", show_arguments=False)
+
+
+@pytest.fixture
 def person(shop, browser):
     """Yield a person at the Overview. ``person.start()`` returns there, and counts anew."""
     with opening(browser, {}) as open_page:

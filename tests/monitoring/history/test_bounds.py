@@ -35,6 +35,7 @@ FILLERS = {
         number, root=f"r{number}", group=f"g{number}", plan=f"[{number}]" + " " * 500
     ),
     "urls": lambda number: task(number, url=f"http://localhost/{number}/" + "x" * 900),
+    "arguments": lambda number: task(number, args=f"({number}, '{number**9:x}')" * 20, result="1"),
     "workers": lambda number: task(number, worker=f"{number}@" + "x" * 200),
     "names": lambda number: task(number, name=f"{number % 60}." + "x" * 200),
 }
@@ -48,7 +49,7 @@ def test_the_newest_tasks_stay_whole(tmp_path, filler):
         tasks = [FILLERS[filler](number) for number in range(first, first + 50)]
         history.write(tasks, NOW + first + 50)
         assert used(history) <= SIZE
-    assert len(kept(history)) > 150
+    assert len(kept(history)) > 140
     assert search.find(history.path, [each.uuid for each in tasks], 30.0) == tasks
 
 

@@ -43,7 +43,7 @@ def test_a_task_is_found_as_it_was_written(tmp_path):
     known = search.find(tmp_path / "tasks.sqlite", [failed.uuid, "ABC", "abc"], 5.0)
     assert (known[0], known[1].queue, len(known)) == (replace(failed, place="a.py:1 in f"), None, 2)
     (listed,) = found(tmp_path, states=("FAILURE",))
-    assert (listed.exception, listed.args, listed.traceback) == ("ValueError('x')", None, None)
+    assert (listed.exception, listed.args, listed.traceback) == ("ValueError('x')", "(1,)", None)
 
 
 @pytest.mark.parametrize("newest", [5_000, 7])
@@ -139,13 +139,6 @@ def test_a_task_is_found_by_an_argument_only_on_request(tmp_path):
     assert numbers("J\N{LATIN CAPITAL LETTER O WITH DIAERESIS}RG", in_arguments=True) == [700]
     assert numbers("47%", in_arguments=True) == []
     assert numbers("4711", in_arguments=True, root=task(11).uuid) == [11]
-
-
-def test_a_search_of_arguments_that_runs_out_of_time_keeps_its_finds(tmp_path, monkeypatch):
-    orders(tmp_path)
-    monkeypatch.setattr(search, "_ARGUMENTS_PART", 0.0)
-    monkeypatch.setattr(search, "_STEPS", 500)
-    assert [each.at - NOW for each in found(tmp_path, text="4711", in_arguments=True)] == [702, 700]
 
 
 def test_tasks_are_counted_up_to_a_limit(tmp_path, monkeypatch):

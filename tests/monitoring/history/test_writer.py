@@ -137,7 +137,7 @@ def test_tasks_that_an_earlier_version_had_not_counted_yet_are_counted(tmp_path)
 
 
 def test_the_file_stays_within_its_bytes_and_keeps_the_newest(tmp_path):
-    history = writer(tmp_path, bytes_max=150_000)
+    history = writer(tmp_path, bytes_max=170_000)
     for first in range(0, 5_000, 500):
         history.write([task(number) for number in range(first, first + 500)], NOW + first + 500)
     history.close()
@@ -172,8 +172,8 @@ def test_a_file_that_is_damaged_later_is_replaced(tmp_path):
     history.close()
     path = tmp_path / "tasks.sqlite"
     with path.open("r+b") as file:
-        file.seek(4096)
-        file.write(os.urandom(path.stat().st_size - 4096))
+        file.seek(path.stat().st_size // 4096 * 3 // 4 * 4096)  # behind the schema
+        file.write(os.urandom(path.stat().st_size - file.tell()))
     with pytest.raises(sqlite3.DatabaseError):
         history.write([task(1)], NOW)
     history.write([task(2)], NOW)

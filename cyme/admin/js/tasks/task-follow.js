@@ -12,6 +12,7 @@ import { usageFacts } from "../performance/measures.js";
 import { href } from "../router.js";
 import { taskTimeline } from "./task-timeline.js";
 import { isFinal, progressText, resultView, shownState, taskBadge } from "./task-view.js";
+import { taskValues } from "./task-values.js";
 import { pause } from "../widgets/waiting.js";
 
 /** A request waits only briefly for the result, as all tabs share six connections. */
@@ -38,7 +39,9 @@ export class TaskFollow {
     this.story = h("div", { class: "task-story" });
     this.outcome = h("div", { class: "task-outcome" });
     this.timeline = taskTimeline();
-    this.node = h("div", { class: "task-follow" }, this.badge, this.timeline.node, this.story, this.outcome);
+    this.values = taskValues({ api });
+    const parts = [this.badge, this.timeline.node, this.story, this.outcome, this.values.node];
+    this.node = h("div", { class: "task-follow" }, parts);
     if (app) void this.#wait();
     void this.#look();
   }
@@ -120,6 +123,7 @@ export class TaskFollow {
     fill(this.badge, taskBadge(shownState(this.state, this.sighting?.due_at)));
     if (this.sighting) this.timeline.update(this.sighting);
     fill(this.story, this.#facts());
+    this.values.update(this.sighting, this.result);
     this.changed(this.state);
   }
 
@@ -157,14 +161,11 @@ export class TaskFollow {
         seen.runtime_s === null || seen.runtime_s === undefined ? null : ["Took", duration(seen.runtime_s)],
         ...usageFacts(seen),
         // A result shows the exception in full, but an app may keep its results elsewhere.
-        seen.exception && !this.hasResult
+        seen.exception && !this.result
           ? ["Failed with", h("span", { class: "problem-text" }, seen.exception)]
           : null,
         seen.retries ? ["Retries", seen.retries] : null,
         seen.returned ? ["Returned because", seen.returned] : null,
-        seen.args || seen.kwargs
-          ? ["Arguments", h("code", { class: "wrap-anywhere" }, [seen.args, seen.kwargs].filter(Boolean).join(" "))]
-          : null,
         seen.parent ? ["Sent by", this.#task(seen.parent)] : null,
         seen.workflow?.total > 1 ? ["Workflow", this.#workflow(seen)] : null,
         seen.children?.length
@@ -195,7 +196,7 @@ export class TaskFollow {
 
   async #end(/** @type {Schema.TaskResultReply} */ result) {
     this.state = result.state;
-    this.hasResult = true;
+    this.result = result;
     try {
       this.sighting = (await this.#seen()) ?? this.sighting;
     } catch {
@@ -203,6 +204,6 @@ export class TaskFollow {
     }
     this.close();
     this.#draw();
-    fill(this.outcome, resultView(result));
+    fill(this.outcome, result.state === "FAILURE" || result.traceback ? resultView(result) : null);
   }
 }

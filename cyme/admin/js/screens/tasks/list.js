@@ -1,4 +1,4 @@
-/* The tasks by name, over time, and in a list.
+/* The list of tasks, and below it their failures, their names and their course over time.
 
    /admin/tasks/?q=mail&state=FAILURE&app=shop&queue=orders&name=shop.pay&hours=24 */
 
@@ -12,8 +12,10 @@ import { periodOf, periodQuery, periodText } from "../../widgets/periods.js";
 import { releaseAnnotations } from "../../apps/release-annotations.js";
 import { missingPeriods } from "../../tasks/missing-periods.js";
 import { sendTask } from "../../tasks/task-actions.js";
+import { cancelMany } from "../../tasks/task-cancels.js";
 import { perMinute } from "../../tasks/task-rates.js";
 import { retryMany } from "../../tasks/task-retries.js";
+import { isFinal } from "../../tasks/task-view.js";
 import { queueUrl } from "../../tasks/url-form.js";
 import { loaded, waiting } from "../../widgets/waiting.js";
 import { failureGroups } from "./failures.js";
@@ -22,6 +24,8 @@ import { privateArguments } from "./private-arguments.js";
 import { taskTable } from "./table.js";
 
 const PAGE = 100;
+/** Without a filter the list begins short, so that the failures and the figures are near. */
+const NEWEST = 15;
 /** The list grows up to this many rows; a narrower filter reaches older tasks. */
 const ROWS_MAX = 5_000;
 const LOOK_MS = 3_000;
@@ -124,6 +128,7 @@ class TaskList {
       run: () => this.#retry(),
       ...guard,
     });
+    this.cancel = button("Cancel waiting tasks", { icon: "stop", small: true, run: () => this.#cancel(), ...guard });
     this.chart = seriesChart({
       label: "Tasks a minute",
       unit: "/min",
@@ -140,7 +145,7 @@ class TaskList {
     this.older.hidden = true;
     this.urlButton = button("Queue a URL", { small: true, run: () => this.#send(queueUrl), ...guard });
     this.list = panel(
-      { title: "Task list", note: this.total, flush: true, actions: [this.retry, this.pause] },
+      { title: "Task list", note: this.total, flush: true, actions: [this.retry, this.cancel, this.pause] },
       this.trouble,
       this.queueNote,
       this.gaps.node,
@@ -156,7 +161,7 @@ class TaskList {
     this.search = searchBox({
       label: "Search tasks",
       value: this.filters.q,
-      placeholder: "Argument, id, name or exception",
+      placeholder: "Argument, result, error, name or id",
       ms: 250,
       run: (q) => this.#set({ q }),
     });
@@ -171,9 +176,9 @@ class TaskList {
       }),
       h("div", { class: "toolbar" }, this.search, this.selects),
       this.privacy,
+      this.list,
       this.failures.node,
       this.figures,
-      this.list,
     );
     this.#options();
   }
@@ -197,9 +202,10 @@ class TaskList {
         options: [["", all], ...new Set([this.filters[name], ...values].filter(Boolean))],
       });
     void this.#explainSearch();
-    // With a filter the list comes first. Move the figures, so that the list keeps the focus.
-    if (this.isFiltered && !this.list.nextSibling) this.list.after(...this.figures);
-    else if (!this.isFiltered && this.list.nextSibling) this.list.before(...this.figures);
+    // Whoever asks for failed tasks gets their causes first. Move those, so that the list keeps the focus.
+    const place = this.filters.state === "FAILURE" ? this.privacy : this.list;
+    if (place.nextSibling !== this.failures.node) place.after(this.failures.node);
+    this.cancel.hidden = !this.filters.q || isFinal(this.filters.state);
     this.states.input.value = this.filters.state;
     this.urlButton.hidden = !live.supervises(this.filters.app);
     refill(this.selects, [apps, queues, this.filters, this.hours, this.past], () => [
@@ -263,11 +269,11 @@ class TaskList {
   #lookAnew() {
     this.#options();
     this.looks = 0;
-    if (this.isPaused && this.rows.length > PAGE) this.#toggle();
+    if (this.isPaused && this.rows.length > NEWEST) this.#toggle();
     else void this.#look();
   }
 
-  /** A search may read the whole history, so it is repeated seldom. */
+  /** A search costs more than a list, so it is repeated seldom. */
   #tick() {
     // Do not abort a slow request for the next poll, or it would never finish.
     if (document.hidden || this.isPaused || this.looksUnderWay) return;
@@ -305,10 +311,10 @@ class TaskList {
       /** @type {Record<string, string>} */
       const query = { ...this.filters, ...this.#times() };
       const { failure, ...others } = query;
-      // With other filters, keep the list above the fold.
       if (this.isFiltered && query.state !== "FAILURE") this.failures.hide();
       else if (isThorough) void this.failures.show(others, failure);
-      const page = await api.request("GET", "/cluster/tasks/", { query: { ...query, limit: PAGE }, signal });
+      const limit = this.isFiltered ? PAGE : NEWEST;
+      const page = await api.request("GET", "/cluster/tasks/", { query: { ...query, limit }, signal });
       const [first, second] = page.data;
       if (this.opensMatch && this.filters.q && first && !second) return go(href("tasks", first.app || "-", first.uuid));
       this.opensMatch = false;
@@ -352,7 +358,7 @@ class TaskList {
 
   #show(before, /** @type {{ data: Schema.SeenTaskReply[], headers: Headers }} */ { data, headers }) {
     this.rows = [...before, ...data];
-    this.next = /<([^>]+)>; rel="?next/.exec(headers.get("Link") ?? "")?.[1];
+    this.next = /<([^>]+)>; rel="?next/.exec(headers.get("Link") ?? "")?.[1].replace(/\blimit=\d+/, `limit=${PAGE}`);
     this.older.hidden = !this.next || this.rows.length >= ROWS_MAX;
     this.table.setRows(this.rows);
     this.table.retell();
@@ -391,6 +397,11 @@ class TaskList {
   async #retry(failure = this.filters.failure) {
     await retryMany(this.context, { ...this.filters, failure, arguments: true, ...this.#times() }, this.#period());
     this.#lookAnew();
+  }
+
+  async #cancel() {
+    const { failure: _, ...filters } = this.filters;
+    if (await cancelMany(this.context, { ...filters, arguments: true, ...this.#times() })) this.#lookAnew();
   }
 
   async #send(how) {

@@ -39,8 +39,9 @@ export function privateArguments(/** @type {Context} */ context, /** @type {Sche
 
 async function record(/** @type {Context} */ { api, live }, app) {
   const body =
-    "From now on Cyme writes the first 500 characters of the arguments to the task history, " +
-    "where operators can read and search them. Leave this off if arguments contain secrets. No worker restarts.";
+    "From now on Cyme writes the arguments and results of tasks to the history, where operators can read and " +
+    "search them. It masks the values under keys such as password and token. Leave this off if they contain " +
+    "other secrets. No worker restarts.";
   if (!(await confirm({ title: `Record the task arguments of ${app}?`, body, action: "Record arguments" }))) return;
   live.apps.put(await api.put(api.path(app), { body: { show_arguments: true } }));
   toast(`New tasks of ${app} can be found by their arguments`);

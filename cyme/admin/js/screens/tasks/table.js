@@ -4,6 +4,7 @@ import { h } from "../../dom.js";
 import { duration, NOTHING } from "../../format.js";
 import { link, time } from "../../parts.js";
 import { createTable } from "../../table/table.js";
+import { argumentsText } from "../../tasks/task-values.js";
 import { shownState, taskBadge } from "../../tasks/task-view.js";
 import { figureColumn } from "../../table/columns.js";
 
@@ -11,6 +12,8 @@ const ID_CHARS = 8;
 const TONES = { FAILURE: "bad", REJECTED: "bad", LOST: "bad", RETRY: "warn" };
 
 const stateOf = (/** @type {Schema.SeenTaskReply} */ row) => shownState(row.state, row.due_at);
+
+const line = (text, kind = "") => (text ? h("span", { class: `reason ${kind}`, title: text }, text) : null);
 
 export function taskTable(/** @type {Context} */ { href, go }, empty) {
   const address = (/** @type {Schema.SeenTaskReply} */ row) => href("tasks", row.app || "-", row.uuid);
@@ -36,9 +39,11 @@ export function taskTable(/** @type {Context} */ { href, go }, empty) {
         class: "task-name-cell",
         render: (row) => [
           link(row.url || row.name || row.uuid, address(row), { class: "strong", title: row.url || row.name }),
-          row.exception ? h("span", { class: "reason", title: row.exception }, row.exception) : null,
+          line(argumentsText(row), "mono"),
+          line(row.exception),
+          line(row.result && row.result !== "None" && `returned ${row.result}`),
         ],
-        watch: (row) => `${row.name} ${row.url} ${row.exception}`,
+        watch: (row) => `${row.name} ${row.url} ${row.exception} ${row.args} ${row.kwargs} ${row.result}`,
       },
       idColumn(),
       { id: "app", label: "App", value: (row) => row.app, hide: "narrow", card: "none" },

@@ -1,0 +1,36 @@
+"""The arguments and the result of a task, as ``cyme describe task`` shows them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from cyme.cli.session import Session
+from cyme.client.errors import ClientError
+from cyme.client.replies.tasks import TaskDetailsInfo
+
+#: The fields that ``explained`` shows in place of the unknown values.
+NOTES = ("arguments_note", "result_note")
+
+
+def explained(session: Session, task: TaskDetailsInfo, shown: Mapping[str, Any]) -> dict[str, Any]:
+    """Add the reason for each unknown value, and the whole arguments of a failed task."""
+    fields = dict(shown)
+    if task.arguments_note:
+        fields["args"] = f"unknown: {task.arguments_note}"
+    if task.result_note:
+        fields["result"] = f"unknown: {task.result_note}"
+    is_whole = task.args and "..." not in f"{task.args}{task.kwargs}"
+    if task.state == "FAILURE" and not is_whole:
+        fields |= _kept(session, task)
+    return fields
+
+
+def _kept(session: Session, task: TaskDetailsInfo) -> dict[str, str]:
+    try:
+        whole = session.client.task_arguments(task.uuid)
+    except ClientError:
+        return {}  # the row has what the events have reported, or the reason why it has nothing
+    if whole.note:
+        session.warn(whole.note)
+    return {"args": whole.args, "kwargs": whole.kwargs}

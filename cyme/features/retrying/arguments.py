@@ -1,0 +1,87 @@
+"""Reads the whole arguments of a failed task from its kept message. No branch stores them."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+from cyme.controller.use_cases import UseCases
+from cyme.errors import Conflict
+from cyme.features.retrying.facts import RetryFacts
+from cyme.features.retrying.use_cases import TaskRetries
+from cyme.models.access import Caller, Role, require
+from cyme.models.records import Broker
+from cyme.monitoring.task_filter import TaskFilter
+from cyme.monitoring.tasks import TaskMonitor
+from cyme.peers.remote import remote
+from cyme.reports.tasks import TaskReports
+
+#: The positional and the keyword arguments are each cut here, so that they fit into one call.
+WHOLE_CHARS_MAX: Final = 60_000
+
+_CUT: Final = f"Cyme shows the first {WHOLE_CHARS_MAX:,} characters."
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class WholeArguments:
+    """Masked arguments. ``note`` explains why they are not whole, or is None."""
+
+    args: str
+    kwargs: str
+    note: str | None = None
+
+
+class KeptArguments(UseCases):
+    _retries: TaskRetries
+    _facts: RetryFacts
+    _task_reports: TaskReports
+    _telemetry: TaskMonitor
+
+    def read(self, uuid: str, *, caller: Caller, timeout_s: float) -> WholeArguments:
+        """Raises ``Conflict`` if the task's app shows no arguments, or no message is kept."""
+        require(caller, Role.OPERATOR, "read the arguments of a task")
+        seen = self._task_reports.find(uuid)
+        if seen.app is None or not self._telemetry.shows_arguments(seen.app, seen.instance):
+            raise Conflict(
+                "The app of this task does not show arguments. An administrator can change that "
+                f"with 'cyme set app {seen.app or 'APP'} show_arguments=true'."
+            )
+        of_app = TaskFilter(apps=(seen.app,))
+        deadline = self._deadlines.after(timeout_s)
+        for broker in self._facts.brokers_of(of_app):
+            arguments = self._leaders.ask(
+                broker,
+                self.kept_arguments_here,
+                broker=broker,
+                uuid=uuid,
+                app=seen.app,
+                instance=seen.instance,
+                caller=caller,
+                timeout_s=self._deadlines.left_s(deadline),
+            )
+            if arguments is not None:
+                return arguments
+        why = self._facts.why_not_kept(of_app) or "Workers keep it only while the task is failed."
+        raise Conflict(f"The message of the task {uuid!r} is not kept. {why}")
+
+    @remote(writes=False)
+    def kept_arguments_here(
+        self,
+        broker: Broker,
+        uuid: str,
+        app: str,
+        instance: str | None,
+        *,
+        caller: Caller,
+        timeout_s: float,
+    ) -> WholeArguments | None:
+        kept = self._retries.kept_details(broker, uuid, caller=caller, timeout_s=timeout_s)
+        if kept is None or not (kept.args or kept.why_not_whole):
+            return None
+        mask = self._telemetry.mask_of(app, instance)
+        is_cut = max(len(kept.args), len(kept.kwargs)) >= WHOLE_CHARS_MAX
+        return WholeArguments(
+            args=mask.applied(kept.args, WHOLE_CHARS_MAX),
+            kwargs=mask.applied(kept.kwargs, WHOLE_CHARS_MAX),
+            note=kept.why_not_whole or (_CUT if is_cut else None),
+        )

@@ -1,0 +1,179 @@
+"""The index of words changes no result of a search, whoever wrote the file."""
+
+import random
+import sqlite3
+from contextlib import closing
+from dataclasses import replace
+
+import pytest
+
+from cyme.monitoring.history import search, words
+from cyme.monitoring.positions import position_of
+from cyme.monitoring.task_filter import NOWHERE, TaskCount, TaskFilter, matcher
+from tests.monitoring.history.tasks import NOW, task, writer
+
+VALUES = [
+    *("4711", "471", "A4711", "47110", "ann", "joanna", "ann@example.com", "a*b", "[x]", "100%"),
+    *('say "OR"', "near", "J\xf6rg", "\u039f\u0394\u039f\u03a3", "\u5c71\u7530\u4e2d\u6751", "a_b"),
+]
+SEARCHED = [
+    *VALUES,
+    "'ann'",
+    "nn@exam",
+    "J\xd6RG",
+    "\u7530\u4e2d",
+    "\u03a3",
+    "%",
+    "*",
+    '"',
+    "1', '",
+]
+
+
+def order(number, **more):
+    return task(number, args=f"({470_000 + number}, 'customer-{number % 7}')", **more)
+
+
+def found(history, text, limit=50, **more):
+    wanted = TaskFilter(text=text, in_arguments=True, **more)
+    return search.search(history.path, wanted, limit, 30.0)
+
+
+def rows(history, query):
+    with closing(sqlite3.connect(history.path)) as db, db:
+        return db.execute(query).fetchall()
+
+
+def unindexed(history):
+    return rows(history, f"SELECT count(*) FROM tasks WHERE {words.UNINDEXED}")[0][0]
+
+
+def any_task(chance, number):
+    def text():
+        return chance.choice([None, repr(tuple(chance.sample(VALUES, 2)))])
+
+    state = chance.choice(["SUCCESS", "FAILURE"])
+    texts = {name: text() for name in ("args", "kwargs", "result", "exception")}
+    return task(number, state=state, **texts)
+
+
+@pytest.mark.parametrize("has_fts5", [True, False])
+def test_the_file_finds_what_memory_finds(tmp_path, monkeypatch, has_fts5):
+    monkeypatch.setattr(words, "has_fts5", lambda: has_fts5)
+    monkeypatch.setattr(words, "LONGER_WORDS_MAX", 2)
+    monkeypatch.setattr(search, "SCANNED_AT_ONCE", 40)
+    chance, history, latest = random.Random(1), writer(tmp_path, kept_s=3_000), {}
+    for _ in range(12):  # out of order, and rows that replace others
+        tasks = [any_task(chance, number) for number in chance.sample(range(300), 40)]
+        history.write(tasks, NOW)
+        latest |= {each.uuid: each for each in tasks}
+    assert (len(rows(history, "SELECT * FROM word_parts")) > 1) is has_fts5
+    for text in SEARCHED:
+        for more in ({}, {"states": ("FAILURE",), "until": NOW + 200}, {"in_arguments": False}):
+            wanted = replace(TaskFilter(text=text, in_arguments=True), **more)
+            matches = matcher(wanted, lambda _: NOWHERE)
+            # Only memory finds a task by a part of its id.
+            expected = [it for it in latest.values() if matches(replace(it, uuid="x"))]
+            expected = [it.uuid for it in sorted(expected, key=lambda it: -it.at)]
+            for limit in (3, 500):
+                listed = search.search(history.path, wanted, limit, 30.0)
+                assert [it.uuid for it in listed] == expected[:limit], wanted
+            assert search.counts(history.path, [wanted], (), 30.0) == [TaskCount(len(expected))]
+    assert rows(history, "PRAGMA integrity_check") == [("ok",)]
+
+
+def test_a_number_is_not_found_in_a_longer_one_or_by_chance(tmp_path):
+    own = task(1, args="(42,)")
+    others = [
+        task(2, exception="KeyError(1042)"),
+        task(3, worker="w42@b1", release="ab42f"),
+        task(0x42),
+    ]
+    history = writer(tmp_path)
+    history.write([own, *others], NOW)
+    assert found(history, "42") == [own]
+    matches = matcher(TaskFilter(text="42", in_arguments=True), lambda _: NOWHERE)
+    assert list(filter(matches, [own, *others])) == [own]
+
+
+def test_pages_reach_every_match_although_each_has_its_own_exception(tmp_path):
+    history = writer(tmp_path, bytes_max=4_000_000)
+    tasks = [task(n, state="FAILURE", exception=f"NoStock({n})") for n in range(3_000)]
+    history.write(tasks, NOW)
+    listed, cursor = [], None
+    while page := found(history, "nostock", 250, cursor=cursor):
+        listed += page
+        cursor = position_of(page[-1].at, page[-1].uuid)
+    assert listed == tasks[::-1]
+
+
+def as_earlier_release(history):
+    history.close()
+    with closing(sqlite3.connect(history.path)) as db:
+        for part in words.parts(db):
+            db.execute(f"DROP TABLE {part.table}")
+        db.executescript(
+            "DROP INDEX unindexed; DROP TABLE word_parts; DROP TABLE vocabulary;"
+            "ALTER TABLE tasks DROP COLUMN result; ALTER TABLE tasks DROP COLUMN is_indexed;"
+        )
+
+
+def test_an_earlier_history_is_indexed_in_steps_and_searched_whole_meanwhile(tmp_path, monkeypatch):
+    history = writer(tmp_path)
+    history.write([order(number) for number in range(100)], NOW)
+    as_earlier_release(history)
+    monkeypatch.setattr(words, "CAUGHT_UP_MAX", 30)
+    monkeypatch.setattr(words, "TASKS_AT_ONCE", 10)
+    left = []
+    while not left or history.is_behind:
+        history.write([], NOW)
+        left.append(unindexed(history))
+        assert found(history, "470000") == [order(0)]
+        assert len(found(history, "customer-3")) == 14
+    assert left == [70, 40, 10, 0]
+
+
+def test_a_row_that_an_earlier_release_adds_later_is_found(tmp_path):
+    history = writer(tmp_path)
+    history.write([order(1), order(3)], NOW)
+    position = position_of(NOW + 2, "old")
+    columns = "position, uuid, labels, args"
+    rows(history, f"INSERT INTO tasks ({columns}) VALUES ({position}, 'old', 1, '(99,)')")
+    assert [each.uuid for each in found(history, "99")] == ["old"]
+    history.write([], NOW)
+    assert (unindexed(history), [each.uuid for each in found(history, "99")]) == (0, ["old"])
+
+
+def test_a_file_with_an_index_works_in_an_sqlite_without_fts5(tmp_path, monkeypatch):
+    history = writer(tmp_path, kept_s=100)
+    history.write([order(1)], NOW)
+    history.close()
+    with closing(sqlite3.connect(history.path)) as db, db:
+        db.execute("PRAGMA writable_schema = ON")
+        db.execute("UPDATE sqlite_schema SET sql = replace(sql, 'USING fts5', 'USING absent')")
+    monkeypatch.setattr(words, "has_fts5", lambda: False)
+    history.write([order(90)], NOW + 90)
+    assert found(history, "customer") == [order(90), order(1)]
+    history.write([], NOW + 150)
+    assert found(history, "customer") == [order(90)]
+    assert rows(history, "SELECT * FROM words_1_data") == []
+
+
+def test_the_words_of_expired_tasks_go(tmp_path):
+    history = writer(tmp_path, kept_s=100)
+    history.write([task(1, args="('ann',)")], NOW)
+    history.write([task(90, args="('bob',)")], NOW + 90)
+    history.write([], NOW + 150)
+    assert rows(history, "SELECT word FROM vocabulary") == [("bob",)]
+    assert rows(history, "SELECT name FROM sqlite_schema WHERE name GLOB 'words_?'") == [
+        ("words_2",)
+    ]
+
+
+def test_a_search_that_runs_out_of_time_keeps_its_finds(tmp_path, monkeypatch):
+    monkeypatch.setattr(words, "has_fts5", lambda: False)
+    history = writer(tmp_path)
+    history.write([order(number) for number in range(2_000)], NOW)
+    monkeypatch.setattr(search, "_TEXTS_PART", 0.0)
+    monkeypatch.setattr(search, "SCANNED_AT_ONCE", 10)
+    assert 0 < len(found(history, "customer-3", 500)) < 200

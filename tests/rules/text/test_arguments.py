@@ -1,0 +1,70 @@
+import json
+
+import pytest
+from celery.utils.saferepr import saferepr
+
+from cyme.models.task_events import RECEIVED, TaskEvent
+from cyme.text.arguments import ArgumentMask, keys_in
+
+SECRETS = [
+    "hush",
+    "hush hush, hush",
+    "it's 'hush', really",
+    'say "hush", hush',
+    "hush\\",
+    b"hush",
+    8675309,
+    ["hush", {"inner": "hush], hush"}],
+    {"a": ("hush", "hush")},
+]
+
+
+def masked(text, **mask):
+    return ArgumentMask(**mask).applied(text, 500)
+
+
+@pytest.mark.parametrize(
+    "write", [saferepr, repr, lambda it: saferepr([json.dumps(it, default=str)])]
+)
+@pytest.mark.parametrize("key", ["password", "X-Api-Key", "refreshToken", "Authorization"])
+def test_no_part_of_a_secret_is_left_wherever_the_text_ends(write, key):
+    for secret in SECRETS:
+        text = write({"order": 4711, key: secret, "old_token": secret, "to": "ann"})
+        for end in range(len(text) + 1):
+            shown = masked(text[:end])
+            assert "hu" not in shown and "867" not in shown, text[:end]  # noqa: PT018 - one fact
+        assert "4711" in shown
+
+
+@pytest.mark.parametrize(
+    ("text", "shown"),
+    [
+        ("{'password': 'x', 'to': 'ann'}", "{'password': ********, 'to': 'ann'}"),
+        ("{'token': {'a': [1, 2]}, 'n': 1}", "{'token': ********, 'n': 1}"),
+        ("(User(password='x', id=7),)", "(User(password=********, id=7),)"),
+        ("('Authorization: Bearer x', 7)", "('Authorization: ********', 7)"),
+        ("('redis://:x@host/0', 7)", "('redis://:********@host/0', 7)"),
+        ("('reset_password', 7)", "('reset_password', 7)"),
+        ("<hidden>", "<hidden>"),
+    ],
+)
+def test_all_else_stays(text, shown):
+    assert masked(text) == shown
+
+
+def test_an_app_names_more_keys_and_has_its_own_secrets():
+    text = "{'payer_IBAN': 'DE1', 'cardNumber': 4, 'x': 'of-the-database'}"
+    shown = masked(text, keys=keys_in(" iban, card_number,"), secrets=["of-the-database"])
+    assert shown == "{'payer_IBAN': ********, 'cardNumber': ********, 'x': '********'}"
+
+
+def test_a_cut_leaves_no_half_of_a_word():
+    assert ArgumentMask().applied("(1, 4711, 'redis://:hu", 22) == "(1, 4711, '..."
+    assert ArgumentMask().applied("(1, 4711)", 6) == "(1, ..."
+
+
+def test_an_event_masks_its_arguments_and_its_result():
+    secret = "{'token': 'hush'}"
+    event = TaskEvent(RECEIVED, "id", "w1", 0.0, args=secret, kwargs=secret, result=secret)
+    shown = event.masked(ArgumentMask())
+    assert {shown.args, shown.kwargs, shown.result} == {"{'token': ********}"}
