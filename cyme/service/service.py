@@ -78,6 +78,7 @@ from cyme.features.releases.stand_ins import StandIns
 from cyme.features.releases.trial_tasks import TrialTasks
 from cyme.features.releases.use_cases import Releases
 from cyme.features.releases.writer import ReleaseWriter
+from cyme.features.retrying.arguments import KeptArguments
 from cyme.features.retrying.by_id import RetriesById
 from cyme.features.retrying.facts import RetryFacts
 from cyme.features.retrying.use_cases import TaskRetries
@@ -347,6 +348,9 @@ class Service:
         )
         self.retries_by_id = RetriesById(
             context, self.task_retries, retry_facts, self.workflows, reports, cancelled
+        )
+        self.kept_arguments = KeptArguments(
+            context, self.task_retries, retry_facts, reports, telemetry
         )
         self.application_runs = runs = ApplicationRuns(
             context, applications, gateway, parts.machine
@@ -639,7 +643,7 @@ class Service:
             *(self.contacts, self.partitions),
             *(self.schedules, self.application_runs, self.beat_schedules),
             *(self.workflows, self.workflow_lists, self._workflow_facts, self._chords),
-            *(self.task_retries, self.task_cancelling, self.queue_tasks),
+            *(self.task_retries, self.kept_arguments, self.task_cancelling, self.queue_tasks),
             *(self.limits, self.pause_reach, self.task_limits),
             *(self.tasks, self.task_sending),
             *(self.builder, self._transfers, self._release_commands, self._command_runner),
