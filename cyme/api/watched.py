@@ -40,7 +40,7 @@ class WatchedAppGuard:
                 f"Cyme only watches the workers of {app!r}. {PLATFORM_ADVICE} 'cyme wait release "
                 f"NAME -a {app}' judges a rollout of attached workers."
             )
-        if noun == "limits" and req.method not in _HARMLESS:
+        if noun == "limits" and req.method not in _HARMLESS and not template.endswith("/resume"):
             self._watching.check_can_limit(app)
         if app != self._watching.app and noun == "scaling" and req.method not in _HARMLESS:
             raise Conflict(

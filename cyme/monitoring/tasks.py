@@ -290,6 +290,12 @@ class TaskMonitor:
             kwargs = mask.applied(kwargs, ARGUMENTS_CHARS_MAX)
         return args, kwargs
 
+    def shown_argument(self, app: str, text: str | None) -> str | None:
+        """Return the ``argsrepr`` or ``kwargsrepr`` of a message as an operator may read it."""
+        if text is None or not self.shows_arguments(app):
+            return None
+        return self.mask_of(app).applied(text, ARGUMENTS_CHARS_MAX)
+
     def _specs_of(self, app: str | None, instance: str | None) -> list[WorkerSpec]:
         records = (self._records.instance(instance or ""), self._records.app(app or ""))
         return [each.spec for each in records if each is not None]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import replace
+from functools import partial
 from typing import TypeVar
 
 from gevent.lock import BoundedSemaphore
@@ -243,9 +244,10 @@ class Vitals(UseCases):
         tasks = self._at_leader(
             self.waiting_tasks_here, app, queue, count=count, timeout_s=timeout_s
         )
-        if caller.role >= Role.OPERATOR and self._find.app(app).spec.show_arguments:
-            return tasks
-        return tuple(replace(each, args=None, kwargs=None) for each in tasks)
+        if caller.role < Role.OPERATOR:
+            return tuple(replace(each, args=None, kwargs=None) for each in tasks)
+        shown = partial(self._telemetry.shown_argument, app)
+        return tuple(replace(it, args=shown(it.args), kwargs=shown(it.kwargs)) for it in tasks)
 
     @remote(writes=False)
     def waiting_tasks_here(

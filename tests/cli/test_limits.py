@@ -165,3 +165,65 @@ def test_an_overview_does_not_wait_long_for_the_figures_of_limits(
     branch.service.limits.usage = silent_usage
     cli(command, code=None)
     assert sum(waited_s) < 4
+
+
+def pause_of(cli, task="shop.call"):
+    rows = json.loads(cli("get limits -a shop -o json").out)["items"]
+    return next(([it["is_paused"], it["paused_for"]] for it in rows if it["name"] == task), None)
+
+
+def test_a_limit_and_a_pause_of_one_task_leave_each_other_alone(cli):
+    cli("limit shop.call -a shop --at-once 2 --rate 9/m")
+    assert "'cyme resume task shop.call -a shop'" in cli("pause task shop.call -a shop").err
+    assert numbers(cli) == [2, "9/m", None, None]
+    assert "within its limit" in cli("resume task shop.call -a shop").err
+    assert (numbers(cli), pause_of(cli)) == ([2, "9/m", None, None], [False, []])
+
+    cli("pause task/shop.call -a shop --only tenant=acme")
+    cli("delete limit shop.call -a shop")
+    assert pause_of(cli) == [False, ["tenant=acme"]]
+    cli("limit shop.call -a shop --at-once 3")
+    assert pause_of(cli) == [False, ["tenant=acme"]]
+
+
+def test_a_fleet_file_neither_has_a_pause_nor_ends_one(cli, tmp_path):
+    cli("pause task shop.call -a shop")
+    assert "shop.call" not in cli("export").out
+    (tmp_path / "fleet.toml").write_text('[apps.shop.limits."shop.other"]\nat_once = 2\n')
+    cli("apply -f fleet.toml --prune --yes")
+    assert pause_of(cli) == [True, []]
+    cli("resume task shop.call -a shop")
+    assert pause_of(cli) is None
+
+
+def test_status_shows_a_pause_and_what_waits_behind_it(cli, branch):
+    cli("pause task shop.call -a shop --only tenant=acme")
+    usage = LimitUsage(task="shop.call", waiting={"orders": 7}, paused=5)
+    branch.service.limits.usage = lambda *_, **__: [usage]
+    out = cli("status", code=None).out
+    assert "shop.call of shop is paused for tenant=acme, with 5 waiting" in out
+    assert "2 waiting for a limit" in out
+
+
+def test_a_queue_or_an_app_named_task_is_paused_as_before(cli, branch):
+    cli("create app task")
+    cli("create queue task -a shop")
+    cli("create queue orders -a task")
+    for line, app, queue in (
+        ("task -a shop", "shop", "task"),
+        ("shop task", "shop", "task"),
+        ("task orders", "task", "orders"),
+    ):
+        cli(f"pause {line}")
+        assert list(branch.records.app(app).paused_queues) == [queue]
+        cli(f"resume {line}")
+        assert not branch.records.app(app).paused_queues
+    assert cli("get limits -o name").lines == []
+
+
+@pytest.mark.parametrize("line", ["task shop.call --only acme", "orders --only tenant=acme"])
+def test_a_wrong_pause_pauses_nothing(cli, branch, line):
+    cli("create queue orders -a shop")
+    assert "tenant=acme" in cli(f"pause {line} -a shop", code=Exit.USAGE).err
+    assert pause_of(cli) is None
+    assert not branch.records.app("shop").paused_queues

@@ -16,9 +16,11 @@ from cyme.models.limits import TaskLimit
 from cyme.models.names import WATCHED_APP as APP
 from cyme.models.records import Broker
 from cyme.models.running_workers import Announcement, WorkerProfile
+from cyme.worker_protocol.limits.definitions import Limit
 from cyme.worker_protocol.stored_rules.documents import (
     CANCELLED_DOCUMENT,
     DEFAULT_APP,
+    limit_of,
     limits_document,
     merged_ids,
     merged_limits,
@@ -364,3 +366,26 @@ def test_a_pause_that_the_broker_has_missed_says_so_and_is_stored_later(store, n
     store.error = None
     settle(store, branch)
     assert store.exists(pauses_document(APP))
+
+
+@pytest.mark.parametrize("only", [None, "tenant=acme"])
+@pytest.mark.parametrize("at_once", [None, 2])
+def test_the_pause_of_a_task_outlasts_its_watch_and_keeps_the_limit(
+    store, new_branch, only, at_once
+):
+    first = new_branch()
+    if at_once:
+        limit(first, at_once=at_once)
+    paused = first.service.limits.pause(APP, "pay", only, **CALL)
+    settle(store, first)
+    [entry] = merged_limits(unpacked(store.read(limits_document(APP)))).values()
+    assert entry["at_once"] == at_once, "a worker of Cyme 0.5 would drop an entry with a zero"
+    assert limit_of(APP, "pay", entry) == Limit.of(paused.for_workers(APP))
+
+    second = new_branch()
+    settle(store, second)
+    assert second.service.limits.stored(APP, "pay") == paused
+    assert "limit.paused" in second.kinds()
+    second.service.limits.resume(APP, "pay", only, **CALL)
+    settle(store, second, first)
+    assert first.service.limits.stored(APP, "pay") == TaskLimit(task="pay", at_once=at_once)

@@ -139,7 +139,10 @@ def parts_at_worker(worker: WorkerFacts, queue: str, known_queues: Collection[st
         known = next((each for each in named if each and each in known_queues), None)
         return known or queue_of(task, worker.queues)
 
-    held, parts = _held_by(worker), []
+    # Celery lists reserved tasks in no order, and the events have that of their arrival.
+    arrivals = {uuid: at for at, uuid in enumerate(queues_by_id)}
+    held = sorted(_held_by(worker), key=lambda each: arrivals.get(each.uuid, -1))
+    parts = []
     for holding, stage in _STAGES.items():
         tasks = [each for each in held if each.holding is holding]
         own = [_task_at(worker, each) for each in tasks if queue_of_task(each) == queue]

@@ -87,7 +87,7 @@ class QueueTasks(UseCases):
             may_take=may_take,
             timeout_s=CONTENTS_TIMEOUT_S,
         )
-        if caller.role >= Role.OPERATOR and self._find.app(app).spec.show_arguments:
+        if caller.role >= Role.OPERATOR:
             return contents
         tasks = tuple(replace(each, args=None, kwargs=None) for each in contents.tasks)
         return replace(contents, tasks=tasks)
@@ -100,12 +100,21 @@ class QueueTasks(UseCases):
         notes: list[str] = []
         at_broker = self._at_broker(broker, app, queue, count, may_take, notes)
         contents = contents_of([*at_broker, *self._at_workers(broker, app, queue, notes)], count)
+        tasks = (self._as_shown(app, each) for each in self._with_events(contents.tasks))
         is_unread = broker.kind.lends_messages and not may_take
         return replace(
             contents,
-            tasks=self._with_events(contents.tasks),
+            tasks=tuple(tasks),
             needs_peek=is_unread and any(each.more for each in at_broker),
             notes=tuple(dict.fromkeys(notes)),
+        )
+
+    def _as_shown(self, app: str, task: QueueTask) -> QueueTask:
+        return replace(
+            task,
+            args=self._telemetry.shown_argument(app, task.args),
+            kwargs=self._telemetry.shown_argument(app, task.kwargs),
+            is_cancelled=task.uuid in self._cancelled,
         )
 
     def _broker_of(self, app: str, queue: str) -> Broker:
@@ -222,15 +231,14 @@ class QueueTasks(UseCases):
 
     # --- from events -----------------------------------------------------------------------------
 
-    def _with_events(self, tasks: Sequence[QueueTask]) -> tuple[QueueTask, ...]:
-        """Add what only events show of the tasks at workers, and mark the cancelled ones."""
+    def _with_events(self, tasks: Sequence[QueueTask]) -> list[QueueTask]:
+        """Add what only events show of the tasks at workers."""
         held = [each.uuid for each in tasks if each.worker]
         sightings: Mapping[str, TaskSighting] = {}
         with suppress(Unavailable):  # the list is still right without these details
             found = self._telemetry.find(held, timeout_s=STEP_S) if held else ()
             sightings = {each.uuid: each for each in found}
-        detailed = (_with_sighting(each, sightings.get(each.uuid)) for each in tasks)
-        return tuple(replace(it, is_cancelled=it.uuid in self._cancelled) for it in detailed)
+        return [_with_sighting(each, sightings.get(each.uuid)) for each in tasks]
 
 
 def _stage_of(line: WaitingLine) -> Stage:

@@ -218,3 +218,31 @@ def test_tasks_that_wait_for_their_eta_in_celerys_delay_queues_are_found(rabbitm
         finally:
             for queue in browser.DELAY_QUEUES:
                 connection.default_channel.queue_delete(queue)
+
+
+def peek(line, count):
+    queues = [line.queue.name, "missing"]
+    return browser.KombuBrowser("test").peek(line.broker, queues, count, timeout_s=30.0)
+
+
+@pytest.mark.parametrize(("kind", "marked"), [("classic", 3), ("quorum", 0)])
+def test_a_peek_shows_the_first_tasks_and_keeps_the_order(rabbitmq_url, kind, marked):
+    line = Line(rabbitmq_url, **{"x-queue-type": kind})
+    ids = line.send(8)
+    line.waits(8)
+    tasks = peek(line, 3).tasks[line.queue.name]
+    assert [(each.uuid, each.args) for each in tasks] == [(ids[n], f"({n},)") for n in range(3)]
+    line.waits(8)
+    left = line.take_all()
+    assert [each.headers["id"] for each in left] == ids
+    assert sum(each.delivery_info["redelivered"] for each in left) == marked
+
+
+def test_a_peek_leaves_a_long_quorum_queue_alone(rabbitmq_url, monkeypatch):
+    monkeypatch.setattr(browser, "WINDOW", 4)
+    line = Line(rabbitmq_url, **{"x-queue-type": "quorum"})
+    line.send(5)
+    line.waits(5)
+    peeked = peek(line, 3)
+    assert line.queue.name not in peeked.tasks
+    assert "keeps its order only if" in peeked.unreadable[line.queue.name]

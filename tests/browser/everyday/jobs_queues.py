@@ -66,7 +66,9 @@ def test_see_what_waits_and_remove_one(shop, person):
         open_queue(shop, person)
         expect(figure(person, "Waiting")).to_have_text("14", timeout=STEP_MS)
         expect(figure(person, "Scheduled")).to_have_text("1")
-        expect(row_of(person, "Waiting tasks", later)).to_contain_text("its time")
+        expect(row_of(person, "Waiting tasks", later)).to_contain_text(
+            re.compile("its time.*due in")
+        )
         if shop.broker == "rabbitmq":  # the page names this step, and takes it only on request
             person.reads("marks each message that is read as redelivered")
             person.main.get_by_role("button", name="Look at the messages").click()
@@ -88,6 +90,9 @@ def test_see_what_runs_and_for_how_long(shop, person):
         expect(row).to_contain_text("shop.export")
         expect(row.get_by_text(re.compile(r"^[\d.]+ ?m?s$"))).to_be_visible()
         expect(figure(person, "Running")).to_have_text("1")
+
+        person.go("Tasks")
+        expect(person.main.get_by_role("row").filter(has_text=uuid[:8])).to_contain_text("so far")
 
 
 def test_end_a_long_task(shop, person):
@@ -116,12 +121,13 @@ def test_pause_one_task(shop, person):
     person.press("Pause a task")
     dialog = person.page.get_by_role("dialog")
     person.type(dialog.get_by_label("Task"), "shop.send_mail")
+    if shop.kind == "plain":
+        person.page.watch.allow("reply: POST .*/pause/: 409")
+        person.press("Pause the task", dialog)
+        person.reads("import cyme_worker.attach", dialog)
+        return
     person.press("Pause the task", dialog)
     person.reads("The task shop.send_mail is paused")
-    if shop.kind == "plain":
-        person.reads(re.compile("ignores the pause.*import cyme_worker.attach"))
-        shop.cyme("resume", "task", "shop.send_mail")
-        return
 
     mail = held_task(shop, "send_mail", "paused")
     shop.reaches(shop.send("total", new_order()), "SUCCESS")

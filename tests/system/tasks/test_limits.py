@@ -57,6 +57,40 @@ def test_waiting_tasks_are_shown_explained_cancelled_and_released(open_post, bro
     eventually(lambda: post.branch.get("/cluster/limits/") == [], 10)
 
 
+@pytest.mark.parametrize("broker", BROKERS)
+@pytest.mark.rare
+def test_paused_calls_are_listed_removed_and_resumed_within_their_limit(open_post, broker):
+    post = open_post(broker, max_concurrency=3)
+    post.branch.put("/post/", show_arguments=True)
+    path = f"/post/queues/{post.queue}"
+
+    def counts():
+        found = post.branch.get(f"{path}/contents/")["counts"]
+        return {stage: count for stage, count in found.items() if count}
+
+    post.cyme("limit post.sort -a post --at-once 1")
+    assert "ignore" not in post.cyme("pause task post.sort -a post --only label=acme")
+    eventually(lambda: "acme" in next(post.place.rglob("limits/post.json")).read_text(), 10)
+    removed, kept = [post.send("sort", "acme") for _ in range(2)]
+    post.send("sort", "other")
+    post.send("sort", "other")
+    eventually(lambda: counts() == {"running": 1, "limited": 1, "paused": 2}, 30)
+    assert "is paused for label=acme, with 2 waiting" in post.cyme("status", code=None)
+
+    post.cyme(f"cancel {removed}")
+    tasks = post.branch.post(f"{path}/peek/")["tasks"]
+    paused = {it["uuid"]: it["is_cancelled"] for it in tasks if it["stage"] == "paused"}
+    assert paused == {removed: True, kept: False}
+    assert "'acme'" in post.cyme(f"peek {post.queue} -a post --redeliver -o wide")
+
+    post.cyme("resume task post.sort -a post")
+    eventually(lambda: counts() == {"running": 1, "limited": 3}, 30)
+    for label in ("acme", "other"):
+        (post.place / label).touch()
+    eventually(lambda: counts() == {}, 30)
+    assert sorted(post.runs("sorted")) == ["acme", "other", "other"]
+
+
 @pytest.mark.rare
 def test_a_missing_permission_is_named(start_branch, room, redis_url):
     port = own_servers.free_port()

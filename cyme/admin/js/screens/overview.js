@@ -223,8 +223,7 @@ function tiles(/** @type {Context} */ context, /** @type {ReturnType<typeof limi
       "Tasks waiting",
       href("queues"),
       () => count(queued().reduce((sum, each) => sum + each, limited.waiting)),
-      () =>
-        limited.waiting ? `${count(limited.waiting)} of them for a limit` : `in ${plural(queued().length, "queue")}`,
+      () => limited.text || `in ${plural(queued().length, "queue")}`,
     ),
     tile(
       "Worker memory",

@@ -4,10 +4,12 @@
    table.node     table.setTasks(tasks)     table.destroy() */
 
 import { h } from "../../dom.js";
-import { duration, NOTHING } from "../../format.js";
+import { duration, millis, NOTHING } from "../../format.js";
 import { roleRefusal } from "../../instances/instance-actions.js";
 import { badge, button, link, time } from "../../parts.js";
+import { actionsColumn } from "../../table/columns.js";
 import { createTable } from "../../table/table.js";
+import { argumentsText } from "../../tasks/task-values.js";
 import { idColumn } from "../tasks/table.js";
 
 /** @typedef {Schema.QueueTaskReply & { key: string, position: number }} Row */
@@ -30,14 +32,16 @@ export function waitingTable(/** @type {Context} */ context, app, cancel) {
     {
       id: "stage",
       label: "Waits for",
+      card: "wide",
       render: reason,
       watch: (/** @type {Row} */ row) => `${row.stage} ${row.is_cancelled}`,
     },
     {
       id: "when",
       label: "When",
+      card: "wide",
       render: when,
-      watch: (/** @type {Row} */ row) => `${row.eta} ${row.sent_at}`,
+      watch: (/** @type {Row} */ row) => `${row.eta} ${row.sent_at} ${millis(row.eta) > Date.now()}`,
     },
     actionColumn(context, "Remove", cancel),
   ]);
@@ -58,25 +62,17 @@ export function runningTable(/** @type {Context} */ context, app, cancel) {
 }
 
 function when(/** @type {Row} */ row) {
-  if (row.eta) return ["due ", time(row.eta)];
-  return row.sent_at ? ["since ", time(row.sent_at)] : NOTHING;
+  if (millis(row.eta) > Date.now()) return h("span", {}, "due ", time(row.eta, "until"));
+  const since = row.eta ?? row.sent_at;
+  return since ? h("span", {}, row.eta ? "due " : "arrived ", time(since)) : NOTHING;
 }
 
 function actionColumn(/** @type {Context} */ { session }, label, cancel) {
   // A running task that was cancelled may go on, so it can still be ended.
   const isOffered = (/** @type {Row} */ row) =>
     row.uuid && !roleRefusal(session) && (row.stage === "running" || !row.is_cancelled);
-  return {
-    id: "action",
-    label: "Action",
-    align: "end",
-    render: (/** @type {Row} */ row) => (isOffered(row) ? button(label, { small: true, run: () => cancel(row) }) : ""),
-    watch: (/** @type {Row} */ row) => `${row.stage} ${row.is_cancelled}`,
-  };
-}
-
-function argumentsText(/** @type {Row} */ { args, kwargs }) {
-  return [args, kwargs].filter((each) => each && !["()", "[]", "{}"].includes(each)).join(" ");
+  const render = (/** @type {Row} */ row) => (isOffered(row) ? button(label, { small: true, run: () => cancel(row) }) : "");
+  return actionsColumn(render, { value: (/** @type {Row} */ row) => String(isOffered(row)) });
 }
 
 function tableOf(/** @type {Context} */ { href }, app, label, columns) {
@@ -103,7 +99,7 @@ function tableOf(/** @type {Context} */ { href }, app, label, columns) {
     label,
     key: (/** @type {Row} */ row) => row.key,
     // The order is that of the queue.
-    columns: [first, idColumn(), ...columns].map((column) => ({ ...column, sortable: false })),
+    columns: [first, { ...idColumn(), card: "none" }, ...columns].map((column) => ({ ...column, sortable: false })),
     sort: { by: "name", down: false },
   });
   const setTasks = (/** @type {Schema.QueueTaskReply[]} */ tasks) => {

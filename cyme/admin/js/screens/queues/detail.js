@@ -68,6 +68,16 @@ const FIGURES = [
   ["Consumers", (usage) => count(usage.consumers)],
 ];
 
+/** These many figures are about the tasks in the lists. The others are about the flow, like the charts. */
+const ABOVE_LISTS = 4;
+
+const statRow = (figures) =>
+  h(
+    "dl",
+    { class: "stat-row" },
+    figures.map(({ label, node }) => h("div", { class: "stat" }, h("dt", {}, label), node)),
+  );
+
 class QueueScreen {
   constructor(root, /** @type {Context} */ context, app, name) {
     this.root = root;
@@ -258,16 +268,13 @@ class QueueScreen {
           }),
         ],
       }),
-      h(
-        "dl",
-        { class: "stat-row" },
-        this.figures.map((each) => h("div", { class: "stat" }, h("dt", {}, each.label), each.node)),
-      ),
+      statRow(this.figures.slice(0, ABOVE_LISTS)),
       this.panels.paused,
       this.panels.pausedTasks,
       this.panels.trouble,
       this.panels.diagnosis,
       this.contents.nodes,
+      statRow(this.figures.slice(ABOVE_LISTS)),
       this.charts,
       // The record of a watched queue has neither instances nor the queue's real declaration.
       !this.isSupervised

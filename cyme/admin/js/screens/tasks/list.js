@@ -19,6 +19,7 @@ import { isFinal } from "../../tasks/task-view.js";
 import { queueUrl } from "../../tasks/url-form.js";
 import { loaded, waiting } from "../../widgets/waiting.js";
 import { failureGroups } from "./failures.js";
+import { filledQueues, inQueuesNotice } from "./in-queues.js";
 import { taskNames } from "./names.js";
 import { privateArguments } from "./private-arguments.js";
 import { taskTable } from "./table.js";
@@ -343,7 +344,11 @@ class TaskList {
 
   async #explainQueue(/** @type {Record<string, string>} */ query, signal) {
     const total = query.queue ? await this.context.api.get("/cluster/tasks/count/", { query, signal }) : null;
-    refill(this.queueNote, total?.note ?? "", () => total?.note && notice({ kind: "info", body: total.note }));
+    const filled = query.state === "PENDING" ? filledQueues(this.context.live, query) : [];
+    refill(this.queueNote, [total?.note, filled.map((row) => [row.name, row.depth])], () => [
+      filled.length > 0 && inQueuesNotice(this.context, filled),
+      total?.note && notice({ kind: "info", body: total.note }),
+    ]);
   }
 
   /** Writes into the options, so that an open menu stays open. A search is too slow to repeat for each state. */
@@ -351,7 +356,9 @@ class TaskList {
     const counts = query.q ? [] : await this.context.api.get("/cluster/tasks/states/", { query, signal });
     STATES.forEach(([state, label], index) => {
       const known = counts.find((each) => each.state === state && (each.is_exact || each.count));
-      const number = known ? ` (${count(known.count)}${known.is_exact ? "" : "+"})` : "";
+      // The count has only the tasks that events have reported.
+      const isShort = state === "PENDING" && filledQueues(this.context.live, query).length > 0;
+      const number = known && !isShort ? ` (${count(known.count)}${known.is_exact ? "" : "+"})` : "";
       write(this.states.querySelectorAll("option")[index], label + number);
     });
   }

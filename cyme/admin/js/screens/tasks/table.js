@@ -1,7 +1,7 @@
 /* The table of single tasks. */
 
 import { h } from "../../dom.js";
-import { duration, NOTHING } from "../../format.js";
+import { duration, millis, NOTHING } from "../../format.js";
 import { link, time } from "../../parts.js";
 import { createTable } from "../../table/table.js";
 import { argumentsText } from "../../tasks/task-values.js";
@@ -12,6 +12,12 @@ const ID_CHARS = 8;
 const TONES = { FAILURE: "bad", REJECTED: "bad", LOST: "bad", RETRY: "warn" };
 
 const stateOf = (/** @type {Schema.SeenTaskReply} */ row) => shownState(row.state, row.due_at);
+
+/** Returns for how many seconds a task has run, also if it still does. */
+function runS(/** @type {Schema.SeenTaskReply} */ row) {
+  if (row.state !== "STARTED" || !row.started_at) return row.runtime_s;
+  return Math.max(0, Math.round((Date.now() - millis(row.started_at)) / 1000));
+}
 
 const line = (text, kind = "") => (text ? h("span", { class: `reason ${kind}`, title: text }, text) : null);
 
@@ -55,7 +61,9 @@ export function taskTable(/** @type {Context} */ { href, go }, empty) {
         hide: "narrow",
         render: (row) => (row.instance ? link(row.instance, href("instances", row.instance)) : workerLink(nodeOf(row))),
       },
-      figureColumn("runtime", "Took", (row) => row.runtime_s, duration),
+      figureColumn("runtime", "Took", runS, duration, {
+        render: (row) => duration(runS(row)) + (row.state === "STARTED" && row.started_at ? " so far" : ""),
+      }),
     ],
     sort: { by: "at", down: true },
     open: (row) => go(address(row)),
