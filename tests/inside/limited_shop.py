@@ -73,9 +73,11 @@ class Shop:
         (self.place / "new").write_text(json.dumps([self.limit._asdict()]))
         (self.place / "new").replace(self.place / "limits.json")
 
-    def start(self, *pools, options=()):
+    def start(self, *pools, options=(), source=ROOT):
         variables = {"CYME_WORKER": str(self.place), "CYME_LIMITS": str(self.place / "limits.json")}
-        command = [PYTHON, str(ROOT / "cyme/tasks/bin/celery"), "-A", "shop", "worker", "-lINFO"]
+        if source != ROOT:
+            variables["PYTHONPATH"] = str(source)
+        command = [PYTHON, str(source / "cyme/tasks/bin/celery"), "-A", "shop", "worker", "-lINFO"]
         command += ["--include=cyme.tasks", "--without-mingle", "--without-gossip", "-c3"]
         command += options
         for pool in pools:

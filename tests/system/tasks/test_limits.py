@@ -75,10 +75,10 @@ def test_paused_calls_are_listed_removed_and_resumed_within_their_limit(open_pos
     post.send("sort", "other")
     post.send("sort", "other")
     eventually(lambda: counts() == {"running": 1, "limited": 1, "paused": 2}, 30)
-    assert "is paused for label=acme, with 2 waiting" in post.cyme("status", code=None)
+    assert "is paused for label=acme, with 2 waiting" in post.cyme("status")
 
     post.cyme(f"cancel {removed}")
-    tasks = post.branch.post(f"{path}/peek/")["tasks"]
+    tasks = post.branch.post(f"{path}/peek/").json["tasks"]
     paused = {it["uuid"]: it["is_cancelled"] for it in tasks if it["stage"] == "paused"}
     assert paused == {removed: True, kept: False}
     assert "'acme'" in post.cyme(f"peek {post.queue} -a post --redeliver -o wide")
@@ -89,6 +89,25 @@ def test_paused_calls_are_listed_removed_and_resumed_within_their_limit(open_pos
         (post.place / label).touch()
     eventually(lambda: counts() == {}, 30)
     assert sorted(post.runs("sorted")) == ["acme", "other", "other"]
+
+
+@pytest.mark.rare
+def test_a_task_is_paused_and_listed_on_the_embedded_broker(start_branch, target):
+    branch = start_branch()
+    branch.put("/shop/")
+    branch.put("/shop/queues/hooks/")
+    branch.post("/shop/limits/cyme.tasks.webhook/pause/")
+    branch.post(f"/shop/queue/hooks/{target.url}")
+
+    def stages():
+        return [each["stage"] for each in branch.get("/shop/queues/hooks/contents/")["tasks"]]
+
+    assert stages() == ["queued"]
+    branch.put("/shop/instances/w1/", queues="hooks")
+    eventually(lambda: stages() == ["paused"], 90)
+    assert not target.seen
+    branch.post("/shop/limits/cyme.tasks.webhook/resume/")
+    eventually(lambda: len(target.seen) == 1 and stages() == [], 30)
 
 
 @pytest.mark.rare

@@ -161,9 +161,7 @@ export class TaskFollow {
         seen.runtime_s === null || seen.runtime_s === undefined ? null : ["Took", duration(seen.runtime_s)],
         ...usageFacts(seen),
         // A result shows the exception in full, but an app may keep its results elsewhere.
-        seen.exception && !this.result
-          ? ["Failed with", h("span", { class: "problem-text" }, seen.exception)]
-          : null,
+        seen.exception && !this.result ? ["Failed with", h("span", { class: "problem-text" }, seen.exception)] : null,
         seen.retries ? ["Retries", seen.retries] : null,
         seen.returned ? ["Returned because", seen.returned] : null,
         seen.parent ? ["Sent by", this.#task(seen.parent)] : null,

@@ -71,7 +71,8 @@ function actionColumn(/** @type {Context} */ { session }, label, cancel) {
   // A running task that was cancelled may go on, so it can still be ended.
   const isOffered = (/** @type {Row} */ row) =>
     row.uuid && !roleRefusal(session) && (row.stage === "running" || !row.is_cancelled);
-  const render = (/** @type {Row} */ row) => (isOffered(row) ? button(label, { small: true, run: () => cancel(row) }) : "");
+  const render = (/** @type {Row} */ row) =>
+    isOffered(row) ? button(label, { small: true, run: () => cancel(row) }) : "";
   return actionsColumn(render, { value: (/** @type {Row} */ row) => String(isOffered(row)) });
 }
 

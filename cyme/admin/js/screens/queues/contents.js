@@ -30,7 +30,9 @@ const WAITING = [
 
 export function queueContents(/** @type {Context} */ context, /** @type {Named} */ queue, changed) {
   const contents = new QueueContents(context, queue, changed);
-  const timer = setInterval(() => document.hidden || contents.looksUnderWay || contents.refresh(), LOOK_MS);
+  // The screen of a deleted queue has no lists.
+  const isDue = () => !document.hidden && contents.nodes[0].isConnected && !contents.looksUnderWay;
+  const timer = setInterval(() => isDue() && contents.refresh(), LOOK_MS);
   context.signal.addEventListener("abort", () => {
     clearInterval(timer);
     contents.waiting.destroy();

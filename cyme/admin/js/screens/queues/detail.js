@@ -57,7 +57,7 @@ function waitingFigure(/** @type {QueueUsage} */ usage, /** @type {Schema.StageC
   return waitingText({ ...usage, age_s: 0, waiting, limited: counts.limited }) + paused;
 }
 
-/** @type {[label: string, words: (usage: QueueUsage, counts?: Schema.StageCountsReply) => string][]} */
+/** @type {[label: string, words: (usage: QueueUsage, counts: Schema.StageCountsReply, isPaused: boolean) => string][]} */
 const FIGURES = [
   ["Waiting", waitingFigure],
   ["Running", (_, counts) => count(counts?.running)],
@@ -65,7 +65,7 @@ const FIGURES = [
   ["Oldest message", oldestWait],
   ["In", (usage) => queueRate(usage, "in")],
   ["Out", (usage) => queueRate(usage, "out")],
-  ["Consumers", (usage) => count(usage.consumers)],
+  ["Consumers", (usage, _, isPaused) => count(usage.consumers) + (isPaused && usage.consumers ? ", paused" : "")],
 ];
 
 /** These many figures are about the tasks in the lists. The others are about the flow, like the charts. */
@@ -322,7 +322,8 @@ class QueueScreen {
     this.usage = vitals;
     const usage = withAllConsumers(this.context.live, vitals);
     void this.#findOthers();
-    for (const { words, node } of this.figures) write(node, words(this.limited.added(usage), this.contents.counts));
+    for (const { words, node } of this.figures)
+      write(node, words(this.limited.added(usage), this.contents.counts, this.isPaused));
     if (this.hasFailed) return;
     const isStuck = (this.contents.counts?.queued ?? usage.depth) > 0 && usage.consumers === 0 && !this.isPaused;
     refill(this.panels.trouble, [usage.error, isStuck, Boolean(usage.rates_max)], () => {
