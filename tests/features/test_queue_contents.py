@@ -4,8 +4,11 @@ import pytest
 
 from cyme.errors import BrokerUnavailable, Forbidden
 from cyme.models.open_tasks import OpenTask
+from cyme.models.records import Broker
 from cyme.models.tasks import WaitingTask
 from tests.controller.house import OPERATOR, VIEWER, House
+
+REDIS = Broker("redis://127.0.0.1/1")
 
 
 @pytest.fixture
@@ -23,7 +26,7 @@ def contents(house, caller=OPERATOR, **more):
 
 @pytest.mark.parametrize("is_shown", [True, False])
 def test_only_operators_see_arguments_and_no_secret_among_them(house, is_shown):
-    house.admin.apps.put("shop", {"broker": "redis://127.0.0.1/1", "show_arguments": is_shown})
+    house.admin.apps.put("shop", {"broker": REDIS, "show_arguments": is_shown})
     task = WaitingTask(uuid="u1", args="(4711,)", kwargs="{'password': 'hunter2'}")
     house.queue_monitor.waiting = lambda *_, **__: [task]
     [for_viewer] = contents(house, VIEWER).tasks
@@ -36,7 +39,7 @@ def test_only_operators_see_arguments_and_no_secret_among_them(house, is_shown):
 
 
 def test_rabbitmqs_messages_are_taken_only_when_an_operator_asks(house):
-    house.admin.apps.put("shop", {"broker": "amqp://127.0.0.1//"})
+    house.admin.apps.put("shop", {"broker": Broker("amqp://127.0.0.1//")})
     house.browser.must_take = True
     house.browser.tasks = [OpenTask("u1", "send", "mails")]
     counted = contents(house)

@@ -330,6 +330,13 @@ def test_retry(desk):
     desk.play("retry", replacing={"173f9d23c4": failure})
 
 
+def test_waiting(desk):
+    start_shop(desk)
+    desk.run("cyme send shop shop.report --countdown 600")
+    desk.ask_until("cyme get tasks --name shop.report", "RECEIVED")
+    desk.play("waiting")
+
+
 def test_cancel(shop):
     shop.run("cyme send shop shop.export --countdown 600")
     shop.ask_until("cyme get tasks --name shop.export", "RECEIVED")

@@ -57,7 +57,9 @@ function waitingFigure(/** @type {QueueUsage} */ usage, /** @type {Schema.StageC
   return waitingText({ ...usage, age_s: 0, waiting, limited: counts.limited }) + paused;
 }
 
-/** @type {[label: string, words: (usage: QueueUsage, counts: Schema.StageCountsReply, isPaused: boolean) => string][]} */
+/** @typedef {(usage: QueueUsage, counts: Schema.StageCountsReply, isPaused: boolean) => string} Words */
+
+/** @type {[label: string, words: Words][]} */
 const FIGURES = [
   ["Waiting", waitingFigure],
   ["Running", (_, counts) => count(counts?.running)],
