@@ -30,6 +30,7 @@ _TO_VALUE: Final = r"""(?:[\w .-]{0,64}\\*['"]\s*:|[\w.-]{0,64}\s*[:=])\s*"""
 _OPENING_QUOTE: Final = re.compile(r"""b?(\\*['"])""")
 #: A value without quotes ends at one of these, unless that is inside brackets.
 _SIGN: Final = re.compile(r"""[][(){}<>,&]|\\*['"]""")
+_AFTER_VALUE: Final = r"\s*(?:[]),}>&]|$)|\s+\w+="
 _WORD_ENDS: Final = frozenset(" '\",")
 
 
@@ -81,7 +82,7 @@ def _without_keyed_values(text: str, keys: tuple[str, ...]) -> str:
 
 def _end_of_value(text: str, at: int) -> int:
     if quote := _OPENING_QUOTE.match(text, at):
-        return _end_of_string(text, quote.end(), quote[1])
+        return _end_of_string(text, quote.end(), quote[1], _AFTER_VALUE)
     depth = 0
     while sign := _SIGN.search(text, at):
         at = sign.end()
@@ -92,11 +93,11 @@ def _end_of_value(text: str, at: int) -> int:
         elif sign[0] in ")]}>":
             depth -= 1
         elif sign[0] not in ",&":
-            at = _end_of_string(text, at, sign[0])
+            at = _end_of_string(text, at, sign[0], f":|{_AFTER_VALUE}")
     return len(text)
 
 
-def _end_of_string(text: str, at: int, quote: str) -> int:
+def _end_of_string(text: str, at: int, quote: str, after: str) -> int:
     """Return where a string ends. Celery escapes its quotes, but not its backslashes."""
-    end = re.compile(rf"(?<!\\){re.escape(quote)}(?=\s*(?:[]),}}>&]|$)|\s+\w+=)").search(text, at)
+    end = re.compile(rf"(?<!\\){re.escape(quote)}(?={after})").search(text, at)
     return len(text) if end is None else end.end()

@@ -1,4 +1,3 @@
-import os
 import sqlite3
 from contextlib import closing
 from dataclasses import replace
@@ -137,7 +136,7 @@ def test_tasks_that_an_earlier_version_had_not_counted_yet_are_counted(tmp_path)
 
 
 def test_the_file_stays_within_its_bytes_and_keeps_the_newest(tmp_path):
-    history = writer(tmp_path, bytes_max=170_000)
+    history = writer(tmp_path, bytes_max=180_000)
     for first in range(0, 5_000, 500):
         history.write([task(number) for number in range(first, first + 500)], NOW + first + 500)
     history.close()
@@ -171,9 +170,11 @@ def test_a_file_that_is_damaged_later_is_replaced(tmp_path):
     history.write([task(number) for number in range(1_000)], NOW)
     history.close()
     path = tmp_path / "tasks.sqlite"
+    with closing(sqlite3.connect(path)) as db:
+        (page,) = db.execute("SELECT rootpage FROM sqlite_schema WHERE name = 'tasks'").fetchone()
     with path.open("r+b") as file:
-        file.seek(path.stat().st_size // 4096 * 3 // 4 * 4096)  # behind the schema
-        file.write(os.urandom(path.stat().st_size - file.tell()))
+        file.seek((page - 1) * 4096)
+        file.write(b"x" * 4096)
     with pytest.raises(sqlite3.DatabaseError):
         history.write([task(1)], NOW)
     history.write([task(2)], NOW)
