@@ -5,18 +5,23 @@ from __future__ import annotations
 import random
 import time
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from functools import partial
 from uuid import uuid4
 
 from kombu import Connection, Consumer, Message, Queue
 
-from benchmarks.run import APP, Run
+from benchmarks.run import APP, BenchmarkFailed, Run
+from cyme.branch.directory import TASKS_FILE
 from cyme.monitoring.history.search import search
 from cyme.monitoring.history.writer import DAY_S, HistoryWriter
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
 
 TRACEBACK = "\n".join(f'  File "/srv/shop/tasks.py", line {line}, in run' for line in range(12))
+
+FIRST_ORDER = 47_000_000
+_AS_LETTERS = str.maketrans("0123456789", "ghjkqvwxyz")
 
 
 #: The least that a server on these libraries does before it can answer.
@@ -79,6 +84,54 @@ def history(run: Run) -> None:
         since = time.perf_counter()
         search(path, wanted, wanted.limit, 10.0)
         run.add("a search, ms", 1e3 * (time.perf_counter() - since))
+
+
+def orders(run: Run) -> None:
+    """How long does the API take to find one order among a million tasks with arguments?
+
+    One customer has a hundredth of the tasks, and all of those have failed.
+    """
+    count = run.either(1_000_000, 100_000)
+    path = run.directory / "one" / TASKS_FILE
+    path.parent.mkdir(mode=0o700)
+    began = time.time() - 6 * DAY_S
+    writer = HistoryWriter(path, kept_s=7 * DAY_S, bytes_max=1 << 30)
+    for first in range(0, count, 1000):
+        made = [
+            _order(each, began + each * 6 * DAY_S / count) for each in range(first, first + 1000)
+        ]
+        writer.write(made, made[-1].at)
+    writer.close()
+    run.add("a task, B", path.stat().st_size / count)
+    (branch,) = run.branches("one")
+    branch.client.add("shop", show_arguments=True)
+    for number in random.sample(range(count), 200):
+        texts = {"an order, ms": str(FIRST_ORDER + number), "a word, ms": _customer(number)}
+        for figure, text in texts.items():
+            since = time.perf_counter()
+            if not branch.client.tasks(q=text):
+                raise BenchmarkFailed(f"The search has not found {text}.")
+            run.add(figure, 1e3 * (time.perf_counter() - since))
+    failed = branch.client.all_tasks(q=_customer(0), state="FAILURE", limit=count)
+    run.add("missed failures", count // 100 - len(failed))
+
+
+def _customer(number: int) -> str:
+    """Return one of 50,000 names without a digit."""
+    return "acme" if number % 100 == 0 else f"{number % 50_000:05d}".translate(_AS_LETTERS)
+
+
+def _order(number: int, at: float) -> TaskSighting:
+    order, has_failed = FIRST_ORDER + number, number % 100 == 0
+    return replace(
+        _task(at),
+        state="FAILURE" if has_failed else "SUCCESS",
+        exception=f"ValueError('order {order} has no address')" if has_failed else None,
+        traceback=TRACEBACK if has_failed else None,
+        args=f"({order},)",
+        kwargs=f"{{'customer': '{_customer(number)}@example.com'}}",
+        result=None if has_failed else f"{{'charge': 'ch_{random.getrandbits(32):x}'}}",
+    )
 
 
 def _task(at: float) -> TaskSighting:

@@ -36,6 +36,7 @@ _DIRECTORY = click.Path(file_okay=False, resolve_path=True, path_type=Path)
 @click.option("--worker-rate", type=_POSITIVE, default=250, help="Tasks a second of one worker.")
 @click.option("--plain", is_flag=True, help="Record a plain worker, whose batches are small.")
 @click.option("--watch", is_flag=True, help="Follow plain workers with 'cyme watch'.")
+@click.option("--arguments", is_flag=True, help="Let the app show arguments and results.")
 @click.option("--branches", type=click.IntRange(1, 2), default=2, help="The second keeps a copy.")
 @click.option("--flower/--no-flower", default=True, help="Measure Flower afterwards.")
 @click.option("--checkout", type=_DIRECTORY, default=ROOT, help="Another Cyme, with its .venv.")
@@ -47,6 +48,7 @@ def replay(
     worker_rate: int,
     plain: bool,
     watch: bool,
+    arguments: bool,
     branches: int,
     flower: bool,
     checkout: Path,
@@ -62,6 +64,8 @@ def replay(
         try:
             trial = Trial(run)
             trial.start(branches=branches, is_plain=plain, is_watched=watch)
+            if arguments:
+                trial.show_arguments()
             trial.record(worker_rate)
             trial.measure_cyme(rate, length_s)
             if flower:

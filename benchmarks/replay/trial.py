@@ -81,6 +81,10 @@ class Trial:
         else:
             app.instances.add("w", min_concurrency=2, max_concurrency=2, wait_s=120)
 
+    def show_arguments(self) -> None:
+        for app in self._branches[0].client.all():
+            self._branches[0].client.get(app).update(show_arguments=True)
+
     def record(self, rate: int) -> None:
         record(self._run.broker, rate)  # warms the worker up
         self._messages = messages = record(self._run.broker, rate)
