@@ -1,4 +1,5 @@
 from datetime import UTC, datetime
+from operator import itemgetter
 
 import pytest
 
@@ -6,7 +7,7 @@ from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.models.task_ids import CHANCE_BYTES, task_id
 from cyme.models.tasks import SendOptions, TaskOutcome, TaskState
 from cyme.testing import WALL_S
-from tests.api.branch import OPERATOR, VIEWER
+from tests.api.branch import ADMIN, OPERATOR, VIEWER
 from tests.api.wire import RawClient
 
 ID = "0190163d-8694-739b-aea5-966c26f8ad91"
@@ -234,6 +235,43 @@ def test_a_search_says_which_arguments_it_cannot_find(branch):
     assert note("/cluster/tasks/") == note("/cluster/tasks/?q=4711&app=other") == ""
     assert note("/cluster/tasks/?q=4711", VIEWER).startswith("Viewers cannot")
     assert branch.client.get("/cluster/tasks/arguments/").json["unrecorded_apps"] == ["foo"]
+
+
+def test_only_operators_see_and_search_arguments_and_results(branch, seen):
+    def get(path, headers):
+        return branch.closed.get(f"/cluster/tasks/{path}", headers=headers)
+
+    assert "show_arguments=true" in get("u0/", OPERATOR).json["result_note"]
+    assert "show_arguments=true" in get("u0/arguments/", OPERATOR).json["detail"]
+    branch.closed.put("/foo/?show_arguments=true&masked_keys=iban", headers=ADMIN)
+    assert "before Cyme recorded" in get("u0/", OPERATOR).json["arguments_note"]
+    of_task = "paid", "w1@branch1", WALL_S
+    branch.send_task_events(
+        "foo",
+        TaskEvent(TaskEventKind.RECEIVED, *of_task, "pay", args="(4711,)", kwargs="{'iban': 'x'}"),
+        TaskEvent(TaskEventKind.SUCCEEDED, *of_task, result="{'id': 'ch_17', 'token': 'x'}"),
+    )
+    values = itemgetter("args", "kwargs", "result")
+    (row,) = get("?q=ch_17", OPERATOR).json
+    assert values(row) == ("(4711,)", "{'iban': ********}", "{'id': 'ch_17', 'token': ********}")
+    assert get("paid/", OPERATOR).json["result_note"] is None
+    assert get("?q=ch_17", VIEWER).json == []
+    (row,), details = get("?name=pay", VIEWER).json, get("paid/", VIEWER).json
+    assert values(row) == values(details) == (None, None, None)
+    assert details["result_note"].startswith("Viewers")
+
+
+def test_only_an_administrator_changes_which_keys_are_masked(branch):
+    branch.closed.put("/foo/?masked_keys=iban", headers=ADMIN)
+    assert branch.closed.put("/foo/?masked_keys=", headers=OPERATOR).status_code == 403
+    assert "with commas" in branch.closed.put("/foo/?masked_keys=a%20b", headers=ADMIN).text
+
+
+def test_a_cancel_with_an_unknown_selection_cancels_nothing(branch, seen):
+    refused = branch.client.post("/cluster/tasks/cancel/?q=add&selection=forgotten").json
+    assert (refused["count"], refused["is_complete"]) == (0, False)
+    assert "Count them again" in refused["warnings"][0]
+    assert branch.client.post("/cluster/tasks/cancel/?selection=x").status_code == 400
 
 
 def test_scheduled_tasks_are_listed_and_counted_beside_their_own_state(branch, seen):

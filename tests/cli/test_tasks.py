@@ -63,8 +63,10 @@ def test_a_retry_that_can_send_nothing_fails(cli, branch, failed):
 
 
 @pytest.mark.parametrize("command", ["retry", "cancel"])
-def test_a_search_warns_that_it_skips_arguments(cli, failed, command):
-    assert "does not search arguments" in cli(f"{command} -a foo -q 4711 --dry-run").err
+def test_a_search_warns_if_arguments_are_not_recorded(cli, branch, failed, command):
+    branch.service.telemetry.watched_apps.own = "foo"
+    assert "show_arguments=true" in cli(f"{command} -a foo -q 4711 --dry-run").err
+    assert "show_arguments" not in cli(f"{command} -a foo -q 4711 --no-arguments --dry-run").err
 
 
 def test_cancels_tasks(cli, branch, failed):

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import TypeVar
 
 from cyme.brokers.connection.calls import answering
@@ -82,8 +83,8 @@ class _Answering:
     def count_given_way(self, task_ids: Collection[str]) -> int:
         return self._take(self._kept.count_given_way, task_ids)
 
-    def details(self, task: FailedTask) -> KeptDetails:
-        return self._take(self._kept.details, task)
+    def details(self, task: FailedTask, *, is_whole: bool = False) -> KeptDetails:
+        return self._take(partial(self._kept.details, is_whole=is_whole), task)
 
     def send(self, task: FailedTask) -> None:
         self._take(self._kept.send, task)

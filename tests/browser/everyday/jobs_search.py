@@ -25,7 +25,7 @@ def test_a_search_for_an_order_names_the_switch_that_it_needs(shop, person):
     order = new_order()
     shop.fail_mail(order)
     search(person, order)
-    person.reads(f"The task arguments of {shop.app} are private")
+    person.reads(re.compile(f"The task arguments of .*{shop.app}.* are private"))
     person.reads(re.compile("show_arguments=true|Record arguments of"))
 
 
