@@ -112,7 +112,8 @@ export class TaskFollow {
 
   /** Returns the task from the history, or undefined if it has no events. */
   async #seen(signal) {
-    const found = await this.api.get("/cluster/tasks/", { query: { q: this.uuid, limit: 1 }, signal });
+    const query = { q: this.uuid, arguments: "false", limit: 1 }; // another task may have returned this id
+    const found = await this.api.get("/cluster/tasks/", { query, signal });
     if (!found.some((task) => task.uuid === this.uuid)) return undefined;
     return this.api.get(this.api.path("cluster", "tasks", this.uuid), { signal });
   }

@@ -106,7 +106,10 @@ export function failureGroups(
       write(note, `${isComplete ? "" : "At least "}${plural(total, "task")}, by exception and source location`);
       node.hidden = !groups.length && !id;
       draw(groups, id);
-      await showTraceback(groups.find((group) => group.id === id), signal);
+      await showTraceback(
+        groups.find((group) => group.id === id),
+        signal,
+      );
     } catch (error) {
       if (signal.aborted) return;
       node.hidden = false;
