@@ -1,17 +1,20 @@
 /* Follows one task until it reaches a final state.
 
    const follow = new TaskFollow({ api, app, uuid, changed(state) {} });    app: "" where it is not known
-   follow.node          the state, the history, and finally the result
+   follow.node          the state, the error or the result, and the times
+   follow.relatives     the parent, the children and the workflow; empty if it has none
+   follow.story         the other facts
    follow.close() */
 
-import { fill, h } from "../dom.js";
+import { fill, h, write } from "../dom.js";
 import { duration } from "../format.js";
-import { code, facts, failed, link, notice, time } from "../parts.js";
+import { facts, failed, link, notice, time } from "../parts.js";
 import { performanceOf } from "../performance/address.js";
 import { usageFacts } from "../performance/measures.js";
 import { href } from "../router.js";
+import { earlierFailures } from "./task-attempts.js";
 import { taskTimeline } from "./task-timeline.js";
-import { isFinal, progressText, resultView, shownState, taskBadge } from "./task-view.js";
+import { failureView, isFinal, progressText, resultView, shownState, taskBadge } from "./task-view.js";
 import { taskValues } from "./task-values.js";
 import { pause } from "../widgets/waiting.js";
 
@@ -39,9 +42,11 @@ export class TaskFollow {
     this.story = h("div", { class: "task-story" });
     this.outcome = h("div", { class: "task-outcome" });
     this.timeline = taskTimeline();
+    this.relatives = h("div");
+    this.past = h("span", { class: "quiet" });
+    const head = h("p", { class: "attempt-head" }, this.badge, this.past);
     this.values = taskValues({ api });
-    const parts = [this.badge, this.timeline.node, this.story, this.outcome, this.values.node];
-    this.node = h("div", { class: "task-follow" }, parts);
+    this.node = h("div", { class: "task-follow" }, head, this.outcome, this.values.node, this.timeline.node);
     if (app) void this.#wait();
     void this.#look();
   }
@@ -69,14 +74,14 @@ export class TaskFollow {
             title: "Viewers do not see results",
             body: "Log in with an operator's token to see the result of this task.",
           });
-          fill(this.outcome, this.#refusal);
+          fill(this.outcome, this.#failure(), this.#refusal);
           return;
         } else if (error.status >= 400 && error.status < 500) {
-          fill(this.outcome, failed(error));
+          fill(this.outcome, this.#failure(), failed(error));
           this.close();
           return;
         } else {
-          fill(this.outcome, failed(error));
+          fill(this.outcome, this.#failure(), failed(error));
           await pause(PAUSE_MS);
         }
       }
@@ -107,7 +112,8 @@ export class TaskFollow {
 
   /** Returns the task from the history, or undefined if it has no events. */
   async #seen(signal) {
-    const found = await this.api.get("/cluster/tasks/", { query: { q: this.uuid, limit: 1 }, signal });
+    const query = { q: this.uuid, arguments: "false", limit: 1 }; // another task may have returned this id
+    const found = await this.api.get("/cluster/tasks/", { query, signal });
     if (!found.some((task) => task.uuid === this.uuid)) return undefined;
     return this.api.get(this.api.path("cluster", "tasks", this.uuid), { signal });
   }
@@ -116,20 +122,23 @@ export class TaskFollow {
     if (state && !isFinal(this.state)) this.state = state;
     this.#draw();
     if (!isFinal(this.state)) fill(this.outcome, this.#waiting());
-    else if (!this.app) fill(this.outcome, this.#traceback());
+    else if (!this.result) fill(this.outcome, this.#failure(), this.#refusal);
   }
 
   #draw() {
     fill(this.badge, taskBadge(shownState(this.state, this.sighting?.due_at)));
     if (this.sighting) this.timeline.update(this.sighting);
+    write(this.past, earlierFailures(this.sighting));
     fill(this.story, this.#facts());
+    fill(this.relatives, this.#relatives());
     this.values.update(this.sighting, this.result);
     this.changed(this.state);
   }
 
-  #traceback() {
-    const { traceback } = this.sighting ?? {};
-    return traceback ? code(traceback, { copy: true }) : null;
+  /** The error as the events report it. The stored result may come later, or never. */
+  #failure() {
+    const { exception, traceback } = this.sighting ?? {};
+    return exception && isFinal(this.state) ? failureView(exception, traceback) : null;
   }
 
   #waiting() {
@@ -160,27 +169,23 @@ export class TaskFollow {
         ["Last event", time(seen.at)],
         seen.runtime_s === null || seen.runtime_s === undefined ? null : ["Took", duration(seen.runtime_s)],
         ...usageFacts(seen),
-        // A result shows the exception in full, but an app may keep its results elsewhere.
-        seen.exception && !this.result ? ["Failed with", h("span", { class: "problem-text" }, seen.exception)] : null,
         seen.retries ? ["Retries", seen.retries] : null,
-        seen.returned ? ["Returned because", seen.returned] : null,
-        seen.parent ? ["Sent by", this.#task(seen.parent)] : null,
-        seen.workflow?.total > 1 ? ["Workflow", this.#workflow(seen)] : null,
-        seen.children?.length
-          ? [
-              "Child tasks",
-              h(
-                "ul",
-                { class: "plain-list" },
-                seen.children.map((child) =>
-                  h("li", {}, this.#task(child.uuid, child.name), " ", taskBadge(child.state)),
-                ),
-              ),
-            ]
-          : null,
+        seen.returned ? ["Redelivered because", seen.returned] : null,
       );
     }
     return facts(rows);
+  }
+
+  #relatives() {
+    const seen = this.sighting;
+    const child = (/** @type {Schema.ChildReply} */ { uuid, name, state }) =>
+      h("li", {}, this.#task(uuid, name), " ", taskBadge(state));
+    const rows = [
+      seen?.parent && ["Parent task", this.#task(seen.parent)],
+      seen?.workflow?.total > 1 && ["Workflow", this.#workflow(seen)],
+      seen?.children?.length > 0 && ["Child tasks", h("ul", { class: "plain-list" }, seen.children.map(child))],
+    ].filter(Boolean);
+    return rows.length ? facts(rows) : null;
   }
 
   #workflow(/** @type {Schema.TaskDetailsReply} */ { workflow, is_workflow_whole: isWhole }) {
@@ -195,13 +200,22 @@ export class TaskFollow {
   async #end(/** @type {Schema.TaskResultReply} */ result) {
     this.state = result.state;
     this.result = result;
+    await this.#lookOnceMore();
+    fill(this.outcome, result.state === "FAILURE" || result.traceback ? resultView(result) : null);
+    // The result may arrive before the event that ends the last attempt.
+    for (let looks = 0; looks < LOOKS_MAX && this.sighting && !isFinal(this.sighting.state); looks += 1) {
+      await pause(LOOK_MS);
+      await this.#lookOnceMore();
+    }
+    this.close();
+  }
+
+  async #lookOnceMore() {
     try {
-      this.sighting = (await this.#seen()) ?? this.sighting;
+      this.sighting = (await this.#seen(this.#abort.signal)) ?? this.sighting;
     } catch {
       // The history is optional once the result has arrived.
     }
-    this.close();
-    this.#draw();
-    fill(this.outcome, result.state === "FAILURE" || result.traceback ? resultView(result) : null);
+    if (!this.#abort.signal.aborted) this.#draw();
   }
 }
