@@ -2,11 +2,7 @@
 
    const limited = limitedTasks(context, changed)     asks with each vitals, until the screen closes
    limited.waiting            the number in the cluster
-   limited.text               that number and the paused tasks in words, or ""
-   limited.limits             all limits and paused tasks        limited.refresh()
    limited.added(usage)       the vitals of a queue, with its number as "limited" */
-
-import { count, plural } from "../format.js";
 
 export function limitedTasks(/** @type {Context} */ { api, live, signal }, changed) {
   /** @type {Schema.LimitReply[]} */
@@ -28,15 +24,9 @@ export function limitedTasks(/** @type {Context} */ { api, live, signal }, chang
     limits.reduce((total, each) => total + (Number(numberOf(each)) || 0), 0);
   return {
     refresh: ask,
+    sum,
     get limits() {
       return limits;
-    },
-    get text() {
-      const pauses = sum((each) => each.is_paused || each.paused_for?.length > 0);
-      const behind = sum((each) => each.paused);
-      const others = this.waiting - behind;
-      const paused = pauses > 0 && `${count(behind)} behind ${plural(pauses, "paused task")}`;
-      return [others > 0 && `${count(others)} of them for a limit`, paused].filter(Boolean).join(", ");
     },
     get waiting() {
       return sum((each) => each.waiting);

@@ -223,7 +223,10 @@ function tiles(/** @type {Context} */ context, /** @type {ReturnType<typeof limi
       "Tasks waiting",
       href("queues"),
       () => count(queued().reduce((sum, each) => sum + each, limited.waiting)),
-      () => limited.text || `in ${plural(queued().length, "queue")}`,
+      () =>
+        limited.waiting
+          ? `${count(limited.waiting)} of them for a limit${limited.sum((each) => each.paused) ? " or a pause" : ""}`
+          : `in ${plural(queued().length, "queue")}`,
     ),
     tile(
       "Worker memory",
