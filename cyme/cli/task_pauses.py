@@ -8,7 +8,9 @@ from typing import TYPE_CHECKING
 
 from cyme.cli import unmanaged
 from cyme.cli.exits import BadUsage
+from cyme.cli.rows import infos
 from cyme.client.replies.apps import LimitInfo
+from cyme.text.words import did_you_mean
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
@@ -45,7 +47,12 @@ def pause(session: Session, task: str, only: str | None) -> None:
 
 
 def resume(session: Session, task: str, only: str | None) -> None:
-    limit = session.client.apps.of(session.need_app()).limits.resume(task, only=only)
+    limits = session.client.apps.of(session.need_app()).limits
+    paused = [each.name for each in infos(limits.all()) if pause_text(each)]
+    limit = limits.resume(task, only=only)
+    if task not in paused:  # after a typo, the task that was meant stays paused
+        session.info(f"{task} was not paused.{did_you_mean(task, paused)}")
+        return
     within = "" if limit.is_deleted else ", within its limit"
     if still := pause_text(limit):
         session.info(f"The pause for {only} has ended. {task} is still {still}.")

@@ -176,6 +176,7 @@ def test_a_limit_and_a_pause_of_one_task_leave_each_other_alone(cli):
     cli("limit shop.call -a shop --at-once 2 --rate 9/m")
     assert "'cyme resume task shop.call -a shop'" in cli("pause task shop.call -a shop").err
     assert numbers(cli) == [2, "9/m", None, None]
+    assert "was not paused. Did you mean 'shop.call'?" in cli("resume task shop.cal -a shop").err
     assert "within its limit" in cli("resume task shop.call -a shop").err
     assert (numbers(cli), pause_of(cli)) == ([2, "9/m", None, None], [False, []])
 
