@@ -3,8 +3,9 @@
 import pytest
 
 from cyme.errors import BrokerUnavailable, Forbidden
+from cyme.models.branches import BranchInfo
 from cyme.models.open_tasks import OpenTask
-from cyme.models.records import Broker
+from cyme.models.records import BranchId, Broker
 from cyme.models.tasks import WaitingTask
 from tests.controller.house import OPERATOR, VIEWER, House
 
@@ -13,7 +14,7 @@ REDIS = Broker("redis://127.0.0.1/1")
 
 @pytest.fixture
 def house():
-    house = House()
+    house = House(BranchInfo(id=BranchId("b1"), instances_max=100))
     house.declare("mails")
     house.queue_monitor.depths["mails"] = 1
     yield house
