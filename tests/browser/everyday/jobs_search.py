@@ -38,6 +38,8 @@ def test_find_why_the_mail_of_an_order_was_not_sent(shop, recording, person):
     person.reads("the mailbox is full", rows(person))
     person.reads(markup, rows(person))
     person.follow("shop.send_mail", rows(person))
+    if shop.kind == "plain":
+        person.page.watch.allow(r"reply: GET .*/arguments/: 409")
     person.press("Show whole arguments")
     person.reads("cyme_worker.attach" if shop.kind == "plain" else "word the end")
     assert "hunter2" not in person.page.content()
