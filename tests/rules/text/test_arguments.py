@@ -4,6 +4,8 @@ import pytest
 from celery.utils.saferepr import saferepr
 
 from cyme.models.task_events import RECEIVED, TaskEvent
+from cyme.monitoring.task_filter import NOWHERE, TaskFilter, matcher
+from cyme.monitoring.vitals import TaskSighting
 from cyme.text.arguments import ArgumentMask, keys_in
 
 SECRETS = [
@@ -68,3 +70,14 @@ def test_an_event_masks_its_arguments_and_its_result():
     event = TaskEvent(RECEIVED, "id", "w1", 0.0, args=secret, kwargs=secret, result=secret)
     shown = event.masked(ArgumentMask())
     assert {shown.args, shown.kwargs, shown.result} == {"{'token': ********}"}
+
+
+def test_a_search_finds_a_whole_number_in_arguments_and_results():
+    def finds(text, **fields):
+        matches = matcher(TaskFilter(text=text, in_arguments=True), lambda _: NOWHERE)
+        return matches(TaskSighting(**{"uuid": "3f7b0c61-d2aa"} | fields))
+
+    assert finds("42", args="('A42',)")
+    assert finds("ANN", result="'joanna'")
+    assert finds("3f7b0c61")
+    assert not finds("42", args="(1042,)", worker="w42@host", uuid="3f42b0c61-d2aa")
