@@ -11,6 +11,7 @@ import { addKey } from "../keys.js";
 import { mergedLogs } from "../logs/log-lines.js";
 import { LogStream } from "../logs/log-stream.js";
 import { LogView } from "../logs/log-view.js";
+import { styled } from "../widgets/styles.js";
 import { plural, count } from "../format.js";
 import { button, code, empty, notice, screenHead, searchBox, select, stateBadge } from "../parts.js";
 import { loaded, waiting } from "../widgets/waiting.js";
@@ -41,7 +42,7 @@ export async function mount(root, /** @type {Context} */ context) {
       waiting(),
     ),
   );
-  await loaded(context.live, "apps", "instances");
+  await Promise.all([styled("logs"), loaded(context.live, "apps", "instances")]);
   if (context.signal.aborted) return () => {};
   const names = wanted(context);
   const screen = new Logs(root.firstElementChild, context, names);
