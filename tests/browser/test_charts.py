@@ -91,7 +91,7 @@ def test_a_queue_lists_every_consumer_that_it_counts_and_has_charts(workshop, op
     rows = page.get_by_role("region", name="Consumers").get_by_role("listitem")
     expect(rows).to_contain_text(["by-name", "by its application's", "of the app neighbour"])
     expect(
-        page.get_by_role("img", name=re.compile("Messages in the queue: Waiting"))
+        page.get_by_role("img", name=re.compile("Messages in the queue: In the queue"))
     ).to_be_visible()
     expect(page.get_by_role("img", name=re.compile("Tasks a minute: Failed"))).to_be_visible()
     for path in ("queues/twofold/shared", "tasks"):
