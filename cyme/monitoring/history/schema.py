@@ -175,9 +175,7 @@ CREATE TABLE IF NOT EXISTS spans (
 CREATE TABLE IF NOT EXISTS word_parts (
     id INTEGER PRIMARY KEY AUTOINCREMENT, first INTEGER, last INTEGER, chars INTEGER
 );
-CREATE TABLE IF NOT EXISTS vocabulary (
-    part INTEGER, word TEXT, PRIMARY KEY (part, word)
-) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS vocabulary (word TEXT PRIMARY KEY, last INTEGER) WITHOUT ROWID;
 """
 
 #: Later columns of ``tasks``, likewise.

@@ -13,6 +13,7 @@ import sqlite3
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
+from functools import cached_property
 from heapq import heappush, heapreplace
 from pathlib import Path
 from typing import Final
@@ -60,10 +61,18 @@ _LIKE: Final = "LIKE :text ESCAPE '\\'"
 _NAMES_FIT: Final = f"name {_LIKE} OR queue {_LIKE}"
 _WORKERS_FIT: Final = f"worker {_LIKE} OR labels.release {_LIKE}"
 
-#: ``has_text`` in SQL, because each call of Python waits for its global lock. LIKE filters first,
-#: because GLOB is slow. Both know the cases of ASCII letters only.
-_HAS_ASCII: Final = f"({{0}} {_LIKE} AND lower(' ' || {{0}} || ' ') GLOB :glob)"
-_HAS_OTHER: Final = "has_text(:plain, {0})"
+#: LIKE filters the rows first, because the exact tests are slow.
+_LOOSE: Final = "LIKE :loose ESCAPE '\\'"
+_PUBLIC_MAY_FIT: Final = " OR ".join(
+    f"({each} IS NOT NULL AND (SELECT text FROM texts WHERE id = tasks.{each}) {_LOOSE})"
+    for each in ("exception", "url")
+)
+_WHOLE_MAY_FIT: Final = f"args {_LOOSE} OR kwargs {_LOOSE} OR result {_LOOSE} OR {_PUBLIC_MAY_FIT}"
+
+#: ``has_text`` in SQL, because each call of Python waits for its global lock. SQLite knows the
+#: cases of ASCII letters only.
+_HAS_ASCII: Final = "lower(' ' || {} || ' ') GLOB :glob"
+_HAS_OTHER: Final = "has_text(:plain, {})"
 
 #: The fraction of a search's time that the reading of texts may take.
 _TEXTS_PART: Final = 0.7
@@ -181,6 +190,7 @@ class _Search:
         escaped = (wanted.text or "").replace("\\", "\\\\").replace("%", "\\%").replace("_", "\\_")
         self._values: dict[str, object] = {
             "text": f"%{escaped}%",
+            "loose": "%" + "".join(each if each.isascii() else "_" for each in escaped) + "%",
             "glob": _glob(wanted.text or ""),
             "due": 1000 * (wanted.due_after or 0),
             "plain": wanted.text,
@@ -201,12 +211,13 @@ class _Search:
         self._labels_fit = f"({_NAMES_FIT} OR {'false' if has_no_worker else _WORKERS_FIT})"
         has = _HAS_ASCII if (wanted.text or "").isascii() else _HAS_OTHER
         texts = words.WHOLE_TEXT if wanted.in_arguments else words.PUBLIC_TEXT
-        self._texts_fit = has.format(f"({texts})")
+        may_fit = _WHOLE_MAY_FIT if wanted.in_arguments else _PUBLIC_MAY_FIT
+        self._texts_fit = f"(({may_fit}) AND {has.format(texts)})"
 
     def conditions(self) -> tuple[str, dict[str, object]]:
         if not self._wanted.text:
             return self._chosen, self._values
-        fits = f"{self._labels_fit} OR uuid = :uuid OR ({words.HAS_TEXT} AND {self._texts_fit})"
+        fits = f"{self._labels_fit} OR uuid = :uuid OR {self._texts_fit}"
         return f"{self._chosen} AND ({fits})", self._values
 
     def positions(self) -> list[int]:
@@ -254,11 +265,14 @@ class _Search:
         first, until = max(first, source.first), min(self._until, source.last + 1)
         if first >= until:
             return
-        query = words.query_for(self._db, source, self._wanted.text or "")
-        if query:
-            yield self._looked_up(source.table, query, first, until)
-        elif query is not None:
+        if self._query:
+            yield self._looked_up(source.table, self._query, first, until)
+        elif self._query is not None:
             yield from self._scanned(words.HAS_TEXT, first, until)
+
+    @cached_property
+    def _query(self) -> str | None:
+        return words.query_for(self._db, self._wanted.text or "")
 
     def _looked_up(self, table: str, query: str, first: int, until: int) -> list[int]:
         return self._positions_of(

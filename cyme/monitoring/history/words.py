@@ -9,7 +9,8 @@ Laws:
 * a task with such a text is either in a part, or its row is ``UNINDEXED``. A search reads both. So
   it also finds the rows of an earlier Cyme, and works in an SQLite without FTS5;
 * the tables raise no version of the file, because an earlier Cyme can ignore them;
-* numbers match as a whole. A word also matches inside longer ones, which ``vocabulary`` lists.
+* numbers match as a whole. A word also matches inside longer ones, which ``vocabulary`` lists,
+  each with a position that none of its tasks exceeds.
 """
 
 from __future__ import annotations
@@ -175,8 +176,9 @@ def _add(db: sqlite3.Connection, part: Part, tasks: Sequence[tuple[int, str]], c
     )
     words = [each for each in set().union(*terms.values()) if not _is_number(each)]
     db.execute(
-        "INSERT OR IGNORE INTO vocabulary SELECT ?, value FROM json_each(?)",
-        (part.id, json.dumps(words)),
+        "INSERT INTO vocabulary SELECT value, ? FROM json_each(?) WHERE true"
+        " ON CONFLICT DO UPDATE SET last = excluded.last WHERE last < excluded.last",
+        (tasks[-1][0], json.dumps(words)),
     )
     db.execute(
         "UPDATE tasks SET is_indexed = 1 WHERE position IN (SELECT value FROM json_each(?))",
@@ -191,25 +193,26 @@ def _add(db: sqlite3.Connection, part: Part, tasks: Sequence[tuple[int, str]], c
 def remove_unused(db: sqlite3.Connection) -> None:
     """Remove the parts whose tasks have all gone."""
     (oldest,) = db.execute("SELECT min(position) FROM tasks").fetchone()
-    for part in parts(db):
-        if oldest is not None and part.last >= oldest:
-            continue
+    oldest = POSITION_MAX if oldest is None else oldest
+    unused = [each for each in parts(db) if each.last < oldest]
+    if unused:
+        db.execute("DELETE FROM vocabulary WHERE last < ?", (oldest,))
+    for part in unused:
         if has_fts5():
             db.execute(f"DROP TABLE {part.table}")
         else:  # another SQLite has created it, and this one can only empty it
             db.execute(f"DELETE FROM {part.table}_data")
             db.execute(f"DELETE FROM {part.table}_idx")
-        db.execute("DELETE FROM vocabulary WHERE part = ?", (part.id,))
         db.execute("DELETE FROM word_parts WHERE id = ?", (part.id,))
 
 
 # --- reading ------------------------------------------------------------------------------------
 
 
-def query_for(db: sqlite3.Connection, part: Part, text: str) -> str | None:
-    """Return a query of FTS5 that finds at least the tasks of a part that contain a text.
+def query_for(db: sqlite3.Connection, text: str) -> str | None:
+    """Return a query of FTS5 that finds at least the indexed tasks that contain a text.
 
-    It is empty if the index cannot narrow the search, and None if no task has the text.
+    It is empty if the index cannot narrow the search, and None if none of them has the text.
     """
     text = folded(text)
     terms = sorted(_TERM.finditer(text), key=lambda each: -len(each[0]))[:TERMS_MAX]
@@ -220,16 +223,16 @@ def query_for(db: sqlite3.Connection, part: Part, text: str) -> str | None:
         if _is_number(term[0]) or not is_at_edge:
             choices.append([term[0]])
         elif not is_narrow:
-            choices.append(_words_around(db, part, term[0]))
+            choices.append(_words_around(db, term[0]))
     if not all(choices):
         return None
     useful = (each for each in choices if len(each) <= LONGER_WORDS_MAX)
     return " AND ".join(map(_any_of, useful))
 
 
-def _words_around(db: sqlite3.Connection, part: Part, word: str) -> list[str]:
-    query = "SELECT word FROM vocabulary WHERE part = ? AND instr(word, ?) LIMIT ?"
-    return [each for (each,) in db.execute(query, (part.id, word, LONGER_WORDS_MAX + 1))]
+def _words_around(db: sqlite3.Connection, word: str) -> list[str]:
+    query = "SELECT word FROM vocabulary WHERE instr(word, ?) LIMIT ?"
+    return [each for (each,) in db.execute(query, (word, LONGER_WORDS_MAX + 1))]
 
 
 def _any_of(terms: Sequence[str]) -> str:
