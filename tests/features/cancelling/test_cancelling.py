@@ -1,5 +1,7 @@
 """A cancel by filter counts every task once, and says which ones it cannot reach."""
 
+from dataclasses import replace
+
 import pytest
 
 from cyme.errors import BrokerUnavailable, NotFound, NotSupported
@@ -63,7 +65,7 @@ def test_tasks_are_found_in_queues_and_at_workers_and_counted_once(town):
     assert leader.controls.calls_of("revoke") == []
 
     leader.surveys.cancel_outcomes[W1] = CancelOutcome(running=frozenset("d"))
-    assert cancel(town, apps=("shop",), text="mail") == forecast
+    assert cancel(town, apps=("shop",), text="mail") == replace(forecast, selection=None)
     assert cancelled(town) == set("abcd")
     assert cancel(town, apps=("shop",), text="mail").count == 0
 
