@@ -73,7 +73,8 @@ def _without_keyed_values(text: str, keys: tuple[str, ...]) -> str:
     in_lower_case, before_value = _patterns(keys)
     if not in_lower_case.search(text.lower()):  # several times as fast, and most texts have none
         return text
-    parts, done = [], 0
+    parts: list[str] = []
+    done = 0
     while key := before_value.search(text, done):
         parts += text[done : key.end()], MASK
         done = _end_of_value(text, key.end())

@@ -69,7 +69,7 @@ def test_an_order_is_found_by_its_number(branch, open_page, axe):
     page.keyboard.type("470011")
     expect(page.get_by_role("listbox").get_by_role("option").first).to_contain_text("shop.charge")
     page.keyboard.press("Enter")
-    expect(page.locator(".task-story")).to_contain_text(re.compile(r"Arguments.470011"))
+    expect(page.locator(".task-values")).to_contain_text(re.compile(r"Arguments.470011"))
 
     page.evaluate(GO, "/admin/tasks?name=shop.charge")
     listed = page.get_by_role("region", name="Task list")
@@ -79,7 +79,7 @@ def test_an_order_is_found_by_its_number(branch, open_page, axe):
     expect(page.get_by_role("button", name="Show older tasks")).to_be_hidden()
     page.get_by_role("searchbox").fill("470012")
     page.keyboard.press("Enter")
-    expect(page.locator(".task-story")).to_contain_text("470012")
+    expect(page.locator(".task-values")).to_contain_text("470012")
 
     log_in(page, branch, "viewer")
     page.watch.allow("reply: GET .*/wait/.*: 403")  # type: ignore[attr-defined]

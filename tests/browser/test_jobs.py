@@ -244,7 +244,7 @@ def test_an_order_from_an_hour_ago_by_its_number(begin):
     job.key("Control+k")
     job.type(job.page.get_by_role("combobox", name="Find anything"), "470011")
     job.key("Enter")
-    expect(job.page.locator(".task-story")).to_contain_text(re.compile(r"Arguments.470011"))
+    expect(job.page.locator(".task-values")).to_contain_text(re.compile(r"Arguments.470011"))
     expect(job.page.locator(".task-story")).to_contain_text("1 h ago")
     job.took(3)
 

@@ -10,7 +10,7 @@ from cyme.monitoring.task_filter import (
     TaskFilter,
     WorkerLocation,
     by_state,
-    has_argument,
+    has_text,
     matcher,
     state_of,
 )
@@ -106,7 +106,7 @@ def test_a_word_that_is_no_state_is_refused_with_those_that_are():
     ],
 )
 def test_an_argument_is_found_in_any_case_and_a_number_only_whole(text, is_found):
-    assert has_argument(text, None, "{'order': 'A-4711', 'to': 'alice'}") is is_found
+    assert has_text(text, "{'order': 'A-4711', 'to': 'alice'}") is is_found
 
 
 @pytest.mark.parametrize(("now", "states"), [(49, {"RECEIVED", "SCHEDULED"}), (50, {"RECEIVED"})])

@@ -183,6 +183,13 @@ class TaskList {
     this.#options();
   }
 
+  /** Moves a part to one side of the list. The list itself stays, so that it keeps the focus. */
+  #place(node, isAbove) {
+    const wasAbove = Boolean(node.compareDocumentPosition(this.list) & Node.DOCUMENT_POSITION_FOLLOWING);
+    if (isAbove && !wasAbove) this.list.before(node);
+    if (!isAbove && wasAbove) this.list.after(node);
+  }
+
   #options() {
     const { live } = this.context;
     const apps = live.apps
@@ -202,9 +209,7 @@ class TaskList {
         options: [["", all], ...new Set([this.filters[name], ...values].filter(Boolean))],
       });
     void this.#explainSearch();
-    // Whoever asks for failed tasks gets their causes first. Move those, so that the list keeps the focus.
-    const place = this.filters.state === "FAILURE" ? this.privacy : this.list;
-    if (place.nextSibling !== this.failures.node) place.after(this.failures.node);
+    this.#place(this.failures.node, this.filters.state === "FAILURE"); // the causes answer that question
     this.cancel.hidden = !this.filters.q || isFinal(this.filters.state);
     this.states.input.value = this.filters.state;
     this.urlButton.hidden = !live.supervises(this.filters.app);
@@ -360,6 +365,7 @@ class TaskList {
     this.rows = [...before, ...data];
     this.next = /<([^>]+)>; rel="?next/.exec(headers.get("Link") ?? "")?.[1].replace(/\blimit=\d+/, `limit=${PAGE}`);
     this.older.hidden = !this.next || this.rows.length >= ROWS_MAX;
+    this.#place(this.privacy, !this.rows.length);
     this.table.setRows(this.rows);
     this.table.retell();
   }
