@@ -15,7 +15,7 @@ import { href } from "../router.js";
 import { earlierFailures } from "./task-attempts.js";
 import { taskTimeline } from "./task-timeline.js";
 import { failureView, isFinal, progressText, resultView, shownState, taskBadge } from "./task-view.js";
-import { taskValues } from "./task-values.js";
+import { hasOutcome, taskValues } from "./task-values.js";
 import { pause } from "../widgets/waiting.js";
 
 /** A request waits only briefly for the result, as all tabs share six connections. */
@@ -201,7 +201,7 @@ export class TaskFollow {
     this.state = result.state;
     this.result = result;
     await this.#lookOnceMore();
-    fill(this.outcome, result.state === "FAILURE" || result.traceback ? resultView(result) : null);
+    fill(this.outcome, hasOutcome(result) ? resultView(result) : null);
     // The result may arrive before the event that ends the last attempt.
     for (let looks = 0; looks < LOOKS_MAX && this.sighting && !isFinal(this.sighting.state); looks += 1) {
       await pause(LOOK_MS);

@@ -5,13 +5,17 @@
 
 import { fill, h, refill } from "../dom.js";
 import { button, code, failed } from "../parts.js";
-import { resultView } from "./task-view.js";
 
 const EMPTY = new Set(["()", "[]", "{}"]);
 
 /** Returns the arguments in one line, as in a call. They stay as Celery wrote them. */
 export function argumentsText(/** @type {{ args?: string, kwargs?: string }} */ { args, kwargs }) {
   return [args, kwargs].filter((text) => text && !EMPTY.has(text)).join(" ");
+}
+
+/** Whether the answer of a result backend has an error or a value. Otherwise its null means "unknown". */
+export function hasOutcome(/** @type {Schema.TaskResultReply} */ { state, traceback, note }) {
+  return state === "FAILURE" || Boolean(traceback) || (state === "SUCCESS" && !note);
 }
 
 export function taskValues(/** @type {Context} */ context) {
@@ -49,10 +53,10 @@ function argumentsView(/** @type {Context} */ { api }, /** @type {Schema.TaskDet
   return figure("Arguments", text, trouble, more);
 }
 
-/** The result backend has the whole value. Without it, the event has the value as a short text. */
+/** The screen shows a backend's value itself. Without one, the event has the value as a short text. */
 function returnedView(/** @type {Schema.TaskDetailsReply} */ seen, /** @type {Schema.TaskResultReply} */ outcome) {
   const isSuccess = outcome?.state === "SUCCESS";
-  if (isSuccess && !outcome.note) return resultView(outcome);
+  if (outcome && hasOutcome(outcome)) return null;
   if (seen?.result) return figure("Result", value(seen.result));
   if (!isSuccess && !seen?.result_note) return null;
   const ofBackend = outcome?.note && `${outcome.note[0].toUpperCase()}${outcome.note.slice(1)}`.replace(/\.?$/, ".");
