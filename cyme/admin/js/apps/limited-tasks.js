@@ -23,6 +23,11 @@ export function limitedTasks(/** @type {Context} */ { api, live, signal }, chang
   const sum = (/** @type {(limit: Schema.LimitReply) => unknown} */ numberOf) =>
     limits.reduce((total, each) => total + (Number(numberOf(each)) || 0), 0);
   return {
+    refresh: ask,
+    sum,
+    get limits() {
+      return limits;
+    },
     get waiting() {
       return sum((each) => each.waiting);
     },

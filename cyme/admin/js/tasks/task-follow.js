@@ -15,6 +15,7 @@ import { href } from "../router.js";
 import { earlierFailures } from "./task-attempts.js";
 import { taskTimeline } from "./task-timeline.js";
 import { failureView, isFinal, progressText, resultView, shownState, taskBadge } from "./task-view.js";
+import { hasOutcome, taskValues } from "./task-values.js";
 import { pause } from "../widgets/waiting.js";
 
 /** A request waits only briefly for the result, as all tabs share six connections. */
@@ -44,7 +45,8 @@ export class TaskFollow {
     this.relatives = h("div");
     this.past = h("span", { class: "quiet" });
     const head = h("p", { class: "attempt-head" }, this.badge, this.past);
-    this.node = h("div", { class: "task-follow" }, head, this.outcome, this.timeline.node);
+    this.values = taskValues({ api });
+    this.node = h("div", { class: "task-follow" }, head, this.outcome, this.values.node, this.timeline.node);
     if (app) void this.#wait();
     void this.#look();
   }
@@ -110,7 +112,8 @@ export class TaskFollow {
 
   /** Returns the task from the history, or undefined if it has no events. */
   async #seen(signal) {
-    const found = await this.api.get("/cluster/tasks/", { query: { q: this.uuid, limit: 1 }, signal });
+    const query = { q: this.uuid, arguments: "false", limit: 1 }; // another task may have returned this id
+    const found = await this.api.get("/cluster/tasks/", { query, signal });
     if (!found.some((task) => task.uuid === this.uuid)) return undefined;
     return this.api.get(this.api.path("cluster", "tasks", this.uuid), { signal });
   }
@@ -119,7 +122,7 @@ export class TaskFollow {
     if (state && !isFinal(this.state)) this.state = state;
     this.#draw();
     if (!isFinal(this.state)) fill(this.outcome, this.#waiting());
-    else if (!this.hasResult) fill(this.outcome, this.#failure(), this.#refusal);
+    else if (!this.result) fill(this.outcome, this.#failure(), this.#refusal);
   }
 
   #draw() {
@@ -128,6 +131,7 @@ export class TaskFollow {
     write(this.past, earlierFailures(this.sighting));
     fill(this.story, this.#facts());
     fill(this.relatives, this.#relatives());
+    this.values.update(this.sighting, this.result);
     this.changed(this.state);
   }
 
@@ -167,9 +171,6 @@ export class TaskFollow {
         ...usageFacts(seen),
         seen.retries ? ["Retries", seen.retries] : null,
         seen.returned ? ["Redelivered because", seen.returned] : null,
-        seen.args || seen.kwargs
-          ? ["Arguments", h("code", { class: "wrap-anywhere" }, [seen.args, seen.kwargs].filter(Boolean).join(" "))]
-          : null,
       );
     }
     return facts(rows);
@@ -198,9 +199,9 @@ export class TaskFollow {
 
   async #end(/** @type {Schema.TaskResultReply} */ result) {
     this.state = result.state;
-    this.hasResult = true;
+    this.result = result;
     await this.#lookOnceMore();
-    fill(this.outcome, resultView(result));
+    fill(this.outcome, hasOutcome(result) ? resultView(result) : null);
     // The result may arrive before the event that ends the last attempt.
     for (let looks = 0; looks < LOOKS_MAX && this.sighting && !isFinal(this.sighting.state); looks += 1) {
       await pause(LOOK_MS);
