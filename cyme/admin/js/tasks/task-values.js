@@ -27,7 +27,7 @@ export function taskValues(/** @type {Context} */ context) {
     ]);
     refill(returned, [seen?.result, seen?.result_note, outcome], () => [returnedView(seen, outcome)]);
   };
-  return { node: h("div", { class: "task-result task-values" }, returned, given), update };
+  return { node: h("div", { class: "task-values" }, returned, given), update };
 }
 
 function argumentsView(/** @type {Context} */ { api }, /** @type {Schema.TaskDetailsReply} */ seen) {
