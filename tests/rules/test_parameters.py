@@ -212,6 +212,7 @@ def test_an_operator_chooses_everything_but_code():
         ({"workdir": "/tmp"}, "workdir"),
         ({"python": "/bin/python3"}, "python"),
         ({"env": {}}, "env"),
+        ({"masked_keys": None}, "which arguments of tasks are masked"),
         ({"show_arguments": True}, "arguments of tasks, which may contain secrets"),
         ({"arguments": "--include a"}, "--include in arguments"),
         ({"extra_config": "worker_consumer=a:B"}, "worker_consumer in extra_config"),
@@ -305,3 +306,9 @@ def test_options_that_a_worker_command_defeats_are_refused(arguments):
     spec = WorkerSpec(worker_command="shop work", arguments=arguments)
     with pytest.raises(InvalidRequest, match="cannot be used with worker_command"):
         check_spec(spec, spec)
+
+
+def test_masked_keys_are_separated_by_commas():
+    check_changes({"masked_keys": "iban, card_number"})
+    with pytest.raises(InvalidRequest, match="with commas"):
+        check_changes({"masked_keys": "iban card"})
