@@ -250,12 +250,14 @@ class TaskMonitor:
 
     def _enter_endings(self, reported: Reported, app: str, release: int, now: float) -> None:
         first, first_event = reported[0]
+        group = self.attached_runs.group_of(first_event.node)
         if first_event.kind is SUCCEEDED:
             uuids = [task.uuid for task, _ in reported]
-            self.errors.take_successes(Series(app, first.name, release), first.queue, uuids, now)
+            series = Series(app, first.name, release)
+            self.errors.take_successes(series, first.queue, uuids, now, group)
             return
         for task, event in reported:
-            self.errors.take(ending_of_event(task, event, app, release), now)
+            self.errors.take(ending_of_event(task, event, app, release, group), now)
 
     def _present_release(self, node: str) -> tuple[str, int | None]:
         """Return the app and the release of a worker. A watched worker names its own release."""

@@ -25,7 +25,9 @@ _NEXT_TRACEBACK: Final = "\nTraceback (most recent call last):"
 _IMPLIED: Final = {"FAILURE": "Exception()", "REJECTED": REJECTED, "LOST": LOST}
 
 
-def ending_of_event(task: SeenTask, event: TaskEvent, app: str, release: int) -> Ending:
+def ending_of_event(
+    task: SeenTask, event: TaskEvent, app: str, release: int, group: str = ""
+) -> Ending:
     state = STATES[event.kind]
     return Ending(
         Series(app, task.name or unregistered_name(event.exception), release),
@@ -35,6 +37,7 @@ def ending_of_event(task: SeenTask, event: TaskEvent, app: str, release: int) ->
         _exception(state, event.exception),
         *_call(event.traceback, is_retried=state == "RETRY"),
         is_retried=state == "RETRY",
+        group=group,
     )
 
 

@@ -19,6 +19,9 @@ COARSE_PERIODS_MAX: Final = 80
 #: A joined period spans about this part of its age.
 AGE_PART: Final = 0.25
 
+#: A period tells this many groups of workers apart. The runs of further ones have no group.
+PARTS_MAX: Final = 20
+
 
 class Errors(Struct, array_like=True, gc=False):
     """The errors of one kind in one period.
@@ -42,7 +45,12 @@ class Errors(Struct, array_like=True, gc=False):
 
 
 class Period(Struct, array_like=True, gc=False):
-    """The runs that the workers of one release ended in a span of time; errors by their kinds."""
+    """The runs that the workers of one release ended in a span of time; errors by their kinds.
+
+    Attributes:
+        group: The group of watched workers that ended its first run; empty if that is not known.
+        parts: The same runs by group, if they are of several.
+    """
 
     release: int
     first_at: float
@@ -50,6 +58,37 @@ class Period(Struct, array_like=True, gc=False):
     succeeded: int = 0
     errors: dict[str, Errors] = field(default_factory=dict)
     succeeded_at_retry: int = 0
+    group: str = ""
+    parts: tuple[Period, ...] = ()
+
+    def by_group(self) -> tuple[Period, ...]:
+        return self.parts or (self,)
+
+    def counters(self, group: str) -> tuple[Period, ...]:
+        """Return the periods that count a run of a group: this one, and any part for the group."""
+        if not self.parts:
+            if group == self.group:
+                return (self,)
+            self.parts = (self._new_part(self.group),)
+            self.parts[0].add(self, self.errors)
+        if len(self.parts) >= PARTS_MAX and all(each.group != group for each in self.parts):
+            group = ""
+        part = next((each for each in self.parts if each.group == group), None)
+        if part is None:
+            part = self._new_part(group)
+            self.parts = (*self.parts, part)
+        return self, part
+
+    def _new_part(self, group: str) -> Period:
+        return Period(self.release, 0, 0, group=group)  # its times are those of the whole
+
+    def add(self, other: Period, kinds: Collection[str]) -> None:
+        """Add the successes of another period, and its errors of some kinds."""
+        self.succeeded += other.succeeded
+        self.succeeded_at_retry += other.succeeded_at_retry
+        for kind, errors in other.errors.items():
+            if kind in kinds:
+                self.errors[kind] = self.errors.get(kind, Errors()) + errors
 
     @property
     def runs(self) -> int:
@@ -85,14 +124,19 @@ def joined(periods: Iterable[Period], key: Callable[[Period], Hashable]) -> list
     """Return new periods, in which those with the same release and the same key are added up."""
     by_key: dict[Hashable, Period] = {}
     for each in periods:
-        group = each.release, key(each)
-        if (period := by_key.get(group)) is None:
-            period = by_key[group] = Period(each.release, each.first_at, each.last_at)
+        place = each.release, key(each)
+        if place not in by_key:
+            by_key[place] = Period(each.release, each.first_at, each.last_at, group=each.group)
+        period = by_key[place]
         period.last_at = max(period.last_at, each.last_at)
-        period.succeeded += each.succeeded
-        period.succeeded_at_retry += each.succeeded_at_retry
-        for kind, errors in each.errors.items():
-            period.errors[kind] = period.errors.get(kind, Errors()) + errors
+        seconds = {
+            kind: period.of((kind,)).seconds + it.seconds for kind, it in each.errors.items()
+        }
+        for part in each.by_group():
+            for counter in period.counters(part.group):
+                counter.add(part, part.errors)
+        for kind, count in seconds.items():  # two groups may have raised it in the same second
+            period.errors[kind].seconds = count
     return list(by_key.values())
 
 

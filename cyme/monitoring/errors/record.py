@@ -52,6 +52,7 @@ class Ending(Struct, frozen=True, gc=False):
     place: str = ""
     statement: str = ""
     is_retried: bool = False
+    group: str = ""
 
 
 class Kind(Struct, array_like=True):
@@ -133,8 +134,11 @@ class NameRecord(Struct, array_like=True):
         periods = [*joined(self.periods[:cut], lambda _: None), *self.periods[cut:]]
         return structs.replace(self, periods=periods)
 
-    def period_at(self, now: float, release: int) -> Period:
-        """Return the period that counts a run."""
+    def counters(self, now: float, release: int, group: str) -> tuple[Period, ...]:
+        """Return the periods that count a run."""
+        return self._period_at(now, release, group).counters(group)
+
+    def _period_at(self, now: float, release: int, group: str) -> Period:
         if self.periods and (last := self.periods[-1]).last_at == now and last.release == release:
             return last  # the runs of one batch have the same time
         if now < self.last_at:
@@ -147,7 +151,7 @@ class NameRecord(Struct, array_like=True):
                 return each
         if len(self.periods) >= PERIODS_MAX:
             self.periods = coarsened(self.periods)
-        self.periods.append(Period(release, now, now))
+        self.periods.append(Period(release, now, now, group=group))
         return self.periods[-1]
 
     def end_streak(self) -> None:
@@ -162,7 +166,8 @@ class NameRecord(Struct, array_like=True):
         self.kinds = {key: kind for key, kind in by_age[-KINDS_MAX:] if kind.last_at >= before}
         for key in (key for key, _ in by_age if key not in self.kinds):
             for period in self.periods:
-                period.errors.pop(key, None)
+                for each in (period, *period.parts):
+                    each.errors.pop(key, None)
             if self.streak and self.streak.tasks.pop(key, None) and not self.streak.tasks:
                 self.streak = None
 
@@ -197,13 +202,16 @@ class ErrorRecord:
     def of(self, app: str, name: str) -> NameRecord:
         return self._names.get((app, name)) or NameRecord(app, name)
 
-    def take_successes(self, series: Series, queue: str, uuids: Sequence[str], now: float) -> None:
+    def take_successes(
+        self, series: Series, queue: str, uuids: Sequence[str], now: float, group: str = ""
+    ) -> None:
         """Record successful runs, with the same result as ``take`` for each."""
         retried = [uuid for uuid in uuids[1:] if uuid in self._retrying]
         for uuid in (uuids[0], *retried):
-            self.take(Ending(series, uuid, queue=queue), now)
+            self.take(Ending(series, uuid, queue=queue, group=group), now)
         if series.name and (others := len(uuids) - 1 - len(retried)):
-            self.of(series.app, series.name).period_at(now, series.release).succeeded += others
+            for period in self.of(series.app, series.name).counters(now, series.release, group):
+                period.succeeded += others
 
     def take(self, ending: Ending, now: float) -> None:
         if ending.is_retried and ending.exception in {"", "None"}:
@@ -218,25 +226,24 @@ class ErrorRecord:
         if len(record.queues) < QUEUES_MAX:
             record.queues.add(ending.queue)
         follows_success = bool(record.periods) and record.streak is None
-        period = record.period_at(now, release)
+        periods = record.counters(now, release, ending.group)
         was_retried = ending.uuid in self._retrying
         earlier = self._earlier_kind(record, ending, now)
         if not ending.exception:
-            period.succeeded += 1
-            period.succeeded_at_retry += was_retried
+            for period in periods:
+                _count_success(period, earlier, was_retried=was_retried)
             record.end_streak()
-            if earlier:
-                period.errors.setdefault(earlier, Errors()).recovered += 1
             return
         class_name = exception_class(ending.exception)
         is_repeated = bool(earlier) and record.kinds[earlier].class_name == class_name
         key = earlier if is_repeated else kind_id(ending.exception, ending.place, ending.statement)
-        errors = period.errors.setdefault(key, Errors())
-        errors.failed += not ending.is_retried
-        if not is_repeated:
-            errors.tasks += 1
-            errors.onsets += follows_success
-            errors.seconds = 1
+        for period in periods:
+            errors = period.errors.setdefault(key, Errors())
+            errors.failed += not ending.is_retried
+            if not is_repeated:
+                errors.tasks += 1
+                errors.onsets += follows_success
+                errors.seconds = 1
         if ending.is_retried:
             self._retrying[ending.uuid] = _Retry(key, release, now)
         _lengthen_streak(record, key, ending, now, is_repeated=is_repeated)
@@ -265,6 +272,13 @@ class ErrorRecord:
             record.forget_kinds(before)
             if not record.periods:
                 del self._names[key]
+
+
+def _count_success(period: Period, earlier_kind: str, *, was_retried: bool) -> None:
+    period.succeeded += 1
+    period.succeeded_at_retry += was_retried
+    if earlier_kind:
+        period.errors.setdefault(earlier_kind, Errors()).recovered += 1
 
 
 def _lengthen_streak(

@@ -28,10 +28,11 @@ class UnnumberedRun(NamedTuple):
 
 
 class Announced(NamedTuple):
-    """The app of a worker, and the name of its release, which may be empty."""
+    """The app of a worker, and the names of its release and its group, which may be empty."""
 
     app: str
     label: str
+    group: str = ""
 
 
 class AttachedRuns:
@@ -50,6 +51,11 @@ class AttachedRuns:
         if not worker.label:
             return FIRST_CODE
         return self._numbers.get(app, {}).get(label or worker.label)
+
+    def group_of(self, node: str) -> str:
+        """Return the group of a worker; empty while that is not known."""
+        worker = self._workers.get(node)
+        return "" if worker is None else worker.group
 
     def put_off(self, run: UnnumberedRun) -> None:
         self._waiting.append(run)

@@ -77,7 +77,7 @@ def wait(shop, facts, writer, watched, monkeypatch):
 def test_the_runs_of_a_new_release_get_its_number_at_once(step, telemetry):
     step()
     telemetry.attached_runs.learn.assert_called_with(
-        {"w@h": Announced("shop", "v1")}, {"shop": {"v1": 1}}, NOW
+        {"w@h": Announced("shop", "v1", "a")}, {"shop": {"v1": 1}}, NOW
     )
 
 

@@ -9,7 +9,7 @@ from cyme.models.task_events import TaskEvent, TaskEventKind, call_in
 from cyme.monitoring.errors import record
 from cyme.monitoring.errors.endings import ending_of_event, ending_of_row
 from cyme.monitoring.errors.kinds import LOST, Nature, nature_of
-from cyme.monitoring.errors.periods import PERIODS_MAX
+from cyme.monitoring.errors.periods import PARTS_MAX, PERIODS_MAX, joined
 from cyme.monitoring.failure_groups import grouped, release_behind
 from cyme.monitoring.performance.runs import Series
 from cyme.monitoring.performance.worker_releases import rejected, release_at, release_of
@@ -48,6 +48,26 @@ def test_successes_count_the_same_together_as_one_by_one(name, uuids):
         single.old(".", every_s=0.0, name=name, uuid=uuid, queue="q")
     together.record.take_successes(Series("shop", name, 0), "q", uuids, together.now)
     assert list(together.record) == list(single.record)
+
+
+def test_the_counts_of_groups_add_up_and_stay_bounded():
+    errors, series = record.ErrorRecord(), Series("shop", "pay", 0)
+    for second in range(2 * PERIODS_MAX):
+        for group in ("mail", "reports"):
+            errors.take(record.Ending(series, "a", exception="KeyError()", group=group), second)
+        errors.take_successes(series, "q", "bcd", second, "mail")
+    (pay,) = errors
+    (whole,) = joined(pay.periods, lambda _: None)
+    seconds = 2 * PERIODS_MAX
+    assert whole.of(pay.kinds).seconds == seconds
+    by_group = {each.group: (each.succeeded, each.runs) for each in whole.by_group()}
+    assert by_group == {"mail": (3 * seconds, 4 * seconds), "reports": (0, seconds)}
+    for number in range(100):
+        errors.take(record.Ending(series, "e", group=str(number)), 1000)
+    parts = pay.periods[-1].parts
+    assert (len(parts), sum(each.runs for each in parts)) == (PARTS_MAX + 1, 100)
+    pay.forget_kinds(before=1000)
+    assert not any(each.errors for period in pay.periods for each in period.by_group())
 
 
 def test_a_retry_without_an_exception_is_no_run():

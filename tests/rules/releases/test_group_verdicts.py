@@ -11,6 +11,7 @@ from cyme.models.releases import has_gone_wrong, verdict_of
 from cyme.models.releases.groups import histories_of
 from cyme.monitoring.errors.comparison import Sides
 from cyme.monitoring.errors.record import Ending, ErrorRecord
+from cyme.monitoring.errors.storage import decoded, encoded
 from cyme.monitoring.performance.runs import Series
 from tests.rules.releases.test_attached import FAILED, GOOD, ON_TRIAL, V1, record
 from tests.rules.releases.test_noticing import had
@@ -164,3 +165,78 @@ def test_a_group_answers_only_for_its_own_errors_and_tasks(errors, changes, has_
     runs = GroupRuns(new={3}, earlier={5}, since=100.0, nodes={"b"}, queues={"celery"})
     verdict = judged_in_group(errors, replace(runs, **changes), Sides(release=3), 130.0)
     assert (bool(verdict.fault), verdict.unseen) == (has_fault, unseen)
+
+
+def never(_second):
+    return False
+
+
+def always(_second):
+    return True
+
+
+def one_in(runs):
+    return lambda second: second % runs == 0
+
+
+def since(first):
+    return lambda second: second >= first
+
+
+def shared_task(*, mail, busy):
+    """Each group has its release from second 200 on, and whether it fails before and afterwards.
+
+    The group mail runs the task once a second, and the group busy 30 times.
+    """
+    errors = ErrorRecord()
+    for second in range(240):
+        for group, times, (release, before, after) in (("mail", 1, mail), ("busy", 30, busy)):
+            series = Series("shop", "pay", release if second >= 200 else 1)
+            for number in range(times):
+                fails = (after if second >= 200 else before)(second)
+                error = "KeyError('x')" if fails else ""
+                uuid = f"{group}{second}-{number}"
+                errors.take(Ending(series, uuid, group, group, error, group=group), second)
+    return decoded(encoded(each.excerpt(200) for each in errors))
+
+
+SHARED = {
+    "a busy group hides no errors": (
+        {"mail": (2, one_in(20), always), "busy": (2, one_in(20), one_in(20))},
+        "40 of 40 runs",
+    ),
+    "a busy group's errors are its own": (
+        {"mail": (2, one_in(20), one_in(20)), "busy": (2, one_in(20), always)},
+        "",
+    ),
+    "a group that has always failed is no outage": (
+        {"mail": (2, never, always), "busy": (1, always, always)},
+        "(before: 0 of 200)",
+    ),
+    "a group keeps its own usual rate": (
+        {"mail": (2, one_in(2), one_in(2)), "busy": (2, never, never)},
+        "",
+    ),
+    "the earlier code of another group shows an outage": (
+        {"mail": (2, never, since(205)), "busy": (1, never, since(205))},
+        "",
+    ),
+}
+
+
+@pytest.mark.parametrize("name", SHARED)
+def test_groups_that_share_a_task_are_judged_apart(name):
+    groups, fault = SHARED[name]
+    runs = GroupRuns(group="mail", new={2}, earlier={1}, since=200.0, nodes={"mail"})
+    verdict = judged_in_group(shared_task(**groups), runs, Sides(release=2), 240.0)
+    assert bool(verdict.fault) == bool(fault)
+    assert fault in verdict.fault
+
+
+def test_an_error_from_before_the_first_answer_of_a_worker_counts_for_its_group():
+    errors = ErrorRecord()
+    errors.take(Ending(Series("shop", "pay", 1), "a", "old", group="mail"), 0)
+    errors.take(Ending(Series("shop", "pay", 2), "b", "new", "", "NameError('x')"), 100)
+    errors.take(Ending(Series("shop", "pay", 2), "c", "new", group="mail"), 101)
+    runs = GroupRuns(group="mail", new={2}, earlier={1}, since=100.0, nodes={"new"})
+    assert "1 of 2 runs" in judged_in_group(list(errors), runs, Sides(release=2), 102.0).fault

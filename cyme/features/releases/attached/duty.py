@@ -101,7 +101,7 @@ class AttachedReleases(UseCases):
         announced: dict[str, Announced] = {}
         numbers = {}
         for app, workers in by_app.items():
-            announced |= {each.node: Announced(app, each.label) for each in workers}
+            announced |= {it.node: Announced(app, it.label, it.group) for it in workers}
             oldest_first = reversed(self._records.releases_of(app))
             numbers[app] = {each.label: each.number for each in oldest_first if each.label}
         self._telemetry.attached_runs.learn(announced, numbers, self._clock.wall())

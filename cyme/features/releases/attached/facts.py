@@ -194,6 +194,7 @@ class AttachedFacts(UseCases):
         now = self._clock.wall()
         stored = self._records.releases_of(release.app)
         runs = GroupRuns(
+            group=trial.group,
             new={each.number for each in stored if each.label == trial.label},
             earlier={each.number for each in kept},
             since=trial.began_at - START_MARGIN_S,

@@ -1,12 +1,17 @@
 """Narrows the error record of an app to one group on trial.
 
-The record counts by task name and release. Groups that share a task name are told apart by the
-workers that have raised each kind of error.
+Laws:
+
+* Only the group's own runs count for the new code, however often other groups run the same task.
+* Other groups' runs of the earlier code count too, because they show an outage. A group that has
+  failed clearly more or less often than the one on trial is left out.
+* A run has no group until its worker has answered. Its error then counts if a worker on trial has
+  raised that kind.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -14,6 +19,7 @@ from cyme.features.releases.rules.errors import ErrorVerdict, judged
 from cyme.models.records import Release
 from cyme.models.releases.groups import GroupRelease, named_in
 from cyme.monitoring.errors.comparison import Sides
+from cyme.monitoring.errors.evidence import SUGGESTIVE, Count, evidence
 from cyme.monitoring.errors.periods import Period
 from cyme.monitoring.errors.record import NameRecord
 from cyme.monitoring.performance.worker_releases import rejected
@@ -28,6 +34,7 @@ class GroupRuns:
     """Which runs are those of a group on trial.
 
     Attributes:
+        group: Its name; empty if its workers have not answered.
         new: The numbers of the records that have the name on trial.
         earlier: The numbers of the group's earlier code.
         nodes: The group's workers on trial, of which the first began at ``since``.
@@ -35,6 +42,7 @@ class GroupRuns:
         names: The tasks that the group is known to run, beside those of its ``queues``.
     """
 
+    group: str = ""
     new: Collection[int]
     earlier: Collection[int]
     since: float
@@ -61,7 +69,6 @@ def earlier_code(
 def judged_in_group(
     records: Sequence[NameRecord], runs: GroupRuns, sides: Sides, now: float
 ) -> ErrorVerdict:
-    """Judge a group's errors. Other groups' runs of the earlier code still show an outage."""
     narrowed = [_narrowed(each, runs) for each in records]
     verdict = judged(narrowed, replace(sides, release=_NEW, rejected=()), now)
     own = {each.name for each in records if not each.queues.isdisjoint(runs.queues)}
@@ -70,26 +77,67 @@ def judged_in_group(
 
 
 def _narrowed(record: NameRecord, runs: GroupRuns) -> NameRecord:
-    raised = _raised(record, runs)
-    periods = []
-    for period in record.periods:
-        if period.release in runs.earlier:
-            periods.append(_on_side(period, _EARLIER, record.kinds))
-        elif period.release in runs.new and period.last_at >= runs.since:
-            periods.append(_on_side(period, _NEW, raised))
+    earlier = [each for each in record.periods if each.release in runs.earlier]
+    new = [it for it in record.periods if it.release in runs.new and it.last_at >= runs.since]
+    alike = dict.fromkeys(_groups_in(earlier) - _unlike(earlier, runs.group), record.kinds.keys())
+    periods = [
+        *_on_side(earlier, _EARLIER, alike),
+        *_on_side(new, _NEW, _own_kinds(record, new, runs)),
+    ]
+    periods.sort(key=lambda each: each.first_at)
     return NameRecord(record.app, record.name, periods, record.kinds)
 
 
-def _on_side(period: Period, side: int, kinds: Collection[str]) -> Period:
-    """Return a period as one of a side, with only some kinds of errors."""
-    return Period(
-        release=side,
-        first_at=period.first_at,
-        last_at=period.last_at,
-        succeeded=period.succeeded,
-        errors={key: each for key, each in period.errors.items() if key in kinds},
-        succeeded_at_retry=period.succeeded_at_retry,
-    )
+def _on_side(
+    periods: Iterable[Period], side: int, kinds_by_group: Mapping[str, Collection[str]]
+) -> Iterator[Period]:
+    """Yield periods as those of a side, with only some groups and some of their kinds of errors."""
+    for period in periods:
+        parts = [each for each in period.by_group() if each.group in kinds_by_group]
+        narrowed = Period(side, period.first_at, period.last_at)
+        for part in parts:
+            narrowed.add(part, kinds_by_group[part.group])
+        if parts:
+            yield narrowed
+
+
+def _groups_in(periods: Iterable[Period]) -> set[str]:
+    return {part.group for each in periods for part in each.by_group()}
+
+
+def _unlike(earlier: Sequence[Period], group: str) -> set[str]:
+    """Return the groups that raised some error at another rate, while a group ran the same code."""
+    until = max((it.last_at for it in earlier if group in _groups_in([it])), default=None)
+    if until is None or not group:
+        return set()
+    totals: dict[str, Period] = {}
+    for part in (it for each in earlier if each.first_at <= until for it in each.by_group()):
+        totals.setdefault(part.group, Period(_EARLIER, 0, 0)).add(part, part.errors)
+    own = totals[group]
+    return {name for name, other in totals.items() if name and _differ(own, other)}
+
+
+def _differ(one: Period, other: Period) -> bool:
+    for kind in one.errors.keys() | other.errors.keys():
+        counts = [Count(each.of((kind,)).tasks, each.runs) for each in (one, other)]
+        lower, higher = sorted(counts, key=lambda each: each.rate)
+        if evidence(higher, lower) >= SUGGESTIVE:
+            return True
+    return False
+
+
+def _own_kinds(
+    record: NameRecord, new: Sequence[Period], runs: GroupRuns
+) -> dict[str, Collection[str]]:
+    """Return the kinds that count for the new code: in the group, and in the runs without one."""
+    raised = _raised(record, runs)
+    own = [part for each in new for part in each.by_group() if part.group == runs.group]
+    if not (runs.group and own):
+        return {"": raised}
+    kinds: dict[str, Collection[str]] = {runs.group: record.kinds.keys()}
+    if missed := set(raised).difference(*(each.errors for each in own)):
+        kinds[""] = missed
+    return kinds
 
 
 def _raised(record: NameRecord, runs: GroupRuns) -> Collection[str]:
