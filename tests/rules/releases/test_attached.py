@@ -103,6 +103,13 @@ def test_tasks_that_the_new_workers_lack_or_have_not_run_are_doubts():
     )
 
 
+def test_a_trial_names_the_task_that_it_waits_for():
+    tasks = Comparison(tallies={GROUP: Tally(ended=20, awaited=("pay",))})
+    assert judged([NEW], tasks, 30).waits_for.startswith("the group celery has not run pay yet")
+    assert judged([NEW], tasks, 120).waits_for == ""
+    assert judged([NEW], BUSY, 5).waits_for == ""
+
+
 def test_a_replaced_trial_is_no_failure_and_hides_no_error():
     replaced = releases.superseded(ON_TRIAL)
     assert (releases.verdict_of(replaced), releases.has_gone_wrong(replaced)) == ("unknown", False)
@@ -144,7 +151,8 @@ def test_a_run_waits_until_its_worker_has_named_its_app():
     runs.learn({}, numbers, 0.0)
     assert runs.number_of("new", "shop", "v2") is None
     runs.put_off(UnnumberedRun("new", "shop", "v2", 0.0, lambda *given: entered.append(given)))
-    runs.learn({"new": Announced("blog", "v2")}, numbers, 1.0)
+    runs.learn({"new": Announced("blog", "v2", "mail")}, numbers, 1.0)
+    assert (runs.group_of("new"), runs.group_of("unknown")) == ("mail", "")
     assert (entered, runs.number_of("new", "shop", "v2")) == ([("blog", 7, 1.0)], None)
 
 

@@ -58,12 +58,15 @@ def next_step(
     rollout = _Trial(as_release(trial, record), fleet)
     step = rollout.step(may_pass=any(each.runs for each in new))
     verdict = verdict_of(step)
+    waits_for = rollout.waits_for
+    if not (waits_for or verdict.is_final):
+        waits_for = _awaited_tasks(trial, tasks)
     return replace(
         trial,
         verdict=verdict,
         reason=step.reason,
         ended_at=now if verdict.is_final else 0.0,
-        waits_for=rollout.waits_for,
+        waits_for=waits_for,
         doubts=step.doubts or (),
         unseen=step.unseen or (),
         failed_once=step.failed_once or (),
@@ -93,6 +96,16 @@ def workers_of(trial: GroupRelease, workers: Sequence[AttachedWorker]) -> list[A
     """Return the workers on trial, without those of an earlier trial of the same name."""
     own = (each for each in workers if each.label == trial.label and each.group == trial.group)
     return [each for each in own if each.ended_at is None or each.ended_at >= trial.began_at]
+
+
+def _awaited_tasks(trial: GroupRelease, tasks: Comparison) -> str:
+    """Return which usual tasks a trial still lacks, once its workers have ended others."""
+    title = group_title(trial.group)
+    tally = tasks.of(title)
+    if not (tally.ended and tally.awaited):
+        return ""
+    longest = f"its trial lasts about {trial.watch_s:.0f} s at most"
+    return f"{title} has not run {named(tally.awaited)} yet; {longest}"
 
 
 def _progress(
