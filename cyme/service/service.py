@@ -394,6 +394,7 @@ class Service:
             self.telemetry.watched_apps,
             self.groups,
             self.queue_pauses,
+            self.mirroring.catch_up,
             parts.watched_app,
             parts.watched_parameters,
         )

@@ -15,8 +15,8 @@ ATTACHED = Announcement("shop", "v7", frozenset({"limits", "refused-messages", "
 class Fleet(House):
     """The app ``shop`` has no queue and no instance. A heartbeat counts for half an hour."""
 
-    def __init__(self, watched_app):
-        super().__init__(BranchInfo(id=BranchId("b1")), watched_app=watched_app)
+    def __init__(self, watched_app, **parts):
+        super().__init__(BranchInfo(id=BranchId("b1")), watched_app=watched_app, **parts)
         self.unmanaged = self.service.unmanaged_workers
         self.declare()
         self.service.telemetry.collecting.judge()

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from math import inf
 from typing import Any, Final
@@ -20,7 +21,7 @@ from gevent.lock import BoundedSemaphore
 
 from cyme.brokers.surveys import OpenRules
 from cyme.controller.use_cases import UseCases
-from cyme.errors import BrokerRefused, CymeError
+from cyme.errors import BrokerRefused, CymeError, NotSupported
 from cyme.features.cancelling.file import CANCELLED_RETENTION_S, CancelledTasks
 from cyme.features.limits.rules import KIND
 from cyme.features.mirroring.entries import (
@@ -168,7 +169,7 @@ class Mirroring(UseCases):
                     self._merge_ids(store, mirror, takes_over=self._workers.is_watched(broker))
             mirror.inputs, mirror.merged_at = inputs, self._clock.monotonic()
         except CymeError as exc:
-            if isinstance(exc, BrokerRefused):
+            if isinstance(exc, BrokerRefused | NotSupported):
                 mirror.has_attached = bool(mirror.has_attached)
             else:
                 self._changed |= changed
@@ -180,6 +181,12 @@ class Mirroring(UseCases):
         """Return whether a broker has said if it has a copy, or can have none."""
         mirror = self._mirrors.get(broker, _Mirror())
         return mirror.has_attached is not None or not _can_store(broker)
+
+    def catch_up(self, broker: Broker) -> bool:
+        """Merge now, and return whether the broker has answered since this branch started."""
+        with suppress(CymeError):  # the rounds report that
+            self.merge(broker, MIRROR_TIMEOUT_S)
+        return self.has_asked(broker)
 
     # --- where the rules are needed --------------------------------------------------------------
 

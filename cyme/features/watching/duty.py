@@ -10,7 +10,7 @@ at the broker only for an instance or a task that it sends, so these records cha
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
 from cyme.brokers.monitor import Brokers
@@ -23,6 +23,7 @@ from cyme.features.watching.pauses import QueuePauses
 from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.models.access import Caller, Role
 from cyme.models.changes import spec_with
+from cyme.models.records import Broker
 from cyme.models.running_workers import RunningWorker
 from cyme.monitoring.watched_apps import WatchedApps
 from cyme.reports.unmanaged_workers import UnmanagedWorkers
@@ -53,6 +54,7 @@ class Watching(UseCases):
     _watched_apps: WatchedApps
     _groups: StoredGroups
     _pauses: QueuePauses
+    _catch_up: Callable[[Broker], bool]  # with the broker's copy of the pauses
     app: str | None  # None if this branch watches no workers
     _parameters: Mapping[str, object] | None = None  # that the branch's options give to the app
 
@@ -60,6 +62,7 @@ class Watching(UseCases):
         super().__post_init__()
         self._log = RateLimitedLog(logger, self._clock, period_s=LOG_PERIOD_S)
         self._has_stepped = False
+        self._knows_pauses = False
         self._followed: object = None
 
     def pause_s(self) -> float:
@@ -85,6 +88,8 @@ class Watching(UseCases):
             return
         try:
             if self._leaders.is_here(workers.watched_broker):
+                # A plain worker lacks its paused queues, and would seem to be of another group.
+                self._knows_pauses = self._knows_pauses or self._catch_up(workers.watched_broker)
                 workers.refresh()
                 self._follow_workers()
                 for each in workers.blind_spots():
@@ -136,7 +141,7 @@ class Watching(UseCases):
 
     def _follow_workers(self) -> None:
         # Only a survey brings news, and describing a large fleet is costly.
-        inputs = self._unmanaged_workers.surveys, self._watched_apps.broker
+        inputs = self._unmanaged_workers.surveys, self._watched_apps.broker, self._knows_pauses
         if inputs == self._followed:
             return
         self._followed = inputs
@@ -148,7 +153,8 @@ class Watching(UseCases):
             try:
                 self._keep_announced(app, has_workers=bool(workers))
                 self._declare_queues(app, workers)
-                self._groups.follow(app, workers)
+                if self._knows_pauses:
+                    self._groups.follow(app, workers)
             except CymeError as exc:
                 self._followed = None
                 self._log.warn(f"cannot watch the workers of {app}", exc.detail)

@@ -6,14 +6,17 @@ from unittest.mock import create_autospec
 import pytest
 
 from cyme.errors import BrokerUnavailable, Forbidden
+from cyme.features.mirroring.entries import entry_of_pause
 from cyme.features.watching import pauses
 from cyme.models.access import Caller, Role
 from cyme.models.running_workers import Announcement
 from cyme.store.groups import stored_groups
-from cyme.store.pauses import stored_pauses
+from cyme.store.pauses import QueuePause, Taking, stored_pauses
 from cyme.testing.brokers import FakeControl
+from cyme.worker_protocol.stored_rules.documents import packed, pauses_document
 from tests.controller.house import OPERATOR
-from tests.reports.fleet import watched  # noqa: F401 - a fixture
+from tests.features.test_mirroring import Store
+from tests.reports.fleet import Fleet, watched  # noqa: F401 - a fixture
 
 CALL = {"caller": OPERATOR, "timeout_s": 5.0}
 ATTACHED = Announcement("shop", additions=frozenset({"pause", "rules"}))
@@ -98,6 +101,23 @@ def test_a_paused_worker_keeps_its_queues_and_its_group(pods):
     worker = pods.fleet.listed()["a@h"]
     assert (sorted(worker.queues), worker.group) == (["mail", "orders"], "mail+orders")
     assert stored_groups(pods.fleet.records, "shop").keys() == {"mail+orders", "orders"}
+
+
+def test_a_watch_with_an_empty_disk_reads_the_pauses_before_it_stores_a_group(monkeypatch, request):
+    store = Store()
+    fleet = Fleet("shop", open_rules=store.open)
+    request.addfinalizer(fleet.stop)
+    taken = {"a@h": Taking(pid=1, at=round(fleet.clock.wall()))}
+    entry = entry_of_pause(QueuePause(queue="mail", is_paused=True, at=1, taken=taken))
+    store.replace(pauses_document("shop"), (), packed({"mail": entry}))
+    pods = Pods(fleet, monkeypatch)
+    pods.start("a@h", "orders")
+    store.error = BrokerUnavailable("It is slow.")
+    pods.step()
+    assert not stored_groups(fleet.records, "shop")
+    store.error = None
+    pods.step()
+    assert stored_groups(fleet.records, "shop").keys() == {"mail+orders"}
 
 
 def test_a_new_and_a_restarted_worker_lose_the_queue_too(pods):
