@@ -25,6 +25,12 @@ def test_a_new_file_is_private_and_shows_a_start():
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
 
 
+def test_its_directory_is_created(monkeypatch, tmp_path):
+    monkeypatch.setenv("CYME_PROBE_DIR", str(tmp_path / "shm/mail"))
+    path = HealthFile().path
+    assert health.health_files() == [str(path)]
+
+
 def test_a_file_that_somebody_has_put_in_its_place_is_not_used(monkeypatch, tmp_path):
     monkeypatch.setattr(health_file, "uuid4", lambda: Mock(hex="1"))
     (tmp_path / f"{health.FILE_PREFIX}1").touch()

@@ -56,6 +56,7 @@ class HealthFile:
         return health.TASK_RUNS if self.tasks else health.NO_TASK_RUNS
 
     def _create(self, current: Health) -> int:
+        self.path.parent.mkdir(parents=True, exist_ok=True)  # no image can prepare it in /dev/shm
         file = os.open(self.path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         os.lockf(file, os.F_TLOCK, 0)  # unlike a flock, the pool's processes do not inherit it
         os.write(file, current.code + self._task_flag())
