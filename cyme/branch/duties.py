@@ -198,7 +198,6 @@ def start_duties(
     _start_budgets(base, service)
     run(duties.diagnoses)
     run(duties.runs)
-    run(duties.scheduler)
     run(duties.alerts, stop_timeout_s=ALERTS_STOP_TIMEOUT_S)
 
 

@@ -59,6 +59,8 @@ class Attempt:
             planned = self._plan()
             if (watched_app := self.service.watching.app) is not None:
                 if obstacle := self._prepare_watch(watched_app):
+                    if obstacle.is_broker_away:
+                        self._prune_schedules(planned.plan)
                     return obstacle
                 planned = self._plan()
             return self._perform(planned)
@@ -91,6 +93,12 @@ class Attempt:
                 text = f"The broker {broker.masked_url} does not answer."
                 return Obstacle(text, is_broker_away=True)
         return None
+
+    def _prune_schedules(self, plan: fleet.Plan) -> None:
+        """When the broker returns, the scheduler may be quicker than the next attempt."""
+        deletions = (each for each in plan.changes if each.action is fleet.Action.DELETE)
+        of_schedules = tuple(each for each in deletions if each.kind is fleet.Kind.SCHEDULE)
+        self._log_deletions(fleet.apply(self.client, fleet.Plan(of_schedules)))
 
     def _watched_brokers(self) -> set[Broker]:
         """Return the ways to the watched broker. An application adds options of its own."""
@@ -175,13 +183,16 @@ class Attempt:
         path = self.file.path
         for table in sorted(planned.past):
             logger.warning("%s: [%s] is paused, because its time has passed", path, table)
-        for change in outcome.done:
-            if change.action is fleet.Action.DELETE:
-                logger.info("%s, because %s no longer declares it", change.title, self.title)
+        self._log_deletions(outcome)
         logger.info("applied %s: %s", path, counted(len(outcome.done), "change"))
         for note in self.service.applied_file.differences():
             logger.warning("%s", note.text)
         return None
+
+    def _log_deletions(self, outcome: fleet.Outcome) -> None:
+        for change in outcome.done:
+            if change.action is fleet.Action.DELETE:
+                logger.info("%s, because %s no longer declares it", change.title, self.title)
 
     def _remember(self, outcome: fleet.Outcome) -> None:
         """Remember each applied entry, so that a later attempt keeps a change by hand too."""

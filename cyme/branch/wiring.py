@@ -131,6 +131,7 @@ def start_branch(
     service.draining.resume()
     if apply is not None:
         lifetimes.step("applying the fleet file", partial(apply, service, lifetimes))
+    lifetimes.run(parts.duties.scheduler)  # only now, because the file may have removed a schedule
     if listening is not None:
         _serve(base, parts, cluster, listening, tls)
     _plan_leaving(base, cluster, service)

@@ -251,6 +251,14 @@ def test_only_pruning_deletes_and_only_what_the_file_has_declared(watch, caplog)
     assert watch.notes() == []
 
 
+def test_a_schedule_is_pruned_before_the_broker_returns(watch, store):
+    watch.start(QUEUE + schedule("old") + schedule("kept"))
+    store.error = BrokerUnavailable("It is away.")
+    assert set(watch.start(QUEUE + schedule("kept")).schedules()) == {"old", "kept"}
+    assert set(watch.start(QUEUE + schedule("kept"), prune=True).schedules()) == {"kept"}
+    assert watch.causes() == {"": "not-applied"}
+
+
 def test_a_watch_does_not_prune_the_limits_of_another_file(watch, new_volume, store):
     settle(store, watch.start(limit("pay")))
     other = new_volume("billing").start("[apps.billing]\n[apps.shop]\n", prune=True)

@@ -9,6 +9,7 @@ from functools import partial
 
 import pytest
 from celery import Celery
+from redis import Redis
 
 from cyme.client import Client
 from tests.branch.running import start_refused
@@ -287,6 +288,26 @@ def test_a_fleet_file_runs_a_worker_whose_lines_reach_the_output(start_branch, r
 def test_a_fleet_file_with_a_fault_ends_the_branch(room, text, fault):
     (room / "fleet.toml").write_text(text)
     start_refused(room, 2, "--apply", fault, arguments=("--apply", str(room / "fleet.toml")))
+
+
+@pytest.mark.rare
+@pytest.mark.redis
+@pytest.mark.timeout(300)
+def test_a_pruned_schedule_sends_no_last_run(start_branch, room, redis_url):
+    queue = "[apps.watched.queues.reports]\n"
+    schedule = '[apps.watched.schedules.report]\ntask = "report"\nqueue = "reports"\nevery = "1s"'
+    file = room / "fleet.toml"
+    file.write_text(queue + schedule)
+    branch = start_branch("--watch", "--broker", redis_url, "--apply", str(file), "--prune")
+    with Redis.from_url(redis_url) as broker:
+        eventually(lambda: broker.llen("reports"), 60)
+        assert branch.stop() == 0
+        sent = broker.llen("reports")
+        # The start takes longer than the period, and these queues prolong the change.
+        file.write_text(queue + "".join(f"[apps.watched.queues.q{it}]\n" for it in range(300)))
+        branch.start()
+        assert branch.get("/watched/schedules/") == []
+        assert broker.llen("reports") == sent
 
 
 def test_pruning_needs_a_fleet_file(room):
