@@ -121,10 +121,10 @@ class ScalingFacts(UseCases):
         """
         surveyed_at = self._surveyed_at
         groups = self._measure(app, question, probe, with_outcomes)
-        # A platform may have replaced all workers of a group since the last survey.
-        emptied = {each.name for each in groups if not each.workers and not each.policy}
-        has_lost_group = any(_group_of(each) in emptied for each in self._unmanaged)
-        if question.is_advice and has_lost_group and surveyed_at == self._surveyed_at:
+        # A platform may have replaced a worker since the last survey.
+        silent = {it.name for each in groups for it in each.workers if it.load is None}
+        has_lost = any(it.node in silent for it in self._unmanaged if it.state is Presence.RUNNING)
+        if question.is_advice and has_lost and surveyed_at == self._surveyed_at:
             self._surveyed_at = -inf
             return self._measure(app, question, probe, with_outcomes)
         return groups
@@ -162,7 +162,7 @@ class ScalingFacts(UseCases):
             asked = question.about(queues)
             of_instances = () if is_named else members.get(queues, ())
             workers = [self._worker(app, each, loads, depths, asked) for each in of_instances]
-            workers += _unmanaged_in(claim.name, unmanaged, loads)
+            workers += _unmanaged_in(claim.name, unmanaged, loads, sum(own.values()))
             _, new_slots = self._slots(app, self.model(app, queues), asked)
             if claim.name in elsewhere:  # another program adds workers like its own
                 last_slots = workers[-1].slots_max if workers else elsewhere[claim.name].slots
@@ -411,17 +411,15 @@ def _sets_concurrency(given: WorkerSpec, application: Application) -> bool:
 
 
 def _unmanaged_in(
-    group: str, unmanaged: Iterable[RunningWorker], loads: Mapping[str, WorkerLoad]
+    group: str, unmanaged: Iterable[RunningWorker], loads: Mapping[str, WorkerLoad], depth: int
 ) -> list[Worker]:
-    """Return the unmanaged workers of a group that have answered, or may be too busy to."""
-    return [
-        _unmanaged_worker(each, loads.get(each.node))
-        for each in unmanaged
-        if _group_of(each) == group
-        if each.node in loads or each.state is Presence.SILENT
-    ]
+    """Return the unmanaged workers of a group. One without an answer may be too busy for it."""
+    own = (each for each in unmanaged if _group_of(each) == group)
+    return [_unmanaged_worker(each, loads.get(each.node), depth) for each in own]
 
 
-def _unmanaged_worker(worker: RunningWorker, load: WorkerLoad | None) -> Worker:
+def _unmanaged_worker(worker: RunningWorker, load: WorkerLoad | None, depth: int) -> Worker:
     slots = (load.slots if load else None) or worker.slots or 1
-    return Worker(name=worker.node, slots_min=slots, slots_max=slots, is_added=True, load=load)
+    # All slots of a silent worker count as busy. Without a backlog, it may as well be stopping.
+    usable = slots if load or depth else 1
+    return Worker(name=worker.node, slots_min=usable, slots_max=slots, is_added=True, load=load)

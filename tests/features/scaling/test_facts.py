@@ -227,20 +227,21 @@ def test_advice_counts_the_workers_of_another_program(shop, look):
     shop.service.unmanaged_workers.list = lambda: [
         unmanaged("busy", state=Presence.SILENT),
         unmanaged("surveyed", slots=2),
-        unmanaged("asked", slots=2),
         unmanaged("missing"),
+        unmanaged("asked", slots=2),
         unmanaged("gone", state=Presence.GONE),
         unmanaged("foreign", apps=("blog",)),
         unmanaged("mailer", MAIL, state=Presence.SILENT, slots=3),
     ]
     shop.load.workers = dict.fromkeys(("surveyed", "gone", "foreign"), WorkerLoad())
     shop.load.workers["asked"] = WorkerLoad(slots=8)
+    shop.load.queues["mail"] = 9
     groups = look(ADVISED)
     slots = {each.name: each.slots_max for each in groups[ORDERS].workers}
-    assert slots == {"w1": 1, "busy@h": 1, "surveyed@h": 2, "asked@h": 8}
+    assert slots == {"w1": 1, "busy@h": 1, "surveyed@h": 2, "asked@h": 8, "missing@h": 1}
     assert groups[ORDERS].new_slots == 8
     mailer = Worker(name="mailer@h", slots_min=3, slots_max=3, is_added=True)
-    assert groups[MAIL] == GroupLoad(queues=MAIL, workers=(mailer,), new_slots=3)
+    assert groups[MAIL] == GroupLoad(queues=MAIL, workers=(mailer,), depth=9, new_slots=3)
     for question in (SCALED, replace(ADVISED, policies={ORDERS: GroupBounds(max=2)})):
         assert len(look(question)[ORDERS].workers) == 1
 
@@ -297,12 +298,24 @@ def test_a_group_that_a_rollout_has_left_behind_takes_no_backlog(shop, depths):
     assert depths(watched("a", BOTH), groups=frozenset(MAIL))["mail"] == (9, 1)
 
 
-def test_a_group_whose_workers_were_just_replaced_is_not_empty(shop, look):
+@pytest.mark.parametrize("others", [[], ["stays"]])
+def test_a_worker_that_was_just_replaced_does_not_shrink_its_group(shop, look, others):
     for name in ("old", "new"):
-        worker = watched(name, MAIL, state=Presence.RUNNING)
-        shop.service.unmanaged_workers.list = lambda worker=worker: [worker]
-        shop.load.workers = {name: WorkerLoad(slots=2)}
-        assert [each.name for each in look(ADVISED)[MAIL].workers] == [f"{name}@h"]
+        workers = [watched(each, MAIL, state=Presence.RUNNING) for each in (*others, name)]
+        shop.service.unmanaged_workers.list = lambda workers=workers: workers
+        shop.load.workers = dict.fromkeys((*others, name), WorkerLoad(slots=2))
+        assert {it.name for it in look(ADVISED)[MAIL].workers} == {it.node for it in workers}
+
+
+@pytest.mark.parametrize(("depth", "active"), [(0, 1), (5, 50)])
+def test_a_worker_without_an_answer_stays_and_is_full_only_with_a_backlog(
+    shop, look, depth, active
+):
+    worker = watched("slow", MAIL, state=Presence.RUNNING, slots=50)
+    shop.service.unmanaged_workers.list = lambda: [worker]
+    shop.load.queues["mail"] = depth
+    group = look(ADVISED)[MAIL]
+    assert ([each.active for each in group.workers], group.new_slots) == ([active], 50)
 
 
 def test_a_worker_that_misses_the_next_survey_stays_while_it_answers(shop, look):
