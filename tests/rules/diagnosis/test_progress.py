@@ -30,6 +30,7 @@ from tests.rules.diagnosis.builders import (
     reserved,
     rising,
     troubled,
+    watched,
     worker,
 )
 from tests.rules.diagnosis.shop import Shop
@@ -263,6 +264,12 @@ def test_all_is_well_names_what_it_rests_on():
         == "Cyme has no finding. No queue or worker was checked."
     )
     assert "over 5000 ended" in str(Basis(queues=1, ended=5000))
+
+
+def test_the_workers_of_another_service_are_not_counted():
+    other = worker("w2", active(2.0), queues=("bills",), app="billing")
+    basis = diagnose(facts(watched(worker("w1")), watched(other), depth=0)).basis
+    assert (basis.workers, basis.running, basis.plain) == (1, 0, 1)
 
 
 def test_hundreds_of_usual_failures_wake_nobody_and_are_not_called_well():

@@ -190,7 +190,9 @@ def _summed_up(facts: Facts, made: Sequence[Statement]) -> Diagnosis:
 
 
 def _basis(facts: Facts) -> Basis:
-    answering = [each for each in facts.workers if each.answer is not None or each.is_silent]
+    concerned = {each.instance for each in facts.concerned}  # the others may be of another app
+    workers = [each for each in facts.workers if each.instance in concerned or not each.queues]
+    answering = [each for each in workers if each.answer is not None or each.is_silent]
     return Basis(
         queues=sum(each.depth is not None or each.is_missing for each in facts.queues),
         workers=len(answering),
@@ -201,7 +203,7 @@ def _basis(facts: Facts) -> Basis:
         ),
         died=sum(map(restarts.has_just_died, facts.concerned)),
         uncounted=sum(map(unreported.hides_drops, cases_of(facts))),
-        plain=len(facts.unmanaged) + sum(not each.model.is_supervised for each in facts.workers),
+        plain=len(facts.unmanaged) + sum(not each.model.is_supervised for each in workers),
     )
 
 
