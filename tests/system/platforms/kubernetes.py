@@ -110,7 +110,7 @@ class Kubernetes:
     def set_image(self, release):
         self.kubectl("set", "image", WORKERS, f"worker={self.site.build('workers', release)}")
 
-    def settle(self, replicas, release):
+    def settle(self, replicas, release, name="shop-default"):
         wanted = [(f"shop-workers:{release}", True)] * replicas
-        self.until(lambda: [(each.image, each.is_ready) for each in self.pods()] == wanted)
-        self.kubectl("rollout", "status", WORKERS)
+        self.until(lambda: [(each.image, each.is_ready) for each in self.pods(name)] == wanted)
+        self.kubectl("rollout", "status", f"deployment/{name}")

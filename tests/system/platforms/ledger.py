@@ -12,6 +12,7 @@ class Run:
     pod: str
     release: str
     due: float | None
+    error: str  # the class that it raises at its end; empty for a success
     start: float
     end: float | None = None
 
@@ -40,9 +41,9 @@ class Ledger:
     def ended(self, **wanted):
         return {each.id for each in self.runs(**wanted) if each.end}
 
-    def most_at_once(self, task, killed_at):
+    def most_at_once(self, task, killed_at, pods=""):
         """``killed_at`` has the time at which the runs of each killed pod were cut short."""
-        runs = self.runs(task=task)
+        runs = [each for each in self.runs(task=task) if each.pod.startswith(pods)]
         ends = (each.end or killed_at.get(each.pod, float("inf")) for each in runs)
         steps = sorted([*((each.start, 1) for each in runs), *((at, -1) for at in ends)])
         return max(accumulate(step for _, step in steps))

@@ -142,9 +142,10 @@ class Site:
 
         eventually(listens, SLOW_S)
 
-    def send(self, task, seconds, times=1):
+    def send(self, task, seconds, times=1, queue="celery"):
         """Return the ids of the sent tasks."""
-        sending = f"app.send_task('shop.{task}', [{seconds}]).id for _ in range({times})"
+        call = f"app.send_task('shop.{task}', [{seconds}], queue={queue!r})"
+        sending = f"{call}.id for _ in range({times})"
         return self.run(sys.executable, "-Bc", f"from shop import app; print(*({sending}))").split()
 
     def begin_task(self, seconds):
