@@ -112,6 +112,14 @@ def test_no_heartbeat_overtakes_an_event_and_only_the_latest_waits(scene):
     assert scene.outbox.report()["dropped_events"] == 0
 
 
+def test_no_heartbeat_follows_a_shutdown_until_the_worker_is_online_again(scene):
+    scene.start()
+    for kinds, sent in ((["offline", "heartbeat"], 1), (["online", "heartbeat"], 2)):
+        for kind in kinds:
+            scene.send(f"worker-{kind}")
+        assert [key for key, _ in scene.received()] == [f"worker.{it}" for it in kinds[:sent]]
+
+
 def test_without_batches_a_pool_of_greenlets_has_the_keys_of_a_plain_one(scene):
     scene.start(addition.install)
     for _ in range(2 * BUSY_EVENTS):

@@ -126,9 +126,14 @@ class Timing:
         self._can_tasks_block = can_tasks_block
         self._moments = deque([-inf], maxlen=BUSY_EVENTS)
         self._heartbeat: Item | None = None
+        self._is_offline = False
 
     def put(self, event: dict[str, Any]) -> None:
         kind = event["type"]
+        if kind in {"worker-online", "worker-offline"}:
+            self._is_offline = kind == "worker-offline"
+        elif kind == "worker-heartbeat" and self._is_offline:
+            return  # gevent's timer fires once more, and the shutdown would then look like a crash
         senders = self._outbox.events
         try:
             item = item_of(event)
