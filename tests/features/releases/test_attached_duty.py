@@ -130,15 +130,21 @@ def test_a_trial_counts_only_the_time_in_which_it_was_watched(
     assert shop.records.release("shop") == release
 
 
-def test_workers_without_a_group_have_no_trial_once_they_have_answered(shop, step):
+@pytest.mark.parametrize(
+    ("verdict", "groups"),
+    [(Verdict.PENDING, {"a"}), (Verdict.GOOD, {"a"}), (Verdict.FAILED, {"", "a"})],
+)
+def test_workers_without_a_group_keep_only_a_failure_once_they_have_answered(
+    shop, step, verdict, groups
+):
     shop.release(label="v1", state=ReleaseState.FIRST, watch_s=60.0)
-    unanswered = GroupRelease(group="", label="v1", number=1)
+    unanswered = GroupRelease(group="", label="v1", number=1, verdict=verdict)
     name = group_release_name(unanswered)
     shop.records.commit(
         [shop.context.writes.policy_with(shop.records.app("shop"), name, unanswered)], 5.0
     )
     step()
-    assert list(stored_histories(shop.records, "shop")) == ["a"]
+    assert stored_histories(shop.records, "shop").keys() == groups
 
 
 def test_an_open_verdict_is_awaited_for_as_long_as_the_caller_wants(shop, wait):

@@ -25,7 +25,7 @@ from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.models import releases
 from cyme.models.groups import GROUPS_MAX
 from cyme.models.records import App, Release, ReleaseKind
-from cyme.models.releases import OPEN, PLATFORM, RolloutOptions, labelled
+from cyme.models.releases import OPEN, PLATFORM, RolloutOptions, Verdict, labelled
 from cyme.models.releases.groups import GroupRelease, on_trial_in
 from cyme.monitoring.performance.attached_runs import Announced
 from cyme.monitoring.tasks import TaskMonitor
@@ -117,7 +117,17 @@ class AttachedReleases(UseCases):
             if (change := self._next_change(app, workers)) is None:
                 break
             self._group_writer.note(app, change)
-        self._sum_up(app, {each.label for each in trials})
+        self._sum_up(app, {each.label for each in trials} | self._drop_joined(app, workers))
+
+    def _drop_joined(self, app: App, workers: Sequence[AttachedWorker]) -> set[str]:
+        """Delete the good verdicts on workers that have answered since, and return their labels."""
+        without_group = stored_histories(self._records, app.name).get("", ())
+        good = [each for each in without_group if each.verdict is Verdict.GOOD]
+        grouped = {each.label for each in workers if each.group}
+        joined = [it for it in good if it.label in grouped and not workers_of(it, workers)]
+        for each in joined:
+            self._group_writer.delete(app, each)
+        return {each.label for each in joined}
 
     def _next_change(self, app: App, workers: Sequence[AttachedWorker]) -> Change | None:
         if not any(each.label for each in workers):
