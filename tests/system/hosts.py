@@ -36,7 +36,7 @@ PREFIX = "cyme-test-"
 
 _HERE = Path("/proc/thread-self/ns/net")
 _CLONE_NEWNET = 0x40000000
-_COMMAND_TIMEOUT_S = 10.0
+_COMMAND_TIMEOUT_S = 60.0  # the kernel changes one network at a time, also for other tests
 
 _BRIDGE = "bridge0"
 _CUTS = """

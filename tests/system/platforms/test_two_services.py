@@ -22,7 +22,7 @@ from tests.system.platforms.services import APPS, DEPLOYMENTS, Deployment, billi
 from tests.system.platforms.sites import SLOW_S
 from tests.system.platforms.test_kubernetes import ALERT_LAG_S, show
 
-SEED = int(os.environ.get("CYME_TEST_SEED", "7520"))
+SEED = int(os.environ.get("CYME_TEST_SEED", "7530"))
 KEDA_PERIOD_S = 5
 #: A group may want more workers than it has from this wait on, which is a third of its bound.
 BEHIND_S = 10
@@ -53,7 +53,8 @@ class Scene:
     def __init__(self, cluster):
         self.cluster, self.site, self.ledger = cluster, cluster.site, cluster.site.ledger
         self.wrong, self.answers = [], []
-        self.replicas = dict.fromkeys(DEPLOYMENTS, 1) | {Deployment("shop", "default"): 3}
+        self.replicas = dict.fromkeys(DEPLOYMENTS, 1)
+        self._scale(DEPLOYMENTS[0], 2)
         #: Each is the app of a true alert, a word that it contains, and the period of its cause.
         self.causes = []
         self.is_over = Event()
