@@ -43,10 +43,10 @@ class TaskFilter:
 
     Attributes:
         apps: The task's app must be one of these. A task with an unknown app does not match.
-        text: Text that must occur in the id, the name, the queue, the worker or its release,
-            ignoring case, or else in the URL or the exception, as ``has_text`` defines. For a task
-            that ended long ago, an id must be complete.
-        in_arguments: Whether ``text`` may also be in the arguments and the result.
+        text: Text that must occur in the id, the name, the URL, the queue, the worker, its release
+            or the exception, ignoring case. For a task that ended long ago, an id must be complete.
+        in_arguments: Whether ``text`` may also be in the arguments and the result. ``has_text``
+            then defines a match in these, the URL and the exception.
         limit: The maximum number of tasks, 1 to ``LIMIT_MAX``.
         workers: Celery's node names of the workers that have the task, or had it last.
         since: Its latest event was at this time or later, in seconds since 1970 UTC.
@@ -171,14 +171,19 @@ def _contains(wanted: TaskFilter, task: SeenTask | TaskSighting) -> bool:
     if any(text in each.lower() for each in labels if each):
         return True
     texts = [task.exception, task.url]
-    if wanted.in_arguments:
-        texts += task.args, task.kwargs, task.result
+    if not wanted.in_arguments:
+        return any(has_part(text, each) for each in texts if each)
+    texts += task.args, task.kwargs, task.result
     return has_text(text, "\n".join(filter(None, texts)))
 
 
 def is_number_in_arguments(wanted: TaskFilter) -> bool:
     """Return whether a filter asks for a number, which workers and releases contain by chance."""
     return wanted.in_arguments and (wanted.text or "").isdecimal()
+
+
+def has_part(text: str, whole: str) -> bool:
+    return folded(text) in folded(whole)
 
 
 def has_text(text: str, whole: str) -> bool:

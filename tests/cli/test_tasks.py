@@ -65,8 +65,22 @@ def test_a_retry_that_can_send_nothing_fails(cli, branch, failed):
 @pytest.mark.parametrize("command", ["retry", "cancel"])
 def test_a_search_warns_if_arguments_are_not_recorded(cli, branch, failed, command):
     branch.service.telemetry.watched_apps.own = "foo"
-    assert "show_arguments=true" in cli(f"{command} -a foo -q 4711 --dry-run").err
-    assert "show_arguments" not in cli(f"{command} -a foo -q 4711 --no-arguments --dry-run").err
+    assert "show_arguments=true" in cli(f"{command} -a foo -q 4711 --arguments --dry-run").err
+    assert "arguments" not in cli(f"{command} -a foo -q 4711 --no-arguments --dry-run").err
+
+
+@pytest.mark.parametrize("command", ["retry", "cancel"])
+@pytest.mark.parametrize(
+    ("has_terminal", "options", "searches"),
+    [(True, "", True), (True, "--yes", False), (False, "", False)],
+)
+def test_a_script_searches_no_arguments_unless_it_asks_for_that(
+    cli, branch, failed, monkeypatch, command, has_terminal, options, searches
+):
+    branch.service.telemetry.watched_apps.own = "foo"
+    monkeypatch.setattr("cyme.cli.environment.may_ask", lambda: has_terminal)
+    said = cli(f"{command} -a foo -q 4711 --dry-run {options}").err
+    assert ("show_arguments=true" in said, "add --arguments" in said) == (searches, not searches)
 
 
 def test_cancels_tasks(cli, branch, failed):

@@ -9,7 +9,7 @@ from typing import Any
 
 import click
 
-from cyme.cli import kinds, messages, waiting
+from cyme.cli import environment, kinds, messages, waiting
 from cyme.cli.actions import each_of
 from cyme.cli.commands.queue import print_sent
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
@@ -160,10 +160,14 @@ _FILTERS = together(
     option("--group ID", "Choose the tasks of this group."),
     option(
         "-q, --search TEXT",
-        "Choose tasks with this in their arguments, result, error or name.",
+        "Choose tasks with this in their name, error, arguments or result.",
         name="q",
     ),
-    option("--no-arguments", "Do not search arguments and results."),
+    option(
+        "--arguments/--no-arguments",
+        "Whether -q searches arguments and results.  [default: only on a terminal, without --yes]",
+        default=None,
+    ),
     since("tasks", verb="Choose"),
     until("tasks", verb="Choose"),
     option("--dry-run", "Only count the tasks."),
@@ -175,7 +179,7 @@ def _chosen(
 ) -> dict[str, Any]:
     """Return the given filters. Refuse a mix of filters and task ids."""
     is_all = filters["is_all"]
-    chosen = present({**filters, "is_all": None, "no_arguments": None})
+    chosen = present({**filters, "is_all": None, "arguments": None})
     if uuids and (chosen or is_all):
         raise BadUsage("Name tasks, or choose them by options, but not both.")
     if uuids and dry_run:
@@ -188,10 +192,20 @@ def _chosen(
     if uuids:
         return {}
     session.check_app()
-    if chosen.get("q") and not filters["no_arguments"]:
+    if chosen.get("q") and _searches_arguments(session, filters["arguments"]):
         chosen["arguments"] = True
         note_unsearched_arguments(session)
     return present({"app": session.app, **chosen})
+
+
+def _searches_arguments(session: Session, given: bool | None) -> bool:
+    """A script of an earlier release must not act on more tasks while nobody sees their count."""
+    if given is not None:
+        return given
+    if environment.may_ask() and not session.given.yes:
+        return True
+    session.warn("In a script and with --yes, -q searches arguments only if you add --arguments.")
+    return False
 
 
 @command(

@@ -26,6 +26,7 @@ from cyme.monitoring.task_filter import (
     TaskCount,
     TaskFilter,
     bounds_of,
+    has_part,
     has_text,
     is_number_in_arguments,
 )
@@ -63,11 +64,20 @@ _WORKERS_FIT: Final = f"worker {_LIKE} OR labels.release {_LIKE}"
 
 #: LIKE filters the rows first, because the exact tests are slow.
 _LOOSE: Final = "LIKE :loose ESCAPE '\\'"
-_PUBLIC_MAY_FIT: Final = " OR ".join(
+_TEXTS_MAY_FIT: Final = " OR ".join(
     f"({each} IS NOT NULL AND (SELECT text FROM texts WHERE id = tasks.{each}) {_LOOSE})"
     for each in ("exception", "url")
 )
-_WHOLE_MAY_FIT: Final = f"args {_LOOSE} OR kwargs {_LOOSE} OR result {_LOOSE} OR {_PUBLIC_MAY_FIT}"
+_MAY_FIT: Final = f"args {_LOOSE} OR kwargs {_LOOSE} OR result {_LOOSE} OR {_TEXTS_MAY_FIT}"
+
+#: A search without arguments finds any part of an exception or a URL, so it needs no words.
+_TEXTS_FIT: Final = f"""
+SELECT id FROM texts WHERE text {_LOOSE} AND (:text = :loose OR has_part(:plain, text))
+"""
+_PUBLIC_FITS: Final = f"""position IN (
+    SELECT position FROM tasks WHERE exception IN ({_TEXTS_FIT})
+    UNION ALL SELECT position FROM tasks WHERE url IN ({_TEXTS_FIT})
+)"""
 
 #: ``has_text`` in SQL, because each call of Python waits for its global lock. SQLite knows the
 #: cases of ASCII letters only.
@@ -184,6 +194,7 @@ class _Search:
     def __init__(self, db: sqlite3.Connection, wanted: TaskFilter, limit: int) -> None:
         self._db = db
         db.create_function("has_text", 2, has_text, deterministic=True)
+        db.create_function("has_part", 2, has_part, deterministic=True)
         self._wanted = wanted
         self._limit = limit
         self._from, self._until = bounds_of(wanted)
@@ -210,9 +221,8 @@ class _Search:
         has_no_worker = is_number_in_arguments(wanted)
         self._labels_fit = f"({_NAMES_FIT} OR {'false' if has_no_worker else _WORKERS_FIT})"
         has = _HAS_ASCII if (wanted.text or "").isascii() else _HAS_OTHER
-        texts = words.WHOLE_TEXT if wanted.in_arguments else words.PUBLIC_TEXT
-        may_fit = _WHOLE_MAY_FIT if wanted.in_arguments else _PUBLIC_MAY_FIT
-        self._texts_fit = f"(({may_fit}) AND {has.format(texts)})"
+        whole_fits = f"(({_MAY_FIT}) AND {has.format(words.WHOLE_TEXT)})"
+        self._texts_fit = whole_fits if wanted.in_arguments else _PUBLIC_FITS
 
     def conditions(self) -> tuple[str, dict[str, object]]:
         if not self._wanted.text:
@@ -253,12 +263,17 @@ class _Search:
 
     def _text_sources(self) -> list[words.Part | str]:
         """Return the parts of the index, and a condition for the rows that they lack."""
+        if not self._wanted.in_arguments:
+            return [_PUBLIC_FITS]
         if self._is_related or not words.has_fts5():
             return [words.HAS_TEXT]
         return [*words.parts(self._db), words.UNINDEXED]
 
     def _matching_in(self, source: words.Part | str, first: int) -> Iterator[list[int]]:
         """Yield the newest matches of a source, in portions, so that a timeout loses few."""
+        if source == _PUBLIC_FITS:
+            yield self._newest(f"{_PUBLIC_FITS} AND {self._chosen}", first, self._until)
+            return
         if isinstance(source, str):
             yield from self._scanned(source, first, self._until)
             return

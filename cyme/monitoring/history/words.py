@@ -42,13 +42,11 @@ RARE_DIGITS: Final = 4
 #: A search looks up this many of its words and numbers, the longest.
 TERMS_MAX: Final = 6
 
-#: The texts of a task: those that every caller may search, and all.
-PUBLIC_TEXT: Final = """
+#: All texts of a task.
+WHOLE_TEXT: Final = """
 coalesce((SELECT text FROM texts WHERE id = tasks.exception), '') || char(10)
 || coalesce((SELECT text FROM texts WHERE id = tasks.url), '')
-"""
-WHOLE_TEXT: Final = f"""
-{PUBLIC_TEXT} || char(10) || coalesce(args, '') || char(10) || coalesce(kwargs, '')
+|| char(10) || coalesce(args, '') || char(10) || coalesce(kwargs, '')
 || char(10) || coalesce(result, '')
 """
 

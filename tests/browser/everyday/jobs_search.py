@@ -95,4 +95,4 @@ def test_cancel_the_waiting_tasks_of_one_order(shop, recording, person):
     person.press("Cancel the tasks", dialog)
     person.reads("1 task was cancelled", person.page.locator("body"))
     assert shop.task(later)["state"] == "RECEIVED"
-    assert "1 task is cancelled" in shop.cyme("cancel", "-q", str(order), "-y").out
+    assert "1 task is cancelled" in shop.cyme("cancel", "-q", str(order), "--arguments", "-y").out

@@ -82,6 +82,13 @@ def test_the_file_finds_what_memory_finds(tmp_path, monkeypatch, has_fts5):
     assert rows(history, "PRAGMA integrity_check") == [("ok",)]
 
 
+def test_a_search_without_arguments_finds_any_part_of_an_exception(tmp_path):
+    history = writer(tmp_path)
+    history.write([task(1, exception="HTTPError(503)"), task(2, args="(50,)")], NOW)
+    listed = search.search(history.path, TaskFilter(text="50"), 10, 30.0)
+    assert [each.exception for each in listed] == ["HTTPError(503)"]
+
+
 def test_a_number_is_not_found_in_a_longer_one_or_by_chance(tmp_path):
     own = task(1, args="(42,)")
     others = [

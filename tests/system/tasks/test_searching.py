@@ -44,15 +44,15 @@ def test_the_tasks_of_one_customer_are_read_retried_and_cancelled(post):
     eventually(lambda: post.runs("stamp") == ["after"], 30)
     post.branch.start()
     (post.place / "mended").touch()
-    assert "2 were sent again" in post.cyme("retry -q 42 --name post.weigh --yes")
+    assert "2 were sent again" in post.cyme("retry -q 42 --arguments --name post.weigh --yes")
     eventually(lambda: sorted(post.runs("weigh")) == ["42", "for 42"], 30)
     assert post.branch.member(f"/cluster/tasks/{other}/", "state") == "FAILURE"
 
     with post.stopped():
         for order in (4711, 47110, "A-4711"):
             post.send("mail", order)
-        assert "0 tasks" in post.cyme("cancel -q 4711 --no-arguments --name post.mail --yes")
-        assert "2 tasks are cancelled" in post.cyme("cancel -q 4711 --yes")
+        assert "0 tasks" in post.cyme("cancel -q 4711 --name post.mail --yes")
+        assert "2 tasks are cancelled" in post.cyme("cancel -q 4711 --arguments --yes")
         post.send("mail", "last")
     eventually(lambda: post.runs("mail") == ["47110", "last"], 30)
 
@@ -66,7 +66,7 @@ def test_a_retry_of_ten_thousand_matches_misses_none(post):
     eventually(lambda: post.branch.member(path, "count") == 11_000, 900)
     eventually(lambda: "11000 would be sent" in post.cyme("retry -a post --dry-run"), 120)
     (post.place / "mended").touch()
-    assert "10000 were sent again" in post.cyme("retry -q acme --rate 5000 --yes")
+    assert "10000 were sent again" in post.cyme("retry -q acme --arguments --rate 5000 --yes")
     expected = sorted(f"acme-{number}" for number in range(11_000) if number % 11)
     eventually(lambda: len(post.runs("weigh")) >= len(expected), 600)
     assert sorted(post.runs("weigh")) == expected
