@@ -33,7 +33,7 @@ BROKEN = Deployment("shop", "mail")
 FLOODED = Deployment("billing", "default")
 STOPPED = (Deployment("shop", "reports"), Deployment("billing", "mail"))
 #: What the token of an app reads.
-LISTS = ("workers", "groups", "releases", "failures", "tasks", "vitals", "why", "performance")
+LISTS = ("workers", "groups", "releases", "failures", "tasks", "vitals", "performance")
 
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(3600), needs_kubernetes]
 
@@ -203,6 +203,7 @@ class Scene:
         self.expect(wanted > 1, f"{FLOODED.name} has a minute of work, and wants {wanted}")
         self._scale(FLOODED, min(wanted, 3))
         self.cluster.until(lambda: self._has_caught_up(FLOODED, began + 5))
+        self._settle(f"fails-in-{BROKEN.name}", [FLOODED])
         self.causes.append((FLOODED.app, FLOODED.queue, began, time.time()))
 
     # --- the comparison -------------------------------------------------------------------------
@@ -262,9 +263,15 @@ class Scene:
             text = f"{app} lists {len(runs)} tasks, {len(foreign)} of them foreign {foreign[:3]}"
             self.expect(runs and not foreign, text)
 
+    def _whole_diagnosis(self, app):
+        """A busy machine may not answer in time, and Cyme then says that it cannot tell."""
+        diagnosis = self._read(app, "/cluster/why/")
+        return diagnosis["is_whole"] and diagnosis
+
     def compare_views(self):
         for app, other in (APPS, APPS[::-1]):
             replies = {name: self._read(app, f"/cluster/{name}/") for name in LISTS}
+            replies["why"] = self.cluster.until(lambda app=app: self._whole_diagnosis(app))
             replies["events"] = self._read(app, "/events/?limit=1000&follow=0")
             (self.site.room / f"seen-by-{app}.json").write_text(json.dumps(replies, indent=1))
             others = [each for each in DEPLOYMENTS if each.app == other]
