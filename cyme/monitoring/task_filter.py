@@ -28,6 +28,8 @@ SCHEDULED: Final = "SCHEDULED"
 #: A search of arguments finds a task by a part of its id only from this length on.
 ID_PART_CHARS_MIN: Final = 8
 
+_ADDRESS: Final = re.compile(r"[\w.+'-]+@[\w-]+(?:\.[\w-]+)+")
+
 #: The fields of a filter that match an attribute of a task. The attributes lack the plural ``s``.
 _PLURALS: Final = ("states", "names", "queues", "workers", "releases")
 
@@ -187,7 +189,10 @@ def has_part(text: str, whole: str) -> bool:
 
 
 def has_text(text: str, whole: str) -> bool:
-    """Return whether a text occurs, in any case. A number must be whole: 471 is not in 4711."""
+    """Return whether a text occurs, in any case.
+
+    A number must be whole: 471 is not in 4711. So must an e-mail address.
+    """
     return _pattern(text).search(folded(whole)) is not None
 
 
@@ -202,4 +207,12 @@ def folded(text: str) -> str:
 def _pattern(text: str) -> re.Pattern[str]:
     before = "(?<![0-9])" if re.match("[0-9]", text[:1]) else ""
     after = "(?![0-9])" if re.match("[0-9]", text[-1:]) else ""
-    return re.compile(before + re.escape(folded(text)) + after)
+    if _ADDRESS.fullmatch(text):
+        before, after = r"(?<![\w.+-])", r"(?!\.?[\w-])"
+    # Celery writes an apostrophe with a backslash.
+    return re.compile(before + re.escape(folded(text)).replace("'", r"\\?'") + after)
+
+
+def is_simple_text(text: str) -> bool:
+    """Return whether a match of ``has_text`` depends only on ASCII letters and on digits."""
+    return text.isascii() and "'" not in text and not _ADDRESS.fullmatch(text)

@@ -27,6 +27,12 @@ CUT: Final = "..."
 #: The rest of a key, up to its value: in a dictionary, in JSON inside a string, or in a call.
 _TO_VALUE: Final = r"""(?:[\w .-]{0,64}\\*['"]\s*:|[\w.-]{0,64}\s*[:=])\s*"""
 
+#: The same for a key that is a value itself: {'name': 'password', 'value': ...}.
+_TO_VALUE_FIELD: Final = r"""[\w .-]{0,64}\\*['"],\s*\\*['"]value\\*['"]\s*:\s*"""
+#: The texts around the key of a pair, as in a list of headers. A task's own arguments are no pair.
+_BEFORE_PAIR: Final = r"""(?<=.)[(\[]b?\\*['"][\w .-]{0,64}?"""
+_TO_SECOND: Final = r"""[\w .-]{0,64}\\*['"],\s*(?=b?\\*['"])"""
+
 _OPENING_QUOTE: Final = re.compile(r"""b?(\\*['"])""")
 #: A value without quotes ends at one of these, unless that is inside brackets.
 _SIGN: Final = re.compile(r"""[][(){}<>,&]|\\*['"]""")
@@ -66,7 +72,9 @@ def _patterns(keys: tuple[str, ...]) -> tuple[re.Pattern[str], re.Pattern[str]]:
         for key in (*MASKED_KEYS, *keys)
     )
     any_key = "|".join(spellings)
-    return re.compile(any_key), re.compile(f"(?:{any_key}){_TO_VALUE}", re.IGNORECASE)
+    keyed = f"(?:{any_key})(?:{_TO_VALUE}|{_TO_VALUE_FIELD})"
+    paired = f"{_BEFORE_PAIR}(?:{any_key}){_TO_SECOND}"
+    return re.compile(any_key), re.compile(f"{keyed}|{paired}", re.IGNORECASE)
 
 
 def _without_keyed_values(text: str, keys: tuple[str, ...]) -> str:

@@ -29,6 +29,7 @@ from cyme.monitoring.task_filter import (
     has_part,
     has_text,
     is_number_in_arguments,
+    is_simple_text,
 )
 from cyme.monitoring.vitals import TaskSighting
 from cyme.monitoring.workflows import Ties, WorkflowTask
@@ -81,7 +82,7 @@ _PUBLIC_FITS: Final = f"""position IN (
 
 #: ``has_text`` in SQL, because each call of Python waits for its global lock. SQLite knows the
 #: cases of ASCII letters only.
-_HAS_ASCII: Final = "lower(' ' || {} || ' ') GLOB :glob"
+_HAS_SIMPLE: Final = "lower(' ' || {} || ' ') GLOB :glob"
 _HAS_OTHER: Final = "has_text(:plain, {})"
 
 #: The fraction of a search's time that the reading of texts may take.
@@ -199,9 +200,10 @@ class _Search:
         self._limit = limit
         self._from, self._until = bounds_of(wanted)
         escaped = (wanted.text or "").replace("\\", "\\\\").replace("%", "\\%").replace("_", "\\_")
+        loose = "".join(each if each.isascii() else "_" for each in escaped).replace("'", "%'")
         self._values: dict[str, object] = {
             "text": f"%{escaped}%",
-            "loose": "%" + "".join(each if each.isascii() else "_" for each in escaped) + "%",
+            "loose": f"%{loose}%",
             "glob": _glob(wanted.text or ""),
             "due": 1000 * (wanted.due_after or 0),
             "plain": wanted.text,
@@ -220,7 +222,7 @@ class _Search:
         self._chosen = " AND ".join([*related, *has_labels]) or "true"
         has_no_worker = is_number_in_arguments(wanted)
         self._labels_fit = f"({_NAMES_FIT} OR {'false' if has_no_worker else _WORKERS_FIT})"
-        has = _HAS_ASCII if (wanted.text or "").isascii() else _HAS_OTHER
+        has = _HAS_SIMPLE if is_simple_text(wanted.text or "") else _HAS_OTHER
         whole_fits = f"(({_MAY_FIT}) AND {has.format(words.WHOLE_TEXT)})"
         self._texts_fit = whole_fits if wanted.in_arguments else _PUBLIC_FITS
 

@@ -6,6 +6,7 @@ from contextlib import closing
 from dataclasses import replace
 
 import pytest
+from celery.utils.saferepr import saferepr
 
 from cyme.monitoring.history import search, words
 from cyme.monitoring.positions import position_of
@@ -16,6 +17,7 @@ VALUES = [
     *("4711", "471", "A4711", "47110", "ann", "joanna", "ann@example.com", "a*b", "[x]", "100%"),
     *('say "OR"', "near", "J\xf6rg", "\u039f\u0394\u039f\u03a3", "\u5c71\u7530\u4e2d\u6751", "a_b"),
 ]
+VALUES += ["joann@example.com", "ann@example.com.au", "o'neil"]
 SEARCHED = [
     *VALUES,
     "'ann'",
@@ -50,7 +52,7 @@ def unindexed(history):
 
 def any_task(chance, number):
     def text():
-        return chance.choice([None, repr(tuple(chance.sample(VALUES, 2)))])
+        return chance.choice([None, saferepr(tuple(chance.sample(VALUES, 2)))])
 
     state = chance.choice(["SUCCESS", "FAILURE"])
     texts = {name: text() for name in ("args", "kwargs", "result", "exception")}

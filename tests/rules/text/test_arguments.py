@@ -47,6 +47,9 @@ def test_no_part_of_a_secret_is_left_wherever_the_text_ends(write, key):
         ("('Authorization: Bearer x', 7)", "('Authorization: ********', 7)"),
         ("('redis://:x@host/0', 7)", "('redis://:********@host/0', 7)"),
         ("('reset_password', 7)", "('reset_password', 7)"),
+        ("('reset_password', 'ann')", "('reset_password', 'ann')"),
+        ("([('Authorization', 'Bearer x')], 7)", "([('Authorization', ********)], 7)"),
+        ("{'name': 'password', 'value': 'x'}", "{'name': 'password', 'value': ********}"),
         ("<hidden>", "<hidden>"),
     ],
 )
@@ -81,3 +84,21 @@ def test_a_search_finds_a_whole_number_in_arguments_and_results():
     assert finds("ANN", result="'joanna'")
     assert finds("3f7b0c61")
     assert not finds("42", args="(1042,)", worker="w42@host", uuid="3f42b0c61-d2aa")
+
+
+@pytest.mark.parametrize(
+    ("text", "address", "is_found"),
+    [
+        ("ann@example.com", "Ann@example.com", True),
+        ("ann@example.com", "Write to ann@example.com.", True),
+        ("ann@example.com", "joann@example.com", False),
+        ("ann@example.com", "jo.ann@example.com", False),
+        ("ann@example.com", "ann@example.com.au", False),
+        ("ann@example.com", "ann@example.community", False),
+        ("@example.com", "joann@example.com", True),
+        ("o'neil@example.com", "o'neil@example.com", True),
+    ],
+)
+def test_a_search_for_an_address_finds_no_other_customer(text, address, is_found):
+    matches = matcher(TaskFilter(text=text, in_arguments=True), lambda _: NOWHERE)
+    assert matches(TaskSighting(uuid="id", args=saferepr((address,)))) is is_found
