@@ -10,6 +10,7 @@ from cyme.models.open_tasks import Holdings, OpenTask
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.testing import WALL_S
 from cyme.testing.tasks import FakeFailedTasks
+from tests.api.branch import ADMIN
 from tests.client.cluster import transport
 
 
@@ -81,6 +82,16 @@ def test_a_script_searches_no_arguments_unless_it_asks_for_that(
     monkeypatch.setattr("cyme.cli.environment.may_ask", lambda: has_terminal)
     said = cli(f"{command} -a foo -q 4711 --dry-run {options}").err
     assert ("show_arguments=true" in said, "add --arguments" in said) == (searches, not searches)
+
+
+def test_a_cancel_by_a_search_counts_the_tasks_whose_arguments_are_cut(cli, branch, failed):
+    branch.closed.put("/foo/?show_arguments=true", headers=ADMIN)
+    branch.browser.tasks = [
+        OpenTask("d", "shop.add", "orders", args=repr((["item"] * 100, "ann"))),
+        OpenTask("e", "shop.add", "orders", args="('bob',)"),
+    ]
+    ran = cli("cancel -a foo -q ann --arguments --yes")
+    assert "The arguments of 1 other task are cut" in ran.out + ran.err
 
 
 def test_cancels_tasks(cli, branch, failed):

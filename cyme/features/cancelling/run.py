@@ -387,6 +387,11 @@ class CancelRun(UseCases):
             self._reports.append(
                 shortfall(f"Not cancelled: {counted(ambiguous, 'waiting task')}. {why}", ambiguous)
             )
+        if cut := len(search.cut):
+            tasks = counted(cut, "other task")
+            self._reports.append(
+                remark(f"The arguments of {tasks} are cut, and the search has not read the rest.")
+            )
         if self._request.lasting_id is None:
             self._reports += self._waiting.take_unreadable()
 

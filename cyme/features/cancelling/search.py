@@ -20,6 +20,7 @@ from cyme.monitoring.task_filter import NOWHERE, TaskFilter, WorkerLocation, mat
 from cyme.monitoring.vitals import TaskSighting
 from cyme.reports.broker_plans import BrokerPlan
 from cyme.reports.tasks import SELECTED_MAX
+from cyme.text.arguments import CUT
 
 _IN_QUEUES = frozenset({TaskState.PENDING, TaskState.RETRY})
 
@@ -95,6 +96,7 @@ class CancelSearch:
         self.matches: dict[str, Match] = {}
         self.undated: set[str] = set()
         self.ambiguous: set[str] = set()
+        self.cut: set[str] = set()  # those whose arguments may have the text after their cut
         self.still_waiting: set[str] = set()
         self._seen: set[str] = set()
 
@@ -138,13 +140,21 @@ class CancelSearch:
         if not (node or task.queue or self._apps_of(task, node)):
             return False  # another application on the same Redis has taken it
         sighting = self._sighting(task, node, state)
-        if not self._fits(sighting):
-            return False
         if group is not None and group not in (sighting.group, *task.groups):
             return False
         if apps is not None and self._apps_of(task, node).isdisjoint(apps):
             return False
+        if not self._fits(sighting):
+            if self._may_fit_uncut(sighting):
+                self.cut.add(task.uuid)
+            return False
         return self._passes_time_range(sighting) and self._passes_confinement(task, node)
+
+    def _may_fit_uncut(self, sighting: TaskSighting) -> bool:
+        wanted = self.request.wanted
+        if not wanted.in_arguments or CUT not in f"{sighting.args}{sighting.kwargs}":
+            return False
+        return self._fits(replace(sighting, args=wanted.text))
 
     def _passes_confinement(self, task: OpenTask, node: str) -> bool:
         if not self.request.is_confined or task.uuid in self.by_events:
