@@ -141,7 +141,8 @@ class LimitsResource(Resource):
         """
         limits = self._service.limits
         limit = limits.pause(app, name, req.given.get("only"), **req.call)
-        warnings = (limits.warning(app, name), self._service.pause_reach.warning(app, limit))
+        of_name = limits.warning(app, name) or limits.unknown_name(app, name)
+        warnings = (of_name, self._service.pause_reach.warning(app, limit))
         return self._reply(app, limit, warning=" ".join(filter(None, warnings)))
 
     @operation("Resume a task", "POST /{app}/limits/{name}/resume", takes=TaskPauseParameters)

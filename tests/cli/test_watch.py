@@ -362,6 +362,15 @@ def test_a_pause_and_a_limit_name_the_workers_that_they_do_not_reach(branch, url
     assert cli("get workers --queue orders -o name").lines == ["worker/w1", "worker/celery@box"]
 
 
+def test_the_pause_of_a_task_that_no_worker_has_is_a_warning(watching, url, cli):
+    announced = Announcement(additions=frozenset({"limits", "rules"}), pauses_tasks=True)
+    attached = replace(PLAIN, announcement=announced, registered=("shop.export",))
+    watching.surveys.workers["celery@box"] = attached
+    cli("get workers")
+    assert "Did you mean 'shop.export'?" in cli("pause task shop.exprot -a watched").err
+    assert "has a task named" not in cli("pause task shop.export -a watched").err
+
+
 def test_the_row_of_an_instance_has_the_fields_of_its_worker(branch, url, cli):
     branch.surveys.workers = {"celery@box": replace(PLAIN, pool="thread")}
     cli("create app shop")

@@ -30,6 +30,7 @@ from cyme.models.records import App, Broker, Policy
 from cyme.models.running_workers import limit_warnings
 from cyme.peers.remote import remote
 from cyme.reports.unmanaged_workers import UnmanagedWorkers
+from cyme.text.words import did_you_mean
 
 logger = logging.getLogger(__name__)
 
@@ -205,6 +206,14 @@ class AppLimits(UseCases):
             self._writes.commit([removed, *self._oldest_removed(app)], deadline)
         action = f"the limit of {task} deleted"
         self._writes.record("limit.deleted", caller, action, app=app, task=task)
+
+    def unknown_name(self, app: str, task: str) -> str:
+        """Return a sentence if watched workers of an app run, and none of them has a task."""
+        profiles = self._workers.watched_profiles(app).values()
+        names = {name for each in profiles for name in each.registered}
+        if not names or task in names:
+            return ""
+        return f"No running worker of {app} has a task named {task!r}.{did_you_mean(task, names)}"
 
     def warning(self, app: str, task: str) -> str:
         """Return why a limit may have no effect; empty if no reason is known."""
