@@ -190,6 +190,7 @@ class ChildReply(msgspec.Struct, frozen=True, kw_only=True):
     uuid: str
     name: str
     state: str
+    app: str
 
 
 class AttemptReply(msgspec.Struct, frozen=True, kw_only=True):
@@ -350,9 +351,7 @@ class TasksResource(Resource):
             attempts=_attempts(attempts, shows_tracebacks=req.caller.role >= Role.OPERATOR),
             are_attempts_whole=are_whole,
             waited_s=seen.waited_s,
-            children=[
-                ChildReply(uuid=it.uuid, name=it.name, state=it.state) for it in relatives.children
-            ],
+            children=[reply(ChildReply, each._asdict()) for each in relatives.children],
             siblings=relatives.siblings,
             workflow=relatives.workflow,
             is_workflow_whole=relatives.is_whole,

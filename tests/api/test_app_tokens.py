@@ -209,6 +209,19 @@ def test_a_group_is_retried_if_all_its_tasks_are_of_the_app(branch, client):
         assert client.post(path, headers=CI).status_code == 403
 
 
+def test_a_task_shows_no_child_of_another_app(branch, client):
+    for app in ("shop", "payroll"):
+        about = (f"{app}-child", f"{app}-1@branch1", branch.clock.wall())
+        family = {"root": "shop-task", "parent": "shop-task"}
+        branch.send_task_events(app, TaskEvent(TaskEventKind.RECEIVED, *about, "work", **family))
+
+    def children(headers):
+        task = ok(client.get("/cluster/tasks/shop-task/", headers=headers)).json
+        return {each["uuid"] for each in task["children"]}
+
+    assert (children(ADMIN), children(CI)) == ({"shop-child", "payroll-child"}, {"shop-child"})
+
+
 def test_the_token_mutes_and_unmutes_in_its_app(client):
     for subject in ({}, {"subject": "shop-1"}, {"subject": "shop.work"}):
         mute = {"cause": "tasks-failing", **subject}

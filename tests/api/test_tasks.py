@@ -185,7 +185,7 @@ def test_a_task_shows_those_that_it_sent_and_viewers_no_traceback(branch, seen):
         TaskEvent(TaskEventKind.FAILED, "c", "w1@branch1", WALL_S + 1, traceback="  in hush"),
     )
     parent = branch.client.get("/cluster/tasks/u0/").json
-    assert parent["children"] == [{"uuid": "c", "name": "add", "state": "FAILURE"}]
+    assert parent["children"] == [{"uuid": "c", "name": "add", "state": "FAILURE", "app": "foo"}]
     assert parent["workflow"] == {"total": 2, "succeeded": 1, "failed": 1, "not_sent": 0}
     branch.keep_traceback("  in hush")
     for headers in (VIEWER, OPERATOR):

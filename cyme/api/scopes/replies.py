@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from cyme.api.deploys.plans import DeployPlanReply
 from cyme.api.performance.replies import NamePerformanceReply
 from cyme.api.scopes.checks import Scoped
+from cyme.api.tasks import TaskDetailsReply
 from cyme.api.unmanaged_workers import UnmanagedWorkerReply
 from cyme.api.vitals import ClusterVitalsReply
 from cyme.api.workflows import WorkflowListReply, WorkflowReply
@@ -59,6 +60,10 @@ def plan(_it: Scoped, body: DeployPlanReply) -> DeployPlanReply:
 
 def performance(_it: Scoped, body: NamePerformanceReply) -> NamePerformanceReply:
     return replace(body, other_apps=[])
+
+
+def task(it: Scoped, body: TaskDetailsReply) -> TaskDetailsReply:
+    return replace(body, children=[each for each in body.children if each.app in {"", it.app}])
 
 
 def workflow(it: Scoped, body: WorkflowReply) -> WorkflowReply:

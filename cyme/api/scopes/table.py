@@ -98,7 +98,8 @@ _TABLE: Final = {
     "Tasks": {
         "show_state show_result wait": Rule(checks.no_foreign_task),
         "list_seen count_seen count_states show_argument_search": _FILTERED,
-        "show_seen show_arguments": _TASK,
+        "show_seen": Rule(checks.own_task, narrow=replies.task),
+        "show_arguments": _TASK,
     },
     "TaskActions": {
         "list_types send limit": _BY_PATH,

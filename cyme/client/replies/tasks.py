@@ -44,6 +44,7 @@ class ChildInfo(TypedInfo):
     uuid: str
     name: str
     state: str
+    app: str = ""
 
 
 class AttemptInfo(TypedInfo):
