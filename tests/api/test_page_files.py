@@ -72,7 +72,8 @@ def test_the_style_sheets_are_served_as_one_file(client):
     styles = client.get("/admin/static/css/page.css").content
     parts = resources.files("cyme.admin").joinpath("css").iterdir()
     apart = [part.name for part in parts if part.read_bytes() not in styles]
-    assert sorted(apart) == ["page.css", "performance.css", "workflow.css"], "screens load these"
+    loaded_by_screens = ["logs.css", "page.css", "performance.css", "workflow.css"]
+    assert sorted(apart) == loaded_by_screens
     assert b"@import" not in styles
 
 

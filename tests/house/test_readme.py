@@ -142,7 +142,7 @@ def test_nothing_names_a_flag_that_there_is_not():
 
 def _options_of(command):
     """Yield the options of a command and of all commands below it."""
-    yield from (flag for param in command.params for flag in param.opts)
+    yield from (flag for param in command.params for flag in (*param.opts, *param.secondary_opts))
     if isinstance(command, click.Group):
         ctx = click.Context(command)
         for name in command.list_commands(ctx):
