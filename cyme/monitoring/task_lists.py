@@ -16,7 +16,9 @@ from typing import Final
 
 import msgspec
 
+from cyme.models.tasks import TaskState
 from cyme.monitoring.positions import position_of
+from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_filter import NOWHERE, TaskFilter, matcher
 from cyme.monitoring.vitals import TaskSighting
 
@@ -24,12 +26,12 @@ from cyme.monitoring.vitals import TaskSighting
 PAGE_MAX: Final = 1_000
 BYTES_MAX: Final = 600_000
 
-#: The fields that only the first events of a task contain.
-_REPORTED_FIRST: Final = (
-    *("name", "queue", "app", "instance", "sent_at", "received_at", "started_at"),
-    *("url", "root", "parent", "group", "args", "kwargs", "plan", "outer_group", "tries"),
-    *("returned", "due_at"),
+#: The fields that only the first events of a task contain: those of all its tries, and of one.
+_OF_CALL: Final = (
+    *("name", "queue", "app", "sent_at", "url", "root", "parent", "group", "args", "kwargs"),
+    *("plan", "outer_group", "tries", "returned"),
 )
+_REPORTED_FIRST: Final = (*_OF_CALL, "instance", "received_at", "started_at", "due_at")
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(tuple[TaskSighting, ...]).decode
@@ -60,12 +62,31 @@ class TaskList:
     cursor: int | None = None
 
 
+def lacks_beginning(task: TaskSighting | SeenTask) -> bool:
+    """Return whether neither the sending nor the receipt of a task is known.
+
+    Its name proves neither, because the event of a cancellation may have it too.
+    """
+    return not task.name or (task.sent_at is None and task.received_at is None)
+
+
 def completed(task: TaskSighting, earlier: TaskSighting) -> TaskSighting:
     """Fill in a task's fields from an earlier record, if its first events were missed."""
-    if task.name:
-        return task
-    merged = {name: getattr(task, name) or getattr(earlier, name) for name in _REPORTED_FIRST}
-    return replace(task, **merged)
+    names = _missed_fields(task, earlier)
+    merged = {name: getattr(task, name) or getattr(earlier, name) for name in names}
+    return replace(task, **merged) if merged else task
+
+
+def _missed_fields(task: TaskSighting, earlier: TaskSighting) -> tuple[str, ...]:
+    if not task.name:
+        return _REPORTED_FIRST
+    # Senders choose ids, so the earlier record may be that of another task.
+    is_other_app = task.app and earlier.app and task.app != earlier.app
+    if task is earlier or task.name != earlier.name or is_other_app:
+        return ()
+    if lacks_beginning(task):  # a task that is back in its queue has no receipt on purpose
+        return _OF_CALL if task.state == TaskState.PENDING else _REPORTED_FIRST
+    return _OF_CALL if task.sent_at is None and earlier.ended_at is None else ()
 
 
 def latest_by_id(tasks: Iterable[TaskSighting]) -> dict[str, TaskSighting]:

@@ -42,6 +42,7 @@ from cyme.monitoring.positions import first_position, position_of
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_feed import TaskFeed, TaskPulling
 from cyme.monitoring.task_filter import TaskCount, TaskFilter, WorkerLocation, matcher
+from cyme.monitoring.task_lists import completed, lacks_beginning
 from cyme.monitoring.vitals import QueueVitals, TaskSighting
 from cyme.monitoring.watched_apps import WatchedApps
 from cyme.monitoring.workflows import Lead, Leads, Tally, Ties, WorkflowTask, key_of, workflow_task
@@ -57,6 +58,9 @@ WAITING_MAX: Final = 2_000
 BATCH_MAX: Final = 500
 
 CALL_TIMEOUT_S: Final = 2.0
+
+#: A search joins at most this many unwritten tasks with their rows. The next write joins all.
+JOINED_MAX: Final = 250
 
 #: The name of a branch in the node name of a task's sender. The second is no valid name of an
 #: instance, and is used if an instance has the first.
@@ -339,11 +343,23 @@ class TaskMonitor:
     def search(self, wanted: TaskFilter, limit: int, *, timeout_s: float) -> list[TaskSighting]:
         """Return the matching tasks that this branch knows, the newest first."""
         in_memory = self._newer_than_written()
-        latest = nlargest(
-            limit, filter(matcher(wanted, self.locate), in_memory.values()), _position
-        )
+        matches = matcher(wanted, self.locate)
+        joined = self._joined(in_memory.values(), timeout_s=timeout_s)
+        others = (task for task in in_memory.values() if task.uuid not in joined)
+        latest = map(self.sighting, nlargest(limit, filter(matches, others), _position))
         written = self._written(wanted, limit, in_memory.keys(), timeout_s=timeout_s)
-        return nlargest(limit, [*map(self.sighting, latest), *written], _position)
+        return nlargest(limit, [*latest, *filter(matches, joined.values()), *written], _position)
+
+    def _joined(self, tasks: Iterable[SeenTask], *, timeout_s: float) -> dict[str, TaskSighting]:
+        """Return the tasks whose first events only the history may have, completed from it."""
+        partial_tasks = nlargest(JOINED_MAX, filter(lacks_beginning, tasks), _position)
+        joined = {task.uuid: self.sighting(task) for task in partial_tasks}
+        with suppress(Unavailable):
+            for row in self.history.find(list(joined), timeout_s=timeout_s):
+                task = completed(joined[row.uuid], row)
+                # Only a lookup by id has these.
+                joined[row.uuid] = replace(task, plan=None, outer_group=None, tries=())
+        return joined
 
     def counts(self, filters: Sequence[TaskFilter], *, timeout_s: float) -> list[TaskCount]:
         """Count the tasks that ``search`` finds with each filter."""
@@ -443,7 +459,7 @@ class TaskMonitor:
                 # On a tie the written record wins, because it has more fields. Its time is rounded,
                 # so compare positions.
                 if written is None or first_position(written.at) < first_position(latest.at):
-                    sightings[seen.uuid] = latest
+                    sightings[seen.uuid] = completed(latest, written or latest)
         return list(sightings.values())
 
     def seen(self, uuid: str) -> SeenTask | None:

@@ -4,6 +4,7 @@ import sqlite3
 from contextlib import closing
 
 import msgspec
+import pytest
 
 from cyme.api.tasks import _attempts
 from cyme.cli.attempts import lines_of
@@ -119,3 +120,42 @@ def test_the_api_and_the_command_count_the_attempts_that_were_dropped():
         "  7. FAILURE: on w",
         "     E()",
     ]
+
+
+def hear_anew(house, *events):
+    """Have the leader hear of a task that only its history knows."""
+    history = house.service.telemetry.history
+    history.write(whole=True)
+    for ledger in house.service.telemetry.collecting.ledgers().values():
+        ledger.recents.remove_open()
+    forget(house)
+    house.listeners.deliver(BROKER, *events)
+    return house.service.task_reports, history
+
+
+SENT = task_event("sent", "u1", 0, name="add", queue="q", args="(4711,)")
+RECEIVED = task_event("received", "u1", 1, name="add", args="(4711,)")
+
+
+@pytest.mark.parametrize("name", ["", "add"])
+def test_the_end_of_a_forgotten_task_erases_nothing(town, name):
+    house, _ = collector(town)
+    house.listeners.deliver(BROKER, SENT, RECEIVED)
+    reports, history = hear_anew(house, task_event("revoked", "u1", 9, name=name))
+    for _ in ("in memory", "written"):
+        (found,) = reports.recent(TaskFilter(text="4711", in_arguments=True))
+        for task in (found, reports.find("u1")):
+            assert (task.state, task.args, task.queue) == ("REVOKED", "(4711,)", "q")
+            assert (task.sent_at, task.received_at) == pytest.approx((WALL_S, WALL_S + 1), abs=0.01)
+        history.write(whole=True)
+
+
+def test_the_run_of_a_forgotten_task_keeps_its_sending_and_a_new_use_of_its_id_does_not(town):
+    house, _ = collector(town)
+    house.listeners.deliver(BROKER, SENT)
+    for after_s, queue in ((1, "q"), (20, None)):
+        receipt = task_event("received", "u1", after_s, name="add")
+        reports, history = hear_anew(house, receipt, task_event("failed", "u1", after_s + 1))
+        history.write(whole=True)
+        task = reports.find("u1")
+        assert (task.state, task.queue, bool(task.sent_at)) == ("FAILURE", queue, bool(queue))

@@ -60,7 +60,7 @@ from cyme.monitoring.positions import position_of
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_charts import ChartFilter, ChartPoint, NameFigures, added_up, by_name
 from cyme.monitoring.task_filter import TaskCount, TaskFilter
-from cyme.monitoring.task_lists import latest_by_id
+from cyme.monitoring.task_lists import lacks_beginning, latest_by_id
 from cyme.monitoring.vitals import QueueVitals, TaskSighting
 from cyme.monitoring.workflows import Leads, Tally, Ties, WorkflowTask
 
@@ -412,8 +412,8 @@ class TaskHistory:
             Unavailable: None is found, and a file did not answer in time.
         """
         waiting = [self._row(self._unwritten[uuid]) for uuid in uuids if uuid in self._unwritten]
-        named = {task.uuid for task in waiting if task.name}
-        rest = [uuid for uuid in uuids if uuid not in named]
+        whole = {task.uuid for task in waiting if not lacks_beginning(task)}
+        rest = [uuid for uuid in uuids if uuid not in whole]
         if not rest:
             return waiting
         parts, is_whole = self._read(search.find, rest, timeout_s=timeout_s)

@@ -2,7 +2,8 @@
 
 Laws:
 
-* a task has one row, and later data replaces earlier data;
+* a task has one row, and later data replaces earlier data. An event of a task that memory has
+  forgotten erases nothing;
 * each end of a task is added once to the figures of its minute, so a retry does not change them;
 * of two tasks with one position, the second is stored a millisecond later.
 """
@@ -22,7 +23,7 @@ from cyme.monitoring.history.charts import MINUTE_S, MINUTES
 from cyme.monitoring.history.schema import COLUMNS, DETAILS, ms_before, packed_id, sighting, text_id
 from cyme.monitoring.performance.runs import RUN_S_MAX, Run
 from cyme.monitoring.positions import ID_BITS, first_position, moment_at, position_of
-from cyme.monitoring.task_lists import completed
+from cyme.monitoring.task_lists import completed, lacks_beginning
 from cyme.monitoring.vitals import TaskSighting
 
 #: Version 0.1.0 counts tasks once a minute, so its file may lack those of this many last minutes.
@@ -87,9 +88,16 @@ _KNOWN: Final = f"""
 SELECT {COLUMNS}, {DETAILS} FROM tasks JOIN labels ON labels.id = tasks.labels WHERE uuid = ?
 """
 
+_OPEN: Final = """
+SELECT json_group_array(number) FROM (SELECT column1 AS number, column2 AS wanted FROM (VALUES {}))
+CROSS JOIN tasks ON uuid = wanted CROSS JOIN labels ON labels.id = tasks.labels
+WHERE state NOT IN ('SUCCESS', 'FAILURE')
+"""
+
 
 def write(db: sqlite3.Connection, tasks: Sequence[TaskSighting]) -> None:
-    whole = [_with_known(db, task) for task in tasks]
+    begun = _with_open_rows(db, [task.uuid for task in tasks if task.sent_at is None])
+    whole = [_with_known(db, task, has_open_row=task.uuid in begun) for task in tasks]
     labels = list(map(_labels_of, whole))
     ids = _label_ids(db, list(set(labels)))
     texts = [
@@ -236,10 +244,17 @@ def _row(task: TaskSighting, labels: int) -> list[Any]:
     ]
 
 
-def _with_known(db: sqlite3.Connection, task: TaskSighting) -> TaskSighting:
+def _with_open_rows(db: sqlite3.Connection, uuids: Sequence[str]) -> set[str]:
+    """Return the tasks whose rows are unfinished. A lookup of each task would be too slow."""
+    found = execute(db, _OPEN, list(enumerate(map(packed_id, uuids))))
+    return {uuids[number] for (numbers,) in found for number in json.loads(numbers)}
+
+
+def _with_known(db: sqlite3.Connection, task: TaskSighting, *, has_open_row: bool) -> TaskSighting:
     """Fill the missing fields of a task from its earlier row."""
-    is_whole = task.name and (task.traceback or not task.exception)
-    earlier = None if is_whole else known(db, task.uuid)
+    lacks_traceback = task.exception and not task.traceback
+    is_partial = has_open_row or lacks_traceback or lacks_beginning(task)
+    earlier = known(db, task.uuid) if is_partial else None
     if earlier is None:
         return task
     if earlier.exception == task.exception:
