@@ -205,10 +205,11 @@ class SeenTask(Struct, eq=False, gc=False):
     def take(self, event: TaskEvent) -> None:
         kind, retries = event.kind, event.retries or 0
         self.attempt = None
+        is_next_running = kind is RETRIED and self._runs_after_retry(event.node)
         if kind is RECEIVED:
             self._take_receipt(event, retries)
         elif kind is STARTED:
-            self.overtaken = None
+            self._take_start(event)
         elif kind in _ENDINGS and (kind is not SUCCEEDED or self.unended):
             self._take_end(event)
         self._take_texts(event)
@@ -226,6 +227,8 @@ class SeenTask(Struct, eq=False, gc=False):
             or not CONCLUDED.isdisjoint((kind, self.kind))
             or (event.at, _RANKS[kind]) >= (self.at, _RANKS[self.kind])
         )
+        # The end of an earlier attempt must not end the one that runs.
+        latest = latest and not is_next_running
         self.waits_again = False
         if kind is TaskEventKind.REQUEUED:
             self.received_at = self.started_at = None
@@ -240,6 +243,21 @@ class SeenTask(Struct, eq=False, gc=False):
                 self.started_at = self.ended_at = self.runtime_s = None
         if event.runtime_s is not None:
             self.runtime_s = event.runtime_s
+
+    def _runs_after_retry(self, node: str) -> bool:
+        """Return whether a retry runs, while a worker still owes the end of the attempt before."""
+        owed = self.unended
+        is_owed = owed is not None and owed.worker == node and owed.next_cause is Cause.RETRY
+        return is_owed and self.kind is STARTED
+
+    def _take_start(self, start: TaskEvent) -> None:
+        self.overtaken = None
+        # A pool may report the start of a quick attempt only after the receipt of its retry.
+        runs = self.kind is STARTED and start.node == self.worker and self.at < start.at
+        if runs and self.received_retries and self.unended is None:
+            begun = self._present_attempt(self.worker)
+            self.attempt = replace(begun, state=STATES[RETRIED], next_cause=Cause.RETRY)
+            self.unended = self.attempt
 
     def _take_end(self, end: TaskEvent) -> None:
         """Note the attempt that an event ends. It must see the task as it was before the event."""
@@ -306,7 +324,8 @@ class SeenTask(Struct, eq=False, gc=False):
         self.app = event.app or self.app
         self.url = event.url or self.url
         self.root = event.root or self.root
-        self.parent = event.parent or self.parent
+        if event.parent != self.uuid:  # Celery names a task as the parent of its own retry
+            self.parent = event.parent or self.parent
         self.group = event.group or self.group
         self.args = event.args or self.args
         self.kwargs = event.kwargs or self.kwargs

@@ -360,7 +360,7 @@ def sighting(row: Sequence[Any]) -> TaskSighting:
         retries=retries or 0,
         url=url,
         root=None if root is None else id_text(root),
-        parent=None if parent is None else id_text(parent),
+        parent=None if parent in (None, uuid) else id_text(parent),
         group=None if group is None else id_text(group),
         release=release or None,
         place=location_in(frames or "") or None,

@@ -151,3 +151,42 @@ def test_the_release_of_an_instance_is_unknown_while_one_is_under_way():
     done = deploy(state=ReleaseState.DONE, updated_at=200.0)
     assert [certain_release_at(at, "w1", [done]) for at in (50, 150, 250)] == [None, None, 43]
     assert certain_release_at(250, "w1", [replace(done, state=ReleaseState.RUNNING)]) is None
+
+
+@pytest.mark.parametrize(
+    "order",
+    [
+        "start receipt start retry receipt retry start",
+        "start receipt start retry retry receipt start",
+        "receipt start start retry retry receipt start",
+        "receipt start retry receipt start start retry",
+        "start receipt start retry receipt start retry",
+    ],
+)
+def test_each_quick_retry_has_its_start_however_the_worker_orders_its_reports(order):
+    steps, times = [event("received", 0.5, name="n")], {"start": [], "receipt": [], "retry": []}
+    for at, word in enumerate(order.split(), 1):
+        times[word].append(at)
+        number = len(times[word])
+        steps.append(
+            {
+                "start": event("started", at),
+                "receipt": event("received", at, name="n", retries=number),
+                "retry": event("retried", at, exception=f"E({number})"),
+            }[word]
+        )
+    attempts = story(*steps, event("succeeded", 9))
+    assert [each.started_at for each in attempts] == times["start"]
+    assert [each.ended_at for each in attempts] == [*times["retry"], 9]
+    assert [each.exception for each in attempts] == ["E(1)", "E(2)", None]
+
+
+def test_a_start_that_is_reported_late_follows_the_retry_before_it():
+    receipt, start = begin(4, retries=1)
+    ends = event("retried", 5.5, exception="E()"), event("failed", 7, exception="F()")
+    assert [it.started_at for it in story(*begin(1), receipt, ends[0], start, ends[1])] == [2, 5]
+
+
+def test_a_task_that_retries_itself_is_not_its_own_parent():
+    task = RecentTasks().take(event("received", 1, name="n", retries=1, parent="u"))
+    assert task.sighting().parent is None
