@@ -45,23 +45,29 @@ export const MEASURES = {
 /** The history does not record the pool of a run, so the present pools stand for it. */
 export function whyUnknown(
   measure,
-  /** @type {{ app: string, instance?: string, hasCpu: boolean, hasPeak: boolean }} */
-  { app, instance = null, hasCpu, hasPeak },
+  /** @type {{ app: string, instance?: string, worker?: string, hasCpu: boolean, hasPeak: boolean }} */
+  { app, instance = null, worker = null, hasCpu, hasPeak },
 ) {
   if (measure === "run_s") return "No event has reported the start of a run.";
   if (measure === "wait_s") return "No event has reported when a run was due.";
   if (hasPeak) return "The first three runs of a task in each process warm it up, and do not count.";
-  if (!app || (!live.supervises(app) && !hasCpu)) return "Cyme measures this only in its own and in attached workers.";
-  const pools = poolsOf(app, instance);
+  const isOwn = worker ? Boolean(instance) : app && live.supervises(app);
+  const pools = isOwn ? poolsOf(app, instance) : runningPools(app, worker);
   if (hasCpu) {
     return pools.includes("threads")
       ? "The tasks of a pool of threads share their memory."
       : "The worker could not measure the memory of one task. That needs Linux, and the pool prefork or solo.";
   }
   const greenlets = pools.find((pool) => GREENLETS.includes(pool));
-  return greenlets
-    ? `The tasks of a ${greenlets} pool share one thread and their memory.`
-    : "The worker did not measure it. An earlier Cyme may have started that worker, or written this history.";
+  if (greenlets) return `The tasks of a ${greenlets} pool share one thread and their memory.`;
+  return isOwn
+    ? "The worker did not measure it. An earlier Cyme may have started that worker, or written this history."
+    : "A plain worker does not measure it, and no worker with a gevent or eventlet pool can.";
+}
+
+function runningPools(app, node) {
+  const workers = live.runningWorkers().filter((each) => (node ? each.node === node : each.app === app));
+  return workers.map((each) => each.pool);
 }
 
 function poolsOf(app, instance) {
@@ -73,7 +79,8 @@ function poolsOf(app, instance) {
 export function usageFacts(/** @type {Schema.TaskDetailsReply} */ task) {
   const has = (/** @type {keyof Schema.TaskDetailsReply} */ measure) => typeof task[measure] === "number";
   if (!ENDED.includes(task.state) && !has("cpu_s")) return [];
-  const source = { app: task.app, instance: task.instance, hasCpu: has("cpu_s"), hasPeak: has("peak_bytes") };
+  const { app, instance, worker } = task;
+  const source = { app, instance, worker, hasCpu: has("cpu_s"), hasPeak: has("peak_bytes") };
   const unknown = (measure) => h("span", { class: "quiet" }, `Unknown. ${whyUnknown(measure, source)}`);
   const known = (/** @type {keyof Schema.TaskDetailsReply} */ measure) => [
     MEASURES[measure].label,

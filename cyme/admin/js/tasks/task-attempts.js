@@ -1,7 +1,8 @@
 /* The attempts of a task, the first one first, each with what started the next.
 
    const attempts = attemptList();   attempts.node   attempts.update(task)
-   earlierFailures(task)             such as "after 2 failed attempts"; "" if there were none */
+   earlierFailures(task)             such as "after 2 failed attempts"; "" if there were none
+   runSeconds(task, attempt)         how long an attempt ran; null if that is not known */
 
 import { h, refill } from "../dom.js";
 import { duration, millis, plural } from "../format.js";
@@ -38,6 +39,15 @@ export function earlierFailures(/** @type {Schema.TaskDetailsReply} */ task) {
   return failures ? `after ${hasGap ? "at least " : ""}${plural(failures, "failed attempt")}` : "";
 }
 
+/** The runtime that the worker measured comes first. The times of the events include their delays. */
+export function runSeconds(/** @type {Schema.TaskDetailsReply} */ task, /** @type {Schema.AttemptReply} */ attempt) {
+  const isLastSuccess = task.state === "SUCCESS" && attempt === task.attempts?.at(-1);
+  if (isLastSuccess && typeof task.runtime_s === "number") return task.runtime_s;
+  return attempt?.started_at && attempt.ended_at
+    ? (millis(attempt.ended_at) - millis(attempt.started_at)) / 1000
+    : null;
+}
+
 function item(
   /** @type {Schema.TaskDetailsReply} */ task,
   /** @type {Schema.AttemptReply} */ attempt,
@@ -50,7 +60,7 @@ function item(
     { value: attempt.number },
     h("p", { class: "attempt-head" }, h("strong", {}, `Attempt ${attempt.number}`), stateOf(attempt)),
     !isShownAbove && errorOf(attempt),
-    h("p", { class: "attempt-facts" }, factsOf(attempt)),
+    h("p", { class: "attempt-facts" }, factsOf(task, attempt)),
     attempt.next_cause && h("p", { class: "attempt-next" }, causeOf(attempt)),
     dropped > 0 && h("p", { class: "quiet-note" }, `The history has dropped the next ${plural(dropped, "attempt")}.`),
   );
@@ -69,13 +79,14 @@ function errorOf(/** @type {Schema.AttemptReply} */ { state, exception, tracebac
   ];
 }
 
-function factsOf(/** @type {Schema.AttemptReply} */ attempt) {
+function factsOf(/** @type {Schema.TaskDetailsReply} */ task, /** @type {Schema.AttemptReply} */ attempt) {
   const { started_at: start, ended_at: end, worker } = attempt;
   const release = attempt.release ?? attempt.release_number;
+  const seconds = runSeconds(task, attempt);
   const facts = [
     start && ["Started ", time(start, "moment")],
     end && ["Ended ", time(end, start ? "clock" : "moment")],
-    start && end && `Took ${duration((millis(end) - millis(start)) / 1000)}`,
+    seconds !== null && `Took ${duration(seconds)}`,
     worker && ["On ", link(breakable(worker), href("workers", worker))],
     release && `Release ${release}`,
   ];

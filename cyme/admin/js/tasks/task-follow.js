@@ -120,12 +120,12 @@ export class TaskFollow {
 
   #showState(state) {
     if (state && !isFinal(this.state)) this.state = state;
-    this.#draw();
+    this.draw();
     if (!isFinal(this.state)) fill(this.outcome, this.#waiting());
     else if (!this.result) fill(this.outcome, this.#failure(), this.#refusal);
   }
 
-  #draw() {
+  draw() {
     fill(this.badge, taskBadge(shownState(this.state, this.sighting?.due_at)));
     if (this.sighting) this.timeline.update(this.sighting);
     write(this.past, earlierFailures(this.sighting));
@@ -216,6 +216,6 @@ export class TaskFollow {
     } catch {
       // The history is optional once the result has arrived.
     }
-    if (!this.#abort.signal.aborted) this.#draw();
+    if (!this.#abort.signal.aborted) this.draw();
   }
 }

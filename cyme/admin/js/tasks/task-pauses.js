@@ -3,10 +3,13 @@
    await pauseTask(context, { app, name })      -> true if a task was paused
    await resumeTask(context, limit)
    pauseText(limit)                             "paused for tenant=acme", or ""
-   pauseNotice(context, limit, changed) */
+   pauseNotice(context, limit, changed)
+   pauseOfTask(context, node)(task)             fills the node with that notice while a paused task waits
+   pausedIn(limits, usage)                      how many tasks of a queue are paused; null if it is not known */
 
 import { check, field, openDialog } from "../widgets/dialog.js";
-import { h } from "../dom.js";
+import { limitedTasks } from "../apps/limited-tasks.js";
+import { h, refill } from "../dom.js";
 import { guarded } from "../instances/instance-actions.js";
 import { button, notice } from "../parts.js";
 import { taskField } from "./task-fields.js";
@@ -65,4 +68,34 @@ export function pauseNotice(/** @type {Context} */ context, /** @type {Schema.Li
     body: limit.warning || "Its calls wait until you resume it. Other tasks go on.",
     actions: [button("Resume the task", { small: true, run: resume, ...guarded(context.session) })],
   });
+}
+
+export function pauseOfTask(/** @type {Context} */ context, node) {
+  /** @type {ReturnType<typeof limitedTasks>} */
+  let limited = null;
+  /** @type {Schema.TaskDetailsReply} */
+  let waiting = null;
+  const draw = () => {
+    const limit = limited?.limits.find((each) => each.app === waiting?.app && each.name === waiting.name);
+    const words = limit ? pauseText(limit) : "";
+    node.hidden = !words;
+    refill(node, [words, limit?.warning], () => words && pauseNotice(context, limit, limited.refresh));
+  };
+  return (/** @type {Schema.TaskDetailsReply} */ task) => {
+    waiting = task?.state === "PENDING" ? task : null;
+    if (waiting) limited ??= limitedTasks(context, draw);
+    draw();
+  };
+}
+
+export function pausedIn(/** @type {Schema.LimitReply[]} */ limits, /** @type {QueueUsage} */ usage) {
+  let total = 0;
+  for (const limit of limits) {
+    const here = limit.app === usage.app && limit.waiting_by_queue?.[usage.name];
+    if (!here || !limit.paused) continue;
+    // A limit counts its paused tasks only for all queues together.
+    if (here < limit.waiting && limit.paused < limit.waiting) return null;
+    total += Math.min(here, limit.paused);
+  }
+  return total;
 }

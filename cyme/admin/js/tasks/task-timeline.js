@@ -4,13 +4,13 @@
 
 import { shareBar } from "../widgets/chart.js";
 import { duration, millis } from "../format.js";
+import { runSeconds } from "./task-attempts.js";
 import { taskTone } from "./task-view.js";
 
-/** @type {[name: string, from: keyof Schema.TaskDetailsReply, to: keyof Schema.TaskDetailsReply, tone?: string][]} */
+/** @type {[name: string, from: keyof Schema.TaskDetailsReply, to: keyof Schema.TaskDetailsReply, tone: string][]} */
 const PARTS = [
   ["Waited in the queue", "sent_at", "received_at", "idle"],
   ["Waited at the worker", "received_at", "started_at", "warn"],
-  ["Ran", "started_at", "ended_at"],
 ];
 
 export function taskTimeline() {
@@ -28,17 +28,24 @@ export function taskTimeline() {
 function partsOf(/** @type {Schema.TaskDetailsReply} */ task) {
   const isOver = Boolean(task.ended_at);
   const due = task.due_at ? millis(task.due_at) : -Infinity;
-  const part = (name, began, ended, tone) => {
-    // The phases after the current one have no start, and are skipped.
-    if (Number.isNaN(began) || Number.isNaN(ended) || ended < began) return [];
-    const seconds = (ended - began) / 1000;
-    return [{ name, value: Math.max(seconds, 0.001), text: duration(seconds), tone }];
-  };
   const last = isOver ? millis(task.ended_at) : Date.now();
+  const between = (from, to) => ((to || isOver ? millis(to) : last) - Math.max(due, millis(from))) / 1000;
+  const ran = isOver ? runSeconds(task, task.attempts?.at(-1)) : null;
   return [
-    ...part("Scheduled", millis(task.sent_at ?? task.received_at), Math.min(due, last), "info"),
-    ...PARTS.flatMap(([name, from, to, tone = taskTone(task.state)]) =>
-      part(name, Math.max(due, millis(task[from])), task[to] || isOver ? millis(task[to]) : last, tone),
-    ),
+    ...part("Scheduled", (Math.min(due, last) - scheduledSince(task)) / 1000, "info"),
+    ...PARTS.flatMap(([name, from, to, tone]) => part(name, between(task[from], task[to]), tone)),
+    ...part("Ran", ran ?? between(task.started_at, task.ended_at), taskTone(task.state)),
   ];
+}
+
+/** The phases after the current one have no start, and are skipped. */
+function part(name, seconds, tone) {
+  return seconds >= 0 ? [{ name, value: Math.max(seconds, 0.001), text: duration(seconds), tone }] : [];
+}
+
+/** Returns NaN after an operator's retry, because nobody had scheduled the task while it lay failed. */
+function scheduledSince(/** @type {Schema.TaskDetailsReply} */ task) {
+  const before = task.attempts?.findLast((each) => each.next_cause);
+  if (before?.next_cause === "operator") return NaN;
+  return Math.max(millis(task.sent_at ?? task.received_at), millis(before?.ended_at) || -Infinity);
 }

@@ -7,6 +7,7 @@ import { appOptions, wordTest } from "../../widgets/filters.js";
 import { allWaiting, count, noConsumer, NOTHING, oldestWait, queueRate, waitingText } from "../../format.js";
 import { guarded, roleRefusal } from "../../instances/instance-actions.js";
 import { limitedTasks } from "../../apps/limited-tasks.js";
+import { pausedIn } from "../../tasks/task-pauses.js";
 import { badge, button, empty, failed, link, screenHead, searchBox, select } from "../../parts.js";
 import { declareQueue, purgeQueue } from "../../tasks/queue-actions.js";
 import { workerStepper } from "../../instances/scaling.js";
@@ -127,6 +128,7 @@ class QueueList {
   #table() {
     const { href, go } = this.context;
     const usage = (row) => this.#usage(row);
+    const waiting = (it) => waitingWithPaused(it, this.limited.limits);
     const of = (/** @type {keyof QueueUsage} */ member) => (row) => usage(row)?.[member] ?? null;
     return createTable({
       label: "Queues",
@@ -135,7 +137,7 @@ class QueueList {
       columns: [
         nameColumn((row) => href("queues", row.app, row.name)),
         appColumn(href),
-        figureColumn("depth", "Waiting", usage, waitingText, { value: (row) => allWaiting(usage(row)) }),
+        figureColumn("depth", "Waiting", usage, waiting, { value: (row) => allWaiting(usage(row)) }),
         figureColumn("oldest", "Oldest", usage, oldestWait, { value: of("oldest_s") }),
         figureColumn("in", "In", usage, (it) => queueRate(it, "in"), { value: of("in_rate"), hide: "narrow" }),
         figureColumn("out", "Out", usage, (it) => queueRate(it, "out"), { value: of("out_rate"), hide: "narrow" }),
@@ -229,6 +231,13 @@ class QueueList {
     const row = await declareQueue(this.context, { app: this.filters.app });
     if (row) this.context.go(this.context.href("queues", row.app, row.name));
   }
+}
+
+function waitingWithPaused(/** @type {QueueUsage} */ usage, /** @type {Schema.LimitReply[]} */ limits) {
+  const paused = usage?.limited ? pausedIn(limits, usage) : 0;
+  if (paused === null) return `${waitingText(usage)} or a pause`;
+  if (!paused) return waitingText(usage);
+  return `${waitingText({ ...usage, limited: usage.limited - paused })} + ${count(paused)} paused`;
 }
 
 function toneOfQueue(/** @type {QueueUsage} */ usage) {

@@ -6,6 +6,7 @@ import { button, copyButton, detailGrid, link, panel, screenHead } from "../../p
 import { cancelTask, retryTask, showStack } from "../../tasks/task-actions.js";
 import { attemptList } from "../../tasks/task-attempts.js";
 import { TaskFollow } from "../../tasks/task-follow.js";
+import { pauseOfTask } from "../../tasks/task-pauses.js";
 import { isFinal } from "../../tasks/task-view.js";
 import { followWorkers } from "../../workers/follow.js";
 import { taskLog } from "./log.js";
@@ -23,6 +24,8 @@ export function mount(root, /** @type {Context} */ context) {
   const related = panel({ title: "Related tasks" }, relatives);
   const attempts = attemptList();
   const log = taskLog(context);
+  const pause = h("div", { hidden: true });
+  const showPause = pauseOfTask(context, pause);
   /** @type {TaskFollow} */
   let follow = null;
   const task = () => ({ uuid, state: follow.state, ...follow.sighting });
@@ -54,9 +57,12 @@ export function mount(root, /** @type {Context} */ context) {
     related.hidden = !follow.relatives.hasChildNodes();
     attempts.update(follow.sighting);
     log.update(follow.sighting);
-    if (state === "STARTED" && follow.sighting && !follow.sighting.instance && !followsWorkers) {
+    showPause(follow.sighting);
+    // The worker's abilities decide on "Show stack", and its pool explains a missing CPU time.
+    const needsWorker = state === "STARTED" || (isFinal(state) && follow.sighting?.cpu_s === null);
+    if (needsWorker && follow.sighting && !follow.sighting.instance && !followsWorkers) {
       followsWorkers = true;
-      followWorkers(context, () => refresh(follow.state));
+      followWorkers(context, () => follow.draw());
     }
     const name = follow.sighting?.name;
     if (name) write(root.querySelector("h1"), name);
@@ -78,6 +84,7 @@ export function mount(root, /** @type {Context} */ context) {
       back: { href: href("tasks"), label: "Tasks" },
       actions: [workflow, ...actions.map((each) => each.node)],
     }),
+    pause,
     detailGrid(
       [panel({ title: "Status", actions: [copyButton(() => location.href, "Copy link")] }, container), attempts.node],
       [related, details],
