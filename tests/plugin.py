@@ -81,10 +81,8 @@ def pytest_itemcollected(item):
         item.add_marker("rare" if has_turn(item.nodeid, commit_number()) else "soak")
     elif item.get_closest_marker("seldom"):
         item.add_marker("rare" if has_turn(item.nodeid, commit_number(), SELDOM_TURNS) else "soak")
-    elif is_rare_story(item):
-        turns = int(os.environ.get("CYME_TESTS_STORY_TURNS", "1"))
-        if not has_turn(item.nodeid, commit_number(), turns):
-            item.add_marker("soak")
+    elif is_rare_story(item) and not has_story_turn(item.nodeid):
+        item.add_marker("soak")
     if uses_processes(item):
         item.add_marker(pytest.mark.processes)
         if item.get_closest_marker("timeout") is None:
@@ -95,6 +93,11 @@ def is_rare_story(item):
     markers = {marker.name for marker in item.iter_markers()}
     is_story = str(item.path).startswith(STORY_FOLDERS)
     return is_story and "rare" in markers and "each_commit" not in markers
+
+
+def has_story_turn(story):
+    turns = int(os.environ.get("CYME_TESTS_STORY_TURNS", "1"))
+    return has_turn(story, commit_number(), turns)
 
 
 def has_turn(test, commit, turns=TURNS):

@@ -59,13 +59,15 @@ def busy(shop):
 
 
 def test_see_what_waits_and_remove_one(shop, person):
+    # A plain worker keeps the cancelled tasks of other jobs until their time.
+    earlier = contents(shop)["counts"]["scheduled"]
     with busy(shop):
         later = shop.reaches(shop.send("report", countdown=3600), "RECEIVED")
         sent = [shop.send("total", new_order()) for _ in range(14)]
-        eventually(lambda: sum(contents(shop)["counts"].values()) == 17, STEP_S)
+        eventually(lambda: sum(contents(shop)["counts"].values()) == earlier + 17, STEP_S)
         open_queue(shop, person)
         expect(figure(person, "Waiting")).to_have_text("14", timeout=STEP_MS)
-        expect(figure(person, "Scheduled")).to_have_text("1")
+        expect(figure(person, "Scheduled")).to_have_text(str(earlier + 1))
         expect(row_of(person, "Waiting tasks", later)).to_contain_text(
             re.compile("its time.*due in")
         )

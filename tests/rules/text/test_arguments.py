@@ -4,7 +4,7 @@ import pytest
 from celery.utils.saferepr import saferepr
 
 from cyme.models.task_events import RECEIVED, TaskEvent
-from cyme.monitoring.task_filter import NOWHERE, TaskFilter, matcher
+from cyme.monitoring.task_filter import NOWHERE, TaskFilter, is_simple_text, matcher
 from cyme.monitoring.vitals import TaskSighting
 from cyme.text.arguments import ArgumentMask, keys_in
 
@@ -102,3 +102,14 @@ def test_a_search_finds_a_whole_number_in_arguments_and_results():
 def test_a_search_for_an_address_finds_no_other_customer(text, address, is_found):
     matches = matcher(TaskFilter(text=text, in_arguments=True), lambda _: NOWHERE)
     assert matches(TaskSighting(uuid="id", args=saferepr((address,)))) is is_found
+
+
+def test_a_search_without_arguments_finds_a_part_of_a_number_in_an_exception():
+    matches = matcher(TaskFilter(text="50"), lambda _: NOWHERE)
+    assert matches(TaskSighting(uuid="id", exception="HTTPError(503)"))
+    assert not matches(TaskSighting(uuid="id", args="(50,)"))
+
+
+def test_only_a_simple_text_can_be_matched_without_python():
+    texts = ("order 4711", "o'neil", "ann@example.com", "J\xf6rg")
+    assert list(map(is_simple_text, texts)) == [True, False, False, False]
