@@ -36,12 +36,12 @@ def test_a_run_has_one_duration_and_a_failure_is_not_scheduled(workshop, open_pa
 
 def test_what_waits_behind_a_pause_is_called_paused(workshop, open_page):
     workshop.put("/facts/")
-    workshop.put("/facts/queues/letters/")
+    workshop.put("/facts/queues/postcards/")
     limit = {"app": "facts", "name": "mail", "is_paused": True, "waiting": 7, "paused": 7}
-    limits = [limit | {"waiting_by_queue": {"letters": 7}}]
+    limits = [limit | {"waiting_by_queue": {"postcards": 7}}]
     page = open_page(workshop, "/admin/about", alone=True)
     page.route("**/cluster/limits/", lambda route: route.fulfill(json=limits))
     serve(page, TASK | {"state": "PENDING"})
     expect(page.get_by_text("The task mail is paused")).to_be_visible()
     page.evaluate(GO, "/admin/queues")
-    expect(page.get_by_role("row").filter(has_text="letters")).to_contain_text("+ 7 paused")
+    expect(page.get_by_role("row").filter(has_text="postcards")).to_contain_text("+ 7 paused")

@@ -73,7 +73,8 @@ def test_a_watch_names_its_apps_and_offers_nothing_that_needs_an_instance(watch,
     page.evaluate(GO, "/admin/apps/watched")
     expect(page.get_by_role("button", name="Create limit")).to_have_count(0)
     press(page, "Edit")
-    expect(dialog(page, "Edit watched").locator("input, select")).to_have_count(1)
+    # Only show_arguments and masked_keys apply to a watched app.
+    expect(dialog(page, "Edit watched").locator("input, select")).to_have_count(2)
     page.keyboard.press("Escape")
     page.keyboard.press("Control+k")
     page.keyboard.type("create")
