@@ -59,6 +59,11 @@ class FreezingProxy:
         """End the next connection that carries these bytes, without passing them on."""
         self._last_word = word
 
+    @property
+    def awaits_word(self):
+        """Whether ``cut_at`` has not ended a connection yet."""
+        return self._last_word is not None
+
     def stop(self):
         self._greenlets.kill()
         self._listener.close()

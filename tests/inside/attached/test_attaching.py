@@ -51,7 +51,7 @@ def test_the_small_wheel_attaches_a_worker_without_the_other(url, tmp_path, site
         worker.send("note", "a")
         worker.await_line("ran a")
         assert announcement(worker.ask("stats")) == Announcement(
-            "shop", "v7", ATTACHED, celery.__version__
+            "shop", "v7", ATTACHED, celery.__version__, pauses_tasks=True
         )
         assert worker.get("/ready") == 200
         assert worker.probe("ready", package="cyme_worker").returncode == 0

@@ -226,7 +226,7 @@ def test_an_event_that_a_lost_connection_has_not_confirmed_is_sent_again(url, cl
         shop.proxy.cut_at(b"task.multi")
         shop.open()
         shop.until(is_reported)
-        assert "broker lost" in shop.output()
+        assert not shop.proxy.awaits_word
 
 
 @pytest.mark.rare
