@@ -380,7 +380,8 @@ class TasksResource(Resource):
 
 
 def _attempts(attempts: Sequence[Attempt], *, shows_tracebacks: bool) -> list[AttemptReply]:
-    replies, number = [], 1
+    replies = []
+    number = 1
     for each in attempts:
         traceback = each.traceback if shows_tracebacks else None
         replies.append(reply(AttemptReply, each, number=number, traceback=traceback))

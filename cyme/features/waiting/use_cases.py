@@ -201,7 +201,8 @@ class QueueTasks(UseCases):
                 f"Only events show the tasks of {counted(len(silent), 'worker')} without an "
                 f"answer: {first_few(silent, most=3)}."
             )
-        now, ledgers = self._clock.wall(), self._telemetry.collecting.ledgers().values()
+        now = self._clock.wall()
+        ledgers = self._telemetry.collecting.ledgers().values()
         seen = workers_seen((task for each in ledgers for task in each.recents.held()), now)
         parts = []
         for node, queues in sorted(queues_by_node.items()):

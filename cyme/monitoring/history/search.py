@@ -279,7 +279,8 @@ class _Search:
         if isinstance(source, str):
             yield from self._scanned(source, first, self._until)
             return
-        first, until = max(first, source.first), min(self._until, source.last + 1)
+        first = max(first, source.first)
+        until = min(self._until, source.last + 1)
         if first >= until:
             return
         if self._query:
@@ -311,7 +312,8 @@ class _Search:
             low = first if row is None or self._is_related else row[0]
             some = self._newest(f"{rows} AND {self._chosen} AND {self._texts_fit}", low, until)
             yield some
-            left, until = left - len(some), low
+            left -= len(some)
+            until = low
 
     def count(self) -> TaskCount:
         if self._wanted.text:

@@ -128,7 +128,8 @@ def _index_some(db: sqlite3.Connection, chars_max: int, span_s: float) -> int:
     part = known[0] if known else None
     tasks = _newest_unindexed(db, border, POSITION_MAX)
     if not tasks:
-        part, tasks = oldest, _newest_unindexed(db, 0, border)
+        part = oldest
+        tasks = _newest_unindexed(db, 0, border)
     if not tasks:
         return 0
     newest = tasks[0][0]
