@@ -5,17 +5,20 @@ from __future__ import annotations
 import logging
 import secrets
 from collections.abc import Callable, Iterable
+from functools import partial
 from typing import Any
 
 import falcon
 import msgspec
 
+from cyme.api.access.policy import AccessPolicy
+from cyme.api.access.watch_users import WatchUserGuard
 from cyme.api.adoptions import AdoptionsResource
 from cyme.api.alert_targets import AlertTargetsResource
 from cyme.api.apps import AppsResource
 from cyme.api.auth import Authenticator
 from cyme.api.branches import BranchesResource
-from cyme.api.browsers import BrowserGuard, is_browser
+from cyme.api.browsers import BrowserGuard, check_origin, is_browser
 from cyme.api.comparisons import ComparisonsResource
 from cyme.api.consumers import ConsumersResource
 from cyme.api.deploys.bundles import BundlesResource
@@ -26,7 +29,7 @@ from cyme.api.diagnosis import DiagnosisResource
 from cyme.api.dry_runs import DryRunsResource
 from cyme.api.earlier_workers import EarlierWorkersResource
 from cyme.api.events import EventsResource
-from cyme.api.health import HealthResource
+from cyme.api.health import HEALTH_PATHS, HealthResource
 from cyme.api.history.audit import AuditResource
 from cyme.api.history.auditor import Auditor
 from cyme.api.history.backups import BackupsResource
@@ -43,7 +46,15 @@ from cyme.api.metrics import Meter, MetricsResource
 from cyme.api.mutes import MutesResource
 from cyme.api.openapi import DescriptionResource
 from cyme.api.operations import ASYNC_SEGMENT, SLASH_IN_NAME, ApiRequest, Route, routes_of
-from cyme.api.page.files import ROOT, PageResource, is_page, is_visit
+from cyme.api.page.files import (
+    ROOT,
+    SESSION,
+    PageResource,
+    is_page,
+    is_visit,
+    redirect_to_page,
+    wants_page,
+)
 from cyme.api.performance.resource import PerformanceResource
 from cyme.api.queued_urls import QueuedUrlsResource
 from cyme.api.queues import QueuesResource
@@ -65,6 +76,7 @@ from cyme.api.workflows import WorkflowsResource
 from cyme.errors import CymeError, NotSupported
 from cyme.http.problems import (
     CHALLENGE_OF_BROWSERS,
+    CHALLENGE_OF_USERS,
     MEDIA_TYPE,
     Problem,
     Refusal,
@@ -138,19 +150,26 @@ def create_app(
     *,
     authenticate: Authenticate,
     open_access: bool,
+    policy: AccessPolicy | None = None,
     allowed_hosts: Iterable[str] = (),
     streams: Broadcaster | None = None,
     measures: Callable[[], BranchMeasures] = BranchMeasures,
 ) -> falcon.App[ApiRequest, falcon.Response]:
     """Build the HTTP API of a branch.
 
-    With ``open_access``, a caller without a token is a local operator. ``allowed_hosts`` are the
-    server's names and addresses in addition to the loopback ones; a wildcard address allows all
-    addresses. A caller that passes ``streams`` must also stop them.
+    With ``open_access``, a caller without a token is a local operator, unless the ``policy`` says
+    otherwise. ``allowed_hosts`` are the server's names and addresses in addition to the loopback
+    ones; a wildcard address allows all addresses. A caller that passes ``streams`` must stop them.
     """
     streams = streams or Broadcaster(service)
     sessions = Sessions(authenticate, service.branches.branch_id)
-    authenticator = Authenticator(authenticate, sessions, open_access=open_access)
+    authenticator = Authenticator(
+        authenticate,
+        sessions,
+        open_access=open_access,
+        policy=policy or AccessPolicy(),
+        browsers=BrowserGuard(allowed_hosts, service.cluster_address.hosts),
+    )
     meter = Meter()
     metrics = MetricsCollector(service, meter, authenticator, streams, measures)
     served = [
@@ -162,17 +181,16 @@ def create_app(
         for route in served
         if all(described.role is None for described in route.operations.values())
     }
-    guard = _Guard(
-        BrowserGuard(allowed_hosts, service.cluster_address.hosts), authenticator, public
-    )
+    guard = _Guard(authenticator, public)
     app = falcon.App(request_type=ApiRequest, middleware=(meter, Auditor(service, served), guard))
     app.add_middleware(AppScopeGuard(service))
     if service.watching.app is not None:
         app.add_middleware(WatchedAppGuard(service.watching))
+        app.add_middleware(WatchUserGuard())
     app.req_options.strip_url_path_trailing_slash = True
     app.add_error_handler(Exception, _answer_unforeseen)
     app.add_error_handler(falcon.HTTPError, _answer_falcon)
-    app.add_error_handler(CymeError, _answer_cyme)
+    app.add_error_handler(CymeError, partial(_answer_cyme, authenticator.policy))
     for route in (*served, *routes_of(DescriptionResource(served))):
         route.add_to(app)
     page = PageResource()
@@ -185,31 +203,46 @@ def create_app(
 class _Guard:
     """Middleware that sets security headers, checks the host and origin, and authenticates."""
 
-    def __init__(
-        self, browsers: BrowserGuard, authenticator: Authenticator, public: set[str]
-    ) -> None:
-        self._browsers = browsers
+    def __init__(self, authenticator: Authenticator, public: set[str]) -> None:
+        self._browsers = authenticator.browsers
         self._authenticator = authenticator
         self._public = public
 
     def process_request(self, req: ApiRequest, resp: falcon.Response) -> None:
         """Refuse requests from other sites, and authenticate the caller unless public."""
         resp.set_headers(_SECURITY_HEADERS)
-        if is_visit(req):
+        is_public = req.path in self._public
+        is_visiting = is_visit(req)
+        if is_public and req.path in HEALTH_PATHS:
+            check_origin(req.env)
+        elif is_visiting:
             self._browsers.check_host(req.env)
-            return
-        self._browsers.check(req.env)
-        if req.path not in self._public and not is_page(req.path):
+        else:
+            self._browsers.check(req.env)
+        # Without passwords the page loads for everybody, and then asks for a token itself.
+        is_open_page = (is_visiting or is_page(req.path)) and not self._authenticator.policy.logins
+        if not (is_public or is_open_page):
             req.caller_of = self._authenticator.caller
             req.caller = req.caller_of(req.env)
+        if is_visiting and wants_page(req):
+            raise redirect_to_page(req)
 
 
 def _answer_cyme(
-    req: falcon.Request, resp: falcon.Response, error: CymeError, params: dict[str, Any]
+    policy: AccessPolicy,
+    req: falcon.Request,
+    resp: falcon.Response,
+    error: CymeError,
+    params: dict[str, Any],
 ) -> None:
     problem, headers = problem_of(error)
-    if "WWW-Authenticate" in headers and is_browser(req.env):
-        headers["WWW-Authenticate"] = CHALLENGE_OF_BROWSERS
+    if "WWW-Authenticate" in headers:
+        # A mistyped token in the page's form must not make the browser forget the password.
+        is_token_login = req.method == "POST" and req.path == SESSION
+        if policy.logins and not is_token_login:
+            headers["WWW-Authenticate"] = CHALLENGE_OF_USERS
+        elif is_browser(req.env):
+            headers["WWW-Authenticate"] = CHALLENGE_OF_BROWSERS
     _answer(resp, problem, headers)
 
 

@@ -1,6 +1,11 @@
-"""Authenticates a request by its token or its session of the page, or treats it as anonymous.
+"""Authenticates a request.
 
-A token in the header takes precedence over a cookie, because the client sent it on purpose.
+The first of these that the request has decides:
+
+1. A token in the header, because the client sent it on purpose.
+2. A session of the page. So a user can log in with a token, although the browser resends the login.
+3. A user's password, or the word of a trusted proxy.
+4. Nothing: the caller is anonymous.
 """
 
 from __future__ import annotations
@@ -10,37 +15,40 @@ import binascii
 import logging
 import time
 from collections.abc import Callable, Mapping
-from dataclasses import KW_ONLY, dataclass
+from dataclasses import KW_ONLY, dataclass, field
 from typing import Any
 
+from cyme.api.access.policy import AccessPolicy
+from cyme.api.browsers import BrowserGuard
 from cyme.api.operations import ApiRequest
-from cyme.api.sessions import Authenticate, Sessions, check_csrf
-from cyme.errors import CymeError, NotAuthenticated, Remedy
+from cyme.api.sessions import Authenticate, Sessions, check_csrf, queues_url
+from cyme.errors import CymeError, Forbidden, NotAuthenticated, Remedy
 from cyme.greenlets.rate_limit import RateLimit
-from cyme.models.access import Caller, Role
+from cyme.models.access import TOKEN_PREFIX, Caller, Role
 
 logger = logging.getLogger(__name__)
 
 #: Unknown tokens are logged at this rate per second. The rest are only counted.
 _LOGGED_PER_S = 1 / 10
 
-_ANYBODY = Caller(Role.OPERATOR, "local", has_token=False)
-
-#: The keys of the WSGI environment that authentication needs.
-_CREDENTIALS = ("HTTP_AUTHORIZATION", "HTTP_COOKIE", "REMOTE_ADDR", "REQUEST_METHOD", "PATH_INFO")
+#: The keys of the WSGI environment that authentication needs, besides the headers.
+_CREDENTIALS = frozenset({"REMOTE_ADDR", "REQUEST_METHOD", "PATH_INFO"})
 
 
 @dataclass(eq=False, repr=False)
 class Authenticator:
     """Finds the caller of a request.
 
-    With ``open_access`` a caller without a token is an operator who sees no secrets.
+    With ``open_access`` a caller without a token is an operator who sees no secrets, unless the
+    ``policy`` says otherwise.
     """
 
     authenticate: Authenticate
     sessions: Sessions
     _: KW_ONLY
     open_access: bool
+    policy: AccessPolicy = field(default_factory=AccessPolicy)
+    browsers: BrowserGuard = field(default_factory=lambda: BrowserGuard(()))
     monotonic: Callable[[], float] = time.monotonic
 
     def __post_init__(self) -> None:
@@ -54,34 +62,80 @@ class Authenticator:
             NotAuthenticated: The token is unknown, or a required token is missing.
             Unavailable: The branch cannot judge a token of the cluster yet.
             Forbidden: A request that could change something has a session cookie but no CSRF token.
+                Or the user of a proxy has no role.
+            Misdirected: The caller would get a role that needs one of the branch's own names.
         """
         credentials = env.get("HTTP_AUTHORIZATION")
         if credentials is None:
-            login = self.sessions.find(env)
-            if login is not None:
-                session, caller = login
-                check_csrf(session, env)
-                return caller
-            if self.open_access:
-                return _ANYBODY
-            remedy = Remedy("send-token")
-            raise NotAuthenticated(
-                f"This branch requires a token: {remedy}. 'cyme-branch token create' creates one."
-            ).suggesting(remedy)
-        token = _token_in(credentials)
+            return self._of_session(env) or self._of_proxy(env) or self._anonymous(env)
+        name, secret = _login_in(credentials)
+        if name is not None and (user := self.policy.with_password(name, secret)):
+            return self._of_session(env) or user
+        if caller := self._of_token(env, secret):
+            if name is not None and self.policy.logins:
+                _check_not_resent(env)
+            return caller
+        # A proxy may pass on the credentials that it has checked itself.
+        if not secret.startswith(TOKEN_PREFIX):
+            if user := self._of_proxy(env):
+                return self._of_session(env) or user
+            if self.policy.is_public and not self.policy.has_users:
+                return self._of_session(env) or self._anonymous(env)
+        self.count_unknown(env)
+        if name is not None and self.policy.logins:
+            raise NotAuthenticated("The name or the password is wrong.")
+        remedy = Remedy("list-tokens")
+        raise NotAuthenticated(
+            f"The token is unknown, or was revoked. {remedy}, and 'cyme-branch token create' "
+            "creates one."
+        ).suggesting(remedy)
+
+    @property
+    def admits_operators(self) -> bool:
+        """Whether an anonymous caller is an operator."""
+        caller = self.policy.anonymous(is_local=self.open_access)
+        return caller is not None and caller.role is Role.OPERATOR
+
+    def _of_token(self, env: Mapping[str, Any], token: str) -> Caller | None:
         try:
-            token_caller = self.authenticate(token) if token else None
+            return self.authenticate(token) if token else None
         except NotAuthenticated:
             self.count_unknown(env)
             raise
-        if token_caller is None:
-            self.count_unknown(env)
-            remedy = Remedy("list-tokens")
-            raise NotAuthenticated(
-                f"The token is unknown, or was revoked. {remedy}, and 'cyme-branch token create' "
-                "creates one."
-            ).suggesting(remedy)
-        return token_caller
+
+    def _of_session(self, env: Mapping[str, Any]) -> Caller | None:
+        login = self.sessions.find(env)
+        if login is None:
+            return None
+        session, caller = login
+        check_csrf(session, env)
+        return caller
+
+    def _of_proxy(self, env: Mapping[str, Any]) -> Caller | None:
+        user = self.policy.of_proxy(env)
+        if user is not None:
+            # A page under a rebound name can set any header, and may reach us from that address.
+            self.browsers.check_named(env)
+        return user
+
+    def _anonymous(self, env: Mapping[str, Any]) -> Caller:
+        caller = self.policy.anonymous(is_local=self.open_access)
+        if caller is None:
+            raise self._demand()
+        if caller.role > Role.VIEWER:
+            self.browsers.check_named(env)
+        return caller
+
+    def _demand(self) -> NotAuthenticated:
+        """Return the error for a caller without any credentials."""
+        if self.policy.logins:
+            return NotAuthenticated("This branch requires a name and a password, or a token.")
+        remedy = Remedy("send-token")
+        of_proxy = " A login counts only through the trusted proxy." if self.policy.proxy else ""
+        return NotAuthenticated(
+            f"This branch requires a token: {remedy}. 'cyme-branch token create' creates one."
+            + of_proxy
+        ).suggesting(remedy)
 
     def count_unknown(self, env: Mapping[str, Any]) -> None:
         """Count a request with an unknown token, and log it within a rate limit."""
@@ -96,10 +150,11 @@ class Authenticator:
 def still_welcome(req: ApiRequest) -> Callable[[], bool]:
     """Return a function that checks whether the caller may still receive a stream.
 
-    The check fails once the token is revoked or has expired. The function keeps only the request's
-    credentials.
+    The check fails once the token is revoked or has expired. The function keeps the request's
+    headers, and not its connection.
     """
-    credentials = {name: req.env[name] for name in _CREDENTIALS if name in req.env}
+    names = (name for name in req.env if name in _CREDENTIALS or name.startswith("HTTP_"))
+    credentials = {name: req.env[name] for name in names}
     caller_of, caller = req.caller_of, req.caller
 
     def is_welcome() -> bool:
@@ -111,16 +166,27 @@ def still_welcome(req: ApiRequest) -> Callable[[], bool]:
     return is_welcome
 
 
-def _token_in(credentials: str) -> str | None:
-    """Return the token in an ``Authorization`` header; None if it has none."""
+def _login_in(credentials: str) -> tuple[str | None, str]:
+    """Return the name and the secret in an ``Authorization`` header. Only Basic has a name."""
     scheme, _, value = credentials.partition(" ")
     match scheme.lower():
         case "bearer":
-            return value.strip()
+            return None, value.strip()
         case "basic":
             try:
                 login = base64.b64decode(value.strip(), validate=True).decode("utf-8")
             except (binascii.Error, UnicodeDecodeError):
-                return None
-            return login.partition(":")[2]
-    return None
+                return None, ""
+            name, _, password = login.partition(":")
+            return name, password
+    return None, ""
+
+
+def _check_not_resent(env: Mapping[str, Any]) -> None:
+    """Refuse to queue a URL with a token that somebody has typed into a browser's prompt.
+
+    The browser adds it to the GET of any page, and without TLS nothing shows that page's origin.
+    """
+    is_of_browser = str(env.get("HTTP_USER_AGENT", "")).startswith("Mozilla/")
+    if is_of_browser and queues_url(env) and "HTTP_X_CSRF_TOKEN" not in env:
+        raise Forbidden("To queue a URL from a browser, send 'Authorization: Bearer TOKEN'.")

@@ -10,6 +10,9 @@ import msgspec
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Ok
 
+#: A probe may use any host name for these. Only ``cyme flower`` has the last one.
+HEALTH_PATHS = frozenset({"/ping", "/healthz", "/readyz", "/healthcheck"})
+
 
 class Readiness(msgspec.Struct, frozen=True):
     """Whether the branch is ready for requests, and the reasons if it is not.

@@ -47,7 +47,8 @@ class SessionReply(msgspec.Struct, frozen=True, kw_only=True):
     Requests that change something must send ``csrf`` in ``X-CSRF-Token``. Without a session it is
     empty and not needed. ``watches`` names the app of the workers of ``cyme watch``, if any,
     and ``broker`` is their broker, with the password masked. ``app`` is present if the token is
-    only for that app.
+    only for that app. ``is_user`` means that ``name`` is a person with a password, or the user of a
+    proxy. ``read_only`` tells a viewer without a token how to make changes; otherwise it is empty.
     """
 
     name: str
@@ -60,6 +61,8 @@ class SessionReply(msgspec.Struct, frozen=True, kw_only=True):
     watches: str
     app: str | msgspec.UnsetType
     broker: str
+    is_user: bool
+    read_only: str
 
 
 class LoginResource(Resource):
@@ -124,12 +127,14 @@ class LoginResource(Resource):
             role=caller.role.label,
             app=caller.app or msgspec.UNSET,
             csrf=csrf,
-            open=self._authenticator.open_access,
+            open=self._authenticator.admits_operators,
             branch=self._service.branches.branch_id,
             cluster=self._service.branches.view().name,
             version=build_version(),
             watches=self._service.watching.app or "",
             broker=self._watched_broker(caller),
+            is_user=caller.is_user,
+            read_only=self._authenticator.policy.why_read_only(caller),
         )
 
     def _watched_broker(self, caller: Caller) -> str:

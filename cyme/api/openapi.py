@@ -45,6 +45,8 @@ class DescriptionResource:
 
     @operation("Describe the API", "GET /openapi.json")
     def show(self, req: ApiRequest) -> dict[str, Any]:
+        if req.root_path:
+            return {**self._document, "servers": [{"url": req.root_path}]}
         return self._document
 
 
@@ -75,7 +77,7 @@ def describe(routes: Sequence[Route]) -> dict[str, Any]:
                 "basic": {
                     "type": "http",
                     "scheme": "basic",
-                    "description": "The token as the password; the user is ignored.",
+                    "description": "A user's name and password, or any name and a token.",
                 },
             },
         },

@@ -147,9 +147,7 @@ class Sessions:
 
 def check_csrf(session: BrowserSession, env: Mapping[str, Any]) -> None:
     """Raise ``Forbidden`` unless the request only reads, or has the session's CSRF token."""
-    if env.get("REQUEST_METHOD") in _SAFE_METHODS and _QUEUE_SEGMENT not in str(
-        env.get("PATH_INFO", "")
-    ):
+    if env.get("REQUEST_METHOD") in _SAFE_METHODS and not queues_url(env):
         return
     shown = str(env.get("HTTP_X_CSRF_TOKEN", ""))
     if not hmac.compare_digest(shown.encode("latin-1", "replace"), session.csrf.encode()):
@@ -157,6 +155,10 @@ def check_csrf(session: BrowserSession, env: Mapping[str, Any]) -> None:
             f"A request with the page's cookie must also send the session's {CSRF_HEADER}. Reload "
             "the page; programs send 'Authorization: Bearer TOKEN' instead of a cookie."
         )
+
+
+def queues_url(env: Mapping[str, Any]) -> bool:
+    return _QUEUE_SEGMENT in str(env.get("PATH_INFO", ""))
 
 
 def is_secure(env: Mapping[str, Any]) -> bool:

@@ -13,7 +13,6 @@ from cyme.api.inputs import whole
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import reply
 from cyme.api.tasks import TaskFilterParameters, wanted_tasks
-from cyme.models.access import Role
 from cyme.models.releases import is_baseline
 from cyme.models.tasks import TaskState
 from cyme.monitoring.errors.record import NameRecord
@@ -67,7 +66,7 @@ class TaskFailuresResource(Resource):
         task_filter = wanted_tasks(req, self._service)
         task_filter = replace(task_filter, states=task_filter.states or (str(TaskState.FAILURE),))
         groups = grouped(self._service.task_reports.matching(task_filter))
-        hidden = {} if req.caller.role >= Role.OPERATOR else {"place": None}
+        hidden = {} if req.caller.sees_values else {"place": None}
         shown = groups[:GROUPS_MAX]
         records = self._service.error_reports.totals({app for each in shown for app in each.apps})
         return FailuresReply(

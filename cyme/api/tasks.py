@@ -309,7 +309,7 @@ class TasksResource(Resource):
             req.resp.append_link(f"/cluster/tasks/{query}", "next")
         if late or not page.tasks or self._service.task_reports.absent_branches():
             note_missing_periods(req, self._service, selection, without=late)
-        hidden = {} if req.caller.role >= Role.OPERATOR else dict.fromkeys(_VALUES)
+        hidden = {} if req.caller.sees_values else dict.fromkeys(_VALUES)
         return [reply(SeenTaskReply, each, **hidden) for each in page.tasks]
 
     @operation("Count the recorded tasks", "GET /cluster/tasks/count", takes=TaskFilterParameters)
@@ -343,12 +343,12 @@ class TasksResource(Resource):
     def show_seen(self, req: ApiRequest, task: str) -> TaskDetailsReply:
         seen = self._service.task_reports.find(task)
         relatives = self._service.workflows.relatives(seen)
-        hidden = {} if req.caller.role >= Role.OPERATOR else dict.fromkeys(_FOR_OPERATORS)
+        hidden = {} if req.caller.sees_values else dict.fromkeys(_FOR_OPERATORS)
         attempts, are_whole = self._service.task_reports.attempts(seen)
         return reply(
             TaskDetailsReply,
             seen,
-            attempts=_attempts(attempts, shows_tracebacks=req.caller.role >= Role.OPERATOR),
+            attempts=_attempts(attempts, shows_tracebacks=req.caller.sees_values),
             are_attempts_whole=are_whole,
             waited_s=seen.waited_s,
             children=[reply(ChildReply, each._asdict()) for each in relatives.children],
@@ -360,7 +360,7 @@ class TasksResource(Resource):
         )
 
     def _notes_on_values(self, req: ApiRequest, seen: TaskSighting) -> dict[str, str | None]:
-        is_viewer = req.caller.role < Role.OPERATOR
+        is_viewer = not req.caller.sees_values
         why = _NOT_FOR_VIEWERS if is_viewer else self._service.task_reports.why_without_values(seen)
         lacks_arguments = is_viewer or not (seen.args or seen.kwargs)
         lacks_result = seen.state == TaskState.SUCCESS and (is_viewer or not seen.result)
@@ -409,7 +409,8 @@ def wanted_tasks(req: ApiRequest, service: Service) -> TaskFilter:
 
 
 def _argument_search(req: ApiRequest, service: Service) -> ArgumentSearchReply:
-    may_search, named_apps = req.caller.role >= Role.OPERATOR, req.given.get("app")
+    may_search = req.caller.sees_values
+    named_apps = req.given.get("app")
     unrecorded = service.task_reports.apps_without_arguments()
     apps = [each for each in unrecorded if named_apps is None or each in named_apps]
     note = None

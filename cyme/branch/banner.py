@@ -14,6 +14,7 @@ from cyme.branch.base import Base
 from cyme.branch.binding import is_loopback, url_of
 from cyme.branch.cluster_setup import ClusterSetup, is_exposed
 from cyme.branch.directory import AUTHORITY_FILE, DATABASE_FILE
+from cyme.branch.http_access import access_policy
 from cyme.branch.registry import RunningBranch, start_token
 from cyme.build import build_version
 from cyme.settings import Loaded
@@ -75,7 +76,7 @@ def facts_of(
         "settings": loaded.file,
         "admin token": admin_token,
     }
-    needs_token = is_public or settings.require_token
+    needs_token = is_public or settings.require_token or access_policy(settings).has_users
     return BranchFacts(
         branch=branch,
         rows=[(label, str(text)) for label, text in rows.items() if text],

@@ -19,6 +19,7 @@ from cyme.branch.directory import (
     BranchDirectory,
     database_url,
 )
+from cyme.branch.http_access import given_admin_token
 from cyme.branch.registry import ADMIN_TOKEN_FILE, running
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S, ShutdownStack
 from cyme.branch.system_clock import SystemClock
@@ -66,7 +67,7 @@ def open_base(loaded: Loaded, lifetimes: ShutdownStack) -> Base:
     branch_id, directory = files.branch_id(settings.branch_id), files.path
     _insist_on_own_id(settings, files, branch_id)
     log = _open_log(settings, directory)
-    tokens = open_tokens(directory)
+    tokens = open_tokens(directory, given_admin_token(settings))
     database = Database(
         settings.database or database_url(directory),
         branch_id=branch_id,
@@ -133,9 +134,11 @@ def _open_log(settings: Settings, directory: Path) -> Path | None:
     return log
 
 
-def open_tokens(directory: Path) -> TokenFile:
-    """Return the tokens of a branch; create the administrator's token at the first start."""
+def open_tokens(directory: Path, admin_token: str | None) -> TokenFile:
+    """Return the tokens of a branch; the first start creates ``admin_token`` if it is None."""
     tokens = TokenFile(directory / TOKENS_FILE)
-    if tokens.ensure_admin(directory / ADMIN_TOKEN_FILE):
+    if admin_token is not None:
+        tokens.set_admin(admin_token, directory / ADMIN_TOKEN_FILE)
+    elif tokens.ensure_admin(directory / ADMIN_TOKEN_FILE):
         logger.info("wrote an administrator's token into %s", directory / ADMIN_TOKEN_FILE)
     return tokens

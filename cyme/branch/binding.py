@@ -56,7 +56,8 @@ def url_of(listening: socket.socket | None, settings: Settings) -> str | None:
         # The user's own certificate is more likely to have the machine's name.
         certified_name = settings.advertise if settings.has_automatic_certificate else None
         host = certified_name or socket.gethostname()
-    return f"{'https' if settings.serves_tls else 'http'}://{authority_of(host, port)}"
+    scheme = "https" if settings.serves_tls else "http"
+    return f"{scheme}://{authority_of(host, port)}{settings.url_prefix}"
 
 
 def machine_names() -> tuple[str, ...]:

@@ -25,7 +25,7 @@ from cyme.cluster.authority import Authority
 from cyme.cluster.sockets.endpoints import EVERYWHERE
 from cyme.http.server import context_of
 from cyme.settings import Settings
-from cyme.text.urls import CLUSTER_SERVER_NAME
+from cyme.text.urls import ANY_HOST, CLUSTER_SERVER_NAME
 from cyme.worker_protocol import linux
 
 #: A certificate is valid for this long, and is renewed after half of that time, in seconds.
@@ -91,7 +91,7 @@ class BranchCertificate:
 def hosts_of(settings: Settings, bound: str, endpoint: str) -> list[str]:
     """Return the hosts of a certificate, given the API's address and the cluster's endpoint."""
     hosts = (*host_names(settings), bound, urlsplit(endpoint).hostname, *sorted(LOOPBACK_HOSTS))
-    return [host for host in hosts if host and host not in EVERYWHERE]
+    return [host for host in hosts if host and host not in {*EVERYWHERE, ANY_HOST}]
 
 
 @contextmanager

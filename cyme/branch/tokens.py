@@ -144,6 +144,18 @@ class TokenFile:
             self._write(replace(changed, had_admin=True))
         return True
 
+    def set_admin(self, token: str, secret_path: Path) -> None:
+        """Make a given token the administrator's, in place of an earlier one."""
+        with self._locked():
+            content = self._read()
+            _replace(secret_path, token + "\n")
+            known = content.tokens.get(digest_of(token))
+            if known is not None and (known.name, known.role) == (FIRST_ADMIN, Role.ADMIN):
+                return
+            others = {key: info for key, info in content.tokens.items() if info.name != FIRST_ADMIN}
+            without = replace(content, tokens=others, had_admin=True)
+            self._write(_with_token(without, token, FIRST_ADMIN, Role.ADMIN))
+
     def _look_again(self) -> None:
         """Read the file again if it has changed."""
         self._next_poll_at = time.monotonic() + POLL_PERIOD_S

@@ -42,6 +42,7 @@ from cyme.branch.cluster_setup import ClusterSetup, check
 from cyme.branch.default_broker import why_silent
 from cyme.branch.directory import WORKERS_DIR
 from cyme.branch.duties import Duties, make_duties, start_duties
+from cyme.branch.http_access import access_policy, check_access
 from cyme.branch.membership.own_address import (
     NETWORK_TIMEOUT_S,
     note_own_address,
@@ -58,6 +59,7 @@ from cyme.errors import StartupError, StorageUnavailable
 from cyme.features.schedules.unsent import UnsentRuns
 from cyme.features.tokens import use_cases as tokens
 from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.http.prefix import under_prefix
 from cyme.http.server import HttpServer
 from cyme.models.records import Broker
 from cyme.monitoring.measures import BranchMeasures, DatabaseMeasures
@@ -112,6 +114,7 @@ def start_branch(
     loaded = with_current_address(loaded, wait_s=NETWORK_TIMEOUT_S)
     settings = loaded.settings
     check(settings)
+    check_access(loaded)
     _check_watched(settings)
     secret = alert_secret(settings)
 
@@ -302,6 +305,7 @@ def _serve(
         parts.service,
         authenticate=partial(parts.service.cluster_tokens.authenticate, base.tokens.authenticate),
         open_access=is_loopback(listening) and not settings.require_token,
+        policy=access_policy(settings),
         allowed_hosts=host_names(settings),
         streams=streams,
         measures=partial(_measures, base, parts, cluster),
@@ -309,7 +313,8 @@ def _serve(
     if settings.serves_tls:
         hosts = hosts_of(settings, host, cluster.links.calls_at)
         tls = BranchCertificate(partial(cluster.subject, hosts)).served_beside(tls)
-    server = HttpServer(app, (host, port), tls=tls, listening=listening)
+    served = under_prefix(app, settings.url_prefix)
+    server = HttpServer(served, (host, port), tls=tls, listening=listening)
     base.lifetimes.run(server, "serving HTTP", end_title="answering the last requests")
 
 

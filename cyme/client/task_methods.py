@@ -70,7 +70,8 @@ class TaskMethods:
         tasks = list_of(reply)
         while len(tasks) < limit and "link" in reply.headers:
             next_page = reply.headers["link"].partition(">")[0].lstrip("<")
-            reply = self._calls.ask("GET", next_page)
+            # The link may begin with the prefix that the branch's URL has too.
+            reply = self._calls.ask("GET", f"/cluster/tasks/?{next_page.partition('?')[2]}")
             tasks += list_of(reply)
         return [SeenTaskInfo(each) for each in tasks[: filters.get("limit")]]
 

@@ -26,6 +26,9 @@ CHALLENGE = 'Bearer realm="cyme", Basic realm="cyme"'
 #: The challenge for a browser. Basic would make it open its own prompt over the page.
 CHALLENGE_OF_BROWSERS = 'Bearer realm="cyme"'
 
+#: The challenge of a branch with passwords. A browser prompts only if Basic is alone in the header.
+CHALLENGE_OF_USERS = 'Basic realm="cyme", charset="UTF-8"'
+
 
 class Refusal(errors.CymeError):
     """An error at the HTTP level, independent of the requested resource."""

@@ -11,6 +11,9 @@ from cyme.errors import Forbidden, Remedy
 #: The name of the token that a branch creates at its first start.
 FIRST_ADMIN = "admin"
 
+#: Every token that Cyme generates begins with this.
+TOKEN_PREFIX = "cyme_"  # noqa: S105 - no password
+
 
 class Role(IntEnum):
     """A caller's permissions. Each role includes the roles below it."""
@@ -37,18 +40,28 @@ class Caller:
     """The sender of a request."""
 
     role: Role
-    name: str  # the token's name, or ``local`` on an open loopback branch
+    name: str  # of the token or the user; otherwise ``local`` or ``anonymous``
     has_token: bool = True
     #: The only app that the caller may use. The asked branch enforces that before it forwards a
     #: call, because an earlier version ignores this field.
     app: str | None = None
+    #: Whether this is a person with a password, or one for whom a proxy vouches.
+    is_user: bool = False
+    #: Whether the caller sees the values of tasks even as a viewer, as in Flower.
+    views_values: bool = False
+
+    @property
+    def sees_values(self) -> bool:
+        """Whether replies have the stored arguments, results and tracebacks of tasks."""
+        return self.role >= Role.OPERATOR or self.views_values
 
     @property
     def clearance(self) -> Clearance:
-        """Secrets need a token, because any process on the machine can call without one."""
+        """An operator needs a token for secrets, because any local process can call without one."""
         if self.role < Role.OPERATOR:
             return Clearance.NONE
-        return Clearance.ALL if self.has_token else Clearance.WELL_KNOWN
+        is_cleared = self.has_token or self.role is Role.ADMIN
+        return Clearance.ALL if is_cleared else Clearance.WELL_KNOWN
 
 
 @dataclass(frozen=True, slots=True)

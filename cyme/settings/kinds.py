@@ -19,10 +19,11 @@ from pathlib import Path
 from typing import Generic, TypeVar
 
 from cyme.errors import InvalidRequest
-from cyme.models.names import check_name
+from cyme.models.access import Role
+from cyme.models.names import NAME_CHARS_MAX, check_name
 from cyme.models.parameters import check_changes
 from cyme.models.records import Broker
-from cyme.text.urls import check, check_target, host_and_port, normal
+from cyme.text.urls import ANY_HOST, check, check_target, host_and_port, normal
 
 LOOPBACK = "127.0.0.1"
 #: The default port for the cluster's calls. Heartbeats use the next one.
@@ -38,6 +39,10 @@ _OFF = frozenset({"false", "no", "off"})
 _LEVELS = ("DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL")
 _HOST_LABEL = re.compile(r"(?!-)[A-Za-z0-9_-]{1,63}(?<!-)\Z")
 _LABEL_PART = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,62}\Z")
+_PATH_SEGMENT = re.compile(r"[\w~-][\w.~-]*\Z", re.ASCII)
+_HEADER = re.compile(r"[A-Za-z0-9-]+\Z")
+_TOKEN = re.compile(r"[!-~]{32,128}\Z")
+_TOKEN_DISTINCT_MIN = 8
 _SIZE = re.compile(r"([0-9]{1,12})([KMG]?)(?:i?B)?", re.ASCII | re.IGNORECASE)
 _SIZE_UNITS = {"": 1, "K": 1024, "M": 1024**2, "G": 1024**3}
 
@@ -111,6 +116,66 @@ def host(text: str) -> str:
     bare = text[1:-1] if text.startswith("[") and text.endswith("]") else text
     _check_host(bare)
     return bare.lower()
+
+
+@kind("HOST")
+def allowed_host(text: str) -> str:
+    return text if text == ANY_HOST else host.parse(text)
+
+
+@kind("PATH")
+def url_prefix(text: str) -> str:
+    """Read a path with or without its outer slashes; return it as ``/a/b``, or empty for ``/``."""
+    segments = [each for each in text.split("/") if each]
+    if not all(_PATH_SEGMENT.match(each) for each in segments):
+        raise ValueError(f"{text!r} is not a path such as /cyme, of letters, digits and '-._~'")
+    return "".join(f"/{each}" for each in segments)
+
+
+@kind("NAME:PASSWORD", is_secret=True)
+def login(text: str) -> tuple[str, str]:
+    """Read a user's name and password. The password may contain colons."""
+    user_name, _, password = text.partition(":")
+    if not (user_name and password and user_name.isprintable()) or len(user_name) > NAME_CHARS_MAX:
+        raise ValueError(
+            "each user needs a name and a password, as in ann:secret,bob:other; only a settings "
+            "file can have a password with a comma"
+        )
+    return user_name, password
+
+
+@kind("TOKEN", is_secret=True)
+def token(text: str) -> str:
+    if not _TOKEN.match(text) or len(set(text)) < _TOKEN_DISTINCT_MIN:
+        raise ValueError(
+            "a token has 32 to 128 random characters without spaces; 'openssl rand -hex 32' "
+            "prints one"
+        )
+    return text
+
+
+@kind("NETWORK")
+def network(text: str) -> str:
+    try:
+        return str(ipaddress.ip_network(text))
+    except ValueError:
+        raise ValueError(f"{text!r} is no IP address and no network such as 10.0.0.0/24") from None
+
+
+@kind("GROUP=ROLE")
+def group_role(text: str) -> tuple[str, Role]:
+    group_name, _, role = text.rpartition("=")
+    roles = {each.label: each for each in Role}
+    if not group_name or role not in roles:
+        raise ValueError(f"{text!r} is not GROUP=ROLE, with one of the roles {', '.join(roles)}")
+    return group_name, roles[role]
+
+
+@kind("HEADER")
+def header(text: str) -> str:
+    if not _HEADER.match(text):
+        raise ValueError(f"{text!r} is not the name of a header, of letters, digits and '-'")
+    return text
 
 
 @kind("IP")

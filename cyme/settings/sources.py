@@ -48,6 +48,9 @@ _LIKENESS_MIN = 0.8
 #: A number with thousands separators, which is ambiguous where commas separate values.
 _GROUPED_DIGITS = re.compile(r"(?<![0-9,])[0-9]{1,3}(?:,[0-9]{3})+(?![0-9])")
 
+#: The kinds whose whole value is secret. In the other secret kinds, only a part of a URL is.
+_ALL_SECRET = (kinds.login, kinds.token)
+
 #: The values of a command line's flags: a string, several strings, or True for a switch.
 Flags = Mapping[str, str | bool | tuple[str, ...] | None]
 
@@ -115,7 +118,8 @@ def _split(row: Setting, texts: Sequence[str], source: str) -> Sequence[str]:
     """Split the texts at commas if the setting is a list."""
     if not row.is_list:
         return texts
-    if grouped := _GROUPED_DIGITS.search("\n".join(texts)):
+    grouped = _GROUPED_DIGITS.search("\n".join(texts))
+    if grouped and row.kind not in _ALL_SECRET:
         raise SettingsError(
             f"{source}: {grouped[0]!r} could be one number or several; write "
             f"{grouped[0].replace(',', '')}, or {grouped[0].replace(',', ', ')!r}."
@@ -200,7 +204,8 @@ def _warnings(
         if not (row.kind.is_secret and source):
             continue
         value = getattr(settings, row.field)
-        if not any(MASK in masked(url) for url in (value if row.is_list else (value,))):
+        urls = value if row.is_list else (value,)
+        if row.kind not in _ALL_SECRET and not any(MASK in masked(url) for url in urls):
             continue
         if source == row.flag:
             yield (
@@ -238,6 +243,8 @@ def describe(loaded: Loaded) -> Mapping[str, str]:
                 shown[row.key] = str(value)
             elif row.is_list:
                 shown[row.key] = f"{len(value)} of them"
+            elif row.kind in _ALL_SECRET:
+                shown[row.key] = MASK
             elif row.kind is kinds.target:
                 parts = urlsplit(value)
                 shown[row.key] = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"

@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, fields
 from pathlib import Path
 
+from cyme.models.access import Role
 from cyme.models.branches import INSTANCES_MAX
 from cyme.models.names import WATCHED_APP
 from cyme.settings import kinds
@@ -201,6 +202,11 @@ class Settings:
     watch_event_exchange: str | None = setting(
         kinds.words, "Their event_exchange, without --watch-app.", default_text="celeryev"
     )
+    flower: bool = setting(
+        kinds.switch,
+        "Take the place of Flower, as 'cyme flower' does. Viewers without a token then see the "
+        "stored arguments and results of tasks.",
+    )
     broker_idle_s: float | None = setting(
         kinds.seconds_or_off,
         "Stop the embedded broker when it has been unused and empty for this many seconds. It is "
@@ -242,11 +248,68 @@ class Settings:
         "read and use every token and broker password. Tokens are still required.",
     )
     allowed_hosts: tuple[str, ...] = setting(
-        kinds.host,
-        "An additional host name that clients may use for this branch. May be repeated.",
+        kinds.allowed_host,
+        "An additional host name that clients may use for this branch. May be repeated. '*' allows "
+        "any name to viewers, and to callers with a token or a password.",
         key="allowed-host",
         default_text="this machine's names and the address",
         default=(),
+    )
+    url_prefix: str = setting(
+        kinds.url_prefix,
+        "Serve the page and the API under this path, for a proxy that passes the path on.",
+        default="",
+        default_text="none",
+    )
+    admin_token: str | None = setting(
+        kinds.token,
+        "The administrator's token, of 32 to 128 random characters. Each start writes it into "
+        "admin.token. Prefer the environment variable to the command line.",
+        default_text="a new one at the first start",
+    )
+    admin_token_file: Path | None = setting(
+        kinds.path, "In place of --admin-token, a file that has the token.", default_text="none"
+    )
+    basic_auth: tuple[tuple[str, str], ...] = setting(
+        kinds.login,
+        "A user with a password, who is an operator. Anonymous callers are then refused. May be "
+        "repeated. Prefer the environment variable to the command line.",
+        default_text="none",
+        default=(),
+    )
+    public: bool = setting(
+        kinds.switch,
+        "Make anonymous callers viewers, on any address. --basic-auth, --trusted-proxy and "
+        "--require-token take precedence.",
+    )
+    read_only: bool = setting(kinds.switch, "Make every caller without a token a viewer at most.")
+    trusted_proxies: tuple[str, ...] = setting(
+        kinds.network,
+        "The address or network of a proxy that logs people in, and names them and their groups in "
+        "headers. Anonymous callers are then refused. May be repeated.",
+        key="trusted-proxy",
+        default_text="none",
+        default=(),
+    )
+    proxy_roles: tuple[tuple[str, Role], ...] = setting(
+        kinds.group_role,
+        "The role of a group of that proxy: viewer, operator or admin. The group '*' has all its "
+        "users. May be repeated.",
+        key="proxy-role",
+        default_text="none",
+        default=(),
+    )
+    proxy_user_header: str = setting(
+        kinds.header,
+        "The header in which that proxy names the person.",
+        default="X-Forwarded-Email",
+        default_text="X-Forwarded-Email",
+    )
+    proxy_groups_header: str = setting(
+        kinds.header,
+        "The header in which that proxy lists the person's groups, with commas.",
+        default="X-Forwarded-Groups",
+        default_text="X-Forwarded-Groups",
     )
     sup_interval_s: float = setting(
         kinds.seconds(0.1, DAY_S),

@@ -6,7 +6,7 @@ import re
 import secrets
 
 from cyme.errors import Fault, InvalidRequest
-from cyme.models.access import Role
+from cyme.models.access import TOKEN_PREFIX, Role
 
 _CHANCE_BYTES = 32
 _SECRET = re.compile(r"cyme_[voa]_[A-Za-z0-9_-]{43}", re.ASCII)
@@ -15,7 +15,7 @@ _DISTINCT_MIN = 14
 
 
 def new_secret(role: Role) -> str:
-    return f"cyme_{role.label[0]}_{secrets.token_urlsafe(_CHANCE_BYTES)}"
+    return f"{TOKEN_PREFIX}{role.label[0]}_{secrets.token_urlsafe(_CHANCE_BYTES)}"
 
 
 def check_secret(secret: str, role: Role) -> None:

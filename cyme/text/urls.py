@@ -20,6 +20,9 @@ MASK = "********"
 #: Every branch that serves TLS has its cluster's certificate for this name. Nobody resolves it.
 CLUSTER_SERVER_NAME = "cluster.cyme.internal"
 
+#: As an allowed host, this stands for every name.
+ANY_HOST = "*"
+
 _EXAMPLE = "amqp://user:password@host:5672/vhost"
 _HOW_TO_ENCODE = (
     "percent-encode special characters in the password: % is %25, / is %2F, ? is %3F, # is %23, @ "

@@ -97,8 +97,8 @@ def test_an_origin_without_a_host_is_foreign():
         BrowserGuard([]).check({"HTTP_ORIGIN": "null"})
 
 
-def test_reads_health_and_queueing_are_protected_too(branch):
-    for path in ("/", "/ping/", "/foo/queue/q/http://m/", "/nothing/here/"):
+def test_reads_and_queueing_are_protected_too(branch):
+    for path in ("/", "/foo/queue/q/http://m/", "/nothing/here/"):
         for headers, status in (
             ({"Host": "evil.example"}, 421),
             ({"Origin": "http://evil.example"}, 403),

@@ -43,7 +43,14 @@ def test_an_open_branch_needs_no_login(branch):
     answer = branch.client.get(SESSION, headers={"Cookie": "cyme-branch1=stale"}).json
     own = {"name": "local", "role": "operator", "csrf": "", "open": True, "branch": "branch1"}
     assert own.items() < answer.items()
-    assert set(answer) - set(own) == {"cluster", "version", "watches", "broker"}
+    assert set(answer) - set(own) == {
+        "cluster",
+        "version",
+        "watches",
+        "broker",
+        "is_user",
+        "read_only",
+    }
     assert answer["broker"] == ""
     assert branch.client.put("/foo/", headers=FROM_PAGE).status_code == 201
     assert branch.client.put("/foo/?celery_app=proj").status_code == 403

@@ -470,3 +470,10 @@ def test_status_why_and_the_lists_name_a_period_of_dropped_events(watching, flee
     for _ in range(20):
         fleet()
     assert "but Cyme dropped task events from" in cli("status").out
+
+
+def test_a_prefix_goes_to_the_branch_and_keeps_the_history(cli, started):
+    cli("watch redis://127.0.0.1:1/0 --url-prefix flower")
+    cli("watch redis://127.0.0.1:1/0")
+    (_, prefixed), (_, bare) = started
+    assert prefixed == bare | {"CYME_URL_PREFIX": "flower"}

@@ -27,6 +27,8 @@ def _environment(monkeypatch):
 def test_secrets_are_read_and_then_forgotten(monkeypatch):
     monkeypatch.setenv("CYME_BROKER", "amqp://user:hushhush@host//")
     monkeypatch.setenv("CYME_DB", "mysql://user:hushhush@host/cyme")
+    monkeypatch.setenv("CYME_BASIC_AUTH", "ann:hushhush")
+    monkeypatch.setenv("CYME_ADMIN_TOKEN", "hushhush" + "0123456789" * 3)
     monkeypatch.setenv("CYME_CLUSTER", "one")
     loaded = read_settings({}, None)
     assert loaded.settings.broker == "amqp://user:hushhush@host//"

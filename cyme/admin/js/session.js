@@ -4,7 +4,9 @@
    session.watches, .broker     the own app and the broker of `cyme watch`; otherwise empty
    session.app                  the only app that the token may use; otherwise empty
    session.may("operator")      whether the role suffices; roles: viewer, operator, admin
-   session.isLoggedIn           false for the local operator of a branch that asks for no token
+   session.isLoggedIn           whether a token has opened a session
+   session.isUser               whether a password or a proxy has named the person
+   session.readOnly             tells a viewer without a token how to make changes; otherwise empty
    await session.load()         asks the branch; throws a Problem (401: a login is needed)
    await session.begin(token)   logs in      await session.end()   logs out
    session.onChanged = () => {}   called when another tab of this browser logged in or out: the
@@ -27,7 +29,14 @@ class Session {
   broker = "";
   app = "";
   isLoggedIn = false;
+  isUser = false;
+  readOnly = "";
   onChanged = () => {};
+
+  get label() {
+    if (this.isLoggedIn || this.isUser) return this.name;
+    return this.open ? "Local operator" : "Anonymous";
+  }
 
   may(role) {
     return ROLES.indexOf(this.role) >= ROLES.indexOf(role);
@@ -62,6 +71,8 @@ class Session {
       watches: reply.watches,
       broker: reply.broker,
       isLoggedIn: Boolean(reply.csrf),
+      isUser: reply.is_user,
+      readOnly: reply.read_only,
     });
   }
 }

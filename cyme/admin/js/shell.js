@@ -111,6 +111,9 @@ export class Shell {
       this.nav,
       h("div", { class: "side-foot" }, themeSwitch(), h("span", { class: "version" }, `Cyme ${session.version}`)),
     );
+    const readOnly =
+      Boolean(session.readOnly) &&
+      h("p", { class: "banner read-only", role: "status" }, `This page is read-only. ${session.readOnly}`);
     fill(
       this.#root,
       h(
@@ -119,7 +122,7 @@ export class Shell {
         h("a", { class: "skip", href: "#main", onclick: (event) => this.#skip(event) }, "Skip to the screen"),
         side,
         h("div", { class: "scrim", onclick: () => this.#drawer(false) }),
-        h("div", { class: "body" }, bar, this.banner, this.main),
+        h("div", { class: "body" }, bar, readOnly, this.banner, this.main),
       ),
     );
     this.side = side;
@@ -183,7 +186,7 @@ export class Shell {
   }
 
   #who() {
-    const label = session.isLoggedIn ? session.name : "Local operator";
+    const { label } = session;
     const node = h(
       "details",
       {
@@ -202,7 +205,8 @@ export class Shell {
         { class: "who-menu" },
         h("p", {}, h("strong", {}, label), h("span", { class: "quiet" }, ` ${session.role}`)),
         Boolean(session.app) && h("p", { class: "quiet" }, `This token shows only the app ${session.app}.`),
-        !session.isLoggedIn &&
+        session.open &&
+          !session.isLoggedIn &&
           h(
             "p",
             { class: "quiet" },

@@ -122,7 +122,7 @@ def _kind_of(req: ApiRequest, template: str, status: int, caller: Caller | None)
 
 
 def _pool_of(kind: Kind, template: str, caller: Caller | None) -> str:
-    if caller is None or not caller.has_token:
+    if caller is None or not (caller.has_token or caller.is_user):
         return {Kind.REFUSAL: STRANGERS, Kind.CHANGE: LOCAL_CHANGES}.get(kind, kind.value)
     is_export = kind is Kind.SECRET_READ and template in _EXPORTS
     return Kind.CHANGE.value if is_export else kind.value

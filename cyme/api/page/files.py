@@ -24,6 +24,7 @@ from cyme.errors import InvalidRequest
 
 ROOT = "/admin"
 STATIC = f"{ROOT}/static/"
+SESSION = f"{ROOT}/session"
 
 INDEX = "index.html"
 
@@ -140,13 +141,34 @@ class PageResource:
 
 
 def _prefix_of(req: ApiRequest) -> str:
-    """Return the path that a reverse proxy has removed from the request; empty without one."""
+    """Return the path that the server or a proxy has removed from the request; empty if none."""
+    return req.root_path or _forwarded_prefix(req)
+
+
+def _forwarded_prefix(req: ApiRequest) -> str:
     prefix = str(req.env.get("HTTP_X_FORWARDED_PREFIX", "")).rstrip("/")
     if _PREFIX.fullmatch(prefix) is None:
         raise InvalidRequest.of(
             "X-Forwarded-Prefix", "must be a path such as /cyme, of letters, digits and '-._~'"
         )
     return prefix
+
+
+def redirect_to_page(req: ApiRequest) -> falcon.HTTPFound:
+    """Return the redirect to raise. The server itself adds its own prefix to a ``Location``."""
+    prefix = "" if req.root_path else _forwarded_prefix(req)
+    return falcon.HTTPFound(f"{prefix}{ROOT}/", {"vary": "accept"})
+
+
+def wants_page(req: ApiRequest) -> bool:
+    """Return whether a browser opens the bare address, where a program gets the list of apps.
+
+    Java's default ``Accept`` begins with HTML too, but only browsers name XHTML.
+    """
+    accepted = str(req.env.get("HTTP_ACCEPT", ""))
+    is_document = req.env.get("HTTP_SEC_FETCH_DEST") == "document"
+    wants_html = accepted.startswith("text/html") and (is_document or "xhtml" in accepted)
+    return req.path == "/" and wants_html and "details" not in req.params
 
 
 def is_page(path: str) -> bool:
@@ -161,8 +183,8 @@ def is_visit(req: ApiRequest) -> bool:
     """
     return (
         req.method in {"GET", "HEAD"}
-        and is_page(req.path)
-        and not req.path.startswith(f"{ROOT}/session")
+        and (is_page(req.path) or wants_page(req))
+        and not req.path.startswith(SESSION)
         and req.env.get("HTTP_SEC_FETCH_MODE", "navigate") == "navigate"
         and req.env.get("HTTP_SEC_FETCH_DEST", "document") == "document"
         and "HTTP_ORIGIN" not in req.env

@@ -54,6 +54,7 @@ _FLEET_FILE = click.Path(readable=False)
 )
 @click.argument("words", nargs=-1, metavar="[BROKER_URL] [-- OPTION...]")
 @option("--port N", "Serve the page on this port.  [default: 8000]", type=click.IntRange(0, 65535))
+@option("--url-prefix PATH", "Serve the page and the API under this path.")
 @option("-A, --celery-app NAME", "The workers' application, as for Celery.")
 @option("--worker-command COMMAND", "Or the application's own command that starts a worker.")
 @option("--python FILE", "Its interpreter.  [default: the active environment, or .venv]")
@@ -76,6 +77,7 @@ def watch(
     show_arguments: bool = False,
     apply: str | None = None,
     prune: bool = False,
+    url_prefix: str | None = None,
     **options: str | None,
 ) -> None:
     if IS_WINDOWS:
@@ -117,6 +119,8 @@ def watch(
         variables["CYME_WATCH_SHOW_ARGUMENTS"] = "1"
     if port is not None:
         variables["CYME_ADDRESS"] = f":{port}"
+    if url_prefix is not None:
+        variables["CYME_URL_PREFIX"] = url_prefix
     session.given.warn_of_unread()
     # The new program replaces this one, so a password leaves the process list. -P keeps a module in
     # the current directory, such as a project's celery.py, from shadowing a library.

@@ -23,6 +23,7 @@ from cyme.errors import Conflict, InvalidRequest, NotFound, Remedy, TooLarge
 from cyme.features.schedules.application_runs import ApplicationRuns
 from cyme.features.schedules.rules.stored_messages import with_message
 from cyme.features.schedules.runs import queue_of
+from cyme.features.sending.access import check_may_send
 from cyme.features.sending.by_name import id_of, undeclared
 from cyme.models.access import Caller, Role, require
 from cyme.models.names import check_name
@@ -95,6 +96,7 @@ class Schedules(UseCases):
         start = before or self._new(record, name, judge.zone_of(record))
         after = judge.schedule(start, record, changes, self._clock.wall())
         if before is None or any(getattr(after, each) != getattr(before, each) for each in _SENT):
+            check_may_send(caller, after.task)
             # No lock is held during calls to other branches, which might be waiting for this one.
             message = self._prepared(
                 record, after, min(PREPARE_S, self._deadlines.left_s(deadline))
@@ -229,6 +231,7 @@ class Schedules(UseCases):
         """
         require(caller, Role.OPERATOR, "run schedules")
         schedule, record = self.get(app, name), self._find.app(app)
+        check_may_send(caller, schedule.task)
         runs = self._application_runs
         is_elsewhere = not self._embedded.reaches(self._peers.here, app)
         is_delegated = is_elsewhere and record.spec.application_name is not None

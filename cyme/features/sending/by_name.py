@@ -13,6 +13,7 @@ from cyme.brokers.task_interfaces import TaskGateway
 from cyme.controller.applications import Applications
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, InvalidRequest, NotSupported
+from cyme.features.sending.access import check_may_send
 from cyme.greenlets.rate_limit import RateLimit
 from cyme.models.access import Caller, Role, require
 from cyme.models.prepared_tasks import Sending
@@ -86,6 +87,7 @@ class TaskSending(UseCases):
             Conflict: The application sent nothing, for example because the task waits already.
         """
         require(caller, Role.OPERATOR, "send tasks")
+        check_may_send(caller, name)
         if countdown_s is not None and eta is not None:
             raise InvalidRequest.of(
                 "eta", "cannot be combined with countdown; send only one of them"

@@ -16,6 +16,7 @@ from cyme.controller.applications import Applications
 from cyme.controller.statuses import OWNER_REPLY_TIMEOUT_S
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError, InvalidRequest, NotSupported
+from cyme.features.sending.access import check_may_send
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import App, BranchId
 from cyme.models.task_events import QUEUED_URL_TASK, exception_class, shown_url
@@ -69,6 +70,7 @@ class Tasks(UseCases):
         ``queue`` may be ``dq.<instance>`` for one instance of the app. Returns the task's id.
         """
         require(caller, Role.OPERATOR, "queue URLs")
+        check_may_send(caller, QUEUED_URL_TASK)
         record = self._find.app(app)
         self._applications.insist_on(record, timeout_s)
         self._embedded.check_reached(record)

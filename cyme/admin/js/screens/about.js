@@ -41,7 +41,7 @@ export async function mount(root, /** @type {Context} */ { live, session, href }
             ["Version", `Cyme ${session.version}`],
             ["Served by", link(session.branch, href("branches", session.branch))],
             session.broker ? ["Broker", session.broker] : ["Cluster", session.cluster],
-            ["You", session.isLoggedIn ? `${session.name} (role: ${session.role})` : "local operator"],
+            ["You", session.open && !session.isLoggedIn ? "local operator" : `${session.name} (role: ${session.role})`],
           ]),
           h("p", { class: "footnote" }, "Every branch serves the same page, which shows the whole cluster."),
         ),

@@ -28,7 +28,7 @@ export async function mount(root, /** @type {Context} */ context) {
           {},
           session.isLoggedIn
             ? `Your token has the role ${session.role}${session.app && ` in the app ${session.app} alone`}. `
-            : "You are the local operator. ",
+            : `You ${session.open ? "are the local operator" : `have the role ${session.role}`}. `,
           "Log in with an admin token. At its first start, the branch wrote one into ",
           h("code", {}, "admin.token"),
           " in its directory.",

@@ -74,7 +74,7 @@ export class TaskFollow {
             title: "Viewers do not see results",
             body: "Log in with an operator's token to see the result of this task.",
           });
-          fill(this.outcome, this.#failure(), this.#refusal);
+          fill(this.outcome, this.#failure(), this.#refused());
           return;
         } else if (error.status >= 400 && error.status < 500) {
           fill(this.outcome, this.#failure(), failed(error));
@@ -122,7 +122,7 @@ export class TaskFollow {
     if (state && !isFinal(this.state)) this.state = state;
     this.draw();
     if (!isFinal(this.state)) fill(this.outcome, this.#waiting());
-    else if (!this.result) fill(this.outcome, this.#failure(), this.#refusal);
+    else if (!this.result) fill(this.outcome, this.#failure(), this.#refused());
   }
 
   draw() {
@@ -141,8 +141,13 @@ export class TaskFollow {
     return exception && isFinal(this.state) ? failureView(exception, traceback) : null;
   }
 
+  /** A viewer of `cyme flower` cannot read the result backend, but has the values from the history. */
+  #refused() {
+    return this.sighting && !this.sighting.arguments_note ? null : this.#refusal;
+  }
+
   #waiting() {
-    if (this.#refusal) return this.#refusal;
+    if (this.#refusal) return this.#refused();
     if (this.state !== "PENDING" || this.sighting) return null;
     return notice({
       kind: "info",

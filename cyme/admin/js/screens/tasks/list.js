@@ -370,7 +370,9 @@ class TaskList {
 
   #show(before, /** @type {{ data: Schema.SeenTaskReply[], headers: Headers }} */ { data, headers }) {
     this.rows = [...before, ...data];
-    this.next = /<([^>]+)>; rel="?next/.exec(headers.get("Link") ?? "")?.[1].replace(/\blimit=\d+/, `limit=${PAGE}`);
+    // The link may begin with the prefix that every request gets anyway.
+    const next = /(\/cluster\/tasks\/\?[^>]+)>; rel="?next/.exec(headers.get("Link") ?? "");
+    this.next = next?.[1].replace(/\blimit=\d+/, `limit=${PAGE}`);
     this.older.hidden = !this.next || this.rows.length >= ROWS_MAX;
     this.#place(this.privacy, !this.rows.length);
     this.table.setRows(this.rows);
