@@ -1,4 +1,4 @@
-"""Plays many plain workers in one process, because no single machine runs 500 real ones.
+"""Plays many workers in one process, because no single machine runs 500 real ones.
 
 Each sends heartbeats, and answers commands with the replies of one real worker. Each line of the
 standard input is a ``Fleet`` as JSON. The program prints a line when it has become that fleet.
@@ -31,9 +31,13 @@ DEPARTURES_A_STEP = 8
 
 
 class Fleet(msgspec.Struct, frozen=True):
-    """The numbers of a fleet. Its live workers share ``heartbeats`` in each period."""
+    """The numbers of a fleet. Its live workers share ``heartbeats`` in each period.
+
+    ``replaced`` of them have a new name and the next release, as during a rollout.
+    """
 
     live: int = 1
+    replaced: int = 0
     heartbeats: int = 500
     departed: int = 0
     queues: int = 20
@@ -48,7 +52,8 @@ class Pods:
         self._real = {command: _real_reply(app, command) for command in QUESTIONS}
         app.control.shutdown()
         self._fleet, self._departed = Fleet(live=0), 0
-        self._beats, self._began_at = count(), time.time()
+        self._beats = count()
+        self._began_at = {"live": time.time()}  # by release
         self._beaten_until = time.monotonic()
         self._names: list[str] = []
         self._reading = app.connection_for_read()
@@ -61,6 +66,9 @@ class Pods:
         self._together = getattr(writing.default_channel, "pipelined", nullcontext)
 
     def become(self, fleet: Fleet) -> None:
+        for number in range(self._fleet.replaced, fleet.replaced):
+            self._beat(self._node(number), "offline")
+            self._began_at["next"] = time.time()
         self._fleet = fleet
         self._names = [f"shop.tasks.task{number}" for number in range(fleet.names)]
         for number in range(fleet.queues):
@@ -74,9 +82,16 @@ class Pods:
     def step(self) -> None:
         while self._fleet.live and self._beaten_until < time.monotonic():
             self._beaten_until += HEARTBEAT_S / self._fleet.heartbeats
-            self._beat(f"celery@live-{next(self._beats) % self._fleet.live}", "heartbeat")
+            number = next(self._beats) % self._fleet.live
+            self._beat(self._node(number), "heartbeat", release=self._release(number))
         with suppress(TimeoutError):
             self._reading.drain_events(timeout=STEP_S)
+
+    def _release(self, number: int) -> str:
+        return "next" if number < self._fleet.replaced else "live"
+
+    def _node(self, number: int) -> str:
+        return f"celery@{self._release(number)}-{number}"
 
     def _depart(self, number: int) -> None:
         """Play the life of a worker: it runs one step of a workflow, and shuts down."""
@@ -117,7 +132,7 @@ class Pods:
         asked, ticket = set(command["destination"] or ()), command["ticket"]
         with self._together():
             for number in range(self._fleet.live):
-                if (node := f"celery@live-{number}") in asked or not asked:
+                if (node := self._node(number)) in asked or not asked:
                     reply = {node: self._reply(command["method"], number)}
                     self._publish(reply, to["exchange"], to["routing_key"], ticket=ticket)
 
@@ -129,7 +144,8 @@ class Pods:
             case "registered":
                 return self._names
             case "stats":
-                return real | {"uptime": int(time.time() - self._began_at)}
+                began_at = self._began_at[self._release(number)]
+                return real | {"uptime": int(time.time() - began_at)}
         return real
 
 

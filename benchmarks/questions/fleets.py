@@ -15,17 +15,21 @@ from cyme.client import Client
 
 BARS = {
     "processor beyond the heartbeats, %": "median <= 3",
+    "the same during a trial, %": "median <= 3",
     "status, s": "median <= 2",
     "why, s": "median <= 2",
     "live workers that are not listed as running": "max <= 0",
 }
+#: The trial of an app without tasks lasts longer than this many seconds.
+TRIAL_S = 40.0
 
 
 def departed(run: Run) -> None:
     """What does an idle 'cyme watch' take with 500 live and 20,000 departed workers?
 
     Needs --broker. One process plays the workers, with the replies of a real one. They have 20
-    queues and 100 task names. The heartbeats cost what as many of a single worker add.
+    queues and 100 task names. The heartbeats cost what as many of a single worker add. At the
+    end, a tenth of the workers get a new release, which opens a trial in their groups.
     """
     _watch(run, Fleet(live=500, departed=run.either(20_000, 4_000)))
 
@@ -76,6 +80,19 @@ def _watch(run: Run, fleet: Fleet) -> None:
         run.add("a scrape, s", time.perf_counter() - began)
     listed = sum(each.state == "running" for each in client.unmanaged_workers())
     run.add("live workers that are not listed as running", fleet.live - listed)
+
+    _become(pods, msgspec.structs.replace(fleet, replaced=fleet.live // 10))
+    (app,) = client.all()
+
+    def is_on_trial() -> bool:
+        latest = client.get(app).releases.all()[0]
+        return latest.label == "next" and latest.ended_at is None
+
+    run.wait_until(is_on_trial, "a trial begins")
+    time.sleep(10.0)  # the watch asks the new workers who they are
+    run.add("the same during a trial, %", percent(TRIAL_S) - heartbeats)
+    if not is_on_trial():
+        raise BenchmarkFailed("The trial has ended during the measurement.")
 
 
 def _become(pods: psutil.Popen, fleet: Fleet) -> None:

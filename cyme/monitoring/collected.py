@@ -48,6 +48,9 @@ LAST_EVENTS_MAX: Final = 20_000
 RELEASED_MAX: Final = 1_000
 RELEASE_PAUSE_S: Final = 0.001
 
+#: The look for vanished workers reads the departed ones too, so it has this pause, in seconds.
+EXPIRY_PERIOD_S: Final = 30.0
+
 #: A node, a kind of event, and the time of the last such event by the node's clock.
 LastEvents = list[tuple[str, str, float]]
 
@@ -90,6 +93,7 @@ class Collected:
         self.outage: Outage | None = None
         self.last_outage: Span | None = None
         self.unreadable_at = -inf
+        self._expired_at = -inf
         self._is_relieved = False
         self._since: float | None = None
         self._heard_until = 0.0  # later events may still wait at the broker
@@ -256,7 +260,9 @@ class Collected:
 
     def catch_up(self) -> None:
         """Enter some of the tasks that still wait after an overload, in case no event follows."""
-        self.ledger.reconciliation.expire(self.clock.wall())
+        if self.clock.monotonic() - self._expired_at >= EXPIRY_PERIOD_S:
+            self._expired_at = self.clock.monotonic()
+            self.ledger.reconciliation.expire(self.clock.wall())
         self._record_losses()
         if not self.lag_s and not self.history.is_crowded:
             self._detail = Detail.ALL

@@ -33,9 +33,8 @@ class Break(NamedTuple):
     back_at: float
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class HeardWorker:
-    """A worker as its events show it.
+class HeardWorker(NamedTuple):
+    """A worker as its events show it. Each heartbeat outdates it, and a tuple is quick to build.
 
     Attributes:
         is_heard: Whether it is up and, as far as is known, sends task events.

@@ -388,11 +388,17 @@ class TaskLedger:
         """Return the workers that sent an event within the last hour."""
         return [each.heard(node, now) for node, each in self._workers.items()]
 
-    def present_workers(self, now: float) -> list[HeardWorker]:
-        """Return the same without the departed workers, which may be most of them."""
+    def present_workers(self, now: float, since: float | None = None) -> list[HeardWorker]:
+        """Return the same without the departed workers, which may be most of them.
+
+        With ``since``, those that were seen from that moment on stay.
+        """
         for node in [node for node, each in self._present.items() if each.has_departed(now)]:
             del self._present[node]
-        return [each.heard(node, now) for node, each in self._present.items()]
+        workers = self._present
+        if since is not None:
+            workers = workers | {n: it for n, it in self._workers.items() if it.seen_at >= since}
+        return [each.heard(node, now) for node, each in workers.items()]
 
 
 def _sender(node: str) -> str:

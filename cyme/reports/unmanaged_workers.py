@@ -198,11 +198,16 @@ class UnmanagedWorkers(UseCases):
                 return self._of_app(pasts, app)
         return ()
 
-    def present_pasts(self, broker: Broker, app: str | None = None) -> Sequence[WorkerPast]:
-        """Return the same without the departed workers. A periodic duty needs no others."""
+    def present_pasts(
+        self, broker: Broker, app: str | None = None, *, since: float | None = None
+    ) -> Sequence[WorkerPast]:
+        """Return the same without the departed workers, apart from those seen ``since`` a moment.
+
+        A periodic duty needs no others.
+        """
         for plan in self._plans() if self.is_watched(broker) else ():
             if plan.is_of(broker):
-                return self._of_app(self._present(plan), app)
+                return self._of_app(self._present(plan, since), app)
         return ()
 
     def _of_app(self, pasts: Iterable[WorkerPast], app: str | None) -> Sequence[WorkerPast]:
@@ -400,8 +405,8 @@ class UnmanagedWorkers(UseCases):
     def _pasts(self, plan: BrokerPlan) -> Sequence[WorkerPast]:
         return self._unmanaged(self._roster(plan).known(self._heard(plan)))
 
-    def _present(self, plan: BrokerPlan) -> Sequence[WorkerPast]:
-        return self._unmanaged(self._roster(plan).present(self._heard_lately(plan)))
+    def _present(self, plan: BrokerPlan, since: float | None = None) -> Sequence[WorkerPast]:
+        return self._unmanaged(self._roster(plan).present(self._heard_lately(plan, since)))
 
     def _unmanaged(self, pasts: Sequence[WorkerPast]) -> Sequence[WorkerPast]:
         return [each for each in pasts if each.heard or not self.is_managed(each.node)]
@@ -432,8 +437,10 @@ class UnmanagedWorkers(UseCases):
     def _heard(self, plan: BrokerPlan) -> Mapping[str, HeardWorker]:
         return self._by_node(plan, self._ledger(plan).workers(self._clock.wall()))
 
-    def _heard_lately(self, plan: BrokerPlan) -> Mapping[str, HeardWorker]:
-        return self._by_node(plan, self._ledger(plan).present_workers(self._clock.wall()))
+    def _heard_lately(
+        self, plan: BrokerPlan, since: float | None = None
+    ) -> Mapping[str, HeardWorker]:
+        return self._by_node(plan, self._ledger(plan).present_workers(self._clock.wall(), since))
 
     def _by_node(
         self, plan: BrokerPlan, workers: Sequence[HeardWorker]

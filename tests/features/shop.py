@@ -69,7 +69,7 @@ class Shop(House):
 
     def watch(self, *pasts):
         workers = self.service.unmanaged_workers
-        workers.watched_pasts = workers.present_pasts = lambda _broker, _app=None: list(pasts)
+        workers.watched_pasts = workers.present_pasts = lambda *_, **__: list(pasts)
 
     def release(self, number=1, **changes):
         """Store a release that has moved the app to another directory."""

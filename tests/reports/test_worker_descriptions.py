@@ -179,6 +179,9 @@ def test_a_departed_worker_is_left_out_until_its_name_returns(watched):
     watched.surveys_after(1.0)
     assert present() == ["stays@pod", "without-heartbeats@pod"]
     assert len(watched.unmanaged.watched_pasts(BROKER)) == 3
+    left_at = watched.unmanaged.watched_pasts(BROKER)[0].left_at
+    assert len(watched.unmanaged.present_pasts(BROKER, since=left_at)) == 3
+    assert len(watched.unmanaged.present_pasts(BROKER, since=left_at + 1)) == 2
     watched.beats()
     assert NODE in present()
 

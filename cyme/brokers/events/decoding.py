@@ -14,7 +14,6 @@ import math
 import re
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import replace
 from datetime import datetime
 from typing import Any, Final, TypeVar
 from uuid import UUID
@@ -436,9 +435,20 @@ def _worker_event(raw: RawEvent, node: str, at: float) -> WorkerEvent | None:
     # Other implementations, such as those for Go or Rust, have versions of their own.
     celery = str(raw.sw_ver)[:VERSION_CHARS_MAX] if raw.sw_ident == "py-celery" else ""
     load = tuple(_positive(each) or 0.0 for each in (raw.loadavg or ())[:3])
-    period_s, is_start = _positive(raw.freq), raw.type == "worker-online"
-    event = WorkerEvent(node, at, online, active, period_s, raw.pid, release, load, is_start)
-    return replace(event, celery=celery, started=raw.processed, clock=raw.clock)
+    return WorkerEvent(
+        node,
+        at,
+        online,
+        active=active,
+        period_s=_positive(raw.freq),
+        pid=raw.pid,
+        release=release,
+        load=load,
+        is_start=raw.type == "worker-online",
+        celery=celery,
+        started=raw.processed,
+        clock=raw.clock,
+    )
 
 
 def _positive(number: float | None) -> float | None:

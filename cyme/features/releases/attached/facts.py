@@ -101,8 +101,8 @@ class AttachedFacts(UseCases):
         # The events of a worker may lack its app, and it then seems to be of the watch's own.
         uncertain = watched.watched_app_on(watched.watched_broker) if len(apps) > 1 else None
         by_app: dict[str, list[AttachedWorker]] = {app: [] for app in apps}
-        read_pasts = watched.watched_pasts if began_at else watched.present_pasts
-        for past in read_pasts(watched.watched_broker):
+        since = forgotten_at if began_at else None
+        for past in watched.present_pasts(watched.watched_broker, since=since):
             if past.has_ended and past.seen_at < forgotten_at:
                 continue
             app = watched.app_of(past.node)

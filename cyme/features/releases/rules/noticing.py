@@ -202,10 +202,10 @@ class Observation:
     # --- rollbacks -------------------------------------------------------------------------------
 
     def _rollback_of(self, latest: GroupRelease) -> Change | None:
-        own = (each for each in self.workers if each.label == latest.label)
-        remaining = {each.group for each in own if not each.is_gone(self.now)}
-        if latest.group in remaining:
+        own = [each for each in self.workers if each.label == latest.label]
+        if any(each.group == latest.group and not each.is_gone(self.now) for each in own):
             return None
+        remains = any(not each.is_gone(self.now) for each in own)
         for worker in reversed(self.workers):
             history = self.histories.get(worker.group, ())
             # Another group can only take over with the release that it runs.
@@ -215,7 +215,7 @@ class Observation:
             if earlier is not None and _has_taken_over(worker, earlier, latest):
                 reached_at = self._after_all_of(worker.group)
                 reached = replace(earlier, reached_at=reached_at, is_taken_back=False)
-                record = None if remaining else self._return_to(earlier.label)
+                record = None if remains else self._return_to(earlier.label)
                 return Change(reached, self._taken_back(latest), record)
         return None
 
