@@ -23,6 +23,7 @@ class Sent:
     path: str
     headers: dict[str, str]
     body: bytes
+    method: str
 
     @property
     def json(self):
@@ -54,15 +55,18 @@ def alert_target(certificate=None):
 
     class Handler(BaseHTTPRequestHandler):
         def do_POST(self):
-            body = self.rfile.read(int(self.headers["Content-Length"]))
+            body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
             headers = {name.lower(): value for name, value in self.headers.items()}
-            target.sent.append(Sent(self.path, headers, body))
+            target.sent.append(Sent(self.path, headers, body, self.command))
             status, answer = target.answers.pop(0) if target.answers else (204, {})
             self.send_response(status)
             for name, value in answer.items():
                 self.send_header(name, value)
             self.end_headers()
             self.wfile.write(target.body)
+
+        def do_GET(self):
+            self.do_POST()
 
         def log_message(self, *_):
             """Say nothing."""

@@ -10,6 +10,8 @@ import msgspec
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Figures, Ok, created, path_of, reply
 from cyme.errors import InvalidRequest
+from cyme.features.alerts.formats import PAGERDUTY, format_of
+from cyme.features.alerts.pagerduty import routing_key_in
 from cyme.features.alerts.rules.targets import URL_CHARS_MAX
 from cyme.models.access import Role
 from cyme.text.urls import check_target
@@ -21,7 +23,7 @@ class AlertTargetParameters(msgspec.Struct, kw_only=True):
     """The URL of a target, and the form of the body. ``auto`` recognizes chats by their URLs."""
 
     url: Annotated[str, msgspec.Meta(max_length=URL_CHARS_MAX, description="an http or https URL")]
-    format: Literal["auto", "json", "text", "teams", "discord"] = "auto"
+    format: Literal["auto", "json", "text", "teams", "discord", "pagerduty"] = "auto"
 
 
 class AlertTargetReply(msgspec.Struct, frozen=True, kw_only=True):
@@ -68,6 +70,11 @@ class AlertTargetsResource(Resource):
             url = check_target(req.given["url"].strip())
         except ValueError as exc:
             raise InvalidRequest.of("url", f"cannot be used: {exc}") from None
+        is_pagerduty = format_of(url, req.given["format"]) == PAGERDUTY
+        if is_pagerduty and not routing_key_in(url):
+            raise InvalidRequest.of(
+                "url", "needs PagerDuty's integration key: add ?routing_key=KEY to it"
+            )
         target, is_new = self._service.alerting.put(
             name, url, req.given["format"], caller=req.caller
         )

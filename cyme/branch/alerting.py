@@ -5,10 +5,12 @@ from __future__ import annotations
 import logging
 import os
 import stat
+from collections.abc import Callable
 from pathlib import Path
 
 from cyme.errors import SettingsError
 from cyme.features.alerts.facts import Thresholds
+from cyme.features.alerts.ping import Ping
 from cyme.features.alerts.rules.disk import shortage
 from cyme.monitoring.deliveries.http_sender import HttpSender
 from cyme.monitoring.deliveries.proxies import proxy_for
@@ -43,6 +45,12 @@ def sender_of(url: str, *, secret: bytes | None) -> HttpSender:
             "--alert-secret-file or CYME_ALERT_SECRET"
         )
     return HttpSender(url, secret=secret, proxy=proxy_for(url, proxy_variables()))
+
+
+def ping_of(url: str, obstacle: Callable[[], str]) -> Ping:
+    """Return the duty that pings a URL. Every service for such pings accepts a GET."""
+    proxy = proxy_for(url, proxy_variables())
+    return Ping(HttpSender(url, secret=None, proxy=proxy, method="GET"), obstacle)
 
 
 def thresholds_of(settings: Settings) -> Thresholds:

@@ -6,7 +6,7 @@ import os
 import shlex
 import socket
 import textwrap
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -17,7 +17,7 @@ from cyme.branch.directory import AUTHORITY_FILE, DATABASE_FILE
 from cyme.branch.http_access import access_policy
 from cyme.branch.registry import RunningBranch, start_token
 from cyme.build import build_version
-from cyme.settings import Loaded
+from cyme.settings import Loaded, Settings
 from cyme.text.urls import masked
 
 _LABEL_COLUMNS = 13
@@ -32,6 +32,7 @@ class BranchFacts:
     rows: Sequence[tuple[str, str]]  # labels and values; every URL is masked
     commands: Sequence[str] = ()  # the next steps, if it serves HTTP
     warnings: Sequence[str] = ()  # for the operator
+    watch_rows: Sequence[tuple[str, str]] = ()  # the few that a watch shows in place of ``rows``
 
     @property
     def summary(self) -> str:
@@ -77,9 +78,17 @@ def facts_of(
         "admin token": admin_token,
     }
     needs_token = is_public or settings.require_token or access_policy(settings).has_users
+    watch_rows = {
+        "page": url and f"{settings.external_url or url}/admin/",
+        "login": url and _login(settings, admin_token if needs_token else None),
+        "app": settings.watched_app,
+        "broker": base.default.broker.masked_url,
+        "history": directory,
+    }
     return BranchFacts(
         branch=branch,
-        rows=[(label, str(text)) for label, text in rows.items() if text],
+        rows=_filled(rows),
+        watch_rows=_filled(watch_rows) if settings.watch else (),
         commands=commands_for(
             url,
             admin_token if needs_token else None,
@@ -90,6 +99,22 @@ def facts_of(
         ),
         warnings=warnings,
     )
+
+
+def _login(settings: Settings, token_file: str | None) -> str:
+    """Return how a person logs in to the page; empty if nobody has to."""
+    policy = access_policy(settings)
+    if policy.logins:
+        return "with a name and a password"
+    if policy.proxy is not None:
+        return "through the trusted proxy"
+    if policy.is_public:
+        return "none, so the page is read-only"
+    return f"with the token in {token_file}" if token_file else ""
+
+
+def _filled(rows: Mapping[str, object]) -> list[tuple[str, str]]:
+    return [(label, str(text)) for label, text in rows.items() if text]
 
 
 def _warnings(loaded: Loaded, is_public: bool) -> Iterator[str]:
@@ -154,11 +179,12 @@ def commands_for(
 
 
 def banner(facts: BranchFacts, fate: str, columns: int) -> str:
-    """Return the banner for a terminal; ``fate`` describes what happens to workers at a stop."""
+    """Return the banner for a terminal; ``fate`` describes what Ctrl-C does to the workers."""
     branch = facts.branch
+    name = "the watch" if facts.watch_rows else f"branch {branch.id!r}"
     lines = [
-        f"Cyme {build_version()}: branch {branch.id!r} is ready (process {branch.pid}).",
-        *(f"  {label:{_LABEL_COLUMNS}}{text}" for label, text in facts.rows),
+        f"Cyme {build_version()}: {name} is ready (process {branch.pid}).",
+        *(f"  {label:{_LABEL_COLUMNS}}{text}" for label, text in facts.watch_rows or facts.rows),
         *(
             textwrap.fill(
                 warning,
@@ -173,5 +199,6 @@ def banner(facts: BranchFacts, fate: str, columns: int) -> str:
     ]
     if facts.commands:
         lines += ["Next steps, in another terminal:", *(f"  {each}" for each in facts.commands)]
-    lines.append(f"Ctrl-C stops the branch; {fate}.")
+    if fate:
+        lines.append(f"Ctrl-C stops the {'watch' if facts.watch_rows else 'branch'}; {fate}.")
     return "\n".join(lines)

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from functools import partial
 
-from cyme.branch.alerting import disk_shortage, thresholds_of
+from cyme.branch.alerting import disk_shortage, ping_of, thresholds_of
 from cyme.branch.base import Base
 from cyme.branch.broker_access import BrokerParts
 from cyme.branch.cluster_setup import ClusterSetup
@@ -130,6 +130,8 @@ def make_duties(
         journal=base.journal,
         targets=parts.alert_targets,
         mutes=parts.mutes,
+        branch_url=_branch_url(base, cluster),
+        watched_app=base.settings.watched_app,
     )
     return Duties(
         diagnoses=diagnoses,
@@ -138,6 +140,12 @@ def make_duties(
         alerts=alerts,
         restore_check=restore_check,
     )
+
+
+def _branch_url(base: Base, cluster: ClusterSetup) -> str | None:
+    """Return the URL at which people reach this branch."""
+    info = cluster.peers.info(base.branch_id)
+    return base.settings.external_url or (info.url if info else None)
 
 
 def _findings(
@@ -199,6 +207,8 @@ def start_duties(
     run(duties.diagnoses)
     run(duties.runs)
     run(duties.alerts, stop_timeout_s=ALERTS_STOP_TIMEOUT_S)
+    if base.settings.ping_url is not None:
+        run(ping_of(base.settings.ping_url, duties.alerts.obstacle))
 
 
 def _start_tracing(base: Base, service: Service, after_workers: ShutdownStack) -> None:

@@ -8,6 +8,8 @@ import os
 import shutil
 import sys
 from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 
 import gevent
@@ -142,16 +144,28 @@ def _fate_of_workers(settings: Settings, stop_with_it: bool) -> str:
 
 
 def _announce(loaded: Loaded, facts: BranchFacts, fate: str) -> None:
-    """Print the banner on a terminal, and log a summary unless the log is on that terminal."""
+    """Print the banner on a terminal, and log a summary unless the log is on that terminal.
+
+    A watch prints its rows without a terminal too, as in a container.
+    """
     if sys.stdout.isatty():
-        sys.stdout.write(banner(facts, fate, shutil.get_terminal_size().columns) + "\n")
-        sys.stdout.flush()
+        _print(facts, fate)
         if not logs.goes_to_file():
             return
+    elif facts.watch_rows:
+        _print(replace(facts, commands=(), warnings=()), fate="")
     for warning in facts.warnings:
         logger.warning("%s", warning)
-    logger.info("branch %r is ready: %s", facts.branch.id, facts.summary)
+    if logs.goes_to_file() or not facts.watch_rows:
+        logger.info("branch %r is ready: %s", facts.branch.id, facts.summary)
     logger.debug("settings: %s", describe(loaded))
+
+
+def _print(facts: BranchFacts, fate: str) -> None:
+    text = banner(facts, fate, shutil.get_terminal_size().columns)
+    with suppress(OSError):  # the reader of a pipe may be gone
+        sys.stdout.write(text + "\n")
+        sys.stdout.flush()
 
 
 def _report_bug(exc: Exception) -> int:

@@ -307,6 +307,15 @@ def target(text: str) -> str:
     return check_target(text)
 
 
+@kind("URL")
+def external_url(text: str) -> str:
+    """Read the URL of a branch. The URL of its page means the same."""
+    url = check_target(text)
+    if re.search("[@?#]", url):
+        raise ValueError("it must not have a login or a query, because alerts show it")
+    return url.rstrip("/").removesuffix("/admin")
+
+
 @kind("URL", is_secret=True)
 def database(text: str) -> str:
     scheme = text.partition("://")[0] if "://" in text else ""

@@ -387,6 +387,18 @@ class Settings:
         default=(),
         section=SettingsSection.ALERTS,
     )
+    external_url: str | None = setting(
+        kinds.external_url,
+        "The URL at which people reach this branch, with the path of a proxy if it has one. "
+        "Alerts link to the page there.",
+        default_text="the branch's own address",
+    )
+    ping_url: str | None = setting(
+        kinds.target,
+        "A URL that gets a GET each minute while the branch checks for alerts, reaches its brokers "
+        "and can deliver alerts. A service such as Healthchecks.io then notices a dead branch.",
+        default_text="none",
+    )
     alert_secret_file: Path | None = setting(
         kinds.path,
         "The file with the secret that signs alerts. Only its owner may read it. You can set the "

@@ -40,3 +40,11 @@ def test_the_commands_carry_what_a_protected_branch_asks_for():
 def test_a_state_directory_of_its_own_comes_before_the_first_command():
     first, *_ = commands_for(URL, None, is_tls=False, state_dir=Path("/srv/my state"))
     assert first == "export CYME_STATE_DIR='/srv/my state'"
+
+
+def test_a_watch_shows_only_its_few_rows():
+    rows = [("page", f"{URL}/admin/"), ("app", "shop")]
+    facts = BranchFacts(branch=FACTS.branch, rows=FACTS.rows, watch_rows=rows)
+    title, *lines = banner(facts, "", 80).splitlines()
+    assert title.endswith("the watch is ready (process 4711).")
+    assert lines == [f"  page         {URL}/admin/", "  app          shop"]

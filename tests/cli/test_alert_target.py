@@ -27,3 +27,17 @@ def test_a_target_is_set_tested_listed_and_deleted(cli, branch, monkeypatch):
         assert cli("alert-target list").lines[1].split()[:3] == ["ops", chat.url, "teams"]
         cli("alert-target delete ops")
         assert "sent nowhere" in cli("alert-target list").err
+
+
+def test_pagerduty_gets_the_key_of_the_url(cli, branch, monkeypatch):
+    monkeypatch.setenv("CYME_TOKEN", ADMIN["Authorization"].removeprefix("Bearer "))
+    with served(branch.closed_app) as url, alert_target() as pagerduty:
+        monkeypatch.setenv("CYME_URL", url)
+        monkeypatch.setattr("sys.stdin", io.StringIO(f"{pagerduty.url}/v2/enqueue"))
+        refusal = cli("alert-target set ops --format pagerduty", code=Exit.USAGE).err
+        assert "routing_key=KEY" in refusal
+        monkeypatch.setattr("sys.stdin", io.StringIO(f"{pagerduty.url}/v2/enqueue?routing_key=k1"))
+        cli("alert-target set ops --format pagerduty")
+        cli("alert-target test")
+        event = pagerduty.sent[0].json
+        assert (event["routing_key"], event["event_action"]) == ("k1", "trigger")

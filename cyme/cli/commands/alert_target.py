@@ -21,7 +21,7 @@ _NONE = "Alerts are sent nowhere. 'cyme alert-target set NAME' adds a target."
 alert_target = Group(
     name="alert-target",
     help="Choose where the cluster sends alerts: Slack, Mattermost, Teams, Discord, Google Chat, "
-    "or any URL that accepts JSON. A change applies to all branches at once.",
+    "PagerDuty, or any URL that accepts JSON. A change applies to all branches at once.",
     examples="""
     cyme alert-target set ops < webhook-url.txt
     cyme alert-target test
@@ -40,7 +40,7 @@ alert_target = Group(
     "--format",
     "The form of the body. auto recognizes chats by their URLs.",
     name="form",
-    type=click.Choice(["auto", "json", "text", "teams", "discord"]),
+    type=click.Choice(["auto", "json", "text", "teams", "discord", "pagerduty"]),
     default="auto",
     show_default=True,
 )

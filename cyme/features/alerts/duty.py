@@ -16,6 +16,7 @@ from cyme.events.log import Journal
 from cyme.features.alerts.copies import AlertCopies
 from cyme.features.alerts.facts import OF_INSTANCES, AlertSources, OwnFindings
 from cyme.features.alerts.rules.firing import ALERTS_MAX, AlertBook, AlertState, Notice
+from cyme.features.alerts.rules.links import link_to
 from cyme.features.alerts.targets import AlertTargets
 from cyme.features.diagnosis.rules.findings import Cause, Finding
 from cyme.features.diagnosis.rules.observations import observed
@@ -26,10 +27,22 @@ from cyme.models.alerts import Alert, AlertKind
 from cyme.timers import timer_s
 
 ALERT_CHECK_PERIOD_S: Final = timer_s(5.0)
+#: The checks have stopped if none has ended for this many seconds.
+STALLED_AFTER_S: Final = 60.0
+
+#: While one of these holds, Cyme may miss a problem, or fail to report it.
+_BLINDING: Final = frozenset(
+    {AlertKind.BROKER_LOST, AlertKind.DATABASE_LOST, AlertKind.ALERT_UNDELIVERED}
+)
 
 
 class AlertMonitor(PeriodicTask):
-    """Gathers the findings, and fires and resolves alerts."""
+    """Gathers the findings, and fires and resolves alerts.
+
+    Args:
+        branch_url: The URL at which people reach this branch; None if it serves no page.
+        watched_app: The app that an alert without one names, on a branch that watches workers.
+    """
 
     def __init__(
         self,
@@ -39,6 +52,8 @@ class AlertMonitor(PeriodicTask):
         journal: Journal,
         targets: AlertTargets,
         mutes: SharedMutes,
+        branch_url: str | None,
+        watched_app: str | None,
     ) -> None:
         super().__init__(self.poll, period_s=ALERT_CHECK_PERIOD_S, what="checking for alerts")
         self._sources = sources
@@ -46,6 +61,9 @@ class AlertMonitor(PeriodicTask):
         self._journal = journal
         self._targets = targets
         self._mutes = mutes
+        self._branch_url = branch_url
+        self._watched_app = watched_app
+        self._checked_at = sources.clock.monotonic()
         self._sent: set[str] = set()  # the ids of the open alerts that the targets have got
         self._kept_back: set[str] = set()  # the ids of those that wait for the end of a mute
         self._me = sources.records.branch_id
@@ -91,6 +109,15 @@ class AlertMonitor(PeriodicTask):
         """Return the findings that have raised an alert, and have not ended."""
         return self._book.findings(each for each in self._book.firing() if each.holds)
 
+    def obstacle(self) -> str:
+        """Return why a problem might raise no alert now; empty if all is running."""
+        if self._sources.clock.monotonic() - self._checked_at > STALLED_AFTER_S:
+            return "the checks for alerts have stopped"
+        for alert in self.firing():
+            if alert.kind in _BLINDING and alert.holds and not alert.is_muted:
+                return f"the alert {alert.kind} is firing"
+        return ""
+
     def _marked(self, alerts: Sequence[Alert]) -> tuple[Alert, ...]:
         return marked(alerts, self._book.findings(alerts), self._mutes.lasting())
 
@@ -119,6 +146,7 @@ class AlertMonitor(PeriodicTask):
         self._sent &= open_ids
         self._kept_back &= open_ids
         self._share()
+        self._checked_at = clock.monotonic()
 
     def _share(self) -> None:
         """Copy the open alerts to other branches, and resolve those that they have resolved."""
@@ -155,15 +183,21 @@ class AlertMonitor(PeriodicTask):
                 "kind": alert.kind,
                 "state": state,
                 "subject": alert.subject,
-                "app": alert.app,
+                "app": alert.app or self._watched_app,
                 "reason": alert.reason,
                 "since": _moment(alert.since),
                 "at": _moment(self._sources.clock.wall()),
                 "branch": self._me,
                 "cluster": self._cluster,
+                "url": self._link_to(alert),
             }
             is_of_target = alert.kind is AlertKind.ALERT_UNDELIVERED
             self._targets.send(payload, except_to=alert.subject if is_of_target else None)
+
+    def _link_to(self, alert: Alert) -> str | None:
+        if self._branch_url is None:
+            return None
+        return link_to(alert, self._book.findings([alert]), self._branch_url)
 
 
 def _moment(seconds: float) -> str:

@@ -4,6 +4,7 @@
 * ``text``: ``text`` alone, for Google Chat, which refuses fields that it does not know.
 * ``teams``: the fields, and an Adaptive Card. Teams workflows accept other bodies and show nothing.
 * ``discord``: ``content``.
+* ``pagerduty``: an event that triggers or resolves an incident.
 
 A subject or a reason may quote a task, and anybody may have written that text. It must not mention,
 link, format or begin a line. The chats have no escape in common, but all show inline code as it is.
@@ -18,11 +19,14 @@ from collections.abc import Mapping
 from typing import Final
 from urllib.parse import urlsplit
 
+from cyme.features.alerts import pagerduty
+
 AUTO: Final = "auto"
+PAGERDUTY: Final = "pagerduty"
 
 #: Discord refuses messages over 2,000 characters.
 _SUBJECT_CHARS_MAX: Final = 300
-_REASON_CHARS_MAX: Final = 1_250
+_REASON_CHARS_MAX: Final = 1_100
 
 _SLACK_ESCAPES: Final = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;"})
 
@@ -48,6 +52,8 @@ def format_of(url: str, given: str = AUTO) -> str:
         return given
     parts = urlsplit(url)
     path = parts.path
+    if parts.hostname in pagerduty.HOSTS:
+        return PAGERDUTY
     if "/webhookb2/" in path or ("/workflows/" in path and "/triggers/" in path):
         return "teams"
     if re.fullmatch(r"/api(/v\d+)?/webhooks/\d+/[^/]+/?", path):
@@ -55,18 +61,23 @@ def format_of(url: str, given: str = AUTO) -> str:
     return "text" if parts.hostname == "chat.googleapis.com" else "json"
 
 
-def body_of(alert: Mapping[str, object], form: str) -> bytes:
+def body_of(alert: Mapping[str, object], form: str, target_url: str = "") -> bytes:
     """Return the body for the fields of an alert."""
     subject = f"{alert['subject']} (app {alert['app']})" if alert["app"] else alert["subject"]
+    if form == PAGERDUTY:
+        return json.dumps(pagerduty.event_of(alert, str(subject), target_url)).encode()
     title = f"[{str(alert['state']).upper()}] {alert['kind']}: "
     title += _quoted(str(subject), form, _SUBJECT_CHARS_MAX)
     where = f"Cluster {alert['cluster']}, branch {alert['branch']}, since {alert['since']}"
     lines = (title, _quoted(str(alert["reason"]), form, _REASON_CHARS_MAX), where)
     text = "\n".join(lines)
+    if link := str(alert.get("url") or ""):
+        text += f"\n{_link(link, form)}"
     body: Mapping[str, object]
     match form:
         case "teams":
-            body = {**alert, "type": "message", "summary": title, "attachments": [_card(*lines)]}
+            card = _card(*lines, link)
+            body = {**alert, "type": "message", "summary": title, "attachments": [card]}
         case "discord":
             body = {"content": text, "allowed_mentions": {"parse": []}}
         case "text":
@@ -74,6 +85,13 @@ def body_of(alert: Mapping[str, object], form: str) -> bytes:
         case _:
             body = {**alert, "text": text}
     return json.dumps(body).encode()
+
+
+def _link(url: str, form: str) -> str:
+    """Return a URL as a chat turns it into a link. Its names are percent-encoded already."""
+    if form == "discord":
+        return f"<{url}>"  # without a preview
+    return url.translate(_SLACK_ESCAPES) if form == "json" else url
 
 
 def _quoted(text: str, form: str, chars_max: int) -> str:
@@ -100,7 +118,7 @@ def _word(word: str, form: str, *, is_first: bool) -> str:
     return shown if form == "discord" else shown.translate(_SLACK_ESCAPES)
 
 
-def _card(title: str, reason: str, where: str) -> Mapping[str, object]:
+def _card(title: str, reason: str, where: str, link: str) -> Mapping[str, object]:
     # Teams reads the text of a TextBlock as Markdown, but not that of a TextRun.
     runs = (
         {"text": title, "weight": "Bolder"},
@@ -108,7 +126,7 @@ def _card(title: str, reason: str, where: str) -> Mapping[str, object]:
         {"text": where, "isSubtle": True},
     )
     blocks = [{"type": "RichTextBlock", "inlines": [{"type": "TextRun", **run}]} for run in runs]
-    return {
-        "contentType": "application/vnd.microsoft.card.adaptive",
-        "content": {"type": "AdaptiveCard", "version": "1.2", "body": blocks},
-    }
+    card: dict[str, object] = {"type": "AdaptiveCard", "version": "1.2", "body": blocks}
+    if link:
+        card["actions"] = [{"type": "Action.OpenUrl", "title": "Open in Cyme", "url": link}]
+    return {"contentType": "application/vnd.microsoft.card.adaptive", "content": card}

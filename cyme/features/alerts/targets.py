@@ -13,7 +13,7 @@ import gevent
 
 from cyme.controller.shared_list import SHARE_TIMEOUT_S, SharedList
 from cyme.errors import Conflict, NotFound
-from cyme.features.alerts.formats import body_of, format_of
+from cyme.features.alerts.formats import PAGERDUTY, body_of, format_of
 from cyme.features.alerts.rules.targets import (
     TARGETS_MAX,
     AlertTarget,
@@ -48,6 +48,13 @@ class _Route:
     @property
     def format(self) -> str:
         return format_of(self.target.url, self.target.format)
+
+    def body_of(self, alert: Mapping[str, object]) -> bytes:
+        return body_of(alert, self.format, self.target.url)
+
+    def takes_bodies_of(self, other: _Route) -> bool:
+        # A body for PagerDuty has the key of the other target's URL.
+        return self.format == other.format and self.format != PAGERDUTY
 
 
 class AlertTargets(PeriodicTask):
@@ -107,7 +114,7 @@ class AlertTargets(PeriodicTask):
         """Queue the fields of an alert for every target."""
         for name, route in self._routes.items():
             if name != except_to:
-                route.outbox.put(f"{alert['id']}-{alert['state']}", body_of(alert, route.format))
+                route.outbox.put(f"{alert['id']}-{alert['state']}", route.body_of(alert))
 
     def statuses(self) -> list[TargetStatus]:
         return [
@@ -136,14 +143,12 @@ class AlertTargets(PeriodicTask):
         alert = {
             "id": uuid.uuid4().hex, "kind": "test", "state": "test", "subject": name, "app": None,
             "reason": reason, "since": moment, "at": moment, "branch": self._here,
-            "cluster": self._cluster,
+            "cluster": self._cluster, "url": None,
         }  # fmt: skip
         began = time.monotonic()
         try:
             with gevent.Timeout(TEST_S, NotTaken(f"no answer within {TEST_S:g} s")):
-                answer = route.sender.post(
-                    body_of(alert, route.format), delivery=f"{alert['id']}-test"
-                )
+                answer = route.sender.post(route.body_of(alert), delivery=f"{alert['id']}-test")
         except NotTaken as exc:
             ok, status, text = False, None, str(exc)
         else:
@@ -225,4 +230,4 @@ class AlertTargets(PeriodicTask):
         for name, old in before.items():
             new = routes.get(name)
             if new is not old:
-                old.outbox.hand_over(new.outbox if new and new.format == old.format else None)
+                old.outbox.hand_over(new.outbox if new and new.takes_bodies_of(old) else None)

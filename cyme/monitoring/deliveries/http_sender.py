@@ -80,8 +80,15 @@ class HttpSender:
     """
 
     def __init__(
-        self, url: str, *, secret: bytes | None, retried: Container[int] = RETRIED, proxy: str = ""
+        self,
+        url: str,
+        *,
+        secret: bytes | None,
+        retried: Container[int] = RETRIED,
+        proxy: str = "",
+        method: str = "POST",
     ) -> None:
+        self._method = method
         self._proxy_url = proxy
         self._retried = retried
         self._parts = urlsplit(url)
@@ -158,7 +165,7 @@ class HttpSender:
             if self._proxy and self._parts.scheme == "http":
                 target = f"{self.name}{target}"
                 headers |= _login("Proxy-Authorization", self._proxy)
-            connection.request("POST", target, body=body, headers=headers)
+            connection.request(self._method, target, body=body, headers=headers)
             answer = connection.getresponse()
             text = self._excerpt(answer.read(_ANSWER_BYTES_MAX))
             return Answer(answer.status, answer.getheader("Retry-After", "").strip(), text)

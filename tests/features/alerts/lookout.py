@@ -30,7 +30,8 @@ class Target:
 class Lookout:
     """A branch of several, with an app, and what looks for its trouble; ``b1`` has a worker."""
 
-    def __init__(self, branches=2, here="b1"):
+    def __init__(self, branches=2, here="b1", watched_app=None):
+        self.watched_app = watched_app
         infos = [BranchInfo(id=BranchId(f"b{n}"), instances_max=9) for n in range(1, branches + 1)]
         self.house = House(*sorted(infos, key=lambda info: info.id != here))
         self.house.members.answer = lambda *_: ()
@@ -72,7 +73,13 @@ class Lookout:
             peers=house.peers, clock=house.clock,
         )  # fmt: skip
         monitor = AlertMonitor(
-            sources, cluster="test", journal=house.journal, targets=self.targets, mutes=house.mutes
+            sources,
+            cluster="test",
+            journal=house.journal,
+            targets=self.targets,
+            mutes=house.mutes,
+            branch_url="https://ops.example/cyme",
+            watched_app=self.watched_app,
         )
         house.peers.serve(self.targets, monitor.copies)
         return monitor

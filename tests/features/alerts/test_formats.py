@@ -5,6 +5,7 @@ import json
 import pytest
 
 from cyme.features.alerts.formats import body_of, format_of
+from cyme.features.alerts.rules.links import LINK_CHARS_MAX
 
 ALERT = {
     "id": "1", "kind": "queue-deep", "state": "firing", "subject": "orders", "app": "shop",
@@ -29,6 +30,8 @@ def body(form, **changes):
         ("https://discord.com/api/webhooks/1/token", "discord"),
         ("https://discord.com/api/webhooks/1/token/slack", "json"),
         ("https://chat.googleapis.com/v1/spaces/A/messages?key=k", "text"),
+        ("https://events.pagerduty.com/v2/enqueue?routing_key=k", "pagerduty"),
+        ("https://events.eu.pagerduty.com/integration/k/enqueue", "pagerduty"),
     ],
 )
 def test_a_chat_is_recognized_by_its_url(url, form):
@@ -49,6 +52,42 @@ def test_teams_gets_an_adaptive_card():
     assert (message["type"], attachment["content"]["type"]) == ("message", "AdaptiveCard")
     assert attachment["contentType"] == "application/vnd.microsoft.card.adaptive"
     assert "12000 messages wait" in json.dumps(attachment)
+
+
+LINK = "https://ops.example/admin/tasks?app=shop&name=mail"
+
+
+@pytest.mark.parametrize(
+    ("form", "field", "line"),
+    [
+        ("json", "text", "https://ops.example/admin/tasks?app=shop&amp;name=mail"),
+        ("text", "text", LINK),
+        ("discord", "content", f"<{LINK}>"),
+    ],
+)
+def test_a_message_ends_with_the_link(form, field, line):
+    assert body(form, url=LINK)[field].splitlines()[-1] == line
+
+
+def test_a_card_has_a_button_for_the_link():
+    (attachment,) = body("teams", url=LINK)["attachments"]
+    assert [each["url"] for each in attachment["content"]["actions"]] == [LINK]
+
+
+@pytest.mark.parametrize("path", ["v2/enqueue?routing_key=KEY", "integration/KEY/enqueue"])
+def test_pagerduty_opens_an_incident_and_resolves_the_same_one(path):
+    def event(**changes):
+        target = f"https://events.pagerduty.com/{path}"
+        return json.loads(body_of(ALERT | changes, "pagerduty", target))
+
+    identity = {"routing_key": "KEY", "dedup_key": "1"}
+    trigger = event(url=LINK)
+    assert trigger.items() >= (identity | {"event_action": "trigger"}).items()
+    assert trigger["payload"]["summary"] == "queue-deep: orders (app shop): 12000 messages wait"
+    assert (trigger["payload"]["source"], trigger["payload"]["severity"]) == ("b1", "error")
+    assert [each["href"] for each in trigger["links"]] == [LINK]
+    assert len(event(reason="long " * 1_000)["payload"]["summary"]) == 1_024
+    assert event(state="resolved") == identity | {"event_action": "resolve"}
 
 
 GAP = "\N{ZERO WIDTH SPACE}"
@@ -112,6 +151,7 @@ def test_a_subject_is_text_too_and_the_fields_are_unchanged():
 
 @pytest.mark.parametrize("text", ["@everyone " * 1_000, "@" * 10_000, "a" * 10_000])
 def test_a_long_text_fits_a_message_and_leaves_no_code_open(text):
-    content = body("discord", subject=text, reason=text, cluster="c" * 128, branch="b" * 128)
+    where = {"cluster": "c" * 128, "branch": "b" * 128, "url": "u" * LINK_CHARS_MAX}
+    content = body("discord", subject=text, reason=text, **where)
     assert 1_000 < len(content["content"]) <= 2_000
-    assert [line.count("`") % 2 for line in content["content"].split("\n")] == [0, 0, 0]
+    assert [line.count("`") % 2 for line in content["content"].split("\n")] == [0, 0, 0, 0]

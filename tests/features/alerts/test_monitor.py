@@ -315,6 +315,7 @@ def test_targets_learn_what_happened_where(lookout, monkeypatch, caplog):
         "since": "1970-01-01T00:16:40Z",
         "branch": "b1",
         "cluster": "test",
+        "url": "https://ops.example/cyme/admin/instances/w1",
     }
     assert "checking for alerts failed" in caplog.text
 
@@ -424,3 +425,13 @@ def test_a_lost_broker_ends_neither_an_alert_nor_its_finding(lookout):
     lookout.status(InstanceState.RUNNING)
     lookout.wait(5)
     assert (lookout.watch.lasting_findings(), lookout.wait()) == ([], [])
+
+
+def test_an_alert_of_a_watch_names_its_app():
+    lookout = Lookout(branches=1, watched_app="shop")
+    lookout.targets.start()
+    lookout.lose_broker()
+    lookout.wait(30)
+    lookout.targets.stop(1.0)
+    (alert,) = lookout.target.received
+    assert (alert["kind"], alert["app"]) == ("broker-lost", "shop")

@@ -154,6 +154,7 @@ def check_alert(sent):
     assert title == "[FIRING] instance-disabled: w2 (app foo)"
     assert "no_such_module" in details
     alert.pop("reason")
+    assert alert.pop("url").endswith("/admin/instances/w2")
     assert alert == {
         "kind": "instance-disabled",
         "state": "firing",

@@ -16,6 +16,7 @@ const FORMATS = [
   ["teams", "Microsoft Teams"],
   ["discord", "Discord"],
   ["text", "Google Chat"],
+  ["pagerduty", "PagerDuty"],
 ];
 
 export function mount(root, /** @type {Context} */ context) {
