@@ -6,7 +6,7 @@ import logging
 import secrets
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import Any
+from typing import Any, Protocol
 
 import falcon
 import msgspec
@@ -139,6 +139,14 @@ _RESOURCES = (
 )
 
 
+class Extension(Protocol):
+    """Further routes, which replace those of the same paths. It is also the first guard."""
+
+    def routes(self, metrics: MetricsCollector, authenticator: Authenticator) -> list[Route]: ...
+
+    def process_request(self, req: ApiRequest, resp: falcon.Response) -> None: ...
+
+
 def routes(service: Service, streams: Broadcaster) -> list[Route]:
     """Return the routes of the resources that the API reference documents."""
     resources = [resource(service) for resource in _RESOURCES]
@@ -154,6 +162,7 @@ def create_app(
     allowed_hosts: Iterable[str] = (),
     streams: Broadcaster | None = None,
     measures: Callable[[], BranchMeasures] = BranchMeasures,
+    extension: Extension | None = None,
 ) -> falcon.App[ApiRequest, falcon.Response]:
     """Build the HTTP API of a branch.
 
@@ -176,13 +185,18 @@ def create_app(
         *routes(service, streams),
         *routes_of(MetricsResource(metrics), LoginResource(service, authenticator)),
     ]
+    description = DescriptionResource(list(served))
+    if extension is not None:
+        served += extension.routes(metrics, authenticator)
     public = {
         route.template
         for route in served
         if all(described.role is None for described in route.operations.values())
     }
-    guard = _Guard(authenticator, public)
-    app = falcon.App(request_type=ApiRequest, middleware=(meter, Auditor(service, served), guard))
+    app = falcon.App(request_type=ApiRequest, middleware=(meter, Auditor(service, served)))
+    if extension is not None:
+        app.add_middleware(extension)
+    app.add_middleware(_Guard(authenticator, public))
     app.add_middleware(AppScopeGuard(service))
     if service.watching.app is not None:
         app.add_middleware(WatchedAppGuard(service.watching))
@@ -191,7 +205,7 @@ def create_app(
     app.add_error_handler(Exception, _answer_unforeseen)
     app.add_error_handler(falcon.HTTPError, _answer_falcon)
     app.add_error_handler(CymeError, partial(_answer_cyme, authenticator.policy))
-    for route in (*served, *routes_of(DescriptionResource(served))):
+    for route in (*served, *routes_of(description)):
         route.add_to(app)
     page = PageResource()
     app.add_route(ROOT, page)

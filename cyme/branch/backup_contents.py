@@ -78,7 +78,7 @@ MACHINE_SETTINGS = frozenset({
     "id", "instance-dir", "db", "state-dir", "apply", "join", "alone", "advertise", "usual-address",
     "address", "bind", "cluster-address", "cluster-secret", "without-http", "tls-cert", "tls-key",
     "auto-tls", "insecure", "alert-secret-file", "logfile", "detach", "pidfile", "uid", "gid",
-    "workdir", "capacity", "prune", "admin-token", "admin-token-file",
+    "workdir", "capacity", "prune", "unix-socket", "admin-token", "admin-token-file",
 })  # fmt: skip
 
 _RECORDS_IN_A_PART = 500

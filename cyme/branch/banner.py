@@ -66,7 +66,7 @@ def facts_of(
     owned = base.records.count_owned(base.branch_id)
     instances = {0: "no instances yet", 1: "1 instance"}.get(owned, f"{owned} instances")
     rows = {
-        "HTTP": url or "none (--without-http)",
+        "HTTP": url or settings.unix_socket or "none (--without-http)",
         "page": url and f"{url}/admin/",
         "cluster": cluster.described(),
         "directory": directory,

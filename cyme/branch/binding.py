@@ -7,7 +7,7 @@ import socket
 import ssl
 
 from cyme.errors import SettingsError
-from cyme.http.server import listen, tls_context
+from cyme.http.server import listen, listen_at_path, tls_context
 from cyme.settings import Settings
 from cyme.text.urls import authority_of
 
@@ -19,6 +19,8 @@ def bind(settings: Settings) -> socket.socket | None:
     """
     if settings.without_http:
         return None
+    if settings.unix_socket is not None:
+        return listen_at_path(settings.unix_socket)
     listening = listen((settings.address.host, settings.address.port))
     if not (is_loopback(listening) or settings.serves_tls or settings.insecure):
         listening.close()
@@ -33,6 +35,8 @@ def bind(settings: Settings) -> socket.socket | None:
 
 def tls_of(settings: Settings) -> ssl.SSLContext | None:
     """Return the TLS context of the user's own certificate, or None if there is none."""
+    if settings.unix_socket is not None and (settings.tls_cert or settings.auto_tls):
+        raise SettingsError("--unix-socket serves no TLS. Let the proxy in front of it do that.")
     if settings.tls_cert is not None:
         return tls_context(settings.tls_cert, settings.tls_key)
     if settings.tls_key is not None:
@@ -40,8 +44,15 @@ def tls_of(settings: Settings) -> ssl.SSLContext | None:
     return None
 
 
+def on_network(listening: socket.socket | None) -> socket.socket | None:
+    """Return a socket if it has a host and a port."""
+    return None if listening is None or listening.family == socket.AF_UNIX else listening
+
+
 def is_loopback(listening: socket.socket) -> bool:
-    """Return whether only this machine can reach a socket."""
+    """Return whether only this machine can reach a socket. A proxy is behind a Unix socket."""
+    if on_network(listening) is None:
+        return False
     address = ipaddress.ip_address(listening.getsockname()[0].partition("%")[0])
     mapped = getattr(address, "ipv4_mapped", None)
     return bool((mapped or address).is_loopback)

@@ -176,13 +176,16 @@ def _check_watching(loaded: Loaded) -> None:
     sources = {key.replace("-", "_"): source for key, source in loaded.sources.items()}
     named = ("watch_key_prefix", "watch_control_exchange", "watch_event_exchange")
     of_code = ("watch_app", "watch_command", "watch_python")
-    of_app = ("watch_name", "watch_show_arguments")
+    of_app = ("watch_name", "watch_show_arguments", "flower")
     given = [each for each in (*of_code, *named, *of_app) if getattr(settings, each)]
     for name in given:
         if not settings.watch:
             raise SettingsError(f"{sources[name]}: it needs --watch.")
         if settings.watches_application and name in named:
             raise SettingsError(f"{sources[name]}: the application's own setting applies.")
+    for name in ("flower_open_api", "flower_buckets", "flower_purge"):
+        if name in sources and not settings.flower:
+            raise SettingsError(f"{sources[name]}: it needs --flower.")
     if settings.watch_app and settings.watch_command:
         raise SettingsError(f"{sources['watch_app']}: --watch-command chooses the application.")
     if settings.watch_python and not settings.watches_application:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from cyme.application.launch import source_of
 from cyme.application.loader import ApplicationLoader
-from cyme.branch.default_broker import DefaultBroker
+from cyme.branch.default_broker import LAST_RESORT, DefaultBroker
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S, ShutdownStack
 from cyme.errors import InvalidRequest, SettingsError, WorkerStartFailed
 from cyme.models.changes import spec_with
@@ -26,8 +26,9 @@ def watched_parameters(settings: Settings) -> dict[str, object]:
         python = settings.watch_python and str(settings.watch_python.absolute())
         parameters |= {"celery_app": settings.watch_app, "worker_command": settings.watch_command}
         parameters |= {"workdir": str(Path.cwd()), "python": python}
-    if settings.watch_show_arguments:
-        parameters["show_arguments"] = True
+    # Flower's ``format_task`` must also end the recording that an earlier start has begun.
+    if settings.watch_show_arguments or settings.flower:
+        parameters["show_arguments"] = settings.watch_show_arguments
     prefix = settings.watch_key_prefix
     given = {
         "broker_transport_options": prefix and json.dumps({"global_keyprefix": prefix}),
@@ -58,6 +59,8 @@ def broker_of_application(
     except WorkerStartFailed as exc:
         raise SettingsError(f"The application to watch does not load. {exc.detail}") from exc
     url = settings.broker or application.broker_url
+    if url is None and settings.flower:
+        url = LAST_RESORT.url
     if url is None:
         raise SettingsError(
             f"The application {name!r} names no broker. Give the URL of its workers' "

@@ -27,14 +27,15 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import asdict, dataclass
 from functools import partial
+from importlib import import_module
 
-from cyme.api.app import create_app
+from cyme.api.app import Extension, create_app
 from cyme.api.streaming.broadcaster import Broadcaster
 from cyme.application.known import KnownApplications
 from cyme.branch.alerting import alert_secret
 from cyme.branch.banner import BranchFacts, facts_of
 from cyme.branch.base import Base, open_base
-from cyme.branch.binding import host_names, is_loopback
+from cyme.branch.binding import host_names, is_loopback, on_network
 from cyme.branch.broker_access import BrokerParts, start_brokers
 from cyme.branch.certificates import BranchCertificate, hosts_of
 from cyme.branch.circles import AlertsCircle, SerializersCircle
@@ -120,7 +121,7 @@ def start_branch(
 
     base = open_base(loaded, lifetimes)
     note_own_address(loaded)
-    cluster = _start_cluster(base, listening, on_halt)
+    cluster = _start_cluster(base, on_network(listening), on_halt)
     _start_worker_lines(base)  # it starts before the workers, so it stops after them
     parts = _make_parts(base, cluster, secret)
     service = parts.service
@@ -144,7 +145,7 @@ def start_branch(
         for each in (base.default.warning, why_broker_is_silent, cluster.address_warning())
         if each
     ]
-    return facts_of(loaded, base, cluster, listening, warnings)
+    return facts_of(loaded, base, cluster, on_network(listening), warnings)
 
 
 def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Parts:
@@ -298,7 +299,7 @@ def _serve(
     tls: ssl.SSLContext | None,
 ) -> None:
     settings = base.settings
-    host, port = listening.getsockname()[:2]
+    host, port = listening.getsockname()[:2] if on_network(listening) else ("localhost", 0)
     streams = Broadcaster(parts.service)
     base.lifetimes.at_end(partial(streams.stop, PART_STOP_TIMEOUT_S))
     app = create_app(
@@ -309,6 +310,7 @@ def _serve(
         allowed_hosts=host_names(settings),
         streams=streams,
         measures=partial(_measures, base, parts, cluster),
+        extension=_flower(settings, parts.service) if settings.flower else None,
     )
     if settings.serves_tls:
         hosts = hosts_of(settings, host, cluster.links.calls_at)
@@ -316,6 +318,20 @@ def _serve(
     served = under_prefix(app, settings.url_prefix)
     server = HttpServer(served, (host, port), tls=tls, listening=listening)
     base.lifetimes.run(server, "serving HTTP", end_title="answering the last requests")
+
+
+def _flower(settings: Settings, service: Service) -> Extension:
+    """Build Flower's routes. Other branches do not load their modules."""
+    site = import_module("cyme.api.flower.site").FlowerSite(
+        service,
+        is_api_open=settings.flower_open_api,
+        is_read_only=settings.read_only,
+        buckets_s=settings.flower_buckets_s,
+        purge_s=settings.flower_purge_s,
+    )
+    service.telemetry.follow(site.counters.note)
+    extension: Extension = site
+    return extension
 
 
 def _measures(base: Base, parts: _Parts, cluster: ClusterSetup) -> BranchMeasures:

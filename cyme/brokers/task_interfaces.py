@@ -144,6 +144,13 @@ class TaskGateway(Protocol):
     def late_tasks(self, source: ApplicationSource, names: Collection[str]) -> Collection[str]:
         """Return which tasks of an application are acknowledged only when they are done."""
 
+    def abort(self, task_id: str, at: ApplicationSource | str, *, timeout_s: float) -> None:
+        """Store the state ``ABORTED`` in the result backend of an application, or at a URL.
+
+        Raises:
+            NotSupported: That backend stores no states.
+        """
+
     def reopen_chords(
         self,
         source: ApplicationSource,

@@ -25,6 +25,7 @@ SECTIONS: Mapping[str, Mapping[str, Entry]] = {
         "logs": Entry("Show the logs of workers, from all branches."),
         "events": Entry("Show or follow the events of the cluster."),
         "watch": Entry("Monitor the workers of a broker that Cyme did not start."),
+        "flower": Entry("Watch with Flower's options, API and metrics."),
         "inspect": Entry("Show the details of a watched worker.", "control"),
         "wait": Entry("Wait until an instance, a task or a queue is in a state."),
     },

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import click
 
 from cyme.cli.catalogue import ALIASES, ENTRIES, LISTS, NAMES, OVERVIEW
+from cyme.cli.flower.celery_options import leading_options
 from cyme.cli.options import APP, CONNECTION, CONTEXT_SETTINGS, LOCAL, NOWAIT
 from cyme.text.words import did_you_mean
 
@@ -27,6 +28,14 @@ _MORE = """\
 
 class Root(click.Group):
     """A group whose commands are loaded when they are called."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Set Celery's options aside if they precede ``flower``, as in ``cyme -A shop flower``."""
+        options, rest = leading_options(args)
+        if options and rest[:1] == ["flower"]:
+            ctx.meta["celery options"] = options
+            return super().parse_args(ctx, rest)
+        return super().parse_args(ctx, args)
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         del ctx

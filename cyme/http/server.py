@@ -44,6 +44,9 @@ _TURNED_AWAY_MAX = 32
 #: The most connections that are accepted beyond the limit while their admission is decided.
 _UNDECIDED_MAX = 32
 
+#: The address of both ends of a Unix socket.
+_UNIX_PEER = ("unix", 0)
+
 #: A WSGI application, as PEP 3333 describes it.
 Application = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
 
@@ -115,10 +118,15 @@ class HttpServer(WSGIServer):  # type: ignore[misc] # gevent is untyped
     def start(self) -> None:
         if self.closed:
             self.set_listener(listen(self.address))
-        host, port = self.address = self.address[:2]
+        if self.family == socket.AF_UNIX:
+            host, port = _UNIX_PEER
+            place = str(self.address)
+        else:
+            host, port = self.address = self.address[:2]
+            place = f"{self.scheme}://{host}:{port}"
         self.environ |= {"SERVER_NAME": host, "SERVER_PORT": str(port)}
         super().start()
-        logger.info("HTTP server listens on %s://%s:%d", self.scheme, host, port)
+        logger.info("HTTP server listens on %s", place)
 
     def stop(self, timeout_s: float) -> None:
         """Stop accepting, wait up to ``timeout_s`` for active requests, then close everything."""
@@ -132,6 +140,8 @@ class HttpServer(WSGIServer):  # type: ignore[misc] # gevent is untyped
 
     def handle(self, sock: Any, address: tuple[Any, ...]) -> None:
         """Serve one connection; pywsgi calls it in a greenlet of its own."""
+        if self.family == socket.AF_UNIX:
+            address = _UNIX_PEER
         origin = str(address[0])
         reason = self._why_not_admitted(origin)
         if reason is not None:
@@ -271,6 +281,28 @@ def listen(address: tuple[str, int]) -> socket.socket:
         raise AddressUnavailable(_why_not_bound(f"{host or '*'}:{port}", exc)) from exc
     listening.setblocking(False)
     return listening
+
+
+def listen_at_path(path: Path) -> socket.socket:
+    """Return a Unix socket that all users can connect to. It replaces that of an ended server."""
+    listening = socket.socket(socket.AF_UNIX)
+    try:
+        if path.is_socket() and not _answers(path):
+            path.unlink()
+        listening.bind(str(path))
+        path.chmod(0o666)
+        listening.listen(_BACKLOG)
+    except OSError as exc:
+        listening.close()
+        raise AddressUnavailable(f"Cannot listen on {path} ({exc.strerror or exc}).") from exc
+    listening.setblocking(False)
+    return listening
+
+
+def _answers(path: Path) -> bool:
+    with socket.socket(socket.AF_UNIX) as client:
+        client.settimeout(_KILL_S)
+        return client.connect_ex(str(path)) != errno.ECONNREFUSED
 
 
 def _why_not_bound(address: str, error: OSError) -> str:

@@ -49,6 +49,7 @@ class TaskRequest:
     expires: float | None = None  # when it expires, seconds since 1970 UTC
     #: The meaning depends on the broker. None uses the application's value.
     priority: int | None = None
+    is_unchecked: bool = False  # whether it is sent although the application lacks the task
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -103,6 +104,7 @@ class TaskOutcome:
     traceback: str | None = None
     #: Why the task has no result although it has ended; empty if it has one.
     note: str = ""
+    custom_state: str = ""  # the one that the task has stored itself, such as ``PROGRESS``
 
 
 PENDING = TaskOutcome(state=TaskState.PENDING)

@@ -29,6 +29,7 @@ LOOPBACK = "127.0.0.1"
 #: The default port for the cluster's calls. Heartbeats use the next one.
 CLUSTER_PORT = 7700
 DAY_S = 86_400.0
+YEAR_S = 366 * DAY_S
 _PORT_MAX = 65535
 _DEPTH_MAX = 10**12
 #: Linux has 32-bit user and group ids, and the highest value is reserved.
@@ -420,6 +421,12 @@ def seconds(least: float, most: float) -> SettingKind[float]:
         return value
 
     return parse
+
+
+@kind("SECONDS")
+def bucket(text: str) -> float:
+    """Read an upper bound of a histogram. A list in a settings file has only strings."""
+    return seconds(0.0, YEAR_S).parse(text)
 
 
 def count(least: int, most: int) -> SettingKind[int]:

@@ -16,7 +16,7 @@ from cyme.models.access import Role
 from cyme.models.branches import INSTANCES_MAX
 from cyme.models.names import WATCHED_APP
 from cyme.settings import kinds
-from cyme.settings.kinds import CLUSTER_PORT, DAY_S, LOOPBACK, Address
+from cyme.settings.kinds import CLUSTER_PORT, DAY_S, LOOPBACK, YEAR_S, Address
 from cyme.settings.rows import Setting, SettingsSection, setting
 from cyme.timers import timer_s
 
@@ -204,8 +204,22 @@ class Settings:
     )
     flower: bool = setting(
         kinds.switch,
-        "Take the place of Flower, as 'cyme flower' does. Viewers without a token then see the "
-        "stored arguments and results of tasks.",
+        "Serve Flower's API and metrics, as 'cyme flower' does. Viewers without a token then see "
+        "the stored arguments and results of tasks.",
+    )
+    flower_open_api: bool = setting(
+        kinds.switch, "Let anonymous callers use all of that API, unless --read-only is given."
+    )
+    flower_buckets_s: tuple[float, ...] = setting(
+        kinds.bucket,
+        "An upper bound in Flower's histogram of run times. May be repeated.",
+        default_text="0.005 to 10",
+        default=(),
+    )
+    flower_purge_s: float | None = setting(
+        kinds.seconds(0.0, YEAR_S),
+        "Remove a worker from Flower's metrics when it has been offline for so many seconds.",
+        default_text="never",
     )
     broker_idle_s: float | None = setting(
         kinds.seconds_or_off,
@@ -223,6 +237,12 @@ class Settings:
         "Serve no HTTP; the branch only keeps its workers running.",
         aliases=("--without-httpd",),
         section=SettingsSection.HTTP,
+    )
+    unix_socket: Path | None = setting(
+        kinds.path,
+        "Serve plain HTTP at this socket in place of the address, for a proxy. Every user who can "
+        "enter its directory can connect, and counts as a caller from another machine.",
+        default_text="none",
     )
     tls_cert: Path | None = setting(
         kinds.path,
@@ -501,7 +521,8 @@ class Settings:
 
     @property
     def serves_tls(self) -> bool:
-        return not self.without_http and (self.tls_cert is not None or self.auto_tls)
+        has_port = not (self.without_http or self.unix_socket)
+        return has_port and (self.tls_cert is not None or self.auto_tls)
 
     @property
     def has_automatic_certificate(self) -> bool:

@@ -25,6 +25,13 @@ def usual_state_dir(environ: Mapping[str, str]) -> Path | None:
     return base / "cyme"
 
 
+def is_writable(directory: Path) -> bool:
+    """Return whether a directory can be written, or created."""
+    path = directory.absolute()
+    nearest = next(each for each in (path, *path.parents) if os.access(each, os.F_OK))
+    return os.access(nearest, os.W_OK)
+
+
 def replace_file(path: Path, content: str | bytes) -> None:
     """Replace the content of a private file, atomically and durably."""
     fresh = path.with_name(f".{path.name}.{os.getpid()}")

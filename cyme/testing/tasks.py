@@ -32,6 +32,7 @@ from cyme.models.tasks import (
     SendOptions,
     TaskOutcome,
     TaskRequest,
+    TaskState,
     WebhookRequest,
 )
 
@@ -145,6 +146,12 @@ class FakeTaskGateway:
         self._raise_failure()
         self.sources.append(source)
         return self.late.intersection(names)
+
+    def abort(self, task_id: str, at: ApplicationSource | str, *, timeout_s: float) -> None:
+        """Give the task the outcome of an aborted one."""
+        del at, timeout_s
+        self._raise_failure()
+        self.outcomes[task_id] = TaskOutcome(state=TaskState.STARTED, custom_state="ABORTED")
 
     def reopen_chords(
         self,

@@ -66,6 +66,8 @@ WITH_NOWAIT = table("""
     apps delete
 """)
 REFUSING = table("dev | backup: all.backup")
+#: These read the command line of another program.
+FOREIGN = table("flower")
 
 
 def commands(group=root, words=()):
@@ -101,7 +103,7 @@ def scene(branch, url, cli, monkeypatch, tmp_path):
 
 
 def test_the_tables_have_every_command():
-    assert sorted([*OF_AN_APP, *OF_NO_APP, *REFUSING]) == sorted(dict(commands()))
+    assert sorted([*OF_AN_APP, *OF_NO_APP, *REFUSING, *FOREIGN]) == sorted(dict(commands()))
 
 
 @pytest.mark.parametrize("name", OF_AN_APP)

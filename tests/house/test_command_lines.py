@@ -61,6 +61,8 @@ def parse(command, arguments, name, parent=None):
     if isinstance(command, click.Group) and not arguments:
         return  # it prints its help
     ctx = command.make_context(name, list(arguments), parent)
+    if "celery options" in ctx.meta:
+        return  # they precede ``flower``, which takes any words
     if isinstance(command, click.Group):
         _, rest, _ = command.make_parser(ctx).parse_args(list(arguments))
         if rest and not _PLACEHOLDER.fullmatch(rest[0]):

@@ -11,6 +11,7 @@ import pytest
 from benchmarks.__main__ import ALONE
 from cyme.branch.setup.commands import init
 from cyme.branch.setup.leaving import leave
+from cyme.cli.flower.options import NAMES as FLOWER_OPTIONS
 from cyme.cli.root import root
 from cyme.settings.table import TABLE
 from tests.house.checkout import ROOT
@@ -50,6 +51,9 @@ FOREIGN_FLAGS = {
     *("--releases", "--seeds"),  # of the simulator
     *("--all", "--versions", "--without-celery-suite"),  # of bin/test
     *("--no-annotate", "--no-header", "--output-file", "--universal"),  # of uv pip compile
+    *("--no-color", "--skip-checks"),  # of celery
+    *(f"--{name.replace('_', '-')}" for name in FLOWER_OPTIONS),
+    *(f"--{name.partition('_')[0]}" for name in FLOWER_OPTIONS),  # a flag ends at an underscore
     "--skip-serve-logs",  # of Airflow
     *("--property", "--sync", "--unit", "--value"),  # of systemctl and journalctl
     *("--path", "--venv"),  # of Poetry and Pipenv

@@ -31,7 +31,10 @@ _QUESTIONS = frozenset({
     "/cluster/archives/{digest}",
 })  # fmt: skip
 
-_SENDS = frozenset({"/{app}/tasks", "/{app}/queue/{queue}", "/{app}/queue/{queue}/{url:path}"})
+_SENDS = frozenset({
+    "/{app}/tasks", "/{app}/queue/{queue}", "/{app}/queue/{queue}/{url:path}",
+    "/api/task/apply/{name}", "/api/task/async-apply/{name}", "/api/task/send-task/{name}",
+})  # fmt: skip
 
 #: These hand out all secrets of an app or of the cluster, so they are kept like changes.
 _EXPORTS = frozenset({"/cluster/backup", "/{app}/invocations"})

@@ -136,6 +136,11 @@ class ApplicationTasks:
         )
         return frozenset(answer["late"])
 
+    def abort(self, task_id: str, *, timeout_s: float) -> None:
+        answer = self._request("abort the task", {"abort": task_id}, timeout_s)
+        if "why" in answer:
+            raise NotSupported(f"The task cannot be aborted: {answer['why']}.")
+
     def reopen(
         self,
         chords: Sequence[KeptChord],

@@ -234,6 +234,10 @@ class CeleryTaskGateway:
     def late_tasks(self, source: ApplicationSource, names: Collection[str]) -> Collection[str]:
         return self._asked(source).late_tasks(names)
 
+    def abort(self, task_id: str, at: ApplicationSource | str, *, timeout_s: float) -> None:
+        source = reader_of(Broker(at)) if isinstance(at, str) else at
+        self._asked(source).abort(task_id, timeout_s=timeout_s)
+
     def reopen_chords(
         self,
         source: ApplicationSource,

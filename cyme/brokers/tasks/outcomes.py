@@ -49,6 +49,7 @@ def outcome_of(payload: bytes) -> TaskOutcome:
         state=state,
         result=result,
         traceback=traceback if isinstance(traceback, str) else None,
+        custom_state="" if meta["status"] in _STATES else meta["status"],
     )
 
 

@@ -15,11 +15,12 @@ from cyme.brokers.keys import broker_key
 from cyme.cli import environment
 from cyme.cli.commands.dev import check_worker_command
 from cyme.cli.exits import BadUsage
+from cyme.cli.flower.options import PROTECTING
 from cyme.cli.options import command, option
 from cyme.cli.session import Session
 from cyme.models.names import WATCHED_APP
 from cyme.models.records import Broker
-from cyme.store.files import usual_state_dir
+from cyme.store.files import is_writable, usual_state_dir
 from cyme.windows import IS_WINDOWS, needs_wsl
 
 _BROKER, _APP, _COMMAND = "CYME_BROKER", "CYME_WATCH_APP", "CYME_WATCH_COMMAND"
@@ -122,6 +123,7 @@ def watch(
     if url_prefix is not None:
         variables["CYME_URL_PREFIX"] = url_prefix
     session.given.warn_of_unread()
+    _warn_of_flower(session)
     # The new program replaces this one, so a password leaves the process list. -P keeps a module in
     # the current directory, such as a project's celery.py, from shadowing a library.
     arguments = [sys.executable, "-P", "-m", "cyme.branch", "--watch", *words[len(given) :]]
@@ -137,7 +139,7 @@ def _with_fleet_file(path: str | None, *, prunes: bool) -> dict[str, str]:
 
 def _with_read_only(session: Session, state: Path, own: Path) -> dict[str, str]:
     """Return the variables with which a watch starts although only its volume can be written."""
-    if os.access(state, os.F_OK) or _is_writable(state) or not _is_writable(own):
+    if os.access(state, os.F_OK) or is_writable(state) or not is_writable(own):
         return {}
     shared = own / "state"
     session.warn(
@@ -147,11 +149,11 @@ def _with_read_only(session: Session, state: Path, own: Path) -> dict[str, str]:
     return {"CYME_STATE_DIR": str(shared)}
 
 
-def _is_writable(directory: Path) -> bool:
-    """Return whether a directory can be written, or created."""
-    path = directory.absolute()
-    nearest = next(each for each in (path, *path.parents) if os.access(each, os.F_OK))
-    return os.access(nearest, os.W_OK)
+def _warn_of_flower(session: Session) -> None:
+    """Somebody who comes from Flower may believe that its variables protect a watch."""
+    for name in PROTECTING:
+        if environment.variable(variable := f"FLOWER_{name.upper()}"):
+            session.warn(f"{variable} does not protect a watch. Only 'cyme flower' reads it.")
 
 
 def _cluster_name(identity: str) -> str:

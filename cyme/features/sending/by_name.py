@@ -17,7 +17,7 @@ from cyme.features.sending.access import check_may_send
 from cyme.greenlets.rate_limit import RateLimit
 from cyme.models.access import Caller, Role, require
 from cyme.models.prepared_tasks import Sending
-from cyme.models.records import App, Queue
+from cyme.models.records import EPOCH_STAMP, App, Queue, QueueName
 from cyme.models.tasks import TaskRequest
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.peers.remote import remote
@@ -74,6 +74,8 @@ class TaskSending(UseCases):
         expires_s: float | None = None,
         expires: float | None = None,
         priority: int | None = None,
+        task_id: str | None = None,
+        is_unchecked: bool = False,
         caller: Caller,
         timeout_s: float,
     ) -> str:
@@ -81,7 +83,8 @@ class TaskSending(UseCases):
 
         The application's settings for the task apply: its route, serializer, priority and limits.
         ``queue`` is required for an app without an application of its own. ``eta`` and ``expires``
-        are Unix times.
+        are Unix times. With ``is_unchecked``, the task and its queue need not be known, as in
+        Celery's ``send_task``.
 
         Raises:
             Conflict: The application sent nothing, for example because the task waits already.
@@ -97,29 +100,27 @@ class TaskSending(UseCases):
         now = self._clock.wall()
         source = self._applications.source_of(record)
         is_watched = self._unmanaged_workers.is_watched_app(app)
-        if (
-            is_watched
-            and source is None
-            and queue is None
-            and self._records.queue(app, USUAL_QUEUE)
-        ):
+        has_usual_queue = is_unchecked or (is_watched and self._records.queue(app, USUAL_QUEUE))
+        if source is None and queue is None and has_usual_queue:
             queue = USUAL_QUEUE
         request = TaskRequest(
             # An id that a branch generates identifies the result as one that Cyme keeps.
-            id=self._gateway.new_id() if source is None else str(uuid4()),
+            id=task_id or (self._gateway.new_id() if source is None else str(uuid4())),
             name=name,
             arguments=json.dumps([list(args), dict(kwargs or {})]),
             queue=queue,
             eta=eta if countdown_s is None else now + countdown_s,
             expires=expires if expires_s is None else now + expires_s,
             priority=priority,
+            is_unchecked=is_unchecked,
         )
         if source is None:
             self._embedded.check_reached(record)
             self._send_plainly(record, request, timeout_s)
         else:
-            self._check_name(record, name, timeout_s)
-            if queue is not None:
+            if not is_unchecked:
+                self._check_name(record, name, timeout_s)
+            if queue is not None and not is_unchecked:
                 self._find.destination(app, queue)  # or a typo would create a queue
             left_s = self._deadlines.left_s(deadline)
             request = replace(request, id=self._send_by_application(record, request, left_s))
@@ -156,12 +157,8 @@ class TaskSending(UseCases):
         self._writes.record("tasks.sent", caller, action, app=app, uuid=request.id)
 
     def _send_plainly(self, app: App, request: TaskRequest, timeout_s: float) -> None:
-        queue = self._find.destination(app.name, request.queue)
+        queue = self._plain_destination(app, request)
         broker = self._find.broker_of(app)
-        if self._unmanaged_workers.is_watched_app(app.name):
-            task_names = sorted(self._unmanaged_workers.watched_tasks(broker, app.name))
-            _check_among(task_names, request.name, "no watched worker has the")
-            queue = undeclared(queue)
         self._gateway.send_task(
             request,
             broker=broker,
@@ -172,6 +169,16 @@ class TaskSending(UseCases):
         self._telemetry.note_sent(
             broker, uuid=request.id, name=request.name, app=app.name, queue=queue.name, url=""
         )
+
+    def _plain_destination(self, app: App, request: TaskRequest) -> Queue:
+        if request.is_unchecked and request.queue is not None:
+            return undeclared(Queue(app=app.name, name=QueueName(request.queue), stamp=EPOCH_STAMP))
+        queue = self._find.destination(app.name, request.queue)
+        if not self._unmanaged_workers.is_watched_app(app.name):
+            return queue
+        task_names = self._unmanaged_workers.watched_tasks(self._find.broker_of(app), app.name)
+        _check_among(sorted(task_names), request.name, "no watched worker has the")
+        return undeclared(queue)
 
     def _check_name(self, app: App, name: str, timeout_s: float) -> None:
         """Check that an application has a task. Reload changed code before refusing a name."""

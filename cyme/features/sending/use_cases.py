@@ -100,6 +100,19 @@ class Tasks(UseCases):
         record = self._asked(app, task_id)
         return self._now(record, task_id, self._known(record, task_id, timeout_s=timeout_s))
 
+    def stored_outcome(self, app: str, task_id: str, *, timeout_s: float) -> TaskOutcome:
+        """Return the outcome that the result backend has, whatever the task's events show."""
+        return self._known(self._asked(app, task_id), task_id, timeout_s=timeout_s)
+
+    def abort(self, app: str, task_id: str, *, caller: Caller, timeout_s: float) -> None:
+        """Ask an ``AbortableTask`` to end. The application must be on this branch."""
+        require(caller, Role.OPERATOR, "abort tasks")
+        record = self._asked(app, task_id)
+        at = self._applications.source_of(record) or self._applications.results_of(record)
+        if at is None:
+            raise NotSupported(f"The app {app!r} has no result backend to store an abort in.")
+        self._gateway.abort(task_id, at, timeout_s=timeout_s)
+
     def _known(
         self,
         app: App,

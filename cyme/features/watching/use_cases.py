@@ -23,6 +23,8 @@ from cyme.reports.unmanaged_workers import UnmanagedWorkers
 #: A worker has this long to answer one question, and to perform a command, in seconds.
 WATCHED_REPLY_TIMEOUT_S: Final = 5.0
 COMMAND_TIMEOUT_S: Final = 10.0
+#: A question to several workers waits this long for the silent ones, in seconds.
+INSPECT_TIMEOUT_S: Final = 2.0
 
 #: A worker copies the time limits of its tasks when it connects, and when its pool restarts.
 _LATER: Final = "; Celery applies them after pool_restart"
@@ -63,6 +65,31 @@ class WatchedWorkers(UseCases):
             revoked=[str(each) for each in _list(self._ask(node, "revoked", {}))[-TASKS_MAX:]],
             conf=_map(self._ask(node, "conf", {})),
         )
+
+    def inspect(self, nodes: Sequence[str], questions: Sequence[str]) -> dict[str, dict[str, Any]]:
+        """Return the answers to ``celery inspect`` by worker and question. They may have secrets.
+
+        A worker that misses one question gets no further ones.
+        """
+        control = self._brokers.control(self._unmanaged_workers.watched_broker)
+        by_node: dict[str, dict[str, Any]] = {}
+        for question in questions:
+            if not nodes:
+                break
+            arguments = QUESTIONS[question] if question == Holding.ACTIVE else {}
+            answers = control.ask(nodes, question, arguments, timeout_s=INSPECT_TIMEOUT_S)
+            nodes = list(answers)
+            for node, answer in answers.items():
+                by_node.setdefault(node, {})[question] = answer
+        return by_node
+
+    def revoke(self, uuid: str, *, signal: str | None, caller: Caller) -> None:
+        """Broadcast Celery's ``revoke``; a running task gets ``signal``. No queue is searched."""
+        require(caller, Role.OPERATOR, "revoke tasks")
+        arguments = {"task_id": uuid, "terminate": signal is not None, "signal": signal}
+        control = self._brokers.control(self._unmanaged_workers.watched_broker)
+        control.tell_all("revoke", arguments, timeout_s=COMMAND_TIMEOUT_S)
+        self._writes.record("tasks.cancelled", caller, f"task {uuid} revoked")
 
     def control(
         self, node: str, command: str, given: Mapping[str, object], *, caller: Caller

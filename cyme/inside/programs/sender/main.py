@@ -35,6 +35,8 @@ These act:
     queue is declared.
 ``{"send": TaskRequest}``, ``{"run": RunRequest}``
     The task is sent; ``inside.sending`` has the answers.
+``{"abort": id}``
+    ``{}``: the result backend has the state ``ABORTED`` for the task; or ``why`` not.
 ``{"reopen": {"chords": [KeptChord], "again": [id], "is_dry_run": false}}``
     ``{}``: failed chords wait for some tasks again; or the ``ChordRefusal``, and nothing changed.
 ``{"broker": {"action": ..., "of": ..., "until": monotonic seconds}}``
@@ -64,7 +66,7 @@ from cyme.inside.programs.sender.broker import at_broker
 from cyme.inside.programs.sender.chords import reopen
 from cyme.inside.programs.sender.django_beat import note_runs
 from cyme.inside.programs.sender.logins import tried_logins
-from cyme.inside.programs.sender.results import plain, results
+from cyme.inside.programs.sender.results import aborted, plain, results
 from cyme.inside.programs.sender.sending import (
     last_line,
     prepared,
@@ -100,6 +102,7 @@ ANSWERS: dict[str, Callable[[Any, Any], dict[str, Any]]] = {
     "decode": decoded,
     "send": sent,
     "run": run_sent,
+    "abort": aborted,
     "prepare": lambda app, requests: {"prepared": [prepared(app, each) for each in requests]},
     "beat": lambda app, asked: beat_schedule(app, **asked),
     "reopen": lambda app, asked: reopen(app, **asked),

@@ -57,6 +57,15 @@ def meta_of(app: Any, task_id: str) -> Any:
         return {"status": "FAILURE", "result": unreadable}
 
 
+def aborted(app: Any, task_id: str) -> dict[str, Any]:
+    """Store the state that ``AbortableTask.is_aborted`` looks for."""
+    why = why_not_kept(app)
+    if why:
+        return {"why": why}
+    app.backend.store_result(task_id, None, "ABORTED")
+    return {}
+
+
 def results(app: Any, ids: list[str]) -> dict[str, Any]:
     note = why_not_kept(app)
     if note:

@@ -48,7 +48,8 @@ def _note_published(sender: str, headers: Any = None, body: Any = None, **_: Any
 
 def sent(app: Any, request: dict[str, Any]) -> dict[str, Any]:
     """Send a ``TaskRequest``."""
-    return _unknown(app, request["name"]) or _sent(app, _call_of(request), request["id"])
+    refusal = None if request.get("is_unchecked") else _unknown(app, request["name"])
+    return refusal or _sent(app, _call_of(request), request["id"])
 
 
 def prepared(app: Any, request: dict[str, Any]) -> dict[str, Any]:

@@ -1,0 +1,177 @@
+"""Flower's metrics and its health check, which need no password."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from typing import Any, NamedTuple
+
+import falcon
+
+from cyme.api.auth import Authenticator
+from cyme.api.flower.counters import EventCounters
+from cyme.api.flower.fleet import Fleet
+from cyme.api.metering.collector import MetricsCollector
+from cyme.api.metrics import TEXT_FORMAT
+from cyme.api.operations import ApiRequest, operation
+from cyme.errors import CymeError
+from cyme.greenlets.late_import import late_import
+from cyme.latest import Latest
+from cyme.models.access import Caller
+from cyme.models.task_events import RECEIVED, STARTED
+from cyme.monitoring.heard_workers import WORKERS_MAX
+from cyme.monitoring.recent_tasks import SeenTask
+from cyme.service.service import Service
+
+
+class WorkerGauges(NamedTuple):
+    is_online: bool
+    active: int
+    seen_at: float
+
+
+class FlowerCollector:
+    """The six metrics of Flower. The gauges come from the present state, so they never drift.
+
+    Args:
+        purge_s: A worker's series end when it has been offline for so many seconds; None for never.
+    """
+
+    def __init__(
+        self, service: Service, fleet: Fleet, counters: EventCounters, purge_s: float | None
+    ) -> None:
+        self._service = service
+        self._fleet = fleet
+        self._counters = counters
+        self._purge_s = purge_s
+        # The watch forgets a worker after an hour, which must not end the alert that it is offline.
+        self._workers: Latest[str, WorkerGauges] = Latest(WORKERS_MAX)
+
+    def workers(self) -> Mapping[str, WorkerGauges]:
+        """Return the workers that are not purged, by node name."""
+        known = {each.node: each for each in self._fleet.all()}
+        for node in self._workers.keys() - known.keys():
+            self._workers[node] = WorkerGauges(False, 0, self._workers[node].seen_at)
+        for node, worker in known.items():
+            is_online = self._fleet.is_online(worker)
+            active = worker.heard.active if is_online and worker.heard else 0
+            self._workers[node] = WorkerGauges(is_online, active, worker.seen_at)
+        if self._purge_s is not None:
+            self._purge(self._service.events.now() - self._purge_s)
+        return self._workers
+
+    def _purge(self, before: float) -> None:
+        offline = {node: each for node, each in self._workers.items() if not each.is_online}
+        purged = {node for node, each in offline.items() if each.seen_at <= before}
+        self._counters.forget(purged)
+        for node in purged:
+            del self._workers[node]
+
+    def collect(self) -> list[Any]:
+        core = late_import("prometheus_client.core")
+        workers = self.workers()
+        return [
+            *self._of_workers(core, workers),
+            *self._of_events(core),
+            *self._of_held_tasks(core, workers),
+        ]
+
+    def _of_workers(self, core: Any, workers: Mapping[str, WorkerGauges]) -> Iterator[Any]:
+        online = core.GaugeMetricFamily(
+            "flower_worker_online", "Whether a worker is online.", labels=["worker"]
+        )
+        active = core.GaugeMetricFamily(
+            "flower_worker_number_of_currently_executing_tasks",
+            "The tasks that a worker is running.",
+            labels=["worker"],
+        )
+        for node, worker in workers.items():
+            online.add_metric([node], worker.is_online)
+            active.add_metric([node], worker.active)
+        yield from (online, active)
+
+    def _of_events(self, core: Any) -> Iterator[Any]:
+        events = core.CounterMetricFamily(
+            "flower_events", "The events of tasks.", labels=["worker", "task", "type"]
+        )
+        runtimes = core.HistogramMetricFamily(
+            "flower_task_runtime_seconds", "The run times of tasks.", labels=["worker", "task"]
+        )
+        for labels, row in self._counters.rows.items():
+            for kind, count in row.events.items():
+                events.add_metric([*labels, f"task-{kind}"], count)
+            if row.runtimes.total:
+                bounds = [*map(str, row.runtimes.bounds), "+Inf"]
+                buckets = list(zip(bounds, row.runtimes.up_to(), strict=True))
+                runtimes.add_metric(labels, buckets, row.runtimes.total)
+        yield from (events, runtimes)
+
+    def _of_held_tasks(self, core: Any, workers: Mapping[str, WorkerGauges]) -> Iterator[Any]:
+        prefetched = core.GaugeMetricFamily(
+            "flower_worker_prefetched_tasks",
+            "The tasks without an ETA that a worker has received and not started.",
+            labels=["worker", "task"],
+        )
+        waited = core.GaugeMetricFamily(
+            "flower_task_prefetch_time_seconds",
+            "How long the latest running task had waited in its worker.",
+            labels=["worker", "task"],
+        )
+        counts: Counter[tuple[str, str]] = Counter()
+        waits_s = {}
+        for task in self._held(workers):
+            if task.kind is RECEIVED:
+                counts[task.worker, task.name] += 1
+            elif task.started_at and task.received_at:
+                waits_s[task.worker, task.name] = task.started_at - task.received_at
+        for labels, row in self._counters.rows.items():
+            if row.events[RECEIVED]:
+                prefetched.add_metric(labels, counts[labels])
+            if row.events[STARTED]:
+                waited.add_metric(labels, waits_s.get(labels, 0.0))
+        yield from (prefetched, waited)
+
+    def _held(self, workers: Mapping[str, WorkerGauges]) -> Iterator[SeenTask]:
+        online = {node for node, each in workers.items() if each.is_online}
+        for ledger in self._service.telemetry.collecting.ledgers().values():
+            yield from (
+                it for it in ledger.recents.held() if it.worker in online and not it.has_eta
+            )
+
+
+class FlowerMetricsResource:
+    def __init__(
+        self, of_flower: FlowerCollector, of_cyme: MetricsCollector, authenticator: Authenticator
+    ) -> None:
+        self._of_flower = of_flower
+        self._of_cyme = of_cyme
+        self._authenticator = authenticator
+
+    @operation("Check whether the branch is alive", "GET /healthcheck", is_public=True, takes=None)
+    def check_health(self, req: ApiRequest) -> None:
+        req.resp.content_type = falcon.MEDIA_TEXT
+        req.resp.text = "OK"
+
+    @operation("Show the metrics", "GET /metrics", is_public=True, takes=None)
+    def show_metrics(self, req: ApiRequest) -> None:
+        """Add Cyme's own metrics only for a caller who has logged in, as they say more."""
+        prometheus = late_import("prometheus_client")
+        registry = prometheus.CollectorRegistry(auto_describe=False)
+        caller = self._logged_in(req)
+        if caller is not None and caller.app is not None:
+            registry.register(self._of_cyme.of_app(caller.app))
+        else:
+            registry.register(self._of_flower)
+            prometheus.ProcessCollector(registry=registry)
+            if caller is not None:
+                registry.register(self._of_cyme)
+        req.resp.content_type = TEXT_FORMAT
+        req.resp.data = prometheus.generate_latest(registry)
+
+    def _logged_in(self, req: ApiRequest) -> Caller | None:
+        with suppress(CymeError):
+            caller = self._authenticator.caller(req.env)
+            if caller.has_token or caller.is_user:
+                return caller
+        return None

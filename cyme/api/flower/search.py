@@ -1,0 +1,118 @@
+"""Flower's language for searching tasks.
+
+A query has terms such as ``4711``, ``"two words"``, ``state:FAILURE`` or ``kwargs:user=ann``. Terms
+beside each other must all match. ``AND`` says the same and binds more tightly than ``OR``, and
+parentheses group. Case does not matter in a term.
+"""
+
+from __future__ import annotations
+
+import ast
+import re
+from collections import deque
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+from cyme.monitoring.vitals import TaskSighting
+
+_FIELDS: Final = ("name", "state", "worker", "args", "kwargs", "result")
+
+#: These limits are Flower's.
+_CHARS_MAX: Final = 2048
+_TOKENS_MAX: Final = 128
+_PART_CHARS_MIN: Final = 3
+
+#: A parenthesis, a term that may have quoted parts, or a quote that is not closed.
+_TOKEN: Final = re.compile(r"""[()]|(?:\\["\\]|"(?:\\["\\]|[^"])*+"|[^\s()"])++|\"""")
+_QUOTING: Final = re.compile(r"""\\(["\\])|\"""")
+
+Test = Callable[[TaskSighting], bool]
+
+
+class BadQuery(ValueError):
+    """A query that the language does not have."""
+
+
+def compiled(query: str) -> Test:
+    """Return the test of a query that is not empty, or raise ``BadQuery``."""
+    tokens = deque(_TOKEN.findall(query[:_CHARS_MAX]))
+    if len(query) > _CHARS_MAX or len(tokens) > _TOKENS_MAX:
+        raise BadQuery("The query is too long.")
+    test = _alternatives(tokens)
+    if tokens:
+        raise BadQuery("A parenthesis closes that is not open.")
+    return test
+
+
+def _alternatives(tokens: deque[str]) -> Test:
+    tests = [_conjunction(tokens)]
+    while _take(tokens, "OR"):
+        tests.append(_conjunction(tokens))
+    return lambda task: any(test(task) for test in tests)
+
+
+def _conjunction(tokens: deque[str]) -> Test:
+    tests = [_operand(tokens)]
+    while tokens and tokens[0] not in {"OR", ")"}:
+        _take(tokens, "AND")
+        tests.append(_operand(tokens))
+    return lambda task: all(test(task) for test in tests)
+
+
+def _operand(tokens: deque[str]) -> Test:
+    if _take(tokens, "("):
+        test = _alternatives(tokens)
+        if not _take(tokens, ")"):
+            raise BadQuery("A parenthesis is not closed.")
+        return test
+    if not tokens or tokens[0] in {"AND", "OR", ")"}:
+        raise BadQuery("A search term is missing.")
+    return _term(tokens.popleft())
+
+
+def _take(tokens: deque[str], token: str) -> bool:
+    """Remove a token if it is the next one."""
+    is_next = bool(tokens) and tokens[0] == token
+    if is_next:
+        tokens.popleft()
+    return is_next
+
+
+def _term(token: str) -> Test:
+    if token == '"':  # noqa: S105 - no password
+        raise BadQuery("A quote is not closed.")
+    text = _QUOTING.sub(r"\1", token).casefold()
+    if token == "NOT" or text.startswith("-"):  # noqa: S105 - no password
+        raise BadQuery("A term cannot be negated.")
+    field, colon, value = text.partition(":")
+    if not colon or field not in _FIELDS:
+        return _containing(("uuid", *_FIELDS), text)
+    if field == "state" and value:
+        return lambda task: task.state.casefold() == value
+    if field == "kwargs" and "=" in value:
+        key, _, item = value.partition("=")
+        return partial(_has_argument, key.strip(), item.strip())
+    return _containing((field,), value)
+
+
+def _containing(fields: tuple[str, ...], part: str) -> Test:
+    if len(part.strip()) < _PART_CHARS_MIN:
+        raise BadQuery(f"A search term needs at least {_PART_CHARS_MIN} characters.")
+    return lambda task: any(part in (getattr(task, each) or "").casefold() for each in fields)
+
+
+def _has_argument(key: str, item: str, task: TaskSighting) -> bool:
+    text = task.kwargs or ""
+    kwargs = value_of(text) if key in text.casefold() else None
+    if not isinstance(kwargs, dict):
+        return False
+    return any(f"{name}={it}".casefold() == f"{key}={item}" for name, it in kwargs.items())
+
+
+def value_of(written: str) -> object:
+    """Return the value that an event has written with ``repr``, or else that text."""
+    try:
+        return ast.literal_eval(written)
+    except (ValueError, SyntaxError, TypeError, RecursionError):
+        return written

@@ -1,0 +1,234 @@
+"""Flower's routes that read the task history."""
+
+from __future__ import annotations
+
+import heapq
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from datetime import UTC, datetime
+from functools import partial
+from itertools import islice
+from typing import Any, Final
+
+import msgspec
+
+from cyme.api.flower import search
+from cyme.api.flower.arguments import Arguments, refusal
+from cyme.api.flower.counters import EventCounters
+from cyme.api.operations import ApiRequest, operation
+from cyme.errors import NotFound
+from cyme.models.tasks import TaskState
+from cyme.monitoring.task_charts import STEPS_MIN, ChartFilter
+from cyme.monitoring.task_filter import LIMIT_MAX, TaskFilter
+from cyme.monitoring.vitals import TaskSighting
+from cyme.reports.tasks import SELECTED_MAX
+from cyme.service.service import Service
+
+#: The keys that a list can be sorted by. A task without the value comes first.
+_SORT_KEYS: Final[Mapping[str, Callable[[TaskSighting], Any]]] = {
+    "name": lambda task: task.name.casefold(),
+    "state": lambda task: task.state,
+    "received": lambda task: task.received_at or 0.0,
+    "started": lambda task: task.started_at or 0.0,
+}
+
+#: The field that has the time at which a task has reached a state.
+_MOMENTS: Final[Mapping[str, str]] = {
+    TaskState.SUCCESS: "succeeded",
+    TaskState.FAILURE: "failed",
+    TaskState.RETRY: "retried",
+    TaskState.REVOKED: "revoked",
+    TaskState.REJECTED: "rejected",
+}
+
+
+class FlowerTask(msgspec.Struct, kw_only=True, gc=False):
+    """A task with all of Flower's fields. The history does not keep the last four."""
+
+    uuid: str
+    name: str | None
+    state: str
+    worker: str | None
+    args: str | None
+    kwargs: str | None
+    result: str | None
+    exception: str | None
+    traceback: str | None
+    retries: int
+    runtime: float | None
+    eta: str | None
+    routing_key: str | None
+    timestamp: float
+    sent: float | None
+    received: float | None
+    started: float | None
+    succeeded: float | None = None
+    failed: float | None = None
+    retried: float | None = None
+    revoked: float | None = None
+    rejected: float | None = None
+    root: str
+    root_id: str
+    parent: str | None
+    parent_id: str | None
+    children: Sequence[str]
+    expires: None = None
+    exchange: None = None
+    clock: None = None
+    client: None = None
+
+
+class FlowerTasksResource:
+    def __init__(self, service: Service, counters: EventCounters) -> None:
+        self._service = service
+        self._counters = counters
+
+    @operation("List tasks", "GET /api/tasks", takes=None)
+    def list_tasks(self, req: ApiRequest) -> Mapping[str, object]:
+        given = Arguments(req)
+        limit = given.whole("limit")
+        offset = _within_history(given.whole("offset") or 0)
+        end = offset + _within_history(SELECTED_MAX if limit is None else limit)
+        try:
+            tests = _tests_of(given)
+        except search.BadQuery as exc:
+            req.resp.status = 400
+            return {"error": str(exc)}
+        sort_by = given.text("sort_by")
+        wanted = _filter_of(given, SELECTED_MAX if tests or sort_by else end)
+        found = self._service.task_reports.matching(wanted)
+        matches = (task for task in found if all(test(task) for test in tests))
+        tasks = _first_sorted(matches, sort_by, end) if sort_by else list(islice(matches, end))
+        return self._listed(tasks[offset:])
+
+    def _listed(self, tasks: Sequence[TaskSighting]) -> dict[str, FlowerTask]:
+        # Only a lookup by id has the traceback.
+        failed = [task.uuid for task in tasks if task.exception][:LIMIT_MAX]
+        details = self._service.task_reports.sightings(failed) if failed else {}
+        children = defaultdict(list)
+        for task in tasks:
+            children[task.parent].append(task.uuid)
+        return {
+            it.uuid: _shown(details.get(it.uuid, it), children.get(it.uuid, ())) for it in tasks
+        }
+
+    @operation("Show a task", "GET /api/task/info/{task}", takes=None)
+    def show_task(self, req: ApiRequest, task: str) -> FlowerTask:
+        try:
+            seen = self._service.task_reports.find(task)
+        except NotFound:
+            raise refusal(404, f"Unknown task '{task}'") from None
+        children = self._service.workflows.relatives(seen).children
+        return _shown(seen, [each.uuid for each in children])
+
+    @operation("List the names of the tasks that were seen", "GET /api/task/types", takes=None)
+    def list_types(self, req: ApiRequest) -> Mapping[str, Sequence[str]]:
+        recorded = self._service.task_reports.names(ChartFilter(hours=max(STEPS_MIN)))
+        names = {each.name for each in recorded} | {name for _, name in self._counters.rows}
+        return {"task-types": sorted(filter(None, names))}
+
+
+def _within_history(count: int) -> int:
+    return min(max(0, count), SELECTED_MAX)
+
+
+def _filter_of(given: Arguments, limit: int) -> TaskFilter:
+    """Return the part of a request that the history can apply itself."""
+
+    def one(name: str) -> tuple[str, ...] | None:
+        value = given.text(name)
+        return None if value is None or value == "All" else (value,)
+
+    states = one("state")
+    return TaskFilter(
+        workers=one("workername"),
+        names=one("taskname"),
+        states=states and (states[0].upper(),),
+        since=_moment(given, "received_start"),  # no task is received after its latest event
+        limit=limit,
+    )
+
+
+def _tests_of(given: Arguments) -> list[search.Test]:
+    """Return the tests for the rest. A task that no worker has received is in any period."""
+    tests: list[search.Test] = []
+    if query := given.text("search"):
+        tests.append(search.compiled(query))
+    if start := _moment(given, "received_start"):
+        tests.append(lambda task: (task.received_at or start) >= start)
+    if end := _moment(given, "received_end"):
+        tests.append(lambda task: (task.received_at or end) <= end)
+    return tests
+
+
+def _moment(given: Arguments, name: str) -> float | None:
+    """Read a time in the machine's zone."""
+    text = given.text(name)
+    try:
+        return datetime.strptime(text, "%Y-%m-%d %H:%M").timestamp() if text else None  # noqa: DTZ007
+    except (ValueError, OverflowError):
+        raise refusal(400, f"Invalid {name}, expected format 'YYYY-MM-DD HH:MM'") from None
+
+
+def _first_sorted(tasks: Iterator[TaskSighting], sort_by: str, count: int) -> list[TaskSighting]:
+    """Return the first tasks in an order. They come with their latest event first."""
+    value_of = _SORT_KEYS.get(sort_by.lstrip("-"))
+    if value_of is None:
+        raise refusal(400, f"Invalid sort_by '{sort_by}', expected one of {', '.join(_SORT_KEYS)}")
+    candidates: Iterable[TaskSighting] = tasks
+    if sort_by in {"-received", "-started"}:
+        candidates = _until_older(tasks, value_of, count)
+    choose = heapq.nlargest if sort_by.startswith("-") else heapq.nsmallest
+    return choose(count, candidates, key=partial(_with_id, value_of))
+
+
+def _with_id(value_of: Callable[[TaskSighting], Any], task: TaskSighting) -> tuple[Any, str]:
+    return value_of(task), task.uuid
+
+
+def _until_older(
+    tasks: Iterator[TaskSighting], moment_of: Callable[[TaskSighting], float], count: int
+) -> Iterator[TaskSighting]:
+    """Stop at a task whose last event precedes ``count`` moments, so a poll reads few tasks."""
+    latest: list[float] = []
+    for task in tasks:
+        if len(latest) >= count and (not latest or task.at < latest[0]):
+            return
+        heapq.heappush(latest, moment_of(task))
+        if len(latest) > count:
+            heapq.heappop(latest)
+        yield task
+
+
+def _shown(task: TaskSighting, children: Sequence[str]) -> FlowerTask:
+    shown = FlowerTask(
+        uuid=task.uuid,
+        name=task.name or None,
+        state=task.state,
+        worker=task.worker or None,
+        args=task.args,
+        kwargs=task.kwargs,
+        result=task.result,
+        exception=task.exception,
+        traceback=task.traceback and f"{task.traceback}\n{task.exception}\n",
+        retries=task.retries,
+        runtime=task.runtime_s,
+        eta=_eta(task),
+        routing_key=task.queue if task.sent_at else None,
+        timestamp=task.at,
+        sent=task.sent_at,
+        received=task.received_at,
+        started=task.started_at,
+        root=task.root or task.uuid,
+        root_id=task.root or task.uuid,
+        parent=task.parent,
+        parent_id=task.parent,
+        children=children,
+    )
+    if task.state in _MOMENTS:
+        setattr(shown, _MOMENTS[task.state], task.at)
+    return shown
+
+
+def _eta(task: TaskSighting) -> str | None:
+    return datetime.fromtimestamp(task.due_at, UTC).isoformat() if task.due_at else None

@@ -1,0 +1,107 @@
+"""Gathers the options from all their sources, and returns the environment of the watch."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Final
+
+from cyme.cli import messages
+from cyme.cli.exits import BadUsage
+from cyme.cli.flower import translation
+from cyme.cli.flower.celery_options import passed_on, with_variables
+from cyme.cli.flower.directories import directory_variables
+from cyme.cli.flower.options import of_command_line, of_variables, value_of
+from cyme.text.urls import masked
+
+_USUAL_FILE: Final = "flowerconfig.py"
+
+#: Without ``-A``, Celery makes an application that reads the module ``celeryconfig``.
+_DEFAULT_APP: Final = "celery:current_app"
+_DEFAULT_BROKER: Final = "amqp://guest:guest@localhost:5672//"
+
+
+def watch_environment(
+    before: Mapping[str, str], words: Sequence[str], inherited: Mapping[str, str]
+) -> dict[str, str]:
+    """Return the variables of the watch, and print a line for each option without an effect.
+
+    Args:
+        before: The options of ``celery`` that precede the word ``flower``.
+        words: All that follows it.
+    """
+    line = of_command_line(words)
+    celery = _with_misplaced(with_variables(before, inherited), line.misplaced, inherited)
+    for flag in line.unknown:
+        messages.warn(f"{flag} has no effect: Flower 2.2 has no such option.")
+    if "workdir" in celery:
+        _enter(celery["workdir"])
+    environ = {**inherited, **passed_on(celery)}
+    app = celery.get("app") or _default_app(celery, environ)
+    options = of_variables(environ) | line.options
+    python = ""
+    if app or value_of(options, "conf") or Path(_USUAL_FILE).exists():
+        from cyme.cli.flower import application  # noqa: PLC0415 - slow to import
+
+        python = application.interpreter(environ)
+        conf = value_of(line.options, "conf")
+        options = application.read_options(python, app, conf, environ) | line.options
+    translation.check(options)
+    variables = translation.variables_of(options)
+    messages.warn(*translation.notes(options))
+    variables |= _of_application(app, python, celery) if app else _of_broker(environ)
+    name = _cluster_name(variables)
+    variables |= directory_variables(name, options, environ)
+    for unwanted in ("CYME_BROKER", "CYME_WATCH_PYTHON"):  # each fits only one of the two cases
+        environ.pop(unwanted, None)
+    return {"CYME_CLUSTER": name, **translation.DEFAULTS, **environ, **variables}
+
+
+def _with_misplaced(
+    celery: dict[str, str], misplaced: Mapping[str, str], environ: Mapping[str, str]
+) -> dict[str, str]:
+    """Flower 0.9 reads Celery's options after ``flower``, and later versions ignore them there."""
+    if not ("app" in celery or "broker" in celery or environ.get("CELERY_BROKER_URL")):
+        return with_variables(misplaced, {}) | celery
+    for name in misplaced:
+        flag = f"--{name.replace('_', '-')}"
+        messages.warn(f"{flag} has no effect: Celery's options belong before the word flower.")
+    return celery
+
+
+def _enter(directory: str) -> None:
+    try:
+        os.chdir(directory)
+    except OSError as exc:
+        raise BadUsage(f"--workdir: cannot change to {directory} ({exc.strerror}).") from None
+
+
+def _default_app(celery: Mapping[str, str], environ: Mapping[str, str]) -> str:
+    """Return Celery's default application if something configures it; else an empty string."""
+    places = [".", *environ.get("PYTHONPATH", "").split(os.pathsep)]
+    has_module = any(Path(each, "celeryconfig.py").is_file() for each in places)
+    return _DEFAULT_APP if has_module or "config" in celery or "loader" in celery else ""
+
+
+def _of_application(app: str, python: str, celery: Mapping[str, str]) -> dict[str, str]:
+    variables = {"CYME_WATCH_APP": app, "CYME_WATCH_PYTHON": python}
+    if "broker" in celery:
+        variables["CYME_BROKER"] = celery["broker"]
+    return variables
+
+
+def _of_broker(environ: Mapping[str, str]) -> dict[str, str]:
+    broker = environ.get("CELERY_BROKER_URL") or environ.get("CYME_BROKER")
+    variables = {"CYME_BROKER": broker or _DEFAULT_BROKER}
+    if "://" in (backend := environ.get("CELERY_RESULT_BACKEND", "")):
+        variables["CYME_RESULT_BACKEND"] = backend
+    return variables
+
+
+def _cluster_name(variables: Mapping[str, str]) -> str:
+    """The name survives a new password, and differs between two Flowers on one machine."""
+    parts = [masked(variables.get("CYME_BROKER", "")), variables.get("CYME_WATCH_APP", "")]
+    parts.append(variables.get("CYME_UNIX_SOCKET") or variables["CYME_ADDRESS"].rpartition(":")[2])
+    return f"flower-{hashlib.sha256(repr(parts).encode()).hexdigest()[:8]}"

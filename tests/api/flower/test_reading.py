@@ -1,0 +1,75 @@
+"""Flower's lists of tasks and its metrics. A story compares them with those of the real Flower."""
+
+import pytest
+
+from cyme.api.flower.search import BadQuery, compiled
+from cyme.models.task_events import RECEIVED, STARTED, SUCCEEDED, TaskEvent, WorkerEvent
+from cyme.monitoring.heard_workers import WORKER_KEPT_S
+from cyme.monitoring.vitals import TaskSighting
+
+TASK = TaskSighting(
+    uuid="id-1", name="shop.Pay", state="SUCCESS", args="('a \"b\" (c)',)", kwargs="{'user': 71}"
+)
+
+
+@pytest.mark.parametrize(
+    ("query", "matches"),
+    [
+        ("PAY id-1", True),
+        ("pay AND mail", False),
+        ("mail OR pay state:success", True),
+        ("(mail OR pay) state:succ", False),
+        (r'args:"a \"b\" (c)"', True),
+        ("name:id-1", False),
+        ("kwargs:user=71", True),
+        ("kwargs:user=7", False),
+        ("colour:red", False),
+    ],
+)
+def test_a_query_matches(query, matches):
+    assert compiled(query)(TASK) is matches
+
+
+@pytest.mark.parametrize(
+    "query", ["ab", '"open', "(pay", "pay)", "()", "pay OR", "NOT pay", "-pay", "state:", "(" * 200]
+)
+def test_a_wrong_query_is_refused(query):
+    with pytest.raises(BadQuery):
+        compiled(query)
+
+
+def run(branch, uuid, received_s, ended_s):
+    now = branch.clock.wall()
+    branch.send_task_events(
+        "watched",
+        TaskEvent(RECEIVED, uuid, "w@pod", now + received_s, name="pay"),
+        TaskEvent(STARTED, uuid, "w@pod", now + received_s),
+        TaskEvent(SUCCEEDED, uuid, "w@pod", now + ended_s, runtime_s=ended_s - received_s),
+    )
+
+
+def test_the_latest_receipts_are_found_behind_a_long_task(flower, branch):
+    client = flower(is_api_open=True)
+    for uuid, received_s, ended_s in (("a", -8, -7), ("b", -6, -5), ("c", -4, -3), ("long", -9, 0)):
+        run(branch, uuid, received_s, ended_s)
+    assert list(client.get("/api/tasks?limit=2").json) == ["long", "c"]
+    assert list(client.get("/api/tasks?limit=2&sort_by=-received").json) == ["c", "b"]
+    assert list(client.get("/api/tasks?limit=1&offset=1&sort_by=received").json) == ["a"]
+
+
+def test_a_silent_worker_stays_offline_until_it_is_purged(flower, branch):
+    keeping, purging = flower(buckets_s=(5.0, 1.0)), flower(purge_s=60)
+    branch.send_task_events("watched", WorkerEvent("w@pod", branch.clock.wall(), True, period_s=2))
+    run(branch, "a", -2, 0)
+    lines = keeping.get("/metrics").text.splitlines()
+    assert 'flower_worker_online{worker="w@pod"} 1.0' in lines
+    assert 'flower_events_total{task="pay",type="task-started",worker="w@pod"} 1.0' in lines
+    assert 'flower_task_runtime_seconds_bucket{le="5.0",task="pay",worker="w@pod"} 1.0' in lines
+    offline = 'flower_worker_online{worker="w@pod"} 0.0'
+    branch.clock.advance(30)
+    assert offline in purging.get("/metrics").text
+    branch.clock.advance(WORKER_KEPT_S)
+    for ledger in branch.service.telemetry.collecting.ledgers().values():
+        ledger.forget(branch.clock.wall())
+    assert offline in keeping.get("/metrics").text
+    assert "w@pod" not in purging.get("/metrics").text

@@ -1,0 +1,183 @@
+"""``cyme flower`` turns Flower's options into the variables of a watch, or refuses them."""
+
+import os
+import stat
+import sys
+from pathlib import Path
+
+import pytest
+
+from cyme.cli.exits import Exit
+from cyme.cli.flower import directories
+from cyme.cli.flower.options import IDLE
+from cyme.settings.kinds import Address
+from cyme.settings.sources import load
+
+BROKER = "redis://:broker-secret@127.0.0.1:1/0"
+
+
+@pytest.fixture
+def start(cli, monkeypatch, tmp_path):
+    """Return a function that runs a line, and returns the settings of the branch and the notes."""
+    calls = []
+    for name in [each for each in os.environ if each.startswith(("CELERY_", "FLOWER_"))]:
+        monkeypatch.delenv(name)
+    monkeypatch.setenv("CYME_WATCH_PYTHON", sys.executable)
+    monkeypatch.chdir(tmp_path)
+    execve = os.execve
+
+    def record(program, arguments, environ):
+        if "--watch" not in arguments:  # gevent starts the reader of the configuration with it
+            execve(program, arguments, environ)
+        calls.append((arguments, environ))
+
+    monkeypatch.setattr(os, "execve", record)
+
+    def run(line, **variables):
+        for name, value in variables.items():
+            monkeypatch.setenv(name, value)
+        notes = cli(line).err
+        arguments, environ = calls.pop()
+        assert "secret" not in " ".join(arguments)
+        return load({}, environ, here=tmp_path).settings, notes
+
+    return run
+
+
+def test_the_defaults_are_those_of_flower(start):
+    settings, notes = start("flower", CELERY_BROKER_URL=BROKER)
+    assert settings.address in {Address("::", 5555), Address("0.0.0.0", 5555)}
+    assert (settings.broker, settings.allowed_hosts, notes) == (BROKER, ("*",), "")
+    assert all([settings.flower, settings.public, settings.insecure])
+    assert (settings.watch_show_arguments, settings.flower_open_api) == (True, False)
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        "--basic_auth=ann:secret --url_prefix=/a/b/ --read_only --address=::1 --port=7",
+        "--basic-auth ann:secret --url-prefix a/b --read-only=no --address ::1 --port 7",
+        "-basic_auth=ann:secret -url_prefix=a/b -read_only=True -address=::1 -port=7",
+    ],
+)
+def test_each_spelling_of_the_options_works(start, words):
+    settings, notes = start(f"--broker={BROKER} flower {words}")
+    assert (settings.basic_auth, settings.url_prefix) == ((("ann", "secret"),), "/a/b")
+    assert (settings.read_only, settings.address, notes) == (True, Address("::1", 7), "")
+
+
+def test_the_variables_of_flower_work(start):
+    settings, notes = start(
+        "flower",
+        BROKER_URL=BROKER,
+        CELERY_RESULT_BACKEND="redis://127.0.0.1:1/1",
+        FLOWER_PORT="tcp://10.0.0.1:80",
+        FLOWER_PORT_80_TCP_PORT="80",
+        FLOWER_UNAUTHENTICATED_API="yes",
+        FLOWER_PURGE_OFFLINE_WORKERS="0",
+        FLOWER_TASK_RUNTIME_METRIC_BUCKETS="1,100,inf",
+        FLOWER_DEBUG="true",
+    )
+    assert (settings.address.port, settings.result_backend) == (5555, "redis://127.0.0.1:1/1")
+    assert (settings.flower_buckets_s, settings.flower_purge_s) == ((1, 100), 0)
+    assert (settings.broker, settings.flower_open_api, settings.loglevel) == (BROKER, True, "DEBUG")
+    assert notes.startswith("FLOWER_PORT has no effect")
+    assert notes.count("\n") == 1
+
+
+def test_each_option_without_an_effect_gets_one_line_without_its_value(start):
+    flags = [f"--{name}" for name in (*IDLE, "db", "loglevel")]
+    words = " ".join(f"{flag}=hidden" for flag in flags)
+    _, notes = start(f"flower {words} --enable_events=false")
+    named = [line.partition(" has no effect: ")[0] for line in notes.splitlines()]
+    assert sorted(named) == sorted([*flags, "--enable_events"])
+    assert "hidden" not in notes
+
+
+@pytest.mark.parametrize(
+    ("words", "advice"),
+    [
+        ("--auth=.*@example.com", "docs/howto/proxy.rst"),
+        ("-auth=.*@example.com --basic_auth=ann:hidden", "docs/howto/proxy.rst"),
+        ("--basic_auth=", "USER:PASSWORD"),
+        ("--basic_auth=ann:hidden,bob:", "USER:PASSWORD"),
+        ("--basic_auth --port=1", "needs a value"),
+        ("--certfile=cert.pem", "--keyfile"),
+        ("--port=http", "number"),
+    ],
+)
+def test_a_protection_that_would_be_missing_stops_the_start(start, cli, words, advice):
+    error = cli(f"flower {words}", code=Exit.USAGE).err
+    assert advice in error
+    assert "hidden" not in error
+
+
+def test_celerys_options_after_the_word_count_only_if_nothing_else_names_a_broker(start):
+    assert start(f"flower --broker {BROKER} --port=7")[0].broker == BROKER
+    settings, notes = start("flower -b redis://127.0.0.1:2 -A absent", CELERY_BROKER_URL=BROKER)
+    assert (settings.broker, settings.watch_app) == (BROKER, None)
+    assert notes.count("belong before") == 2
+
+
+@pytest.mark.processes
+def test_the_line_wins_over_the_file_and_the_file_over_variables(start, tmp_path):
+    (tmp_path / "keys.py").write_text("print('noise')\nLOGINS = ['ann:secret', 'bob:secret']")
+    (tmp_path / "flowerconfig.py").write_text(
+        "import keys\nbasic_auth = keys.LOGINS\nport = 2\nurl_prefix = 'file'\n"
+        "def format_task(task): return task\n"
+    )
+    settings, notes = start("flower --port=1", FLOWER_URL_PREFIX="variable", FLOWER_READ_ONLY="1")
+    assert (settings.address.port, settings.url_prefix, settings.read_only) == (1, "/file", True)
+    assert [name for name, _ in settings.basic_auth] == ["ann", "bob"]
+    assert (settings.watch_show_arguments, "format_task" in notes) == (False, True)
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize(
+    ("code", "reason"),
+    [(None, "FileNotFoundError"), ("import absent", "absent"), ("auth = 'a@b.c'", "proxy")],
+)
+def test_a_file_that_cannot_be_honoured_stops_the_start(start, cli, tmp_path, code, reason):
+    if code is not None:
+        (tmp_path / "own.py").write_text(code)
+    assert reason in cli("flower --conf=own.py", code=Exit.USAGE).err
+
+
+@pytest.mark.processes
+def test_a_password_that_the_application_sets_protects_the_watch(start, tmp_path):
+    (tmp_path / "src").mkdir()
+    (tmp_path / "src/shop.py").write_text(
+        "import os, celery\nos.environ['FLOWER_BASIC_AUTH'] = 'ann:secret'\napp = celery.Celery()"
+    )
+    settings, _ = start("--workdir src -Ashop -q flower")
+    assert (settings.watch_app, settings.basic_auth) == ("shop", (("ann", "secret"),))
+    assert Path.cwd().name == "src"
+
+
+def test_the_history_outlives_a_password_and_two_ports_share_no_directory(start):
+    def directory(line):
+        return start(line)[0].instance_dir
+
+    first = directory(f"-b {BROKER} flower")
+    assert first == directory(f"-b {BROKER.replace('broker', 'other')} flower")
+    assert first != directory(f"-b {BROKER} flower --port=5556")
+    assert directory("flower --persistent --db=data/f.db").parent == Path.cwd() / "data/f.db.cyme"
+
+
+def test_a_read_only_root_leaves_a_private_temporary_directory(start, monkeypatch, tmp_path):
+    taken, free = tmp_path / "taken", tmp_path / "free"
+    free.mkdir()
+    taken.mkdir()
+    (taken / f"cyme-{os.getuid()}").symlink_to(free)
+    monkeypatch.setattr(directories, "_TEMPORARY", (str(free),))
+    monkeypatch.setattr(directories, "is_writable", lambda path: path.parent in {taken, free})
+    settings, notes = start("flower", TMPDIR=str(taken))
+    assert settings.state_dir.parent == free
+    assert stat.S_IMODE(settings.state_dir.stat().st_mode) == 0o700
+    assert settings.instance_dir.is_relative_to(settings.state_dir)
+    assert (settings.task_history_bytes <= 256 * 2**20, str(free) in notes) == (True, True)
+
+
+def test_a_watch_warns_that_flowers_password_does_not_protect_it(start):
+    settings, notes = start(f"watch {BROKER}", FLOWER_BASIC_AUTH="ann:secret")
+    assert (settings.basic_auth, notes.split()[0]) == ((), "FLOWER_BASIC_AUTH")
