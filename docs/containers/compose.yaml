@@ -1,4 +1,4 @@
-# RELEASE=v1 docker compose up --build --wait
+# CYME_BASIC_AUTH=ann:PASSWORD RELEASE=v1 docker compose up --build --wait
 
 x-worker: &worker
   build:
@@ -43,6 +43,8 @@ services:
     tmpfs: [/tmp]
     environment:
       CYME_BROKER: ${CELERY_BROKER_URL}
+      CYME_BASIC_AUTH: ${CYME_BASIC_AUTH:-} # without users, the page asks for a token
+      CYME_ALLOWED_HOST: "*" # every caller needs a password or a token
     ports: ["127.0.0.1:8000:8000"]
     volumes: ["watch:/var/lib/cyme"]
     restart: unless-stopped

@@ -1,6 +1,6 @@
 # kubectl create secret generic broker --from-file=url=FILE_WITH_THE_URL
-# kubectl apply -f kubernetes.yaml
-# kubectl port-forward deployment/shop-watch 8000
+# kubectl create secret generic cyme-login --from-file=CYME_BASIC_AUTH=FILE_WITH_NAME:PASSWORD
+# kubectl apply -f kubernetes.yaml -f ingress.yaml
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -177,7 +177,9 @@ spec:
             - name: CYME_BROKER
               valueFrom:
                 secretKeyRef: { name: broker, key: url }
-            - { name: CYME_ALLOWED_HOST, value: shop-watch.default.svc } # with your namespace
+            - { name: CYME_ALLOWED_HOST, value: "*" } # every caller needs a password or a token
+          envFrom: # CYME_BASIC_AUTH, and CYME_ADMIN_TOKEN for a pod without a volume
+            - secretRef: { name: cyme-login, optional: true }
           securityContext: { readOnlyRootFilesystem: true }
           volumeMounts:
             - { name: data, mountPath: /var/lib/cyme }

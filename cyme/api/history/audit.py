@@ -36,7 +36,7 @@ class AuditParameters(Struct, kw_only=True):
 class AuditEntryReply(Struct, frozen=True, kw_only=True):
     """A request, or several equal ``requests`` until ``last_at``.
 
-    ``by`` is the name of the token, or null without a valid one. ``outcome`` is ``done``,
+    ``by`` is the name of the token or the user, or null without either. ``outcome`` is ``done``,
     ``accepted``, ``denied`` or ``failed``.
     """
 

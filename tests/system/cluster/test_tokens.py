@@ -1,25 +1,14 @@
-"""The tokens of a cluster of real branches, and the recipe for single sign-on in real nginx."""
+"""The tokens of a cluster of real branches."""
 
-import json
 import os
-import re
-import shutil
-import ssl
 import subprocess
 import sys
-import textwrap
-from contextlib import closing
-from http.client import HTTPSConnection
 from pathlib import Path
 
 import pytest
 
 from cyme import Client
 from cyme.cluster.protocol.fence import STALL_S
-from tests import servers
-from tests.api import echo
-from tests.house.checkout import ROOT
-from tests.system.branches import free_port
 from tests.system.clusters import know_each_other, launch_all
 from tests.waiting import eventually
 
@@ -112,88 +101,3 @@ def test_a_ci_ships_and_inspects_its_app_and_sees_no_other(start_branch, room):
     for line in ("logs -a shop", "get apps", "get queues"):
         assert "shop" in cyme(line)
     assert "1 running" in cyme("status")
-
-
-def sign_on(environ, start_response):
-    """A sign-on service whose cookie is the list of the user's groups."""
-    groups = environ.get("HTTP_COOKIE")
-    if environ["PATH_INFO"] == "/oauth2/auth" and groups:
-        start_response("202 Accepted", [("X-Auth-Request-Groups", groups), ("Content-Length", "0")])
-    else:
-        start_response("401 Unauthorized", [("Content-Length", "0")])
-    return []
-
-
-def recipe(**replacements):
-    docs = (ROOT / "docs/howto/proxy.rst").read_text().partition("Add single sign-on")[2]
-    text = textwrap.dedent(re.search(r"code-block:: nginx\n((?:\n|    .*\n)+)", docs)[1])
-    for old, new in replacements.items():
-        assert old in text
-        text = text.replace(old, new)
-    return text
-
-
-@pytest.fixture
-def start_nginx(room):
-    program = shutil.which("nginx", path=f"{os.environ['PATH']}:/usr/sbin")
-    if program is None:
-        servers.unavailable("nginx", "nginx is not installed")
-    started = []
-
-    def start(http):
-        kinds = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
-        paths = "".join(f"{each}_temp_path {room}/{each};" for each in kinds)
-        (room / "nginx.conf").write_text(
-            f"daemon off; master_process off; pid {room}/nginx.pid; events {{}}\n"
-            f"http {{ access_log off; {paths}\n{http}}}"
-        )
-        started.append(subprocess.Popen([program, "-e", "stderr", "-c", room / "nginx.conf"]))
-        eventually((room / "nginx.pid").exists)
-
-    yield start
-    for each in started:
-        each.kill()
-        each.wait(10)
-
-
-@pytest.mark.long
-def test_the_recipe_for_single_sign_on_gives_each_group_its_role(start_nginx, start_branch, room):
-    branch, port = (
-        start_branch("--require-token", "--allowed-host", "cyme.example.com"),
-        free_port(),
-    )
-    with admin(branch) as client:
-        tokens = {
-            f"{role.upper()}_TOKEN": client.cluster_tokens.add(f"sso-{role}", role).token
-            for role in ("viewer", "operator")
-        }
-    certify = "openssl req -x509 -nodes -newkey ed25519 -keyout cyme.key -out cyme.pem -subj /CN=a"
-    subprocess.run(certify.split(), cwd=room, check=True, capture_output=True)
-    tls = ssl.create_default_context(cafile=room / "cyme.pem")
-    tls.check_hostname = False
-
-    def ask(groups, method="GET", path="/admin/session/", **more):
-        headers = {"Host": "cyme.example.com", **({"Cookie": groups} if groups else {}), **more}
-        with closing(HTTPSConnection("127.0.0.1", port, timeout=10, context=tls)) as connection:
-            connection.request(method, path, headers=headers)
-            reply = connection.getresponse()
-            body = reply.readline() if path == "/events/" else reply.read()
-            return reply.status, body
-
-    with echo.serving(sign_on) as service:
-        places = {
-            "listen 443": f"listen 127.0.0.1:{port}",
-            ":4180": f":{service.address[1]}",
-            ":8000": f":{branch.port}",
-            "/etc/nginx": str(room),
-        }
-        start_nginx(recipe(**tokens, **places))
-        assert json.loads(ask("staff,cyme-viewers")[1])["role"] == "viewer"
-        assert json.loads(ask("cyme-viewers,cyme-operators")[1])["role"] == "operator"
-        assert ask("")[0] == ask("", **{"X-Auth-Request-Groups": "cyme-operators"})[0] == 302
-        assert ask("ex-cyme-operators")[0] == 401
-        assert ask("cyme-viewers", "PUT", "/shop/")[0] == 403
-        assert ask("cyme-operators", "PUT", "/shop/", Origin="https://other.example.com")[0] == 403
-        assert ask("cyme-operators", "PUT", "/shop/", Origin="https://cyme.example.com")[0] == 201
-        assert ask("cyme-viewers", path="/admin/")[0] == 200
-        assert ask("cyme-viewers", path="/events/")[0] == 200, "the proxy does not hold it back"
