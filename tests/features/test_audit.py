@@ -82,7 +82,8 @@ def test_every_read_that_shows_a_secret_is_recorded(branch):
         assert branch.closed.put(path, headers=ADMIN, json=body).status_code < 300
     routes = list(served(real_app(branch)))
     listed = {*auditor._WITH_SECRETS, *auditor._QUESTIONS, *auditor._SENDS, *auditor._EXPORTS}
-    assert listed - {template for _, template in routes} == set()
+    of_flower = {each for each in listed if each.startswith("/api/")}
+    assert listed - of_flower - {template for _, template in routes} == set()
     revealing = {
         path_of(template)
         for verb, template in routes
