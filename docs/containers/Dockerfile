@@ -1,13 +1,8 @@
-# Build this in your project's directory, with Cyme's two wheels beside it.
+# Build this in your project's directory. It needs Cyme's image: docker build --tag cyme CYME_SOURCE
 
 # 'cyme watch' has its own image, so its requirements never meet yours.
-FROM python:3.12-slim AS watch
-COPY cyme-*.whl /tmp/
-RUN pip install --no-cache-dir /tmp/cyme-*.whl
-# A new volume gets the owner of the directory that it covers.
-RUN useradd --uid 1000 --create-home cyme && install -d -o cyme -g cyme /var/lib/cyme
+FROM cyme AS watch
 COPY fleet.toml /srv/
-USER 1000
 # Kubernetes gives a volume's root to the user root, so the branch uses a directory below it.
 ENV CYME_APP=shop CYME_INSTANCE_DIR=/var/lib/cyme/branch
 # This can be written also under a read-only root.
@@ -20,7 +15,8 @@ CMD ["cyme", "watch", "--apply", "/srv/fleet.toml", "--prune"]
 # Your own image needs only the small wheel, the two variables and '--include'.
 # The group 'mail' also needs gevent in requirements.txt.
 FROM python:3.12-slim AS workers
-COPY requirements.txt cyme_worker-*.whl /tmp/
+COPY requirements.txt /tmp/
+COPY --from=cyme /opt/cyme/wheels/cyme_worker-*.whl /tmp/
 RUN pip install --no-cache-dir -r /tmp/requirements.txt /tmp/cyme_worker-*.whl
 WORKDIR /srv/shop
 COPY . .

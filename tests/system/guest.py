@@ -23,6 +23,8 @@ ADDRESS = "192.0.2.1"
 BROKER = f"redis://{ADDRESS}:6379/0"
 
 _PYTHON = "3.11"
+#: A container has no network, and pip needs setuptools to build Cyme's wheels.
+_PIP_CONF = "[global]\nbreak-system-packages=1\nno-index=1\nfind-links=/opt/wheels\n"
 _SUITE = "bookworm"
 _PACKAGES = (
     "systemd-sysv,udev,dbus,linux-image-cloud-amd64,tiny-initramfs,iproute2,procps,redis-server,"
@@ -109,9 +111,10 @@ def build_base(cache):
     """Return the archive of an image that stands in for ``python:3.12-slim``."""
     if not (cache / "base.tar").exists():
         base = _bootstrap(cache / "base", "python3-pip,passwd")
-        (base / "etc/pip.conf").write_text("[global]\nbreak-system-packages=1\nno-index=1\n")
+        (base / "etc/pip.conf").write_text(_PIP_CONF)
         _install_dependencies(cache, base, "pip")
         shutil.rmtree(base / "opt/wheels")
+        _call(cache / "pip/bin/pip", "download", "--dest", base / "opt/wheels", "setuptools")
         _call("tar", "-C", base, "--exclude=./usr/share/doc", "-cf", cache / "new.tar", ".")
         (cache / "new.tar").rename(cache / "base.tar")
     return cache / "base.tar"

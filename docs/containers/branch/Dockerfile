@@ -1,4 +1,4 @@
-# Build this in your project's directory, with Cyme's wheel beside it.
+# Build this in your project's directory, with Cyme's wheel beside it: pip wheel --no-deps CYME_SOURCE
 
 FROM python:3.12-slim AS workers
 COPY cyme-*.whl /tmp/

@@ -8,23 +8,22 @@ from pathlib import Path
 import pytest
 
 from tests.own_servers import program
-from tests.system.guest import build_base, build_wheels
+from tests.system.guest import build_base
 from tests.system.hosts import network
 from tests.system.platforms.sites import Site
 
 
 @pytest.fixture(scope="session")
 def materials(tmp_path_factory):
-    """Yield the base image, the directory of the wheels, and one for Podman."""
+    """Yield the base image, and a directory for Podman."""
     for name in ("podman", "runc", "catatonit", "mmdebstrap", "nsenter"):
         program(name)
     if os.geteuid() != 0:
         pytest.skip("only root can build the base image")
     room = tmp_path_factory.mktemp("materials")
     base = build_base(Path(os.environ.get("CYME_TEST_GUEST_CACHE", room)))
-    build_wheels(room / "source", room / "wheels")
     storage = Path(tempfile.mkdtemp(prefix="podman-", dir="/var/tmp"))  # it needs a short path
-    yield base, room / "wheels", storage
+    yield base, storage
     subprocess.run(["umount", "-qR", storage / "images/overlay"], check=False)
     shutil.rmtree(storage)
 

@@ -82,9 +82,8 @@ class Site:
 
     # --- images ---------------------------------------------------------------------------------
 
-    def set_up(self, base, wheels, storage):
+    def set_up(self, base, storage):
         shutil.copytree(EXAMPLES, self.project)
-        shutil.copytree(wheels, self.project, dirs_exist_ok=True)
         shutil.copy(Path(__file__).with_name("shop.py"), self.project)
         (self.project / "requirements.txt").write_text("celery\ngevent\nredis\n")
         fleet = self.project / "fleet.toml"
@@ -98,13 +97,16 @@ class Site:
         if self.attempt("podman", "image", "exists", image).returncode:
             path = "ENV=PATH=/usr/local/bin:/usr/sbin:/usr/bin"
             self.run("podman", "import", "--change", path, base, image)
+        self._build("--tag=cyme", ROOT)
 
     def build(self, target, release):
         image = f"shop-{target}:{release}"
-        options = (f"--target={target}", f"--build-arg=RELEASE={release}", f"--tag={image}")
-        limits = ("--ulimit=nofile=4096:4096", "--ulimit=nproc=4096:4096")
-        self.run("podman", "build", "--network=none", "--pull=never", *limits, *options, ".")
+        self._build(f"--target={target}", f"--build-arg=RELEASE={release}", f"--tag={image}", ".")
         return image
+
+    def _build(self, *arguments):
+        limits = ("--ulimit=nofile=4096:4096", "--ulimit=nproc=4096:4096")
+        self.run("podman", "build", "--network=none", "--pull=never", *limits, *arguments)
 
     # --- the broker -----------------------------------------------------------------------------
 

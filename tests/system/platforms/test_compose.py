@@ -8,6 +8,7 @@ from functools import partial
 
 import pytest
 
+from tests.system.guest import build_wheels
 from tests.system.platforms.sites import SLOW_S
 from tests.waiting import eventually
 
@@ -68,6 +69,7 @@ def test_three_replicas_share_a_limit_and_a_schedule_and_finish_their_tasks(site
 @needs_compose
 def test_a_branch_is_healthy_with_a_worker_and_survives_term_to_every_process(site):
     shutil.copytree(site.project / "branch", site.project, dirs_exist_ok=True)
+    build_wheels(site.room / "source", site.project)
     compose = compose_of(site, workers="workers")
     compose("up", "--detach", "--no-build")
     eventually(lambda: site.get("127.0.0.1", 8000, "/readyz")[0] == 503, SLOW_S)
