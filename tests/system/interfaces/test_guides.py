@@ -193,6 +193,11 @@ def test_watch(desk):
     desk.play("watch", meanwhile=fail_twice)
 
 
+def test_flower(desk):
+    start_redis(desk)
+    desk.play("flower")
+
+
 def test_attach(desk):
     """The tests have the large wheel. ``tests/inside/attached`` builds and runs the small one."""
     start_redis(desk)
