@@ -80,6 +80,7 @@ def facts_of(
     needs_token = is_public or settings.require_token or access_policy(settings).has_users
     watch_rows = {
         "page": url and f"{settings.external_url or url}/admin/",
+        "socket": settings.unix_socket,
         "login": url and _login(settings, admin_token if needs_token else None),
         "app": settings.watched_app,
         "broker": base.default.broker.masked_url,

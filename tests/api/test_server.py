@@ -6,6 +6,7 @@ import select
 import socket
 import ssl
 import threading
+from pathlib import Path
 
 import gevent
 import pytest
@@ -14,7 +15,7 @@ from cyme.errors import AddressUnavailable, SettingsError
 from cyme.http import server as servers
 from cyme.http.connection import CHUNKS_MAX, Timeouts
 from cyme.http.requests import MUST_END
-from cyme.http.server import ConnectionLimits, HttpServer, listen, tls_context
+from cyme.http.server import ConnectionLimits, HttpServer, listen, listen_at_path, tls_context
 from tests.api.echo import ANYWHERE, SHORT, at_work, echo, open_files, serving
 from tests.api.wire import RawClient, vanish
 from tests.certificates import self_signed
@@ -364,3 +365,26 @@ def test_a_certificate_that_cannot_be_used_is_reported(tmp_path):
     file.write_text("nothing")
     with pytest.raises(SettingsError, match=r"none\.pem"):
         tls_context(file, None)
+
+
+def test_a_unix_socket_is_served_and_only_that_of_an_ended_server_is_replaced(
+    tmp_path, monkeypatch
+):
+    monkeypatch.chdir(tmp_path)  # the path of a socket must be short
+    path = Path("http.sock")
+    listen_at_path(path).close()
+    server = HttpServer(echo, ANYWHERE, listening=listen_at_path(path))
+    server.start()
+    try:
+        with pytest.raises(AddressUnavailable, match="in use"):
+            listen_at_path(path)
+        with socket.socket(socket.AF_UNIX) as client:
+            client.connect(str(path))
+            client.sendall(GET + b"\r\n")
+            assert client.recv(12) == b"HTTP/1.1 200"
+    finally:
+        server.stop(1.0)
+    Path("notes").write_text("kept")
+    with pytest.raises(AddressUnavailable):
+        listen_at_path(Path("notes"))
+    assert Path("notes").read_text() == "kept"

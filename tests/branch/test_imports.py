@@ -17,6 +17,7 @@ pytestmark = pytest.mark.processes
 HEAVY = {
     *("celery.app", "celery.backends", "celery.worker", "cyme.cli", "cyme.client", "cyme.tasks"),
     *("dateutil", "ephem", "prometheus_client", "psycopg", "pymysql", "rich", "yaml"),
+    "cyme.api.flower",
 }
 
 #: ruff demands this mark on every import that is not at the top of its file.

@@ -61,10 +61,12 @@ def variables_of(options: Options) -> dict[str, str]:
 
 
 def notes(options: Options) -> Iterator[str]:
-    """Yield a line for each option that has no effect, or another one than in Flower."""
+    """Yield a line for each option that has no effect, or one that a user must know of."""
     for name, (value, source) in options.items():
         if reason := _why_idle(name, value, options):
             yield f"{source} has no effect: {reason}."
+    if value_of(options, OPEN_API) and not value_of(options, "basic_auth"):
+        yield f"{options[OPEN_API].source} opens /api/ to everybody who can reach the port."
     if value_of(options, "format_task"):
         yield (
             f"{options['format_task'].source} is not called. It may hide secrets, so Cyme records "

@@ -81,8 +81,9 @@ def test_the_variables_of_flower_work(start):
     assert (settings.address.port, settings.result_backend) == (5555, "redis://127.0.0.1:1/1")
     assert (settings.flower_buckets_s, settings.flower_purge_s) == ((1, 100), 0)
     assert (settings.broker, settings.flower_open_api, settings.loglevel) == (BROKER, True, "DEBUG")
-    assert notes.startswith("FLOWER_PORT has no effect")
-    assert notes.count("\n") == 1
+    of_port, of_api = notes.splitlines()
+    assert of_port.startswith("FLOWER_PORT has no effect")
+    assert of_api.startswith("FLOWER_UNAUTHENTICATED_API opens")
 
 
 def test_each_option_without_an_effect_gets_one_line_without_its_value(start):

@@ -299,6 +299,7 @@ def compare_consumers(monitors):
 
 
 @pytest.mark.rare
+@pytest.mark.each_commit
 @pytest.mark.timeout(300)
 def test_each_route_and_metric_answers_as_in_flower(monitors):
     flower, cyme = monitors
