@@ -16,6 +16,7 @@ pytestmark = pytest.mark.processes
 #: Each of these costs a start tens of milliseconds, or megabytes.
 HEAVY = {
     *("celery.app", "celery.backends", "celery.worker", "cyme.cli", "cyme.client", "cyme.tasks"),
+    "packaging.specifiers",
     *("dateutil", "ephem", "prometheus_client", "psycopg", "pymysql", "rich", "yaml"),
     "cyme.api.flower",
 }

@@ -4,10 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from typing import NamedTuple
-
-from packaging.requirements import Requirement
-from packaging.version import Version
+from typing import TYPE_CHECKING, NamedTuple
 
 from cyme.features.shipping.dependencies.files import NotUnderstood, Table
 from cyme.features.shipping.dependencies.syntax import (
@@ -16,9 +13,13 @@ from cyme.features.shipping.dependencies.syntax import (
     allows,
     applies,
     normal,
+    version_of,
     with_extras,
 )
 from cyme.features.shipping.dependencies.values import Selection
+
+if TYPE_CHECKING:
+    from packaging.requirements import Requirement
 
 #: Markers can multiply the ways through a lock.
 _NEEDS_MAX = 50_000
@@ -66,7 +67,7 @@ def needed(
         locked.setdefault(normal(package.entry["name"]), []).append(package)
     for versions in (each for each in locked.values() if len(each) > 1):
         versions.sort(
-            key=lambda it: (allows(it.pythons, selection.python), Version(it.entry["version"]))
+            key=lambda it: (allows(it.pythons, selection.python), version_of(it.entry["version"]))
         )
     while isinstance(outcome := _walk(roots, locked, selection), str):
         locked[outcome].pop()

@@ -6,12 +6,14 @@ import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-
-from packaging.specifiers import SpecifierSet
+from typing import TYPE_CHECKING
 
 from cyme.features.shipping.dependencies import finding
 from cyme.features.shipping.dependencies.files import at, project_in, table_of, text_of, well_formed
-from cyme.features.shipping.dependencies.syntax import ranges_of
+from cyme.features.shipping.dependencies.syntax import range_of, ranges_of
+
+if TYPE_CHECKING:
+    from packaging.specifiers import SpecifierSet
 
 #: This variable of an app replaces all that the project says.
 OVERRIDE = "UV_PYTHON"
@@ -82,7 +84,7 @@ def allowed(root: Path, file: str, workdir: str, override: str | None = None) ->
     directory = finding.directory_of(root / file)
     member = directory / finding.member_of(root, file, workdir)
     limits = [(name, text) for name, text in _limits(root / file, member) if text]
-    ranges = [SpecifierSet()]
+    ranges = [range_of("")]
     for _, text in limits:
         ranges = [ours & theirs for ours in ranges for theirs in _ranges(text)]
     pythons = Pythons(limits[0][0] if limits else "the branch", ranges)

@@ -1,4 +1,8 @@
-"""The notations of names, versions, markers and requirements."""
+"""The notations of names, versions, markers and requirements.
+
+Only a branch that builds code needs ``packaging``, so the functions import it.
+"""
+# ruff: noqa: PLC0415
 
 from __future__ import annotations
 
@@ -7,14 +11,14 @@ import platform
 import re
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
-
-from packaging.markers import Marker
-from packaging.requirements import InvalidRequirement, Requirement
-from packaging.specifiers import SpecifierSet
-from packaging.utils import canonicalize_name
-from packaging.version import Version
+from typing import TYPE_CHECKING
 
 from cyme.features.shipping.dependencies.files import Table
+
+if TYPE_CHECKING:
+    from packaging.requirements import Requirement
+    from packaging.specifiers import SpecifierSet
+    from packaging.version import Version
 
 ALWAYS, NEVER = 'python_version >= "3"', 'python_version < "3"'
 
@@ -25,11 +29,28 @@ _PUBLIC = re.compile(r"https?://(www\.)?pypi\.(python\.)?org\b")
 
 
 def normal(name: str) -> str:
+    from packaging.utils import canonicalize_name
+
     return canonicalize_name(name)
+
+
+def version_of(text: str) -> Version:
+    from packaging.version import Version
+
+    return Version(text)
+
+
+def range_of(text: str) -> SpecifierSet:
+    """Return a standard range. The empty one allows all versions."""
+    from packaging.specifiers import SpecifierSet
+
+    return SpecifierSet(text)
 
 
 def parsed(lines: Iterable[str]) -> Iterator[Requirement]:
     """Yield the requirements that are standard. The tools accept more, such as bare paths."""
+    from packaging.requirements import InvalidRequirement, Requirement
+
     for line in lines:
         if egg := re.search(r"#egg=([\w.-]+(\[.*?\])?)", line):
             line = egg[1] + "".join(line.partition(";")[1:])  # noqa: PLW2901
@@ -40,7 +61,7 @@ def parsed(lines: Iterable[str]) -> Iterator[Requirement]:
 def ranges_of(constraint: str) -> list[SpecifierSet]:
     """Return the alternatives of a standard range, or of one of Poetry, as ``~3.9 || ^3.11``."""
     return [
-        SpecifierSet(",".join(_bound(*each) for each in _BOUND.findall(alternative)))
+        range_of(",".join(_bound(*each) for each in _BOUND.findall(alternative)))
         for alternative in re.split(r"\|\|?", constraint)
     ]
 
@@ -49,7 +70,7 @@ def _bound(sign: str, version: str) -> str:
     version = re.sub(r"(\.[*xX])+$", ".*", version)
     if sign in {"", "=", "==", "!="}:
         return f"{'!=' if sign == '!=' else '=='}{version}"
-    lowest = Version(version.rstrip(".*"))
+    lowest = version_of(version.rstrip(".*"))
     if sign not in {"^", "~"}:
         return f"{sign}{lowest.public}"
     parts, last = lowest.release, len(lowest.release) - 1
@@ -82,6 +103,8 @@ def with_extras(marker: str, extras: Collection[str]) -> str:
 
 def applies(marker: object, python: str, extras: Collection[str] = ()) -> bool:
     """Return whether a marker is true on this machine, with a version of Python such as 3.12.4."""
+    from packaging.markers import Marker
+
     environment = {
         "python_version": python.rpartition(".")[0],
         "python_full_version": python,

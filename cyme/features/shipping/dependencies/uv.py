@@ -11,12 +11,10 @@ from importlib import metadata
 from pathlib import Path
 from urllib.parse import parse_qs, urlsplit
 
-from packaging.specifiers import SpecifierSet
-
 from cyme.features.shipping.dependencies import pdm, pins, pyproject
 from cyme.features.shipping.dependencies.files import Table, at, project_in, table_of, well_formed
 from cyme.features.shipping.dependencies.graph import Need, closure
-from cyme.features.shipping.dependencies.syntax import applies, normal, parsed, ranges_of
+from cyme.features.shipping.dependencies.syntax import applies, normal, parsed, range_of, ranges_of
 from cyme.features.shipping.dependencies.values import Dependencies, Format, Selection
 from cyme.text.words import listed
 
@@ -241,7 +239,7 @@ def _changed(
     copies = {it["name"]: it for it in locked}
 
     def key(name: str, extras: Iterable[str], versions: object) -> tuple[str, object, object]:
-        allowed = SpecifierSet("" if name in direct else str(versions))
+        allowed = range_of("" if name in direct else str(versions))
         return name, frozenset(map(normal, extras)), allowed
 
     ours = {key(normal(each.name), each.extras, each.specifier) for each in wanted}
