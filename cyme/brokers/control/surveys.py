@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence, Set
 from contextlib import suppress
 from dataclasses import fields
+from functools import partial
 from typing import Any, TypeGuard
 
 from cyme.brokers.answers import (
@@ -67,6 +68,7 @@ BROKER_TIMEOUT_S = 3.0
 #: survey that its caller ends could not report the load, and the workers would seem silent.
 APPLICATION_TIMEOUT_S = 3.5
 
+_ENABLE_EVENTS = "enable_events"
 _PROFILE = ("active_queues", "registered", "stats", "active")
 
 
@@ -85,7 +87,10 @@ class CelerySurveys:
         self._reply_names = ReplyNames()
         self._passages: Passages | None = None  # a branch watches one broker
         self._watched: Broker | None = None
-        self._kept: dict[Broker, Mailbox] = {}  # that of the watched broker, while it is idle
+        #: The mailbox of the watched broker, while it is idle. A Redis may allow few connections,
+        #: so there it stays only for one survey: from ``enable_events`` to ``deliveries``.
+        self._kept: dict[Broker, Mailbox] = {}
+        self._kept_names = ReplyNames()  # no other mailbox may read its replies
         self._batches = batches or Batches()
 
     def nodes(self, broker: Broker, *, wait_s: float) -> frozenset[str]:
@@ -95,7 +100,7 @@ class CelerySurveys:
         self._watched = broker
         for earlier in self._kept.keys() - {broker}:
             self._kept.pop(earlier).close(CLOSE_TIMEOUT_S)
-        return self._ask_all(broker, "enable_events", wait_s)
+        return self._ask_all(broker, _ENABLE_EVENTS, wait_s)
 
     def _ask_all(self, broker: Broker, command: str, wait_s: float) -> RollCall:
         if not is_ready(broker, self._serialize, APPLICATION_TIMEOUT_S, self._decoder_of):
@@ -108,6 +113,7 @@ class CelerySurveys:
     def other_mailboxes(self, broker: Broker) -> Sequence[MailboxName]:
         if broker.kind is not REDIS:
             return ()
+        self._free_connection(broker)
         with (
             temporary_connection(broker, self._name) as connection,
             answering(broker, BROKER_TIMEOUT_S),
@@ -117,6 +123,7 @@ class CelerySurveys:
     def connected(self, broker: Broker, nodes: Sequence[str], *, others: int) -> Set[str] | None:
         if not broker.kind.has_remote_control:
             return None
+        self._free_connection(broker)
         with (
             temporary_connection(broker, self._name) as connection,
             answering(broker, BROKER_TIMEOUT_S),
@@ -135,11 +142,23 @@ class CelerySurveys:
     def deliveries(self, broker: Broker) -> int | None:
         if broker.kind is not REDIS:
             return None
+        if (kept := self._kept.pop(broker, None)) is not None:
+            try:
+                with answering(broker, BROKER_TIMEOUT_S):
+                    kept.catch_up()
+                    return deliveries(kept.channel.client)
+            finally:
+                kept.close(CLOSE_TIMEOUT_S)
         with (
             temporary_connection(broker, self._name) as connection,
             answering(broker, BROKER_TIMEOUT_S),
         ):
             return deliveries(connection.default_channel.client)
+
+    def _free_connection(self, broker: Broker) -> None:
+        """Close the kept mailbox on a Redis, before another connection takes its place."""
+        if broker.kind is REDIS and (kept := self._kept.pop(broker, None)) is not None:
+            kept.close(CLOSE_TIMEOUT_S)
 
     def profiles(
         self, broker: Broker, nodes: Sequence[str], *, timeout_s: float
@@ -201,14 +220,16 @@ class CelerySurveys:
 
     def _ask(self, broker: Broker, commands: Sequence[PendingCommand], timeout_s: float) -> None:
         if (kept := self._kept.pop(broker, None)) is not None:
+            prepare = kept.catch_up if broker.kind is REDIS else partial(take_in, kept.connection)
             with suppress(BrokerUnavailable):  # a proxy may have closed the idle connection
-                self._ask_with(kept, lambda: take_in(kept.connection), broker, commands, timeout_s)
+                self._ask_with(kept, prepare, broker, commands, timeout_s, keeps=True)
                 return
         serialize, decode = serializer_for(broker, self._serialize), self._decoder_of(broker)
         connection = connection_to(broker, self._name)
-        with self._reply_names.lend() as name:
+        keeps = broker.kind is RABBITMQ or commands[0].command == _ENABLE_EVENTS
+        with (self._kept_names if keeps else self._reply_names).lend() as name:
             mailbox = Mailbox(connection, broker, name, serialize, decode)
-            self._ask_with(mailbox, mailbox.open, broker, commands, timeout_s)
+            self._ask_with(mailbox, mailbox.open, broker, commands, timeout_s, keeps=keeps)
 
     def _ask_with(
         self,
@@ -217,13 +238,15 @@ class CelerySurveys:
         broker: Broker,
         commands: Sequence[PendingCommand],
         timeout_s: float,
+        *,
+        keeps: bool,
     ) -> None:
         """Ask, and then keep or close the mailbox."""
         try:
             with answering(broker, timeout_s + BROKER_TIMEOUT_S + HANG_S):
                 prepare()
                 self._batches.ask(mailbox, commands, timeout_s, max(timeout_s, BROKER_TIMEOUT_S))
-            if broker == self._watched and broker.kind is RABBITMQ:
+            if keeps and broker == self._watched and broker.kind in {RABBITMQ, REDIS}:
                 self._kept.setdefault(broker, mailbox)
         finally:
             if self._kept.get(broker) is not mailbox:

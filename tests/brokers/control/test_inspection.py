@@ -70,12 +70,12 @@ def inspection(url, node):
     return eventually(look)
 
 
-def test_a_watch_keeps_its_connection_to_rabbitmq_and_replaces_a_broken_one(url, node):
+def test_a_survey_keeps_its_connection_and_replaces_a_broken_one(url, node):
     surveys, broker = CelerySurveys("test"), Broker(url)
     with patch.object(Mailbox, "open", autospec=True, side_effect=Mailbox.open) as opened:
         surveys.enable_events(broker, wait_s=0.1)
         assert node in surveys.profiles(broker, [node], timeout_s=5.0)
-        assert opened.call_count == (1 if url.startswith("amqp") else 2)
+        assert opened.call_count == 1
         opened.call_args.args[0].connection.collect()
         assert node in surveys.profiles(broker, [node], timeout_s=5.0)
     for mailbox in surveys._kept.values():

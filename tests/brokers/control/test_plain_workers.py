@@ -107,3 +107,20 @@ def test_a_delivery_is_counted_although_no_worker_reports_it(redis_url):
             queue.put("dropped")
             queue.get_nowait().ack()
     assert surveys.deliveries(broker) >= before + 3
+
+
+@pytest.mark.redis
+def test_a_survey_of_a_redis_opens_one_connection_and_keeps_none(redis_url, monkeypatch):
+    broker, surveys = own(redis_url), CelerySurveys("test")
+    opened = []
+    connect = kombu.Connection._establish_connection
+    monkeypatch.setattr(
+        kombu.Connection, "_establish_connection", lambda it: opened.append(it) or connect(it)
+    )
+    surveys.enable_events(broker, wait_s=0.05)
+    surveys.profiles(broker, ["w@box"], timeout_s=0.05)
+    assert surveys.deliveries(broker) is not None
+    assert [each.connected for each in opened] == [False]
+
+    surveys.profiles(broker, ["w@box"], timeout_s=0.05)  # outside a survey
+    assert [each.connected for each in opened] == [False, False]
