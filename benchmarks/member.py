@@ -25,6 +25,7 @@ from cyme.cluster.driver import Driver
 from cyme.cluster.protocol.node import NodeSettings
 from cyme.cluster.sockets.links import ZmqLinks
 from cyme.events.log import Journal
+from cyme.greenlets.dormancy import Dormancy
 from cyme.models.member import Profile
 from cyme.models.records import AppName, BranchId, Instance, InstanceName, WorkerSpec
 from cyme.models.status import InstanceState, InstanceStatus
@@ -56,6 +57,7 @@ def started(cluster: str, boot: int, instances: int, name: str) -> Driver:
         journal=Journal(clock),
         clock=clock,
         remember=lambda _: None,
+        dormancy=Dormancy(),
         on_halt=sys.exit,
     )
     driver.start()

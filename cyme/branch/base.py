@@ -20,6 +20,7 @@ from cyme.branch.directory import (
     database_url,
 )
 from cyme.branch.http_access import given_admin_token
+from cyme.branch.lone_watch import dormancy_of
 from cyme.branch.registry import ADMIN_TOKEN_FILE, running
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S, ShutdownStack
 from cyme.branch.system_clock import SystemClock
@@ -28,6 +29,7 @@ from cyme.branch.watched import broker_of_application
 from cyme.errors import DuplicateBranch
 from cyme.events.log import Journal
 from cyme.events.writer import EventWriter, FileEventLog
+from cyme.greenlets.dormancy import Dormancy
 from cyme.interpreter.programs import Interpreter
 from cyme.models.clock import Clock
 from cyme.settings import Loaded, Settings, shared_dir, worker_environment
@@ -57,6 +59,7 @@ class Base:
     default: DefaultBroker  # the broker of apps that name none
     journal: Journal  # records the branch's events
     interpreter: Interpreter  # runs programs in the interpreters of applications
+    dormancy: Dormancy  # lasts while a watch has no instance and no other branch
 
 
 def open_base(loaded: Loaded, lifetimes: ShutdownStack) -> Base:
@@ -107,6 +110,7 @@ def open_base(loaded: Loaded, lifetimes: ShutdownStack) -> Base:
         default=default,
         journal=journal,
         interpreter=interpreter,
+        dormancy=dormancy_of(settings, directory, records),
     )
 
 

@@ -178,5 +178,5 @@ def _start_relay(base: Base, cluster: ClusterSetup, applications: KnownApplicati
     )
     lifetimes.at_end(partial(relay.stop, PART_STOP_TIMEOUT_S))
     lifetimes.run(PeriodicTask(channels.prune, period_s=PRUNE_PERIOD_S, what="pruning files"))
-    lifetimes.run(MessageReturns(directory, relay, find.brokers_in_use))
+    lifetimes.run(base.dormancy.add(MessageReturns(directory, relay, find.brokers_in_use)))
     return relay

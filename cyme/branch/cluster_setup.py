@@ -17,6 +17,7 @@ from cyme.branch.certificates import Subject
 from cyme.branch.directory import CLUSTER_ADDRESS_FILE, RESTORED_FILE
 from cyme.branch.membership.keys import KeyFollower, open_keyring
 from cyme.branch.membership.lookout import Lookout
+from cyme.branch.registry import running
 from cyme.build import build_version
 from cyme.cluster.authority import is_successor
 from cyme.cluster.codec import wire
@@ -90,6 +91,7 @@ class ClusterSetup:
             beacon=not settings.without_multicast,
         )
         self.links.open()
+        self.links.sleep_during(base.dormancy)
         tag = wire.cluster_tag(settings.cluster)
         node = node_settings(base, self.links, memory.begin_life(_new_life(base)), served_at)
         check_profile(node, tag)
@@ -102,6 +104,7 @@ class ClusterSetup:
             clock=base.clock,
             remember=lambda it: writing.apply(memory.keep_branches, (it.branches, it.gone)),
             on_halt=self._halt,
+            dormancy=base.dormancy,
         )
         self.members = ClusterMembers(
             self.driver,
@@ -280,7 +283,7 @@ def node_settings(
         ),
         seed=secrets.randbits(_SEED_BITS),
         joins=tuple(f"tcp://{peer}" for peer in settings.join),
-        is_alone=settings.alone,
+        is_alone=settings.alone or _is_lone_watch(settings),
         known=remembered.branches,
         gone=remembered.gone,
         is_stale=not settings.alone and 0 < remembered.ran_at < base.clock.wall() - STALE_AFTER_S,
@@ -289,6 +292,13 @@ def node_settings(
         size_of=wire.size_of,
         is_old=lambda record: is_old(record, base.clock.wall()),
     )
+
+
+def _is_lone_watch(settings: Settings) -> bool:
+    """Return whether this is a watch that no beacon can reach, so that it need not wait for one."""
+    if not settings.watch or is_exposed(settings) or settings.cluster_secret is not None:
+        return False
+    return all(each.cluster != settings.cluster for each in running(shared_dir(settings)))
 
 
 def check_profile(node: NodeSettings, tag: bytes) -> None:

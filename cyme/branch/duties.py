@@ -14,6 +14,7 @@ from cyme.branch.alerting import disk_shortage, ping_of, thresholds_of
 from cyme.branch.base import Base
 from cyme.branch.broker_access import BrokerParts
 from cyme.branch.cluster_setup import ClusterSetup
+from cyme.branch.lone_watch import DORMANT_PERIOD_S
 from cyme.branch.shutdown_stack import ShutdownStack
 from cyme.features.alerts.duty import AlertMonitor
 from cyme.features.alerts.facts import AlertSources
@@ -27,7 +28,7 @@ from cyme.features.schedules.duty import Scheduler
 from cyme.features.schedules.run_monitor import RunMonitor
 from cyme.features.schedules.unsent import UnsentRuns
 from cyme.features.watching import duty as watching
-from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.greenlets.periodic_task import PeriodicTask, aligned
 from cyme.models.records import BranchId, Broker
 from cyme.monitoring.broker_budgets import BrokerBudgets
 from cyme.monitoring.namespaces import Namespaces
@@ -189,11 +190,13 @@ def start_duties(
     run = base.lifetimes.run
     _start_tracing(base, service, after_workers)
     run(service.audit)
-    run(namespaces)
+    service.audit.sleep_during(base.dormancy)
+    run(base.dormancy.add(namespaces, DORMANT_PERIOD_S))
     after_workers.run(service.telemetry)
+    service.telemetry.copies.sleep_during(base.dormancy)
     run(service.lost_tasks)
     run(duties.restore_check)
-    run(_orphan_workers(base, service, duties.restore_check))
+    run(base.dormancy.add(_orphan_workers(base, service, duties.restore_check)))
     _start_following_workers(base, service)
     _start_following_tasks(base, service)
     _start_checking_reach(base, service)
@@ -259,7 +262,11 @@ def _start_following_workers(base: Base, service: Service) -> None:
         )
         run(PeriodicTask(step, period_s=service.watching.pause_s, what="watching workers"))
         judge = service.attached_releases
-        run(PeriodicTask(judge.step, period_s=judge.pause_s, is_due=True, what="judging releases"))
+
+        def pause_s() -> float | None:
+            return aligned(judge.pause_s())
+
+        run(PeriodicTask(judge.step, period_s=pause_s, is_due=True, what="judging releases"))
 
 
 def _start_following_tasks(base: Base, service: Service) -> None:
@@ -275,7 +282,8 @@ def _start_checking_reach(base: Base, service: Service) -> None:
     run = base.lifetimes.run
     period_s = reachability.REACHABILITY_PERIOD_S
     run(PeriodicTask(service.contacts.check, period_s=period_s, what="checking lost brokers"))
-    run(PeriodicTask(service.partitions.check, period_s=period_s, what="looking for partitions"))
+    check = PeriodicTask(service.partitions.check, period_s=period_s, what="looking for partitions")
+    run(base.dormancy.add(check))
     if (after_s := base.settings.takeover_s) is not None:
         lend = partial(service.lending.step, after_s)
-        run(PeriodicTask(lend, period_s=period_s, what="lending instances"))
+        run(base.dormancy.add(PeriodicTask(lend, period_s=period_s, what="lending instances")))

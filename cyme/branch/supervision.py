@@ -28,6 +28,7 @@ from cyme.branch.directory import (
     RESTORE_CHECK_FILE,
     WORKERS_DIR,
 )
+from cyme.branch.lone_watch import DORMANT_PERIOD_S
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S
 from cyme.brokers.connection.connections import take_refused_logins
 from cyme.brokers.control.listening import connected_branches
@@ -72,8 +73,9 @@ def start_applications(base: Base) -> KnownApplications:
     file = LastGoodFile(directory / "last-good.json")
     applications = KnownApplications(loader, sys.executable, base.clock, base.records, file)
     applications.follow_records()
-    base.lifetimes.run(CodeMonitor(applications, base.journal, base.clock))
-    base.lifetimes.run(LoginMonitor(applications, take_refused_logins, base.clock))
+    base.lifetimes.run(base.dormancy.add(CodeMonitor(applications, base.journal, base.clock)))
+    logins = LoginMonitor(applications, take_refused_logins, base.clock)
+    base.lifetimes.run(base.dormancy.add(logins, DORMANT_PERIOD_S))
     return applications
 
 
@@ -134,9 +136,10 @@ def start_supervisor(
         log_limits=LogLimits(bytes_max=settings.log_bytes_max, kept=settings.logs_kept),
     )
     lifetimes.at_end(partial(workers.stop, PART_STOP_TIMEOUT_S))
-    lifetimes.run(PeriodicTask(tend_logs, period_s=LOGS_PERIOD_S, what="rotating the logs"))
+    rotation = PeriodicTask(tend_logs, period_s=LOGS_PERIOD_S, what="rotating the logs")
+    lifetimes.run(rotation if base.log else base.dormancy.add(rotation))
     machine = LocalMachine()
-    lifetimes.run(turns)
+    lifetimes.run(base.dormancy.add(turns))
     predecessors = Predecessors(cluster.peers)
     lifetimes.run(predecessors)
     substitutes = Substitutes(brokers, cluster.members.unmet)
@@ -169,6 +172,7 @@ def start_supervisor(
         parallel_starts=settings.parallel_starts or STARTS_PER_PROCESSOR * machine.processors(),
         on_status=cluster.driver.on_status,
     )
+    supervisor.sleep_during(base.dormancy)
     examiner = LivenessCheck(
         brokers=brokers,
         records=records,
@@ -202,8 +206,8 @@ def start_supervisor(
         records=records,
         journal=base.journal,
     )
-    lifetimes.run(stalls)
-    lifetimes.run(MemoryMonitor(instances))
+    lifetimes.run(base.dormancy.add(stalls))
+    lifetimes.run(base.dormancy.add(MemoryMonitor(instances)))
     own = LocalOwnWorkers(base.branch_id)
     lifetimes.run(TaskRecovery(records=records, brokers=brokers, own=own, journal=base.journal))
     if settings.autoreload:

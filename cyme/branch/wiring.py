@@ -4,6 +4,7 @@
 module                  what it builds
 ======================  ===========================================================
 ``base``                the directory, the records and the journal
+``lone_watch``          the dormancy of the parts that a watch does not need
 ``cluster_setup``       the links to other branches
 ``broker_access``       the adapters of brokers
 ``supervision``         the applications and the supervisor of workers
@@ -44,6 +45,7 @@ from cyme.branch.default_broker import why_silent
 from cyme.branch.directory import WORKERS_DIR
 from cyme.branch.duties import Duties, make_duties, start_duties
 from cyme.branch.http_access import access_policy, check_access
+from cyme.branch.lone_watch import DORMANT_PERIOD_S
 from cyme.branch.membership.own_address import (
     NETWORK_TIMEOUT_S,
     note_own_address,
@@ -59,7 +61,7 @@ from cyme.brokers.queues.namespaces import identify_namespaces
 from cyme.errors import StartupError, StorageUnavailable
 from cyme.features.schedules.unsent import UnsentRuns
 from cyme.features.tokens import use_cases as tokens
-from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.greenlets.periodic_task import PeriodicTask, aligned
 from cyme.http.prefix import under_prefix
 from cyme.http.server import HttpServer
 from cyme.models.records import Broker
@@ -229,9 +231,8 @@ def _start_cluster(
     )
     base.lifetimes.run(cluster.key_follower)
     base.lifetimes.run(cluster.time_keeper)
-    base.lifetimes.run(
-        PeriodicTask(cluster.look_out, period_s=MEMBERSHIP_PERIOD_S, what="looking for branches")
-    )
+    look = PeriodicTask(cluster.look_out, period_s=MEMBERSHIP_PERIOD_S, what="looking for branches")
+    base.lifetimes.run(base.dormancy.add(look))
     return cluster
 
 
@@ -272,9 +273,18 @@ def _start_sharing_tokens(base: Base, service: Service) -> None:
     base.lifetimes.at_end(shared.keep_outlived)
     # Before the first request, because the branch's own file may have copies of revoked tokens.
     base.lifetimes.step("", share)
-    base.lifetimes.run(
-        PeriodicTask(share, period_s=tokens.TOKEN_SHARING_PERIOD_S, what="sharing tokens")
-    )
+    sharing = PeriodicTask(share, period_s=tokens.TOKEN_SHARING_PERIOD_S, what="sharing tokens")
+    base.lifetimes.run(base.dormancy.add(sharing, DORMANT_PERIOD_S))
+
+    def share_changes() -> None:
+        if shared.has_unshared_changes():
+            sharing.wake()
+
+    def look_s() -> float | None:
+        return aligned(tokens.TOKEN_SHARING_PERIOD_S) if base.dormancy.lasts else None
+
+    # A revocation does not wait for the longer period.
+    base.lifetimes.run(PeriodicTask(share_changes, period_s=look_s, what="checking the tokens"))
 
 
 def _start_sharing_identity(base: Base, cluster: ClusterSetup, service: Service) -> None:
@@ -286,9 +296,8 @@ def _start_sharing_identity(base: Base, cluster: ClusterSetup, service: Service)
     # Before the first request, which may use the cluster's name or an earlier authority.
     if base.settings.serves_tls:
         base.lifetimes.step("", share)
-    base.lifetimes.run(
-        PeriodicTask(share, period_s=MEMBERSHIP_PERIOD_S, what="sharing the cluster's address")
-    )
+    task = PeriodicTask(share, period_s=MEMBERSHIP_PERIOD_S, what="sharing the cluster's address")
+    base.lifetimes.run(base.dormancy.add(task))
 
 
 def _serve(

@@ -4,15 +4,20 @@ from __future__ import annotations
 
 from ast import literal_eval
 from collections.abc import Callable
+from functools import lru_cache
 from hashlib import sha256
 
 from cyme.models.records import Broker, BrokerOptions
 from cyme.text.urls import parts_of
 
+#: The periodic work compares the same few brokers many times a second, and parsing is slow.
+_PARSED_MAX = 256
+
 #: Returns the same key for all keys of brokers that lead to one namespace.
 NamespaceOf = Callable[[str], str]
 
 
+@lru_cache(_PARSED_MAX)
 def broker_key(broker: Broker) -> str:
     """Return the part that all URLs of a broker share: no user, password or query."""
     parts = parts_of(broker.url)
@@ -33,9 +38,12 @@ def queues_at(access: Access, namespace_of: NamespaceOf = str) -> tuple[str, str
         namespace_of: Returns one key for all host names of a broker.
     """
     key, options = access
-    return namespace_of(key), options.app or repr(
-        literal_eval(options.transport).get("global_keyprefix", "")
-    )
+    return namespace_of(key), options.app or _key_prefix(options.transport)
+
+
+@lru_cache(_PARSED_MAX)
+def _key_prefix(transport: str) -> str:
+    return repr(literal_eval(transport).get("global_keyprefix", ""))
 
 
 def shares_queues(one: Broker, other: Broker, namespace_of: NamespaceOf = str) -> bool:
@@ -46,6 +54,7 @@ def shares_queues(one: Broker, other: Broker, namespace_of: NamespaceOf = str) -
     return len(namespaces) == 1
 
 
+@lru_cache(_PARSED_MAX)
 def heard_at(broker: Broker) -> tuple[object, ...]:
     """Return the options that, with the broker's key, decide where workers publish events."""
     transport = literal_eval(broker.options.transport)

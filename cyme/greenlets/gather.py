@@ -43,7 +43,11 @@ def for_all(
 
     The calls see the context variables of their caller.
     """
-    pool, results = Pool(at_once_max), Results[K, V]()
+    listed = list(items)
+    results: Results[K, V] = Results()
+    if not listed:  # the usual case of a periodic task, and far cheaper than a pool and a timer
+        return results
+    pool = Pool(at_once_max)
 
     def run(item: K) -> None:
         try:
@@ -53,7 +57,7 @@ def for_all(
             results.errors[item] = exc
 
     with gevent.Timeout(max(0.0, timeout_s), False):
-        for item in items:
+        for item in listed:
             pool.spawn(copy_context().run, run, item)
         pool.join()
     pool.kill(block=False)

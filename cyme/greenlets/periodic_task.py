@@ -39,6 +39,7 @@ class PeriodicTask:
         self._what = what
         self._is_due = is_due
         self._gather_s = gather_s
+        self._usual_period_s = period_s
         self._wake = Signalled()
         self._greenlet: gevent.Greenlet | None = None
 
@@ -60,6 +61,15 @@ class PeriodicTask:
         """Run the next round soon."""
         self._wake.set()
 
+    def change_period(self, period_s: float | None) -> None:
+        """Use another period after the present pause."""
+        self._period_s = period_s
+
+    def restore_period(self) -> None:
+        """Run the next round soon, and return to the usual period."""
+        self._period_s = self._usual_period_s
+        self.wake()
+
     def _run(self) -> None:
         if not self._is_due:
             self._wait()
@@ -72,12 +82,12 @@ class PeriodicTask:
             self._wait()
 
     def _wait(self) -> None:
-        period_s = self._period_s() if callable(self._period_s) else _aligned(self._period_s)
+        period_s = self._period_s() if callable(self._period_s) else aligned(self._period_s)
         if self._wake.wait(period_s) and self._gather_s:
             gevent.sleep(self._gather_s)
 
 
-def _aligned(period_s: float | None) -> float | None:
+def aligned(period_s: float | None) -> float | None:
     """Return a pause that ends at the nearest whole second, unless the period is shorter than one.
 
     Waking up is the main cost of an idle branch, and tasks that end together share one wake-up.

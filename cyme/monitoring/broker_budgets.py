@@ -10,7 +10,7 @@ from gevent.pool import Group
 
 from cyme.brokers.interfaces import QueueProbe
 from cyme.errors import CymeError
-from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.greenlets.periodic_task import PeriodicTask, aligned
 from cyme.models.clock import Clock
 from cyme.models.task_events import FAILED, TaskEvent
 from cyme.monitoring.queues import QueuePollers
@@ -18,6 +18,8 @@ from cyme.monitoring.queues import QueuePollers
 logger = logging.getLogger(__name__)
 
 TICK_S: Final = 1.0
+#: While no check is due, the branch looks this often for a new broker, in seconds.
+IDLE_TICK_S: Final = 5.0
 CHECK_TIMEOUT_S: Final = 5.0
 #: The pause after a check that has failed, in seconds.
 CHECK_RETRY_S: Final = 12.0
@@ -29,7 +31,9 @@ class BrokerBudgets(PeriodicTask):
     """Checks each broker in a greenlet of its own, over the connection that polls its queues."""
 
     def __init__(self, pollers: QueuePollers, clock: Clock) -> None:
-        super().__init__(self.check_due, period_s=TICK_S, what="checking the budgets at brokers")
+        super().__init__(
+            self.check_due, period_s=self._pause_s, what="checking the budgets at brokers"
+        )
         self._pollers, self._clock = pollers, clock
         self._due_at: dict[QueueProbe, float] = {}
         self._under_way: set[QueueProbe] = set()
@@ -42,13 +46,24 @@ class BrokerBudgets(PeriodicTask):
 
     def note(self, _task: object, event: TaskEvent) -> None:
         if event.kind is FAILED:
+            if not self._do_tasks_fail():
+                self.wake()
             self._failed_at = self._clock.monotonic()
+
+    def _do_tasks_fail(self) -> bool:
+        return self._clock.monotonic() - self._failed_at < AFTER_FAILURE_S
+
+    def _pause_s(self) -> float | None:
+        if self._under_way or self._do_tasks_fail():
+            return aligned(TICK_S)
+        left_s = min(self._due_at.values(), default=inf) - self._clock.monotonic()
+        return aligned(min(max(TICK_S, left_s), IDLE_TICK_S))
 
     def check_due(self) -> None:
         now = self._clock.monotonic()
         probes = (each.probe for each in self._pollers.by_access.values())
         self._due_at = {probe: self._due_at.get(probe, now) for probe in probes}
-        do_tasks_fail = now - self._failed_at < AFTER_FAILURE_S
+        do_tasks_fail = self._do_tasks_fail()
         for probe, due_at in self._due_at.items():
             if probe not in self._under_way and (do_tasks_fail or due_at < now + TICK_S / 2):
                 self._under_way.add(probe)

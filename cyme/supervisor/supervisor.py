@@ -23,6 +23,7 @@ from cyme.application.builds import Builds
 from cyme.application.known import LoadedApplications
 from cyme.brokers.interfaces import BrokerView
 from cyme.brokers.monitor import Brokers
+from cyme.greenlets.dormancy import Dormancy
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.records import Broker, Instance, Record
 from cyme.models.releases import is_paced
@@ -125,6 +126,10 @@ class Supervisor:
         self._instances.records.listen(self._on_records)
         self._instances.adopt()
         self._loop.start()
+
+    def sleep_during(self, dormancy: Dormancy) -> None:
+        """Check no process until the end. Each poll of a broker still causes a round."""
+        dormancy.add(self._loop)
 
     def stop(self, timeout_s: float) -> None:
         """End the loop; the workers stay running and are adopted at the next start."""

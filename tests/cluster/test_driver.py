@@ -11,7 +11,7 @@ from gevent.event import Event
 from cyme.cluster.clock_differences import AGE_S_MAX
 from cyme.cluster.codec import wire
 from cyme.cluster.codec.calls import decode_error, encode
-from cyme.cluster.driver import HEARTBEATS_MISSING_AFTER_S, WRITES_MAX, Driver
+from cyme.cluster.driver import HEARTBEATS_MISSING_AFTER_S, TICK_AGE_S_MAX, WRITES_MAX, Driver
 from cyme.cluster.protocol.fence import STALL_S
 from cyme.cluster.protocol.messages import Answer, Call, Gossip, Heartbeat
 from cyme.cluster.protocol.node import NodeSettings
@@ -20,6 +20,7 @@ from cyme.cluster.protocol.ownership_policy import OwnershipPolicy
 from cyme.cluster.rpc import PERFORMING_MAX
 from cyme.errors import Overloaded
 from cyme.events.log import Journal
+from cyme.greenlets.dormancy import Dormancy
 from cyme.greenlets.rate_limit import RateLimit
 from cyme.models.branches import BranchVitals
 from cyme.peers.remote import CALLS
@@ -67,7 +68,14 @@ def joins():
 
 
 @pytest.fixture
-def driver(links, journal, clock, joins):
+def dormancy():
+    ended = Dormancy()
+    ended.end()
+    return ended
+
+
+@pytest.fixture
+def driver(links, journal, clock, joins, dormancy):
     records = RecordStore(MemoryStore(), clock, "me")
     records.load()
     driver = Driver(
@@ -79,6 +87,7 @@ def driver(links, journal, clock, joins):
         clock=clock,
         remember=lambda _: None,
         on_halt=lambda _: None,
+        dormancy=dormancy,
     )
     driver.start()
     yield driver
@@ -247,3 +256,28 @@ def test_a_branch_whose_heartbeats_do_not_arrive_is_unheard(driver, clock):
     clock.advance(HEARTBEATS_MISSING_AFTER_S + 1)
     driver.on_published(wire.pack(beat("a"), cluster=TAG))
     assert driver.unheard() == ["b"]
+
+
+class TestDuringDormancy:
+    @pytest.fixture
+    def dormancy(self):
+        return Dormancy()
+
+    def test_long_pauses_between_ticks_are_no_lag_and_refuse_no_write(self, driver, clock):
+        clock.advance(TICK_AGE_S_MAX)
+        assert driver.is_unfenced()
+        driver._tick_once(TICK_AGE_S_MAX)
+        assert driver.node.lag_s == 0
+
+    @pytest.mark.parametrize("sign", ["message", "beacon"])
+    def test_any_sign_of_another_branch_ends_it(self, driver, dormancy, sign):
+        assert dormancy.lasts
+        if sign == "message":
+            _hear(driver, hello("a"))
+        else:
+            driver.on_found("tcp://other:7700")
+        assert not dormancy.lasts
+
+    @pytest.mark.parametrize("joins", [("tcp://other:7700",)])
+    def test_a_branch_that_expects_another_does_not_sleep(self, driver, dormancy):
+        assert not dormancy.lasts

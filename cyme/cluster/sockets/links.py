@@ -35,6 +35,7 @@ from cyme.cluster.sockets.endpoints import (
 )
 from cyme.cluster.sockets.multicast import Multicast
 from cyme.errors import AddressUnavailable
+from cyme.greenlets.dormancy import Dormancy
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.rate_limit import RateLimit
 from cyme.text.urls import is_loopback
@@ -91,6 +92,7 @@ class ZmqLinks:
         self._inlet: Inlet  # set by start()
         self._listened: Collection[str] = ()
         self._quiet_until = 0.0
+        self._is_dormant: Callable[[], bool] = lambda: False
         self.calls_at = self.heartbeats_at = ""
         self._warning = RateLimit(1, 1 / _WARN_PERIOD_S)
         self.traffic = Traffic()
@@ -129,6 +131,12 @@ class ZmqLinks:
         self.calls_at, self.heartbeats_at = (endpoint_of(host, port) for port in self._bound.ports)
         logger.info("the cluster %s reaches this branch at %s", self._cluster, self.calls_at)
 
+    def sleep_during(self, dormancy: Dormancy) -> None:
+        """Send fewer beacons, and maintain no connections. Call this before ``start``."""
+        assert self._bound is not None, "it is open"
+        self._is_dormant = lambda: dormancy.lasts
+        dormancy.add(self._bound.tending)
+
     def start(self, inlet: Inlet) -> None:
         """Start reading and sending beacons; open the sockets first if necessary."""
         self.open()
@@ -142,6 +150,7 @@ class ZmqLinks:
                 endpoint=self.calls_at,
                 found=inlet.on_found,
                 traffic=self.traffic,
+                is_dormant=self._is_dormant,
             )
             self._beacon.start()
 
@@ -271,7 +280,7 @@ class Bound:
     def __init__(self, host: str, ports: tuple[int, int], *, keys: Keys, traffic: Traffic) -> None:
         self._traffic = traffic
         self._inlet: Inlet  # set by start()
-        self._tending = PeriodicTask(
+        self.tending = PeriodicTask(
             self._tend, period_s=TEND_PERIOD_S, what="maintaining the sockets"
         )
         self._context = zmq.Context()
@@ -303,12 +312,12 @@ class Bound:
         self._inlet = inlet
         for channel in self._read:
             channel.start()
-        self._tending.start()
+        self.tending.start()
 
     def stop(self, timeout_s: float) -> None:
         """Close all sockets, and allow ``timeout_s`` for pending messages to be sent."""
         deadline = time.monotonic() + timeout_s
-        self._tending.stop(_END_S)
+        self.tending.stop(_END_S)
         self._addresses.stop()
         for refusals in self._refusals:
             refusals.close()

@@ -34,6 +34,7 @@ from cyme.features.audit.rules import (
     gap,
     is_false_change,
 )
+from cyme.greenlets.dormancy import Dormancy
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.greenlets.threads import in_thread
@@ -87,6 +88,10 @@ class Audit(UseCases):
     def start(self) -> None:
         for each in self._rounds:
             each.start()
+
+    def sleep_during(self, dormancy: Dormancy) -> None:
+        """Share nothing until there is another branch."""
+        dormancy.add(self._rounds[1])
 
     def stop(self, timeout_s: float) -> None:
         for each in self._rounds:

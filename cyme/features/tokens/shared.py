@@ -230,6 +230,10 @@ class SharedTokens:
             with self.writing:
                 self._outlived.keep(self._catch_up.outlived)
 
+    def has_unshared_changes(self) -> bool:
+        """Return whether a command or a request has left work for the next round."""
+        return bool(self._own.pending() or self._used or self._unswept)
+
     def take_pending(self) -> list[TokenName]:
         """Merge the changes of ``cyme-branch token``, and return those that are new."""
         if not self._own.pending() or not self._is_whole():

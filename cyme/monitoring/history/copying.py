@@ -27,6 +27,7 @@ from cyme.errors import (
     OwnerUnreachable,
     StorageUnavailable,
 )
+from cyme.greenlets.dormancy import Dormancy
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.greenlets.threads import in_thread
@@ -101,6 +102,12 @@ class HistoryCopies:
         shelf.keep_log(bool(self._others()))
         for each in self._rounds:
             each.start()
+
+    def sleep_during(self, dormancy: Dormancy) -> None:
+        """After the start, sleep until there is another branch. Old copies must still expire."""
+        if self._history.shelf is not None and not self._shelf.copies:
+            for each in self._rounds:
+                dormancy.add(each)
 
     def stop(self, timeout_s: float) -> None:
         """Write the last tasks, and make sure that a branch which stays has every volume."""

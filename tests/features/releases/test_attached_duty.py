@@ -16,7 +16,9 @@ from cyme.features.releases.writer import ReleaseWriter
 from cyme.models.records import ReleaseState
 from cyme.models.releases import Verdict
 from cyme.models.releases.groups import GroupRelease
+from cyme.monitoring.heard_workers import HeardWorker
 from cyme.monitoring.performance.attached_runs import Announced
+from cyme.monitoring.task_stats import TaskLedger
 from cyme.store.group_releases import group_release_name, stored_histories
 from tests.controller.house import BROKER
 from tests.features.shop import NOW
@@ -55,7 +57,7 @@ def writer(shop):
 
 @pytest.fixture
 def telemetry():
-    return Mock()
+    return Mock(**{"collecting.ledgers.return_value": {}})
 
 
 @pytest.fixture
@@ -79,6 +81,24 @@ def test_the_runs_of_a_new_release_get_its_number_at_once(step, telemetry):
     telemetry.attached_runs.learn.assert_called_with(
         {"w@h": Announced("shop", "v1", "a")}, {"shop": {"v1": 1}}, NOW
     )
+
+
+@pytest.mark.parametrize("news", ["none", "survey", "heartbeat", "time"])
+def test_steps_are_skipped_until_a_worker_may_name_a_release(
+    shop, facts, step, watched, telemetry, news
+):
+    facts.workers = lambda _apps: {"shop": [replace(WORKER, label="")]}
+    watched.surveys = 1
+    step()
+    telemetry.attached_runs.learn.reset_mock()
+    watched.surveys += news == "survey"
+    shop.clock.advance(duty.NOTICE_PERIOD_S_MAX if news == "time" else 1.0)
+    heard = HeardWorker("w@h", True, True, 0, NOW, release="v1" if news == "heartbeat" else "")
+    telemetry.collecting.ledgers.return_value = {
+        "key": Mock(spec=TaskLedger, present_workers=lambda _now: [heard])
+    }
+    step()
+    assert telemetry.attached_runs.learn.called is (news != "none")
 
 
 @pytest.mark.parametrize("obstacle", ["fenced", "not leading", "broker away", "own instances"])

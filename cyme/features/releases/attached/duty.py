@@ -59,7 +59,8 @@ class AttachedReleases(UseCases):
         super().__post_init__()
         self._blind_at = self._clock.monotonic()  # when this branch last did not see the workers
         self._pause_s = NOTICE_PERIOD_S
-        self._judged_at = -inf
+        self._judged_at = self._stepped_at = -inf
+        self._surveys = 0  # at the last step
         self._log = RateLimitedLog(logger, self._clock)
 
     def pause_s(self) -> float:
@@ -67,8 +68,10 @@ class AttachedReleases(UseCases):
 
     def step(self) -> None:
         apps = self._unmanaged_workers.watched_apps()
-        if not apps:
+        if not apps or self._can_skip(apps):
             return
+        self._stepped_at = self._clock.monotonic()
+        self._surveys = self._unmanaged_workers.surveys
         by_app = dict(self._attached_facts.workers(apps))
         count = sum(map(len, by_app.values()))
         pause_s = NOTICE_PERIOD_S_EACH * count
@@ -92,6 +95,17 @@ class AttachedReleases(UseCases):
             except CymeError as exc:  # the other apps go on
                 self._log.warn(f"cannot judge the releases of {name}", exc.detail)
         self._number_runs(by_app)
+
+    def _can_skip(self, apps: Collection[str]) -> bool:
+        """Return whether no worker has ever named a release, and the last step is still true."""
+        is_old = self._clock.monotonic() - self._stepped_at + self._pause_s > NOTICE_PERIOD_S_MAX
+        if is_old or self._surveys != self._unmanaged_workers.surveys:
+            return False
+        if any(each.label for app in apps for each in self._records.releases_of(app)):
+            return False
+        now = self._clock.wall()
+        ledgers = self._telemetry.collecting.ledgers().values()
+        return not any(each.release for ledger in ledgers for each in ledger.present_workers(now))
 
     @property
     def _seen_s(self) -> float:
