@@ -18,6 +18,8 @@ SAMPLES = {
     "takeover": ("11", "off"),
     "alert-url": ("https://a.example/x", "http://b.example"),
     "traces-url": ("http://one:4318/v1/traces", "https://two/"),
+    "ping-url": ("https://one.example/ping", "http://two.example/ping"),
+    "external-url": ("https://one.example", "http://two.example/cyme"),
     "label": ("zone=a", "zone=b"),
     "broker": ("amqp://one//", "redis://two/0"),
     "result-backend": ("redis://one/1", "redis://two/1"),
