@@ -11,6 +11,7 @@ from benchmarks.questions import (
     fleets,
     growth,
     idle,
+    lightness,
     limits,
     memory,
     performance,
@@ -56,6 +57,7 @@ QUESTIONS: Mapping[Callable[[Run], None], Mapping[str, str]] = {
     },
     workers.tasks: {"Cyme, us beside Flower, us": "median <= 0.12"},
     workers.watch: {
+        **lightness.BARS,
         "Cyme, us beside Flower, us": "median <= 0.2",
         "Cyme in all, % beside Flower in all, %": "median <= 0.2",
         "tasks that Cyme missed": "max <= 0",

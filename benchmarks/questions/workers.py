@@ -17,6 +17,7 @@ from typing import Any
 from celery import Celery
 
 from benchmarks.load import loading
+from benchmarks.questions import lightness
 from benchmarks.run import APP, ROOT, BenchmarkFailed, Branch, Run, used_s
 from benchmarks.traffic import at_random, evenly, sending
 from cyme.branch.registry import running
@@ -165,11 +166,14 @@ def tasks(run: Run) -> None:
 def watch(run: Run) -> None:
     """What does 'cyme watch' take for the tasks of a plain worker, beside Flower?
 
-    Needs --broker. As the question 'tasks', at 200 tasks a second.
+    Needs --broker. First the start, an idle time, 10 tasks a second and the memory. Then as the
+    question 'tasks', at 200 tasks a second.
     """
     if not run.broker:
         raise BenchmarkFailed("Name the broker of the plain worker with --broker.")
+    _check_flower()
     run.start("-m", "celery", "-A", "benchmarks.naps", "worker", "--concurrency=2")
+    lightness.measure(run, partial(_sending, run, evenly(10.0)))
     state = run.directory / "state"
     process = run.start("-m", "cyme.cli", "watch", "--port=0", "--state-dir", state)
     run.wait_until(lambda: running(state), "the branch runs")
@@ -177,9 +181,13 @@ def watch(run: Run) -> None:
     _beside_flower(run, Branch(Client(str(found.url), token=found.token), process))
 
 
-def _beside_flower(run: Run, branch: Branch) -> None:
+def _check_flower() -> None:
     if find_spec("flower") is None:
         raise BenchmarkFailed("Flower is not installed: pip install -e .[benchmarks]")
+
+
+def _beside_flower(run: Run, branch: Branch) -> None:
+    _check_flower()
     rounds, window_s = run.either((5, 30.0), (2, 8.0))
     flower = ("celery", "-A", "benchmarks.naps", "flower", "--address=127.0.0.1", "--port=0")
     followers = {
