@@ -26,9 +26,10 @@ from cyme.models.records import Broker
 AMQP_HEARTBEAT_S: Final = 20
 HEARTBEAT_CHECK_PERIOD_S: Final = 5.0
 
-#: How long a round waits for its first message, and for each further one, in seconds. The second
-#: must be above 0: without a wait, py-amqp loses the start of an incomplete message.
-FIRST_WAIT_S: Final = 1.0
+#: How long a round waits for its first message, and for each further one, in seconds. The first
+#: outlasts the pause between a worker's heartbeats, which saves a round. The second must be above
+#: 0: without a wait, py-amqp loses the start of an incomplete message.
+FIRST_WAIT_S: Final = 2.4
 NEXT_WAIT_S: Final = 1e-6
 
 #: Messages that the broker sends before any of them is acknowledged.
