@@ -166,8 +166,7 @@ def tasks(run: Run) -> None:
 def watch(run: Run) -> None:
     """What does 'cyme watch' take for the tasks of a plain worker, beside Flower?
 
-    Needs --broker. First the start, an idle time, 10 tasks a second and the memory. Then as the
-    question 'tasks', at 200 tasks a second.
+    Needs --broker. The start, an idle time, 10 and 200 tasks a second, and the memory.
     """
     if not run.broker:
         raise BenchmarkFailed("Name the broker of the plain worker with --broker.")
