@@ -122,11 +122,14 @@ def _warnings(loaded: Loaded, is_public: bool) -> Iterator[str]:
     """Yield warnings about risky or ineffective settings."""
     settings = loaded.settings
     if is_public and not settings.serves_tls:
+        option = "without --certfile" if settings.flower else "--insecure"
         yield (
-            "tokens and passwords are sent unencrypted (--insecure): anyone who sees the traffic "
+            f"tokens and passwords are sent unencrypted ({option}): anyone who sees the traffic "
             "can use them"
         )
-    if os.geteuid() == 0:
+    if os.geteuid() == 0 and settings.watch:
+        yield "the watch runs as root, which it does not need; start it as another user"
+    elif os.geteuid() == 0:
         yield (
             "the branch and its workers run as root, so anyone who may create workers can run "
             "code as root; start it as another user, or with --uid"

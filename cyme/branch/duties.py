@@ -131,7 +131,6 @@ def make_duties(
         journal=base.journal,
         targets=parts.alert_targets,
         mutes=parts.mutes,
-        branch_url=_branch_url(base, cluster),
         watched_app=base.settings.watched_app,
     )
     return Duties(
@@ -141,12 +140,6 @@ def make_duties(
         alerts=alerts,
         restore_check=restore_check,
     )
-
-
-def _branch_url(base: Base, cluster: ClusterSetup) -> str | None:
-    """Return the URL at which people reach this branch."""
-    info = cluster.peers.info(base.branch_id)
-    return base.settings.external_url or (info.url if info else None)
 
 
 def _findings(

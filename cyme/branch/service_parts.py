@@ -172,6 +172,7 @@ def _alert_targets(base: Base, cluster: ClusterSetup, secret: bytes | None) -> A
     return AlertTargets(
         base.directory / ALERT_TARGETS_FILE,
         urls=base.settings.alert_urls,
+        external_url=base.settings.external_url,
         sender_of=partial(sender_of, secret=secret),
         peers=cluster.peers,
         cluster=base.settings.cluster,

@@ -27,6 +27,7 @@ from gevent.pywsgi import WSGIServer
 from cyme.errors import AddressUnavailable, Overloaded, SettingsError
 from cyme.http.connection import Connection, Timeouts
 from cyme.http.requests import RequestHandler, refusal_bytes
+from cyme.text.urls import authority_of
 from cyme.worker_protocol import system
 
 logger = logging.getLogger(__name__)
@@ -123,7 +124,7 @@ class HttpServer(WSGIServer):  # type: ignore[misc] # gevent is untyped
             place = str(self.address)
         else:
             host, port = self.address = self.address[:2]
-            place = f"{self.scheme}://{host}:{port}"
+            place = f"{self.scheme}://{authority_of(host, port)}"
         self.environ |= {"SERVER_NAME": host, "SERVER_PORT": str(port)}
         super().start()
         logger.info("HTTP server listens on %s", place)

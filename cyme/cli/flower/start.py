@@ -41,6 +41,7 @@ def watch_environment(
     environ = {**inherited, **passed_on(celery)}
     app = celery.get("app") or _default_app(celery, environ)
     options = of_variables(environ) | line.options
+    _check_exists(value_of(options, "conf"))
     python = ""
     if app or value_of(options, "conf") or Path(_USUAL_FILE).exists():
         from cyme.cli.flower import application  # noqa: PLC0415 - slow to import
@@ -56,7 +57,7 @@ def watch_environment(
     variables |= directory_variables(name, options, environ)
     for unwanted in ("CYME_BROKER", "CYME_WATCH_PYTHON"):  # each fits only one of the two cases
         environ.pop(unwanted, None)
-    return {"CYME_CLUSTER": name, **translation.DEFAULTS, **environ, **variables}
+    return {"CYME_CLUSTER": name, **translation.defaults_of(options), **environ, **variables}
 
 
 def _with_misplaced(
@@ -69,6 +70,14 @@ def _with_misplaced(
         flag = f"--{name.replace('_', '-')}"
         messages.warn(f"{flag} has no effect: Celery's options belong before the word flower.")
     return celery
+
+
+def _check_exists(conf: str) -> None:
+    """The missing file may be the one with the password. Flower 2.2 stops too."""
+    if conf not in {"", _USUAL_FILE} and not Path(conf).exists():
+        raise BadUsage(
+            f"The configuration file {conf} does not exist. Create it, or leave --conf out."
+        )
 
 
 def _enter(directory: str) -> None:

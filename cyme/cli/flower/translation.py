@@ -24,9 +24,6 @@ _SAME: Final = {
     OPEN_API: "CYME_FLOWER_OPEN_API",
 }
 
-#: As Flower, the watch answers under any name, without TLS. The user's variables win.
-DEFAULTS: Final = {"CYME_ALLOWED_HOST": "*", "CYME_INSECURE": "1"}
-
 
 def check(options: Options) -> None:
     """Raise ``BadUsage`` for options with which the watch would be more open than Flower."""
@@ -56,8 +53,18 @@ def variables_of(options: Options) -> dict[str, str]:
         variables["CYME_FLOWER_BUCKETS"] = ", ".join(bounds)
     if level := _log_level(options):
         variables["CYME_LOGLEVEL"] = level
-    variables["CYME_WATCH_SHOW_ARGUMENTS"] = "0" if value_of(options, "format_task") else "1"
     return variables
+
+
+def defaults_of(options: Options) -> dict[str, str]:
+    """Return the variables that the user's own override."""
+    shows_arguments = "0" if value_of(options, "format_task") else "1"
+    # As Flower, the watch answers under any name, without TLS.
+    return {
+        "CYME_ALLOWED_HOST": "*",
+        "CYME_INSECURE": "1",
+        "CYME_WATCH_SHOW_ARGUMENTS": shows_arguments,
+    }
 
 
 def notes(options: Options) -> Iterator[str]:
@@ -70,7 +77,7 @@ def notes(options: Options) -> Iterator[str]:
     if value_of(options, "format_task"):
         yield (
             f"{options['format_task'].source} is not called. It may hide secrets, so Cyme records "
-            "no arguments and results."
+            "arguments and results only with CYME_WATCH_SHOW_ARGUMENTS=1."
         )
 
 

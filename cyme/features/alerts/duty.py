@@ -40,7 +40,6 @@ class AlertMonitor(PeriodicTask):
     """Gathers the findings, and fires and resolves alerts.
 
     Args:
-        branch_url: The URL at which people reach this branch; None if it serves no page.
         watched_app: The app that an alert without one names, on a branch that watches workers.
     """
 
@@ -52,7 +51,6 @@ class AlertMonitor(PeriodicTask):
         journal: Journal,
         targets: AlertTargets,
         mutes: SharedMutes,
-        branch_url: str | None,
         watched_app: str | None,
     ) -> None:
         super().__init__(self.poll, period_s=ALERT_CHECK_PERIOD_S, what="checking for alerts")
@@ -61,7 +59,6 @@ class AlertMonitor(PeriodicTask):
         self._journal = journal
         self._targets = targets
         self._mutes = mutes
-        self._branch_url = branch_url
         self._watched_app = watched_app
         self._checked_at = sources.clock.monotonic()
         self._sent: set[str] = set()  # the ids of the open alerts that the targets have got
@@ -195,9 +192,9 @@ class AlertMonitor(PeriodicTask):
             self._targets.send(payload, except_to=alert.subject if is_of_target else None)
 
     def _link_to(self, alert: Alert) -> str | None:
-        if self._branch_url is None:
+        if (page := self._targets.page_url()) is None:
             return None
-        return link_to(alert, self._book.findings([alert]), self._branch_url)
+        return link_to(alert, self._book.findings([alert]), page)
 
 
 def _moment(seconds: float) -> str:

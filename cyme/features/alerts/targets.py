@@ -63,6 +63,7 @@ class AlertTargets(PeriodicTask):
     Args:
         path: The file of the shared targets; None keeps them in memory.
         urls: The targets of ``--alert-url``.
+        external_url: The URL at which people reach this branch, if that is not its own.
         sender_of: Returns the sender for a URL.
     """
 
@@ -71,6 +72,7 @@ class AlertTargets(PeriodicTask):
         path: Path | None,
         *,
         urls: Sequence[str] = (),
+        external_url: str | None = None,
         sender_of: Callable[[str], HttpSender] = lambda url: HttpSender(url, secret=None),
         peers: Peers,
         cluster: str,
@@ -78,6 +80,8 @@ class AlertTargets(PeriodicTask):
     ) -> None:
         super().__init__(self.share, period_s=SHARE_PERIOD_S, what="sharing the alert targets")
         self._sender_of = sender_of
+        self._external_url = external_url
+        self._peers = peers
         self._here = peers.here
         self._cluster = cluster
         self._clock = clock
@@ -109,6 +113,12 @@ class AlertTargets(PeriodicTask):
         gevent.joinall(stopping, timeout=2 * timeout_s)
 
     # --- delivering -------------------------------------------------------------------------------
+
+    def page_url(self) -> str | None:
+        """Return the URL of the page that alerts link to; None if the branch serves none."""
+        info = self._peers.info(self._here)
+        url = self._external_url or (info.url if info else None)
+        return url and f"{url}/admin/"
 
     def send(self, alert: Mapping[str, object], *, except_to: str | None = None) -> None:
         """Queue the fields of an alert for every target."""
@@ -143,7 +153,7 @@ class AlertTargets(PeriodicTask):
         alert = {
             "id": uuid.uuid4().hex, "kind": "test", "state": "test", "subject": name, "app": None,
             "reason": reason, "since": moment, "at": moment, "branch": self._here,
-            "cluster": self._cluster, "url": None,
+            "cluster": self._cluster, "url": self.page_url(),
         }  # fmt: skip
         began = time.monotonic()
         try:

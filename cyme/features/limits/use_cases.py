@@ -27,7 +27,7 @@ from cyme.models.access import Caller, Role, require
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.policies import policy_name, value_of
 from cyme.models.records import App, Broker, Policy
-from cyme.models.running_workers import limit_warnings
+from cyme.models.running_workers import WorkerProfile, limit_warnings
 from cyme.peers.remote import remote
 from cyme.reports.unmanaged_workers import UnmanagedWorkers
 from cyme.text.words import did_you_mean
@@ -226,10 +226,20 @@ class AppLimits(UseCases):
                 "on to Celery's default strategy, which celery-batches does not."
             )
         if self._workers.is_watched_app(app):
-            profiles = self._workers.watched_profiles(app).items()
+            profiles = self._consumers_of(app).items()
             with_task = {node: it for node, it in profiles if task in it.registered}
             return " ".join(limit_warnings(app, with_task, self.stored(app, task)))
         return self._find.missing_addition("limits", [app])
+
+    def _consumers_of(self, app: str) -> dict[str, WorkerProfile]:
+        """Return an app's watched workers, and those without an app that read one of its queues."""
+        queues = {each.name for each in self._records.queues_of(app)}
+        without_app = {
+            node: profile
+            for node, profile in self._workers.watched_profiles().items()
+            if not profile.announcement.app and queues.intersection(profile.queues)
+        }
+        return {**self._workers.watched_profiles(app), **without_app}
 
     def cost_warning(self, app: str, limit: TaskLimit) -> str:
         """Return why a limit is costly on the app's broker; empty if it is not."""

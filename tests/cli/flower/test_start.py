@@ -131,12 +131,13 @@ def test_the_line_wins_over_the_file_and_the_file_over_variables(start, tmp_path
     assert (settings.address.port, settings.url_prefix, settings.read_only) == (1, "/file", True)
     assert [name for name, _ in settings.basic_auth] == ["ann", "bob"]
     assert (settings.watch_show_arguments, "format_task" in notes) == (False, True)
+    assert start("flower", CYME_WATCH_SHOW_ARGUMENTS="1")[0].watch_show_arguments
 
 
 @pytest.mark.processes
 @pytest.mark.parametrize(
     ("code", "reason"),
-    [(None, "FileNotFoundError"), ("import absent", "absent"), ("auth = 'a@b.c'", "proxy")],
+    [(None, "does not exist"), ("import absent", "absent"), ("auth = 'a@b.c'", "proxy")],
 )
 def test_a_file_that_cannot_be_honoured_stops_the_start(start, cli, tmp_path, code, reason):
     if code is not None:

@@ -70,7 +70,7 @@ class Lookout:
         )
         self.targets = AlertTargets(
             None, urls=["http://target/"], sender_of=lambda _url: self.target, cluster="test",
-            peers=house.peers, clock=house.clock,
+            peers=house.peers, clock=house.clock, external_url="https://ops.example/cyme",
         )  # fmt: skip
         monitor = AlertMonitor(
             sources,
@@ -78,7 +78,6 @@ class Lookout:
             journal=house.journal,
             targets=self.targets,
             mutes=house.mutes,
-            branch_url="https://ops.example/cyme",
             watched_app=self.watched_app,
         )
         house.peers.serve(self.targets, monitor.copies)

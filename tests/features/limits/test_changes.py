@@ -11,7 +11,8 @@ from cyme.models.application import Application
 from cyme.models.branches import BranchInfo
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.records import Broker
-from cyme.models.running_workers import WorkerProfile
+from cyme.models.running_workers import Announcement, WorkerProfile
+from cyme.reports.unmanaged_workers import UnmanagedWorkers
 from tests.controller.house import House
 
 
@@ -109,9 +110,23 @@ def test_a_limit_that_may_miss_its_task_has_a_warning(house, limits):
 
 def test_a_watched_worker_that_has_the_task_and_ignores_limits_is_named(house, reader):
     profiles = {"w1@box": WorkerProfile(registered=("pay",)), "w2@box": WorkerProfile()}
-    workers = Mock(watched_profiles=lambda _app: profiles)
+    workers = Mock(watched_profiles=lambda _app=None: profiles)
     warning = use_cases.AppLimits(house.service.context, reader, workers, Mock()).warning
     assert warning("shop", "pay").startswith("w1@box ignores the limit")
+
+
+def test_a_plain_worker_on_a_queue_of_the_app_is_named_too(house, reader):
+    house.operator.queues.put("shop", "orders")
+    billing = Announcement("billing")
+    profiles = {
+        "plain@box": WorkerProfile(registered=("pay",), queues=("orders",)),
+        "elsewhere@box": WorkerProfile(registered=("pay",), queues=("mails",)),
+        "other@box": WorkerProfile(registered=("pay",), queues=("orders",), announcement=billing),
+    }
+    workers = Mock(spec=UnmanagedWorkers)
+    workers.watched_profiles.side_effect = lambda app=None: {} if app else profiles
+    warning = use_cases.AppLimits(house.service.context, reader, workers, Mock()).warning
+    assert warning("shop", "pay").startswith("plain@box ignores the limit")
 
 
 @pytest.mark.parametrize(

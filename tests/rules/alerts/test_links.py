@@ -31,4 +31,4 @@ FINDING = Finding(cause=Cause.TASKS_FAILING, reason="", queue="mails", name="sho
 )
 def test_an_alert_links_to_the_screen_of_its_subject(kind, subject, app, screen):
     alert = Alert(id="1", kind=AlertKind(kind), subject=subject, app=app, reason="", since=0.0)
-    assert link_to(alert, [FINDING], "https://ops.example/cyme/") == PAGE + screen
+    assert link_to(alert, [FINDING], PAGE) == PAGE + screen

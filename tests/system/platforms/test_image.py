@@ -12,11 +12,12 @@ pytestmark = [pytest.mark.soak, pytest.mark.redis, pytest.mark.timeout(1800)]
 
 LOGIN = {"Authorization": "Basic " + base64.b64encode(b"ann:secret").decode()}
 
-#: The options of ``podman run``, and the command. The last pod has no writable directory.
+#: The options of ``podman run``, and the command. The third container has no writable directory.
 STARTS = [
     ([], []),
     (["--user=1234:1234"], ["celery", "flower", "--port=5555"]),
     (["--image-volume=ignore", "--read-only-tmpfs=false", "--tmpfs=/dev/shm"], ["flower"]),
+    ([], ["--port=5555"]),
 ]
 
 
@@ -36,6 +37,7 @@ def test_the_image_starts_as_flowers_does(site):
         (task,) = site.send("export", 0)
         eventually(lambda task=task: task in ask("/api/tasks?state=SUCCESS"), SLOW_S)
         assert site.get("127.0.0.1", 5555, "/api/tasks")[0] == 401
+        site.run("podman", "exec", container, "wget", "--spider", "localhost:5555/healthcheck")
         assert site.run("podman", "exec", container, "id", "-u") != "0"
         site.run("podman", "stop", container)
         assert site.run("podman", "inspect", "--format={{.State.ExitCode}}", container) == "0"

@@ -32,9 +32,8 @@ _OF_BRANCHES: Final = {
 }
 
 
-def link_to(alert: Alert, findings: Iterable[Finding], branch_url: str) -> str:
+def link_to(alert: Alert, findings: Iterable[Finding], overview: str) -> str:
     """Return the address of an alert's screen. ``findings`` show what its subject is."""
-    overview = f"{branch_url.rstrip('/')}/admin/"
     link = overview + _screen(alert, list(findings))
     return link if len(link) <= LINK_CHARS_MAX else overview
 
