@@ -159,7 +159,7 @@ class Branch:
             branch_id=BRANCH,
             directory=directory / "absent",  # The real disk is no part of the day.
             default=having(broker=BROKER),
-            settings=having(cluster=APP, alert_depths=()),
+            settings=having(cluster=APP, alert_depths=(), external_url=None, watched_app=None),
         )
         return make_duties(
             base,
