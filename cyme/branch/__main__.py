@@ -9,7 +9,6 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import NoReturn
 
-from cyme.deferring import compile_at_first_call
 from cyme.windows import IS_WINDOWS, needs_wsl
 
 _COMMANDS = {
@@ -34,7 +33,6 @@ def main() -> None:
     """
     if IS_WINDOWS:
         sys.exit(needs_wsl("cyme-branch"))
-    compile_at_first_call()
     arguments = sys.argv[1:]
     is_branch = _runs_a_branch(arguments)
     if is_branch:

@@ -16,7 +16,6 @@ from cyme.cli.exits import Exit, error_text, exit_of
 from cyme.cli.root import COMPLETE_VARIABLE, PROGRAM, root
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.paint import Paint, painted
-from cyme.deferring import compile_at_first_call
 from cyme.errors import CymeError
 from cyme.repetitions import repetitions
 from cyme.windows import IS_WINDOWS, prepare_output
@@ -33,7 +32,6 @@ def main() -> None:
         if getattr(sys, name) is None:  # it was closed before the program began
             setattr(sys, name, open(os.devnull, mode))  # noqa: PTH123, SIM115 - open until exit
     prepare_output()
-    compile_at_first_call()
     for stream in (sys.stdout, sys.stderr):
         with suppress(AttributeError, ValueError):
             # Escape characters that the terminal's encoding lacks, instead of failing.
