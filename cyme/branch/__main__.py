@@ -37,9 +37,7 @@ def main() -> None:
     is_branch = _runs_a_branch(arguments)
     if is_branch:
         gc.disable()  # imports make little garbage; ``serve`` enables the collector again
-        from gevent import monkey  # noqa: PLC0415 - only a branch needs it
-
-        monkey.patch_all()
+        _patch_for_gevent()
     from cyme.branch.command_line import run  # noqa: PLC0415 - must be imported after patching
 
     exit_code = run(arguments)
@@ -61,6 +59,15 @@ def end(exit_code: int) -> NoReturn:
         with suppress(OSError):  # the reader may be gone
             stream.flush()
     os._exit(exit_code)
+
+
+def _patch_for_gevent() -> None:
+    from gevent import events, monkey  # noqa: PLC0415 - only a branch needs it
+
+    # For each module that it patches, gevent would search all installed packages for plugins. That
+    # takes up to half a second, and a branch needs no plugin.
+    events.notify_and_call_entry_points = events.notify
+    monkey.patch_all()
 
 
 def _runs_a_branch(arguments: Sequence[str]) -> bool:
