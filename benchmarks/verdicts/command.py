@@ -15,12 +15,14 @@ import click
 
 from benchmarks.day.command import numbers
 from benchmarks.verdicts import pace
+from benchmarks.verdicts.edits import Edit, Harm, Loss
 from benchmarks.verdicts.plans import Change, Size, Turn
-from benchmarks.verdicts.results import Deploy, Result, figures
+from benchmarks.verdicts.results import Deploy, Edited, Result, figures
 from benchmarks.verdicts.trials import Trial
 
 HEALTHY = "healthy"
-KINDS = (*map(str, Change), HEALTHY, *map(str, Turn))
+EDITED = "edited"
+KINDS = tuple(map(str, (*Change, EDITED, *Harm, HEALTHY, *Turn, *Loss)))
 #: So many releases share a day.
 GOOD_RELEASES, BROKEN_RELEASES = 10, 3
 
@@ -38,12 +40,18 @@ class _Method:
             return [trial.healthy(self.length_s)]
         if kind in tuple(Turn):
             return [trial.failing(Turn(kind))]
+        if kind in tuple(Loss):
+            return [trial.losing(Loss(kind))]
         usual = GOOD_RELEASES if kind == Change.NONE else BROKEN_RELEASES
         with ExitStack() as stack:
             if self.coarse:
                 stack.enter_context(pace.coarse())
             if self.without_diagnosis:
                 stack.enter_context(pace.without_diagnosis())
+            if kind == EDITED:
+                return list(trial.edits(self.releases or len(Edit)))
+            if kind in tuple(Harm):
+                return [trial.harmful(Harm(kind))]
             return list(trial.releases(Change(kind), self.releases or usual))
 
 
@@ -63,7 +71,8 @@ class _Errors(logging.Handler):
 @click.option(
     "--length", "length_s", type=click.IntRange(1), default=3600, help="Seconds of a healthy day."
 )
-@click.option("--releases", type=click.IntRange(1), help="In a day. Default: 10 good or 3 broken.")
+@click.option("--releases", type=click.IntRange(1), help="In a day. Default: 3 to 10, by kind.")
+@click.option("--managed", is_flag=True, help="Give all days managed workers on Valkey.")
 @click.option("--rate-max", default=math.inf, help="Skip the days with more tasks a second.")
 @click.option("--workers-max", default=math.inf, help="Skip the days with more workers.")
 @click.option("--coarse", is_flag=True, help="Poll and diagnose less often on days of releases.")
@@ -75,14 +84,16 @@ def verdicts(
     seeds: list[int],
     rate_max: float,
     workers_max: float,
+    managed: bool,
     story: bool,
     **options: Any,
 ) -> None:
     """How often is a verdict on a release or a task wrong, on simulated days?"""
+    size_of = Size.of if managed else Size.mixed
     trials = [
         Trial(seed, size, click.echo if story else None)
         for seed in seeds
-        if (size := Size.of(seed)).rate_per_s <= rate_max and size.workers <= workers_max
+        if (size := size_of(seed)).rate_per_s <= rate_max and size.workers <= workers_max
     ]
     if not trials:
         raise click.UsageError("No seed has a day within --rate-max and --workers-max.")
@@ -94,6 +105,12 @@ def verdicts(
     sys.exit(0 if all(are_met) else 1)
 
 
+def _is_good_and_doubted(result: Result) -> bool:
+    if isinstance(result, Deploy):
+        return result.has_doubt and not result.defect
+    return isinstance(result, Edited) and result.has_doubt
+
+
 def _measure(kind: str, trials: list[Trial], method: _Method) -> bool:
     """Return whether all bars are met. An interrupted run prints its figures so far."""
     results: list[Result] = []
@@ -102,8 +119,7 @@ def _measure(kind: str, trials: list[Trial], method: _Method) -> bool:
         for trial in trials:
             for result in method.play(trial, kind):
                 results.append(result)
-                is_doubted = isinstance(result, Deploy) and result.has_doubt and not result.defect
-                if result.wrong or is_doubted or trial.tell:
+                if result.wrong or _is_good_and_doubted(result) or trial.tell:
                     click.echo(f"{result.wrong or 'right'}: {result}")
             days += 1
     finally:

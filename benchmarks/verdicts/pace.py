@@ -14,6 +14,7 @@ from unittest.mock import patch
 
 from cyme.features.diagnosis.rules.findings import Diagnosis
 from cyme.features.diagnosis.use_cases import Diagnoses
+from cyme.features.releases.attached.facts import AttachedFacts
 from cyme.features.releases.trial_tasks import TrialTasks
 from cyme.models.records import Release
 
@@ -43,8 +44,8 @@ def coarse() -> Iterator[None]:
     with ExitStack() as stack:
         for name, value in _COARSE.items():
             stack.enter_context(patch(name, value))
-        compare = _seldom(vars(TrialTasks)["_compare"])
-        stack.enter_context(patch.object(TrialTasks, "_compare", compare))
+        for owner, name in (TrialTasks, "_compare"), (AttachedFacts, "_of_new"):
+            stack.enter_context(patch.object(owner, name, _seldom(vars(owner)[name])))
         yield
 
 
@@ -58,7 +59,7 @@ def without_diagnosis() -> Iterator[None]:
 def _seldom(compare: Callable[..., Any]) -> Callable[..., Any]:
     kept: dict[int, tuple[float, Any]] = {}
 
-    def compare_if_due(tasks: TrialTasks, release: Release, *others: object) -> Any:
+    def compare_if_due(tasks: object, release: Release, *others: object) -> Any:
         now = time.monotonic()
         if release.number not in kept or now >= kept[release.number][0]:
             kept[release.number] = now + LISTS_S, compare(tasks, release, *others)

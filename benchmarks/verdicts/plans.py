@@ -52,11 +52,18 @@ class Turn(StrEnum):
 class Size:
     workers: int
     rate_per_s: float
+    is_attached: bool = False
+    is_amqp: bool = False
 
     @classmethod
     def of(cls, seed: int) -> Size:
         chance = stream(seed, "size")
         return cls(int(chance.log_uniform(1, WORKERS_MAX + 1)), chance.log_uniform(*RATES_PER_S))
+
+    @classmethod
+    def mixed(cls, seed: int) -> Size:
+        """Of four seeds in a row, two have attached workers and two have RabbitMQ."""
+        return replace(cls.of(seed), is_attached=bool(seed & 1), is_amqp=bool(seed & 2))
 
     def day(self, seed: int, length_s: float) -> Day:
         return generate(
@@ -65,7 +72,8 @@ class Size:
             rate_per_s=self.rate_per_s,
             workers=self.workers,
             plain_workers=0,
-            broker="valkey-9",
+            is_attached=self.is_attached,
+            broker="rabbitmq-4.2" if self.is_amqp else "valkey-9",
             round_trip_s=0.0,
             is_small_plan=False,
             **UNTROUBLED,
@@ -81,7 +89,9 @@ class Size:
         return chance.log_uniform(least_s, max(least_s, min(most_s, tasks_max / self.rate_per_s)))
 
     def __str__(self) -> str:
-        return f"{self.workers} workers, {self.rate_per_s:.3g}/s"
+        kind = "attached" if self.is_attached else "managed"
+        broker = "RabbitMQ" if self.is_amqp else "Valkey"
+        return f"{self.workers} {kind} workers, {broker}, {self.rate_per_s:.3g}/s"
 
 
 def healthy(day: Day) -> Day:

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from statistics import median
 from typing import NamedTuple, TypeVar
 
+from benchmarks.verdicts.edits import Edit, Harm, Loss
 from benchmarks.verdicts.plans import Change, Turn
 from cyme.models.records import ReleaseState
 from cyme.models.releases import OPEN
@@ -18,6 +19,8 @@ T = TypeVar("T")
 RUNS_DUE = 40
 #: A failing task must be named within so many runs or seconds, whichever is later.
 NAMING_RUNS, NAMING_S = 5, 120.0
+#: A task whose work has stopped must be named within so many seconds.
+LOSS_S = 300.0
 #: The event of a run has so many seconds to arrive.
 ARRIVAL_S = 1.0
 
@@ -36,17 +39,16 @@ def names(text: str, defect: Defect) -> bool:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Deploy:
+class Judged:
+    """A release with its verdict."""
+
     label: str
-    change: Change
-    defect: Defect | None
     state: ReleaseState
     reason: str
     doubts: tuple[str, ...]
     took_s: float
-    runs: int  # of the broken task with the new code, until the verdict
-    struck: int  # those of them that the defect spoiled
-    is_named_later: bool | None = None  # None unless it was kept, and its task ran often enough
+    runs: int  # of the changed task with the new code, until the verdict
+    struck: int  # those of them that a defect spoiled
 
     @property
     def is_back(self) -> bool:
@@ -55,6 +57,19 @@ class Deploy:
     @property
     def has_doubt(self) -> bool:
         return not self.is_back and bool(self.doubts)
+
+    def _described(self, truth: str) -> str:
+        doubts = "".join(f" DOUBT {each}" for each in self.doubts)
+        return f"{self.label} [{truth}] {self.state} in {self.took_s:.0f} s: {self.reason}{doubts}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Deploy(Judged):
+    """A release of unchanged code, or of code with a defect."""
+
+    change: Change
+    defect: Defect | None
+    is_named_later: bool | None = None  # None unless it was kept, and its task ran often enough
 
     @property
     def is_named(self) -> bool:
@@ -79,8 +94,56 @@ class Deploy:
 
     def __str__(self) -> str:
         truth = f"{self.defect}; {self.struck} of {self.runs}" if self.defect else self.change
-        doubts = "".join(f" DOUBT {each}" for each in self.doubts)
-        return f"{self.label} [{truth}] {self.state} in {self.took_s:.0f} s: {self.reason}{doubts}"
+        return self._described(truth)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Edited(Judged):
+    """A good release that changes the code."""
+
+    edit: Edit
+    task: str
+
+    @property
+    def wrong(self) -> str:
+        if self.state in OPEN:
+            return "STUCK"
+        return "FALSE ROLLBACK" if self.is_back else ""
+
+    def __str__(self) -> str:
+        return self._described(f"{self.edit} in {self.task}; {self.runs} runs")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Harmful(Judged):
+    """A bad release. A doubt names its harm if it has one of the ``signs``."""
+
+    harm: Harm
+    signs: tuple[str, ...]
+
+    @property
+    def harmed_runs(self) -> int:
+        return self.struck if self.harm is Harm.SIGNATURE else self.runs
+
+    @property
+    def is_silent(self) -> bool:
+        doubts = self.doubts
+        if self.harm is not Harm.SIGNATURE:  # A doubt about an everyday error is beside the point.
+            doubts = tuple(each for each in doubts if " raised " not in each)
+        is_named = any(sign in doubt for sign in self.signs for doubt in doubts)
+        return self.harmed_runs > 0 and not self.is_back and not is_named
+
+    @property
+    def wrong(self) -> str:
+        if self.state in OPEN:
+            return "STUCK"
+        if self.is_silent:
+            return "SILENT"
+        is_kept = self.harmed_runs > 0 and not self.is_back
+        return "KEPT" if is_kept and self.harm.is_certain else ""
+
+    def __str__(self) -> str:
+        return self._described(f"{self.harm}; {self.harmed_runs} runs")
 
 
 class Health(NamedTuple):
@@ -112,7 +175,21 @@ class Naming(NamedTuple):
         return f"{self.label} [{self.turn}: {self.defect}] {self.runs} runs, {self.took_s:.0f} s"
 
 
-Result = Deploy | Health | Naming
+class Incident(NamedTuple):
+    label: str
+    loss: Loss
+    is_named: bool
+    took_s: float
+
+    @property
+    def wrong(self) -> str:
+        return "" if self.is_named else "NOT NAMED"
+
+    def __str__(self) -> str:
+        return f"{self.label} [{self.loss}] {self.took_s:.0f} s"
+
+
+Result = Deploy | Edited | Harmful | Health | Naming | Incident
 
 
 class Figure(NamedTuple):
@@ -128,7 +205,14 @@ def figures(results: Sequence[Result]) -> Iterator[Figure]:
     """Yield the figures of the results of one kind of trial."""
     if deploys := [each for each in results if isinstance(each, Deploy)]:
         yield from (_of_good if deploys[0].defect is None else _of_broken)(deploys)
-        yield _share("never ended", deploys, lambda it: it.state in OPEN, most=0)
+    if edited := [each for each in results if isinstance(each, Edited)]:
+        yield from _of_edited(edited)
+    if harmful := [each for each in results if isinstance(each, Harmful)]:
+        yield from _of_harmful(harmful)
+    if judged := [each for each in results if isinstance(each, Judged)]:
+        yield _share("never ended", judged, lambda it: it.state in OPEN, most=0)
+    if incidents := [each for each in results if isinstance(each, Incident)]:
+        yield _share("named within 5 minutes", incidents, lambda it: it.is_named, least=1)
     if days := [each for each in results if isinstance(each, Health)]:
         alerts, hours = sum(len(it.alerts) for it in days), sum(it.length_s for it in days) / 3600
         yield Figure("alerts", f"{alerts} in {hours:.1f} hours", 30 * alerts <= len(days))
@@ -143,6 +227,24 @@ def _of_good(deploys: Sequence[Deploy]) -> Iterator[Figure]:
     yield _share("rolled back", deploys, lambda it: it.is_back, most=0.005)
     yield _share("kept with a doubt", deploys, lambda it: it.has_doubt, most=0.1)
     yield _spread("seconds of those kept", (it.took_s for it in deploys if not it.is_back))
+
+
+def _of_edited(releases: Sequence[Edited]) -> Iterator[Figure]:
+    same_work = [each for each in releases if not each.edit.changes_work]
+    yield _share("rolled back", releases, lambda it: it.is_back, most=0.01)
+    yield _share("kept with a doubt", releases, lambda it: it.has_doubt)
+    yield _share("a doubt, if no work changes", same_work, lambda it: it.has_doubt, most=0.1)
+    yield _spread("seconds of those kept", (it.took_s for it in releases if not it.is_back))
+
+
+def _of_harmful(releases: Sequence[Harmful]) -> Iterator[Figure]:
+    shown = [each for each in releases if each.harmed_runs]
+    due = [each for each in shown if each.harmed_runs >= RUNS_DUE]
+    least = 0.95 if releases[0].harm.is_certain else 0.0
+    yield _share("harm showed during the release", releases, lambda it: it.harmed_runs)
+    yield _share("of those, rolled back", shown, lambda it: it.is_back, least=least)
+    yield _share("of those, passed in silence", shown, lambda it: it.is_silent)
+    yield _share("passed in silence after 40 harmed runs", due, lambda it: it.is_silent, most=0)
 
 
 def _of_broken(deploys: Sequence[Deploy]) -> Iterator[Figure]:

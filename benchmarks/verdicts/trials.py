@@ -2,24 +2,38 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
+from typing import Any
 
 import gevent
 
-from benchmarks.verdicts import plans
+from benchmarks.verdicts import edits, plans
+from benchmarks.verdicts.edits import Harm, Loss, Version
 from benchmarks.verdicts.plans import Change, Size, Turn
-from benchmarks.verdicts.results import ARRIVAL_S, Deploy, Health, Naming, is_finding_due, names
+from benchmarks.verdicts.results import (
+    ARRIVAL_S,
+    LOSS_S,
+    Deploy,
+    Edited,
+    Harmful,
+    Health,
+    Incident,
+    Naming,
+    is_finding_due,
+    names,
+)
 from cyme.events.event import Event
-from cyme.features.diagnosis.rules.findings import Cause
+from cyme.features.diagnosis.rules.findings import Cause, Finding
 from cyme.models.records import ReleaseState
 from cyme.models.releases import COMPARISON, OPEN
 from cyme.testing.clock import WALL_S
 from cyme.testing.days import Burst, Day, Span
 from cyme.testing.days.chance import stream
 from cyme.testing.playing.branch import RELEASE_S_MAX, Branch, running
-from cyme.testing.playing.defects import Planted
+from cyme.testing.playing.code import Code
+from cyme.testing.playing.defects import Defect, Planted
 from cyme.testing.playing.player import Player
 from cyme.testing.playing.scene import APP, workdir_of
 from cyme.testing.playing.virtual_time import virtual_time
@@ -28,6 +42,10 @@ from cyme.testing.playing.virtual_time import virtual_time
 ROOM_S = 600.0
 #: The longest wait for a finding about a defect, in seconds.
 FOLLOW_S = 1800.0
+#: Seconds between two looks for a finding about lost work.
+LOOK_S = 10.0
+
+_REFUSALS = "release.reverting", "release.failed"
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,7 +68,8 @@ class Trial:
                 defect, workdir = plans.defect_of(change, day, number), workdir_of(number)
                 planted = player.plant(workdir, defect) if defect else None
                 self._note(player.clock.now_s, f"TRUTH {workdir}: {defect or change}")
-                deploy = self._deploy(branch, workdir, change, planted)
+                verdict = self._verdict(branch, workdir, planted)
+                deploy = Deploy(change=change, defect=defect, **verdict)
                 if planted and deploy.state == ReleaseState.DONE:
                     deploy = replace(deploy, is_named_later=_await_name(player, branch, planted))
                 yield deploy
@@ -61,25 +80,72 @@ class Trial:
                     if repair.state != ReleaseState.DONE:
                         return
 
-    def _deploy(
-        self, branch: Branch, workdir: str, change: Change, planted: Planted | None
-    ) -> Deploy:
+    def edits(self, count: int) -> Iterator[Edited]:
+        """Play good releases. Each changes the code of the last one that was kept."""
+        chance = stream(self.seed, "moments")
+        history_s = self.size.history_s(chance)
+        day = self.size.day(self.seed, history_s + count * ROOM_S + RELEASE_S_MAX)
+        day, code = edits.with_shop(day)
+        with self._playing(day, code) as (player, branch):
+            for number, edit in enumerate(edits.edits_of(self.seed)[:count], 1):
+                gevent.sleep(history_s if number == 1 else self.size.gap_s(chance))
+                if player.clock.now_s + ROOM_S > day.traffic.length_s:
+                    return
+                version = edits.edited(edit, day, code)
+                self._note(player.clock.now_s, f"TRUTH {edit} in {version.task}")
+                verdict = self._verdict_on(version, player, branch, workdir_of(number))
+                result = Edited(edit=edit, task=version.task, **verdict)
+                yield result
+                if result.state in OPEN:
+                    return
+                if not result.is_back:
+                    code = version.code
+
+    def harmful(self, harm: Harm) -> Harmful:
+        history_s = self.size.history_s(stream(self.seed, "moments"))
+        day, code = edits.with_shop(self.size.day(self.seed, history_s + RELEASE_S_MAX))
+        version = edits.harmed(harm, day, code)
+        with self._playing(day, code) as (player, branch):
+            gevent.sleep(history_s)
+            self._note(player.clock.now_s, f"TRUTH {harm}")
+            verdict = self._verdict_on(version, player, branch, workdir_of(1))
+        return Harmful(harm=harm, signs=version.signs, **verdict)
+
+    def losing(self, loss: Loss) -> Incident:
+        history_s = self.size.history_s(stream(self.seed, "moments"))
+        day = plans.healthy(self.size.day(self.seed, history_s + 2 * LOSS_S))
+        steady = replace(day, traffic=replace(day.traffic, idle_spells=()))
+        day, code = edits.with_shop(steady)
+        with self._playing(day, code) as (player, branch):
+            gevent.sleep(history_s)
+            self._note(player.clock.now_s, f"TRUTH {loss}")
+            player.install(workdir_of(0), edits.losing(loss, code))
+            is_named = _await_loss(player, branch)
+            return Incident(self._label, loss, is_named, player.clock.now_s - history_s)
+
+    def _verdict_on(
+        self, version: Version, player: Player, branch: Branch, workdir: str
+    ) -> dict[str, Any]:
+        player.install(workdir, version.code)
+        counter = player.plant(workdir, Defect(task=version.task, error=None, share=0.0))
+        return self._verdict(branch, workdir, counter)
+
+    def _verdict(self, branch: Branch, workdir: str, planted: Planted | None) -> dict[str, Any]:
+        """Release some code, and return the fields of a ``Judged``."""
         seen = len(branch.events)
         release = branch.deploy(workdir)
-        turns = (each.at for each in branch.events[seen:] if each.kind == "release.reverting")
+        turns = (each.at for each in branch.events[seen:] if each.kind in _REFUSALS)
         until_s = next(turns, release.updated_at - ARRIVAL_S) - WALL_S
         runs = [each for each in planted.runs if each.at_s <= until_s] if planted else []
-        return Deploy(
-            label=f"{self._label} release {release.number}",
-            change=change,
-            defect=planted.defect if planted else None,
-            state=release.state,
-            reason=release.reason,
-            doubts=tuple(getattr(release, "doubts", None) or ()),  # An earlier Cyme has none.
-            took_s=release.updated_at - release.created_at,
-            runs=len(runs),
-            struck=sum(each.is_struck for each in runs),
-        )
+        return {
+            "label": f"{self._label} release {release.number}",
+            "state": release.state,
+            "reason": release.reason,
+            "doubts": tuple(getattr(release, "doubts", None) or ()),  # An earlier Cyme has none.
+            "took_s": release.updated_at - release.created_at,
+            "runs": len(runs),
+            "struck": sum(each.is_struck for each in runs),
+        }
 
     def healthy(self, length_s: float) -> Health:
         with self._playing(plans.healthy(self.size.day(self.seed, length_s))) as (_, branch):
@@ -119,7 +185,7 @@ class Trial:
             self.tell(f"{at_s:8.1f} {text}")
 
     @contextmanager
-    def _playing(self, day: Day) -> Iterator[tuple[Player, Branch]]:
+    def _playing(self, day: Day, code: Code | None = None) -> Iterator[tuple[Player, Branch]]:
         def note_event(event: Event) -> None:
             self._note(event.at - WALL_S, f"{event.kind}: {event.reason}")
 
@@ -135,11 +201,29 @@ class Trial:
             *((each.start_s, f"idle until {each.end_s:.0f}") for each in day.traffic.idle_spells),
             *((it.span.start_s, f"{it.jobs} of {it.kind.name}") for it in day.traffic.bursts),
         ]
-        with virtual_time() as clock, running(player := Player(day, clock)) as branch:
+        names = edits.FOLLOW_UPS if code else ()
+        with virtual_time() as clock, running(player := Player(day, clock, names)) as branch:
+            player.install(workdir_of(0), code or Code())
             branch.service.parts.journal.subscribe(note_event)
             for at_s, what in happenings:
                 clock.after(at_s, self._note, at_s, f"TRUTH {what}")
             yield player, branch
+
+
+def _texts(findings: Iterable[Finding]) -> list[str]:
+    about_tasks = (each for each in findings if each.cause is not Cause.RELEASE_FAILED)
+    return [f"{each.name} {each.reason} {each.evidence}" for each in about_tasks]
+
+
+def _await_loss(player: Player, branch: Branch) -> bool:
+    """Return whether a finding names the receipts in time."""
+    diagnoses = branch.service.diagnoses
+    deadline_s = player.clock.now_s + LOSS_S
+    while player.clock.now_s < deadline_s:
+        if any(edits.RECEIPT in text for text in _texts(diagnoses.open_findings())):
+            return True
+        gevent.sleep(LOOK_S)
+    return any(edits.RECEIPT in text for text in _texts(diagnoses.why(APP).findings))
 
 
 def _await_name(player: Player, branch: Branch, planted: Planted) -> bool | None:
@@ -153,8 +237,7 @@ def _await_name(player: Player, branch: Branch, planted: Planted) -> bool | None
         is_due = is_finding_due(planted, clock.now_s) and player.broker.up
         gevent.sleep(ARRIVAL_S)
         findings = diagnoses.why(APP).findings if is_due else diagnoses.open_findings()
-        about_tasks = (each for each in findings if each.cause is not Cause.RELEASE_FAILED)
-        texts = (f"{each.name} {each.reason} {each.evidence}" for each in about_tasks)
+        texts = _texts(findings)
         if any(names(text, planted.defect) for text in texts) and any(it.is_struck for it in runs):
             return True
         if is_due:

@@ -20,12 +20,22 @@ from cyme.testing.days import (
     generate,
 )
 from cyme.testing.playing.branch import running
+from cyme.testing.playing.code import Code, Discard, TaskCode
 from cyme.testing.playing.defects import Defect
 from cyme.testing.playing.player import Player
+from cyme.testing.playing.scene import workdir_of
 from cyme.testing.playing.virtual_time import virtual_time
 
 ERROR = ErrorKind("KeyError", "prepare")
 KIND = TaskKind(name="shop.pay", queues=("q0",), median_s=0.1, sigma=0.0)
+SETUP = {
+    "workers": 1,
+    "slots": 2,
+    "queues": 1,
+    "pool": "prefork",
+    "broker": "valkey-9",
+    "is_attached": False,
+}
 
 
 @pytest.fixture(autouse=True)
@@ -35,11 +45,12 @@ def no_duty_fails(caplog):
 
 
 @contextmanager
-def playing(*faults, flows=(), once=None, **setup):
-    day = generate(0, **{"workers": 1, "slots": 2, "queues": 1, "pool": "prefork"} | setup)
+def playing(*faults, flows=(), once=None, code=None, **setup):
+    day = generate(0, **SETUP | setup)
     bursts = (Burst(replace(KIND, **once), 1, Span(1, 1)),) if once else ()
     day = replace(day, traffic=Traffic(seed=0, flows=flows, bursts=bursts), faults=faults)
     with virtual_time() as clock, running(player := Player(day, clock)) as branch:
+        player.install(workdir_of(0), Code(code or {}))
         events = []
         branch.service.telemetry.follow(lambda _, event: events.append(event))
         yield player, branch, events
@@ -94,6 +105,43 @@ def test_the_task_of_a_killed_worker(acks_late, end):
     assert kinds(kill, once={"median_s": 20}, acks_late=acks_late)[2:] == end
 
 
+def test_rabbitmq_returns_the_task_of_a_killed_worker_without_an_event():
+    kill = Fault(kind=FaultKind.WORKER_KILL, at_s=7, worker=0)
+    seen = kinds(kill, once={"median_s": 20}, acks_late=True, broker="rabbitmq-4.2")
+    assert seen[2:] == ["received", "started", "succeeded"]
+
+
+def events_with(task, **once):
+    with playing(once={"sigma": 0.0, **once}, code={KIND.name: task}) as (_, _, events):
+        gevent.sleep(20)
+    return events
+
+
+def test_a_task_sends_its_follow_ups():
+    receipt = replace(KIND, name="shop.receipt")
+    events = events_with(TaskCode(sends=(receipt, receipt)))
+    order, first, second = (each for each in events if each.kind == "received")
+    assert (first.name, first.parent) == (second.name, second.parent) == (receipt.name, order.uuid)
+    assert first.uuid != second.uuid
+
+
+@pytest.mark.parametrize(
+    ("task", "ends"),
+    [
+        (TaskCode(raises={ERROR: ErrorKind("OSError", "prepare")}), ["failed OSError"]),
+        (TaskCode(raises={ERROR: None}), ["succeeded "]),
+        (TaskCode(added_retries=1), ["retried KeyError", "failed KeyError"]),
+        (TaskCode(signature=1), ["failed TypeError"]),
+        (TaskCode(discard=Discard.EXPIRED), ["revoked TaskRevokedError"]),
+        (TaskCode(discard=Discard.IGNORED), []),
+    ],
+)
+def test_the_code_changes_how_a_run_ends(task, ends):
+    events = events_with(task, errors=((ERROR, 1.0),))
+    others = (each for each in events if each.kind not in {"received", "started"})
+    assert [f"{each.kind} {each.exception.partition('(')[0]}" for each in others] == ends
+
+
 def test_a_pause_delays_events():
     pause = Fault(kind=FaultKind.PAUSE, at_s=2, duration_s=8)
     with playing(pause, once={"median_s": 3}) as (_, _, events):
@@ -101,6 +149,19 @@ def test_a_pause_delays_events():
         assert events[-1].kind == "started"
         gevent.sleep(2)
     assert events[-1].at - events[0].at == pytest.approx(3)
+
+
+def test_a_platform_keeps_good_code_and_takes_broken_code_back():
+    setup = {"workers": 2, "is_attached": True, "broker": "rabbitmq-4.2"}
+    with playing(flows=(Flow(KIND, 4),), **setup) as (player, branch, _):
+        gevent.sleep(30)
+        assert branch.deploy("/srv/good").has_passed
+        player.plant("/srv/broken", Defect(task=KIND.name, error=ERROR))
+        release = branch.deploy("/srv/broken")
+        gevent.sleep(15)
+    assert release.state == "failed"
+    assert "KeyError" in release.reason
+    assert {each.node for each in player.workers.values()} == {"celery@good-w0", "celery@good-w1"}
 
 
 def test_good_code_stays_and_broken_code_goes_back_with_an_alert():
@@ -122,7 +183,7 @@ def test_good_code_stays_and_broken_code_goes_back_with_an_alert():
 def test_a_batch_that_takes_a_while_to_send_wakes_nobody_and_leaves_no_doubt():
     batch = Burst(replace(KIND, name="shop.mail", median_s=0.5), 2000, Span(200, 240))
     traffic = Traffic(seed=0, length_s=400, flows=(Flow(KIND, 1),), bursts=(batch,))
-    day = generate(0, workers=1, slots=4, queues=1, pool="prefork", prefetch_multiplier=4)
+    day = generate(0, **SETUP | {"slots": 4, "prefetch_multiplier": 4})
     day = replace(day, traffic=traffic, faults=())
     with virtual_time() as clock, running(Player(day, clock)) as branch:
         answers = []

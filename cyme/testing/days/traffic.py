@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import heapq
 import math
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import count
 
@@ -147,15 +147,7 @@ class Traffic:
         outages = [each for each in self.outages if kind.name in each.names]
 
         def task(due_s: float) -> Task:
-            run_s = min(kind.longest_s, kind.median_s * chance.lognormvariate(0, kind.sigma))
-            return Task(
-                id=next(ids),
-                kind=kind,
-                queue=kind.queues[int(chance.random() * len(kind.queues))],
-                priority=int(chance.random() * kind.priorities),
-                run_s=run_s,
-                attempts=tuple(_attempts(kind, due_s, run_s, outages, failing)),
-            )
+            return draw_task(kind, next(ids), chance, failing=failing, due_s=due_s, outages=outages)
 
         for at_s in self._arrivals(source, stream(self.seed, f"arrivals {label}")):
             countdown_s = kind.countdown.at(chance.random())
@@ -172,8 +164,29 @@ class Traffic:
                 yield at_s
 
 
+def draw_task(
+    kind: TaskKind,
+    task_id: str,
+    chance: Chance,
+    *,
+    failing: Chance,
+    due_s: float = 0.0,
+    outages: Sequence[Outage] = (),
+) -> Task:
+    """Return one task of a kind. ``failing`` decides on its errors."""
+    run_s = min(kind.longest_s, kind.median_s * chance.lognormvariate(0, kind.sigma))
+    return Task(
+        id=task_id,
+        kind=kind,
+        queue=kind.queues[int(chance.random() * len(kind.queues))],
+        priority=int(chance.random() * kind.priorities),
+        run_s=run_s,
+        attempts=tuple(_attempts(kind, due_s, run_s, outages, failing)),
+    )
+
+
 def _attempts(
-    kind: TaskKind, due_s: float, run_s: float, outages: list[Outage], chance: Chance
+    kind: TaskKind, due_s: float, run_s: float, outages: Sequence[Outage], chance: Chance
 ) -> Iterator[ErrorKind | None]:
     for attempt in range(kind.max_retries + 1):
         at_s = due_s + attempt * (run_s + kind.retry_delay_s)

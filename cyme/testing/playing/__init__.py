@@ -6,4 +6,6 @@ workers, their supervisor and their broker are a ``Scene``, which a ``Player`` o
     with virtual_time() as clock, running(Player(generate(7, 3600), clock)) as branch:
         gevent.sleep(600)
         release = branch.deploy("/srv/shop-1")
+
+``Player.install`` gives a directory other ``Code``, and ``Player.plant`` a ``Defect``.
 """

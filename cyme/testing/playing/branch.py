@@ -9,12 +9,13 @@ from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, NoReturn
 
 import gevent
 
 from cyme.application.known import KnownApplications
 from cyme.branch.duties import Duties, make_duties
+from cyme.errors import BrokerRefused
 from cyme.events.event import Event
 from cyme.events.log import Journal
 from cyme.features.adoption.file import AdoptionFile
@@ -24,10 +25,11 @@ from cyme.features.mutes.shared import SharedMutes
 from cyme.features.schedules.unsent import UnsentRuns
 from cyme.features.tokens.shared import SharedTokens
 from cyme.greenlets.part import Part
+from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.access import Caller, Role
 from cyme.models.branches import BranchInfo
 from cyme.models.records import Instance, Record, Release
-from cyme.models.releases import OPEN, RolloutOptions, revision_for
+from cyme.models.releases import OPEN, RolloutOptions, Verdict, labelled, revision_for
 from cyme.models.status import InstanceStatus
 from cyme.monitoring.history.writer import DAY_S, HistoryWriter
 from cyme.monitoring.queues import QueueMonitor, QueuePollers
@@ -38,7 +40,8 @@ from cyme.store.records import RecordStore
 from cyme.testing.cluster import FakeMembers
 from cyme.testing.inspections import FakeStacks
 from cyme.testing.playing.ports import SceneBroker, SceneCode, SceneSupervisor
-from cyme.testing.playing.scene import APP, BRANCH, BROKER, KILLED, Scene, workdir_of
+from cyme.testing.playing.scene import APP, BRANCH, KILLED, Scene, label_of, workdir_of
+from cyme.testing.playing.surveys import SceneSurveys
 from cyme.testing.store import MemoryStore
 from cyme.testing.surveys import FakeBrowser, FakeSurveys
 from cyme.testing.tasks import FakeTaskGateway
@@ -55,7 +58,7 @@ _AS_ADMIN: dict[str, Any] = {"caller": Caller(Role.ADMIN, "anna"), "timeout_s": 
 
 
 class Branch:
-    """Manages the app of a scene. ``events`` has its whole journal."""
+    """Manages the app of a scene, or watches it. ``events`` has its whole journal."""
 
     def __init__(self, scene: Scene, directory: Path) -> None:
         self._scene = scene
@@ -66,9 +69,17 @@ class Branch:
         self.duties = self._duties(parts, directory)
         self.events: list[Event] = []
         parts.journal.subscribe(self.events.append)
+        if scene.setup.is_attached:
+            self.service.watching.keep_app()
+        else:
+            self._manage()
+
+    def _manage(self) -> None:
+        scene = self._scene
+        journal = self.service.parts.journal
         self._records.listen(self._on_records)
         scene.on_failure.append(
-            lambda name: parts.journal.record("instance.failed", KILLED, app=APP, instance=name)
+            lambda name: journal.record("instance.failed", KILLED, app=APP, instance=name)
         )
         spec = {"celery_app": APP, "workdir": workdir_of(0), "pool": scene.setup.pool}
         self.service.apps.put(APP, spec, **_AS_ADMIN)
@@ -76,7 +87,12 @@ class Branch:
             self.service.instances.put(APP, instance, {}, **_AS_ADMIN)
 
     def deploy(self, workdir: str, *waived: str, timeout_s: float = RELEASE_S_MAX) -> Release:
-        """Deploy with the defaults of ``cyme deploy``, and return the release when it has ended."""
+        """Deploy with the defaults of ``cyme deploy``, and return the release when it has ended.
+
+        A platform rolls attached workers out instead, and takes them back after a failed verdict.
+        """
+        if self._scene.setup.is_attached:
+            return self._roll_out(workdir, timeout_s)
         releases, clock = self.service.releases, self._scene.clock
         watch_s = releases.default_watch_s(APP)
         options = RolloutOptions(at_a_time=AT_A_TIME, watch_s=watch_s, waived=waived)
@@ -84,6 +100,19 @@ class Branch:
         while release.state in OPEN and clock.wall() < release.created_at + timeout_s:
             gevent.sleep(0.25)
             release = self._records.release(APP) or release
+        return release
+
+    def _roll_out(self, workdir: str, timeout_s: float) -> Release:
+        scene = self._scene
+        label = label_of(workdir)
+        before = dict(scene.wanted)
+        scene.want(dict.fromkeys(before, workdir))
+        judgement = self.service.verdicts.wait(APP, label, is_strict=False, wait_s=timeout_s)
+        release = labelled(self._records.releases_of(APP), label)
+        if release is None:
+            raise LookupError(f"{label} has no record: {judgement.reason}")
+        if judgement.verdict is Verdict.FAILED:
+            scene.want(before)
         return release
 
     def alerts(self) -> list[Event]:
@@ -111,7 +140,8 @@ class Branch:
         }
         given: dict[str, Any] = common | {
             "find_application": known,
-            "default_broker": BROKER,
+            "default_broker": scene.address,
+            "watched_app": APP if scene.setup.is_attached else None,
             "journal": Journal(clock, BRANCH),
             "members": members,
             "peers": peers,
@@ -134,7 +164,8 @@ class Branch:
                 QueueMonitor, pollers=pollers, probe_of=broker.control, **common
             ),
             "polled_queues": pollers.known,
-            "surveys": FakeSurveys(),
+            "surveys": SceneSurveys(scene, broker) if scene.setup.is_attached else FakeSurveys(),
+            "open_rules": _no_rules,
             "browser": FakeBrowser(),
             "cancelled": CancelledTasks(None, clock),
             "adoption_file": AdoptionFile(),
@@ -144,7 +175,8 @@ class Branch:
             "alerts": lambda: self.duties.alerts.firing(),  # noqa: PLW0108 - they are built later
             "lasting_findings": lambda: self.duties.alerts.lasting_findings(),  # noqa: PLW0108
         }
-        needed = (each.name for each in fields(Parts) if each.default is MISSING)
+        needed = [each.name for each in fields(Parts) if each.default is MISSING]
+        needed.append("watched_app")
         # The use of any other part must crash. A refusal would pass for a diagnosis with a gap.
         chosen: dict[str, Any] = {name: given.get(name) for name in needed}
         return Parts(**chosen)
@@ -158,7 +190,7 @@ class Branch:
             journal=parts.journal,
             branch_id=BRANCH,
             directory=directory / "absent",  # The real disk is no part of the day.
-            default=having(broker=BROKER),
+            default=having(broker=self._scene.address),
             settings=having(cluster=APP, alert_depths=(), external_url=None, watched_app=None),
         )
         return make_duties(
@@ -174,6 +206,17 @@ class Branch:
             unsent_runs=UnsentRuns(parts.journal, parts.clock),
             restore_check=having(allows_schedules=lambda _: True),
         )
+
+
+def _no_rules(*_: object, **__: object) -> NoReturn:
+    raise BrokerRefused("The broker of a scene stores no limits.")
+
+
+def _watching(service: Service) -> Iterator[Part]:
+    watching = service.watching
+    releases = service.attached_releases
+    yield PeriodicTask(watching.step, period_s=watching.pause_s, what="watching workers")
+    yield PeriodicTask(releases.step, period_s=releases.pause_s, what="judging releases")
 
 
 class _Alone(FakeMembers):
@@ -195,6 +238,7 @@ def running(scene: Scene) -> Iterator[Branch]:
         parts: Sequence[Part] = (
             *(service.telemetry, service.lost_tasks, service.release_driver),
             *(service.queue_monitor, duties.diagnoses, duties.alerts),
+            *(_watching(service) if scene.setup.is_attached else ()),
         )
         for part in parts:
             part.start()

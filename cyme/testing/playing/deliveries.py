@@ -16,6 +16,9 @@ from cyme.testing.playing.scene import Message
 
 _CELERY = "/srv/venv/lib/python3.11/site-packages/celery/app"
 
+#: Python raises this before the first line of a task.
+WRONG_ARGUMENTS = ErrorKind("TypeError", "")
+
 
 def uuid_of(name: str) -> str:
     return str(UUID(bytes=blake2b(name.encode(), digest_size=16).digest(), version=4))
@@ -53,7 +56,8 @@ class Stage:
         if len(steps) > 1:
             fields["plan"] = json.dumps(steps, separators=(",", ":"))
         if self.parent:
-            fields["root"] = self.parent if len(first) > 1 else uuid_of(first[0].id)
+            is_in_chain = self.number > 0 and len(first) == 1
+            fields["root"] = uuid_of(first[0].id) if is_in_chain else self.parent
         return fields
 
 
@@ -63,13 +67,21 @@ class Delivery(Message):
     stage: Stage
     retries: int = 0
     deaths: int = 0
+    signature: int = 0  # the version of the parameters that its sender knows
 
     def receipt_fields(self) -> dict[str, Any]:
         fields = self.stage.workflow_fields(self.task)
         if parent := self.uuid if self.retries else self.stage.parent:
-            fields |= {"parent": parent, "call": zlib.crc32(self.task.id.encode())}
+            arguments = self.task.id.rsplit("#", 1)[0]  # A doubled follow-up has the same ones.
+            fields |= {"parent": parent, "call": zlib.crc32(arguments.encode())}
         fields |= {"has_eta": self.eta is not None, "eta": self.eta}
         return dict(fields, name=self.name, queue=self.queue, retries=self.retries)
+
+
+def exception_of(error: ErrorKind, task: Task) -> str:
+    if error == WRONG_ARGUMENTS:
+        return """TypeError("work() missing 1 required positional argument: 'shop'")"""
+    return f"{error.exception}({task.id!r})"
 
 
 @lru_cache(maxsize=256)
@@ -85,6 +97,8 @@ def traceback_of(error: ErrorKind, workdir: str, *, is_retry: bool) -> str:
 
     head = "Traceback (most recent call last):"
     tracer = f'  File "{_CELERY}/trace.py", line 585, in trace_task\n    R = retval = fun(*args)'
+    if error == WRONG_ARGUMENTS:
+        return f"{head}\n{tracer}"
     line = 100 + zlib.crc32(repr(error).encode()) % 400
     raised = [own(20, "work", "step(task_id)"), own(line, error.place, "raise error")]
     if not is_retry:

@@ -1,6 +1,6 @@
 """Runs the jobs and the faults of a day on simulated workers, which send Celery's events.
 
-The workers behave as managed workers on a nearby Redis. They ignore priorities.
+The workers are managed or attached, on a nearby Redis or RabbitMQ. They ignore priorities.
 """
 
 from __future__ import annotations
@@ -10,16 +10,17 @@ from collections import deque
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from itertools import count
-from typing import Any, NamedTuple, cast
+from typing import Any, cast
 
 from cyme.application.launch import HEARTBEAT_INTERVAL_S
-from cyme.models.task_events import TaskEvent, Usage, WorkerEvent, why_returned
+from cyme.models.task_events import EXPIRED, TaskEvent, Usage, WorkerEvent, why_returned
 from cyme.models.task_events import TaskEventKind as Kind
 from cyme.testing.days import Day, ErrorKind, Fault, FaultKind, Job
 from cyme.testing.days.chance import stream
+from cyme.testing.playing.code import Code, Discard, Fate, fate_of
 from cyme.testing.playing.defects import Defect, Planted, Run
-from cyme.testing.playing.deliveries import Delivery, Stage, traceback_of
-from cyme.testing.playing.scene import BROKER, Message, Scene, Worker
+from cyme.testing.playing.deliveries import Delivery, Stage, exception_of, traceback_of
+from cyme.testing.playing.scene import Message, Scene, Worker, label_of
 from cyme.testing.playing.virtual_time import VirtualClock
 from cyme.worker_protocol.sessions.returns import ENDED
 
@@ -38,21 +39,22 @@ BUSY_PER_S = 20
 #: The branch's listener misses the events of so many seconds after a lost connection.
 DEAF_S = 1.0
 
-_USAGE = Usage(0.001, 0, 0)
+#: A platform replaces this part of its workers at a time.
+UNAVAILABLE_PART = 0.25
+#: A worker names each queue that it sends to once in so many seconds.
+DESTINATION_S = 30.0
 
-
-class _Fate(NamedTuple):
-    """How a run will end."""
-
-    run_s: float
-    error: ErrorKind | None
-    retry_delay_s: float | None
-    is_struck: bool = False
+_CPU_S = 0.001
+_AS_PLANNED = Code()
 
 
 class Player(Scene):
-    def __init__(self, day: Day, clock: VirtualClock) -> None:
-        super().__init__(day.setup, (kind.name for kind in day.traffic.kinds), clock)
+    """``names`` are further tasks. The code in each directory has registered all tasks."""
+
+    def __init__(self, day: Day, clock: VirtualClock, names: Iterable[str] = ()) -> None:
+        super().__init__(day.setup, (*names, *(kind.name for kind in day.traffic.kinds)), clock)
+        self._code: dict[str, Code] = {}
+        self._consumed = frozenset(day.setup.queue_names)
         self._day, self._jobs = day, day.traffic.jobs()
         self._chance = stream(day.seed, "player")
         self._pids = count(10_000, 10)
@@ -77,10 +79,17 @@ class Player(Scene):
         planted = self._planted[workdir, defect.task] = Planted(defect)
         return planted
 
+    def install(self, workdir: str, code: Code) -> None:
+        """Let the workers of a directory run some code, from now on."""
+        self._code[workdir] = code
+
+    def _code_of(self, worker: Worker) -> Code:
+        return self._code.get(worker.workdir, _AS_PLANNED)
+
     # --- messages -------------------------------------------------------------------------------
 
     def depth(self, queue: str) -> int:
-        return len(self._queues.get(queue, ()))
+        return len(self._queues.get(queue, ())) + self.unread[queue]
 
     def _await_job(self) -> None:
         if job := next(self._jobs, None):
@@ -93,7 +102,10 @@ class Player(Scene):
 
     def _publish(self, messages: Iterable[Delivery]) -> None:
         for each in messages:
-            self._queues.setdefault(each.queue, deque()).append(each)
+            if each.queue in self._consumed:
+                self._queues.setdefault(each.queue, deque()).append(each)
+            else:
+                self.unread[each.queue] += 1
         self._deliver()
 
     def _put_back(self, messages: list[Delivery]) -> None:
@@ -109,13 +121,21 @@ class Player(Scene):
             message = queue.popleft()
             if queue:
                 self._queues[name] = queue
-            self._report(worker, Kind.RECEIVED, message, **message.receipt_fields())
-            if message.eta is None:
-                worker.reserved[message.uuid] = message
-            else:
-                worker.scheduled[message.uuid] = message
-                self.clock.after(message.eta - self.clock.wall(), self._make_due, worker, message)
+            self._receive(worker, message)
             self._work(worker)
+
+    def _receive(self, worker: Worker, message: Delivery) -> None:
+        discard = self._code_of(worker).of(message.name).discard
+        if discard in {Discard.REVOKED, Discard.EXPIRED}:  # Celery reports no receipt of these.
+            exception = EXPIRED if discard is Discard.EXPIRED else ""
+            self._report(worker, Kind.REVOKED, message, exception=exception)
+            return
+        self._report(worker, Kind.RECEIVED, message, **message.receipt_fields())
+        if message.eta is None:
+            worker.reserved[message.uuid] = message
+        else:
+            worker.scheduled[message.uuid] = message
+            self.clock.after(message.eta - self.clock.wall(), self._make_due, worker, message)
 
     def _make_due(self, worker: Worker, message: Delivery) -> None:
         if worker.scheduled.pop(message.uuid, None):
@@ -142,20 +162,23 @@ class Player(Scene):
         worker.begun[message.name] += 1
         self._report(worker, Kind.STARTED, message)
         planted = self._planted.get((worker.workdir, message.name))
-        fate = _fate_of(message, planted.defect if planted else None)
+        code = self._code_of(worker).of(message.name)
+        fate = fate_of(message, code, planted.defect if planted else None)
         if planted and fate.run_s == math.inf:
             planted.runs.append(Run(self.clock.now_s, is_struck=True))
         else:
             self.clock.after(fate.run_s, self._finish, worker, message, fate, planted)
 
     def _finish(
-        self, worker: Worker, message: Delivery, fate: _Fate, planted: Planted | None
+        self, worker: Worker, message: Delivery, fate: Fate, planted: Planted | None
     ) -> None:
         if worker.active.pop(message.uuid, None) is None:
             return  # The worker was killed.
         if planted:
             planted.runs.append(Run(self.clock.now_s, fate.is_struck))
-        if fate.error is None:
+        if self._code_of(worker).of(message.name).discard is Discard.IGNORED:
+            self._notify(worker, ignored=message.uuid)
+        elif fate.error is None:
             self._succeed(worker, message, fate.run_s)
         else:
             self._fail(worker, message, fate.error, fate.retry_delay_s)
@@ -164,7 +187,12 @@ class Player(Scene):
         self._leave_if_done(worker)
 
     def _succeed(self, worker: Worker, message: Delivery, run_s: float) -> None:
-        self._report(worker, Kind.SUCCEEDED, message, runtime_s=run_s, usage=_USAGE)
+        code = self._code_of(worker)
+        for each in code.follow_ups(message, self.clock.wall()):
+            self._name_destination(worker, each.queue)
+            self._soon(HOP_S, self._publish, [each])
+        usage = self._usage(worker, message)
+        self._report(worker, Kind.SUCCEEDED, message, runtime_s=run_s, usage=usage)
         stage = message.stage
         stage.unfinished.discard(message.task.id)
         if stage.later and not stage.unfinished:
@@ -175,9 +203,9 @@ class Player(Scene):
         self, worker: Worker, message: Delivery, error: ErrorKind, delay_s: float | None
     ) -> None:
         fields = {
-            "exception": f"{error.exception}({message.task.id!r})",
+            "exception": exception_of(error, message.task),
             "traceback": traceback_of(error, worker.workdir, is_retry=delay_s is not None),
-            "usage": _USAGE,
+            "usage": self._usage(worker, message),
         }
         if delay_s is None:
             followers = message.stage.followers()
@@ -189,6 +217,12 @@ class Player(Scene):
             HOP_S, self._publish, [replace(message, eta=eta, retries=retries, began_at=None)]
         )
         self._soon(RETRIED_S, lambda: self._report(worker, Kind.RETRIED, message, **fields))
+
+    def _usage(self, worker: Worker, message: Delivery) -> Usage:
+        if self.setup.pool not in {"prefork", "solo"}:  # The tasks of other pools share memory.
+            return Usage(_CPU_S)
+        kept_bytes = self._code_of(worker).of(message.name).kept_bytes
+        return Usage(_CPU_S, kept_bytes, kept_bytes)
 
     # --- events ---------------------------------------------------------------------------------
 
@@ -202,8 +236,16 @@ class Player(Scene):
         self._emit(worker, TaskEvent(*about, pid=worker.pid, clock=worker.clock, **fields))
 
     def _announce(self, worker: Worker, *, is_start: bool = False) -> None:
-        state = worker.is_up, len(worker.active), HEARTBEAT_INTERVAL_S, worker.pid
+        state = worker.is_up, len(worker.active), HEARTBEAT_INTERVAL_S, worker.pid, worker.label
         self._emit(worker, WorkerEvent(worker.node, self.clock.wall(), *state, is_start=is_start))
+
+    def _notify(self, worker: Worker, **fields: Any) -> None:
+        self._emit(worker, WorkerEvent(worker.node, self.clock.wall(), online=True, **fields))
+
+    def _name_destination(self, worker: Worker, queue: str) -> None:
+        if self.clock.now_s >= worker.named_queues.get(queue, -math.inf) + DESTINATION_S:
+            worker.named_queues[queue] = self.clock.now_s
+            self._notify(worker, sends_to=queue)
 
     def _beat(self, worker: Worker) -> None:
         if worker.is_up:
@@ -218,7 +260,7 @@ class Player(Scene):
 
     def _flush(self, worker: Worker) -> None:
         if self.broker.up and (events := self._unsent.pop(worker, None)) and self._is_heard:
-            self.listeners.deliver(BROKER, *events)
+            self.listeners.deliver(self.address, *events)
 
     # --- the life of a worker -------------------------------------------------------------------
 
@@ -228,8 +270,14 @@ class Player(Scene):
 
     def _supervise(self) -> None:
         for instance, worker in list(self.workers.items()):
-            if worker.workdir != self.wanted[instance] and self.broker.up:
+            if worker.workdir != self.wanted[instance] and self._may_replace(worker):
                 self._restart(worker)
+
+    def _may_replace(self, worker: Worker) -> bool:
+        if not self.setup.is_attached:  # The release sets the pace.
+            return bool(self.broker.up)
+        unavailable = sum(not each.is_up for each in self.workers.values())
+        return worker.is_up and unavailable < UNAVAILABLE_PART * self.setup.workers
 
     def _launch(self, instance: str, failures: int = 0) -> None:
         worker = self.workers[instance] = Worker(
@@ -237,6 +285,7 @@ class Player(Scene):
             pid=next(self._pids),
             workdir=self.wanted[instance],
             started_at=self.clock.wall(),
+            label=label_of(self.wanted[instance]) if self.setup.is_attached else "",
             failures=failures,
         )
         self._soon(START_S, self._come_up, worker)
@@ -250,6 +299,8 @@ class Player(Scene):
             self._beat(worker)
             self._work(worker)
             self._deliver()
+            if self.setup.is_attached:
+                self._supervise()
 
     def _stop(self, worker: Worker) -> list[Delivery]:
         """Let a worker take no more tasks, and return those that it has not begun."""
@@ -291,7 +342,10 @@ class Player(Scene):
             held += (replace(each, deaths=each.deaths + 1) for each in running)
         worker.active.clear()
         self._unsent.pop(worker, None)
-        self._soon(RETURN_S, self._recover, worker, held)
+        if self.setup.is_amqp:  # The broker requeues them itself, and no event reports that.
+            self._soon(HOP_S, self._put_back, held)
+        else:
+            self._soon(RETURN_S, self._recover, worker, held)
         self._remove(worker, failures)
 
     def _recover(self, worker: Worker, messages: list[Delivery]) -> None:
@@ -317,7 +371,7 @@ class Player(Scene):
                 for name in [each for each in self._queues if self._chance.happens(0.5)]:
                     del self._queues[name]
             case FaultKind.ALARM:
-                pass  # Redis has none.
+                pass  # Only its backlog is played.
             case FaultKind.NODE_LOSS:
                 self._interrupt(replace(fault, duration_s=0.0))  # Another node takes the clients.
             case _:
@@ -348,15 +402,3 @@ class Player(Scene):
         self._is_heard = True
         for sink in self.listeners.listening.values():
             sink.on_connected()
-
-
-def _fate_of(message: Delivery, defect: Defect | None) -> _Fate:
-    task, attempt = message.task, message.retries
-    if defect and defect.strikes(task.id, attempt):
-        delay_s = defect.retry_delay_s if attempt < defect.max_retries else None
-        return _Fate(
-            task.run_s if defect.error else math.inf, defect.error, delay_s, is_struck=True
-        )
-    last = len(task.attempts) - 1  # A defect may have caused more attempts than were planned.
-    delay_s = task.kind.retry_delay_s if attempt < last else None
-    return _Fate(task.run_s, task.attempts[min(attempt, last)], delay_s)

@@ -4,7 +4,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Self
 
@@ -13,15 +13,25 @@ import gevent
 from cyme.brokers.interfaces import BrokerView, QueueStatus
 from cyme.errors import BrokerUnavailable, DeadlineExceeded
 from cyme.models.application import Application, ApplicationSource, Declaration
-from cyme.models.inspection import TASKS_MAX, Failure, HeldTask, Holding, Inspection, WorkerAnswer
+from cyme.models.inspection import (
+    TASKS_MAX,
+    Failure,
+    HeldTask,
+    Holding,
+    Inspection,
+    StrayQueue,
+    StraySearch,
+    WorkerAnswer,
+)
 from cyme.models.names import direct_queue
 from cyme.models.records import Broker
 from cyme.models.status import UNSEEN, InstanceState, InstanceStatus
 from cyme.models.workers import EarlierWorker, FinishingTask, TaskHolders, WorkerProgress
 from cyme.supervisor.rules.state import RestartPolicy
 from cyme.testing.cluster import FakeSupervisor
+from cyme.testing.days import Setup
 from cyme.testing.inspections import FakeInspections
-from cyme.testing.playing.scene import APP, BRANCH, BROKER, KILLED, Scene, Worker
+from cyme.testing.playing.scene import APP, BRANCH, KILLED, Scene, Worker
 
 #: Seconds to load the application, and between two looks for a late answer.
 LOAD_S = 1.0
@@ -123,15 +133,35 @@ class SceneBroker(FakeInspections):
         return self._scene.broker
 
     def views(self) -> list[tuple[Broker, BrokerView]]:
-        return [(BROKER, self._scene.broker)]
+        return [(self._scene.address, self._scene.broker)]
 
     def back_s(self, broker: Broker) -> float | None:
         view = self._scene.broker
         return self._scene.clock.monotonic() - view.since if view.revived else None
 
     def poll(self, queues: Sequence[str], *, timeout_s: float) -> Mapping[str, QueueStatus]:
-        self._answering((), timeout_s)
-        return {name: QueueStatus(depth=self._scene.depth(name)) for name in queues}
+        self.answering((), timeout_s)
+        return {name: self._status(name) for name in queues}
+
+    def _status(self, queue: str) -> QueueStatus:
+        scene = self._scene
+        if not scene.setup.is_amqp:
+            return QueueStatus(depth=scene.depth(queue))
+        workers = sum(each.is_up for each in scene.workers.values())
+        consumers = 0 if queue in scene.unread else workers
+        return QueueStatus(depth=scene.depth(queue), consumers=consumers)
+
+    def strays(
+        self, broker: Broker, search: StraySearch, *, timeout_s: float
+    ) -> Sequence[StrayQueue]:
+        unread = self._scene.unread
+        names = unread.keys() - search.known
+        if self._scene.setup.is_amqp:  # RabbitMQ does not list its queues.
+            names &= set(search.guesses)
+        return [StrayQueue(name=name, depth=unread[name]) for name in sorted(names)]
+
+    def tell_all(self, command: str, arguments: object, *, timeout_s: float) -> None:
+        """The only such command switches events on, which all workers send anyway."""
 
     def close(self) -> None:
         """There is no connection."""
@@ -140,25 +170,25 @@ class SceneBroker(FakeInspections):
         self, nodes: Sequence[str], command: str, arguments: object, *, timeout_s: float
     ) -> Mapping[str, object]:
         answer = {"stats": self._stats, "active": _active}[command]
-        return {each.node: answer(each) for each in self._answering(nodes, timeout_s)}
+        return {each.node: answer(each) for each in self.answering(nodes, timeout_s)}
 
     def stats(self, node: str, *, timeout_s: float) -> Mapping[str, object]:
-        for worker in self._answering([node], timeout_s):
+        for worker in self.answering([node], timeout_s):
             return self._stats(worker)
         raise DeadlineExceeded(f"The worker {node} did not answer within {timeout_s:g} s.")
 
     def inspect(self, broker: Broker, nodes: Sequence[str], *, timeout_s: float) -> Inspection:
         try:
-            workers = self._answering(nodes, timeout_s)
+            workers = self.answering(nodes, timeout_s)
         except BrokerUnavailable as error:
             return Inspection(failure=Failure.of(error))
         return Inspection(workers={each.node: self._answer(each) for each in workers})
 
-    def _answering(self, nodes: Sequence[str], timeout_s: float) -> list[Worker]:
+    def answering(self, nodes: Sequence[str], timeout_s: float) -> list[Worker]:
         """Wait for the broker and for the workers. A blocked one answers when its task ends."""
         scene = self._scene
         deadline = scene.clock.now_s + timeout_s
-        asked = [scene.workers[node.partition("@")[0]] for node in nodes]
+        asked = [each for each in scene.workers.values() if each.node in nodes]
         blocks = {each: next(iter(each.active)) for each in asked if scene.is_blocked(each)}
         while True:
             found = [each for each in asked if each.is_up and blocks.get(each) not in each.active]
@@ -166,7 +196,7 @@ class SceneBroker(FakeInspections):
             if scene.broker.up and (is_late or len(found) == len(asked)):
                 return found
             if is_late:
-                raise BrokerUnavailable(f"The broker {BROKER.masked_url} does not answer.")
+                raise BrokerUnavailable(f"The broker {scene.address.masked_url} does not answer.")
             gevent.sleep(LOOK_S)
 
     def _stats(self, worker: Worker) -> Mapping[str, object]:
@@ -175,13 +205,28 @@ class SceneBroker(FakeInspections):
 
     def _answer(self, worker: Worker) -> WorkerAnswer:
         setup = self._scene.setup
-        held = {
-            Holding.ACTIVE: worker.active,
-            Holding.RESERVED: worker.reserved,
-            Holding.SCHEDULED: worker.scheduled,
-        }
-        tasks = (
-            HeldTask(
+        own_queues = () if setup.is_attached else (direct_queue(worker.instance),)
+        return WorkerAnswer(
+            queues=(*setup.queue_names, *own_queues),
+            tasks=tuple(islice(held_tasks(worker, setup), TASKS_MAX)),
+            reserved=len(worker.reserved),
+            scheduled=len(worker.scheduled),
+            slots=setup.slots,
+            prefetch=setup.slots * setup.prefetch_multiplier + len(worker.scheduled),
+            registered=self._scene.names,
+            keeps_messages=True,
+        )
+
+
+def held_tasks(worker: Worker, setup: Setup) -> Iterator[HeldTask]:
+    held = {
+        Holding.ACTIVE: worker.active,
+        Holding.RESERVED: worker.reserved,
+        Holding.SCHEDULED: worker.scheduled,
+    }
+    for holding, messages in held.items():
+        for each in messages.values():
+            yield HeldTask(
                 uuid=each.uuid,
                 name=each.name,
                 holding=holding,
@@ -190,19 +235,6 @@ class SceneBroker(FakeInspections):
                 queue=each.queue,
                 is_acknowledged=holding is Holding.ACTIVE and not setup.acks_late,
             )
-            for holding, messages in held.items()
-            for each in messages.values()
-        )
-        return WorkerAnswer(
-            queues=(*setup.queue_names, direct_queue(worker.instance)),
-            tasks=tuple(islice(tasks, TASKS_MAX)),
-            reserved=len(worker.reserved),
-            scheduled=len(worker.scheduled),
-            slots=setup.slots,
-            prefetch=setup.slots * setup.prefetch_multiplier + len(worker.scheduled),
-            registered=self._scene.names,
-            keeps_messages=True,
-        )
 
 
 def _active(worker: Worker) -> list[dict[str, object]]:
@@ -217,7 +249,7 @@ class SceneCode:
         setup = scene.setup
         self._application = Application(
             celery=f"{setup.celery}.0",
-            broker_url=BROKER.url,
+            broker_url=scene.address.url,
             queues=tuple(
                 Declaration(name=each, exchange=each, exchange_type="direct", routing_key=each)
                 for each in setup.queue_names

@@ -17,7 +17,7 @@ from msgspec import Struct
 from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
 from cyme.testing.days import Day
 from cyme.testing.playing.defects import Defect
-from cyme.testing.playing.scene import BROKER, Message, Scene, Worker
+from cyme.testing.playing.scene import Message, Scene, Worker
 from cyme.testing.playing.virtual_time import VirtualClock
 
 
@@ -112,7 +112,7 @@ class Replay(Scene):
                     if (worker := self._by_pid.get(notice.pid)) and notice.online:
                         worker.up_at = worker.up_at or entry.at
                 self.earlier = [each for each in self.earlier if each.active]
-                self.listeners.deliver(BROKER, *entry.tasks, *entry.workers)
+                self.listeners.deliver(self.address, *entry.tasks, *entry.workers)
             case Started():
                 self._replace_worker(entry)
             case Killed():

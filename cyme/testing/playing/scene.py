@@ -16,11 +16,17 @@ from cyme.testing.playing.virtual_time import VirtualClock
 APP = "shop"
 BRANCH = BranchId("one")
 BROKER = Broker("redis://127.0.0.1:7000/0")
+RABBITMQ = Broker("amqp://127.0.0.1:7000//")
 KILLED = "its process was ended by signal 9"
 
 
 def workdir_of(release: int) -> str:
     return f"/srv/shop-{release}"
+
+
+def label_of(workdir: str) -> str:
+    """Return the release that an attached worker announces for the code in a directory."""
+    return workdir.rpartition("/")[2]
 
 
 @dataclass(slots=True, eq=False)
@@ -40,6 +46,7 @@ class Worker:
     pid: int
     workdir: str
     started_at: float
+    label: str = ""  # the release that it announces, if it is attached
     up_at: float | None = None  # since when it answers
     stopped_at: float | None = None  # since when it takes no more tasks
     failures: int = 0  # of the workers before it with the same code
@@ -48,9 +55,12 @@ class Worker:
     scheduled: dict[str, Message] = field(default_factory=dict)
     begun: Counter[str] = field(default_factory=Counter)
     clock: int = 0  # the logical one, which numbers its events
+    named_queues: dict[str, float] = field(default_factory=dict)  # when it named each destination
 
     @property
     def node(self) -> str:
+        if self.label:
+            return f"celery@{self.label}-{self.instance}"
         return f"{self.instance}@{BRANCH}"
 
     @property
@@ -65,12 +75,15 @@ class Scene(ABC):
         workers: The latest worker of each instance.
         earlier: The replaced workers that finish their tasks.
         wanted: The directory of the code that each instance should run.
+        unread: The number of messages in each queue that no worker consumes from.
         on_failure: Each is called with an instance whose worker was killed.
     """
 
     def __init__(self, setup: Setup, names: Iterable[str], clock: VirtualClock) -> None:
         self.setup, self.clock = setup, clock
         self.names = tuple(sorted(set(names)))
+        self.address = RABBITMQ if setup.is_amqp else BROKER
+        self.unread: Counter[str] = Counter()
         self.listeners = FakeEventListeners()
         self.broker = BrokerView(up=True, since=clock.monotonic())
         self.workers: dict[str, Worker] = {}
