@@ -21,8 +21,8 @@ from cyme.features.schedules.rules.timetable import last_due, recurrence, run_id
 from cyme.models import releases
 from cyme.models.application import Application
 from cyme.models.records import Release, Schedule
+from cyme.monitoring.errors.change_points import fails_now_and_then
 from cyme.monitoring.errors.comparison import Sides
-from cyme.monitoring.errors.turns import fails_now_and_then
 from cyme.monitoring.outcomes import Outcomes
 from cyme.monitoring.performance.worker_releases import rejected, withdrawn
 from cyme.monitoring.periods import Minutes

@@ -1,6 +1,6 @@
 """Rule: which tasks have turned to failing, and is a release or one worker the cause?
 
-``cyme.monitoring.errors.turns`` decides what is unusual. The failed tasks are still there when the
+``cyme.monitoring.errors.change_points`` decides what is unusual. The failed tasks are still there when the
 errors have stopped, so many of them stay a finding for a while.
 """
 
@@ -20,12 +20,12 @@ from cyme.features.diagnosis.rules.inputs import Facts, NameFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.features.diagnosis.rules.rule import Fallback, Note, unless_named
 from cyme.models.task_events import REFUSALS
-from cyme.monitoring.errors import turns
+from cyme.monitoring.errors import change_points
+from cyme.monitoring.errors.change_points import Turn
 from cyme.monitoring.errors.comparison import Weight, compare
 from cyme.monitoring.errors.evidence import ERRORS_MIN, STRONG, Count, evidence, presumed, total
 from cyme.monitoring.errors.kinds import LOST, REJECTED
 from cyme.monitoring.errors.record import Kind
-from cyme.monitoring.errors.turns import Turn
 from cyme.monitoring.outcomes import FAILED
 from cyme.text.words import counted, duration, listed
 
@@ -72,16 +72,16 @@ def _findings(facts: Facts, name: NameFacts) -> Iterator[Finding]:
             yield _of_one_worker(name, turn) or _finding(facts, name, turn)
     # One worker of many hardly raises the rate of the whole app.
     for key in recent if any(each.runs_s.count(FAILED) >= ERRORS_MIN for each in name.runs) else ():
-        turn = turns.fails_more(record, key, now, rise=0.0)
+        turn = change_points.fails_more(record, key, now, rise=0.0)
         if finding := turn and _of_one_worker(name, turn):
             yield finding
 
 
 def _turns(name: NameFacts, kinds: Sequence[str], now: float) -> Iterator[Turn | None]:
     if name.deployed and (kinds or name.errors.streak):
-        yield turns.since_release(name.errors, name.deployed, now)
-    yield turns.only_fails(name.errors, now)
-    yield from (turns.fails_more(name.errors, key, now) for key in kinds)
+        yield change_points.since_release(name.errors, name.deployed, now)
+    yield change_points.only_fails(name.errors, now)
+    yield from (change_points.fails_more(name.errors, key, now) for key in kinds)
 
 
 def _is_open(facts: Facts, turn: Turn) -> bool:

@@ -5,15 +5,15 @@ from random import Random
 import pytest
 
 from cyme.monitoring.baselines import DAY_S
-from cyme.monitoring.errors import turns
+from cyme.monitoring.errors import change_points
 from cyme.monitoring.errors.comparison import Sides
 from tests.rules.errors.story import Story, healthy
 
 
 def turn(story):
     record, now = story.pay, story.now
-    rises = (turns.fails_more(record, key, now) for key in record.kinds)
-    return turns.only_fails(record, now) or next(filter(None, rises), None)
+    rises = (change_points.fails_more(record, key, now) for key in record.kinds)
+    return change_points.only_fails(record, now) or next(filter(None, rises), None)
 
 
 def at_random(random, rate, runs):
@@ -78,8 +78,8 @@ def test_retries_that_succeed_are_no_turn():
 
 
 def test_errors_are_usual_unless_they_were_one_outage():
-    assert turns.fails_now_and_then(Story().old("..V" * 20).pay)
-    assert not turns.fails_now_and_then(healthy().old("V" * 20 + "." * 20).pay)
+    assert change_points.fails_now_and_then(Story().old("..V" * 20).pay)
+    assert not change_points.fails_now_and_then(healthy().old("V" * 20 + "." * 20).pay)
 
 
 @pytest.mark.parametrize(
@@ -95,4 +95,6 @@ def test_errors_are_usual_unless_they_were_one_outage():
 )
 def test_a_release_is_named_for_an_error_that_it_has_had_all_along(runs, is_of_release):
     story = healthy().new(runs)
-    assert bool(turns.since_release(story.pay, Sides(release=2), story.now)) is is_of_release
+    assert (
+        bool(change_points.since_release(story.pay, Sides(release=2), story.now)) is is_of_release
+    )
