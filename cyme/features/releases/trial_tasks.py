@@ -47,9 +47,9 @@ from cyme.models.records import (
 )
 from cyme.models.tasks import TaskState
 from cyme.models.workers import WorkerProgress
-from cyme.monitoring.errors.comparison import Sides
-from cyme.monitoring.errors.kinds import EPISODE_S
+from cyme.monitoring.errors.kinds import BURST_S
 from cyme.monitoring.errors.record import NameRecord
+from cyme.monitoring.errors.samples import Sides
 from cyme.monitoring.missing_periods import Span, within
 from cyme.monitoring.performance import worker_releases
 from cyme.monitoring.task_filter import TaskFilter
@@ -169,7 +169,7 @@ class TrialTasks(UseCases):
 
     def error_records(self, app: str, began_at: float) -> list[NameRecord] | None:
         """Return the errors of an app as a trial needs them; None if no branch has answered."""
-        return self._error_reports.of_app(app, since=began_at - max(EPISODE_S.values()))
+        return self._error_reports.of_app(app, since=began_at - max(BURST_S.values()))
 
     def _memory_of(self, release: Release) -> _Memory:
         identity = release.name, release.created_at

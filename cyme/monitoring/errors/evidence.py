@@ -1,13 +1,15 @@
-"""The test for "fails more": how strongly counts show that an error has become more frequent.
+"""The test for a changed rate: a sequential Bayes factor for a binomial proportion.
 
-The evidence is a Bayes factor. It divides the probability of the new runs at an arbitrary rate by
-their probability at the rate that the usual runs predict. If nothing has changed, that ratio is a
-martingale, so it *ever* reaches ``n`` with a probability of at most ``1 / n`` (Ville's inequality),
-on average over the rates that the usual runs allow. A caller may therefore ask after every run,
-which a p-value forbids. A caller that tests several kinds multiplies its threshold by their number.
+The factor divides the probability of a count at an arbitrary rate (a uniform prior) by its
+probability at the rate that the baseline predicts (the posterior of Jeffreys' prior). If nothing
+has changed, that ratio is a martingale. So it *ever* reaches ``n`` with a probability of at most
+``1 / n`` (Ville's inequality), on average over the rates that the baseline allows. A caller may
+therefore test after every run, which a p-value forbids. A caller with several tests multiplies its
+threshold by their number (Bonferroni's correction).
 
-That argument needs independent runs, and real errors come in episodes. Two things allow for that.
-The errors of one second count as one, and ``outlasts`` asks for errors beyond the worst episode.
+The caller decides what a hit is: a run that fails, that takes longer than some limit, or that sends
+a certain task. The argument needs independent runs. ``effective`` and ``outlasts_burst`` allow for
+hits that come in bursts.
 """
 
 from __future__ import annotations
@@ -18,81 +20,104 @@ from itertools import accumulate
 from math import exp, lgamma
 from typing import Final, NamedTuple
 
-#: The evidence for a doubt, for a rollback, and for an alert, which is tested all day.
+#: The thresholds for a doubt, for a rollback, and for an alert, which is tested all day.
 SUGGESTIVE: Final = 10.0
 STRONG: Final = 100.0
 DECISIVE: Final = 100_000.0
 
-#: The odds of an error must grow by this factor. Real rates drift, which many runs would prove.
-ODDS_FACTOR: Final = 2.0
+#: The least effect size: the odds of a hit must grow by this factor. Real rates drift, which many
+#: runs would prove.
+ODDS_RATIO_MIN: Final = 2.0
 
 #: Fewer errors than this may be bad inputs, however many runs had none before.
 ERRORS_MIN: Final = 3
 
-#: An error that has never occurred is presumed to be as rare as this many runs without it show.
-PRESUMED_RUNS: Final = 100
+#: The prior for an error that has never occurred is as strong as this many runs without it.
+CLEAN_PRIOR_RUNS: Final = 100
 
+_UNIFORM: Final = 1.0
 _JEFFREYS: Final = 0.5
 _LOG_MAX: Final = 100.0
 
 
 class Count(NamedTuple):
-    """So many of some runs had an error."""
-
-    errors: float = 0
+    hits: float = 0
     runs: float = 0
 
     @property
+    def misses(self) -> float:
+        return self.runs - self.hits
+
+    @property
     def rate(self) -> float:
-        return self.errors / self.runs if self.runs else 0.0
+        return self.hits / self.runs if self.runs else 0.0
 
 
-class Sample(NamedTuple):
-    """The runs of a span of time. ``seconds`` counts the different seconds that had an error."""
+class Bin(NamedTuple):
+    """The count of a span of time. ``seconds`` counts the different seconds that had a hit."""
 
     first_at: float
     last_at: float
-    errors: int
+    hits: int
     runs: int
     seconds: int
 
 
-def total(samples: Iterable[Sample | Count]) -> Count:
-    every = list(samples)
-    return Count(sum(each.errors for each in every), sum(each.runs for each in every))
+def total(counts: Iterable[Bin | Count]) -> Count:
+    every = list(counts)
+    return Count(sum(each.hits for each in every), sum(each.runs for each in every))
 
 
-def presumed(usual: Count) -> Count:
-    """Return the usual runs of a task that is expected to succeed, even if it is young."""
-    return usual if usual.errors else Count(0, max(usual.runs, PRESUMED_RUNS))
+def within(bins: Iterable[Bin], first_at: float, last_at: float) -> Count:
+    """Return the count of the bins that overlap a span of time."""
+    return total(each for each in bins if each.last_at >= first_at and each.first_at <= last_at)
 
 
-def evidence(new: Count, usual: Count) -> float:
-    """Return the evidence that the new runs have more errors; 0 if their rate is hardly higher."""
-    clean, usual_clean = new.runs - new.errors, usual.runs - usual.errors
-    if new.errors * usual_clean <= ODDS_FACTOR * usual.errors * clean:
+def bayes_factor(count: Count, baseline: Count) -> float:
+    """Return the evidence that a count has a higher rate; 0 if its rate is hardly higher."""
+    if count.hits * baseline.misses <= ODDS_RATIO_MIN * baseline.hits * count.misses:
         return 0.0
-    bad, good = usual.errors + _JEFFREYS, usual_clean + _JEFFREYS
-    at_any_rate = _log_beta(new.errors + 1, clean + 1)
-    at_usual_rate = _log_beta(bad + new.errors, good + clean) - _log_beta(bad, good)
-    return exp(min(at_any_rate - at_usual_rate, _LOG_MAX))
+    at_any_rate = _log_likelihood(count, _UNIFORM, _UNIFORM)
+    at_baseline = _log_likelihood(count, baseline.hits + _JEFFREYS, baseline.misses + _JEFFREYS)
+    return exp(min(at_any_rate - at_baseline, _LOG_MAX))
 
 
-def independent(samples: Sequence[Sample]) -> Count:
-    """Return a count of the same rate, in which the errors of one second weigh as much as one."""
-    count, seconds = total(samples), sum(each.seconds for each in samples)
-    return Count(seconds, seconds / count.rate) if count.errors else count
+def has_risen(count: Count, baseline: Count, threshold: float) -> bool:
+    return bayes_factor(count, baseline) >= threshold
 
 
-def outlasts(samples: Sequence[Sample], usual: Count, episode_s: float) -> bool:
-    """Return whether some runs still have unusual errors without their worst episode."""
-    starts = [each.first_at for each in samples]
-    errors_before = [0, *accumulate(each.errors for each in samples)]
-    windows = [(first, bisect_right(starts, at + episode_s)) for first, at in enumerate(starts)]
-    first, end = max(windows, key=lambda each: errors_before[each[1]] - errors_before[each[0]])
-    rest = independent([*samples[:first], *samples[end:]])
-    return evidence(rest, usual) >= SUGGESTIVE if usual.errors else rest.errors > 0
+def with_clean_prior(baseline: Count) -> Count:
+    """Return the baseline of a task that is expected to succeed, even if it has had few runs."""
+    if baseline.hits:
+        return baseline
+    return Count(0, max(baseline.runs, CLEAN_PRIOR_RUNS))
 
 
-def _log_beta(first: float, second: float) -> float:
-    return lgamma(first) + lgamma(second) - lgamma(first + second)
+def effective(bins: Sequence[Bin]) -> Count:
+    """Return the count at its effective sample size: the hits of one second weigh as one."""
+    count = total(bins)
+    if not count.hits:
+        return count
+    seconds = sum(each.seconds for each in bins)
+    return Count(seconds, seconds / count.rate)
+
+
+def outlasts_burst(bins: Sequence[Bin], baseline: Count, burst_s: float) -> bool:
+    """Return whether a rate is still high without the span of ``burst_s`` that has most hits."""
+    starts = [each.first_at for each in bins]
+    ends = [bisect_right(starts, at + burst_s) for at in starts]
+    hits_before = [0, *accumulate(each.hits for each in bins)]
+    worst = max(range(len(bins)), key=lambda first: hits_before[ends[first]] - hits_before[first])
+    rest = effective([*bins[:worst], *bins[ends[worst] :]])
+    if not baseline.hits:
+        return rest.hits > 0
+    return has_risen(rest, baseline, SUGGESTIVE)
+
+
+def _log_likelihood(count: Count, alpha: float, beta: float) -> float:
+    """Return the marginal likelihood of a sequence of runs, if its rate has a beta distribution."""
+    return _log_beta(alpha + count.hits, beta + count.misses) - _log_beta(alpha, beta)
+
+
+def _log_beta(alpha: float, beta: float) -> float:
+    return lgamma(alpha) + lgamma(beta) - lgamma(alpha + beta)

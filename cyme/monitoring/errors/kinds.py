@@ -26,9 +26,9 @@ class Nature(Enum):
     UNKNOWN = auto()
 
 
-#: An *episode* is a spell of errors that passes by itself, such as the bad rows of one customer, or
-#: a provider that restarts. It is taken to last at most this long, in seconds.
-EPISODE_S: Final = {
+#: A burst of errors passes by itself, as when a provider restarts. It is taken to last at most this
+#: long, in seconds.
+BURST_S: Final = {
     Nature.DEFECT: 0.0,
     Nature.MISMATCH: timer_s(5.0),
     Nature.BUG: timer_s(5.0),

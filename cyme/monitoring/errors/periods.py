@@ -9,7 +9,7 @@ from typing import Final
 
 from msgspec import Struct, field, structs
 
-from cyme.monitoring.errors.evidence import Sample
+from cyme.monitoring.errors.evidence import Bin
 
 #: A name has at most so many periods. The latest ones are never joined.
 PERIODS_MAX: Final = 240
@@ -97,27 +97,28 @@ class Period(Struct, array_like=True, gc=False):
     def of(self, kinds: Collection[str]) -> Errors:
         return sum((self.errors[each] for each in self.errors if each in kinds), Errors())
 
-    def raised(self, kinds: Collection[str]) -> Sample:
+    def raised(self, kinds: Collection[str]) -> Bin:
         """Return how many of its tasks raised some kinds, also inside a retry."""
         errors = self.of(kinds)
-        return Sample(self.first_at, self.last_at, errors.tasks, self.runs, errors.seconds)
+        return Bin(self.first_at, self.last_at, errors.tasks, self.runs, errors.seconds)
 
-    def raised_at_first(self, kinds: Collection[str]) -> Sample:
+    def raised_at_first(self, kinds: Collection[str]) -> Bin:
         """Leave out the retries that succeed, which may all go to the workers of one release."""
         return self.raised(kinds)._replace(runs=self.runs - self.succeeded_at_retry)
 
-    def failed(self, kinds: Collection[str]) -> Sample:
+    def failed(self, kinds: Collection[str]) -> Bin:
         """Return how many of the tasks that ended in it have failed with some kinds."""
         errors = self.of(kinds)
         ended = self.succeeded + sum(each.failed for each in self.errors.values())
         seconds = min(errors.failed, max(1, errors.seconds))
-        return Sample(self.first_at, self.last_at, errors.failed, ended, seconds)
+        return Bin(self.first_at, self.last_at, errors.failed, ended, seconds)
 
-    def onsets(self, kind: str) -> Sample:
+    def onsets(self, kind: str) -> Bin:
         """Return how many of its successes were followed by an error of a kind."""
         errors = self.of((kind,))
-        runs, seconds = max(self.succeeded, errors.onsets), min(errors.onsets, errors.seconds)
-        return Sample(self.first_at, self.last_at, errors.onsets, runs, seconds)
+        runs = max(self.succeeded, errors.onsets)
+        seconds = min(errors.onsets, errors.seconds)
+        return Bin(self.first_at, self.last_at, errors.onsets, runs, seconds)
 
 
 def joined(periods: Iterable[Period], key: Callable[[Period], Hashable]) -> list[Period]:

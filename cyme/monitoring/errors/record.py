@@ -28,11 +28,11 @@ from cyme.monitoring.performance.runs import Series
 NAMES_MAX: Final = 1_000
 RETRYING_MAX: Final = 10_000
 
-#: The bounds for each name: its kinds and its queues, and the workers and episodes of each kind.
+#: The bounds for each name: its kinds and its queues, and the workers and bursts of each kind.
 KINDS_MAX: Final = 30
 QUEUES_MAX: Final = 50
 WORKERS_MAX: Final = 10
-EPISODES_MAX: Final = 10
+BURSTS_MAX: Final = 10
 
 #: An excerpt has this many periods from before its start. They show an outage that is under way.
 LEAD_PERIODS: Final = 10
@@ -63,7 +63,7 @@ class Kind(Struct, array_like=True):
         exception: Its latest exception, which ``task`` raised at ``last_at``.
         workers: When each worker raised it last, by node name; the latest is last.
         pause_s: How long a task waited for its retry after it; None if none has run again.
-        episodes_s: The lengths of its latest streaks that have ended.
+        bursts_s: The lengths of its latest streaks that have ended.
     """
 
     place: str
@@ -74,7 +74,7 @@ class Kind(Struct, array_like=True):
     task: str = ""
     workers: dict[str, float] = field(default_factory=dict)
     pause_s: float | None = None
-    episodes_s: tuple[float, ...] = ()
+    bursts_s: tuple[float, ...] = ()
 
     @property
     def nature(self) -> Nature:
@@ -155,10 +155,11 @@ class NameRecord(Struct, array_like=True):
         return self.periods[-1]
 
     def end_streak(self) -> None:
-        streak, self.streak = self.streak, None
+        streak = self.streak
+        self.streak = None
         if streak and streak.tasks[streak.kind] >= ERRORS_MIN:
             kind = self.kinds[streak.kind]
-            kind.episodes_s = (*kind.episodes_s, streak.span_s)[-EPISODES_MAX:]
+            kind.bursts_s = (*kind.bursts_s, streak.span_s)[-BURSTS_MAX:]
 
     def forget_kinds(self, before: float = -inf) -> None:
         """Forget the kinds that were last raised before some time, and those beyond the bound."""
@@ -219,10 +220,7 @@ class ErrorRecord:
         app, name, release = ending.series
         if not name and exception_class(ending.exception) not in REFUSALS:
             return  # the event with its name was lost, so each of its errors would seem new
-        if (record := self._names.get((app, name))) is None:
-            record = self._names[app, name] = NameRecord(app, name)
-        self._names.move_to_end((app, name))
-        self.changes += 1
+        record = self._record_to_change(app, name)
         if len(record.queues) < QUEUES_MAX:
             record.queues.add(ending.queue)
         follows_success = bool(record.periods) and record.streak is None
@@ -241,13 +239,18 @@ class ErrorRecord:
             errors = period.errors.setdefault(key, Errors())
             errors.failed += not ending.is_retried
             if not is_repeated:
-                errors.tasks += 1
-                errors.onsets += follows_success
-                errors.seconds = 1
+                _count_task(errors, is_onset=follows_success)
         if ending.is_retried:
             self._retrying[ending.uuid] = _Retry(key, release, now)
         _lengthen_streak(record, key, ending, now, is_repeated=is_repeated)
         _describe_kind(record, key, ending, now)
+
+    def _record_to_change(self, app: str, name: str) -> NameRecord:
+        if (app, name) not in self._names:
+            self._names[app, name] = NameRecord(app, name)
+        self._names.move_to_end((app, name))
+        self.changes += 1
+        return self._names[app, name]
 
     def _earlier_kind(self, record: NameRecord, ending: Ending, now: float) -> str:
         """Return the kind that a task raised at its last try on the same release, if it did."""
@@ -281,6 +284,12 @@ def _count_success(period: Period, earlier_kind: str, *, was_retried: bool) -> N
         period.errors.setdefault(earlier_kind, Errors()).recovered += 1
 
 
+def _count_task(errors: Errors, *, is_onset: bool) -> None:
+    errors.tasks += 1
+    errors.onsets += is_onset
+    errors.seconds = 1  # a period that still counts runs spans one second
+
+
 def _lengthen_streak(
     record: NameRecord, key: str, ending: Ending, now: float, *, is_repeated: bool
 ) -> None:
@@ -295,7 +304,9 @@ def _describe_kind(record: NameRecord, key: str, ending: Ending, now: float) -> 
     if key not in record.kinds:
         record.kinds[key] = Kind(without_line(ending.place), now, ending.series.release)
     kind = record.kinds[key]
-    kind.last_at, kind.exception, kind.task = now, ending.exception, ending.uuid
+    kind.last_at = now
+    kind.exception = ending.exception
+    kind.task = ending.uuid
     kind.workers.pop(ending.worker, None)
     kind.workers[ending.worker] = now
     if len(kind.workers) > WORKERS_MAX:
@@ -318,13 +329,14 @@ def _merged(one: NameRecord, other: NameRecord) -> NameRecord:
                 kinds[key],
                 first_at=kind.first_at,
                 first_release=kind.first_release,
-                episodes_s=(*kind.episodes_s, *kinds[key].episodes_s)[-EPISODES_MAX:],
+                bursts_s=(*kind.bursts_s, *kinds[key].bursts_s)[-BURSTS_MAX:],
             )
     periods = coarsened(periods) if len(periods) > PERIODS_MAX else periods
     return structs.replace(later, periods=periods, kinds=kinds)
 
 
 def _overlaps(period: Period, others: Iterable[Period]) -> bool:
-    first, last = period.first_at // 1, period.last_at // 1
+    first = period.first_at // 1
+    last = period.last_at // 1
     same_release = (each for each in others if each.release == period.release)
     return any(each.first_at // 1 <= last and first <= each.last_at // 1 for each in same_release)

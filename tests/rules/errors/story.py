@@ -2,8 +2,9 @@
 
 from itertools import count
 
-from cyme.monitoring.errors.comparison import Sides, compare
+from cyme.monitoring.errors.comparison import compare
 from cyme.monitoring.errors.record import Ending, ErrorRecord
+from cyme.monitoring.errors.samples import Sides
 from cyme.monitoring.performance.runs import Series
 
 #: A letter of a pattern is a run that fails so. A small letter is retried, and a dot succeeds.
@@ -46,11 +47,11 @@ class Story:
     def pay(self):
         return self.record.of("shop", "pay")
 
-    def suspects(self, **sides):
+    def results(self, **sides):
         return compare(list(self.record), Sides(release=2, **sides), self.now)
 
-    def weight(self, **sides):
-        return next((each.weight.name for each in self.suspects(**sides)), "USUAL")
+    def severity(self, **sides):
+        return next((each.severity.name for each in self.results(**sides)), "USUAL")
 
 
 def healthy(runs=300):

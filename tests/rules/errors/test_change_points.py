@@ -1,4 +1,4 @@
-"""A task has turned to failing if its errors are unusual for it, and more than an episode."""
+"""A task has turned to failing if its errors are unusual for it, and more than a burst."""
 
 from random import Random
 
@@ -6,11 +6,11 @@ import pytest
 
 from cyme.monitoring.baselines import DAY_S
 from cyme.monitoring.errors import change_points
-from cyme.monitoring.errors.comparison import Sides
+from cyme.monitoring.errors.samples import Sides
 from tests.rules.errors.story import Story, healthy
 
 
-def turn(story):
+def change(story):
     record, now = story.pay, story.now
     rises = (change_points.fails_more(record, key, now) for key in record.kinds)
     return change_points.only_fails(record, now) or next(filter(None, rises), None)
@@ -23,58 +23,60 @@ def at_random(random, rate, runs):
 @pytest.mark.parametrize("before", [".", "V...." * 20, "." * 500], ids=["young", "flaky", "old"])
 @pytest.mark.parametrize("letter", "KVCc")
 def test_a_task_that_only_raises_is_named_within_five_runs(before, letter):
-    assert turn(Story().old(before).old(letter * 5, every_s=20)).is_total
+    assert change(Story().old(before).old(letter * 5, every_s=20)).is_total
 
 
 def test_two_errors_are_too_few_but_one_failed_import_is_not():
-    assert not turn(healthy().old("KK", every_s=100))
-    assert turn(healthy().old("I")).is_lasting
+    assert not change(healthy().old("KK", every_s=100))
+    assert change(healthy().old("I")).is_lasting
 
 
 def test_a_new_task_may_poll():
-    assert not turn(Story().old("v" * 100))
-    assert turn(Story().old("v" * 100, uuid="a"))
+    assert not change(Story().old("v" * 100))
+    assert change(Story().old("v" * 100, uuid="a"))
 
 
-def test_a_provider_that_is_away_for_a_moment_is_no_turn():
+def test_a_provider_that_is_away_for_a_moment_is_no_change():
     story = healthy()
-    assert not any(turn(story.old(letter)) for letter in "C" * 45 + "." * 30 + "C" * 45 + "." * 30)
+    assert not any(
+        change(story.old(letter)) for letter in "C" * 45 + "." * 30 + "C" * 45 + "." * 30
+    )
 
 
 def test_a_burst_is_not_known_to_last_until_a_later_run_fails():
     story = healthy().old("V" * 60, every_s=0.05).wait(40)
-    assert not turn(story).is_lasting
-    assert turn(story.old("V")).is_lasting
+    assert not change(story).is_lasting
+    assert change(story.old("V")).is_lasting
 
 
-def test_an_episode_that_keeps_recurring_becomes_usual_at_its_length():
+def test_a_burst_that_keeps_recurring_becomes_usual_at_its_length():
     story = Story()
-    found = [bool(turn(story.old("." * 300 + "C" * 100))) for _ in range(4)]
+    found = [bool(change(story.old("." * 300 + "C" * 100))) for _ in range(4)]
     assert found == [True, True, False, False]
-    assert turn(story.old("C" * 110))
+    assert change(story.old("C" * 110))
 
 
 @pytest.mark.parametrize("rate", [0.01, 0.05, 0.3, 0.6])
-def test_a_steady_rate_is_no_turn(rate):
+def test_a_steady_rate_is_no_change(rate):
     random, story = Random(7), healthy(1)
-    assert not any(turn(story.old(at_random(random, rate, 40), every_s=0.3)) for _ in range(100))
+    assert not any(change(story.old(at_random(random, rate, 40), every_s=0.3)) for _ in range(100))
 
 
 def test_a_higher_rate_does_not_come_and_go_and_ends_with_its_fault():
     random = Random(7)
     story = Story().old(at_random(random, 0.02, 2000), every_s=30).old(at_random(random, 0.4, 150))
-    assert all(turn(story.old(at_random(random, 0.4, 20), every_s=30)) for _ in range(60))
-    assert not turn(story.old("." * 25))
+    assert all(change(story.old(at_random(random, 0.4, 20), every_s=30)) for _ in range(60))
+    assert not change(story.old("." * 25))
 
 
 def test_a_higher_rate_is_usual_after_a_day():
     story = healthy().old("..V" * 20)
-    assert turn(story).count == (20, 58)
-    assert not turn(story.old("..V" * 300, every_s=DAY_S / 600))
+    assert change(story).count == (20, 58)
+    assert not change(story.old("..V" * 300, every_s=DAY_S / 600))
 
 
-def test_retries_that_succeed_are_no_turn():
-    assert not turn(healthy().old("c." * 200))
+def test_retries_that_succeed_are_no_change():
+    assert not change(healthy().old("c." * 200))
 
 
 def test_errors_are_usual_unless_they_were_one_outage():

@@ -4,14 +4,14 @@ from random import Random
 
 import pytest
 
-from cyme.monitoring.errors.evidence import STRONG, Count, Sample, evidence, independent
+from cyme.monitoring.errors.evidence import STRONG, Bin, Count, bayes_factor, effective
 
 
 def ever_strong(random, usual_rate, rate, runs):
     usual, errors = Count(sum(random.random() < usual_rate for _ in range(300)), 300), 0
     for run in range(1, runs + 1):
         errors += random.random() < rate
-        if evidence(Count(errors, run), usual) >= STRONG:
+        if bayes_factor(Count(errors, run), usual) >= STRONG:
             return True
     return False
 
@@ -28,12 +28,12 @@ def test_a_new_error_in_one_run_of_five_shows_within_forty_runs():
 
 
 def test_the_evidence_of_one_error_is_the_ratio_of_its_two_probabilities():
-    assert evidence(Count(1, 1), Count(0, 99)) == pytest.approx(0.5 / (0.5 / 100))
+    assert bayes_factor(Count(1, 1), Count(0, 99)) == pytest.approx(0.5 / (0.5 / 100))
 
 
 def test_a_small_drift_is_no_evidence_however_many_runs_show_it():
-    assert evidence(Count(30_000, 10**6), Count(20_000, 10**6)) == 0
+    assert bayes_factor(Count(30_000, 10**6), Count(20_000, 10**6)) == 0
 
 
 def test_the_errors_of_one_second_weigh_as_one():
-    assert independent([Sample(0, 1, 6, 10, 1), Sample(1, 9, 0, 50, 0)]) == Count(1, 10)
+    assert effective([Bin(0, 1, 6, 10, 1), Bin(1, 9, 0, 50, 0)]) == Count(1, 10)

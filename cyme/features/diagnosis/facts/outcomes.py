@@ -22,7 +22,7 @@ from cyme.models import releases
 from cyme.models.application import Application
 from cyme.models.records import Release, Schedule
 from cyme.monitoring.errors.change_points import fails_now_and_then
-from cyme.monitoring.errors.comparison import Sides
+from cyme.monitoring.errors.samples import Sides
 from cyme.monitoring.outcomes import Outcomes
 from cyme.monitoring.performance.worker_releases import rejected, withdrawn
 from cyme.monitoring.periods import Minutes

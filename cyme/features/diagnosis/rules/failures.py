@@ -1,7 +1,7 @@
 """Rule: which tasks have turned to failing, and is a release or one worker the cause?
 
-``cyme.monitoring.errors.change_points`` decides what is unusual. The failed tasks are still there when the
-errors have stopped, so many of them stay a finding for a while.
+``cyme.monitoring.errors.change_points`` decides what is unusual. The failed tasks are still there
+when the errors have stopped, so many of them stay a finding for a while.
 """
 
 from __future__ import annotations
@@ -21,9 +21,16 @@ from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.features.diagnosis.rules.rule import Fallback, Note, unless_named
 from cyme.models.task_events import REFUSALS
 from cyme.monitoring.errors import change_points
-from cyme.monitoring.errors.change_points import Turn
-from cyme.monitoring.errors.comparison import Weight, compare
-from cyme.monitoring.errors.evidence import ERRORS_MIN, STRONG, Count, evidence, presumed, total
+from cyme.monitoring.errors.change_points import ChangePoint
+from cyme.monitoring.errors.comparison import Severity, compare
+from cyme.monitoring.errors.evidence import (
+    ERRORS_MIN,
+    STRONG,
+    Count,
+    has_risen,
+    total,
+    with_clean_prior,
+)
 from cyme.monitoring.errors.kinds import LOST, REJECTED
 from cyme.monitoring.errors.record import Kind
 from cyme.monitoring.outcomes import FAILED
@@ -54,10 +61,10 @@ def doubts_about_releases(facts: Facts) -> Iterator[Fallback]:
         kinds, sides = name.errors.kinds.values(), name.deployed
         recent = {each.first_release for each in kinds if facts.age(each.last_at) < LATELY_S}
         if sides and sides.release in recent:
-            for each in compare([name.errors], sides, facts.now):
-                is_open = each.is_new and each.weight in {Weight.OPEN, Weight.PENDING}
-                if is_open and each.usual.runs and len(each.errors) > 1:
-                    yield unless_named(Note(each.text(sides.title or sides.release)), name.name)
+            for severity, samples in compare([name.errors], sides, facts.now):
+                is_open = samples.is_new and severity in {Severity.OPEN, Severity.PENDING}
+                if is_open and samples.baseline.runs and len(samples.with_errors) > 1:
+                    yield unless_named(Note(samples.text(sides.title or sides.release)), name.name)
 
 
 def _findings(facts: Facts, name: NameFacts) -> Iterator[Finding]:
@@ -67,56 +74,57 @@ def _findings(facts: Facts, name: NameFacts) -> Iterator[Finding]:
     if erring is None or erring.release in name.withdrawn:
         return
     recent = [key for key, kind in record.kinds.items() if facts.age(kind.last_at) < LATELY_S]
-    for turn in _turns(name, recent, now):
-        if turn and _is_open(facts, turn):
-            yield _of_one_worker(name, turn) or _finding(facts, name, turn)
+    for change in _change_points(name, recent, now):
+        if change and _is_open(facts, change):
+            yield _of_one_worker(name, change) or _finding(facts, name, change)
     # One worker of many hardly raises the rate of the whole app.
     for key in recent if any(each.runs_s.count(FAILED) >= ERRORS_MIN for each in name.runs) else ():
-        turn = change_points.fails_more(record, key, now, rise=0.0)
-        if finding := turn and _of_one_worker(name, turn):
+        change = change_points.fails_more(record, key, now, rise=0.0)
+        if finding := change and _of_one_worker(name, change):
             yield finding
 
 
-def _turns(name: NameFacts, kinds: Sequence[str], now: float) -> Iterator[Turn | None]:
+def _change_points(
+    name: NameFacts, kinds: Sequence[str], now: float
+) -> Iterator[ChangePoint | None]:
     if name.deployed and (kinds or name.errors.streak):
         yield change_points.since_release(name.errors, name.deployed, now)
     yield change_points.only_fails(name.errors, now)
     yield from (change_points.fails_more(name.errors, key, now) for key in kinds)
 
 
-def _is_open(facts: Facts, turn: Turn) -> bool:
+def _is_open(facts: Facts, change: ChangePoint) -> bool:
     """Return whether an error is current. That of a rare task lasts until its next run is late."""
-    kind = turn.kind
+    kind = change.kind
     has_own_rule = kind.class_name in REFUSALS or kind.exception == LOST
-    gap_s = (kind.last_at - turn.since) / max(1, turn.count.errors - 1)
+    gap_s = (kind.last_at - change.since) / max(1, change.count.hits - 1)
     return not has_own_rule and facts.age(kind.last_at) < max(LATELY_S, 3 * gap_s)
 
 
-def _finding(facts: Facts, name: NameFacts, turn: Turn) -> Finding:
-    kind, streak = turn.kind, name.errors.streak
-    how = "fails every time" if turn.is_total else "fails more often than usual"
+def _finding(facts: Facts, name: NameFacts, change: ChangePoint) -> Finding:
+    kind, streak = change.kind, name.errors.streak
+    how = "fails every time" if change.is_total else "fails more often than usual"
     remedy, advice = Remedy(RemedyAction.FAILED_TASKS, app=name.app, name=name.name), _RETRY
-    if turn.is_total and streak and not streak.failed:
+    if change.is_total and streak and not streak.failed:
         how = "is only retried and never succeeds"
         remedy = Remedy(RemedyAction.DESCRIBE_TASK, name.app, task=kind.task)
         advice = "Until the cause is corrected, retry_backoff and max_retries limit the load."
     if any(it.exception == REJECTED and it.task == kind.task for it in name.errors.kinds.values()):
         remedy = Remedy(RemedyAction.DESCRIBE_TASK, name.app, task=kind.task)  # it is not listed
-    if turn.release is not None:
+    if change.release is not None:
         title = name.deployed.title if name.deployed else ""
-        how += f" since release {title or turn.release}"
-        remedy = Remedy(RemedyAction.ROLLBACK, app=name.app, size=turn.release)
-    before = (
-        f"{turn.usual.errors} of {turn.usual.runs} did" if turn.usual.runs else "none succeeded"
-    )
+        how += f" since release {title or change.release}"
+        remedy = Remedy(RemedyAction.ROLLBACK, app=name.app, size=change.release)
+    baseline = change.baseline
+    before = f"{baseline.hits} of {baseline.runs} did" if baseline.runs else "none succeeded"
     seen = (
-        f"{turn.count.errors} of {counted(int(turn.count.runs), 'task')} raised that in the last "
-        f"{duration(facts.age(turn.since))}; before, {before}"
+        f"{change.count.hits} of {counted(int(change.count.runs), 'task')} raised that in the last "
+        f"{duration(facts.age(change.since))}; before, {before}"
     )
-    worker = _raised_on(name, kind, turn.since)[-1]
+    worker = _raised_on(name, kind, change.since)[-1]
     last = f"the last one, {kind.task} on {worker}, raised {kind.exception}"
-    is_first_burst = turn.is_total and not turn.usual.errors
-    is_unrelieved = is_first_burst and facts.age(turn.since) >= UNRELIEVED_S
+    is_first_burst = change.is_total and not change.baseline.hits
+    is_unrelieved = is_first_burst and facts.age(change.since) >= UNRELIEVED_S
     return Finding(
         cause=Cause.TASKS_FAILING,
         app=name.app,
@@ -128,7 +136,7 @@ def _finding(facts: Facts, name: NameFacts, turn: Turn) -> Finding:
         advice=advice,
         instances=(worker,) if name.app else (),
         tasks=(kind.task,),
-        may_pass=not (turn.is_lasting or is_unrelieved),
+        may_pass=not (change.is_lasting or is_unrelieved),
     )
 
 
@@ -138,16 +146,16 @@ def _raised_on(name: NameFacts, kind: Kind, since: float) -> list[str]:
     return [name.workers.get(node, node) for node, at in kind.workers.items() if at >= since]
 
 
-def _of_one_worker(name: NameFacts, turn: Turn) -> Finding | None:
+def _of_one_worker(name: NameFacts, change: ChangePoint) -> Finding | None:
     """Return the finding of a worker, if the others of its queue have run the task well since."""
-    raised_on = _raised_on(name, turn.kind, turn.since)
+    raised_on = _raised_on(name, change.kind, change.since)
     for own in (each for each in name.runs if each.worker in raised_on):
         of_queue = (each for each in name.runs if each is not own and each.queue == own.queue)
-        others = [each for each in of_queue if each.at > turn.since]
+        others = [each for each in of_queue if each.at > change.since]
         here, *rest = (Count(it.runs_s.count(FAILED), len(it.runs_s)) for it in (own, *others))
         are_well = all(it.rate < here.rate / 3 for it in rest)
-        is_alone = len(raised_on) == 1 or not turn.is_total
-        if is_alone and are_well and evidence(here, total(rest)) >= STRONG**2:
+        is_alone = len(raised_on) == 1 or not change.is_total
+        if is_alone and are_well and has_risen(here, total(rest), STRONG**2):
             seen = (
                 f"{here.rate:.0%} fail there, and {total(rest).rate:.0%} on "
                 f"{listed([each.worker for each in others])}"
@@ -159,13 +167,13 @@ def _of_one_worker(name: NameFacts, turn: Turn) -> Finding | None:
                 name=name.name,
                 queue=own.queue,
                 reason=f"{name.name} fails on {own.worker}, and not on the other workers: "
-                f"{turn.kind.message}.",
+                f"{change.kind.message}.",
                 evidence=(Evidence(seen),),
                 remedy=Remedy(RemedyAction.RESTART, own.app, instances) if own.app else None,
                 advice="If a restart does not help, compare its machine and its settings with "
                 "theirs.",
                 instances=instances,
-                may_pass=not turn.is_lasting,
+                may_pass=not change.is_lasting,
             )
     return None
 
@@ -204,7 +212,7 @@ def _unusual_kind(facts: Facts, name: NameFacts) -> Kind | None:
     earlier = [each for each in record.periods if facts.age(each.last_at) >= LATELY_S]
     counts = {key: total(each.failed((key,)) for each in lately) for key in record.kinds}
     for key in sorted(counts, key=counts.__getitem__)[-1:]:
-        usual = presumed(total(each.failed((key,)) for each in earlier))
-        if evidence(counts[key], usual) >= STRONG:
+        baseline = with_clean_prior(total(each.failed((key,)) for each in earlier))
+        if has_risen(counts[key], baseline, STRONG):
             return record.kinds[key]
     return None

@@ -131,7 +131,7 @@ class Finding:
         is_certain: Whether it was observed, and not only inferred.
         newer_cause: Carries the cause between branches; see ``compatibility``.
         since: When it opened, in seconds since 1970 UTC; None if that is not known.
-        may_pass: Whether it may be a brief episode. It raises no alert until it is known to last.
+        may_pass: Whether it may be a brief burst. It raises no alert until it is known to last.
         observation: What a branch has observed by itself; None for the finding of a diagnosis.
         until: When it will end by itself, if that is known.
     """

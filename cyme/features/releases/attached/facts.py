@@ -39,7 +39,7 @@ from cyme.models.records import Release
 from cyme.models.releases.groups import GroupRelease, group_title, on_trial_in
 from cyme.models.running_workers import Presence, WorkerProfile
 from cyme.models.tasks import TaskState
-from cyme.monitoring.errors.comparison import Sides
+from cyme.monitoring.errors.samples import Sides
 from cyme.monitoring.heard_workers import DEPARTED_AFTER_S
 from cyme.monitoring.missing_periods import within
 from cyme.monitoring.roster import WorkerPast

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from cyme.monitoring.errors.comparison import Sides, Weight, compare
+from cyme.monitoring.errors.comparison import Severity, compare
 from cyme.monitoring.errors.record import NameRecord
+from cyme.monitoring.errors.samples import Sides
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,19 +35,19 @@ UNKNOWN = ErrorVerdict(doubts=("Cyme could not read the errors of the tasks",), 
 
 
 def judged(records: Sequence[NameRecord], sides: Sides, now: float) -> ErrorVerdict:
-    suspects = compare(records, sides, now)
+    results = compare(records, sides, now)
+    title = sides.title or sides.release
 
-    def texts(least: Weight) -> tuple[str, ...]:
-        return tuple(
-            each.text(sides.title or sides.release) for each in suspects if each.weight >= least
-        )
+    def texts(least: Severity) -> tuple[str, ...]:
+        return tuple(each.samples.text(title) for each in results if each.severity >= least)
 
+    excused = (each.samples.kind for each in results if each.severity is Severity.EXCUSED)
     latest_first = sorted(records, key=lambda each: -each.last_at)
     return ErrorVerdict(
-        fault=next(iter(texts(Weight.FAULT)), ""),
-        pending=next(iter(texts(Weight.PENDING)), ""),
-        doubts=texts(Weight.DOUBT),
-        is_open=bool(texts(Weight.OPEN)),
-        excused=tuple(each.kind.class_name for each in suspects if each.weight is Weight.EXCUSED),
+        fault=next(iter(texts(Severity.FAULT)), ""),
+        pending=next(iter(texts(Severity.PENDING)), ""),
+        doubts=texts(Severity.DOUBT),
+        is_open=bool(texts(Severity.OPEN)),
+        excused=tuple(each.class_name for each in excused),
         unseen=tuple(it.name for it in latest_first if it.succeeded and not sides.new(it)),
     )

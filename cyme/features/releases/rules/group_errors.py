@@ -18,10 +18,10 @@ from typing import Final
 from cyme.features.releases.rules.errors import ErrorVerdict, judged
 from cyme.models.records import Release
 from cyme.models.releases.groups import GroupRelease, named_in
-from cyme.monitoring.errors.comparison import Sides
-from cyme.monitoring.errors.evidence import SUGGESTIVE, Count, evidence
+from cyme.monitoring.errors.evidence import SUGGESTIVE, Count, has_risen
 from cyme.monitoring.errors.periods import Period
 from cyme.monitoring.errors.record import NameRecord
+from cyme.monitoring.errors.samples import Sides
 from cyme.monitoring.performance.worker_releases import rejected
 
 #: The two sides get these numbers, because a group may get the names of its app in any order.
@@ -121,7 +121,7 @@ def _differ(one: Period, other: Period) -> bool:
     for kind in one.errors.keys() | other.errors.keys():
         counts = [Count(each.of((kind,)).tasks, each.runs) for each in (one, other)]
         lower, higher = sorted(counts, key=lambda each: each.rate)
-        if evidence(higher, lower) >= SUGGESTIVE:
+        if has_risen(higher, lower, SUGGESTIVE):
             return True
     return False
 

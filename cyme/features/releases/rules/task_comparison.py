@@ -21,7 +21,7 @@ from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from cyme.features.releases.rules.errors import ErrorVerdict
-from cyme.monitoring.errors.evidence import DECISIVE, Count, evidence
+from cyme.monitoring.errors.evidence import DECISIVE, Count, has_risen
 
 #: A list of tasks that are compared has at most this many, the latest.
 COMPARED_MAX = 200
@@ -259,4 +259,4 @@ def _is_slow(new: Sequence[TaskRun], old: Sequence[TaskRun]) -> bool:
     old_long = sum(run.runtime_s >= limit_s for run in old)
     # A task that has just begun may still become a long one, so it counts on neither side.
     old_short = sum(run.runtime_s < limit_s for run in _ended(old))
-    return evidence(Count(long, long), Count(old_long, old_long + old_short)) >= DECISIVE
+    return has_risen(Count(long, long), Count(old_long, old_long + old_short), DECISIVE)

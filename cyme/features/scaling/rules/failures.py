@@ -14,7 +14,7 @@ from typing import Final
 
 from cyme.features.scaling.rules.inputs import Outcome
 from cyme.monitoring.errors.change_points import RISE_MIN
-from cyme.monitoring.errors.evidence import SUGGESTIVE, Count, evidence, total
+from cyme.monitoring.errors.evidence import SUGGESTIVE, Count, has_risen, total
 
 #: A size is judged by at least this many tasks.
 TASKS_MIN: Final = 10
@@ -74,8 +74,8 @@ def judged(growth: Growth, outcomes: Iterable[Outcome], now: float) -> Growth:
 
 def _is_worse(tally: Count, other: Count) -> bool:
     """A wrong ceiling is soon disproved, so it needs less evidence than a rollback."""
-    has_risen = tally.runs >= TASKS_MIN and tally.rate >= other.rate + RISE_MIN
-    return has_risen and evidence(tally, other) >= SUGGESTIVE
+    is_much_higher = tally.runs >= TASKS_MIN and tally.rate >= other.rate + RISE_MIN
+    return is_much_higher and has_risen(tally, other, SUGGESTIVE)
 
 
 def _tally(outcomes: Iterable[Outcome], since: float) -> Count:
