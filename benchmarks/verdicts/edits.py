@@ -91,7 +91,8 @@ def with_shop(day: Day) -> tuple[Day, Code]:
     receipt = _follow_up(order, RECEIPT, chance)
     review = replace(_follow_up(order, REVIEW, chance), countdown=Span(5, 120))
     flows = (*day.traffic.flows, Flow(order, rate_per_s))
-    code = Code({ORDER: TaskCode(sends=(receipt, review))})
+    check = TaskCode(throws=(REFUSAL.exception,))
+    code = Code({ORDER: TaskCode(sends=(receipt, review)), CHECK: check})
     return replace(day, traffic=replace(day.traffic, flows=flows)), code
 
 

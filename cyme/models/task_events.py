@@ -161,6 +161,7 @@ class TaskEvent(Struct, frozen=True, gc=False):
     eta: float | None = None  # that ETA in seconds since 1970 UTC, if it names its time zone
     clock: int = 0  # the logical clock of its worker, which orders all events of that worker
     result: str = ""  # what it returned, like ``args``
+    is_expected: bool = False  # of a failure: whether its task has the exception in ``throws``
 
     def masked(self, mask: ArgumentMask) -> TaskEvent:
         return structs.replace(

@@ -42,7 +42,7 @@ ADDITIONS = {
     "destinations": "on RabbitMQ, Cyme misses a queue that a task chooses at run time",
     "direct-polls": "the polls of its branch wake all workers of the broker",
     "event-batches": "task events cost more",
-    "event-details": "events name no queue, group, later task of a workflow or ignored task",
+    "event-details": "events name no queue, group, later task, ignored task or expected error",
     "event-outbox": "a broker that takes no events can block the worker, and events get lost",
     "failed-tasks": "failed tasks cannot be retried",
     "fresh-memory": "max_memory may overestimate a fresh worker",

@@ -71,6 +71,22 @@ def test_an_ignored_task_has_a_last_event_unless_its_replacement_is_here(worker)
 
 
 @pytest.mark.parametrize(
+    ("throws", "is_expected"), [((LookupError,), True), ((OSError,), False), ((), False)]
+)
+def test_a_failure_shows_whether_its_task_has_declared_the_exception(worker, throws, is_expected):
+    @worker.app.task(name="check", throws=throws, shared=False)
+    def check():
+        raise KeyError("no picture")
+
+    worker.start(events.install)
+    worker.receive("t1", name="check")
+    worker.begin()
+    worker.pool.finish()
+    [failure] = worker.events.of("task-failed")
+    assert failure.get("cyme_expected", False) is is_expected
+
+
+@pytest.mark.parametrize(
     ("delivery", "queue"),
     [
         ({"consumer_tag": "2", "routing_key": "other"}, "mail"),

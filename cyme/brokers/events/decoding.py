@@ -113,6 +113,7 @@ class RawEvent(msgspec.Struct, gc=False):
     expired: Any = None
     cyme_app: str = ""
     cyme_followers: tuple[tuple[str, str, bool], ...] = ()
+    cyme_expected: bool = False
     cyme_plan: str = ""
     cyme_outer_group: str = ""
     cyme_usage: tuple[int | None, ...] = ()
@@ -323,6 +324,7 @@ def _event(
         usage=_usage(*raw.cyme_usage) if raw.cyme_usage else None,
         clock=raw.clock,
         result=_text(raw.result, text)[:RESULT_CHARS_MAX] if has_result else "",
+        is_expected=raw.cyme_expected,
     )
     return event if raw.name is None else _named(event, raw, text, shows_arguments)
 

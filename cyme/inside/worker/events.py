@@ -3,10 +3,12 @@
 Celery's workers name no queue and no group, so both would be unknown for a task that a web server
 sent. Nor do they name the rest of a chain or a chord's callback, which a failure leaves unsent.
 They send no event for a task that raises ``Ignore``, which would count as lost with its worker.
+And only their log shows that a task has declared an exception in ``throws``.
 """
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Any
 
 from celery.exceptions import Ignore
@@ -35,14 +37,29 @@ def install(hooks: Hooks) -> None:
     hooks.on_event(["task-received"], on_received)
     hooks.on_event(["task-failed", "task-revoked"], _add_followers)
     hooks.on_failure(_report_ignored)
+    hooks.on_failure(_note_expected)
+    hooks.on_event(["task-failed"], _add_expected)
     keep_running_jobs(hooks)
 
 
+def _error_in(exc_info: Any) -> Any:
+    return getattr(exc_info.exception, "exc", exc_info.exception)  # the pool may have wrapped it
+
+
+def _note_expected(request: Any, exc_info: Any) -> None:
+    with suppress(TypeError):  # ``throws`` is no tuple of classes
+        request.cyme_is_expected = isinstance(_error_in(exc_info), request.task.throws)
+
+
+def _add_expected(request: Any, fields: dict[str, Any]) -> None:
+    if getattr(request, "cyme_is_expected", False):
+        fields["cyme_expected"] = True
+
+
 def _report_ignored(request: Any, exc_info: Any) -> None:
-    error = getattr(exc_info.exception, "exc", exc_info.exception)  # the pool may have wrapped it
     # A replacement has the same id, and this worker may have received it already.
     is_replaced_here = state.requests.get(request.id, request) is not request
-    if isinstance(error, Ignore) and not is_replaced_here:
+    if isinstance(_error_in(exc_info), Ignore) and not is_replaced_here:
         request.send_event(IGNORED_EVENT)
 
 

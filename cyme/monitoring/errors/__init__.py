@@ -12,6 +12,7 @@ hit           A run with the property that is counted, such as a kind of error.
 count         The hits among some runs. A *bin* is the count of a span of time.
 baseline      The count that another one is tested against: of the earlier code, or an earlier time.
 Bayes factor  The evidence that a count has a higher rate than its baseline.
+precedent     An error of the earlier code that a new kind may continue under another name or place.
 burst         Errors that come close together and pass by themselves, as from one customer's rows.
 streak        The errors since the last success of a task.
 onset         An error right after a success. Onsets have the rate of independent errors, and a
@@ -26,6 +27,7 @@ module             job
 ``record``         Counts the runs of each task in ``periods``. ``storage`` saves the counts.
 ``evidence``       The one test for a changed rate. Deploys, the diagnosis and the scaler share it.
 ``samples``        Chooses the runs of a release and of the earlier code, without ``outages``.
+``precedents``     Finds the earlier error that a new kind may continue.
 ``comparison``     The two-sample test: how severe is each kind of error for a release?
 ``change_points``  The test over time: since when does a task fail more?
 =================  =================================================================================

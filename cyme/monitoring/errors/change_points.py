@@ -5,6 +5,7 @@ Laws:
 * Rates are measured by onsets. So an outage neither raises the baseline, nor looks like a higher
   rate.
 * A burst is no change. A burst that keeps recurring may last twice as long as it used to.
+* A kind that has replaced another at its rate is no change.
 * A higher rate becomes the baseline after a day. A task that only fails never does.
 """
 
@@ -24,11 +25,14 @@ from cyme.monitoring.errors.evidence import (
     Bin,
     Count,
     bayes_factor,
+    has_risen,
     outlasts_burst,
     total,
     with_clean_prior,
 )
 from cyme.monitoring.errors.kinds import BURST_S, Nature
+from cyme.monitoring.errors.periods import FINE_PERIODS
+from cyme.monitoring.errors.precedents import predecessors
 from cyme.monitoring.errors.record import Kind, NameRecord, Streak
 from cyme.monitoring.errors.samples import Samples, Sides
 
@@ -158,7 +162,7 @@ def fails_more(
     at = best.position
     baseline = total(bins[:at])
     lasts = outlasts_burst(bins[at:], baseline, _burst_s(kind))
-    if not (lasts and _goes_on(bins[at:], baseline)):
+    if not (lasts and _goes_on(bins[at:], baseline)) or _continues_another(record, key):
         return None
 
     # Retries that succeed have not failed.
@@ -168,6 +172,21 @@ def fails_more(
         return None
     since = bins[at].first_at
     return ChangePoint(kind=kind, since=since, count=failed, baseline=total(failures[:at]))
+
+
+def _continues_another(record: NameRecord, key: str) -> bool:
+    """Return whether a release has only given an everyday error another class or place."""
+    first_release = record.kinds[key].first_release
+    old = [each for each in record.periods if each.release < first_release]
+    new = [each for each in record.periods if each.release >= first_release]
+    earlier_keys = predecessors(record, key, old, new)
+    if not earlier_keys:
+        return False
+    failed_before = total(each.failed(earlier_keys) for each in old)
+    # The latest runs count by themselves too, or a long quiet time would hide a later rise.
+    spans = new, new[-FINE_PERIODS:]
+    failed = (total(each.failed((key,)) for each in span) for span in spans)
+    return not any(has_risen(each, failed_before, STRONG) for each in failed)
 
 
 def _candidates(bins: Sequence[Bin], now: float, rise: float) -> Iterator[_Candidate]:

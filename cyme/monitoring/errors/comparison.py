@@ -3,9 +3,11 @@
 The first rule that applies decides:
 
 1. A new defect is a fault.
-2. A rate that has risen with strong evidence is a fault, if it is more than a burst: the earlier
+2. An exception in ``throws`` is an outcome. A higher share of it may be meant, so that is a doubt.
+3. A rate that has risen with strong evidence is a fault, if it is more than a burst: the earlier
    code succeeds beside it, or it lasts. Until that is known, it is pending.
-3. A new kind is a doubt, whatever else the task raises. So is a rise with suggestive evidence.
+4. A new kind is a doubt, whatever else the task raises. So is a rise with suggestive evidence,
+   unless the earlier code has the same rate meanwhile.
 """
 
 from __future__ import annotations
@@ -19,6 +21,7 @@ from typing import Final, NamedTuple
 
 from cyme.monitoring.errors.evidence import (
     ERRORS_MIN,
+    ODDS_RATIO_MIN,
     STRONG,
     SUGGESTIVE,
     Count,
@@ -63,9 +66,7 @@ def compare(records: Sequence[NameRecord], sides: Sides, now: float) -> list[Res
     family_sizes = Counter(each.is_new for each in every)
 
     def tested(samples: Samples) -> Result:
-        baseline = samples.baseline
-        if sides.expects_success:
-            baseline = with_clean_prior(baseline)
+        baseline = _baseline_of(samples, sides)
         threshold = STRONG * family_sizes[samples.is_new]
         return Result(_Test(samples, baseline, threshold, now).severity(), samples)
 
@@ -73,6 +74,17 @@ def compare(records: Sequence[NameRecord], sides: Sides, now: float) -> list[Res
     of_pools = [tested(each) for each in pooled(every)]
     results += (each for each in of_pools if each.severity is Severity.FAULT)
     return sorted(results, key=lambda each: -each.severity)
+
+
+def _baseline_of(samples: Samples, sides: Sides) -> Count:
+    baseline = samples.baseline
+    if samples.precedent.rate > baseline.rate:
+        return samples.precedent
+    # A task without a past may have any rate of errors. It is only expected to succeed sometimes.
+    has_prior = baseline.runs > 0 or not samples.has_succeeded
+    if sides.expects_success and has_prior and not samples.kind.is_outcome:
+        return with_clean_prior(baseline)
+    return baseline
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,6 +101,8 @@ class _Test:
             return Severity.EXCUSED if self.samples.has_outage else Severity.USUAL
         if self._is_new_defect():
             return Severity.FAULT
+        if self.samples.kind.is_outcome:
+            return self._severity_of_outcome()
         return self._severity_of_rise() or self._severity_of_doubt()
 
     @property
@@ -112,6 +126,11 @@ class _Test:
             return False
         nature = self.samples.kind.nature
         return nature is Nature.DEFECT or (nature is Nature.MISMATCH and self._has_stopped_working)
+
+    def _severity_of_outcome(self) -> Severity:
+        has_no_other = not self.samples.has_succeeded and self.samples.count.hits >= ERRORS_MIN
+        is_unusual = self._seems_to_have_risen() or (has_no_other and self.samples.is_new)
+        return Severity.DOUBT if is_unusual else Severity.USUAL
 
     # --- strong evidence ------------------------------------------------------------------------
 
@@ -178,4 +197,11 @@ class _Test:
     def _seems_to_have_risen(self) -> bool:
         count = self.samples.count
         is_frequent = count.hits > max(1, RATE_MIN * count.runs)
-        return is_frequent and has_risen(effective(self.samples.new), self.baseline, SUGGESTIVE)
+        if not is_frequent or self._is_as_frequent_on_earlier_code():
+            return False
+        return has_risen(effective(self.samples.new), self.baseline, SUGGESTIVE)
+
+    def _is_as_frequent_on_earlier_code(self) -> bool:
+        """The baseline is mostly of the past, and a rate may have drifted since then."""
+        meanwhile = within(self.samples.old, self.samples.new[0].first_at, inf)
+        return ODDS_RATIO_MIN * meanwhile.rate >= self.samples.count.rate

@@ -38,6 +38,7 @@ def ending_of_event(
         *_call(event.traceback, is_retried=state == "RETRY"),
         is_retried=state == "RETRY",
         group=group,
+        is_expected=event.is_expected,
     )
 
 

@@ -17,7 +17,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Iterable, Sequence
 from itertools import accumulate
-from math import exp, lgamma
+from math import exp, lgamma, log
 from typing import Final, NamedTuple
 
 #: The thresholds for a doubt, for a rollback, and for an alert, which is tested all day.
@@ -78,12 +78,21 @@ def bayes_factor(count: Count, baseline: Count) -> float:
     if count.hits * baseline.misses <= ODDS_RATIO_MIN * baseline.hits * count.misses:
         return 0.0
     at_any_rate = _log_likelihood(count, _UNIFORM, _UNIFORM)
-    at_baseline = _log_likelihood(count, baseline.hits + _JEFFREYS, baseline.misses + _JEFFREYS)
-    return exp(min(at_any_rate - at_baseline, _LOG_MAX))
+    return exp(min(at_any_rate - _log_predicted(count, baseline), _LOG_MAX))
 
 
 def has_risen(count: Count, baseline: Count, threshold: float) -> bool:
     return bayes_factor(count, baseline) >= threshold
+
+
+def has_changed(one: Count, other: Count, threshold: float) -> bool:
+    """The two-sided test."""
+    return has_risen(one, other, threshold) or has_risen(other, one, threshold)
+
+
+def has_stopped(runs: float, baseline: Count, threshold: float) -> bool:
+    """The test for some runs without a hit. Its alternative is a rate of 0, and not any rate."""
+    return -_log_predicted(Count(0, runs), baseline) >= log(threshold)
 
 
 def with_clean_prior(baseline: Count) -> Count:
@@ -112,6 +121,10 @@ def outlasts_burst(bins: Sequence[Bin], baseline: Count, burst_s: float) -> bool
     if not baseline.hits:
         return rest.hits > 0
     return has_risen(rest, baseline, SUGGESTIVE)
+
+
+def _log_predicted(count: Count, baseline: Count) -> float:
+    return _log_likelihood(count, baseline.hits + _JEFFREYS, baseline.misses + _JEFFREYS)
 
 
 def _log_likelihood(count: Count, alpha: float, beta: float) -> float:

@@ -53,6 +53,7 @@ class Ending(Struct, frozen=True, gc=False):
     statement: str = ""
     is_retried: bool = False
     group: str = ""
+    is_expected: bool = False
 
 
 class Kind(Struct, array_like=True):
@@ -64,6 +65,7 @@ class Kind(Struct, array_like=True):
         workers: When each worker raised it last, by node name; the latest is last.
         pause_s: How long a task waited for its retry after it; None if none has run again.
         bursts_s: The lengths of its latest streaks that have ended.
+        is_expected: Whether the task had it in its ``throws`` when it last failed with it.
     """
 
     place: str
@@ -75,10 +77,21 @@ class Kind(Struct, array_like=True):
     workers: dict[str, float] = field(default_factory=dict)
     pause_s: float | None = None
     bursts_s: tuple[float, ...] = ()
+    is_expected: bool = False
 
     @property
     def nature(self) -> Nature:
         return nature_of(self.exception)
+
+    @property
+    def is_fault_of_code(self) -> bool:
+        """Whether neither an input nor an outage can explain it."""
+        return self.nature in {Nature.DEFECT, Nature.MISMATCH}
+
+    @property
+    def is_outcome(self) -> bool:
+        """Whether the task ends with it on purpose. ``throws=(Exception,)`` excuses no defect."""
+        return self.is_expected and not self.is_fault_of_code
 
     @property
     def class_name(self) -> str:
@@ -307,6 +320,8 @@ def _describe_kind(record: NameRecord, key: str, ending: Ending, now: float) -> 
     kind.last_at = now
     kind.exception = ending.exception
     kind.task = ending.uuid
+    if not ending.is_retried:
+        kind.is_expected = ending.is_expected
     kind.workers.pop(ending.worker, None)
     kind.workers[ending.worker] = now
     if len(kind.workers) > WORKERS_MAX:

@@ -6,6 +6,7 @@ Laws:
   retries are a sample of their own.
 * A new error counts inside a retry too, because an old worker may rescue the task. So does any
   error of a task that never succeeds on the new code.
+* A kind that has replaced another is a known one, with the past of the other.
 * A task may poll with an exception, so it has some tries to recover on the new code.
 """
 
@@ -16,10 +17,12 @@ from dataclasses import dataclass, replace
 from math import inf
 from typing import Final
 
-from cyme.monitoring.errors.evidence import ERRORS_MIN, Bin, Count, total
+from cyme.monitoring.errors import precedents
+from cyme.monitoring.errors.evidence import ERRORS_MIN, SUGGESTIVE, Bin, Count, has_risen, total
 from cyme.monitoring.errors.kinds import BURST_S, LOST, Nature
 from cyme.monitoring.errors.outages import without_outages
 from cyme.monitoring.errors.periods import Period
+from cyme.monitoring.errors.precedents import count_of, kinds_in
 from cyme.monitoring.errors.record import Kind, NameRecord
 from cyme.text.words import counted, listed
 from cyme.timers import timer_s
@@ -43,7 +46,7 @@ class Sides:
     Attributes:
         rejected: The earlier releases that were taken back. They are not the earlier code.
         since: Errors before this time do not count, as while the broker was down.
-        expects_success: Whether a task with little history is presumed to succeed.
+        expects_success: Whether a task with a short past is presumed to succeed.
         title: The name of the release in a sentence, if that is more than its number.
     """
 
@@ -77,7 +80,8 @@ class Samples:
     Attributes:
         new: The runs of the release, without the errors that an outage explains.
         old: The runs of the earlier code, of which ``baseline`` counts the latest.
-        is_new: Whether the earlier code has never raised it.
+        precedent: The count of an earlier error that a new kind may continue; else no runs.
+        is_new: Whether the earlier code has not raised it, as far as is known.
         has_succeeded: Whether the task has succeeded on the release.
         has_outage: Whether an outage explains some of its errors.
         due_at: When its retries have had their time; never if a task has recovered.
@@ -88,6 +92,7 @@ class Samples:
     new: Sequence[Bin]
     old: Sequence[Bin]
     baseline: Count
+    precedent: Count
     is_new: bool
     has_succeeded: bool
     has_outage: bool
@@ -126,7 +131,8 @@ def pooled(every: Iterable[Samples]) -> Iterator[Samples]:
     """Pool the new errors of one class in the tasks that no longer succeed, which may be rare."""
     by_class: dict[str, dict[tuple[str, ...], Samples]] = {}
     for each in every:
-        if each.is_new and each.with_errors and not each.has_succeeded:
+        is_error = each.with_errors and not each.kind.is_outcome
+        if is_error and each.is_new and not each.has_succeeded:
             by_class.setdefault(each.kind.class_name, {})[each.names] = each
     for by_task in by_class.values():
         if len(by_task) >= ERRORS_MIN:
@@ -153,16 +159,19 @@ class _Task:
         self._sides = sides
         self._new = sides.new(record)
         self._old = sides.old(record)
-        self.raised = _kinds_in(self._new)
-        self._known = _kinds_in(self._old)
+        self._baseline = sides.baseline(record)
+        self.raised = kinds_in(self._new)
+        self._known = kinds_in(self._old)
         self._has_succeeded = any(each.succeeded for each in self._new)
 
     def samples(self, key: str) -> Iterator[Samples]:
-        earlier_keys = self._earlier_keys(key)
+        replaced = self._replaced_by(key)
+        is_known = key in self._known or bool(replaced)
+        earlier_keys = self._earlier_keys(key) | replaced
         beside = [each.raised(earlier_keys) for each in self._old]
         other_tasks = [self._in_other_task(each, key) for each in self._others]
-        baseline = self._sides.baseline(self._record)
-        for measure, due_at in self._measures(key):
+        baseline = _since_arrival(earlier_keys, self._baseline)
+        for measure, due_at in self._measures(key, is_known=is_known):
             new = [measure(each, (key,)) for each in self._new]
             unexplained = without_outages(new, beside, other_tasks)
             yield Samples(
@@ -171,7 +180,8 @@ class _Task:
                 new=unexplained,
                 old=[measure(each, earlier_keys) for each in self._old],
                 baseline=total(measure(each, earlier_keys) for each in baseline),
-                is_new=key not in self._known,
+                precedent=Count() if is_known else self._precedent(key),
+                is_new=not (is_known or self._is_as_in_other_task(key)),
                 has_succeeded=self._has_succeeded,
                 has_outage=total(unexplained) != total(new),
                 due_at=due_at,
@@ -185,15 +195,42 @@ class _Task:
         vanished = self._known - self.raised
         return {key, *(it for it in vanished if kinds[it].class_name == kinds[key].class_name)}
 
+    def _replaced_by(self, key: str) -> set[str]:
+        question = self._record, key, self._baseline, self._new
+        if key in self._known or not precedents.has_replaced(*question):
+            return set()
+        return precedents.predecessors(*question)
+
+    def _precedent(self, key: str) -> Count:
+        """A task that only fails needs none, because it used to succeed between its errors."""
+        if not self._has_succeeded:
+            return Count()
+        predecessors = precedents.predecessors(self._record, key, self._baseline, self._new)
+        own = count_of(predecessors, self._baseline) if predecessors else Count()
+        return max(own, self._precedent_elsewhere(key), key=lambda each: each.rate)
+
+    def _precedent_elsewhere(self, key: str) -> Count:
+        others = (self._sides.baseline(each) for each in self._others if key in each.kinds)
+        return precedents.in_other_tasks(key, self._record.kinds[key], others)
+
+    def _is_as_in_other_task(self, key: str) -> bool:
+        """Return whether shared code has this rate, and the task's own past does not deny that."""
+        elsewhere = self._precedent_elsewhere(key)
+        if not (elsewhere.hits and self._has_succeeded):
+            return False
+        count = count_of((key,), self._new)
+        own_past = count_of((key,), self._baseline)
+        return not any(has_risen(count, each, SUGGESTIVE) for each in (elsewhere, own_past))
+
     def _in_other_task(self, other: NameRecord, key: str) -> list[Bin]:
         """Return the runs of another task on the earlier code, if it has raised the same error."""
         exception = self._record.kinds[key].exception
         same = {it for it, kind in other.kinds.items() if it == key or kind.exception == exception}
         return [each.raised(same) for each in self._sides.old(other)] if same else []
 
-    def _measures(self, key: str) -> Iterator[tuple[_Measure, float]]:
+    def _measures(self, key: str, *, is_known: bool) -> Iterator[tuple[_Measure, float]]:
         """Yield what is counted of a kind, and from when that can be a fault."""
-        if key not in self._known or not self._has_succeeded:
+        if not (is_known and self._has_succeeded):
             yield Period.raised, self._due_at(key)
             return
         yield Period.failed, -inf
@@ -217,5 +254,10 @@ class _Task:
         return periods[0].first_at + min(recovery_s, RECOVERY_MAX_S)
 
 
-def _kinds_in(periods: Iterable[Period]) -> set[str]:
-    return {key for each in periods for key, errors in each.errors.items() if errors.tasks}
+def _since_arrival(keys: Collection[str], baseline: Sequence[Period]) -> Sequence[Period]:
+    """Leave out the releases before the one that brought an error. They would dilute its rate."""
+    first = min((each.release for each in baseline if each.of(keys).tasks), default=inf)
+    before = [each for each in baseline if each.release < first]
+    since = [each for each in baseline if each.release >= first]
+    has_arrived = has_risen(count_of(keys, since), count_of(keys, before), SUGGESTIVE)
+    return since if has_arrived else baseline

@@ -32,6 +32,7 @@ class TaskCode:
 
     Attributes:
         raises: What it raises in place of a planned error; None for nothing.
+        throws: The classes of the exceptions that it declares.
         added_retries: How often it retries a task that was planned to fail.
         sends: The tasks that each success sends.
         calls: The tasks whose work each run does itself.
@@ -40,6 +41,7 @@ class TaskCode:
     """
 
     raises: Mapping[ErrorKind, ErrorKind | None] = field(default_factory=dict)
+    throws: tuple[str, ...] = ()
     added_retries: int = 0
     sends: tuple[TaskKind, ...] = ()
     calls: tuple[TaskKind, ...] = ()

@@ -202,14 +202,16 @@ class Player(Scene):
     def _fail(
         self, worker: Worker, message: Delivery, error: ErrorKind, delay_s: float | None
     ) -> None:
-        fields = {
+        fields: dict[str, Any] = {
             "exception": exception_of(error, message.task),
             "traceback": traceback_of(error, worker.workdir, is_retry=delay_s is not None),
             "usage": self._usage(worker, message),
         }
         if delay_s is None:
-            followers = message.stage.followers()
-            self._report(worker, Kind.FAILED, message, followers=followers, **fields)
+            throws = self._code_of(worker).of(message.name).throws
+            fields["is_expected"] = error.exception in throws
+            fields["followers"] = message.stage.followers()
+            self._report(worker, Kind.FAILED, message, **fields)
             return
         # A task sends its retry before it ends, so the next receipt may precede this event.
         eta, retries = self.clock.wall() + delay_s, message.retries + 1

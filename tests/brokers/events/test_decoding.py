@@ -284,3 +284,9 @@ def test_a_wrong_field_costs_only_itself_and_what_is_no_event_is_counted():
 def test_a_heartbeat_has_the_workers_count_and_clock():
     (event,) = events_of({"type": "worker-heartbeat", "hostname": "w", "processed": 4, "clock": 9})
     assert (event.started, event.clock) == (4, 9)
+
+
+def test_a_failure_is_expected_only_if_its_worker_reports_that():
+    failure = {"type": "task-failed", "uuid": "u1"}
+    assert not events_of(failure)[0].is_expected
+    assert events_of(failure | {"cyme_expected": True})[0].is_expected

@@ -75,6 +75,12 @@ def test_a_higher_rate_is_usual_after_a_day():
     assert not change(story.old("..V" * 300, every_s=DAY_S / 600))
 
 
+def test_a_renamed_error_is_no_change_until_its_rate_rises():
+    story = Story().old("....V" * 100).new("....K" * 1000)
+    assert not change(story)
+    assert change(story.new(".KK" * 100))
+
+
 def test_retries_that_succeed_are_no_change():
     assert not change(healthy().old("c." * 200))
 

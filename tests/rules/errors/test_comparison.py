@@ -57,7 +57,7 @@ def test_a_refused_message_is_enough_once_if_the_earlier_code_ran_its_task():
 
 def test_an_error_that_has_only_moved_fails_nothing():
     assert Story().old("V.." * 100).new("V.." * 40, place="t.py:77 in pay").severity() == "USUAL"
-    assert Story().old("V.." * 100).new("V.." * 40, place="t.py:9 in send").severity() == "OPEN"
+    assert Story().old("V.." * 100).new("V.." * 40, place="t.py:9 in send").severity() == "USUAL"
 
 
 def test_an_outage_of_both_sides_stays_excused_when_it_is_over():
@@ -131,6 +131,36 @@ def test_a_fault_that_many_rare_tasks_share_is_found():
 def test_only_a_deploy_expects_a_task_without_history_to_succeed():
     story = Story().new("K" * 9)
     assert (story.severity(), story.severity(expects_success=False)) == ("FAULT", "OPEN")
+
+
+def test_a_task_without_a_past_may_have_any_rate_of_errors():
+    assert Story().new("...K" * 30).severity() == "OPEN"
+    assert healthy(3).new("...K" * 30).severity() == "FAULT"
+
+
+def test_a_declared_exception_is_an_outcome():
+    assert Story().new("..V" * 40, is_expected=True).severity() == "USUAL"
+    assert Story().old("..V" * 40).new("..V" * 40, is_expected=True).severity() == "USUAL"
+
+
+def test_a_new_share_of_a_declared_exception_is_a_doubt_that_needs_no_more_runs():
+    assert healthy().new("..V" * 40, is_expected=True).severity() == "DOUBT"
+    assert Story().new("V" * 90, is_expected=True).severity() == "DOUBT"
+
+
+def test_a_declaration_excuses_no_defect():
+    assert healthy().new("I", is_expected=True).severity() == "FAULT"
+
+
+def test_a_rate_that_has_drifted_on_both_sides_is_no_doubt():
+    def severity(beside):
+        story = Story().old(("V" + "." * 99) * 10)
+        for _ in range(2):
+            story.new("..V..").old(beside)
+        return story.severity()
+
+    assert severity("....V..") == "USUAL"
+    assert severity(".......") == "OPEN"
 
 
 def test_a_usual_retry_has_not_failed_wherever_it_succeeds():

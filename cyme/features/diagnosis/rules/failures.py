@@ -210,7 +210,8 @@ def _unusual_kind(facts: Facts, name: NameFacts) -> Kind | None:
     record = name.errors
     lately = [each for each in record.periods if facts.age(each.last_at) < LATELY_S]
     earlier = [each for each in record.periods if facts.age(each.last_at) >= LATELY_S]
-    counts = {key: total(each.failed((key,)) for each in lately) for key in record.kinds}
+    errors = [key for key, kind in record.kinds.items() if not kind.is_outcome]
+    counts = {key: total(each.failed((key,)) for each in lately) for key in errors}
     for key in sorted(counts, key=counts.__getitem__)[-1:]:
         baseline = with_clean_prior(total(each.failed((key,)) for each in earlier))
         if has_risen(counts[key], baseline, STRONG):

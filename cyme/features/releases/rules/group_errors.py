@@ -18,13 +18,15 @@ from typing import Final
 from cyme.features.releases.rules.errors import ErrorVerdict, judged
 from cyme.models.records import Release
 from cyme.models.releases.groups import GroupRelease, named_in
-from cyme.monitoring.errors.evidence import SUGGESTIVE, Count, has_risen
+from cyme.monitoring.errors.evidence import SUGGESTIVE, has_changed
 from cyme.monitoring.errors.periods import Period
+from cyme.monitoring.errors.precedents import count_of
 from cyme.monitoring.errors.record import NameRecord
 from cyme.monitoring.errors.samples import Sides
 from cyme.monitoring.performance.worker_releases import rejected
 
 #: The two sides get these numbers, because a group may get the names of its app in any order.
+#: Still earlier releases get lower ones.
 _EARLIER: Final = 1
 _NEW: Final = 2
 
@@ -81,11 +83,20 @@ def _narrowed(record: NameRecord, runs: GroupRuns) -> NameRecord:
     new = [it for it in record.periods if it.release in runs.new and it.last_at >= runs.since]
     alike = dict.fromkeys(_groups_in(earlier) - _unlike(earlier, runs.group), record.kinds.keys())
     periods = [
-        *_on_side(earlier, _EARLIER, alike),
+        *_earlier_side(earlier, alike),
         *_on_side(new, _NEW, _own_kinds(record, new, runs)),
     ]
     periods.sort(key=lambda each: each.first_at)
     return NameRecord(record.app, record.name, periods, record.kinds)
+
+
+def _earlier_side(
+    periods: Sequence[Period], kinds_by_group: Mapping[str, Collection[str]]
+) -> Iterator[Period]:
+    """Keep the releases apart, because the baseline has only the latest ones."""
+    latest = max((each.release for each in periods), default=0)
+    for each in periods:
+        yield from _on_side([each], _EARLIER - (latest - each.release), kinds_by_group)
 
 
 def _on_side(
@@ -119,9 +130,7 @@ def _unlike(earlier: Sequence[Period], group: str) -> set[str]:
 
 def _differ(one: Period, other: Period) -> bool:
     for kind in one.errors.keys() | other.errors.keys():
-        counts = [Count(each.of((kind,)).tasks, each.runs) for each in (one, other)]
-        lower, higher = sorted(counts, key=lambda each: each.rate)
-        if has_risen(higher, lower, SUGGESTIVE):
+        if has_changed(count_of((kind,), [one]), count_of((kind,), [other]), SUGGESTIVE):
             return True
     return False
 
