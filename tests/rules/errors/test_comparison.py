@@ -3,6 +3,7 @@
 import pytest
 
 from cyme.features.releases.rules.errors import judged
+from cyme.features.releases.rules.task_comparison import Comparison, Tally
 from cyme.monitoring.errors.kinds import LOST
 from cyme.monitoring.errors.samples import Sides
 from tests.rules.errors.story import Story, healthy
@@ -15,6 +16,18 @@ def test_the_verdict_begins_with_the_task_and_its_error():
         "pay raised KeyError('currency') in 5 of 25 runs of release 2 (before: 0 of 300)"
     )
     assert verdict.unseen == ("report",)
+
+
+def test_a_trial_does_not_wait_for_a_task_that_the_record_has_seen_succeed():
+    story = healthy().new(".").new("c", name="mail")
+
+    def awaited(**sides):
+        errors = judged(list(story.record), Sides(release=2, **sides), story.now)
+        tallies = {"w1": Tally(awaited=("mail", "pay"))}
+        return Comparison(tallies=tallies, errors=errors).of("w1").awaited
+
+    assert awaited() == ("mail",)
+    assert awaited(since=story.now) == ("mail", "pay")
 
 
 def test_one_bad_input_is_a_doubt_which_more_runs_settle():

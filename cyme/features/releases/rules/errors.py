@@ -19,6 +19,7 @@ class ErrorVerdict:
         pending: An error that will fail it, unless it passes soon.
         is_open: Whether more runs may settle one of the doubts.
         excused: The classes of the errors that the earlier code raised at the same time.
+        succeeded: The tasks that have succeeded on the new code.
         unseen: The tasks of the earlier code that have not ended on the new one, the latest first.
     """
 
@@ -27,6 +28,7 @@ class ErrorVerdict:
     doubts: tuple[str, ...] = ()
     is_open: bool = False
     excused: tuple[str, ...] = ()
+    succeeded: frozenset[str] = frozenset()
     unseen: tuple[str, ...] = ()
 
 
@@ -49,5 +51,10 @@ def judged(records: Sequence[NameRecord], sides: Sides, now: float) -> ErrorVerd
         doubts=texts(Severity.DOUBT),
         is_open=bool(texts(Severity.OPEN)),
         excused=tuple(each.class_name for each in excused),
+        succeeded=frozenset(each.name for each in records if _has_succeeded(each, sides)),
         unseen=tuple(it.name for it in latest_first if it.succeeded and not sides.new(it)),
     )
+
+
+def _has_succeeded(record: NameRecord, sides: Sides) -> bool:
+    return any(each.succeeded and each.first_at >= sides.since for each in sides.new(record))

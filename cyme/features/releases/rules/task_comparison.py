@@ -88,7 +88,10 @@ class Comparison:
     has_gaps: bool = False  # whether the event leader has dropped tasks meanwhile
 
     def of(self, instance: str) -> Tally:
-        return self.tallies.get(instance, Tally())
+        tally = self.tallies.get(instance, Tally())
+        # A list has only the latest tasks, so frequent ones push the others out of it.
+        awaited = tuple(name for name in tally.awaited if name not in self.errors.succeeded)
+        return replace(tally, awaited=awaited)
 
     def confirmed(self, hangs: bool | None) -> Comparison:
         """Apply the answer of the worker whose tasks seem to hang; None if it gave none."""
