@@ -20,6 +20,7 @@ from collections.abc import Collection, Iterable, Sequence
 from itertools import takewhile
 
 from cyme.monitoring.errors.evidence import (
+    ERRORS_MIN,
     ODDS_RATIO_MIN,
     STRONG,
     SUGGESTIVE,
@@ -52,7 +53,10 @@ def predecessors(
     related = {each for each in candidates if _are_related(kind, record.kinds[each])}
     if related or not candidates:
         return related
-    return {max(candidates, key=lambda each: count_of((each,), old).hits)}
+    hits = {each: count_of((each,), old).hits for each in candidates}
+    most_frequent = max(hits, key=hits.__getitem__)
+    # One bad input allows nearly any rate, and would then excuse any new error.
+    return {most_frequent} if hits[most_frequent] >= ERRORS_MIN else set()
 
 
 def has_replaced(

@@ -51,6 +51,10 @@ def test_a_replacement_that_is_no_longer_retried_is_a_fault():
     assert Story().old(USUAL.lower() * 30).new(RENAMED * 10).severity() == "FAULT"
 
 
+def test_one_bad_input_is_no_precedent_for_an_unrelated_error():
+    assert Story().old(USUAL + "." * 15).new("....K" * 6, place=ELSEWHERE).severity() == "FAULT"
+
+
 def test_an_outage_is_no_precedent():
     assert healthy().old("C" * 40 + "." * 20).new(RENAMED * 10).severity() == "FAULT"
 
