@@ -51,12 +51,17 @@ def predecessors(
     missing = sorted(kinds_in(old) - kinds_in(new))
     candidates = [each for each in missing if _is_everyday(each, old)]
     related = {each for each in candidates if _are_related(kind, record.kinds[each])}
-    if related or not candidates:
-        return related
-    hits = {each: count_of((each,), old).hits for each in candidates}
-    most_frequent = max(hits, key=hits.__getitem__)
+    return related or _most_frequent(candidates, old)
+
+
+def _most_frequent(keys: Sequence[str], old: Sequence[Period]) -> set[str]:
+    """Only its timing links an unrelated error to a new one, so the last release must have it."""
+    last_release = max((each.release for each in old), default=None)
+    latest = [each for each in old if each.release == last_release]
+    hits = {key: count_of((key,), latest).hits for key in keys}
     # One bad input allows nearly any rate, and would then excuse any new error.
-    return {most_frequent} if hits[most_frequent] >= ERRORS_MIN else set()
+    frequent = [key for key in keys if hits[key] >= ERRORS_MIN]
+    return {max(frequent, key=hits.__getitem__)} if frequent else set()
 
 
 def has_replaced(

@@ -61,6 +61,7 @@ def test_an_outage_is_no_precedent():
 
 def test_an_error_that_an_earlier_release_has_mended_is_no_precedent():
     assert flaky().old("." * 100, release=1).new(RENAMED * 10).severity() == "FAULT"
+    assert flaky().old("." * 9, release=1).new(RENAMED * 10, place=ELSEWHERE).severity() == "FAULT"
 
 
 def test_the_releases_before_an_error_came_do_not_dilute_its_rate():
