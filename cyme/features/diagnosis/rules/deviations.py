@@ -67,9 +67,11 @@ def worker_differs(_facts: Facts, name: NameFacts, _case: Case | None) -> Findin
     for own in name.runs:
         # The latest runs decide, so that the finding ends soon after the fault.
         latest = own.runs_s[-SAMPLES_MIN:]
+        if len(latest) < SAMPLES_MIN or min(latest) <= LONGER_S:
+            continue  # as for most workers; the rest compares each with all others
         others = [each for each in name.runs if each is not own and each.queue == own.queue]
         theirs = [run_s for each in others for run_s in each.runs_s]
-        if len(latest) < SAMPLES_MIN or len(theirs) < SAMPLES_MIN:
+        if len(theirs) < SAMPLES_MIN:
             continue
         usual_s = median(theirs)
         # A batch with larger inputs reaches the others too.
