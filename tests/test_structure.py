@@ -129,7 +129,7 @@ def survey(self):
 
 
 def test_the_wiring_assigns_no_attribute_of_a_part():
-    of_libraries = {"child", "connection", "first", "hub", "record"}
+    of_libraries = {"child", "connection", "first", "gevent.events", "hub", "record"}
     assert assigned_objects("branch", "service") <= {"self", *of_libraries}
 
 

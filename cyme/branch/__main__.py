@@ -62,12 +62,13 @@ def end(exit_code: int) -> NoReturn:
 
 
 def _patch_for_gevent() -> None:
-    from gevent import events, monkey  # noqa: PLC0415 - only a branch needs it
+    import gevent.events  # noqa: PLC0415 - only a branch needs gevent
+    import gevent.monkey  # noqa: PLC0415
 
     # For each module that it patches, gevent would search all installed packages for plugins. That
     # takes up to half a second, and a branch needs no plugin.
-    events.notify_and_call_entry_points = events.notify
-    monkey.patch_all()
+    gevent.events.notify_and_call_entry_points = gevent.events.notify
+    gevent.monkey.patch_all()
 
 
 def _runs_a_branch(arguments: Sequence[str]) -> bool:

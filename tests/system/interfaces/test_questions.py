@@ -222,7 +222,7 @@ def test_every_dry_run_and_every_command_that_looks_is_tried():
     assert found == DRY_RUNS.keys(), "add a line to DRY_RUNS with which the new command would act"
     asked = {line.split()[0] for line in QUESTIONS}
     # 'top' needs a terminal, and asks as 'get'. The others need plain workers (test_watch.py).
-    assert SECTIONS["Look"].keys() - asked == {"top", "watch", "inspect"}
+    assert SECTIONS["Look"].keys() - asked == {"top", "watch", "flower", "inspect"}
 
 
 @pytest.mark.rare
