@@ -17,8 +17,8 @@ from cyme.windows import IS_WINDOWS, needs_wsl
 _HELP = (
     "Run in place of 'celery flower': monitor the workers of a broker, and serve Cyme's page with "
     "Flower's API and metrics. Celery's options, such as -A and --broker, precede the word flower. "
-    "Flower's options follow it, or come from the FLOWER_* variables and flowerconfig.py. The "
-    "default is port 5555 of all addresses. Without a password the page is read-only. "
+    "Flower's options follow it, or come from flowerconfig.py and variables such as FLOWER_PORT. "
+    "The default is port 5555 of all addresses. Without a password the page is read-only. "
     "docs/reference/flower.rst lists each option and route."
 )
 
