@@ -26,6 +26,12 @@ def test_a_task_that_only_raises_is_named_within_five_runs(before, letter):
     assert change(Story().old(before).old(letter * 5, every_s=20)).is_total
 
 
+@pytest.mark.parametrize("streak", ["V" * 12, "K" + "V" * 11])
+def test_the_baseline_has_the_onsets_before_the_streak_whichever_kind_began_it(streak):
+    story = Story().old("....V" * 20 + ".").old(streak, every_s=20)
+    assert change_points.only_fails(story.pay, story.now).baseline.hits == 20
+
+
 def test_two_errors_are_too_few_but_one_failed_import_is_not():
     assert not change(healthy().old("KK", every_s=100))
     assert change(healthy().old("I")).is_lasting

@@ -36,6 +36,8 @@ def test_a_worker_is_present_until_it_has_departed_and_does_not_answer():
     roster.note_answers(heard, {"back@pod": WorkerProfile()}, 50.0, 51.0)
     assert present(51.0) == ["back@pod", "silent@pod"]
     assert len(ledger.workers(51.0)) == 3
+    assert len(ledger.present_workers(51.0, since=10.0)) == 3
+    assert len(ledger.present_workers(51.0, since=11.0)) == 1
 
 
 def test_the_events_of_a_worker_name_its_release_before_its_answer_names_its_group():

@@ -71,3 +71,9 @@ def test_masks_transport_options_that_could_be_secrets():
     harmless = {"sep": ":", "priority_steps": [0, 9], "socket_timeout": 2.0}
     secret = {"sentinel_kwargs": {"password": "hush"}, "hosts": ["hush"]}
     assert harmless_options(harmless | secret) == harmless | dict.fromkeys(secret, "********")
+
+
+def test_a_viewer_sees_the_values_of_tasks_only_as_in_flower():
+    assert Caller(Role.OPERATOR, "ann").sees_values
+    assert not Caller(Role.VIEWER, "bob").sees_values
+    assert Caller(Role.VIEWER, "bob", views_values=True).sees_values
