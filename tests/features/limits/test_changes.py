@@ -110,7 +110,7 @@ def test_a_limit_that_may_miss_its_task_has_a_warning(house, limits):
 
 def test_a_watched_worker_that_has_the_task_and_ignores_limits_is_named(house, reader):
     profiles = {"w1@box": WorkerProfile(registered=("pay",)), "w2@box": WorkerProfile()}
-    workers = Mock(watched_profiles=lambda _app=None: profiles)
+    workers = Mock(spec=UnmanagedWorkers, watched_profiles=lambda _app=None: profiles)
     warning = use_cases.AppLimits(house.service.context, reader, workers, Mock()).warning
     assert warning("shop", "pay").startswith("w1@box ignores the limit")
 

@@ -102,7 +102,8 @@ def _is_open(facts: Facts, change: ChangePoint) -> bool:
 
 
 def _finding(facts: Facts, name: NameFacts, change: ChangePoint) -> Finding:
-    kind, streak = change.kind, name.errors.streak
+    kind = change.kind
+    streak = name.errors.streak
     how = "fails every time" if change.is_total else "fails more often than usual"
     remedy, advice = Remedy(RemedyAction.FAILED_TASKS, app=name.app, name=name.name), _RETRY
     if change.is_total and streak and not streak.failed:
