@@ -370,7 +370,7 @@ class TaskLedger:
         """
         running = (each.active and each.online for each in self._present.values())
         retried = (now - each.failed_at < _RETRIED_S for each in self.outcomes.by_name.values())
-        return any(running) or self._series.totals(now).rate > 0 or any(retried)
+        return any(running) or self._series.has_recent_endings(now) or any(retried)
 
     def counts(self) -> list[TaskCount]:
         return self.counters.by_name()

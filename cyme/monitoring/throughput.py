@@ -36,6 +36,12 @@ class TaskSeries:
             self._steps[step] = Counter()
         self._steps[step][kind] += count
 
+    def has_recent_endings(self, now: float) -> bool:
+        """Return whether the rate of ``totals`` is above zero, without the cost of the series."""
+        latest = int(now // STEP_S)
+        steps = map(self._steps.get, range(latest - RATE_STEPS + 1, latest + 1))
+        return any(each[_SUCCEEDED] or each[_FAILED] for each in steps if each)
+
     def totals(self, now: float) -> TaskTotals:
         latest = int(now // STEP_S)
         steps = range(latest - STEPS + 1, latest + 1)
