@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import re
 import shlex
 from collections.abc import Iterator, Sequence
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Final
 
+from cyme.cli.project.secret_files import has_secret
 from cyme.cli.project.table import FILE, has_table
 from cyme.cli.project.tree import text_of
 from cyme.client.omissions import lfs_pointers, uncompiled_translations
@@ -18,11 +18,6 @@ if TYPE_CHECKING:
     from cyme.client.packing import Project
 
 SHOWN_MAX: Final = 10
-
-_KEY: Final = re.compile(
-    r"(?i).*\.(pem|key|p8|p12|pfx|ppk|jks|keystore|keytab)|id_(rsa|dsa|ecdsa|ed25519)"
-    r"|.*(credentials|service.?account|private.?key|client.?secret).*\.json"
-)
 
 
 def report(session: Session, project: Project, build: str | None = None) -> None:
@@ -44,14 +39,15 @@ def report(session: Session, project: Project, build: str | None = None) -> None
 
 
 def warnings_on(project: Project, build: str | None) -> Iterator[str]:
-    keys = [each for each in project.needed if _KEY.fullmatch(PurePosixPath(each).name)]
-    if needed := [each for each in project.needed if each not in keys]:
+    secret = [each for each in project.needed if has_secret(project.root / each)]
+    if needed := [each for each in project.needed if each not in secret]:
         yield _on_needed(project, needed, build)
-    if keys:
+    if secret:
         yield (
-            f"Git ignores files that look like private keys, so they are not shipped: "
-            f"{first_few(keys, SHOWN_MAX)}. If tasks need them, put them on each machine, outside "
-            "the project. --include would store them with the code on every branch."
+            f"Git ignores files that seem to have secrets, so they are not shipped: "
+            f"{first_few(secret, SHOWN_MAX)}. If tasks need them, put them on each machine, "
+            "outside the project, or move the secrets to an --env-file. --include would store "
+            "them with the code on every branch."
         )
     sources = uncompiled_translations(project.files, project.needed)
     if sources and not build:

@@ -72,8 +72,38 @@ def test_a_member_brings_its_workspace_unless_the_app_runs_it_alone(tmp_path):
     assert not pack(tmp_path / "apps/old").member
 
 
-def test_a_private_key_is_not_offered_for_shipping(root):
-    write(root, {"etc/jwt.pem": "", "shop/keys.py": "open('etc/jwt.pem')"})
-    others, keys = warnings_on(pack(root), None)
-    assert "jwt.pem" not in others
-    assert "private keys, so they are not shipped: etc/jwt.pem" in keys
+@pytest.mark.parametrize(
+    ("file", "text", "named"),
+    [
+        ("etc/jwt.pem", "", "etc/jwt.pem"),
+        ("shop/lib/keys/jwt.pem", "", "shop/lib"),
+        ("etc/secrets.yaml", "", "etc/secrets.yaml"),
+        ("etc/push.json", '{"a": "-----BEGIN PRIVATE KEY-----"}', "etc/push.json"),
+        ("etc/push.json", '{"a": 1, "apiKey": "hush"}', "etc/push.json"),
+        ("etc/shop.ini", "[db]\npassword = hush\n", "etc/shop.ini"),
+        ("local_settings.py", "SECRET_KEY = 'hush'", "local_settings.py"),
+        ("local_settings.py", "DB = 'postgres://shop:hush@db/shop'", "local_settings.py"),
+    ],
+)
+def test_a_secret_is_not_offered_for_shipping(root, file, text, named):
+    write(root, {file: text, "shop/keys.py": f"open('{file}')"})
+    others, secrets = warnings_on(pack(root), None)
+    assert named not in others
+    assert f"secrets, so they are not shipped: {named}." in secrets
+    assert "hush" not in secrets
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "SECRET_KEY = os.environ['KEY']",
+        "PASSWORD = ''",
+        "PASSWORD = '${PASSWORD}'",
+        "TOKEN_URL = 'https://shop/token'",
+        "token = other",
+    ],
+)
+def test_settings_without_a_secret_are_offered(root, text):
+    write(root, {"local_settings.py": text})
+    (warning,) = warnings_on(pack(root), None)
+    assert "local_settings.py" in warning
