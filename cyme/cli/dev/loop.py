@@ -29,7 +29,7 @@ from cyme.cli.dev.saves import Saves
 from cyme.cli.dev.transcript import Transcript
 from cyme.cli.exits import CommandFailed, error_text
 from cyme.cli.project.interpreters import Interpreter, installer
-from cyme.cli.project.reading import Reading
+from cyme.cli.project.reading import Reading, described_calls
 from cyme.cli.rows import infos
 from cyme.cli.text.paint import Paint
 from cyme.client import App, Client
@@ -197,6 +197,7 @@ class DevLoop:
         elif error := self._send_schedules(own):
             reason = " ".join(error.split())  # a database's error may have several lines
             self.transcript.note(f"Periodic tasks are not sent: {reason}", Paint.BUSY)
+        self._show_other_queues([*own, *self.queues])
 
     def _next_instance(self) -> None:
         if self._count:  # its worker still finishes its tasks
@@ -325,6 +326,12 @@ class DevLoop:
                     f"the application has no broker, but {does(names, 'name')} one; "
                     "CELERY_BROKER_URL in your shell or in .env chooses that",
                 )
+
+    def _show_other_queues(self, consumed: Sequence[str]) -> None:
+        called = self.reading.queues_of_calls
+        if others := {name: file for name, file in called.items() if name not in consumed}:
+            option = f"-Q {shlex.quote(','.join(others))}"
+            self._show("not used", f"{described_calls(others)}; {option} takes those tasks")
 
     def _show_failure(self, error: str) -> None:
         if output := _FULL_OUTPUT.search(error):

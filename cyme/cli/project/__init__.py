@@ -2,6 +2,6 @@
 
 ``reading`` joins the parts for ``dev``, ``deploy`` and ``import``. ``tree`` searches the files,
 ``commands`` ranks their worker commands, and ``modules`` reads the Python files. ``applications``,
-``workers`` and ``interpreters`` each make one choice, and ``installs`` reads the Dockerfiles. The
-rest reads the options of a deploy.
+``workers`` and ``interpreters`` each make one choice. ``installs`` reads the Dockerfiles, and
+``calls`` the queues in the code. The rest reads the options of a deploy.
 """

@@ -148,7 +148,7 @@ def configuring(tree: Tree, created: Module) -> list[Module]:
     )
     entries = [
         _module(tree, name, variable)
-        for name, text in _sources(tree)
+        for name, text in python_sources(tree)
         if _CALLS_FACTORY.search(text) and imports.search(text)
     ]
     return sorted(entries, key=lambda each: not re.search("celery|worker", each.file.stem))
@@ -162,7 +162,7 @@ def imports(file: Path, created: Module) -> bool:
     return re.search(statement, text_of(file)) is not None
 
 
-def _sources(tree: Tree) -> Iterator[tuple[str, str]]:
+def python_sources(tree: Tree) -> Iterator[tuple[str, str]]:
     for name, text in tree.texts.items():
         if name.endswith(".py") and not is_aside(name) and "/." not in f"/{name}":
             yield name, text
@@ -171,7 +171,7 @@ def _sources(tree: Tree) -> Iterator[tuple[str, str]]:
 def _assigning(tree: Tree, is_wanted: Callable[[ast.expr | None], bool]) -> list[Module]:
     return [
         _module(tree, name, variable)
-        for name, text in _sources(tree)
+        for name, text in python_sources(tree)
         if _MAY_ASSIGN.search(text)
         for variable in _variables(text, is_wanted)
     ]

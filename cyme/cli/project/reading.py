@@ -20,6 +20,7 @@ from typing import Final
 
 from cyme.cli.exits import BadUsage
 from cyme.cli.project.applications import Application, Applications
+from cyme.cli.project.calls import queues_of_calls
 from cyme.cli.project.commands import PROCFILE, Command, CommandFile, callers, command_files, ranked
 from cyme.cli.project.modules import has_module
 from cyme.cli.project.tree import Tree, text_of
@@ -71,7 +72,9 @@ class Reading:
 
     Attributes:
         directories: That of the application and those above it, which may have its environment.
-        queues: Those that any command of the application names.
+        queues: Those that any command of the application names. A deploy adds those of calls,
+            unless its one worker would take them unasked.
+        queues_of_calls: Those that calls in the code name, each with such a file.
         brokers: The URL of a broker, by each file that names one.
         env_files: The files of variables, which count only if they are named.
         candidates: A sentence for each application and each worker that is not taken.
@@ -82,6 +85,7 @@ class Reading:
     directories: Sequence[Path]
     workers: Workers
     queues: Sequence[str]
+    queues_of_calls: Mapping[str, str]
     brokers: Mapping[str, str] = field(repr=False)
     env_files: Sequence[Path]
     candidates: Sequence[str]
@@ -102,6 +106,13 @@ class Reading:
 def source(origin: str, *, is_guess: bool) -> str:
     """Return where a choice is from, in words."""
     return f"a guess from {origin}" if is_guess else f"from {origin}"
+
+
+def described_calls(files: Mapping[str, str]) -> str:
+    """Return some queues with the files whose calls name them, in words."""
+    noun = "queue" if len(files) == 1 else "queues"
+    places = first_few([*dict.fromkeys(files.values())], 2)
+    return f"the {noun} {first_few([*files], _NAMES_MAX)} of calls in {places}"
 
 
 def read_project(tree: Tree, request: Request) -> Reading:
@@ -130,7 +141,15 @@ def read_project(tree: Tree, request: Request) -> Reading:
     ]
     secrets = secrets_of(request.environ)
     env_files = _env_files(directories)
-    queues = (name for each in own if each.stage < Stage.TEST for name in each.queues)
+    queues = [name for each in own if each.stage < Stage.TEST for name in each.queues]
+    called = queues_of_calls(tree, application.workdir)
+    if is_shipped and (workers.each or request.workers_from == ""):
+        queues += called
+    elif is_shipped and called:
+        candidates.append(
+            f"{described_calls(called)}, unless listed above; "
+            "--workers-from '' takes such queues too"
+        )
     return Reading(
         tree=tree,
         application=application,
@@ -142,6 +161,7 @@ def read_project(tree: Tree, request: Request) -> Reading:
             procfile_notes=[masked_text(each, secrets) for each in workers.procfile_notes],
         ),
         queues=[*filter(is_declarable, dict.fromkeys(queues))],
+        queues_of_calls=called,
         brokers=_brokers(tree, env_files),
         env_files=env_files,
         candidates=[masked_text(each, secrets) for each in candidates],

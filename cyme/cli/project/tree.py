@@ -83,5 +83,6 @@ def _is_relevant(path: str) -> bool:
                 return False
             content = (head + file.read()).replace(b"\0", b"").lower()
             may_call_script = path.endswith((".yml", ".yaml")) and b"worker" in content
-            return b"celery" in content or b"broker" in content or may_call_script
+            may_send = path.endswith(".py") and b"queue=" in content
+            return b"celery" in content or b"broker" in content or may_call_script or may_send
     return False

@@ -248,6 +248,17 @@ def test_a_first_deploy_has_the_packages_of_the_dockerfile_if_it_can(
 
 
 @pytest.mark.usefixtures("house")
+@pytest.mark.parametrize("command", ["", "celery -A shop worker -Q celery,mails"])
+def test_the_queue_of_a_call_is_named_with_an_option_that_consumes_it(cli, tmp_path, command):
+    write(tmp_path, {"run": command, "views.py": "export.apply_async(queue='exports')"})
+    used, _, unused = cli("deploy shop --from . --dry-run").err.partition("not used")
+    assert "exports" not in used
+    assert "exports" in unused
+    assert "--workers-from ''" in unused
+    assert "queues=celery,mails,exports" in cli("deploy x --from . --dry-run --workers-from ''").err
+
+
+@pytest.mark.usefixtures("house")
 def test_the_queue_of_another_command_is_named_with_an_option_that_consumes_it(cli, tmp_path):
     (tmp_path / "run").write_text("celery -A shop worker -Q celery,mails")
     (tmp_path / "README.md").write_text("celery -A shop worker -Q exports")

@@ -183,3 +183,22 @@ def test_a_service_that_runs_a_script_of_the_project_names_the_application(tmp_p
     reading = read(tmp_path)
     assert reading.application.celery_app == "shop-server celery worker"
     assert reading.application.workdir == tmp_path
+
+
+@pytest.mark.parametrize(
+    ("call", "is_found"),
+    [
+        ("export.apply_async(\n    (str(1),),\n    queue='pdf',\n)", True),
+        ("tasks.export.si(1).set(queue='pdf')", True),
+        ("export.signature((1,), queue='pdf')", True),
+        ("export.apply_async(queue=pdf)", False),
+        ("app.send_task('other.export', queue='pdf')", False),
+        ("channel.queue_declare(queue='pdf')", False),
+        ("export.apply_async(queue='pdf'", False),
+    ],
+)
+def test_the_queue_of_a_call_is_found_and_not_taken(tmp_path, call, is_found):
+    files = {**SHOP, "shop/views.py": call, "tests/a.py": "export.apply_async(queue='test')"}
+    reading = read(write(tmp_path, files))
+    assert reading.queues_of_calls == ({"pdf": "shop/views.py"} if is_found else {})
+    assert not reading.queues

@@ -131,6 +131,14 @@ def test_periodic_tasks_can_be_left_out(dev):
 
 
 @pytest.mark.rare
+def test_a_queue_that_only_a_call_has_is_named(dev):
+    calls = "add.apply_async(queue='sums')\nadd.apply_async(queue='urgent')"
+    dev.start({"shop.py": SHOP, "views.py": calls})
+    dev.shows(r"not used +the queue urgent of calls in views.py; -Q urgent takes")
+    dev.interrupt()
+
+
+@pytest.mark.rare
 def test_each_save_takes_effect_also_after_code_that_does_not_load(dev):
     dev.start({"shop.py": SHOP + "import missing\n", "lazy.py": "VALUE = 'one'"})
     dev.shows(r"import missing\n(.*\n)*.*does not load: ModuleNotFoundError")
