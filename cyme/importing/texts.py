@@ -19,40 +19,81 @@ _COMMANDS_MAX: Final = 100
 #: Replaces a line end within a command. It separates words, and still counts as a line.
 _JOINED: Final = "\x1f"
 _CONTINUED: Final = re.compile(
-    r"""\\[ \t]*\n
-    | (?<=["'],)[ \t]*\n | (?<=\[)[ \t]*\n           # a list of strings
-    | \n[ \t]*+-[ ]+(?=[^\s:]\S*+(?<!:)[ \t]*$)      # a list of YAML, with a word in each line
-    | \n[ \t]*+args:
-    | \n[ \t]++(?=--?\w|worker\b(?![:.]))            # a folded text""",
+    r"""
+      \\ [ \t]* \n                                # a backslash
+    | (?<=["'],) [ \t]* \n                        # within a list of strings
+    | (?<=\[) [ \t]* \n                           # at its start
+    | \n [ \t]*+ -[ ]+                            # an item of a YAML list,
+      (?= [^\s:] \S*+ (?<!:) [ \t]* $ )           # which is one word and no key
+    | \n [ \t]*+ args:                            # the arguments of a container
+    | \n [ \t]++ (?= --?\w | worker\b (?![:.]) )  # a folded text
+    """,
     re.VERBOSE | re.MULTILINE,
+)
+#: No file states the value of these.
+_PLACEHOLDER: Final = re.compile(
+    r"""
+      \$? \{\{ [^{}\n]* \}\}     # {{ .Values.queue }}
+    | \$\( [^()\n]* \)+          # $(nproc --all)
+    | (?<!\$) \{ \w [^{}\s]* \}  # {queue}
+    | < [\w-]+ >                 # <queue>
+    | \$\d                       # $1
+    """,
+    re.VERBOSE,
 )
 #: The references of Make, Kubernetes, supervisord and templates, in the form of a shell.
 _REFERENCES: Final = (
-    (re.compile(r"\$\$"), "$"),
-    (re.compile(r"\$\{\d:?-([^{}\n]*)\}"), r"\1"),
-    (re.compile(r"\$[@*]|\$\{\w*(@|\[@\])\}"), ""),
-    (re.compile(r"\$\((\w+)\)|%\((?:ENV_)?(\w+)\)[sd]"), r"${\1\2}"),
-    (
-        re.compile(r"\$?\{\{[^{}\n]*\}\}|\$\([^()\n]*\)+|(?<!\$)\{\w[^{}\s]*\}|<[\w-]+>|\$\d"),
-        "${_}",
-    ),
+    (re.compile(r"\$\$"), "$"),  # the escape of Make and Compose
+    (re.compile(r"\$\{\d:?-([^{}\n]*)\}"), r"\1"),  # ${1:-default}
+    (re.compile(r"\$[@*]|\$\{\w*(@|\[@\])\}"), ""),  # $@ and ${ARGS[@]}
+    (re.compile(r"\$\((\w+)\)"), r"${\1}"),  # $(NAME)
+    (re.compile(r"%\((?:ENV_)?(\w+)\)[sd]"), r"${\1}"),  # %(ENV_NAME)s
+    (_PLACEHOLDER, "${_}"),
 )
 _ASSIGNMENT: Final = re.compile(
-    rf"""[ \t]*(?:(?:export|readonly|local|ENV|ARG)[ ]+)?({VARIABLE})
-    (?:[ ]*[:?]?=[ ]*(?:"([^"]*)"|'([^']*)')|=(\S*)|[ ]*[:?]?=[ ]*(.*))""",
+    rf"""
+    [ \t]* (?: (?: export | readonly | local | ENV | ARG ) [ ]+ )?
+    ({VARIABLE})
+    (?: [ ]* [:?]?= [ ]* (?: "([^"]*)" | '([^']*)' )  # a value in quotes
+      | = (\S*)                                       # a shell takes one word
+      | [ ]* [:?]?= [ ]* (.*)                         # Make takes the rest of the line
+    )
+    """,
     re.VERBOSE,
 )
-_PUNCTUATION: Final = re.compile(r"""\\?["'],(?=[\s"'\]])|\\?["']|[\[\]]""")
-_COMMAND: Final = re.compile(
-    r"(?:(?<![\w.-])celery|\ue000\w*CELERY\w*\ue001)\s+(?=-|worker\b|multi\b|beat\b)"
-    r"((?:(?!\d>)[^`;&|#<>)])*)"
+_PUNCTUATION: Final = re.compile(
+    r"""
+      \\? ["'] , (?= [\s"'\]] )  # the end of a string in a list
+    | \\? ["']                   # any other quote
+    | [\[\]]
+    """,
+    re.VERBOSE,
 )
-_QUEUES: Final = re.compile(r"(?<!\S)(?:-Q(?!:)\s*|--queues[\s=]+)(\S+)")
+_COMMAND: Final = re.compile(
+    r"""
+    (?: (?<![\w.-]) celery
+      | \ue000 \w* CELERY \w* \ue001  # an unset variable such as $CELERY_BIN
+    )
+    \s+ (?= - | worker\b | multi\b | beat\b )
+    ( (?: (?!\d>) [^`;&|#<>)] )* )    # the arguments, up to an operator of the shell
+    """,
+    re.VERBOSE,
+)
+_QUEUES: Final = re.compile(
+    r"""
+    (?<!\S)
+    (?: -Q (?!:) \s* | --queues [\s=]+ )  # -Q:1 is for one node of celery multi
+    (\S+)
+    """,
+    re.VERBOSE,
+)
 
 
 def services(path: Path, sources: Sources) -> Iterator[Service]:
     """Yield a service for each command, which is named after its line."""
-    variables, number, count = dict(sources.environ), 1, 0
+    variables = dict(sources.environ)
+    number = 1
+    count = 0
     for line in _CONTINUED.sub(_JOINED, sources.text(path)).split("\n"):
         is_comment = line.lstrip().startswith(("#", ";")) and path.suffix != ".py"
         if len(line) <= _LINE_CHARS_MAX and not is_comment:
@@ -76,7 +117,9 @@ def _commands(line: str, variables: dict[str, str]) -> Iterator[tuple[int, str]]
     if "celery" in line.lower():
         line = _PUNCTUATION.sub(" ", interpolated(line, variables))
         for found in _COMMAND.finditer(line):
-            yield line.count(_JOINED, 0, found.start()), re.sub(r"=\s+(?![\s-])", "=", found[1])
+            # The quote in --queues="a" has become a space.
+            arguments = re.sub(r"=\s+(?![\s-])", "=", found[1])
+            yield line.count(_JOINED, 0, found.start()), arguments
 
 
 def _service(path: Path, number: int, command: str, variables: Mapping[str, str]) -> Service:

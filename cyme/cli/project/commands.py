@@ -27,10 +27,22 @@ _RELOADER: Final = re.compile(r"watchmedo|watchfiles|autoreload")
 _OF_WORKERS: Final = re.compile(r"(?i)celery|worker|entrypoint|readme")
 #: A command has one of these. Most texts that mention Celery lack them.
 _OF_COMMANDS: Final = ("-A", "--app", "CELERY_APP")
-_IMAGE_VARIABLE: Final = re.compile(r"""(?m)^[ \t]*(?:ENV +)?([A-Z]\w*)=["']?([\w.,:-]+)["' \n]""")
+_IMAGE_VARIABLE: Final = re.compile(
+    r"""
+    ^ [ \t]* (?: ENV [ ]+ )?     # one ENV may go on over several lines
+    ( [A-Z]\w* ) =
+    ["']? ( [\w.,:-]+ ) ["' \n]  # a plain value, without a path or a variable
+    """,
+    re.VERBOSE | re.MULTILINE,
+)
 
 _WORKER_OPTION: Final = re.compile(
-    r"""(?<!\S)(?:-[cPQ] *|--(?:concurrency|pool|queues|autoscale)[ =]+)[^\s"']+"""
+    r"""
+    (?<!\S)
+    (?: -[cPQ] [ ]* | -- (?: concurrency | pool | queues | autoscale ) [ =]+ )
+    [^\s"']+  # its value
+    """,
+    re.VERBOSE,
 )
 
 _Locate = Callable[..., Module | None]

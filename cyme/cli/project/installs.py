@@ -17,15 +17,44 @@ from cyme.text.stages import Stage, stage_of
 #: Stands for a variable without a default.
 _UNKNOWN: Final = "\0"
 
-_NAME: Final = re.compile(r"(?i)(.*[._-])?(docker|container)file([._-](?!.*ignore).*)?")
+_NAME: Final = re.compile(
+    r"""
+    ( .* [._-] )?               # worker.Dockerfile
+    ( docker | container ) file
+    ( [._-] (?!.*ignore) .* )?  # Dockerfile.prod, but not Dockerfile.dockerignore
+    """,
+    re.VERBOSE | re.IGNORECASE,
+)
 _OF_WORKERS: Final = re.compile(r"(?i)celery|worker")
-_FROM: Final = re.compile(r"(?im)^FROM +(?:--\S+ +)?(\S+)(?: +AS +(\S+))?")
+_FROM: Final = re.compile(
+    r"""
+    ^FROM [ ]+ (?: --\S+ [ ]+ )?
+    (\S+)                      # the base
+    (?: [ ]+ AS [ ]+ (\S+) )?  # the name of the stage
+    """,
+    re.VERBOSE | re.IGNORECASE | re.MULTILINE,
+)
 _SOURCE: Final = re.compile(r"(?i)\bfrom=([\w.-]+)")
 _RUN: Final = re.compile(r"(?im)^[ \t]*RUN +(.*)")
-_CONDITION: Final = re.compile(r"\b(if|case) |\|\|(?! *(true|exit))|\] *&&")
+_CONDITION: Final = re.compile(
+    r"""
+      \b (if | case) [ ]
+    | \|\| (?! [ ]* (true | exit) )  # an alternative that may install something
+    | \] [ ]* &&                     # [ -n "$DEV" ] && ...
+    """,
+    re.VERBOSE,
+)
 _COMMAND: Final = re.compile(
-    r"(?<![\w.-])(uv (?:sync|export)|poetry (?:install|sync|export)|pipenv (?:install|sync)"
-    r"|pip[\d.]* install)\b([^;&|>]*)"
+    r"""
+    (?<![\w.-])
+    ( uv [ ] (?: sync | export )
+    | poetry [ ] (?: install | sync | export )
+    | pipenv [ ] (?: install | sync )
+    | pip [\d.]* [ ] install
+    ) \b
+    ( [^;&|>]* )  # the arguments, up to an operator of the shell
+    """,
+    re.VERBOSE,
 )
 _NO_DEV: Final = re.compile(r"""\bUV_NO_DEV[= ]["']?(1|true)""")
 #: These options take a value.

@@ -17,19 +17,53 @@ from cyme.cli.project.tree import Tree, text_of
 
 SETTINGS: Final = "DJANGO_SETTINGS_MODULE"
 
-_SETTINGS_DEFAULT: Final = re.compile(rf"""{SETTINGS}["']\]?\s*[,=]\s*["']([\w.]+)["']""")
+_SETTINGS_DEFAULT: Final = re.compile(
+    rf"""
+    {SETTINGS} ["'] \]? \s* [,=] \s*  # in setdefault(), or in an assignment to environ[]
+    ["'] ( [\w.]+ ) ["']
+    """,
+    re.VERBOSE,
+)
 _MANIFESTS: Final = ("manage.py", "pyproject.toml", "requirements.txt", "Pipfile")
-_ASIDE: Final = re.compile(r"(^|/)(tests?|docs?|examples?|migrations|test_[^/]*|conftest\.py)(/|$)")
+_ASIDE: Final = re.compile(
+    r"""
+    (^ | /)
+    ( tests? | docs? | examples? | migrations | test_[^/]* | conftest\.py )
+    (/ | $)
+    """,
+    re.VERBOSE,
+)
 #: Calls that return an application: the class, its subclasses, and the usual names of factories.
 _MAKER: Final = re.compile(
     r"\w*Celery(App)?|(make|create|init|get|build)_celery(_app)?|celery_init_app"
 )
 #: A file without this has no application, so it need not be parsed.
 _MAY_ASSIGN: Final = re.compile(
-    r"""(?m)elery(?:(?:_?[aA]pp|_init_app)?\(|["']\]|(?<=\.celery)(?:_app)? *(?:#|$))"""
+    r"""
+    elery                                          # a fixed start keeps the search fast
+    (?: (?: _?[aA]pp | _init_app )? \(             # Celery(), make_celery_app()
+      | ["'] \]                                    # web.extensions["celery"]
+      | (?<=\.celery) (?:_app)? [ ]* (?: \# | $ )  # web.celery_app
+    )
+    """,
+    re.VERBOSE | re.MULTILINE,
 )
-_CONFIGURES: Final = re.compile(r"(?m)^\w+\.(conf\b|config_from_)|Celery\([^)]*(broker|config)")
-_CALLS_FACTORY: Final = re.compile(r"(?m)^(\w+ *= *)?[\w.]*(_app|_celery|celery_\w+|setup)\(")
+_CONFIGURES: Final = re.compile(
+    r"""
+      ^ \w+ \. ( conf\b | config_from_ )  # app.conf.update(), app.config_from_object()
+    | Celery\( [^)]* ( broker | config )  # Celery(broker=...)
+    """,
+    re.VERBOSE | re.MULTILINE,
+)
+_CALLS_FACTORY: Final = re.compile(
+    r"""
+    ^ ( \w+ [ ]* = [ ]* )?
+    [\w.]* ( _app | _celery | celery_\w+ | setup ) \(  # create_app(), django.setup()
+    """,
+    re.VERBOSE | re.MULTILINE,
+)
+#: The start of an import's names, in parentheses or on one line.
+_EARLIER_NAMES: Final = r"(?:\([^)]*|.*)"
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,7 +178,7 @@ def configuring(tree: Tree, created: Module) -> list[Module]:
     module, _, variable = created.celery_app.partition(":")
     package = re.escape(module.partition(".")[0])
     imports = re.compile(
-        rf"(?m)^from (?:{package}\b|\.)[\w.]* import (?:\([^)]*|.*)\b{variable}\b(?! as)"
+        rf"(?m)^from (?:{package}\b|\.)[\w.]* import {_EARLIER_NAMES}\b{variable}\b(?! as)"
     )
     entries = [
         _module(tree, name, variable)
@@ -158,7 +192,7 @@ def imports(file: Path, created: Module) -> bool:
     """Return whether a file imports the variable of an application."""
     module, _, variable = created.celery_app.partition(":")
     last = re.escape(module.rpartition(".")[2])
-    statement = rf"(?m)^from [\w.]*\b{last} import (?:\([^)]*|.*)\b{variable}\b"
+    statement = rf"(?m)^from [\w.]*\b{last} import {_EARLIER_NAMES}\b{variable}\b"
     return re.search(statement, text_of(file)) is not None
 
 

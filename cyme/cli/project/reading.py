@@ -41,8 +41,13 @@ _SCHEMES: Final = "|".join(sorted({*SAFE_BROKER_SCHEMES, "sqs"}))
 _URL: Final = re.compile(rf"""(?:{_SCHEMES})://[^\s"']*""")
 #: A URL behind the word, or as the next argument of a call. That of a backend does not count.
 _BROKER: Final = re.compile(
-    r"(?i)(?:broker(?:_url)?\b|\s-b\s)(?:(?!backend).){,80}?(?:\n[^\n=:]{,80}?)?"
-    rf"\b({_URL.pattern})"
+    rf"""
+    (?: broker (?:_url)? \b | \s -b \s )
+    (?: (?!backend) . ){{,80}}?
+    (?: \n [^\n=:]{{,80}}? )?  # the next line, unless it is another setting
+    \b ({_URL.pattern})
+    """,
+    re.VERBOSE | re.IGNORECASE,
 )
 
 

@@ -19,7 +19,12 @@ FILE: Final = "pyproject.toml"
 
 _HEADER: Final = re.compile(rb"(?m)^[^#\n]*\btool\W+cyme\b")
 _SECRET_OPTION: Final = re.compile(
-    r"(?i)(?<!\S)--([\w-]+[-_])?(password|passwd|token|secret|(api|secret)[-_]?key)[= ]+[^\s$-]"
+    r"""
+    (?<!\S) -- ( [\w-]+ [-_] )?  # any prefix, as in --db-password
+    ( password | passwd | token | secret | (api | secret) [-_]? key )
+    [= ]+ [^\s$-]                # a value, and no variable or further option
+    """,
+    re.VERBOSE | re.IGNORECASE,
 )
 _NO_SECRETS: Final = "Everyone with the code can read this file, so put that into an env-file."
 

@@ -21,9 +21,15 @@ _UTF_16_MARKS: Final = (b"\xff\xfe", b"\xfe\xff")
 #: These may start a worker without the word "celery", and count even if git ignores them.
 _ALWAYS_READ: Final = re.compile(r"Procfile(\.dev)?|(docker-)?compose\.ya?ml")
 _NEVER_READ: Final = re.compile(
-    r"(^|/)(node_modules|site-packages)/"
-    r"|\.(png|jpe?g|gif|svg|ico|webp|pdf|woff2?|ttf|zip|gz|pyc|[mp]o|pot|[cm]?js|[jt]sx|ts|vue|map"
-    r"|s?css|less|html?|xml|csv|sql|lock|log|ipynb|geojson)$"
+    r"""
+      (^ | /) (node_modules | site-packages) /
+    | \. ( png | jpe?g | gif | svg | ico | webp | pdf | woff2? | ttf  # media
+         | zip | gz | pyc | [mp]o | pot                               # archives, translations
+         | [cm]?js | [jt]sx | ts | vue | map | s?css | less | html?   # the front end
+         | xml | csv | sql | lock | log | ipynb | geojson             # data
+         ) $
+    """,
+    re.VERBOSE,
 )
 
 

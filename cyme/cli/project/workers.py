@@ -34,7 +34,14 @@ _APPLICATION: Final = ("celery_app", "worker_command")
 _KEPT: Final = ("pool", "min_concurrency", "max_concurrency", "max_memory", "stop_timeout")
 _LOCAL: Final = ("broker", "result_backend", "extra_config")
 _OF_BEAT: Final = (BEAT, "-s", "--scheduler")
-_OF_POOL: Final = re.compile(r"pool|m.._concurrency|--.*(time-limit|per-child|prefetch-multiplier)")
+_OF_POOL: Final = re.compile(
+    r"""
+      pool
+    | (min | max) _concurrency
+    | -- .* (time-limit | per-child | prefetch-multiplier)
+    """,
+    re.VERBOSE,
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
