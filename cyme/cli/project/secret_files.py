@@ -41,7 +41,11 @@ def _is_secret(file: Path) -> bool:
     if _NAME.fullmatch(file.name):
         return True
     text = text_of(file)
-    if "PRIVATE KEY-----" in text or secrets_in(text) or _QUOTED.search(text):
+    if "PRIVATE KEY-----" in text or secrets_in(text):
+        return True
+    if file.suffix == ".lock":  # it may have a package such as tiktoken
+        return False
+    if _QUOTED.search(text):
         return True
     # In Python, a value without quotes is a name.
     return file.suffix != ".py" and _UNQUOTED.search(text) is not None

@@ -107,3 +107,9 @@ def test_settings_without_a_secret_are_offered(root, text):
     write(root, {"local_settings.py": text})
     (warning,) = warnings_on(pack(root), None)
     assert "local_settings.py" in warning
+
+
+def test_a_package_in_a_lock_is_no_secret(root):
+    write(root, {"uv.lock": 'tiktoken = ">=0.7"'})
+    (warning,) = warnings_on(pack(root), None)
+    assert "uv.lock" in warning
