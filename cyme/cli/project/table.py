@@ -20,7 +20,7 @@ FILE: Final = "pyproject.toml"
 _HEADER: Final = re.compile(rb"(?m)^[^#\n]*\btool\W+cyme\b")
 _SECRET_OPTION: Final = re.compile(
     r"""
-    (?<!\S) -- ( [\w-]+ [-_] )?  # any prefix, as in --db-password
+    (?<!\S) -- ( [\w-]+ [-_] )?  # any prefix, such as "db-"
     ( password | passwd | token | secret | (api | secret) [-_]? key )
     [= ]+ [^\s$-]                # a value, and no variable or further option
     """,
