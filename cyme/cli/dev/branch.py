@@ -35,6 +35,9 @@ from cyme.worker_protocol.dev import FILE_VARIABLE
 PORTS: Final = range(8800, 8900)
 
 START_TIMEOUT_S: Final = 120.0
+#: A start may take as long as a load. Each save makes a new instance, which has no earlier start
+#: to raise its limit.
+WORKER_START_S: Final = 600.0
 #: Running tasks have this long to finish after Ctrl-C, in seconds.
 STOP_TIMEOUT_S: Final = 10.0
 KILL_S: Final = 10.0
@@ -100,6 +103,7 @@ class DevBranch:
             f"127.0.0.1:{_free_port(port)}",
             *("--id", _ID, "--instance-dir", str(self.directory), "--stop-workers-at-exit"),
             "--alone",
+            *("--start-timeout", f"{WORKER_START_S:g}"),
             *("--log-size", "0"),  # the command and the worker keep the log open
         )
         self.directory.mkdir(mode=0o700, exist_ok=True)

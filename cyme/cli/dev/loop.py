@@ -48,6 +48,8 @@ STARTING_POLL_S: Final = 0.1
 RUNNING_POLL_S: Final = 1.0
 #: The command explains a wait for the worker that takes longer than this, in seconds.
 EXPLAIN_AFTER_S: Final = 3.0
+#: It says this often that a worker is still starting, in seconds.
+REMINDER_S: Final = 15.0
 #: The time for an interrupted request to end, in seconds.
 INTERRUPTED_S: Final = 20.0
 
@@ -58,6 +60,7 @@ PROCESSES_MAX: Final = 4
 _CLEANUP: Final = "celery.backend_cleanup"
 _EMBEDDED: Final = "embedded. Set it in the terminal of your web process:"
 _GROWING: Final = f"up to {PROCESSES_MAX}, where 'celery worker' has one for each core"
+_ADVICE_FOR_A_BRANCH: Final = ", and --start-timeout raises the limit"
 _FULL_OUTPUT: Final = re.compile(r" Cyme loaded .* The full output is in (.*)", re.DOTALL)
 _OUTPUT_LINES_MAX: Final = 100
 _MISSING: Final = re.compile(r"No module named '(\w+)|has no (celery)\b")
@@ -105,6 +108,7 @@ class DevLoop:
     _began: float = 0.0
     _poll_at: float = 0.0
     _explain_at: float = 0.0
+    _remind_at: float = 0.0
 
     @property
     def app(self) -> str:
@@ -191,6 +195,7 @@ class DevLoop:
             return
         self._has_process, self._poll_at = False, 0.0
         self._is_expected, self._explain_at = True, time.monotonic() + EXPLAIN_AFTER_S
+        self._remind_at = time.monotonic() + REMINDER_S
         self._wait_until(lambda: self._has_process)  # its fork server has the sender loaded too
         if not self.sends_schedules:
             self._show("schedules", "not sent (from --no-schedules)")
@@ -285,11 +290,15 @@ class DevLoop:
             took = "again" if self._is_running else f"after {now - self._began:.1f} s"
             self.transcript.note(f"The worker is ready {took}.")
             self._pid, self._is_running, self._reason = pid, True, ""
+        elif state == "starting" and not self._is_running and now > self._remind_at:
+            self.transcript.note("The worker is still starting.", Paint.BUSY)
+            self._remind_at = now + REMINDER_S
         elif state not in {"running", "starting"} and now > self._explain_at:
             if state == "backoff" and self._facts["broker"] == _EMBEDDED:
                 self._check_embedded_client()
             if worker.reason != self._reason:
-                self.transcript.note(f"The worker is not ready: {worker.reason}", Paint.BUSY)
+                reason = worker.reason.replace(_ADVICE_FOR_A_BRANCH, "")
+                self.transcript.note(f"The worker is not ready: {reason}", Paint.BUSY)
             self._reason = worker.reason
         is_starting = not self._is_running and not self._reason
         self._poll_at = now + (STARTING_POLL_S if is_starting else RUNNING_POLL_S)

@@ -47,6 +47,11 @@ def pause(word):
     return word
 """
 BEAT = 'app.conf.beat_schedule = {"sum": {"task": "shop.add", "schedule": 1, "args": (2, 3)}}\n'
+STUCK = """
+import threading
+from celery.signals import worker_init
+worker_init.connect(lambda **_: threading.Event().wait(), weak=False)
+"""
 #: A load ends only when a second one has begun.
 MEET = """
 import os
@@ -135,6 +140,17 @@ def test_a_queue_that_only_a_call_has_is_named(dev):
     calls = "add.apply_async(queue='sums')\nadd.apply_async(queue='urgent')"
     dev.start({"shop.py": SHOP, "views.py": calls})
     dev.shows(r"not used +the queue urgent of calls in views.py; -Q urgent takes")
+    dev.interrupt()
+
+
+@pytest.mark.rare
+def test_a_slow_start_has_ten_minutes_and_a_save_ends_it(dev):
+    dev.start({"shop.py": SHOP + STUCK})
+    dev.shows("The worker is still starting")
+    children = psutil.Process(dev.process.pid).children()
+    assert any("--start-timeout 600" in " ".join(each.cmdline()) for each in children)
+    dev.save({"shop.py": SHOP})
+    dev.shows("is ready")
     dev.interrupt()
 
 
