@@ -21,9 +21,15 @@ _UTF_16_MARKS: Final = (b"\xff\xfe", b"\xfe\xff")
 #: These may start a worker without the word "celery", and count even if git ignores them.
 _ALWAYS_READ: Final = re.compile(r"Procfile(\.dev)?|(docker-)?compose\.ya?ml")
 _NEVER_READ: Final = re.compile(
-    r"(^|/)(node_modules|site-packages)/"
-    r"|\.(png|jpe?g|gif|svg|ico|webp|pdf|woff2?|ttf|zip|gz|pyc|[mp]o|pot|[cm]?js|[jt]sx|ts|vue|map"
-    r"|s?css|less|html?|xml|csv|sql|lock|log|ipynb|geojson)$"
+    r"""
+      (^ | /) (node_modules | site-packages) /
+    | \. ( png | jpe?g | gif | svg | ico | webp | pdf | woff2? | ttf  # media
+         | zip | gz | pyc | [mp]o | pot                               # archives, translations
+         | [cm]?js | [jt]sx | ts | vue | map | s?css | less | html?   # the front end
+         | xml | csv | sql | lock | log | ipynb | geojson             # data
+         ) $
+    """,
+    re.VERBOSE,
 )
 
 
@@ -83,5 +89,6 @@ def _is_relevant(path: str) -> bool:
                 return False
             content = (head + file.read()).replace(b"\0", b"").lower()
             may_call_script = path.endswith((".yml", ".yaml")) and b"worker" in content
-            return b"celery" in content or b"broker" in content or may_call_script
+            may_send = path.endswith(".py") and b"queue=" in content
+            return b"celery" in content or b"broker" in content or may_call_script or may_send
     return False
