@@ -38,6 +38,7 @@ from cyme.errors import CymeError
 from cyme.features.releases.rules.rollout import STAYS_UP_S
 from cyme.models.bundles import PLACE
 from cyme.models.names import check_name
+from cyme.text.import_errors import missing_module
 from cyme.text.urls import masked_in
 from cyme.text.words import does
 
@@ -53,6 +54,15 @@ _FAILURES = {
     "load": "The application does not load on branch {branch}: {detail}",
     "broker": "Branch {branch} cannot use the broker: {detail} broker=URL names another one.",
 }
+
+
+@dataclass(frozen=True, slots=True)
+class _FailedPackages:
+    """Why a deploy cannot use the packages of the Dockerfile."""
+
+    name: str
+    fault: str
+    log: str
 
 
 @dataclass
@@ -199,10 +209,14 @@ class Shipping:
         bundle = self._first_bundle(project, draft.changes)
         differs = production.difference(draft.reading, bundle) if bundle.bundle else None
         is_open = not (app.bundle or options.selects_packages or session.given.local)
-        plan = None
+        tried = None
         if differs and differs.is_clear and is_open:
-            plan = self._plan_of_production(project, draft, bundle, differs)
-        if plan is None:
+            tried = self._plan_of_production(project, draft, bundle, differs)
+        if isinstance(tried, Plan):
+            plan = tried
+        else:
+            if tried:
+                session.warn(f"The deploy goes on without {tried.name}, which fails: {tried.fault}")
             plan = self._loaded_plan(draft, self._accepted(bundle))
             plan = replace(plan, lacking=differs)
         plan.show(session)
@@ -213,38 +227,45 @@ class Shipping:
             session.warn(_failure(plan.loaded))
             session.warn("It may need --before, so Cyme checks its queues after that command.")
         else:
+            if isinstance(tried, _FailedPackages):
+                self._check_without(tried, plan.loaded)
             self._check(plan)
         return plan
 
     def _plan_of_production(
         self, project: Project, draft: Draft, plain: BundleInfo, differs: production.Difference
-    ) -> Plan | None:
-        """Return the plan with the packages of the Dockerfile, or None if they fail here.
+    ) -> Plan | _FailedPackages:
+        """Return the plan with the packages of the Dockerfile, or why they fail here.
 
         An image has libraries that the machine may lack, and the tasks may run without them.
         """
+        name = f"{differs.flags} of {differs.origin}"
         try:
             changes = {**draft.changes, **differs.choices(plain)}
             bundle = self._resolved(project, changes, f"those of {differs.origin}")
-            fault = bundle.detail
         except (Conflict, InvalidRequest, NotSupported) as exc:  # such as an earlier branch
-            bundle = BundleInfo({})
-            fault = error_text(exc)
-        if bundle.bundle:
-            plan = self._loaded_plan(draft, bundle)
-            step = plan.loaded.failed_step
-            # Further packages do not keep code from loading, but another file may lack some.
-            is_to_blame = step == "build"
-            if step == "load" and differs.requirements:
-                is_to_blame = self._load(draft, plain).failed_step not in {"build", "load"}
-            if not is_to_blame:
-                self._accepted(bundle)
-                return replace(plan, taken=differs)
-            fault = _failure(plan.loaded)
-        self.session.warn(
-            f"The deploy goes on without {differs.flags} of {differs.origin}, which fails: {fault}"
-        )
-        return None
+            return _FailedPackages(name, error_text(exc), "")
+        if not bundle.bundle:
+            return _FailedPackages(name, bundle.detail, bundle.log)
+        plan = self._loaded_plan(draft, bundle)
+        step = plan.loaded.failed_step
+        # Further packages do not keep code from loading, but another file may lack some.
+        is_to_blame = step == "build"
+        if step == "load" and differs.requirements:
+            is_to_blame = self._load(draft, plain).failed_step not in {"build", "load"}
+        if is_to_blame:
+            return _FailedPackages(name, _failure(plan.loaded), plan.loaded.log)
+        self._accepted(bundle)
+        return replace(plan, taken=differs)
+
+    def _check_without(self, packages: _FailedPackages, loaded: DeployPlanInfo) -> None:
+        """Stop if a module is missing. The branch's advice does not know what has been tried."""
+        if loaded.failed_step == "load" and (module := missing_module(loaded.detail)):
+            releases.show_output(self.session, packages.log)
+            raise CommandFailed(
+                f"The application lacks the module {module}. The deploy is without "
+                f"{packages.name}, so correct that failure first: {packages.fault}"
+            )
 
     def _loaded_plan(self, draft: Draft, bundle: BundleInfo) -> Plan:
         loaded = self._load(draft, bundle)

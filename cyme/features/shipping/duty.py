@@ -29,6 +29,7 @@ from cyme.models import bundles
 from cyme.models.bundles import Build, StepState
 from cyme.models.records import App, Instance, Record, Release, WorkerSpec
 from cyme.peers.remote import remote
+from cyme.text.import_errors import missing_module
 from cyme.text.sizes import rounded_size
 from cyme.text.words import listed
 from cyme.timers import timer_s
@@ -145,7 +146,7 @@ class Builder(UseCases):
     def with_advice(self, error: str, bundle: str | None) -> str:
         """Return an error, with the extra or the group that has the module that it misses."""
         _, digest = bundles.parts_of(bundle or "")
-        if not digest or not offers.MISSING.search(error):
+        if not digest or not missing_module(error):
             return error
         try:
             self._transfers.fetch(digest, patience_s=0.0)

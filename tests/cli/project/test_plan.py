@@ -247,6 +247,35 @@ def test_a_first_deploy_has_the_packages_of_the_dockerfile_if_it_can(
     assert ("goes on without --extra pdf" in said) is bool(fault)
 
 
+@pytest.mark.parametrize("step", ["resolve", "build"])
+def test_a_missing_module_is_blamed_on_the_packages_that_failed(
+    cli, house, tmp_path, monkeypatch, step
+):
+    with_pdf = "1" * 16
+    failure = {"detail": "installing failed", "log": "cairo.h: No such file\n"}
+
+    def make_bundle(_self, _project, parameters, _explain):
+        if not parameters.get("extras"):
+            return BundleInfo(BUNDLE)
+        return BundleInfo(failure if step == "resolve" else {**BUNDLE, "bundle": with_pdf})
+
+    def build(app):
+        if app.spec.bundle == with_pdf:
+            return Build("b1", StepState.FAILED, **failure)
+        return Build("b1", StepState.DONE)
+
+    monkeypatch.setattr(Releases, "make_bundle", make_bundle)
+    monkeypatch.setattr(house.service.builder, "build_ahead", build)
+    house.code.there.clear()
+    (tmp_path / "Dockerfile").write_text("FROM python\nRUN uv sync --extra pdf")
+    ran = cli("deploy shop --from . celery_app=shop", code=1)
+    assert "cairo.h" in ran.err
+    error = ran.err.splitlines()[-1]
+    assert "installing failed" in error
+    assert "--extra pdf of Dockerfile" in error
+    assert not house.writes
+
+
 @pytest.mark.usefixtures("house")
 def test_the_queue_of_another_command_is_named_with_an_option_that_consumes_it(cli, tmp_path):
     (tmp_path / "run").write_text("celery -A shop worker -Q celery,mails")

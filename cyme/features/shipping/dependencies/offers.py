@@ -10,6 +10,7 @@ from cyme.features.shipping.dependencies.syntax import normal
 from cyme.features.shipping.dependencies.values import Dependencies, Selection
 from cyme.features.shipping.programs import BuildFailed
 from cyme.models.parameters import SAFE_BROKER_SCHEMES
+from cyme.text.import_errors import missing_module
 from cyme.text.words import listed
 
 #: Well-known modules whose name is no part of their package's name.
@@ -18,11 +19,6 @@ _PACKAGES = {
     "fitz": "pymupdf", "mysqldb": "mysqlclient", "pil": "pillow",
     "sklearn": "scikit-learn", "skimage": "scikit-image",
 }  # fmt: skip
-#: Django, Celery and kombu replace the error of an import with sentences of their own.
-MISSING = re.compile(
-    r"No module named '([\w.]+)'|has no (celery)\b|Error loading (psycopg|MySQLdb)"
-    r"|install the (\w+) library|'NoneType' object has no attribute '(Redis)'"
-)
 
 
 def check(dependencies: Dependencies, selection: Selection) -> None:
@@ -58,9 +54,8 @@ def advice(
     error: str, extras: Mapping[str, Sequence[str]], groups: Mapping[str, Sequence[str]]
 ) -> str:
     """Return a sentence about the extra, group or package with a missing module; empty if none."""
-    if not (missing := MISSING.search(error)):
+    if not (module := missing_module(error)):
         return ""
-    module = "".join(missing.groups(""))
     if module == "pkg_resources":  # older environments had it without a requirement
         return "Add 'setuptools<81' to the project's dependencies: it has that module."
     offers = [("extra", *it) for it in extras.items()] + [("group", *it) for it in groups.items()]
