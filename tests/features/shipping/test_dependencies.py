@@ -258,6 +258,22 @@ def test_the_python_of_production_comes_first(tmp_path, name, text):
     assert [*images.versions(tmp_path, "").items()] == [("3.12", name), ("3.13", "Dockerfile.dev")]
 
 
+@pytest.mark.parametrize(
+    ("text", "minors"),
+    [
+        ("FROM ubuntu:24.04\nRUN apt-get install \\\n python3-pip", ["3.12", "3.9"]),
+        ("FROM debian:bookworm-slim AS app\nRUN apt install python3-venv", ["3.11", "3.9"]),
+        ("FROM ubuntu:22.04\nRUN apt install python3-pip python3.13", ["3.9"]),
+        ("FROM ubuntu:22.04\nRUN apt install python3-pip && uv sync", ["3.9"]),
+        ("FROM ubuntu:latest\nRUN apt install python3-pip", ["3.9"]),
+        ("FROM debian:12\nRUN apt install nginx python3", ["3.9"]),
+    ],
+)
+def test_the_python_of_a_distribution_comes_before_a_contributed_image(tmp_path, text, minors):
+    write(tmp_path, {"docker/release/Dockerfile": text, "contrib/Dockerfile": "FROM python:3.9"})
+    assert [*images.versions(tmp_path, "")] == minors
+
+
 def test_another_python_is_a_doubt_only_if_it_has_the_best_evidence():
     stated = {"3.13": "Dockerfile", "3.14": "agents/Dockerfile"}
     assert images.not_taken({"3.13": "Dockerfile"}, "3.13.2") == ""

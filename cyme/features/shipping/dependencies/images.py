@@ -30,6 +30,19 @@ _MAY_STATE: Final = re.compile(
     r"(?i).*(docker|container).*|[^.]*|(.*compose.*|render|environment|app|.*mise|fly|nixpacks)"
     r"\.(ya?ml|toml|json)|runtime\.txt|.*\.(prod|production|base|image|build|worker)"
 )
+_DISTRIBUTION: Final = re.compile(r"(?im)^FROM +(?:--\S+ +)?(?:\S*/)?(?:ubuntu|debian):([\w.]+)")
+#: The package python3 in each release of Ubuntu and Debian.
+_SYSTEM_PYTHONS: Final = {
+    "3.8": ("20.04", "focal"),
+    "3.9": ("11", "bullseye"),
+    "3.10": ("22.04", "jammy"),
+    "3.11": ("12", "bookworm"),
+    "3.12": ("24.04", "noble"),
+    "3.13": ("13", "trixie"),
+    "3.14": ("26.04", "resolute"),
+}
+_SYSTEM_INSTALLER: Final = re.compile(r"\bpython3-(pip|venv)\b")
+_OWN_PYTHON: Final = re.compile(r"(?i)python-?3\.\d|pyenv|conda|mamba|\buv\b")
 _FOREIGN: Final = frozenset({"node_modules", "site-packages"})
 
 
@@ -45,7 +58,9 @@ def versions(root: Path, workdir: str) -> dict[str, str]:
             depth = -len(path.parts) if is_near else len(path.parts)
             is_for_dev = stage is Stage.DEVELOPMENT
             is_other = dockerfiles.is_of_another_service(str(path))
-            rank = is_for_dev, not is_image, not is_near, depth, is_other, stage, len(path.name)
+            is_contributed = "contrib" in path.parts and not is_near
+            kind = is_for_dev, is_contributed, not is_image
+            rank = kind, not is_near, depth, is_other, stage, len(path.name)
             found.append((rank, str(path), minor))
     first: dict[str, str] = {}
     for _, name, minor in sorted(found):
@@ -86,5 +101,14 @@ def _minor_in(path: Path) -> tuple[str, bool]:
     expanded = dockerfiles.expanded(text)
     if images := _IMAGE.findall(expanded):
         return images[-1], True
-    setting = _SETTING.search(re.sub(r"(?m)^[ \t]*#.*", "", expanded))
-    return (setting[1] if setting else ""), False
+    code = re.sub(r"(?m)^[ \t]*#.*", "", expanded)
+    setting = _SETTING.search(code)
+    return (setting[1] if setting else _system_python(code)), False
+
+
+def _system_python(dockerfile: str) -> str:
+    """Return the Python of an image's distribution, if the image installs packages for it."""
+    releases = _DISTRIBUTION.findall(dockerfile)
+    if not releases or not _SYSTEM_INSTALLER.search(dockerfile) or _OWN_PYTHON.search(dockerfile):
+        return ""
+    return next((minor for minor, names in _SYSTEM_PYTHONS.items() if releases[-1] in names), "")
