@@ -406,7 +406,8 @@ def _on_env_file(loaded: DeployPlanInfo) -> str:
     return (
         " The application seems to read a .env file, which a deploy never ships. --env-file sets "
         "variables, so choose settings that read those. If the file only has to exist, "
-        "--build 'touch .env' creates it."
+        "--build 'touch .env' creates it. If it must have the values, put it on each machine, and "
+        "link it with --build 'ln -s /PATH/.env .env'."
     )
 
 
