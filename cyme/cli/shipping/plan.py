@@ -7,6 +7,7 @@ import shutil
 import textwrap
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from math import inf
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -71,6 +72,17 @@ class Plan:
                 session.info(f"  {'' if number else label}".ljust(_LABEL_CHARS) + line)
         for warning in self.loaded.warnings:
             session.warn(warning)
+
+    @property
+    def start_timeout_s(self) -> float:
+        """The time for a worker's first answer.
+
+        The branch has timed one load, but all first workers start at once and may share its cores.
+        """
+        if given_s := self.options.rollout.get("start_timeout"):
+            return float(given_s)
+        workers_per_core = len(self.draft.workers) / (self.loaded.cores or 1)
+        return (self.loaded.start_timeout or inf) * max(1.0, workers_per_core)
 
     def setting(self, name: str) -> SettingInfo:
         return next((it for it in self.loaded.settings if it.name == name), SettingInfo({}))

@@ -335,7 +335,7 @@ class Shipping:
             self._check(plan)
         workers.create(plan.draft)
         workers.watch(
-            start_timeout_s=plan.loaded.start_timeout or rollout.get("start_timeout", inf),
+            start_timeout_s=plan.start_timeout_s,
             stays_up_s=min(STAYS_UP_S, rollout.get("watch", inf)),
         )
 
