@@ -85,6 +85,7 @@ class Collected:
     note_app: Callable[[str, str], None]
     mask_of: Callable[[str], ArgumentMask]
     record: TaskRecorder
+    record_ignored: Callable[[SeenTask, float], None]
     history: TaskHistory
 
     def __post_init__(self) -> None:
@@ -169,6 +170,8 @@ class Collected:
                 self._enter_event(each, now, is_biased)
             elif isinstance(each, WorkerEvent):
                 ledger.take(each, now)
+                if each.ignored and not is_biased:
+                    self._enter_ignored(each.ignored, now)
             elif is_biased:
                 for success in each:
                     ledger.note_skipped(success, now)
@@ -178,6 +181,11 @@ class Collected:
             self._note_loss(Reason.EVENTS_DROPPED, now)
         elif omits_rows and self.history.has_unlisted:
             self._note_loss(Reason.ROWS_DROPPED, now)
+
+    def _enter_ignored(self, uuid: str, now: float) -> None:
+        task = self.ledger.recents.find(uuid)
+        if task is not None and task.is_ignored:
+            self.record_ignored(task, now)
 
     def _enter_successes(self, successes: Sequence[Success], now: float, omits_rows: bool) -> None:
         tasks = self.ledger.take_successes(successes, now)

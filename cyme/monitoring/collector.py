@@ -29,6 +29,7 @@ from cyme.monitoring.handover import HANDOVER_TIMEOUT_S, OVERLAP_S, Handover
 from cyme.monitoring.history.history import TaskHistory
 from cyme.monitoring.leader import brokers_in_use, leader_of
 from cyme.monitoring.missing_periods import Reason, Span
+from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.standby import StandbySink
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.peers.failures import Failures
@@ -105,6 +106,7 @@ class Collecting(PeriodicTask):
     clock: Clock
     default_broker: Broker
     record: TaskRecorder
+    record_ignored: Callable[[SeenTask, float], None]
     followers: Sequence[TaskFollower]
     shows_arguments: Callable[[str], bool]
     note_app: Callable[[str, str], None]
@@ -413,6 +415,7 @@ class Collecting(PeriodicTask):
                 self.note_app,
                 self.mask_of,
                 self.record,
+                self.record_ignored,
                 self.history,
             ),
         )

@@ -112,6 +112,8 @@ class SeenTask(Struct, eq=False, gc=False):
         attempt: The attempt that its latest event has ended or overtaken, for the history. None
             also for a success, which its row shows.
         unended: An attempt that was overtaken by the next receipt, and whose end may still come.
+        has_just_arrived: Whether its latest event shows a new message at a worker, and so neither
+            a retry nor a redelivery.
     """
 
     uuid: str
@@ -166,6 +168,7 @@ class SeenTask(Struct, eq=False, gc=False):
     is_unlisted: bool = False
     attempt: Attempt | None = None
     unended: Attempt | None = None
+    has_just_arrived: bool = False
 
     @property
     def run_times(self) -> tuple[float | None, float | None, float | None]:
@@ -205,6 +208,7 @@ class SeenTask(Struct, eq=False, gc=False):
     def take(self, event: TaskEvent) -> None:
         kind, retries = event.kind, event.retries or 0
         self.attempt = None
+        self.has_just_arrived = self._is_arrival(event)
         is_next_running = kind is RETRIED and self._runs_after_retry(event.node)
         if kind is RECEIVED:
             self._take_receipt(event, retries)
@@ -243,6 +247,15 @@ class SeenTask(Struct, eq=False, gc=False):
                 self.started_at = self.ended_at = self.runtime_s = None
         if event.runtime_s is not None:
             self.runtime_s = event.runtime_s
+
+    def _is_arrival(self, event: TaskEvent) -> bool:
+        # A worker reports no receipt of a task that it discards at once.
+        may_be_first = event.kind is RECEIVED or event.kind is TaskEventKind.REVOKED
+        if not (may_be_first and event.name) or event.retries:
+            return False
+        if not (self.worker and self.name) or self.is_ignored or self.name != event.name:
+            return True
+        return self.kind in {SUCCEEDED, FAILED, TaskEventKind.REVOKED}  # its id is used again
 
     def _runs_after_retry(self, node: str) -> bool:
         """Return whether a retry runs, while a worker still owes the end of the attempt before."""
@@ -343,6 +356,7 @@ class SeenTask(Struct, eq=False, gc=False):
         self.runtime_s, self.usage = end.runtime_s, end.usage or _UNMEASURED
         self.result = end.result
         self.deliveries = self.starts = self.successes = 1
+        self.has_just_arrived = True
 
     def note_return(self, event: TaskEvent) -> None:
         self.returned, self.deaths = event.returned, event.deaths

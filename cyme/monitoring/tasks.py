@@ -5,9 +5,7 @@ from __future__ import annotations
 from collections import Counter, deque
 from collections.abc import Callable, Collection, Iterable, Sequence, Set
 from contextlib import suppress
-from copy import copy
 from dataclasses import replace
-from functools import partial
 from heapq import nlargest, nsmallest
 from itertools import chain
 from operator import itemgetter
@@ -19,25 +17,21 @@ from cyme.errors import CymeError, Unavailable
 from cyme.events.feed import Feed
 from cyme.greenlets.part import Part
 from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.latest import Latest
 from cyme.models.application import FindApplication
 from cyme.models.clock import Clock
 from cyme.models.records import BranchId, Broker, WorkerSpec
 from cyme.models.records.tombstones import is_old
-from cyme.models.task_events import ARGUMENTS_CHARS_MAX, LOST, SENT, SUCCEEDED, SentTask
+from cyme.models.task_events import ARGUMENTS_CHARS_MAX, SENT, SentTask
 from cyme.monitoring.collected import Reported, TaskFollower
 from cyme.monitoring.collector import Collecting
-from cyme.monitoring.errors.endings import ENDINGS, ending_of_event
 from cyme.monitoring.errors.record import ErrorRecord
+from cyme.monitoring.errors.run_counter import RunCounter
 from cyme.monitoring.errors.storage import ERRORS_FILE, ErrorFile
-from cyme.monitoring.heard_workers import WORKERS_MAX
 from cyme.monitoring.history.copying import HistoryCopies
 from cyme.monitoring.history.history import TaskHistory
 from cyme.monitoring.history.writer import HistoryWriter
 from cyme.monitoring.missing_periods import Span, within
-from cyme.monitoring.performance.attached_runs import AttachedRuns, UnnumberedRun
-from cyme.monitoring.performance.runs import ENDS, FIRST_CODE, Series, ended_run
-from cyme.monitoring.performance.worker_releases import release_of
+from cyme.monitoring.performance.attached_runs import AttachedRuns
 from cyme.monitoring.positions import first_position, position_of
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_feed import TaskFeed, TaskPulling
@@ -154,11 +148,8 @@ class TaskMonitor:
         self.errors = ErrorRecord()
         self.task_feed = TaskFeed(clock, self.locate, records.branch_id)
         self._followers: list[TaskFollower] = [self.task_feed.put]
-        #: The app and the release of each worker, by its node name and its pid.
-        self._worker_releases: Latest[tuple[str, int | None], tuple[str, int | None]] = Latest(
-            WORKERS_MAX
-        )
         self.attached_runs = AttachedRuns()
+        self._runs = RunCounter(records, self.errors, self.history, self.attached_runs, self.locate)
         self.collecting: Collecting = Collecting(
             listener_of=listener_of,
             records=records,
@@ -168,6 +159,7 @@ class TaskMonitor:
             clock=clock,
             default_broker=default_broker,
             record=self._record,
+            record_ignored=self._runs.take_ignored,
             followers=self._followers,
             shows_arguments=self._shows_arguments,
             note_app=self.watched_apps.note,
@@ -223,55 +215,8 @@ class TaskMonitor:
             task.app = self.watched_apps.of_queue(task.queue)
         for each in reported:
             self.history.note(*each)
-        if event.kind is SENT:
-            return
-        # A worker keeps the release of its first event, while the records go on to the next one.
-        worker = event.node, event.pid
-        if worker not in self._worker_releases or event.kind is LOST:  # no pid
-            self._worker_releases[worker] = self._present_release(event.node)
-        if event.kind not in ENDINGS:
-            return
-        app, release = self._worker_releases[worker]
-        if release is None:
-            app = self.watched_apps.of_worker(event.node) or app  # it may have answered since
-            release = self.attached_runs.number_of(event.node, app, task.release)
-        if release is not None:
-            self._count(reported, app, release, now, is_biased=is_biased)
-            return
-        for task, event in reported:
-            enter = partial(self._count, [(copy(task), event)], is_biased=is_biased)
-            self.attached_runs.put_off(UnnumberedRun(event.node, app, task.release, now, enter))
-
-    def _count(
-        self, reported: Reported, app: str, release: int, now: float, *, is_biased: bool
-    ) -> None:
-        first, first_event = reported[0]
-        if not is_biased:  # without the successes, all tasks would seem to fail
-            self._enter_endings(reported, app, release, now)
-        if first_event.kind in ENDS and first.name:
-            series = Series(first.app or app, first.name, release)
-            for task, event in reported:
-                self.history.note_run(ended_run(task, event, series), task)
-
-    def _enter_endings(self, reported: Reported, app: str, release: int, now: float) -> None:
-        first, first_event = reported[0]
-        group = self.attached_runs.group_of(first_event.node)
-        if first_event.kind is SUCCEEDED:
-            uuids = [task.uuid for task, _ in reported]
-            series = Series(app, first.name, release)
-            self.errors.take_successes(series, first.queue, uuids, now, group)
-            return
-        for task, event in reported:
-            self.errors.take(ending_of_event(task, event, app, release, group), now)
-
-    def _present_release(self, node: str) -> tuple[str, int | None]:
-        """Return the app and the release of a worker. A watched worker names its own release."""
-        where = self.locate(node)
-        if where.app is None:
-            return "", FIRST_CODE
-        if where.instance is None:
-            return where.app, None
-        return where.app, release_of(where.instance, self._records.releases_of(where.app))
+        if event.kind is not SENT:
+            self._runs.take(reported, now, is_biased=is_biased)
 
     def _shows_arguments(self, node: str) -> bool:
         where = self.locate(node)

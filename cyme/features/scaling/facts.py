@@ -388,7 +388,7 @@ class ScalingFacts(UseCases):
             for record in self._error_reports.of_app(app.name, since=since) or ()
             if not record.queues.isdisjoint(queues) or not any(record.queues)
             for each in record.periods
-            if each.first_at >= since
+            if each.runs and each.first_at >= since
         )
 
 

@@ -166,6 +166,9 @@ class Cancellations(Gate):
         fields.setdefault("name", request.name)
         fields.setdefault("queue", queue_of(self._worker.consumer, request.message))
         fields.setdefault("group_id", request.group)
+        fields.setdefault("root_id", request.root_id)
+        fields.setdefault("parent_id", request.parent_id)
+        fields.setdefault("retries", request.request_dict.get("retries"))
         if self._has(request):
             state.revoked.discard(request.id)
 

@@ -49,6 +49,10 @@ class Count(NamedTuple):
         return self.runs - self.hits
 
     @property
+    def complement(self) -> Count:
+        return Count(self.misses, self.runs)
+
+    @property
     def rate(self) -> float:
         return self.hits / self.runs if self.runs else 0.0
 

@@ -10,6 +10,7 @@ from typing import Final
 from msgspec import Struct, field, structs
 
 from cyme.monitoring.errors.evidence import Bin
+from cyme.monitoring.errors.work import Work
 
 #: A name has at most so many periods. The latest ones are never joined.
 PERIODS_MAX: Final = 240
@@ -50,6 +51,7 @@ class Period(Struct, array_like=True, gc=False):
     Attributes:
         group: The group of watched workers that ended its first run; empty if that is not known.
         parts: The same runs by group, if they are of several.
+        work: The other counts of that time. A period may have them without any run.
     """
 
     release: int
@@ -60,6 +62,7 @@ class Period(Struct, array_like=True, gc=False):
     succeeded_at_retry: int = 0
     group: str = ""
     parts: tuple[Period, ...] = ()
+    work: Work = field(default_factory=Work)
 
     def by_group(self) -> tuple[Period, ...]:
         return self.parts or (self,)
@@ -83,7 +86,8 @@ class Period(Struct, array_like=True, gc=False):
         return Period(self.release, 0, 0, group=group)  # its times are those of the whole
 
     def add(self, other: Period, kinds: Collection[str]) -> None:
-        """Add the successes of another period, and its errors of some kinds."""
+        """Add the successes and the work of another period, and its errors of some kinds."""
+        self.work.add(other.work)
         self.succeeded += other.succeeded
         self.succeeded_at_retry += other.succeeded_at_retry
         for kind, errors in other.errors.items():

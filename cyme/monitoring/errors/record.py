@@ -22,7 +22,9 @@ from cyme.latest import Latest
 from cyme.models.task_events import REFUSALS, exception_class
 from cyme.monitoring.errors.evidence import ERRORS_MIN
 from cyme.monitoring.errors.kinds import REJECTED, Nature, kind_id, nature_of, without_line
+from cyme.monitoring.errors.parents import Origin
 from cyme.monitoring.errors.periods import PERIODS_MAX, Errors, Period, coarsened, joined
+from cyme.monitoring.errors.work import Work
 from cyme.monitoring.performance.runs import Series
 
 NAMES_MAX: Final = 1_000
@@ -140,6 +142,14 @@ class NameRecord(Struct, array_like=True):
     def succeeded(self) -> int:
         return sum(each.succeeded for each in self.periods)
 
+    @property
+    def has_succeeded(self) -> bool:
+        return any(each.succeeded for each in reversed(self.periods))
+
+    def add_queue(self, queue: str) -> None:
+        if len(self.queues) < QUEUES_MAX:
+            self.queues.add(queue)
+
     def excerpt(self, since: float) -> NameRecord:
         """Return the record with one period for each release before some time."""
         earlier = sum(each.last_at < since for each in self.periods)
@@ -234,9 +244,7 @@ class ErrorRecord:
         if not name and exception_class(ending.exception) not in REFUSALS:
             return  # the event with its name was lost, so each of its errors would seem new
         record = self._record_to_change(app, name)
-        if len(record.queues) < QUEUES_MAX:
-            record.queues.add(ending.queue)
-        follows_success = bool(record.periods) and record.streak is None
+        record.add_queue(ending.queue)
         periods = record.counters(now, release, ending.group)
         was_retried = ending.uuid in self._retrying
         earlier = self._earlier_kind(record, ending, now)
@@ -245,6 +253,7 @@ class ErrorRecord:
                 _count_success(period, earlier, was_retried=was_retried)
             record.end_streak()
             return
+        follows_success = record.streak is None and record.has_succeeded
         class_name = exception_class(ending.exception)
         is_repeated = bool(earlier) and record.kinds[earlier].class_name == class_name
         key = earlier if is_repeated else kind_id(ending.exception, ending.place, ending.statement)
@@ -257,6 +266,14 @@ class ErrorRecord:
             self._retrying[ending.uuid] = _Retry(key, release, now)
         _lengthen_streak(record, key, ending, now, is_repeated=is_repeated)
         _describe_kind(record, key, ending, now)
+
+    def add_work(self, origin: Origin, work: Work, now: float, *, queue: str = "") -> None:
+        app, name, release = origin.series
+        record = self._record_to_change(app, name)
+        if queue:
+            record.add_queue(queue)
+        for period in record.counters(now, release, origin.group):
+            period.work.add(work)
 
     def _record_to_change(self, app: str, name: str) -> NameRecord:
         if (app, name) not in self._names:

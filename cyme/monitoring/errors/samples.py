@@ -157,8 +157,8 @@ class _Task:
         self._record = record
         self._others = others
         self._sides = sides
-        self._new = sides.new(record)
-        self._old = sides.old(record)
+        self._new = _with_endings(sides.new(record))
+        self._old = _with_endings(sides.old(record))
         self._baseline = sides.baseline(record)
         self.raised = kinds_in(self._new)
         self._known = kinds_in(self._old)
@@ -252,6 +252,10 @@ class _Task:
         pauses_s = inf if kind.pause_s is None else RECOVERY_PAUSES * kind.pause_s
         recovery_s = max(pauses_s, BURST_S[Nature.UNKNOWN])
         return periods[0].first_at + min(recovery_s, RECOVERY_MAX_S)
+
+
+def _with_endings(periods: Iterable[Period]) -> list[Period]:
+    return [each for each in periods if each.succeeded or each.errors]
 
 
 def _since_arrival(keys: Collection[str], baseline: Sequence[Period]) -> Sequence[Period]:

@@ -128,7 +128,8 @@ class Player(Scene):
         discard = self._code_of(worker).of(message.name).discard
         if discard in {Discard.REVOKED, Discard.EXPIRED}:  # Celery reports no receipt of these.
             exception = EXPIRED if discard is Discard.EXPIRED else ""
-            self._report(worker, Kind.REVOKED, message, exception=exception)
+            fields = {"name": message.name, "queue": message.queue, "parent": message.stage.parent}
+            self._report(worker, Kind.REVOKED, message, exception=exception, **fields)
             return
         self._report(worker, Kind.RECEIVED, message, **message.receipt_fields())
         if message.eta is None:

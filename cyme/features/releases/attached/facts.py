@@ -205,7 +205,8 @@ class AttachedFacts(UseCases):
         )
         # A watch that began during the rollout does not know how often the tasks usually fail.
         own = (each for each in records if not each.queues.isdisjoint(trial.queues))
-        has_past = any(it.release in runs.earlier for each in own for it in each.periods)
+        periods = (it for each in own for it in each.periods)
+        has_past = any(each.runs and each.release in runs.earlier for each in periods)
         sides = Sides(
             release=release.number,
             since=now - self.broker_back_s() + RECONNECT_S,

@@ -52,8 +52,12 @@ def judged(records: Sequence[NameRecord], sides: Sides, now: float) -> ErrorVerd
         is_open=bool(texts(Severity.OPEN)),
         excused=tuple(each.class_name for each in excused),
         succeeded=frozenset(each.name for each in records if _has_succeeded(each, sides)),
-        unseen=tuple(it.name for it in latest_first if it.succeeded and not sides.new(it)),
+        unseen=tuple(it.name for it in latest_first if it.succeeded and not _has_run(it, sides)),
     )
+
+
+def _has_run(record: NameRecord, sides: Sides) -> bool:
+    return any(each.runs or each.work.ignored for each in sides.new(record))
 
 
 def _has_succeeded(record: NameRecord, sides: Sides) -> bool:

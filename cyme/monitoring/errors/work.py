@@ -1,0 +1,131 @@
+"""What a period counts beside its errors: arrivals, discarded runs, durations, memory and sends."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from enum import StrEnum
+from itertools import zip_longest
+from math import floor, log2
+from typing import Final
+
+from msgspec import Struct, field
+
+#: A task is *held* if its ETA is at least this many seconds after its arrival.
+HELD_S: Final = 60.0
+
+#: The histogram of durations has this many buckets for each doubling, between two bounds.
+BUCKETS_PER_DOUBLING: Final = 2
+_DURATION_S_MIN: Final = 0.001
+_DURATION_S_MAX: Final = 1e6
+
+#: A run has *grown* its process if that is at least so much larger afterwards.
+GROWTH_BYTES_MIN: Final = 64 * 1024
+
+#: A period counts the sends of at most this many task names.
+SENT_NAMES_MAX: Final = 20
+
+
+class Discard(StrEnum):
+    """A way in which a worker ends a task without a result and without an error."""
+
+    REVOKED = "revoked"
+    EXPIRED = "expired"
+    IGNORED = "ignored"
+
+
+class Sends(Struct, array_like=True, frozen=True, gc=False):
+    """The tasks of one name that some runs have sent.
+
+    Attributes:
+        runs: How many runs have sent at least one, two, four, eight of them, and so on.
+    """
+
+    tasks: int = 0
+    runs: tuple[int, ...] = ()
+
+    @classmethod
+    def between(cls, before: int, after: int) -> Sends:
+        """Return what to add when the sends of one run grow from one number to another."""
+        levels = range(after.bit_length())
+        return cls(after - before, tuple(int(2**level > before) for level in levels))
+
+    def __add__(self, other: Sends) -> Sends:
+        pairs = zip_longest(self.runs, other.runs, fillvalue=0)
+        return Sends(self.tasks + other.tasks, tuple(map(sum, pairs)))
+
+
+class Work(Struct, array_like=True, gc=False):
+    """A record of Cyme 0.5 has none of these counts. So a rate divides them by each other only.
+
+    Attributes:
+        arrived: The tasks that reached a worker. A retry or a redelivery does not count again.
+        held: Those of them that wait for a later ETA.
+        done: The successes. All further attributes are of these runs.
+        durations: Their histogram, by ``bucket_of``.
+        weighed: Those whose memory was measured. ``grown`` of them have grown their process.
+        sent: By the name of the sent task. A send counts when that task reaches a worker.
+    """
+
+    arrived: int = 0
+    held: int = 0
+    revoked: int = 0
+    expired: int = 0
+    ignored: int = 0
+    done: int = 0
+    durations: dict[int, int] = field(default_factory=dict)
+    weighed: int = 0
+    grown: int = 0
+    kept_bytes: int = 0
+    sent: dict[str, Sends] = field(default_factory=dict)
+
+    @property
+    def discarded(self) -> int:
+        return self.revoked + self.expired + self.ignored
+
+    def discarded_as(self, discard: Discard) -> int:
+        count: int = getattr(self, discard)
+        return count
+
+    def count_discard(self, discard: Discard) -> None:
+        setattr(self, discard, self.discarded_as(discard) + 1)
+
+    def count_success(self, run_s: float | None, kept_bytes: int | None) -> None:
+        self.done += 1
+        if run_s is not None:
+            bucket = bucket_of(run_s)
+            self.durations[bucket] = self.durations.get(bucket, 0) + 1
+        if kept_bytes is not None:
+            self.weighed += 1
+            self.grown += kept_bytes >= GROWTH_BYTES_MIN
+            self.kept_bytes += kept_bytes
+
+    def count_sends(self, name: str, sends: Sends) -> None:
+        if name in self.sent or len(self.sent) < SENT_NAMES_MAX:
+            self.sent[name] = self.sent.get(name, Sends()) + sends
+
+    def add(self, other: Work) -> None:
+        self.arrived += other.arrived
+        self.held += other.held
+        self.revoked += other.revoked
+        self.expired += other.expired
+        self.ignored += other.ignored
+        self.done += other.done
+        self.weighed += other.weighed
+        self.grown += other.grown
+        self.kept_bytes += other.kept_bytes
+        for bucket, count in other.durations.items():
+            self.durations[bucket] = self.durations.get(bucket, 0) + count
+        for name, sends in other.sent.items():
+            self.count_sends(name, sends)
+
+
+def total_work(parts: Iterable[Work]) -> Work:
+    whole = Work()
+    for each in parts:
+        whole.add(each)
+    return whole
+
+
+def bucket_of(duration_s: float) -> int:
+    bounded_s = min(max(duration_s, _DURATION_S_MIN), _DURATION_S_MAX)
+    return floor(BUCKETS_PER_DOUBLING * log2(bounded_s))
