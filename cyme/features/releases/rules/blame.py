@@ -84,6 +84,10 @@ class Health:
     others: tuple[str, ...] = ()  # the new findings that are not the release's
     unchecked: tuple[str, ...] = ()  # what has no evidence, as it reads after 'could not check'
 
+    @property
+    def has_backlog(self) -> bool:
+        return self.waiting > WAITING_FEW
+
 
 def known_findings(before: Sequence[Diagnosis], *, is_late: bool = False) -> tuple[str, ...] | None:
     """Return what a release records of its first diagnoses; None while it needs another."""

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
+from cyme.features.releases.rules import work
+from cyme.features.releases.rules.work import WorkVerdict
 from cyme.monitoring.errors.comparison import Severity, compare
 from cyme.monitoring.errors.record import NameRecord
 from cyme.monitoring.errors.samples import Sides
@@ -21,6 +23,7 @@ class ErrorVerdict:
         excused: The classes of the errors that the earlier code raised at the same time.
         succeeded: The tasks that have succeeded on the new code.
         unseen: The tasks of the earlier code that have not ended on the new one, the latest first.
+        work: What the tasks do differently, apart from their errors.
     """
 
     fault: str = ""
@@ -30,6 +33,7 @@ class ErrorVerdict:
     excused: tuple[str, ...] = ()
     succeeded: frozenset[str] = frozenset()
     unseen: tuple[str, ...] = ()
+    work: WorkVerdict = field(default_factory=WorkVerdict)
 
 
 #: No branch has answered with its record.
@@ -53,6 +57,7 @@ def judged(records: Sequence[NameRecord], sides: Sides, now: float) -> ErrorVerd
         excused=tuple(each.class_name for each in excused),
         succeeded=frozenset(each.name for each in records if _has_succeeded(each, sides)),
         unseen=tuple(it.name for it in latest_first if it.succeeded and not _has_run(it, sides)),
+        work=work.judged(records, sides, now),
     )
 
 

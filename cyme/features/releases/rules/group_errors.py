@@ -5,6 +5,7 @@ Laws:
 * Only the group's own runs count for the new code, however often other groups run the same task.
 * Other groups' runs of the earlier code count too, because they show an outage. A group that has
   failed clearly more or less often than the one on trial is left out.
+* The work of a group is compared with its own, because another group may get other inputs.
 * A run has no group until its worker has answered. Its error then counts if a worker on trial has
   raised that kind.
 """
@@ -23,6 +24,7 @@ from cyme.monitoring.errors.periods import Period
 from cyme.monitoring.errors.precedents import count_of
 from cyme.monitoring.errors.record import NameRecord
 from cyme.monitoring.errors.samples import Sides
+from cyme.monitoring.errors.work import total_work
 from cyme.monitoring.performance.worker_releases import rejected
 
 #: The two sides get these numbers, because a group may get the names of its app in any order.
@@ -83,7 +85,7 @@ def _narrowed(record: NameRecord, runs: GroupRuns) -> NameRecord:
     new = [it for it in record.periods if it.release in runs.new and it.last_at >= runs.since]
     alike = dict.fromkeys(_groups_in(earlier) - _unlike(earlier, runs.group), record.kinds.keys())
     periods = [
-        *_earlier_side(earlier, alike),
+        *_earlier_side(earlier, alike, runs.group),
         *_on_side(new, _NEW, _own_kinds(record, new, runs)),
     ]
     periods.sort(key=lambda each: each.first_at)
@@ -91,12 +93,16 @@ def _narrowed(record: NameRecord, runs: GroupRuns) -> NameRecord:
 
 
 def _earlier_side(
-    periods: Sequence[Period], kinds_by_group: Mapping[str, Collection[str]]
+    periods: Sequence[Period], kinds_by_group: Mapping[str, Collection[str]], group: str
 ) -> Iterator[Period]:
     """Keep the releases apart, because the baseline has only the latest ones."""
     latest = max((each.release for each in periods), default=0)
+    has_own_past = bool(group) and group in _groups_in(periods)
     for each in periods:
-        yield from _on_side([each], _EARLIER - (latest - each.release), kinds_by_group)
+        for narrowed in _on_side([each], _EARLIER - (latest - each.release), kinds_by_group):
+            if has_own_past:
+                narrowed.work = total_work(it.work for it in each.by_group() if it.group == group)
+            yield narrowed
 
 
 def _on_side(

@@ -248,6 +248,7 @@ class Rollout:
         tasks = self.fleet.tasks
         doubts = list(self.release.doubts or ())
         if self.is_deploy and self.compares:
+            doubts += tasks.errors.work.doubts(has_backlog=self.fleet.health.has_backlog)
             doubts += (*tasks.errors.doubts, *tasks.long_runs, self._open_sign)
         return tuple(dict.fromkeys(filter(None, doubts)))[:DOUBTS_MAX]
 
@@ -292,13 +293,17 @@ class Rollout:
     def _oldest_up_s(self) -> float:
         return max((each.up_s for each in self.admitted), default=inf)
 
-    def _awaits_errors(self) -> bool:
-        """Return whether the next workers wait, because an error has shown after the trial."""
+    @property
+    def _needs_more_runs(self) -> bool:
         errors = self.fleet.tasks.errors
-        if errors.pending:
+        return errors.is_open or errors.work.is_open(has_backlog=self.fleet.health.has_backlog)
+
+    def _awaits_errors(self) -> bool:
+        """Return whether the next workers wait, because a sign has shown after the trial."""
+        if self.fleet.tasks.errors.pending:
             return self._awaits_diagnosis()
         has_watch_left = self.is_deploy and self._oldest_up_s < self.release.watch_s
-        return errors.is_open and self.compares and has_watch_left
+        return self._needs_more_runs and self.compares and has_watch_left
 
     def _awaits_diagnosis(self) -> bool:
         is_in_time = self._newest_up_s < self.release.watch_s + EXPLAINED_S
@@ -399,7 +404,7 @@ class Rollout:
         needs_no_tasks = worker.instance in self.stand_ins or not self.compares
         if needs_no_tasks:
             return True
-        has_open_questions = tally.awaited or tasks.errors.is_open
+        has_open_questions = tally.awaited or self._needs_more_runs
         return has_enough and not has_open_questions
 
     @property

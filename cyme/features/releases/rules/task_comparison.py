@@ -90,7 +90,8 @@ class Comparison:
     def of(self, instance: str) -> Tally:
         tally = self.tallies.get(instance, Tally())
         # A list has only the latest tasks, so frequent ones push the others out of it.
-        awaited = tuple(name for name in tally.awaited if name not in self.errors.succeeded)
+        explained = self.errors.succeeded | self.errors.work.missing
+        awaited = tuple(name for name in tally.awaited if name not in explained)
         return replace(tally, awaited=awaited)
 
     def confirmed(self, hangs: bool | None) -> Comparison:
