@@ -56,7 +56,7 @@ FOREIGN_FLAGS = {
     *(f"--{name.partition('_')[0]}" for name in FLOWER_OPTIONS),  # a flag ends at an underscore
     "--skip-serve-logs",  # of Airflow
     *("--property", "--sync", "--unit", "--value"),  # of systemctl and journalctl
-    *("--path", "--venv"),  # of Poetry and Pipenv
+    *("--full-path", "--path", "--venv"),  # of Poetry and Pipenv
     *("--app-of-command", "--pool-start-method"),  # of Cyme's programs, and of Celery
     *("--chmod", "--eol", "--recursive", "--short", "--stage"),  # of git
     *("--install", "--no-install-recommends"),  # of wsl and apt

@@ -64,6 +64,7 @@ _ADVICE_FOR_A_BRANCH: Final = ", and --start-timeout raises the limit"
 _FULL_OUTPUT: Final = re.compile(r" Cyme loaded .* The full output is in (.*)", re.DOTALL)
 _OUTPUT_LINES_MAX: Final = 100
 _MISSING: Final = re.compile(r"No module named '(\w+)|has no (celery)\b")
+_MISSING_PROGRAM: Final = re.compile(r"The worker command ([\w-]+) is neither beside")
 
 T = TypeVar("T")
 
@@ -354,7 +355,9 @@ class DevLoop:
     def _remedy(self, error: str) -> str:
         """Return the step that helps. A save brings neither an environment nor a package."""
         missing = _MISSING.search(error)
-        if not missing or self.reading.has_module(module := "".join(missing.groups(""))):
+        module = "".join(missing.groups("")) if missing else ""
+        program = _MISSING_PROGRAM.search(error)
+        if not program and (not module or self.reading.has_module(module)):
             return "Save a file to try again."
         command = installer(self.reading.directories)
         how = f" with: {command}" if command else ""
@@ -363,6 +366,8 @@ class DevLoop:
                 "Cyme finds no environment of the project. End this command, and name one with "
                 f"--python, or create it{how}"
             )
+        if program:
+            return f"Install {program[1]} and save a file. --python names another environment."
         return (
             f"{self.interpreter.path} lacks {module}. Correct the import, or install the package "
             "there and save a file. --python names another environment."

@@ -9,6 +9,7 @@ import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from itertools import chain
 from pathlib import Path
 from typing import Final
 
@@ -17,11 +18,14 @@ from cyme.cli.project.tree import text_of
 from cyme.importing.services import absolute
 
 _PROGRAM_S: Final = 30.0
-#: For each tool, the file that shows its use, and the arguments that print its environment.
-_TOOLS: Final = {
-    "Poetry": ("poetry.lock", "env", "info", "--path"),
-    "Pipenv": ("Pipfile", "--venv"),
-}
+#: A tool, the file that shows its use, and the arguments that print its environments.
+_QUESTIONS: Final = (
+    ("Poetry", "poetry.lock", ("env", "info", "--path")),
+    # That prints nothing if the environment has another Python than the shell.
+    ("Poetry", "poetry.lock", ("env", "list", "--full-path")),
+    ("Pipenv", "Pipfile", ("--venv",)),
+)
+_ACTIVATED: Final = " (Activated)"
 #: The command that creates an environment, by the file that it reads.
 _INSTALLERS: Final = {
     "uv.lock": "uv sync",
@@ -64,13 +68,11 @@ def find_python(
         (environ.get("VIRTUAL_ENV"), "the active environment"),
         *((str(each), "the project's environment") for each in own),
     ]
-    if found := list(_existing(iter(places))):
-        others = dict.fromkeys(each.path for each in found if each.path != found[0].path)
-        return Interpreter(found[0].path, found[0].origin, [*others])
-    of_cyme = Interpreter(
-        sys.executable, "a guess: that of Cyme, as no other is found", is_guess=True
-    )
-    return next(_existing(_other_environments(directories, environ)), of_cyme)
+    for group in chain([places], _other_environments(directories, environ)):
+        if found := list(_existing(group)):
+            others = dict.fromkeys(each.path for each in found if each.path != found[0].path)
+            return Interpreter(found[0].path, found[0].origin, [*others])
+    return Interpreter(sys.executable, "a guess: that of Cyme, as no other is found", is_guess=True)
 
 
 def installer(directories: Sequence[Path]) -> str:
@@ -83,7 +85,7 @@ def installer(directories: Sequence[Path]) -> str:
     return ""
 
 
-def _existing(places: Iterator[tuple[str | None, str]]) -> Iterator[Interpreter]:
+def _existing(places: Sequence[tuple[str | None, str]]) -> Iterator[Interpreter]:
     for place, origin in places:
         if place and os.access(python := absolute("bin/python", place), os.X_OK):
             yield Interpreter(python, origin)
@@ -91,16 +93,18 @@ def _existing(places: Iterator[tuple[str | None, str]]) -> Iterator[Interpreter]
 
 def _other_environments(
     directories: Sequence[Path], environ: Mapping[str, str]
-) -> Iterator[tuple[str | None, str]]:
+) -> Iterator[list[tuple[str | None, str]]]:
     """Yield the environments outside of the project. Only their tools know where they are."""
     for directory in directories:
         has_poetry = "[tool.poetry" in text_of(directory / "pyproject.toml")
-        for tool, (lock, *question) in _TOOLS.items():
+        for tool, lock, question in _QUESTIONS:
             is_used = (directory / lock).is_file() or (tool == "Poetry" and has_poetry)
             if is_used and (program := shutil.which(tool.lower(), path=environ.get("PATH"))):
-                yield _answer([program, *question], directory, environ), f"{tool}'s environment"
+                lines = _answer([program, *question], directory, environ).splitlines()
+                lines.sort(key=lambda each: not each.endswith(_ACTIVATED))
+                yield [(each.removesuffix(_ACTIVATED), f"{tool}'s environment") for each in lines]
     # Many shells activate conda's base environment, whatever the project uses.
-    yield environ.get("CONDA_PREFIX"), "the active environment"
+    yield [(environ.get("CONDA_PREFIX"), "the active environment")]
 
 
 def _answer(command: Sequence[str], directory: Path, environ: Mapping[str, str]) -> str:
@@ -116,5 +120,5 @@ def _answer(command: Sequence[str], directory: Path, environ: Mapping[str, str])
             timeout=_PROGRAM_S,
             check=False,
         )
-        return done.stdout.strip().rpartition("\n")[2]
+        return done.stdout.strip()
     return ""

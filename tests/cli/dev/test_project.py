@@ -182,3 +182,15 @@ def test_poetry_is_asked_for_the_environment_of_its_project(tmp_path):
     assert find_python([tmp_path], None, environ).path == f"{tmp_path}/conda/bin/python"
     (tmp_path / "poetry.lock").touch()
     assert find_python([tmp_path], None, environ).path == f"{tmp_path}/cache/bin/python"
+
+
+def test_poetry_lists_the_environments_of_other_pythons(tmp_path):
+    lines = f"echo {tmp_path}/old; echo '{tmp_path}/new (Activated)'"
+    poetry = f'#!/bin/sh\n[ "$*" = "env list --full-path" ] || exit 1\n{lines}\n'
+    programs = {"tools/poetry": poetry, "old/bin/python": "", "new/bin/python": ""}
+    write(tmp_path, {**programs, "poetry.lock": ""})
+    for name in programs:
+        (tmp_path / name).chmod(0o755)
+    found = find_python([tmp_path], None, {"PATH": f"{tmp_path}/tools"})
+    assert found.path == f"{tmp_path}/new/bin/python"
+    assert found.others == [f"{tmp_path}/old/bin/python"]

@@ -155,6 +155,16 @@ def test_a_slow_start_has_ten_minutes_and_a_save_ends_it(dev):
 
 
 @pytest.mark.rare
+def test_a_missing_worker_command_needs_an_environment_and_no_save(dev):
+    dev.command += ["--worker-command", "shop-server celery worker"]
+    dev.options["env"] |= {"VIRTUAL_ENV": "", "CONDA_PREFIX": ""}
+    dev.start({"uv.lock": ""})
+    dev.shows(r"Tasks wait in their queues.*\n")
+    assert "create it with: uv sync" in dev.output
+    dev.interrupt()
+
+
+@pytest.mark.rare
 def test_each_save_takes_effect_also_after_code_that_does_not_load(dev):
     dev.start({"shop.py": SHOP + "import missing\n", "lazy.py": "VALUE = 'one'"})
     dev.shows(r"import missing\n(.*\n)*.*does not load: ModuleNotFoundError")
