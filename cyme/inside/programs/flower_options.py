@@ -15,7 +15,9 @@ import json
 import os
 import sys
 import traceback
+from importlib.util import find_spec
 from pathlib import Path
+from types import ModuleType
 from typing import Any
 
 USUAL_FILE = "flowerconfig.py"
@@ -27,8 +29,18 @@ def import_application(name: str) -> None:
     find_app(name)
 
 
+def provide_humanize() -> None:
+    """Flower's manual imports ``humanize`` for ``format_task``, and Cyme calls neither."""
+    if "flower" in sys.modules or find_spec("flower"):
+        return
+    for name in ("flower", "flower.utils", "flower.utils.template"):
+        sys.modules[name] = ModuleType(name)
+    vars(sys.modules["flower.utils.template"])["humanize"] = None
+
+
 def values_in(file: str, names: list[str]) -> dict[str, Any]:
     """Run a configuration file, and return the options that it assigns."""
+    provide_humanize()
     path = Path(file).absolute()
     namespace: dict[str, Any] = {"__file__": str(path)}
     exec(compile(path.read_bytes(), str(path), "exec"), namespace)  # noqa: S102 - the user's file

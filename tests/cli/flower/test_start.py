@@ -183,3 +183,13 @@ def test_a_read_only_root_leaves_a_private_temporary_directory(start, monkeypatc
 def test_a_watch_warns_that_flowers_password_does_not_protect_it(start):
     settings, notes = start(f"watch {BROKER}", FLOWER_BASIC_AUTH="ann:secret")
     assert (settings.basic_auth, notes.split()[0]) == ((), "FLOWER_BASIC_AUTH")
+
+
+@pytest.mark.processes
+def test_a_file_may_import_the_helper_of_format_task_without_flower(start, tmp_path):
+    (tmp_path / "flowerconfig.py").write_text(
+        "from flower.utils.template import humanize\nport = 7\n"
+        "def format_task(task): task.args = humanize(task.args, length=10)\n"
+    )
+    settings, _ = start("flower")
+    assert (settings.address.port, settings.watch_show_arguments) == (7, False)
