@@ -6,13 +6,14 @@ import json
 import os
 import shutil
 import subprocess
+import sys
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
 from cyme.cli.exits import BadUsage
 from cyme.cli.flower.options import NAMES, Option, of_configuration, of_variables
-from cyme.cli.project.interpreters import find_python
+from cyme.cli.project.interpreters import Interpreter, find_python
 
 _READER: Final = Path(__file__).parents[2] / "inside" / "programs" / "flower_options.py"
 
@@ -20,12 +21,14 @@ _READER: Final = Path(__file__).parents[2] / "inside" / "programs" / "flower_opt
 READER_TIMEOUT_S: Final = 300.0
 
 
-def interpreter(environ: Mapping[str, str]) -> str:
+def interpreter(app: str, environ: Mapping[str, str]) -> str:
     """Return the project's interpreter, else that of the ``celery`` command, else Cyme's own."""
     if named := environ.get("CYME_WATCH_PYTHON"):
         return named
     found = find_python([Path.cwd()], None, environ)
-    return (found.is_guess and _of_celery_command(environ)) or found.path
+    python = (found.is_guess and _of_celery_command(environ)) or found.path
+    # A configuration file alone can do without an interpreter that Cyme cannot use.
+    return sys.executable if not app and _is_too_old(python) else python
 
 
 def read_options(python: str, app: str, conf: str, environ: Mapping[str, str]) -> dict[str, Option]:
@@ -44,6 +47,11 @@ def read_options(python: str, app: str, conf: str, environ: Mapping[str, str]) -
     except OSError as exc:
         raise BadUsage(f"The interpreter {python} cannot be run: {exc.strerror}.") from None
     except (subprocess.TimeoutExpired, ValueError):
+        if _is_too_old(python):
+            raise BadUsage(
+                f"{python} is older than Python 3.8, so Cyme cannot load {app or 'a file'} with "
+                "it. Leave -A out, and name the broker in CELERY_BROKER_URL."
+            ) from None
         raise BadUsage(f"{python} did not report the options of {app or conf}.") from None
     if "error" in answer:
         raise BadUsage(
@@ -51,6 +59,10 @@ def read_options(python: str, app: str, conf: str, environ: Mapping[str, str]) -
             "another."
         )
     return of_variables(answer["variables"]) | of_configuration(answer["values"], answer["file"])
+
+
+def _is_too_old(python: str) -> bool:
+    return Interpreter(python, "").fails_at("import sys; sys.exit(sys.version_info < (3, 8))")
 
 
 def _of_celery_command(environ: Mapping[str, str]) -> str:

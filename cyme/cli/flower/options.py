@@ -162,8 +162,11 @@ def _switch(is_on: bool) -> str:
 
 def _switch_in(variable: str, value: str) -> str:
     word = value.strip().lower()
+    # A list in Compose keeps its quotes. Flower 0.9 starts with them, but they open no API.
+    if not variable.lower().endswith(OPEN_API):
+        word = word.strip("\"'")
     if word not in _ON_IN_VARIABLE | _OFF_IN_VARIABLE:
-        raise BadUsage(f"{variable} must be true or false.")
+        raise BadUsage(f"{variable} must be true or false, without quotes.")
     return _switch(word in _ON_IN_VARIABLE)
 
 

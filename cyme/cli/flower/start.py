@@ -46,7 +46,7 @@ def watch_environment(
     if app or value_of(options, "conf") or Path(_USUAL_FILE).exists():
         from cyme.cli.flower import application  # noqa: PLC0415 - slow to import
 
-        python = application.interpreter(environ)
+        python = application.interpreter(app, environ)
         conf = value_of(line.options, "conf")
         options = application.read_options(python, app, conf, environ) | line.options
     translation.check(options)

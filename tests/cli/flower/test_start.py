@@ -193,3 +193,33 @@ def test_a_file_may_import_the_helper_of_format_task_without_flower(start, tmp_p
     )
     settings, _ = start("flower")
     assert (settings.address.port, settings.watch_show_arguments) == (7, False)
+
+
+def test_a_switch_may_keep_the_quotes_of_compose_unless_it_opens_the_api(start, cli, monkeypatch):
+    settings, _ = start("flower", FLOWER_DEBUG='"1"', FLOWER_READ_ONLY="'true'")
+    assert (settings.loglevel, settings.read_only) == ("DEBUG", True)
+    monkeypatch.setenv("FLOWER_UNAUTHENTICATED_API", '"true"')
+    assert "without quotes" in cli("flower", code=Exit.USAGE).err
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize(("version", "is_old"), [((3, 7), True), ((3, 8), False)])
+def test_only_an_old_python_is_blamed_for_a_missing_answer(
+    start, cli, monkeypatch, tmp_path, version, is_old
+):
+    (tmp_path / "sitecustomize.py").write_text(
+        f"import os, sys\nsys.version_info = {version}\nif sys.argv != ['-c']: os._exit(1)"
+    )
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
+    assert ("older than Python 3.8" in cli("-A shop flower", code=Exit.USAGE).err) == is_old
+
+
+@pytest.mark.processes
+def test_a_file_needs_no_old_python_without_an_application(start, monkeypatch, tmp_path):
+    old = tmp_path / "old/bin/python"
+    old.parent.mkdir(parents=True)
+    old.write_text("#!/bin/sh\nexit 1")
+    old.chmod(0o755)
+    (tmp_path / "flowerconfig.py").write_text("port = 7")
+    monkeypatch.delenv("CYME_WATCH_PYTHON")
+    assert start("flower", VIRTUAL_ENV=str(tmp_path / "old"))[0].address.port == 7
