@@ -6,6 +6,7 @@ from urllib.parse import parse_qs, urlsplit
 
 import yaml
 
+from cyme.cli.flower.translation import USUAL_PORT
 from cyme.client import fleet
 
 EXAMPLES = Path(__file__).parents[2] / "docs/containers"
@@ -51,3 +52,12 @@ def test_each_root_is_read_only():
         assert container["securityContext"]["readOnlyRootFilesystem"]
     services = yaml.safe_load((EXAMPLES / "compose.yaml").read_text())["services"]
     assert all(each["read_only"] for each in services.values())
+
+
+def test_the_ingress_of_flower_leads_to_its_usual_port():
+    pod = specs("flower.yaml", "Deployment")["flower"]["template"]
+    (rule,) = specs("flower.yaml", "Ingress")["flower"]["rules"]
+    backend = rule["http"]["paths"][0]["backend"]["service"]
+    service = specs("flower.yaml", "Service")[backend["name"]]
+    assert service["selector"] == pod["metadata"]["labels"]
+    assert backend["port"]["number"] == service["ports"][0]["port"] == int(USUAL_PORT)
