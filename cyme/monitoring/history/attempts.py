@@ -24,7 +24,7 @@ INSERT INTO attempts (
     uuid, is_note, at, position, state, started, ended, app, worker, "release",
     exception, traceback, next_cause, next_by, next_at
 ) VALUES {}
-ON CONFLICT DO UPDATE SET
+ON CONFLICT (uuid, is_note, at) DO UPDATE SET
     position = excluded.position, state = excluded.state, ended = excluded.ended,
     exception = excluded.exception, traceback = excluded.traceback,
     next_cause = excluded.next_cause, next_by = excluded.next_by, next_at = excluded.next_at

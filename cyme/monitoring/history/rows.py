@@ -57,7 +57,7 @@ SELECT json_group_array(json_array(number, id)) FROM wanted CROSS JOIN labels US
 
 _INSERT_TEXTS: Final = """
 INSERT INTO texts VALUES {}
-ON CONFLICT DO UPDATE SET day = excluded.day WHERE day < excluded.day
+ON CONFLICT (id) DO UPDATE SET day = excluded.day WHERE day < excluded.day
 """
 
 _AT_POSITIONS: Final = "position IN (SELECT value FROM json_each(?))"
@@ -71,7 +71,7 @@ _SUMS: Final = ("ended", "failed", "retried", "runs", "run_ms", "waits", "wait_m
 _MAXIMA: Final = ("run_ms_max", "wait_ms_max")
 
 _OR_ADD: Final = f"""
-ON CONFLICT DO UPDATE SET
+ON CONFLICT (minute, app, queue, name) DO UPDATE SET
 {", ".join(f"{each} = {each} + excluded.{each}" for each in _SUMS)},
 {", ".join(f"{each} = max({each}, excluded.{each})" for each in _MAXIMA)}
 """
@@ -79,7 +79,8 @@ ON CONFLICT DO UPDATE SET
 _COUNT: Final = f"INSERT INTO minutes {MINUTES.format(which=_AT_POSITIONS)} {_OR_ADD}"
 
 _CATCH_UP: Final = f"""
-INSERT INTO minutes {MINUTES.format(which="position >= ?")} ON CONFLICT DO UPDATE SET
+INSERT INTO minutes {MINUTES.format(which="position >= ?")}
+ON CONFLICT (minute, app, queue, name) DO UPDATE SET
 {", ".join(f"{each} = excluded.{each}" for each in (*_SUMS, *_MAXIMA))}
 WHERE excluded.ended > ended
 """

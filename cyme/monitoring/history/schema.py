@@ -249,7 +249,7 @@ def _opened(path: Path) -> sqlite3.Connection:
 
 
 def _prepare(db: sqlite3.Connection) -> None:
-    is_new = db.execute("SELECT count(*) FROM sqlite_schema").fetchone() == (0,)
+    is_new = db.execute("SELECT count(*) FROM sqlite_master").fetchone() == (0,)
     if is_new:
         db.execute("PRAGMA auto_vacuum = INCREMENTAL")
     db.execute("PRAGMA journal_mode = WAL")

@@ -176,7 +176,7 @@ def _add(db: sqlite3.Connection, part: Part, tasks: Sequence[tuple[int, str]], c
     words = [each for each in set().union(*terms.values()) if not _is_number(each)]
     db.execute(
         "INSERT INTO vocabulary SELECT value, ? FROM json_each(?) WHERE true"
-        " ON CONFLICT DO UPDATE SET last = excluded.last WHERE last < excluded.last",
+        " ON CONFLICT (word) DO UPDATE SET last = excluded.last WHERE last < excluded.last",
         (tasks[-1][0], json.dumps(words)),
     )
     db.execute(

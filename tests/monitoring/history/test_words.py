@@ -159,7 +159,7 @@ def test_a_file_with_an_index_works_in_an_sqlite_without_fts5(tmp_path, monkeypa
     history.close()
     with closing(sqlite3.connect(history.path)) as db, db:
         db.execute("PRAGMA writable_schema = ON")
-        db.execute("UPDATE sqlite_schema SET sql = replace(sql, 'USING fts5', 'USING absent')")
+        db.execute("UPDATE sqlite_master SET sql = replace(sql, 'USING fts5', 'USING absent')")
     monkeypatch.setattr(words, "has_fts5", lambda: False)
     history.write([order(90)], NOW + 90)
     assert found(history, "customer") == [order(90), order(1)]
@@ -174,7 +174,7 @@ def test_the_words_of_expired_tasks_go(tmp_path):
     history.write([task(90, args="('bob',)")], NOW + 90)
     history.write([], NOW + 150)
     assert rows(history, "SELECT word FROM vocabulary") == [("bob",)]
-    assert rows(history, "SELECT name FROM sqlite_schema WHERE name GLOB 'words_?'") == [
+    assert rows(history, "SELECT name FROM sqlite_master WHERE name GLOB 'words_?'") == [
         ("words_2",)
     ]
 

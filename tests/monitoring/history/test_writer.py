@@ -171,7 +171,7 @@ def test_a_file_that_is_damaged_later_is_replaced(tmp_path):
     history.close()
     path = tmp_path / "tasks.sqlite"
     with closing(sqlite3.connect(path)) as db:
-        (page,) = db.execute("SELECT rootpage FROM sqlite_schema WHERE name = 'tasks'").fetchone()
+        (page,) = db.execute("SELECT rootpage FROM sqlite_master WHERE name = 'tasks'").fetchone()
     with path.open("r+b") as file:
         file.seek((page - 1) * 4096)
         file.write(b"x" * 4096)
