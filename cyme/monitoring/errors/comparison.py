@@ -6,8 +6,9 @@ The first rule that applies decides:
 2. An exception in ``throws`` is an outcome. A higher share of it may be meant, so that is a doubt.
 3. A rate that has risen with strong evidence is a fault, if it is more than a burst: the earlier
    code succeeds beside it, or it lasts. Until that is known, it is pending.
-4. A new kind is a doubt, whatever else the task raises. So is a rise with suggestive evidence,
-   unless the earlier code has the same rate meanwhile.
+4. A new kind that seems to be a renamed or moved one needs more runs, and is no doubt.
+5. Any other new kind is a doubt, whatever else the task raises. So is a rise with suggestive
+   evidence, unless the earlier code has the same rate meanwhile.
 """
 
 from __future__ import annotations
@@ -48,6 +49,7 @@ class Severity(IntEnum):
 
     USUAL = auto()
     EXCUSED = auto()  # an outage explains it
+    UNCONFIRMED = auto()  # no doubt, but more runs may raise one
     DOUBT = auto()
     OPEN = auto()  # a doubt that more runs may settle
     PENDING = auto()  # a fault, unless it passes soon
@@ -192,6 +194,8 @@ class _Test:
         last_at = self._last_error_at
         clean_runs = sum(each.runs for each in self.samples.new if each.first_at > last_at)
         is_settled = clean_runs >= SETTLING_RUNS or self.samples.due_at == inf
+        if self.samples.seems_renamed:
+            return Severity.USUAL if is_settled else Severity.UNCONFIRMED
         return Severity.DOUBT if is_settled else Severity.OPEN
 
     def _seems_to_have_risen(self) -> bool:

@@ -25,6 +25,9 @@ SUGGESTIVE: Final = 10.0
 STRONG: Final = 100.0
 DECISIVE: Final = 100_000.0
 
+#: Below this factor, the baseline explains a count better than a change does.
+EVEN: Final = 1.0
+
 #: The least effect size: the odds of a hit must grow by this factor. Real rates drift, which many
 #: runs would prove.
 ODDS_RATIO_MIN: Final = 2.0

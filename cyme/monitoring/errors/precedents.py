@@ -21,11 +21,13 @@ from itertools import takewhile
 
 from cyme.monitoring.errors.evidence import (
     ERRORS_MIN,
+    EVEN,
     ODDS_RATIO_MIN,
     STRONG,
     SUGGESTIVE,
     Count,
     has_changed,
+    has_risen,
     has_stopped,
     total,
 )
@@ -76,6 +78,18 @@ def has_replaced(
     is_related = all(_are_related(record.kinds[key], record.kinds[it]) for it in earlier_keys)
     threshold = SUGGESTIVE if is_related else STRONG
     return has_stopped(after.runs, before, threshold) and not has_changed(after, before, SUGGESTIVE)
+
+
+def seems_to_replace(
+    record: NameRecord, key: str, old: Sequence[Period], new: Sequence[Period]
+) -> bool:
+    """Return whether a kind has the rate of related predecessors, which need not be overdue."""
+    earlier_keys = predecessors(record, key, old, new)
+    if not any(_are_related(record.kinds[key], record.kinds[it]) for it in earlier_keys):
+        return False
+    before = count_of(earlier_keys, old)
+    after = count_of((key,), new)
+    return not (has_risen(after, before, EVEN) or has_risen(before, after, SUGGESTIVE))
 
 
 def in_other_tasks(key: str, kind: Kind, others: Iterable[Sequence[Period]]) -> Count:

@@ -82,6 +82,7 @@ class Samples:
         old: The runs of the earlier code, of which ``baseline`` counts the latest.
         precedent: The count of an earlier error that a new kind may continue; else no runs.
         is_new: Whether the earlier code has not raised it, as far as is known.
+        seems_renamed: Whether it is probably an earlier error with another class or place.
         has_succeeded: Whether the task has succeeded on the release.
         has_outage: Whether an outage explains some of its errors.
         due_at: When its retries have had their time; never if a task has recovered.
@@ -94,6 +95,7 @@ class Samples:
     baseline: Count
     precedent: Count
     is_new: bool
+    seems_renamed: bool
     has_succeeded: bool
     has_outage: bool
     due_at: float
@@ -182,6 +184,7 @@ class _Task:
                 baseline=total(measure(each, earlier_keys) for each in baseline),
                 precedent=Count() if is_known else self._precedent(key),
                 is_new=not (is_known or self._is_as_in_other_task(key)),
+                seems_renamed=not is_known and self._seems_renamed(key),
                 has_succeeded=self._has_succeeded,
                 has_outage=total(unexplained) != total(new),
                 due_at=due_at,
@@ -200,6 +203,10 @@ class _Task:
         if key in self._known or not precedents.has_replaced(*question):
             return set()
         return precedents.predecessors(*question)
+
+    def _seems_renamed(self, key: str) -> bool:
+        question = self._record, key, self._baseline, self._new
+        return self._has_succeeded and precedents.seems_to_replace(*question)
 
     def _precedent(self, key: str) -> Count:
         """A task that only fails needs none, because it used to succeed between its errors."""

@@ -2,6 +2,8 @@
 
 import pytest
 
+from cyme.features.releases.rules.errors import judged
+from cyme.monitoring.errors.samples import Sides
 from tests.rules.errors.story import Story, healthy
 
 ELSEWHERE = "bank.py:3 in call"
@@ -18,11 +20,22 @@ def severities(story, pattern, **more):
     return [story.new(letter, **more).severity() for letter in pattern]
 
 
-@pytest.mark.parametrize("place", ["t.py:9 in pay", ELSEWHERE])
-def test_a_renamed_error_is_that_error_once_the_old_one_is_overdue(place):
+@pytest.mark.parametrize(
+    ("place", "first"), [("t.py:9 in pay", "UNCONFIRMED"), (ELSEWHERE, "OPEN")]
+)
+def test_a_renamed_error_is_that_error_once_the_old_one_is_overdue(place, first):
     seen = severities(flaky(), RENAMED * 10, place=place)
-    assert (seen[9], seen[-1]) == ("OPEN", "USUAL")
+    assert (seen[9], seen[-1]) == (first, "USUAL")
     assert max(seen.count("PENDING"), seen.count("FAULT")) == 0
+
+
+def test_a_few_runs_at_the_rate_of_a_related_error_lengthen_a_trial_without_a_doubt():
+    def verdict(story):
+        found = judged(list(story.record), Sides(release=2), story.now)
+        return found.is_open, len(found.doubts)
+
+    assert verdict(flaky().new("...K")) == (True, 0)
+    assert verdict(Story().old(("." * 49 + "V") * 6).new("...K")) == (True, 1)
 
 
 def test_an_unrelated_error_needs_more_evidence_that_the_old_one_has_stopped():

@@ -19,9 +19,9 @@ class ErrorVerdict:
     Attributes:
         fault: The error that fails the release.
         pending: An error that will fail it, unless it passes soon.
-        is_open: Whether more runs may settle one of the doubts.
+        is_open: Whether more runs may settle or raise a doubt.
         excused: The classes of the errors that the earlier code raised at the same time.
-        succeeded: The tasks that have succeeded on the new code.
+        succeeded: The tasks that have succeeded on the new code, or raised ``Ignore``.
         unseen: The tasks of the earlier code that have not ended on the new one, the latest first.
         work: What the tasks do differently, apart from their errors.
     """
@@ -48,12 +48,13 @@ def judged(records: Sequence[NameRecord], sides: Sides, now: float) -> ErrorVerd
         return tuple(each.samples.text(title) for each in results if each.severity >= least)
 
     excused = (each.samples.kind for each in results if each.severity is Severity.EXCUSED)
+    is_unconfirmed = any(each.severity is Severity.UNCONFIRMED for each in results)
     latest_first = sorted(records, key=lambda each: -each.last_at)
     return ErrorVerdict(
         fault=next(iter(texts(Severity.FAULT)), ""),
         pending=next(iter(texts(Severity.PENDING)), ""),
         doubts=texts(Severity.DOUBT),
-        is_open=bool(texts(Severity.OPEN)),
+        is_open=is_unconfirmed or bool(texts(Severity.OPEN)),
         excused=tuple(each.class_name for each in excused),
         succeeded=frozenset(each.name for each in records if _has_succeeded(each, sides)),
         unseen=tuple(it.name for it in latest_first if it.succeeded and not _has_run(it, sides)),
@@ -66,4 +67,5 @@ def _has_run(record: NameRecord, sides: Sides) -> bool:
 
 
 def _has_succeeded(record: NameRecord, sides: Sides) -> bool:
-    return any(each.succeeded and each.first_at >= sides.since for each in sides.new(record))
+    periods = (each for each in sides.new(record) if each.first_at >= sides.since)
+    return any(each.succeeded or each.work.ignored for each in periods)
