@@ -57,6 +57,7 @@ def test_only_the_cancelled_task_is_discarded(worker, file, named, way, is_recei
     assert (worker.ran, worker.unacknowledged(), worker.queued()) == (["t2"], [], [])
     (event,) = worker.events.of("task-revoked")
     assert (event["name"], event["queue"], event["group_id"]) == ("pay", "celery", "g1")
+    assert event.keys() >= {"root_id", "parent_id", "retries"}
     assert worker.semaphore.release.call_count == is_received, "its slot is free again"
     assert "t1" not in state.revoked
 

@@ -180,6 +180,24 @@ def test_good_code_stays_and_broken_code_goes_back_with_an_alert():
     assert "release-failed" in {each.data["alert"] for each in branch.alerts()}
 
 
+@pytest.mark.parametrize("is_attached", [False, True])
+def test_other_work_is_a_doubt_that_does_not_lengthen_the_trial(is_attached):
+    receipt = replace(KIND, name="shop.receipt")
+    index = replace(KIND, name="shop.index")
+    code = {KIND.name: TaskCode(sends=(receipt,))}
+    flows = Flow(KIND, 2), Flow(index, 2)
+    with playing(flows=flows, code=code, is_attached=is_attached) as (player, branch, _):
+        gevent.sleep(40)
+        player.install("/srv/quiet", Code({index.name: TaskCode(discard=Discard.IGNORED)}))
+        release = branch.deploy("/srv/quiet")
+    assert release.state == "done"
+    assert sorted(release.doubts) == [
+        "shop.index ends as ignored in 100 % of its tasks (before: 0 %)",
+        "shop.pay sent 1.0 shop.receipt a run, and now sends none",
+    ]
+    assert release.updated_at - release.created_at < 45
+
+
 def test_a_batch_that_takes_a_while_to_send_wakes_nobody_and_leaves_no_doubt():
     batch = Burst(replace(KIND, name="shop.mail", median_s=0.5), 2000, Span(200, 240))
     traffic = Traffic(seed=0, length_s=400, flows=(Flow(KIND, 1),), bursts=(batch,))

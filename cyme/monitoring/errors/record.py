@@ -1,4 +1,4 @@
-"""Counts how the runs of each task name end.
+"""Counts how the runs of each task name end, and their work.
 
 Laws:
 

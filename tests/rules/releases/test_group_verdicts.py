@@ -155,7 +155,7 @@ def errors():
     ("changes", "has_fault", "unseen"),
     [
         ({}, True, ()),
-        ({"nodes": {"a"}}, False, ()),
+        ({"nodes": {"a"}}, False, ("pay",)),
         ({"nodes": {"a"}, "failing": {"pay"}}, True, ()),
         ({"since": 200.0}, False, ("pay",)),
         ({"names": {"mail"}}, True, ("mail",)),
