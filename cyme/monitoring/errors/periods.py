@@ -95,6 +95,10 @@ class Period(Struct, array_like=True, gc=False):
                 self.errors[kind] = self.errors.get(kind, Errors()) + errors
 
     @property
+    def has_endings(self) -> bool:
+        return bool(self.succeeded or self.errors)
+
+    @property
     def runs(self) -> int:
         return self.succeeded + sum(each.tasks for each in self.errors.values())
 

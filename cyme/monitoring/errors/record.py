@@ -36,7 +36,7 @@ QUEUES_MAX: Final = 50
 WORKERS_MAX: Final = 10
 BURSTS_MAX: Final = 10
 
-#: An excerpt has this many periods from before its start. They show an outage that is under way.
+#: An excerpt has this many periods with runs from before its start, to show an ongoing outage.
 LEAD_PERIODS: Final = 10
 
 _MESSAGE_CHARS_MAX: Final = 100
@@ -152,8 +152,10 @@ class NameRecord(Struct, array_like=True):
 
     def excerpt(self, since: float) -> NameRecord:
         """Return the record with one period for each release before some time."""
-        earlier = sum(each.last_at < since for each in self.periods)
-        cut = max(0, earlier - LEAD_PERIODS) if self.streak or self.kinds else earlier
+        cut = sum(each.last_at < since for each in self.periods)
+        if self.kinds:
+            with_endings = [at for at in range(cut) if self.periods[at].has_endings]
+            cut = min(with_endings[-LEAD_PERIODS:], default=cut)
         periods = [*joined(self.periods[:cut], lambda _: None), *self.periods[cut:]]
         return structs.replace(self, periods=periods)
 

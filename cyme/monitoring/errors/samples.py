@@ -262,7 +262,7 @@ class _Task:
 
 
 def _with_endings(periods: Iterable[Period]) -> list[Period]:
-    return [each for each in periods if each.succeeded or each.errors]
+    return [each for each in periods if each.has_endings]
 
 
 def _since_arrival(keys: Collection[str], baseline: Sequence[Period]) -> Sequence[Period]:

@@ -89,7 +89,7 @@ def test_failures_outlast_the_counts_and_do_not_look_like_an_outage(town, sink):
     sink.on_backlog(0.0, 0.0)
     assert listed(town) == {"bad": "FAILURE", "long": "STARTED"}
     assert reasons(town) == [Reason.EVENTS_DROPPED]
-    assert list(town.leader.service.telemetry.errors) == []
+    assert not any(it.runs for each in town.leader.service.telemetry.errors for it in each.periods)
 
 
 def test_no_task_stays_started_after_a_gap_and_one_that_goes_on_returns(town, sink):

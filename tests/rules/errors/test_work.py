@@ -6,10 +6,13 @@ import msgspec
 import pytest
 
 from cyme.models.task_events import EXPIRED
+from cyme.monitoring.errors.parents import Origin
 from cyme.monitoring.errors.periods import PERIODS_MAX, Period
 from cyme.monitoring.errors.work import SENT_NAMES_MAX, Sends, Work
 from cyme.monitoring.errors.work_changes import median_s
+from cyme.monitoring.performance.runs import Series
 from tests.rules.errors.shop import Shop
+from tests.rules.errors.story import healthy
 
 
 @pytest.mark.parametrize("order", list(permutations(["end", "a", "b", "c"]))[::5])
@@ -91,6 +94,14 @@ def test_coarser_periods_keep_the_work_of_each_group():
 def test_the_median_is_near_and_ignores_outliers(run_s):
     work = Shop().orders(9, run_s=run_s).orders(1, run_s=0).orders(1, run_s=1e300).work("order")
     assert median_s(work) == pytest.approx(run_s, rel=0.2)
+
+
+def test_arrivals_do_not_push_the_latest_runs_out_of_an_excerpt():
+    story = healthy(50).old("CC")
+    for _ in range(20):
+        story.record.add_work(Origin(Series("shop", "pay", 0)), Work(arrived=1), story.wait(1).now)
+    periods = story.pay.excerpt(story.now).periods
+    assert [each.runs for each in periods if each.errors] == [1, 1]
 
 
 def test_a_period_of_an_earlier_cyme_has_no_work():

@@ -30,12 +30,16 @@ def life(kinds=LIFE, uuid="u", node="w1", **more):
 
 def state_after(events, *, is_joined):
     ledger = TaskLedger()
+    arrivals = []
     for each in Successes(ledger.recents.find).join(events, 99) if is_joined else events:
-        (ledger.take_successes if isinstance(each, list) else ledger.take)(each, 10.0)
+        is_batch = isinstance(each, list)
+        tasks = ledger.take_successes(each, 10.0) if is_batch else [ledger.take(each, 10.0)]
+        arrivals += [task.uuid for task in tasks if task and task.name and task.has_just_arrived]
     ledger.take(WorkerEvent("w2", 20.0, online=True), 20.0)
     by_name = ledger.outcomes.by_name
     return (
-        {each.uuid: asdict(each) | {"heard": 0} for each in ledger.recents},
+        {each.uuid: asdict(each) | {"heard": 0, "has_just_arrived": 0} for each in ledger.recents},
+        sorted(arrivals),
         set(ledger.counts()),
         ledger.totals(20.0),
         ledger.workers(20.0),
