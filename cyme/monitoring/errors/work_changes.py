@@ -20,9 +20,9 @@ from cyme.monitoring.performance.changes import RISES_MIN
 #: The tasks that a run sends must rise or fall by this factor.
 SENDS_FACTOR_MIN: Final = 1.5
 
-#: The median duration must rise by this factor, and by this many seconds.
-SLOWDOWN_FACTOR_MIN: Final = 2.0
-SLOWDOWN_S_MIN: Final = 0.02
+#: The median duration must rise by one of these factors, and by as many seconds. A short task needs
+#: the larger factor, because workers that start take the processor from it.
+SLOWDOWNS_MIN: Final = ((2.0, 0.5), (3.0, 0.02))
 
 #: A new process grows now and then, at its largest input so far. A leak grows it in most runs.
 GROWN_SHARE_MIN: Final = 0.5
@@ -65,13 +65,23 @@ def changed_sends(old: Work, new: Work, name: str) -> Shift | None:
     return Shift(before, after, new.done, fmean(factors))
 
 
+def changed_fan_out(old: Work, new: Work, name: str) -> Shift | None:
+    """Compare only the runs whose tasks have arrived. A backlog does not bias that figure."""
+    return changed_sends(_of_senders(old, name), _of_senders(new, name), name)
+
+
+def _of_senders(work: Work, name: str) -> Work:
+    sends = work.sent.get(name, Sends())
+    return Work(done=max(sends.runs, default=0), sent={name: sends})
+
+
 def slowdown(old: Work, new: Work) -> Shift | None:
     """Compare the median durations, in seconds."""
     if not (old.durations and new.durations):
         return None
     before = median_s(old)
     after = median_s(new)
-    if after < max(SLOWDOWN_FACTOR_MIN * before, before + SLOWDOWN_S_MIN):
+    if all(after < max(factor * before, before + rise_s) for factor, rise_s in SLOWDOWNS_MIN):
         return None
     limits = [_median_bucket(old) + each * BUCKETS_PER_DOUBLING for each in _DOUBLINGS]
     factors = (bayes_factor(_longer(new, each), _longer(old, each)) for each in limits)

@@ -28,7 +28,7 @@ def is_open(shop, *, has_backlog=False):
     ("change", "doubt"),
     [
         ({"receipts": 0}, "order sent 1.0 receipt a run, and now sends none"),
-        ({"receipts": 2}, "order sent 1.0 receipt a run, and now sends 2.0"),
+        ({"receipts": 2}, "order sent 1.0 receipt at a time, and now sends 2.0"),
         ({"run_s": 0.6}, "order took about 0.11 s, and now takes about 0.59 s"),
         ({"kept_mb": 4}, "order kept 0.0 MB of memory a run, and now keeps 4.0 MB"),
         ({"countdown_s": 3600}, "order waits for a later ETA in 100 % of its tasks (before: 0 %)"),
@@ -47,7 +47,7 @@ def test_a_change_lengthens_the_trial_until_it_is_a_doubt(change, doubt):
     [
         ({"receipts": 0}, {"receipts": 1}),
         ({"receipts": 7}, {"receipts": 8}),
-        ({}, {"run_s": 0.15}),
+        ({}, {"run_s": 0.27}),
         ({}, {"run_s": 0.01}),
         ({"run_s": 0.002}, {"run_s": 0.01}),
         ({"kept_mb": 4}, {"kept_mb": 4}),
@@ -87,6 +87,15 @@ def test_a_backlog_may_hide_the_sent_tasks():
     assert doubts(shop, has_backlog=True) == [
         "order sent 1.0 receipt a run, and now sends 0.25, unless they still wait in a queue"
     ]
+
+
+def test_a_backlog_hides_no_doubled_task():
+    shop = Shop().orders(100).orders(10, release=2, receipts=2).orders(10, release=2, receipts=0)
+    assert doubts(shop, has_backlog=True) == ["order sent 1.0 receipt at a time, and now sends 2.0"]
+
+
+def test_a_long_task_is_slow_at_a_smaller_factor():
+    assert doubts(Shop().orders(50, run_s=1).orders(20, release=2, run_s=2.9))
 
 
 def test_a_trial_does_not_wait_for_a_task_that_is_no_longer_sent():

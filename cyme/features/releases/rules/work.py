@@ -12,7 +12,7 @@ Laws:
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -102,18 +102,27 @@ class _Task(NamedTuple):
             yield self._change(shift, f"kept {before} of memory a run, and now keeps {after}")
 
     def _sends(self, name: str) -> Iterator[WorkChange]:
+        fan_out = self._fan_out(name)
+        per_run = self._sends_per_run(name)
+        changes = [each for each in (fan_out, per_run) if each]
+        if changes:
+            yield max(changes, key=lambda each: each.is_certain)
+
+    def _fan_out(self, name: str) -> WorkChange | None:
+        shift = self._shift(partial(work_changes.changed_fan_out, name=name))
+        return self._change(shift, _sent(shift, f"{name} at a time")) if shift else None
+
+    def _sends_per_run(self, name: str) -> WorkChange | None:
         test = partial(work_changes.changed_sends, name=name)
         shift = self._shift(test)
         if shift is None:
-            return
-        after = _number(shift.after)
-        words = f"sent {_number(shift.before)} {name} a run, and now sends {after}"
+            return None
+        change = self._change(shift, _sent(shift, f"{name} a run"))
         if shift.after > shift.before:
-            yield self._change(shift, words)
-            return
+            return change
         settled = test(self.old, self.settled)
         is_certain = settled is not None and settled.after < settled.before and _is_certain(settled)
-        yield WorkChange(text=f"{self.name} {words}", is_certain=is_certain, missing=name)
+        return replace(change, is_certain=is_certain, missing=name)
 
     def _shift(self, test: _Test) -> Shift | None:
         shift = test(self.old, self.new)
@@ -161,6 +170,10 @@ def _is_certain(shift: Shift) -> bool:
 
 def _shares(shift: Shift) -> str:
     return f"{100 * shift.after:.0f} % of its tasks (before: {100 * shift.before:.0f} %)"
+
+
+def _sent(shift: Shift, unit: str) -> str:
+    return f"sent {_number(shift.before)} {unit}, and now sends {_number(shift.after)}"
 
 
 def _number(mean: float) -> str:
