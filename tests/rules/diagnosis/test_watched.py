@@ -263,6 +263,13 @@ def account(watch, *, acks_late=True, task="", **longest_s):
     )
 
 
+def test_a_task_that_has_raised_ignore_is_not_left_behind():
+    watch = with_task()
+    watch.ledger.take(WorkerEvent("c@a", watch.now, online=True, ignored="t1"), watch.now)
+    assert account(watch.end("c@a").wait(200), acks_late=False).notes == ()
+    assert account(with_task().end("c@a").wait(200), acks_late=False).notes
+
+
 def test_the_task_of_a_worker_that_has_shut_down_is_accounted_for():
     assert account(with_task()).notes == ()
     watch = with_task().end("c@a")

@@ -112,6 +112,13 @@ def test_a_slowdown_that_the_earlier_code_shares_is_no_doubt(old_run_s, count):
     assert len(doubts(shop)) == count
 
 
+def test_a_later_eta_is_a_doubt_although_old_workers_get_such_tasks_too():
+    shop = Shop().orders(200)
+    for release in [2, 0] * 10:
+        shop.orders(1, release=release, countdown_s=900)
+    assert doubts(shop)
+
+
 def test_only_the_release_that_brought_a_change_is_doubted():
     shop = Shop().orders(200).orders(20, release=1, receipts=0).orders(20, release=2, receipts=0)
     assert not doubts(shop)

@@ -149,7 +149,7 @@ def left_behind(
     """Yield the tasks that began in a process which is gone, and that have no outcome."""
     by_node = {each.node: each for each in pasts}
     unacknowledged = {each.uuid for each in inspection.unacknowledged}
-    for task in tasks:
+    for task in (each for each in tasks if not each.is_ignored):
         past = by_node.get(task.worker)
         if past is None or task.kind not in {TaskEventKind.STARTED, TaskEventKind.LOST}:
             continue

@@ -90,7 +90,8 @@ class _Task(NamedTuple):
         for discard in Discard:
             if shift := self._shift(partial(work_changes.more_discarded, discard=discard)):
                 yield self._change(shift, f"ends as {discard} in {_shares(shift)}")
-        if shift := self._shift(work_changes.more_held):
+        # The sender sets the ETA, so old workers get the late tasks of the new code too.
+        if shift := self._shift(work_changes.more_held, is_controlled=False):
             yield self._change(shift, f"waits for a later ETA in {_shares(shift)}")
         if shift := self._shift(work_changes.slowdown):
             before = fine_duration(shift.before)
@@ -124,11 +125,11 @@ class _Task(NamedTuple):
         is_certain = settled is not None and settled.after < settled.before and _is_certain(settled)
         return replace(change, is_certain=is_certain, missing=name)
 
-    def _shift(self, test: _Test) -> Shift | None:
+    def _shift(self, test: _Test, *, is_controlled: bool = True) -> Shift | None:
         shift = test(self.old, self.new)
         if shift is None or shift.evidence < SUGGESTIVE:
             return None
-        has_control = _tasks(self.beside) >= RUNS_MIN
+        has_control = is_controlled and _tasks(self.beside) >= RUNS_MIN
         if has_control and test(self.beside, self.new) is None:
             return None
         return shift
