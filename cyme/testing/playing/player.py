@@ -106,6 +106,7 @@ class Player(Scene):
                 self._queues.setdefault(each.queue, deque()).append(each)
             else:
                 self.unread[each.queue] += 1
+                self.unread_tasks.setdefault(each.queue, each.task.kind.name)
         self._deliver()
 
     def _put_back(self, messages: list[Delivery]) -> None:

@@ -156,9 +156,13 @@ class SceneBroker(FakeInspections):
     ) -> Sequence[StrayQueue]:
         unread = self._scene.unread
         names = unread.keys() - search.known
-        if self._scene.setup.is_amqp:  # RabbitMQ does not list its queues.
+        tasks = self._scene.unread_tasks
+        if self._scene.setup.is_amqp:  # RabbitMQ lists neither its queues nor their messages.
+            tasks = {}
             names &= set(search.guesses)
-        return [StrayQueue(name=name, depth=unread[name]) for name in sorted(names)]
+        return [
+            StrayQueue(name=it, depth=unread[it], task=tasks.get(it, "")) for it in sorted(names)
+        ]
 
     def tell_all(self, command: str, arguments: object, *, timeout_s: float) -> None:
         """The only such command switches events on, which all workers send anyway."""

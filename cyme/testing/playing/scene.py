@@ -76,6 +76,7 @@ class Scene(ABC):
         earlier: The replaced workers that finish their tasks.
         wanted: The directory of the code that each instance should run.
         unread: The number of messages in each queue that no worker consumes from.
+        unread_tasks: The name of the first task in each of those queues.
         on_failure: Each is called with an instance whose worker was killed.
     """
 
@@ -84,6 +85,7 @@ class Scene(ABC):
         self.names = tuple(sorted(set(names)))
         self.address = RABBITMQ if setup.is_amqp else BROKER
         self.unread: Counter[str] = Counter()
+        self.unread_tasks: dict[str, str] = {}
         self.listeners = FakeEventListeners()
         self.broker = BrokerView(up=True, since=clock.monotonic())
         self.workers: dict[str, Worker] = {}
