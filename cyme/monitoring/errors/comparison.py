@@ -2,7 +2,8 @@
 
 The first rule that applies decides:
 
-1. A new defect is a fault.
+1. A new defect is a fault. So is a new mismatch, if the task no longer succeeds or several
+   messages have it.
 2. An exception in ``throws`` is an outcome. A higher share of it may be meant, so that is a doubt.
 3. A rate that has risen with strong evidence is a fault, if it is more than a burst: the earlier
    code succeeds beside it, or it lasts. Until that is known, it is pending.
@@ -64,11 +65,12 @@ def compare(records: Sequence[NameRecord], sides: Sides, now: float) -> list[Res
     every = list(samples_of(records, sides))
     # New and known kinds are two families of tests, so flaky tasks do not hide a new error.
     family_sizes = Counter(each.is_new for each in every)
+    began_at = min((it.first_at for each in records for it in sides.new(each)), default=now)
 
     def tested(samples: Samples) -> Result:
         baseline = _baseline_of(samples, sides)
         threshold = STRONG * family_sizes[samples.is_new]
-        return Result(_Test(samples, baseline, threshold, now).severity(), samples)
+        return Result(_Test(samples, baseline, threshold, began_at, now).severity(), samples)
 
     results = [tested(each) for each in every]
     of_pools = [tested(each) for each in pooled(every)]
@@ -94,6 +96,7 @@ class _Test:
     samples: Samples
     baseline: Count
     threshold: float
+    began_at: float  # the first run of the release, of any task
     now: float
 
     def severity(self) -> Severity:
@@ -122,10 +125,20 @@ class _Test:
         return self.samples.baseline.runs > 0 and not self.samples.has_succeeded
 
     def _is_new_defect(self) -> bool:
-        if self.baseline.hits:
-            return False
-        nature = self.samples.kind.nature
-        return nature is Nature.DEFECT or (nature is Nature.MISMATCH and self._has_stopped_working)
+        if not self._is_new_mismatch():
+            return self.samples.kind.nature is Nature.DEFECT and not self.baseline.hits
+        count = self.samples.count
+        meanwhile = within(self.samples.old, self.began_at, inf)
+        if ODDS_RATIO_MIN * meanwhile.rate >= count.rate:
+            return False  # a sender's messages fit neither code
+        # Each message counts, because those that have waited may all fail within a second.
+        is_repeated = count.hits > 1 and has_risen(count, self.baseline, SUGGESTIVE)
+        return self._has_stopped_working or is_repeated
+
+    def _is_new_mismatch(self) -> bool:
+        """Old workers refuse the messages of a new signature too, which makes it no known error."""
+        meanwhile = total(each for each in self.samples.old if each.first_at >= self.began_at)
+        return self.samples.kind.nature is Nature.MISMATCH and self.baseline.hits <= meanwhile.hits
 
     def _severity_of_outcome(self) -> Severity:
         has_no_other = not self.samples.has_succeeded and self.samples.count.hits >= ERRORS_MIN
@@ -187,7 +200,7 @@ class _Test:
     # --- thin evidence --------------------------------------------------------------------------
 
     def _severity_of_doubt(self) -> Severity:
-        if not (self.samples.is_new or self._seems_to_have_risen()):
+        if not (self.samples.is_new or self._is_new_mismatch() or self._seems_to_have_risen()):
             return Severity.USUAL
         last_at = self._last_error_at
         clean_runs = sum(each.runs for each in self.samples.new if each.first_at > last_at)
