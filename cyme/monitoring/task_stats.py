@@ -15,7 +15,7 @@ from collections import Counter, defaultdict, deque
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import replace
 from itertools import chain
-from typing import Final
+from typing import Final, NamedTuple
 
 from cyme.latest import Latest
 from cyme.models.task_events import (
@@ -53,6 +53,7 @@ from cyme.monitoring.worker_clocks import WorkerClocks
 NAMES_MAX: Final = 200
 QUEUES_MAX: Final = 200
 EXCEPTIONS_MAX: Final = 50
+SENDS_MAX: Final = 10_000
 
 #: Maximum number of histograms of one kind.
 RUNTIME_ROWS_MAX: Final = 1_000
@@ -77,6 +78,14 @@ _RETRIED_S: Final = 60.0
 Durations = dict[tuple[str, str], Histogram]
 
 
+class Send(NamedTuple):
+    """A worker sends tasks to a queue. ``release`` is empty unless the worker names one."""
+
+    queue: str
+    node: str
+    release: str
+
+
 class TaskLedger:
     """The statistics of one broker's events. ``now`` is always in seconds since 1970 UTC.
 
@@ -88,6 +97,7 @@ class TaskLedger:
         waits: How long tasks waited from their sending or their ETA, if that is reported.
         destinations: The queues that workers send tasks to. Each has the first such worker, and
             the time of the latest notice.
+        sends: When each worker first named each of those queues.
     """
 
     def __init__(self) -> None:
@@ -103,6 +113,7 @@ class TaskLedger:
         self.waits: Durations = {}
         self.usage: dict[str, UsageCounters] = {}  # by name
         self.destinations: Latest[str, tuple[str, float]] = Latest(QUEUES_MAX)
+        self.sends: Latest[Send, float] = Latest(SENDS_MAX)
         self.clocks = WorkerClocks(WORKERS_MAX)
         self.reconciliation = Reconciliation()
         self._series = TaskSeries()
@@ -287,6 +298,9 @@ class TaskLedger:
     def _take_worker(self, event: WorkerEvent, now: float) -> None:
         if queue := event.sends_to:
             self.destinations[queue] = self.destinations.get(queue, (event.node,))[0], now
+            sender = self._workers.get(event.node)
+            send = Send(queue, event.node, sender.release if sender else "")
+            self.sends[send] = self.sends.get(send, now)
             return
         if event.ignored:
             task = self.recents.find(event.ignored)

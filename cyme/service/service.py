@@ -486,17 +486,18 @@ class Service:
         attached = AttachedFacts(
             context, watched, tasks, reports, self.missing_periods, brokers, self.telemetry
         )
+        inquiries = Inquiries(context, self.diagnoses, self.telemetry)
         self.attached_releases = AttachedReleases(
             context,
             attached,
             writer,
             GroupReleaseWriter(context, writer),
             tasks,
+            inquiries,
             watched,
             self.telemetry,
         )
         self.verdicts = Verdicts(context, attached, writer, watched)
-        inquiries = Inquiries(context, self.diagnoses)
         self.release_driver = driver = ReleaseDriver(
             context,
             checks,
@@ -543,7 +544,9 @@ class Service:
             lambda: [*parts.lasting_findings(), *self.rotation.findings()],
             parts.clock_behind_s,
         )
-        queues = QueueFactFinder(context, self.queue_monitor, parts.inspections)
+        queues = QueueFactFinder(
+            context, self.queue_monitor, parts.inspections, self.unmanaged_workers
+        )
         outcomes = OutcomeFactFinder(
             context, self.application_runs, self.limits, reports, telemetry, self.error_reports
         )

@@ -45,7 +45,9 @@ def server(shop, monkeypatch):
 
 @pytest.fixture
 def finder(shop, server):
-    return QueueFactFinder(shop.context, shop.queue_monitor, shop.inspections)
+    return QueueFactFinder(
+        shop.context, shop.queue_monitor, shop.inspections, shop.service.unmanaged_workers
+    )
 
 
 @pytest.fixture

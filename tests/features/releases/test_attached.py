@@ -4,10 +4,12 @@ from dataclasses import replace
 from unittest.mock import Mock
 from uuid import uuid4
 
+import gevent
 import pytest
 
 from cyme.features.releases.attached import duty
 from cyme.models.branches import BranchInfo
+from cyme.models.inspection import StrayQueue, WorkerAnswer
 from cyme.models.records import ReleaseKind
 from cyme.models.releases import Verdict
 from cyme.models.running_workers import Announcement, WorkerProfile
@@ -66,6 +68,7 @@ class Platform:
             self.service.unmanaged_workers.list()
             self.service.watching.step()
             self.service.attached_releases.step()
+            gevent.idle()  # a diagnosis runs beside the steps
 
     def _work(self, node, profile, now):
         label = profile.announcement.release
@@ -106,6 +109,23 @@ def test_a_release_whose_tasks_succeed_is_good_after_its_trial(platform):
     assert not platform.judgement("v2").verdict.is_final
     platform.run(120)
     assert platform.judgement("v2", is_strict=True).verdict is Verdict.GOOD
+
+
+@pytest.mark.parametrize("gets_worker", [False, True])
+def test_a_release_fails_if_its_new_queue_gets_no_worker(platform, gets_worker):
+    platform.start("v2")
+    platform.run(STEP_S)
+    now = platform.house.clock.wall()
+    platform.deliver(WorkerEvent("v2@pod", now, online=True, sends_to="mail"))
+    platform.house.inspections.stray_queues = [StrayQueue(name="mail", depth=9, task="pay")]
+    platform.run(90)
+    assert platform.verdicts("v2") == {"celery": Verdict.PENDING}
+    for node in platform.workers:
+        platform.house.inspections.answers[node] = WorkerAnswer(queues=("celery",))
+    if gets_worker:
+        platform.start("v2", queue="mail")
+    platform.run(40)
+    assert platform.verdicts("v2")["celery"] is (Verdict.GOOD if gets_worker else Verdict.FAILED)
 
 
 def test_only_workers_that_run_or_have_just_left_lengthen_the_pause(platform, monkeypatch):

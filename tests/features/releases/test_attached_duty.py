@@ -10,6 +10,7 @@ from cyme.features.releases.attached import duty, use_cases
 from cyme.features.releases.attached.duty import WORKERS_RECONNECT_S, AttachedReleases
 from cyme.features.releases.attached.use_cases import VERDICT_POLL_S, Verdicts
 from cyme.features.releases.attached.writer import GroupReleaseWriter
+from cyme.features.releases.inquiries import Inquiries
 from cyme.features.releases.rules.noticing import REPLACED_S, AttachedWorker
 from cyme.features.releases.rules.verdicts import Judgement
 from cyme.features.releases.writer import ReleaseWriter
@@ -65,7 +66,7 @@ def step(shop, facts, writer, watched, telemetry):
     trial_tasks = Mock(default_watch_s=lambda _app: 60.0)
     groups = GroupReleaseWriter(shop.context, writer)
     return AttachedReleases(
-        shop.context, facts, writer, groups, trial_tasks, watched, telemetry
+        shop.context, facts, writer, groups, trial_tasks, Mock(spec=Inquiries), watched, telemetry
     ).step
 
 

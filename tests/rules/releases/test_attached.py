@@ -6,6 +6,7 @@ import pytest
 
 from cyme.features.diagnosis.rules.observations import failed_release
 from cyme.features.releases.rules.attached_trial import next_step
+from cyme.features.releases.rules.blame import Health
 from cyme.features.releases.rules.errors import ErrorVerdict
 from cyme.features.releases.rules.noticing import AttachedWorker
 from cyme.features.releases.rules.task_comparison import Comparison, Tally
@@ -56,7 +57,9 @@ def judged(workers, tasks, age_s):
     for _ in range(2):  # the first step may only note a crash
         if step.is_on_trial:
             everyone = [OLD, *workers]
-            step = next_step(step, ON_TRIAL, everyone, tasks, watched_s=age_s, now=200.0 + age_s)
+            step = next_step(
+                step, ON_TRIAL, everyone, tasks, Health(), watched_s=age_s, now=200.0 + age_s
+            )
     return step
 
 
@@ -171,6 +174,6 @@ def test_only_an_earlier_branch_cuts_a_trial_short():
 @pytest.mark.parametrize(("back_at", "verdict"), [(199.0, "failed"), (215.0, "pending")])
 def test_workers_that_an_outage_has_cut_off_have_not_crashed(back_at, verdict):
     step = next_step(
-        TRIAL, ON_TRIAL, [OLD, *KILLED], BUSY, watched_s=15, now=230.0, back_at=back_at
+        TRIAL, ON_TRIAL, [OLD, *KILLED], BUSY, Health(), watched_s=15, now=230.0, back_at=back_at
     )
     assert (step.verdict, step.doubts) == (verdict, ())

@@ -30,6 +30,7 @@ from cyme.monitoring.collector import LISTENERS_MAX
 from cyme.monitoring.queues import QueueMonitor
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.vitals import QueueVitals
+from cyme.reports.unmanaged_workers import UnmanagedWorkers
 from cyme.store.scaling import group_scalings_of, pause_of, scaling_of
 
 #: Maximum number of queues that are read afresh, and of guessed queue names that are tried.
@@ -58,6 +59,7 @@ class QueueFactFinder(UseCases):
 
     _queue_monitor: QueueMonitor
     _inspections: Inspections
+    _unmanaged_workers: UnmanagedWorkers
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -178,13 +180,15 @@ class QueueFactFinder(UseCases):
         consumers = 0 if asked.broker.kind.counts_consumers else None
         facts = [replace(each, consumed_at=asked.consumed_at.get(each.name, ())) for each in queues]
         for name, depth in depths.items():
-            sender = self._sender(ledger, name)
+            sender = self._sender(asked, ledger, name)
             facts.append(QueueFacts(name=name, depth=depth, consumers=consumers, sender=sender))
         return facts
 
-    def _sender(self, ledger: TaskLedger, queue: str) -> str:
+    def _sender(self, asked: Asked, ledger: TaskLedger, queue: str) -> str:
         node, _ = ledger.destinations.get(queue, ("", 0.0))
         instance = self._records.instance_or_tombstone(node.partition("@")[0])
+        if node and instance is None and self._unmanaged_workers.is_watched(asked.broker):
+            return self._unmanaged_workers.app_of(node)
         return instance.app if instance and self._records.app(instance.app) else ""
 
     def _remember(self, asked: Asked, name: str) -> None:

@@ -247,6 +247,7 @@ def _no_watched_worker(case: Case) -> Finding | None:
     seen += [f"workers consume from {each}" for each in alike[:1]]
     return Finding(
         cause=Cause.NO_CONSUMER,
+        app=case.queue.sender,
         reason=f"No worker consumes from {name}.",
         evidence=case.evidence(*seen),
         command=f"celery -A APP worker -Q {quote(name)}",

@@ -213,6 +213,7 @@ def _of_queue(case: Case) -> Diagnosis:
         state=_state(case),
         depth=case.queue.depth or 0,
         reserved=case.reserved,
+        backlogs=((case.queue.name, case.waiting),) if case.waiting else (),
     )
 
 

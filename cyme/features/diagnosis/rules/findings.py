@@ -226,6 +226,7 @@ class Diagnosis:
         is_whole: Whether the evidence covers everything in its scope.
         depth: The messages in the queues that it is about.
         reserved: The tasks of these queues that workers have taken and not begun.
+        backlogs: The sum of both for each queue in which tasks wait.
         has_basis: Marks a diagnosis between branches; see ``compatibility``.
         notes: Clauses about what is no finding, and is still worth knowing.
     """
@@ -237,6 +238,7 @@ class Diagnosis:
     is_whole: bool = True
     depth: int = 0
     reserved: int = 0
+    backlogs: tuple[tuple[str, int], ...] = ()
     basis: Basis = Basis()
     has_basis: bool = False
     notes: tuple[str, ...] = ()
@@ -321,6 +323,7 @@ def together(parts: Iterable[Diagnosis]) -> Diagnosis:
         is_whole=all(part.is_whole for part in every),
         depth=sum(part.depth for part in every),
         reserved=sum(part.reserved for part in every),
+        backlogs=tuple(each for part in every for each in part.backlogs),
         basis=sum((part.basis for part in every), Basis()),
         notes=tuple(dict.fromkeys(text for part in every for text in part.notes)),
     )

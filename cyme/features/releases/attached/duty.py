@@ -12,11 +12,14 @@ from dataclasses import replace
 from math import inf
 from typing import Final
 
+from cyme.brokers.keys import broker_key
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError
 from cyme.features.releases.attached.facts import AttachedFacts
 from cyme.features.releases.attached.writer import GroupReleaseWriter
-from cyme.features.releases.rules.attached_trial import next_step, workers_of
+from cyme.features.releases.inquiries import Inquiries
+from cyme.features.releases.rules.attached_trial import as_release, next_step, workers_of
+from cyme.features.releases.rules.group_queues import QueueUse
 from cyme.features.releases.rules.noticing import REPLACED_S, AttachedWorker, Change, Observation
 from cyme.features.releases.rules.verdicts import AppVerdicts
 from cyme.features.releases.trial_tasks import TrialTasks
@@ -31,6 +34,7 @@ from cyme.monitoring.performance.attached_runs import Announced
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.reports.unmanaged_workers import UnmanagedWorkers
 from cyme.store.group_releases import stored_histories
+from cyme.store.groups import stored_groups
 from cyme.timers import timer_s
 
 logger = logging.getLogger(__name__)
@@ -52,6 +56,7 @@ class AttachedReleases(UseCases):
     _release_writer: ReleaseWriter
     _group_writer: GroupReleaseWriter
     _trial_tasks: TrialTasks
+    _inquiries: Inquiries
     _unmanaged_workers: UnmanagedWorkers
     _telemetry: TaskMonitor
 
@@ -132,6 +137,10 @@ class AttachedReleases(UseCases):
                 break
             self._group_writer.note(app, change)
         self._sum_up(app, {each.label for each in trials} | self._drop_joined(app, workers))
+        if on_trial_in(stored_histories(self._records, app.name)):
+            self._inquiries.follow_groups(app.name)
+        else:
+            self._inquiries.forget_groups(app.name)
 
     def _drop_joined(self, app: App, workers: Sequence[AttachedWorker]) -> set[str]:
         """Delete the good verdicts on workers that have answered since, and return their labels."""
@@ -170,10 +179,33 @@ class AttachedReleases(UseCases):
         now = self._clock.wall()
         back_s = self._attached_facts.broker_back_s()
         watched_s = min(self._seen_s, back_s, now - trial.began_at)
+        scope = self._queue_use(app, workers).scope_of(trial, now)
+        health = self._inquiries.health_of_group(as_release(trial, record), tasks, scope)
         step = next_step(
-            trial, record, workers, tasks, watched_s=watched_s, now=now, back_at=now - back_s
+            trial,
+            record,
+            workers,
+            tasks,
+            health,
+            watched_s=watched_s,
+            now=now,
+            back_at=now - back_s,
         )
         self._group_writer.take_step(app, record, trial, step)
+
+    def _queue_use(self, app: App, workers: Sequence[AttachedWorker]) -> QueueUse:
+        key = broker_key(self._unmanaged_workers.watched_broker)
+        ledger = self._telemetry.collecting.ledgers().get(key)
+        histories = stored_histories(self._records, app.name).values()
+        others = set(self._unmanaged_workers.watched_apps()) - {app.name}
+        return QueueUse(
+            workers=workers,
+            groups={name: it.queues for name, it in stored_groups(self._records, app.name).items()},
+            foreign={queue.name for each in others for queue in self._records.queues_of(each)},
+            sends={} if ledger is None else ledger.sends,
+            failed={it.label for each in histories for it in each if it.verdict is Verdict.FAILED},
+            watched_since=self._clock.wall() - self._seen_s,
+        )
 
     def _sum_up(self, app: App, tried: Collection[str]) -> None:
         """Write the verdicts of groups into the records that are open, or were on trial."""

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from math import inf
 
+from cyme.features.releases.rules.blame import Health
 from cyme.features.releases.rules.fleet import BranchReport, Fleet
 from cyme.features.releases.rules.noticing import AttachedWorker
 from cyme.features.releases.rules.report import named
@@ -30,6 +31,7 @@ def next_step(
     record: Release,
     workers: Sequence[AttachedWorker],
     tasks: Comparison,
+    health: Health,
     *,
     watched_s: float,
     now: float,
@@ -54,6 +56,7 @@ def next_step(
         instances=(),
         reports={here: BranchReport(workers=(_progress(title, new, since, watched_s, now),))},
         tasks=_with_missing_tasks(tasks, trial, new, workers),
+        health=health,
     )
     rollout = _Trial(as_release(trial, record), fleet)
     step = rollout.step(may_pass=any(each.runs for each in new))

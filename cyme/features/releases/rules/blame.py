@@ -1,4 +1,4 @@
-"""Decides which findings of the diagnosis a deploy has brought.
+"""Decides which findings of the diagnosis a release has brought.
 
 Laws:
 
@@ -18,12 +18,15 @@ Laws:
   questions only add to the load.
 * After the trial, such a gap delays a deploy only if there is a reason to look: the check of the
   code has warned, or a finding of the release has not been seen to close.
+* One message that a worker refuses may be a stranger's. The comparison of errors judges it.
+* A platform also kills workers, and leaves queues without any. So in its rollout a finding needs
+  evidence that ties it to the group's new code, which ``GroupScope`` has.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import takewhile
 from typing import Final
 
@@ -57,6 +60,11 @@ _BACKLOG: Final = frozenset({
 
 _IF_RECURRING: Final = frozenset({Cause.TASKS_EXPIRED, Cause.WORKFLOW_STALLED, Cause.TASKS_DOUBLED})
 
+_REFUSED: Final = frozenset({Cause.TASK_NOT_REGISTERED, Cause.MESSAGE_REFUSED})
+
+#: A platform causes none of these by stopping or killing workers.
+_NOT_OF_PLATFORM: Final = _REFUSED | {Cause.TASKS_EXPIRED, Cause.SUBTASK_DEADLOCK}
+
 _NOT_OF_CODE: Final = frozenset({
     Cause.BROKER_AWAY, Cause.BROKER_FULL, Cause.BROKER_DROPS, Cause.BRANCH_FAILED,
     Cause.RELEASE_FAILED, Cause.TASKS_STRANDED, Cause.QUEUE_PAUSED, Cause.UNMANAGED_WORKER,
@@ -79,6 +87,7 @@ class Health:
 
     fault: str = ""  # a finding that the release brought, as a sentence
     is_unsettled: bool = False  # whether the next diagnosis may find a fault
+    awaited_queues: tuple[str, ...] = ()  # those for which a platform may still start a worker
     waiting: int = 0  # the app's tasks that wait
     is_piling_up: bool = False  # whether more wait than a moment ago
     others: tuple[str, ...] = ()  # the new findings that are not the release's
@@ -87,6 +96,37 @@ class Health:
     @property
     def has_backlog(self) -> bool:
         return self.waiting > WAITING_FEW
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GroupScope:
+    """The workers and queues that the release of a group of attached workers answers for.
+
+    Attributes:
+        nodes: Its workers.
+        queues: Those of its app, and those that its workers send to.
+        unread: The queues that it has left without a known reader.
+        overdue: Those of them for which the platform has had its time to start a worker.
+    """
+
+    nodes: frozenset[str] = frozenset()
+    queues: frozenset[str] = frozenset()
+    unread: frozenset[str] = frozenset()
+    overdue: frozenset[str] = frozenset()
+
+    def includes(self, finding: Finding, tasks: Comparison) -> bool:
+        if finding.cause is Cause.NO_CONSUMER:
+            return finding.queue in self.unread
+        if finding.cause is Cause.SENT_ELSEWHERE:
+            return bool(tasks.errors.work.missing)
+        is_of_new_workers = bool(finding.instances) and self.nodes.issuperset(finding.instances)
+        return is_of_new_workers and finding.cause in _NOT_OF_PLATFORM
+
+    def part_of(self, diagnosis: Diagnosis, tasks: Comparison) -> Diagnosis:
+        """Keep its own findings and waiting tasks. Another app may share the broker."""
+        findings = tuple(each for each in diagnosis.findings if self.includes(each, tasks))
+        waiting = sum(count for queue, count in diagnosis.backlogs if queue in self.queues)
+        return replace(diagnosis, findings=findings, depth=waiting, reserved=0)
 
 
 def known_findings(before: Sequence[Diagnosis], *, is_late: bool = False) -> tuple[str, ...] | None:
@@ -151,6 +191,40 @@ def health(
     )
 
 
+def health_of_group(
+    release: Release,
+    diagnoses: Sequence[Diagnosis],
+    tasks: Comparison,
+    scope: GroupScope,
+    *,
+    is_late: bool = False,
+) -> Health:
+    """Judge the diagnoses during the trial of a group of attached workers."""
+    own = [scope.part_of(each, tasks) for each in diagnoses]
+    has_reason_to_look = bool(scope.unread or tasks.errors.work.missing)
+    result = health(
+        replace(release, trial=tuple(scope.nodes)),
+        [_without_queues(each, scope.unread - scope.overdue) for each in own],
+        tasks,
+        is_late=is_late or not has_reason_to_look,
+    )
+    # The diagnosis withholds its finding while any worker starts, so waiting tasks are the sign.
+    filled = {queue for each in diagnoses for queue, _ in each.backlogs}
+    known = {it.queue for each in own for it in each.findings if not _is_new(release, it)}
+    latest = (it for each in diagnoses[-1:] for it in each.findings if _is_new(release, it))
+    repeated = _still_open(diagnoses[:-1])
+    return replace(
+        result,
+        awaited_queues=tuple(sorted((scope.unread & filled) - known)),
+        others=tuple(each.reason for each in latest if _key(each) in repeated),
+    )
+
+
+def _without_queues(diagnosis: Diagnosis, queues: frozenset[str]) -> Diagnosis:
+    findings = tuple(each for each in diagnosis.findings if each.queue not in queues)
+    return replace(diagnosis, findings=findings)
+
+
 def _still_open(diagnoses: Sequence[Diagnosis]) -> dict[str, Finding]:
     """Return the findings that no later diagnosis has shown to be over, by their keys."""
     by_key: dict[str, Finding] = {}
@@ -173,7 +247,8 @@ def _is_new(release: Release, finding: Finding) -> bool | None:
 
 def _is_brought(release: Release, finding: Finding, tasks: Comparison) -> bool:
     cause = finding.cause
-    if cause in _COMPARED or finding.may_pass:
+    may_be_of_stranger = cause in _REFUSED and len(finding.tasks) == 1
+    if cause in _COMPARED or finding.may_pass or may_be_of_stranger:
         return False
     if cause in _STRANDED:
         return STRANDING not in (release.waived or ())
@@ -193,5 +268,6 @@ def _recurs(finding: Finding, earlier: Mapping[str, Finding]) -> bool:
 
 
 def _fault(release: Release, finding: Finding) -> str:
-    way_out = f". {ON_PURPOSE}" if finding.cause in _STRANDED else ""
-    return f"{finding.reason} That began with release {release.number}{way_out}"
+    has_option = finding.cause in _STRANDED and not release.label  # a rollout takes no options
+    way_out = f". {ON_PURPOSE}" if has_option else ""
+    return f"{finding.reason} That began with release {release.title}{way_out}"

@@ -1,0 +1,70 @@
+"""When a release asks the diagnosis, and when it waits for the answer."""
+
+from unittest.mock import Mock
+
+import gevent
+import pytest
+from gevent.event import Event
+
+from cyme.features.diagnosis.rules.findings import Diagnosis
+from cyme.features.diagnosis.use_cases import Diagnoses
+from cyme.features.releases.inquiries import EXTRA_LOOKS_MAX, Inquiries
+from cyme.features.releases.rules.blame import GroupScope
+from cyme.monitoring.tasks import TaskMonitor
+from tests.features.shop import NOW
+from tests.rules.releases.test_group_queues import BUSY, LOSING
+from tests.rules.releases.test_rollout import first
+
+
+@pytest.fixture
+def may_answer():
+    event = Event()
+    event.set()
+    return event
+
+
+@pytest.fixture
+def diagnoses(may_answer):
+    return Mock(
+        spec=Diagnoses, **{"of_app.side_effect": lambda _app: may_answer.wait() and Diagnosis()}
+    )
+
+
+@pytest.fixture
+def inquiries(shop, diagnoses):
+    collecting = Mock(spec=["ledgers"], ledgers=lambda: {"key": shop.ledger})
+    inquiries = Inquiries(shop.context, diagnoses, Mock(spec=TaskMonitor, collecting=collecting))
+    yield inquiries
+    inquiries.stop(1.0)
+
+
+@pytest.mark.parametrize("is_attached", [False, True])
+def test_a_missing_task_needs_a_diagnosis_that_began_later(inquiries, may_answer, is_attached):
+    def waits(tasks):
+        if is_attached:
+            return inquiries.health_of_group(first(), tasks, GroupScope()).is_unsettled
+        return inquiries.health(first(), tasks).is_unsettled
+
+    waits(BUSY)
+    gevent.idle()
+    may_answer.clear()
+    assert not waits(BUSY)
+    assert waits(LOSING)
+    may_answer.set()
+    gevent.idle()
+    assert not waits(LOSING)
+
+
+def test_each_new_queue_gets_a_diagnosis_up_to_a_bound(shop, inquiries, diagnoses):
+    for number in range(2 * EXTRA_LOOKS_MAX):
+        shop.ledger.destinations[f"reply-{number}"] = "w1@b1", NOW
+        inquiries.health(first(), BUSY)
+        gevent.idle()
+    assert diagnoses.of_app.call_count == EXTRA_LOOKS_MAX
+
+
+def test_the_groups_of_an_app_share_one_diagnosis(inquiries, diagnoses):
+    for began_at in (100.0, 101.0):
+        inquiries.health_of_group(first(created_at=began_at), BUSY, GroupScope())
+        gevent.idle()
+    assert diagnoses.of_app.call_count == 1
