@@ -44,6 +44,7 @@ def step(diagnoses, now=DUE_AT, **changes):
 def test_a_new_queue_fails_a_rollout_once_its_worker_is_overdue():
     early = step([UNREAD] * 2, DUE_AT - 1)
     assert (early.verdict, early.waits_for) == ("pending", "no worker consumes from mailz yet")
+    assert step([UNREAD], SENT_AT).waits_for == early.waits_for
     late = step([UNREAD] * 2)
     assert (late.verdict, late.reason) == ("failed", "It is stuck. That began with release 2 (v2)")
 

@@ -63,7 +63,7 @@ def next_step(
     verdict = verdict_of(step)
     waits_for = rollout.waits_for
     if not (waits_for or verdict.is_final):
-        waits_for = _awaited_tasks(trial, tasks)
+        waits_for = health.waits_for or _awaited_tasks(trial, tasks)
     return replace(
         trial,
         verdict=verdict,

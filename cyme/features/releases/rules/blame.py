@@ -35,6 +35,7 @@ from cyme.features.releases.rules.changes import ON_PURPOSE
 from cyme.features.releases.rules.task_comparison import Comparison
 from cyme.models.records import Release, ReleaseState
 from cyme.models.releases import STRANDING, is_admitted
+from cyme.text.words import listed
 
 #: A release records at most this many earlier findings, each by a key of this many characters.
 KNOWN_MAX: Final = 200
@@ -96,6 +97,11 @@ class Health:
     @property
     def has_backlog(self) -> bool:
         return self.waiting > WAITING_FEW
+
+    @property
+    def waits_for(self) -> str:
+        queues = self.awaited_queues
+        return f"no worker consumes from {listed(queues)} yet" if queues else ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

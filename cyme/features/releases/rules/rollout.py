@@ -273,7 +273,7 @@ class Rollout:
     def _sign_of_finding(self) -> str:
         tasks, health = self.fleet.tasks, self.fleet.health
         if health.awaited_queues:
-            return f"no worker consumes from {named(health.awaited_queues)} yet"
+            return health.waits_for
         if health.is_unsettled:
             return "the diagnosis of the app has not settled"
         if tasks.polling:
