@@ -63,6 +63,7 @@ class Harm(StrEnum):
 class Loss(StrEnum):
     """What happens to each receipt from some moment on, without a release."""
 
+    NO_ORDERS = "no-orders"  # their sender stops, and the other tasks go on
     UNSENT = "unsent"
     PUT_OFF = "put-off"
     REVOKED = "revoked"
@@ -201,6 +202,8 @@ def losing(loss: Loss, code: Code) -> Code:
     """Return how the first code of a shop behaves during an incident."""
     order = code.of(ORDER)
     receipt, review = order.sends
+    if loss is Loss.NO_ORDERS:
+        return code
     if loss is Loss.UNSENT:
         return code.with_task(ORDER, replace(order, sends=(review,)))
     if loss is Loss.PUT_OFF:

@@ -5,7 +5,17 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
-from cyme.testing.days import UNTROUBLED, Day, ErrorKind, Fault, FaultKind, Flow, TaskKind, generate
+from cyme.testing.days import (
+    UNTROUBLED,
+    Day,
+    ErrorKind,
+    Fault,
+    FaultKind,
+    Flow,
+    Span,
+    TaskKind,
+    generate,
+)
 from cyme.testing.days.chance import Chance, stream
 from cyme.testing.days.faults import LONG_PAUSE_S
 from cyme.testing.playing.defects import Defect
@@ -24,6 +34,7 @@ EXCEPTIONS = (
 #: Celery's default.
 RETRY_DELAY_S = 180.0
 RARE, YOUNG, FLAKY = "shop.settle", "shop.welcome", "shop.geocode"
+IMPORT = "shop.import_row"
 SELDOM = RARE, "shop.payout", "shop.close_account"
 
 
@@ -97,6 +108,27 @@ class Size:
 def healthy(day: Day) -> Day:
     """Return a day without the faults that deserve an alert."""
     return replace(day, faults=tuple(filter(is_harmless, day.faults)))
+
+
+def with_evening(day: Day) -> Day:
+    """Add an import that finishes by day, and an evening with a fraction of the traffic."""
+    chance = stream(day.seed, "evening")
+    whole = Span(0.0, day.traffic.length_s)
+    dusk_s = whole.at(chance.uniform(0.6, 0.8))
+    rest = chance.uniform(0.05, 0.4)
+    span = Span(whole.at(chance.uniform(0.05, 0.2)), whole.at(chance.uniform(0.3, 0.5)))
+    flows = [Flow(replace(like_usual(day, IMPORT), median_s=0.01), chance.uniform(0.3, 2), span)]
+    for flow in day.traffic.flows:
+        flows.append(replace(flow, span=Span(0.0, dusk_s)))
+        flows.append(Flow(flow.kind, rest * flow.rate_per_s, Span(dusk_s, whole.end_s)))
+    return replace(day, traffic=replace(day.traffic, flows=tuple(flows)))
+
+
+def until(day: Day, name: str, end_s: float) -> Day:
+    """Return a day on which the sender of one task stops."""
+    span = Span(0.0, end_s)
+    flows = (replace(it, span=span) if it.kind.name == name else it for it in day.traffic.flows)
+    return replace(day, traffic=replace(day.traffic, flows=tuple(flows)))
 
 
 def is_harmless(fault: Fault) -> bool:

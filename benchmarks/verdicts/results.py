@@ -213,6 +213,7 @@ def figures(results: Sequence[Result]) -> Iterator[Figure]:
         yield _share("never ended", judged, lambda it: it.state in OPEN, most=0)
     if incidents := [each for each in results if isinstance(each, Incident)]:
         yield _share("named within 5 minutes", incidents, lambda it: it.is_named, least=1)
+        yield _spread("seconds until then", (it.took_s for it in incidents if it.is_named))
     if days := [each for each in results if isinstance(each, Health)]:
         alerts, hours = sum(len(it.alerts) for it in days), sum(it.length_s for it in days) / 3600
         yield Figure("alerts", f"{alerts} in {hours:.1f} hours", 30 * alerts <= len(days))

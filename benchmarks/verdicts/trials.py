@@ -116,11 +116,15 @@ class Trial:
         day = plans.healthy(self.size.day(self.seed, history_s + 2 * LOSS_S))
         steady = replace(day, traffic=replace(day.traffic, idle_spells=()))
         day, code = edits.with_shop(steady)
+        task = edits.RECEIPT
+        if loss is Loss.NO_ORDERS:
+            task = edits.ORDER
+            day = plans.until(day, task, history_s)
         with self._playing(day, code) as (player, branch):
             gevent.sleep(history_s)
             self._note(player.clock.now_s, f"TRUTH {loss}")
             player.install(workdir_of(0), edits.losing(loss, code))
-            is_named = _await_loss(player, branch)
+            is_named = _await_loss(player, branch, task)
             return Incident(self._label, loss, is_named, player.clock.now_s - history_s)
 
     def _verdict_on(
@@ -148,7 +152,8 @@ class Trial:
         }
 
     def healthy(self, length_s: float) -> Health:
-        with self._playing(plans.healthy(self.size.day(self.seed, length_s))) as (_, branch):
+        day, code = edits.with_shop(plans.healthy(self.size.day(self.seed, length_s)))
+        with self._playing(plans.with_evening(day), code) as (_, branch):
             gevent.sleep(length_s)
         alerts = (
             f"{it.at - WALL_S:.0f} s {it.data['alert']}: {it.reason}" for it in branch.alerts()
@@ -215,15 +220,15 @@ def _texts(findings: Iterable[Finding]) -> list[str]:
     return [f"{each.name} {each.reason} {each.evidence}" for each in about_tasks]
 
 
-def _await_loss(player: Player, branch: Branch) -> bool:
-    """Return whether a finding names the receipts in time."""
+def _await_loss(player: Player, branch: Branch, task: str) -> bool:
+    """Return whether a finding names a task in time."""
     diagnoses = branch.service.diagnoses
     deadline_s = player.clock.now_s + LOSS_S
     while player.clock.now_s < deadline_s:
-        if any(edits.RECEIPT in text for text in _texts(diagnoses.open_findings())):
+        if any(task in text for text in _texts(diagnoses.open_findings())):
             return True
         gevent.sleep(LOOK_S)
-    return any(edits.RECEIPT in text for text in _texts(diagnoses.why(APP).findings))
+    return any(task in text for text in _texts(diagnoses.why(APP).findings))
 
 
 def _await_name(player: Player, branch: Branch, planted: Planted) -> bool | None:

@@ -21,6 +21,7 @@ from cyme.monitoring.task_charts import NameFigures
 NAMES_MAX: Final = 1_000
 NOT_RUN_MAX: Final = 2_000
 FAILED_MAX: Final = 10_000
+REVOKED_MAX: Final = 9
 
 #: Maximum number of combinations of a name, a queue and a worker, and the runs kept of each.
 WORKERS_MAX: Final = 10_000
@@ -50,6 +51,7 @@ class NameOutcomes:
         longest_gap_s: The longest time between two of those.
         latest: The task that arrived last.
         last: The task that failed or was retried last, at ``failed_at``.
+        revoked: The latest tasks that were revoked, the newest last.
     """
 
     run_s: Baseline = field(default_factory=Baseline)
@@ -64,6 +66,7 @@ class NameOutcomes:
     failed_at: float = 0.0
     latest: SeenTask | None = None
     last: SeenTask | None = None
+    revoked: tuple[SeenTask, ...] = ()
     _paced: int = 0  # the arrivals until the latest sample of the pace
     _paced_at: float = 0.0
 
@@ -113,6 +116,7 @@ class Outcomes:
             TaskEventKind.SUCCEEDED: self._succeeded,
             TaskEventKind.FAILED: self._failed,
             TaskEventKind.RETRIED: self._retried,
+            TaskEventKind.REVOKED: self._revoked,
         }
 
     def take(self, task: SeenTask, kind: TaskEventKind, now: float) -> None:
@@ -186,6 +190,10 @@ class Outcomes:
         # A retry without an exception is how a task waits for something.
         if task.retries >= RETRIES_MIN and task.exception not in {"", "None"}:
             stats.last, stats.failed_at = task, now
+
+    def _revoked(self, stats: NameOutcomes, task: SeenTask, _now: float) -> None:
+        if task.exception != EXPIRED:
+            stats.revoked = (*stats.revoked, task)[-REVOKED_MAX:]
 
     def _add_runs(self, task: SeenTask, runs_s: Sequence[float], now: float) -> None:
         key = task.name, task.queue, task.worker

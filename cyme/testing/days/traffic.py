@@ -92,10 +92,11 @@ class Job:
 
 @dataclass(frozen=True, slots=True)
 class Flow:
-    """Jobs that arrive at random all day, except in idle spells."""
+    """Jobs that arrive at random within a span, except in idle spells."""
 
     kind: TaskKind
     rate_per_s: float
+    span: Span = Span(0.0, math.inf)
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,8 +159,9 @@ class Traffic:
         if isinstance(source, Burst):
             yield from (source.span.at(number / source.jobs) for number in range(source.jobs))
             return
-        at_s = 0.0
-        while (at_s := at_s + chance.expovariate(source.rate_per_s)) < self.length_s:
+        at_s = source.span.start_s
+        end_s = min(source.span.end_s, self.length_s)
+        while (at_s := at_s + chance.expovariate(source.rate_per_s)) < end_s:
             if not any(at_s in spell for spell in self.idle_spells):
                 yield at_s
 

@@ -341,3 +341,12 @@ def test_the_tasks_of_another_app_are_no_progress_of_a_relayed_one(shop, progres
         shop.hear(node, "received started succeeded", node)
     relayed = replace(BROKER, options=replace(BROKER.options, app="shop"))
     assert progress(asked=shop.question(broker=relayed), orders=0).ended == 1
+
+
+@pytest.mark.parametrize(("cancelled", "count"), [((), 1), (("t1",), 0), (("g1",), 0)])
+def test_the_cancels_of_an_operator_are_no_revoked_tasks(shop, outcomes, names, cancelled, count):
+    shop.hear("t1", "received revoked", group="g1")
+    known = Facts(now=NOW, kind=BROKER.kind, names=tuple(names().values()))
+    facts = outcomes.with_work(known, cancelled)
+    assert len(facts.names[0].revoked) == count
+    assert [each.name for each in facts.records["shop"]] == ["pay"]

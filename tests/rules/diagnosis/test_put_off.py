@@ -1,4 +1,4 @@
-"""Tasks that wait for a retry or an ETA, although earlier ones of their name did not."""
+"""Tasks that wait for a retry, although earlier ones of their name did not."""
 
 from dataclasses import replace
 
@@ -7,11 +7,11 @@ import pytest
 from cyme.features.diagnosis.rules import accounts
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.inputs import NameFacts
-from tests.rules.diagnosis.builders import HOUR_S, facts, scheduled, worker
+from tests.rules.diagnosis.builders import facts, scheduled, worker
 from tests.rules.diagnosis.test_deviations import Broker
 
 
-def why(earlier, later, after_s, eta_s=10.0, succeeded=6, **more):
+def why(earlier, later, after_s, succeeded=6, **more):
     """Some tasks succeed, and six more stay open; ``earlier`` and ``later`` are their receipts."""
     broker = Broker()
     for _ in range(succeeded):
@@ -19,7 +19,7 @@ def why(earlier, later, after_s, eta_s=10.0, succeeded=6, **more):
     uuids = [broker.add_event("received", queue="orders", **later) for _ in range(6)]
     now = broker.now + after_s
     known = facts(
-        worker("w1", *(scheduled(after_s + eta_s, each) for each in uuids)),
+        worker("w1", *(scheduled(after_s + 10, each) for each in uuids)),
         depth=0,
         names=(NameFacts(name="mail", app="shop", outcomes=broker.mail),),
         put_off=accounts.put_off(broker.ledger.recents, now),
@@ -58,16 +58,3 @@ def test_tasks_that_have_only_ever_retried_prove_no_health():
 
 def test_deployed_code_may_begin_to_poll():
     assert answer({}, {"retries": 1}, 30, queue={"release": 4}).startswith("All is well")
-
-
-def test_tasks_that_now_wait_for_a_late_eta_are_named_and_are_no_finding():
-    found = why({}, {"has_eta": True}, 30, eta_s=8 * HOUR_S)
-    assert (found.stuck, found.is_whole) == (False, True)
-    assert "but 6 tasks wait for an unusually late ETA" in found.verdict(has_muted=False)
-    assert "whether 6 tasks of mail should wait 8 h" in " ".join(found.unknown)
-
-
-def test_a_short_or_usual_countdown_is_well():
-    late = {"has_eta": True}
-    assert answer({}, late, 30, eta_s=120.0).startswith("All is well")
-    assert answer(late, late, 30, eta_s=8 * HOUR_S).startswith("All is well")

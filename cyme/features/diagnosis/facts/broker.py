@@ -202,6 +202,7 @@ class BrokerFactFinder(UseCases):
             not_run=self._outcome_facts.not_run(asked, ledger.outcomes),
             limits=tuple(limits),
         )
+        facts = self._outcome_facts.with_work(facts, self._cancelled)
         return self._event_facts.added(asked, facts, deadline)
 
     def _not_cancelled(self, tasks: Iterable[TroubledTask]) -> tuple[TroubledTask, ...]:

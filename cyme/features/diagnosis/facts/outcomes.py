@@ -3,17 +3,25 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict, deque
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Container, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import cache
 from itertools import chain, islice
+from math import inf
 from typing import Final
 
 from cyme.controller.use_cases import UseCases
 from cyme.features.diagnosis.facts.question import Asked
 from cyme.features.diagnosis.rules.case import MINUTE_S
 from cyme.features.diagnosis.rules.doubled_runs import BEATS_MAX, RUN_VERSION, beats_behind
-from cyme.features.diagnosis.rules.inputs import DoubledSchedule, NameFacts, RunsOnWorker, UnrunTask
+from cyme.features.diagnosis.rules.inputs import (
+    DoubledSchedule,
+    Facts,
+    NameFacts,
+    Rollout,
+    RunsOnWorker,
+    UnrunTask,
+)
 from cyme.features.diagnosis.rules.seen import self_sent, unrun
 from cyme.features.limits.use_cases import AppLimits
 from cyme.features.schedules.application_runs import ApplicationRuns
@@ -22,6 +30,7 @@ from cyme.models import releases
 from cyme.models.application import Application
 from cyme.models.records import Release, Schedule
 from cyme.monitoring.errors.change_points import fails_now_and_then
+from cyme.monitoring.errors.record import NameRecord
 from cyme.monitoring.errors.samples import Sides
 from cyme.monitoring.outcomes import Outcomes
 from cyme.monitoring.performance.worker_releases import rejected, withdrawn
@@ -88,6 +97,21 @@ class OutcomeFactFinder(UseCases):
                 beat_period_s=periods.get((app, name)),
                 is_limited=name in limited,
             )
+
+    def with_work(self, facts: Facts, cancelled: Container[str]) -> Facts:
+        """Add the work of the apps, and what operators have done that may explain a change."""
+        records: dict[str, list[NameRecord]] = {each.app: [] for each in facts.names if each.app}
+        for record in self._telemetry.errors:
+            if record.app in records and record.periods:
+                records[record.app].append(record)
+        schedules = (each for app in records for each in self._records.schedules_of(app))
+        return replace(
+            facts,
+            names=tuple(_with_revoked(each, cancelled) for each in facts.names),
+            records=records,
+            rollouts={app: _rollouts(self._records.releases_of(app)) for app in records},
+            switched_off=frozenset(each.task for each in schedules if not each.is_enabled),
+        )
 
     def not_run(self, asked: Asked, outcomes: Outcomes) -> tuple[UnrunTask, ...]:
         concerns, telemetry = _filter(asked), self._telemetry
@@ -202,6 +226,22 @@ def _deployed(latest_first: Sequence[Release]) -> Sides | None:
     if release.undoes or releases.is_baseline(release) or not has_way_back:
         return None
     return Sides(release=release.number, title=release.title, rejected=rejected(latest_first))
+
+
+def _rollouts(latest_first: Iterable[Release]) -> list[Rollout]:
+    return [
+        Rollout(
+            each.title, each.created_at, inf if each.state in releases.OPEN else each.updated_at
+        )
+        for each in latest_first
+        if not releases.is_baseline(each)
+    ]
+
+
+def _with_revoked(name: NameFacts, cancelled: Container[str]) -> NameFacts:
+    tasks = name.outcomes.revoked
+    others = tuple(it for it in tasks if it.uuid not in cancelled and it.group not in cancelled)
+    return replace(name, revoked=others) if 2 * len(others) > len(tasks) else name
 
 
 def _received_lately(asked: Asked, tasks: Iterable[SeenTask]) -> Counter[str]:

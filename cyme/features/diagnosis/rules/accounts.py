@@ -6,11 +6,11 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cache, partial
-from itertools import pairwise, takewhile
+from itertools import accumulate, pairwise, takewhile
 from typing import Final
 
 from cyme.features.diagnosis.rules import piles
-from cyme.features.diagnosis.rules.case import MINUTE_S, STALLED_AFTER_S, STANDSTILL_S, Case
+from cyme.features.diagnosis.rules.case import MINUTE_S, OLD_S, STALLED_AFTER_S, STANDSTILL_S, Case
 from cyme.features.diagnosis.rules.drops import LOST_MIN
 from cyme.features.diagnosis.rules.findings import LATELY_S
 from cyme.features.diagnosis.rules.inputs import (
@@ -69,6 +69,7 @@ def by_queue(
             _progress(facts, grouped[it.name], reserved),
             pile=piles.of_queue(Case.of(facts, it), grouped[it.name], polled(it.name), known_s),
             empty_s=_empty_s(polled(it.name)),
+            peak=_peak(facts, grouped[it.name], polled(it.name)),
             unfallen_s=_unfallen_s(polled(it.name)),
             unreported=_newest_first(_unreported(facts, it.name, grouped[it.name]), facts.now),
             use=None
@@ -181,6 +182,16 @@ def _removals(
                 yield Removal(count=count, earlier_s=earlier_s, later_s=later_s)
 
 
+def _peak(facts: Facts, tasks: Iterable[SeenTask], polled: Sequence[tuple[float, int]]) -> int:
+    """A short backlog falls between two polls, but shows in the tasks that workers reserve."""
+    steps: list[tuple[float, int]] = []
+    for task in (each for each in tasks if facts.now - each.at < OLD_S and not each.has_eta):
+        if task.received_at and task.started_at:
+            steps += (task.received_at, 1), (task.started_at, -1)
+    reserved = accumulate(step for _, step in sorted(steps))
+    return max([0, *reserved, *(depth for age_s, depth in polled if age_s < OLD_S)])
+
+
 def _empty_s(polled: Sequence[tuple[float, int]]) -> float:
     return max((age_s for age_s, _ in takewhile(lambda it: not it[1], polled[::-1])), default=0.0)
 
@@ -282,12 +293,9 @@ def put_off(tasks: Iterable[SeenTask], now: float) -> Mapping[str, PutOff]:
 def _put_off(tasks: Sequence[SeenTask], succeeded: Sequence[SeenTask]) -> PutOff:
     if len(succeeded) < SAMPLES_MIN:
         return PutOff(polling=tuple(each.uuid for each in tasks if each.retries >= SAMPLES_MIN))
-    most, last = max(each.retries for each in succeeded), max(each.heard for each in succeeded)
+    most = max(each.retries for each in succeeded)
     far_more = 2 * most + SAMPLES_MIN if most else RETRIES_MIN
-    is_usual = any(each.has_eta and not each.retries for each in succeeded)
-    scheduled = (it for it in tasks if it.has_eta and not it.retries and it.heard > last)
     return PutOff(
         retrying=tuple(each.uuid for each in tasks if each.retries > most),
         circling=tuple(each.uuid for each in tasks if each.retries >= far_more),
-        scheduled=() if is_usual else tuple(each.uuid for each in scheduled),
     )

@@ -97,6 +97,8 @@ CATALOGUE: Final = {
     Cause.WORKFLOW_STALLED: Entry(_NOT_RUN, older=Cause.TASKS_STRANDED),
     Cause.TASKS_FAILING: Entry(AlertKind.TASKS_FAILING, older=Cause.TASKS_STRANDED),
     Cause.TASKS_DOUBLED: Entry(_STUCK, older=Cause.VISIBILITY_TIMEOUT),
+    Cause.TASKS_DISCARDED: Entry(_NOT_RUN, older=Cause.TASKS_STRANDED),
+    Cause.TASKS_POSTPONED: Entry(_NOT_RUN, older=Cause.TASKS_STRANDED),
     Cause.TASKS_STOPPED: Entry(_NOT_RUN, older=Cause.SENT_ELSEWHERE),
     Cause.SCHEDULE_NOT_SENT: Entry(observed=(AlertKind.SCHEDULE_NOT_SENT,)),
     Cause.BEAT_DOUBLED: Entry(

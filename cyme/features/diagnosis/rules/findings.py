@@ -77,6 +77,8 @@ class Cause(StrEnum):
     WORKFLOW_STALLED = "workflow-stalled"
     TASKS_FAILING = "tasks-failing"
     TASKS_DOUBLED = "tasks-doubled"
+    TASKS_DISCARDED = "tasks-discarded"
+    TASKS_POSTPONED = "tasks-postponed"
     TASKS_STOPPED = "tasks-stopped"
     SCHEDULE_NOT_SENT = "schedule-not-sent"
     BEAT_DOUBLED = "beat-doubled"

@@ -26,6 +26,7 @@ from cyme.monitoring.errors.record import NameRecord
 from cyme.monitoring.errors.samples import Sides
 from cyme.monitoring.missing_periods import Outage, Span
 from cyme.monitoring.outcomes import NameOutcomes
+from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.reconciliation import Shortfall
 from cyme.monitoring.reserved import reserved_by_queue
 from cyme.monitoring.roster import Deliveries
@@ -301,6 +302,7 @@ class NameFacts:
         workers: The instances of the node names in ``errors``.
         deployed: The release that its app runs, if a rollback can undo it.
         withdrawn: The releases of its app that were rolled back.
+        revoked: Its latest revoked tasks; none if an operator has cancelled half of them.
         beat_period_s: The longest time between two runs, if the application's own beat sends it.
     """
 
@@ -316,6 +318,7 @@ class NameFacts:
     deployed: Sides | None = None
     withdrawn: frozenset[int] = frozenset()
     runs: tuple[RunsOnWorker, ...] = ()
+    revoked: tuple[SeenTask, ...] = ()
     beat_period_s: float | None = None
     is_limited: bool = False
 
@@ -391,6 +394,7 @@ class QueueProgress:
         pile: The rise of its waiting tasks; None if they do not rise steadily.
         empty_s: For how many seconds each poll has found the queue itself empty.
         unfallen_s: For how many seconds each poll has found messages in it, and never fewer.
+        peak: The most tasks that were seen to wait at once in the last two minutes.
         is_announced: Whether their senders have reported all tasks that it delivered lately.
         unreported: Its tasks that were sent, and that no worker has reported; the newest first.
         use: That of its workers while its tasks have waited; None if events do not show it.
@@ -409,6 +413,7 @@ class QueueProgress:
     pile: Pile | None = None
     empty_s: float = 0.0
     unfallen_s: float = 0.0
+    peak: int = 0
     is_announced: bool = False
     unreported: tuple[TroubledTask, ...] = ()
     use: SlotUse | None = None
@@ -433,13 +438,11 @@ class PutOff:
     Attributes:
         retrying: Those with more retries than any that succeeded.
         circling: Those of them with far more.
-        scheduled: Those that have arrived with an ETA since the last success.
         polling: Those with several retries, if too few have succeeded for a comparison.
     """
 
     retrying: tuple[str, ...] = ()
     circling: tuple[str, ...] = ()
-    scheduled: tuple[str, ...] = ()
     polling: tuple[str, ...] = ()
 
 
@@ -465,6 +468,15 @@ class DueStep:
     is_polled: bool = False
     uuid: str = ""
     is_open: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Rollout:
+    """The time in which workers got a release, or lost it again."""
+
+    title: str
+    began_at: float
+    ended_at: float
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -509,6 +521,9 @@ class Facts:
         failures: By the names of tasks.
         put_off: By the names of tasks.
         periodic: The names of the tasks that a schedule or an application's beat sends.
+        switched_off: The names of the tasks whose schedules are disabled.
+        records: By app, the records of all its tasks, whatever their queues are.
+        rollouts: By app, the latest first.
         timed: By name, the interval in seconds of the tasks that have come as from a timer.
         piles: By name, the rise of runs that should not overlap so often.
     """
@@ -568,6 +583,9 @@ class Facts:
     put_off: Mapping[str, PutOff] = field(default_factory=dict)
     due_steps: tuple[DueStep, ...] = ()
     periodic: frozenset[str] = frozenset()
+    switched_off: frozenset[str] = frozenset()
+    records: Mapping[str, Sequence[NameRecord]] = field(default_factory=dict)
+    rollouts: Mapping[str, Sequence[Rollout]] = field(default_factory=dict)
     timed: Mapping[str, float] = field(default_factory=dict)
     piles: Mapping[str, Pile] = field(default_factory=dict)
 

@@ -1,11 +1,8 @@
 """Rules: are the tasks of a name put off, although earlier ones were not?
 
-A task that waits for its retry or its ETA is in no backlog, so its queue looks healthy.
+A task that waits for its retry is in no backlog, so its queue looks healthy.
 
-Laws:
-
-* a name is compared with its own tasks that have succeeded, and counts only while none ends;
-* a late ETA may be meant, as for notices that wait until the morning. So it is never a finding.
+A name is compared with its own tasks that have succeeded, and counts only while none ends.
 """
 
 from __future__ import annotations
@@ -16,9 +13,7 @@ from typing import Final
 from cyme.features.diagnosis.rules.case import STANDSTILL_S
 from cyme.features.diagnosis.rules.findings import (
     ASK_AGAIN,
-    LATELY_S,
     TASKS_MAX,
-    Basis,
     Cause,
     Evidence,
     Finding,
@@ -26,7 +21,7 @@ from cyme.features.diagnosis.rules.findings import (
 from cyme.features.diagnosis.rules.inputs import Facts, NameFacts, PutOff
 from cyme.features.diagnosis.rules.progress import STOPPED_AFTER_S
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
-from cyme.features.diagnosis.rules.rule import Doubt, Fallback, Question
+from cyme.features.diagnosis.rules.rule import Doubt, Fallback
 from cyme.monitoring.baselines import SAMPLES_MIN
 from cyme.text.words import counted, duration
 from cyme.worker_protocol.workflows import UNLOCK_TASK
@@ -86,17 +81,3 @@ def retrying(facts: Facts) -> Iterator[Doubt]:
                 f"whether {name.name} ever succeeds ({len(tasks.polling)} tasks keep retrying, and "
                 "none is known to have succeeded)"
             )
-
-
-def postponed(facts: Facts) -> Iterator[Question]:
-    """Yield a question for each name whose tasks have an unusual and late ETA."""
-    etas = {task.uuid: task.eta for each in facts.workers for task in each.tasks if task.eta}
-    for name, tasks, _ in _standing(facts):
-        count = len(tasks.scheduled)
-        left_s = min((etas[it] - facts.now for it in tasks.scheduled if it in etas), default=0.0)
-        if count >= TASKS_MIN and left_s >= LATELY_S:
-            question = (
-                f"whether {count} tasks of {name.name} should wait {duration(left_s)} for their "
-                "ETA (earlier ones ran at once; check the sender's countdown, clock and time zone)"
-            )
-            yield Question(question, Basis(postponed=count))
