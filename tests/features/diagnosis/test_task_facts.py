@@ -350,3 +350,15 @@ def test_the_cancels_of_an_operator_are_no_revoked_tasks(shop, outcomes, names, 
     facts = outcomes.with_work(known, cancelled)
     assert len(facts.names[0].revoked) == count
     assert [each.name for each in facts.records["shop"]] == ["pay"]
+
+
+@pytest.mark.parametrize(
+    ("changes", "are_open"),
+    [({}, [False]), ({"state": ReleaseState.FIRST}, [True]), ({"label": "v2"}, [])],
+)
+def test_a_rollout_lasts_until_its_release_ends(shop, outcomes, names, changes, are_open):
+    shop.release(2, **changes)
+    shop.hear("t1", "received")
+    known = Facts(now=NOW, kind=BROKER.kind, names=tuple(names().values()))
+    rollouts = outcomes.with_work(known, ()).rollouts["shop"]
+    assert [each.ended_at > NOW + 3600 for each in rollouts] == are_open

@@ -7,12 +7,13 @@ import pytest
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.findings import Cause
 from cyme.features.diagnosis.rules.inputs import NameFacts, Rollout
-from cyme.models.task_events import TaskEventKind
+from cyme.models.task_events import EXPIRED, TaskEventKind
 from cyme.monitoring.errors.record import NameRecord
 from cyme.monitoring.errors.work import Sends, Work
-from cyme.monitoring.outcomes import NameOutcomes
+from cyme.monitoring.outcomes import REVOKED_MAX, NameOutcomes
 from cyme.monitoring.recent_tasks import SeenTask
-from tests.rules.diagnosis.builders import HOUR_S, NOW, facts, unrun, worker
+from tests.rules.diagnosis.builders import HOUR_S, NOW, facts, scheduled, unrun, worker
+from tests.rules.diagnosis.test_deviations import Broker
 
 DONE = Work(arrived=1, done=1)
 SENDS = Work(arrived=1, done=1, sent={"receipt": Sends(1, (1,))})
@@ -214,3 +215,20 @@ def test_a_late_eta_counts_if_it_is_new(before, seconds, eta_s, answer):
     shop = Shop().run(30, mail=before).run(seconds, mail=HELD)
     outcomes = NameOutcomes(latest=SeenTask("t1", TaskEventKind.RECEIVED, due_at=shop.now + eta_s))
     assert shop.why(outcomes=outcomes).verdict(has_muted=False).startswith(answer)
+
+
+def test_postponed_tasks_that_nobody_holds_any_more_are_no_finding():
+    shop = Shop().run(30, mail=DONE).run(60, mail=HELD)
+    assert shop.says(worker("w1", scheduled(8 * HOUR_S))) == "finding"
+    assert shop.says() == "nothing"
+
+
+def test_a_task_that_takes_the_place_of_another_is_no_neighbour():
+    assert Shop().run(120, load=DONE).run(100, pay=DONE).says() == "nothing"
+
+
+def test_a_name_keeps_its_latest_revoked_tasks_and_no_expired_ones():
+    broker = Broker()
+    uuids = [broker.add_event("revoked") for _ in range(20)]
+    broker.add_event("revoked", exception=EXPIRED)
+    assert [each.uuid for each in broker.mail.revoked] == uuids[-REVOKED_MAX:]
