@@ -4,6 +4,7 @@ Laws:
 
 * The record follows a task, and not a delivery: one bad input is one error, however often it is
   retried. A retry without an exception is how a task waits for something, and is no error.
+* Celery may report one run as failed and as rejected, in either order. Only the failure counts.
 * Moments are those at which the branch heard of a run, so the clocks of workers do not matter.
 * A run takes constant time, and each table has a bound.
 
@@ -29,6 +30,7 @@ from cyme.monitoring.performance.runs import Series
 
 NAMES_MAX: Final = 1_000
 RETRYING_MAX: Final = 10_000
+FINAL_ERRORS_MAX: Final = 2_000
 
 #: The bounds for each name: its kinds and its queues, and the workers and bursts of each kind.
 KINDS_MAX: Final = 30
@@ -116,7 +118,7 @@ class Streak(Struct, array_like=True):
 
     @property
     def kind(self) -> str:
-        """The kind that most of its tasks have raised. A worker may reject each failed task too."""
+        """The kind that most of its tasks have raised. A bare rejection names no cause."""
         return max(self.tasks, key=lambda key: (key != _REJECTION, self.tasks[key]))
 
     @property
@@ -212,12 +214,22 @@ class _Retry(NamedTuple):
     at: float
 
 
+class _FinalError(NamedTuple):
+    """The error with which a task has ended, and where it was counted."""
+
+    kind: str
+    periods: tuple[Period, ...]
+    streak: Streak | None
+    is_onset: bool
+
+
 class ErrorRecord:
     """The records of all names. ``changes`` grows whenever one of them changes."""
 
     def __init__(self) -> None:
         self._names: Latest[tuple[str, str], NameRecord] = Latest(NAMES_MAX)
         self._retrying: Latest[str, _Retry] = Latest(RETRYING_MAX)
+        self._final_errors: Latest[tuple[Series, str], _FinalError] = Latest(FINAL_ERRORS_MAX)
         self.changes = 0
 
     def __iter__(self) -> Iterator[NameRecord]:
@@ -244,6 +256,8 @@ class ErrorRecord:
         if not name and exception_class(ending.exception) not in REFUSALS:
             return  # the event with its name was lost, so each of its errors would seem new
         record = self._record_to_change(app, name)
+        if ending.exception and self._is_counted(record, ending):
+            return
         record.add_queue(ending.queue)
         periods = record.counters(now, release, ending.group)
         was_retried = ending.uuid in self._retrying
@@ -266,6 +280,19 @@ class ErrorRecord:
             self._retrying[ending.uuid] = _Retry(key, release, now)
         _lengthen_streak(record, key, ending, now, is_repeated=is_repeated)
         _describe_kind(record, key, ending, now)
+        if not ending.is_retried:
+            final = _FinalError(key, periods, record.streak, follows_success)
+            self._final_errors[ending.series, ending.uuid] = final
+
+    def _is_counted(self, record: NameRecord, ending: Ending) -> bool:
+        """Return whether a rejection repeats an error. Any other error replaces a rejection."""
+        task = ending.series, ending.uuid
+        if ending.exception == REJECTED:
+            return task in self._final_errors
+        earlier = self._final_errors.pop(task, None)
+        if earlier and earlier.kind == _REJECTION:
+            _subtract_rejection(record, earlier)
+        return False
 
     def add_work(self, origin: Origin, work: Work, now: float, *, queue: str = "") -> None:
         app, name, release = origin.series
@@ -318,6 +345,24 @@ def _count_task(errors: Errors, *, is_onset: bool) -> None:
     errors.tasks += 1
     errors.onsets += is_onset
     errors.seconds = 1  # a period that still counts runs spans one second
+
+
+def _subtract_rejection(record: NameRecord, rejection: _FinalError) -> None:
+    one = Errors(tasks=-1, failed=-1, onsets=-rejection.is_onset)
+    for period in rejection.periods:
+        rest = period.errors.pop(_REJECTION, Errors()) + one
+        if rest.tasks > 0:
+            period.errors[_REJECTION] = rest
+    streak = record.streak
+    if streak and streak is rejection.streak and _REJECTION in streak.tasks:
+        streak.tries -= 1
+        streak.failed -= 1
+        streak.tasks[_REJECTION] -= 1
+        streak.tasks = {key: count for key, count in streak.tasks.items() if count}
+        record.streak = streak if streak.tasks else None
+    is_in_streak = record.streak and _REJECTION in record.streak.tasks
+    if not (is_in_streak or any(_REJECTION in each.errors for each in record.periods)):
+        record.kinds.pop(_REJECTION, None)
 
 
 def _lengthen_streak(
