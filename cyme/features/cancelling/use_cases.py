@@ -102,7 +102,10 @@ class TaskCancelling(UseCases):
             if self._is_group(members, caller, timeout_s):
                 request = CancelRequest(wanted=members, terminate=terminate)
         else:
-            if seen.state not in UNDER_WAY and not self._will_run_again(seen):
+            # A rejected task may be back in its queue.
+            if seen.state not in {*UNDER_WAY, TaskState.REJECTED} and not self._will_run_again(
+                seen
+            ):
                 raise Conflict(f"The task {uuid!r} has already ended: it is {seen.state}.")
             if terminate and seen.state == TaskState.STARTED and seen.instance is not None:
                 self._check_can_end(seen.instance)

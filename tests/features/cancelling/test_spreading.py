@@ -78,6 +78,12 @@ def test_an_id_names_a_group_if_events_or_workers_know_a_member(
     assert all(each.dry_run for each in checks)
 
 
+def test_a_rejected_task_is_cancelled_because_it_may_be_requeued(house, cancelling):
+    report(house, "REJECTED")
+    cancelling.cancel("loops")
+    assert list(house.cancelled.moments) == ["loops"]
+
+
 def test_a_failed_task_is_cancelled_only_if_it_will_be_delivered_again(house, cancelling):
     house.surveys.rejected_ids = {"again"}
     for uuid, state in (("over", "FAILURE"), ("again", "SUCCESS")):
