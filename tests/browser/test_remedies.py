@@ -6,8 +6,11 @@ import pytest
 from playwright.sync_api import expect
 
 from cyme.features.diagnosis.rules.remedies import RemedyAction
-from tests.browser.actions import GO, WORKER_MS, dialog, press, queue_urls, told
+from tests.browser.actions import GO, WORKER_MS, dialog, log_in, press, queue_urls, told
 from tests.browser.chromium import barriers
+from tests.browser.test_findings import HANGS
+from tests.servers import redis_database
+from tests.system.incidents import incident_of
 from tests.waiting import eventually
 
 EVERY_BUTTON = """async () => {
@@ -23,6 +26,51 @@ def test_every_action_of_a_remedy_has_a_button(workshop, open_page):
     page = open_page(workshop, "/admin/about")
     without = page.evaluate_handle(EVERY_BUTTON)
     assert without.evaluate("(f, all) => f(all)", [*map(str, RemedyAction), "later"]) == ["later"]
+
+
+def press_remedy(page, label, confirmation):
+    line = page.locator(".finding-lines > li").first
+    line.locator("summary").click(timeout=WORKER_MS)
+    line.get_by_role("button", name=label).click()
+    if confirmation:
+        page.get_by_role("dialog").get_by_role("button", name=confirmation).click()
+
+
+@pytest.mark.seldom
+@pytest.mark.timeout(400)
+@pytest.mark.parametrize(
+    ("action", "label", "confirmation"),
+    [
+        ("add-consumer", "Add late to", ""),
+        ("continue", "Continue the workflow", "Continue"),
+        ("retry", "Run the failed tasks again", "Run 200 again"),
+        ("rollback", "Go back from release", "Go back"),
+        ("scale-max", "Allow 2 workers", "Allow"),
+        ("take-over", "Take over from beat", "Take over"),
+    ],
+)
+def test_the_button_ends_the_finding(
+    start_branch, open_page, tmp_path, action, label, confirmation
+):
+    with redis_database() as url, incident_of(action, start_branch, url, tmp_path) as shop:
+        shop.first_finding(action)
+        page = open_page(shop.branch, alone=True)
+        log_in(page, shop.branch, "admin")
+        press_remedy(page, label, confirmation)
+        shop.wait_until_well()
+
+
+def test_the_button_of_a_limit_keeps_its_other_options(workshop, open_page):
+    workshop.put("/tight/")
+    workshop.put("/tight/limits/mail/", at_once=1, rate="5/m")
+    remedy = {"action": "limit-at-once", "app": "tight", "name": "mail", "size": 2}
+    why = {"findings": [HANGS | {"remedy": remedy}], "is_whole": True, "unknown": []}
+    page = open_page(workshop, "/admin/about")
+    page.route("**/cluster/why/", lambda route: route.fulfill(json=why))
+    page.evaluate(GO, "/admin/")
+    press_remedy(page, "Set the limit to 2 at a time", "Set the limit")
+    eventually(lambda: workshop.member("/tight/limits/mail/", "at_once") == 2)
+    assert workshop.member("/tight/limits/mail/", "rate") == "5/m"
 
 
 @pytest.mark.rare

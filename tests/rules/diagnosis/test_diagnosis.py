@@ -127,7 +127,7 @@ STUCK = {
     "a restart waits for a task": (
         facts(down(InstanceState.STOPPING, seen=(active(90.0),)), queue={"release": 3}),
         Cause.INSTANCE_NOT_RUNNING, "w1 waits for mail to end before it restarts",
-        "cyme restart w1 --stop-timeout 0",
+        "cyme scale shop 4 --like w1",
     ),
     "the scaler does not wake an app": (
         facts(down(InstanceState.STOPPED), queue={"workers_max": 2, "oldest_s": 70.0}),

@@ -1,5 +1,7 @@
 """A backlog that grows gets an answer, and one that passes is no finding."""
 
+import pytest
+
 from tests.rules.diagnosis.shop import Shop
 
 
@@ -39,10 +41,27 @@ def test_one_task_may_wait_behind_long_ones():
     assert shop.run(300).story() == [""]
 
 
-def test_a_batch_that_is_still_being_sent_wakes_nobody_in_its_first_minute():
+@pytest.mark.parametrize("sending_s", [30, 75])
+@pytest.mark.parametrize("mails_per_s", [0, 1])
+def test_a_batch_that_is_still_being_sent_fails_no_status(sending_s, mails_per_s):
+    shop = Shop(slots=4).flow("mail", mails_per_s, 0.1).run(120)
+    shop.flow("digest", 10, 1).run(sending_s).flow("digest", 0, 1).run(240)
+    assert shop.story() == [""]
+    assert all(each.is_whole for each in shop.looks)
+
+
+def test_a_sender_that_does_not_stop_is_a_note_and_then_a_finding():
     shop = Shop().flow("digest", 8, 1)
-    assert [each.may_pass for each in shop.run(40).looks[-1].findings] == [True]
+    assert "which may be a batch" in shop.run(60).looks[-1].verdict(has_muted=False)
     assert [each.may_pass for each in shop.run(40).looks[-1].findings] == [False]
+
+
+def test_a_batch_that_would_delay_others_for_long_is_a_finding_at_once():
+    shop = Shop().flow("mail", 1, 0.1).run(120)
+    shop.flows.clear()
+    assert [each.may_pass for each in shop.flow("digest", 80, 1).run(50).looks[-1].findings] == [
+        True
+    ]
 
 
 def test_a_batch_is_no_doubt_once_its_peak_has_passed():

@@ -38,7 +38,7 @@ FAULTS = {
 @pytest.mark.parametrize("fault", FAULTS)
 def test_all_is_not_well_from_30_seconds_after_the_fault(fault):
     looks = FAULTS[fault]().run(25, 5).run(95, 5).looks[-19:]
-    assert [number for number, each in enumerate(looks) if is_well(each)] == []
+    assert [each for each in looks if "All is well" in each.verdict(has_muted=False)] == []
 
 
 def test_the_doubt_has_the_figures_and_ends_when_the_pile_stops_rising():

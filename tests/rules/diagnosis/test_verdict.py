@@ -102,7 +102,7 @@ def test_a_branch_that_does_not_answer_leaves_the_diagnosis_incomplete():
         (AlertKind.QUEUE_DEEP, "cyme describe queue w1 -a shop"),
         (AlertKind.SCHEDULE_LATE, "cyme describe schedule w1 -a shop"),
         (AlertKind.BEAT_DOUBLED, "cyme describe instance w1"),
-        (AlertKind.MEMORY_GROWING, "cyme describe instance w1"),
+        (AlertKind.MEMORY_GROWING, "cyme restart w1"),
     ],
 )
 def test_the_alert_of_an_earlier_branch_is_a_finding_while_it_lasts(kind, command):

@@ -160,7 +160,8 @@ def test_the_end_of_the_last_worker_is_explained():
     watch.ledger.take(TaskEvent(TaskEventKind.STARTED, "t", "c@a", NOW, name="mail"), watch.now)
     assert cannot_tell(watch.end("c@a").wait(10).why(5))
     (found,) = watch.wait(30).why(5).findings
-    assert (found.cause, found.command) == (Cause.NO_CONSUMER, "celery -A APP worker -Q orders")
+    assert (found.cause, found.command) == (Cause.NO_CONSUMER, "")
+    assert "Start a worker with -Q orders" in found.advice
     assert "c@a is shutting down, and waits for mail" in found.evidence[0].text
     (found,) = watch.start("c@b").wait(10).end("c@b", is_killed=True).wait(40).why().findings
     assert found.reason.startswith("c@b has ended without a shutdown")

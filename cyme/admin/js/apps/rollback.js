@@ -9,7 +9,7 @@ import { button, notice } from "../parts.js";
 import { toast } from "../toast.js";
 
 const HIDDEN = "********";
-const ADMIN_ONLY = "This changes the code or the variables. Log in with an admin token to do that.";
+export const ADMIN_ONLY = "This changes the code or the variables. Log in with an admin token to do that.";
 
 export function changeList(/** @type {Schema.ReleaseReply} */ { changes, shipment }, { isReversed = false } = {}) {
   // As in the settings of the app, the page hides the value of a variable from every role.
@@ -44,11 +44,12 @@ export function rollbackButton(/** @type {Context} */ context, /** @type {Schema
   return button(label, { icon: "restart", small: true, run, disabled: Boolean(refusal), title: refusal });
 }
 
-async function goBack(/** @type {Context} */ { api }, /** @type {Schema.ReleaseReply} */ release) {
+export async function goBack(/** @type {Context} */ { api }, /** @type {Schema.ReleaseReply} */ release) {
   const body = bodyOf(changeList(release, { isReversed: true }), h("p", {}, release.way_back));
-  if (!(await confirm({ title: `Go back from release ${release.number}?`, body, action: "Go back" }))) return;
+  if (!(await confirm({ title: `Go back from release ${release.number}?`, body, action: "Go back" }))) return false;
   await api.post(api.path(release.app, "rollback"), { body: { release: release.number } });
   toast(`Going back from release ${release.number}`);
+  return true;
 }
 
 async function restore(/** @type {Context} */ { api }, /** @type {Schema.ReleaseReply} */ { app, number }) {

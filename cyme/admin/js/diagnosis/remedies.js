@@ -49,6 +49,33 @@ const CHANGES = {
     remedy.instances.length && `Scale ${remedy.app} to ${plural(remedy.size, "worker")}`,
     (/** @type {Context} */ context) => scale(context, remedy),
   ],
+  "scale-max": (remedy) => [
+    `Allow ${plural(remedy.size, "worker")}`,
+    (/** @type {Context} */ context) => raiseMaximum(context, remedy),
+  ],
+  "limit-at-once": (remedy) => limit(remedy, `${remedy.size} at a time`, { at_once: remedy.size }),
+  "limit-total": (remedy) => limit(remedy, `${remedy.size} in total`, { total: remedy.size }),
+  "limit-rate": (remedy) => limit(remedy, `${remedy.size} a minute`, { rate: `${remedy.size}/m` }),
+  "take-over": ({ app }) => [
+    "Take over from beat",
+    async (/** @type {Context} */ context) =>
+      (await import("../schedules/schedule-take-over.js")).takeOver(context, { app }),
+  ],
+  rollback: (remedy) => [
+    `Go back from release ${remedy.size}`,
+    (/** @type {Context} */ context) => rollBack(context, remedy),
+  ],
+  continue: ({ task, tasks }) => [
+    tasks?.length > 1 ? `Continue ${tasks.length} workflows` : "Continue the workflow",
+    async (/** @type {Context} */ { api }) => {
+      const { continued } = await import("../screens/tasks/workflow.js");
+      for (const uuid of tasks?.length ? tasks : [task]) {
+        if (!(await continued(api, api.path("cluster", "workflows", uuid, "continue")))) return false;
+      }
+      return true;
+    },
+  ],
+  "add-consumer": (remedy) => [consumeLabel(remedy), (/** @type {Context} */ context) => addConsumer(context, remedy)],
   resume: ({ app, queue }) => [
     app && `Resume ${queue}`,
     (/** @type {Context} */ { api }) =>
@@ -71,12 +98,11 @@ const CHANGES = {
       return true;
     },
   ],
-  retry: (remedy) => [
-    remedy.task ? "Run the task again" : "Run the failed tasks again",
+  retry: ({ app, name, size }) => [
+    "Run the failed tasks again",
     async (/** @type {Context} */ context) => {
-      if (remedy.task) return (await taskActions()).retryTask(context, await taskOf(context, remedy));
       const { retryMany } = await import("../tasks/task-retries.js");
-      return retryMany(context, { app: remedy.app, name: remedy.name });
+      return retryMany(context, { app, name, since: String(60 * size) }, `last ${plural(size, "minute")}`);
     },
   ],
   stack: (remedy) => [
@@ -91,9 +117,6 @@ const CHANGES = {
 
 /** @typedef {(remedy: Schema.RemedyReply) => [label: string, ...address: any[]]} RemedyLink */
 
-/** @type {RemedyLink} */
-const toLimits = ({ app }) => ["Open the limits", "apps", app];
-
 /**
  * By action: the label, and the arguments of href.
  * @type {Record<string, RemedyLink>}
@@ -102,23 +125,17 @@ const LINKS = {
   logs: ({ instances }) => ["Read the log", "logs", { instance: instances.join(",") }],
   "failed-tasks": ({ app, name }) => ["Show the failed tasks", "tasks", { state: "FAILURE", app, name }],
   "test-alerts": () => ["Open the alert targets", "alerts"],
-  rollback: ({ app }) => ["Open the releases", "apps", app],
-  "scale-max": ({ app }) => ["Raise the maximum", "apps", app],
-  "limit-at-once": toLimits,
-  "limit-total": toLimits,
-  "limit-rate": toLimits,
-  "take-over": ({ app }) => ["Open the schedules", "schedules", { app }],
-  continue: ({ app, task }) => ["Open the workflow", "tasks", app || "-", task, "workflow"],
   "describe-task": ({ app, task }) => ["Open the task", "tasks", app || "-", task],
   "describe-instance": ({ instances: [name = ""] }) =>
     name.includes("@") ? ["Open the worker", "workers", name] : ["Open the instance", "instances", name],
-  "describe-app": ({ app }) => ["Open the app", "apps", app],
+  "describe-app": ({ app }) => (app ? ["Open the app", "apps", app] : ["Open the apps", "apps"]),
   "describe-branch": ({ branch }) => ["Open the branch", "branches", branch],
-  "describe-queue": ({ app, queue }) => ["Open the queue", "queues", app, queue],
+  "describe-queue": ({ app, queue }) =>
+    app ? ["Open the queue", "queues", app, queue] : ["Open the queues", "queues"],
   "describe-schedule": ({ app, name }) => ["Open the schedule", "schedules", app, name],
 };
 
-const FOR_INSTANCES = /^(start|restart|scale|logs)|consume$/;
+const FOR_INSTANCES = /^(start|restart|scale|rollback|logs)|consume$/;
 
 export function remedyButton(
   /** @type {Schema.RemedyReply} */ remedy,
@@ -156,6 +173,42 @@ async function scale(/** @type {Context} */ context, /** @type {Schema.RemedyRep
   if (!(await confirm({ title: `Add ${added}?`, body, action: "Add" }))) return false;
   for (let made = 0; made < missing; made += 1) await copyInstance(context, model);
   return toast(`Added ${added} to ${remedy.app}`);
+}
+
+async function raiseMaximum(/** @type {Context} */ { api }, /** @type {Schema.RemedyReply} */ { app, queue, size }) {
+  const title = `Let ${queue || app} have up to ${plural(size, "worker")}?`;
+  if (!(await confirm({ title, body: "The rest of the scaling policy stays.", action: "Allow" }))) return false;
+  if (queue) await api.put(api.path(app, "scaling", "queues", queue), { body: { max: size } });
+  else await api.put(api.path(app, "scaling"), { body: { max: size } });
+  return toast(`The scaling of ${queue || app} is set`);
+}
+
+/** @returns {[string, (context: Context) => Promise<any>]} */
+function limit(/** @type {Schema.RemedyReply} */ { app, name }, words, members) {
+  const change = async (/** @type {Context} */ { api }) => {
+    const body = `The limit applies over all workers of ${app}. Tasks beyond it wait at the broker.`;
+    if (!(await confirm({ title: `Limit ${name} to ${words}?`, body, action: "Set the limit" }))) return false;
+    const saved = await api.put(api.path(app, "limits", name), { body: members });
+    return toast(saved.warning || `The limit of ${name} was saved`);
+  };
+  return [`Set the limit to ${words}`, change];
+}
+
+async function rollBack(/** @type {Context} */ context, /** @type {Schema.RemedyReply} */ { app, size }) {
+  const releases = await context.api.get(context.api.path(app, "releases"));
+  const release = releases.find((each) => each.number === size && each.can_go_back);
+  if (!release) return toast(`${app} has changed since the diagnosis`, { kind: "info" });
+  const { ADMIN_ONLY, goBack } = await import("../apps/rollback.js");
+  if (!context.session.may(release.go_back_role ?? "operator")) return void toast(ADMIN_ONLY, { kind: "info" });
+  return goBack(context, release);
+}
+
+async function addConsumer(/** @type {Context} */ { api }, /** @type {Schema.RemedyReply} */ { instances, queue }) {
+  const [node] = instances;
+  await api.post(api.path("cluster", "unmanaged-workers", node, "control"), {
+    body: { command: "add_consumer", queue },
+  });
+  return toast(`${node} consumes from ${queue}`);
 }
 
 function consumeLabel(/** @type {Schema.RemedyReply} */ { app, instances, queue }) {

@@ -83,9 +83,10 @@ class ProgressFactFinder(UseCases):
         return backlog
 
     def _next_names(self, asked: Asked, case: Case, timeout_s: float) -> frozenset[str] | None:
-        """Return the names that wait behind a rate limit, where the broker can show them."""
+        """Return the names that wait for a rate limit or a consumer, if the broker shows them."""
         is_limited = any(each.answer and limited(each, each.answer) for each in case.consuming)
-        if not is_limited or not case.queue.depth:
+        is_unserved = not (case.running or case.unmanaged or case.queue.is_paused)
+        if not (is_limited or is_unserved) or not case.queue.depth:
             return None
         if not asked.broker.kind.shows_messages or not timeout_s:
             return None

@@ -39,6 +39,12 @@ MINUTE_S: Final = 60.0
 #: A backlog may grow for this many seconds and still be a passing one. Then it gets an answer.
 PASSING_S: Final = 150.0
 
+#: A sender may take this many seconds for a batch. Only time tells a batch from an overload.
+SENDING_S: Final = 90.0
+
+#: A batch may keep the tasks of other names waiting for this many minutes.
+FLOOD_MINUTES: Final = 10.0
+
 
 @dataclass(frozen=True)
 class Case:
@@ -157,6 +163,26 @@ class Case:
         return self.backlog_s < MINUTE_S and not self.queue.release
 
     @property
+    def would_drain(self) -> bool:
+        """Whether the workers run as usual, and would finish the backlog if its sender stopped."""
+        shares = self.progress.shares
+        if not shares or self.queue.release or self.ended_s >= STANDSTILL_S:
+            return False
+        name = max(shares, key=shares.__getitem__)
+        # Neither a schedule nor a changed route stops by itself.
+        is_endless = name in self.facts.periodic or name in self.progress.moved_from
+        is_slower = any(it.name == name and it.outcomes.run_s.deviates for it in self.facts.names)
+        return not (is_endless or is_slower or self.delays_others_long(name))
+
+    @property
+    def is_taking_batch(self) -> bool:
+        """Whether the backlog counts as a batch that is still being sent, and will drain."""
+        return self.backlog_s < SENDING_S and self.would_drain
+
+    def delays_others_long(self, name: str) -> bool:
+        return self.waiting > FLOOD_MINUTES * self.per_minute and self.others_wait(name)
+
+    @property
     def largest_share(self) -> tuple[str, ...]:
         """The evidence of which name takes the slots; empty if no event shows that."""
         shares = Counter(self.progress.shares).most_common(1)
@@ -247,6 +273,14 @@ Verdict = Finding | str | None
 
 def cases_of(facts: Facts) -> list[Case]:
     return [Case.of(facts, each) for each in facts.queues]
+
+
+def more_slots(facts: Facts, queue: str) -> Remedy | None:
+    """Return the remedy that adds a worker to a queue, if its tasks wait for busy slots."""
+    for case in (Case.of(facts, each) for each in facts.queues if each.name == queue):
+        if case.waiting and case.consuming and all(each.is_busy for each in case.consuming):
+            return case.one_more(case.consuming[0])
+    return None
 
 
 def names(workers: Sequence[WorkerFacts]) -> tuple[str, ...]:

@@ -81,9 +81,10 @@ def instance_down(worker: WorkerFacts) -> Finding:
     if worker.state is InstanceState.STOPPING and worker.is_enabled:
         task = min(worker.active, key=lambda each: each.began_at or 0.0, default=None)
         how = f"waits for {task.name if task else 'its tasks'} to end before it restarts"
-        remedy = replace(remedy, action=RemedyAction.RESTART_NOW)
+        remedy = worker.remedy(RemedyAction.STACK)
         advice = (
-            "That ends the task. With the restart order start-first, a new worker runs beside it."
+            f"If the task may be lost, '{worker.remedy(RemedyAction.RESTART_NOW).command}' ends "
+            "it. With the restart order start-first, a new worker runs beside it."
         )
     if worker.state is InstanceState.STARTING and worker.failures:
         how = "is starting again after it has failed"
@@ -153,6 +154,8 @@ def not_running(case: Case) -> Verdict:
         return _no_watched_worker(case)
     worst = min(case.workers, key=lambda each: list(_DOWN).index(each.state))
     finding = instance_down(worst)
+    if worst.state is InstanceState.STOPPING and worst.is_enabled:
+        finding = replace(finding, remedy=case.one_more(worst), command="")
     runs = "is known to run" if worst.state is InstanceState.UNKNOWN else "runs"
     return replace(
         finding,
@@ -206,10 +209,16 @@ def _nobody(case: Case) -> Finding:
     apps = {owner} if owner else {each.app for each in case.facts.workers}
     own = [each for each in case.facts.workers if {each.app} == apps]
     # Prefer workers with a free slot, because a busy worker would not take the tasks soon.
-    able = sorted(others or own, key=lambda each: not each.has_free_slot)
+    candidates = (
+        _knowing(case, others) or _knowing(case, own or case.facts.workers) or others or own
+    )
+    able = sorted(candidates, key=lambda each: (not each.has_free_slot, not each.runs))
     slip = f"; {does(names(others), 'consume')} from {alike[0]}" if others else ""
-    app = queue.app or next((each.app for each in able), "")
+    app = queue.app or next((each.app for each in able), owner)
     action = RemedyAction.CONSUME if queue.app else RemedyAction.DECLARE_AND_CONSUME
+    advice = "" if queue.app else "Or send the tasks to another queue: queue=, task_routes."
+    if not app:
+        advice = "Cyme cannot tell which app has these tasks. Add the queue to one of its workers."
     # Only the broker can count unmanaged workers too.
     worker = "worker" if case.facts.kind.counts_consumers else "managed worker"
     return Finding(
@@ -217,11 +226,20 @@ def _nobody(case: Case) -> Finding:
         app=owner or app,
         reason=f"No {worker} consumes from {queue.name}{slip}.",
         evidence=case.evidence(),
-        remedy=Remedy(action, app=app, instances=names(able[:1]), queue=queue.name),
-        advice="" if queue.app else "Or send the tasks to another queue: queue=, task_routes.",
+        remedy=Remedy(action, app=app, instances=names(able[:1]), queue=queue.name)
+        if app
+        else None,
+        advice=advice,
         instances=names(others),
         is_certain=queue.consumers == 0,
     )
+
+
+def _knowing(case: Case, workers: Iterable[WorkerFacts]) -> list[WorkerFacts]:
+    """Return the workers that are known to have the tasks which wait. Others may discard them."""
+    waiting = case.progress.next_names
+    of_app = (each for each in workers if case.queue.app in {"", each.app})
+    return [each for each in of_app if waiting and waiting.issubset(each.registered)]
 
 
 def _is_watched(case: Case) -> bool:
@@ -245,12 +263,18 @@ def _no_watched_worker(case: Case) -> Finding | None:
     alike = near(name, (queue for each in own if each.runs for queue in each.queues))
     seen = [f"{it.instance} {it.reason} ({duration(it.state_s)} ago)" for it in case.workers]
     seen += [f"workers consume from {each}" for each in alike[:1]]
+    remedy = None
+    advice = f"Start a worker with -Q {quote(name)} on your platform; Cyme only watches."
+    if able := _knowing(case, (each for each in own if not each.model.is_supervised)):
+        worker = max(able, key=lambda each: each.has_free_slot)
+        remedy = replace(worker.remedy(RemedyAction.ADD_CONSUMER), queue=name)
+        advice = f"That lasts until {worker.instance} restarts. {advice}"
     return Finding(
         cause=Cause.NO_CONSUMER,
         reason=f"No worker consumes from {name}.",
         evidence=case.evidence(*seen),
-        command=f"celery -A APP worker -Q {quote(name)}",
-        advice="Start a worker on your platform; Cyme only watches these workers.",
+        remedy=remedy,
+        advice=advice,
         instances=names(case.workers),
         is_certain=case.queue.consumers == 0 or bool(case.workers),
     )

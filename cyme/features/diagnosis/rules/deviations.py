@@ -29,10 +29,8 @@ LONGER_S: Final = 1.0
 #: A worker is slow if its tasks take this many times as long as on the others.
 SLOW_FACTOR: Final = 5.0
 
-#: A name floods a queue from this fraction of its tasks. A burst does so if the queue needs this
-#: many minutes to drain.
+#: A name floods a queue from this fraction of its tasks.
 FLOOD_PART: Final = 0.75
-FLOOD_MINUTES: Final = 10.0
 
 #: A task loops if it has sent itself this often within this many seconds, with the same arguments.
 #: One that works through pages has other arguments each time, and one that polls has a countdown.
@@ -200,7 +198,7 @@ def loops(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
 
 def floods(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
     """Unusually many tasks of one name fill a queue, and those of other names wait behind them."""
-    if case is None or not case.waiting or not case.consuming:
+    if case is None or not case.waiting or not case.consuming or case.is_taking_batch:
         return None
     others = [each for each in facts.names if each.queue == name.queue and each is not name]
     stats = name.outcomes
@@ -211,7 +209,7 @@ def floods(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
         usual and _takes_the_slots(case, name) and (is_new or earlier_queue or stats.pace.deviates)
     ):
         return None
-    is_long = case.waiting > FLOOD_MINUTES * case.per_minute and case.others_wait(name.name)
+    is_long = case.delays_others_long(name.name)
     # A batch ends by itself, and a changed route does not. So a smaller backlog is enough.
     is_rerouted = (
         earlier_queue and case.progress.pile and case.waited_s >= LASTING_S and not case.may_grow

@@ -6,9 +6,12 @@ when the errors have stopped, so many of them stay a finding for a while.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from typing import Final
 
+from cyme.features.diagnosis.rules.case import LASTING_S, MINUTE_S
 from cyme.features.diagnosis.rules.findings import (
     LATELY_S,
     MANY_FAILURES,
@@ -19,7 +22,7 @@ from cyme.features.diagnosis.rules.findings import (
 from cyme.features.diagnosis.rules.inputs import Facts, NameFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.features.diagnosis.rules.rule import Fallback, Note, unless_named
-from cyme.models.task_events import REFUSALS
+from cyme.models.task_events import REFUSALS, TaskEventKind
 from cyme.monitoring.errors import change_points
 from cyme.monitoring.errors.change_points import ChangePoint
 from cyme.monitoring.errors.comparison import Severity, compare
@@ -41,6 +44,13 @@ NAMED_PART: Final = 0.1
 
 #: The first burst of an error raises an alert if no run has succeeded for this many seconds.
 UNRELIEVED_S: Final = 300.0
+
+#: These errors describe the process that raises them, so they need no comparison with other
+#: workers. It has used up its file descriptors or threads, or keeps a dead connection.
+_OF_PROCESS: Final = re.compile(
+    r"Too many open files(?! in system)|filedescriptor out of range|can\\?'t start new thread"
+    r"|connection already closed|PendingRollbackError"
+)
 
 _RETRY: Final = "Once the cause is corrected, 'cyme retry' runs the failed tasks again."
 
@@ -75,12 +85,18 @@ def _findings(facts: Facts, name: NameFacts) -> Iterator[Finding]:
         return
     recent = [key for key, kind in record.kinds.items() if facts.age(kind.last_at) < LATELY_S]
     for change in _change_points(name, recent, now):
-        if change and _is_open(facts, change):
-            yield _of_one_worker(name, change) or _finding(facts, name, change)
+        if not (change and _is_open(facts, change)):
+            continue
+        if finding := _of_one_worker(name, change):
+            yield finding
+        elif name.app and change.release is None and _OF_PROCESS.search(change.kind.exception):
+            yield from _of_processes(facts, name, change)
+        else:
+            yield _finding(facts, name, change)
     # One worker of many hardly raises the rate of the whole app.
     for key in recent if any(each.runs_s.count(FAILED) >= ERRORS_MIN for each in name.runs) else ():
         change = change_points.fails_more(record, key, now, rise=0.0)
-        if finding := change and _of_one_worker(name, change):
+        if change and (finding := _of_one_worker(name, change)):
             yield finding
 
 
@@ -110,8 +126,14 @@ def _finding(facts: Facts, name: NameFacts, change: ChangePoint) -> Finding:
         how = "is only retried and never succeeds"
         remedy = Remedy(RemedyAction.DESCRIBE_TASK, name.app, task=kind.task)
         advice = "Until the cause is corrected, retry_backoff and max_retries limit the load."
-    if any(it.exception == REJECTED and it.task == kind.task for it in name.errors.kinds.values()):
+    latest = name.outcomes.last
+    is_rejected = latest and latest.uuid == kind.task and latest.kind is TaskEventKind.REJECTED
+    if is_rejected or kind.exception == REJECTED:
         remedy = Remedy(RemedyAction.DESCRIBE_TASK, name.app, task=kind.task)  # it is not listed
+        advice = (
+            "Correct the cause. Cyme keeps no copy of a task that raises Reject, so send it again, "
+            "or take it from the dead-letter queue."
+        )
     if change.release is not None:
         title = name.deployed.title if name.deployed else ""
         how += f" since release {title or change.release}"
@@ -139,6 +161,26 @@ def _finding(facts: Facts, name: NameFacts, change: ChangePoint) -> Finding:
         tasks=(kind.task,),
         may_pass=not (change.is_lasting or is_unrelieved),
     )
+
+
+def _of_processes(facts: Facts, name: NameFacts, change: ChangePoint) -> Iterator[Finding]:
+    """Yield the finding of the workers that have raised an error, and have not restarted since."""
+    kind = change.kind
+    raised_at = {name.workers.get(node, node): at for node, at in kind.workers.items()}
+    suspects = (it for it in facts.workers if it.instance in _raised_on(name, kind, change.since))
+    faulty = tuple(
+        it.instance for it in suspects if it.runs and it.state_s > facts.age(raised_at[it.instance])
+    )
+    if faulty:
+        yield replace(
+            _finding(facts, name, change),
+            reason=f"{name.name} fails on {listed(faulty)} until a restart: {kind.message}.",
+            remedy=Remedy(RemedyAction.RESTART, name.app, faulty),
+            command="",
+            advice="Then find the code that does not release its files, threads or connections. "
+            "'cyme retry' runs the failed tasks again.",
+            instances=faulty,
+        )
 
 
 def _raised_on(name: NameFacts, kind: Kind, since: float) -> list[str]:
@@ -192,6 +234,11 @@ def _left_behind(facts: Facts, names: list[NameFacts]) -> Iterator[Finding]:
     for name, kind, failures in unusual:
         if failures.failed >= min(MANY_FAILURES, max(counts), NAMED_PART * sum(counts)):
             seen = f"{failures.succeeded} have succeeded since the first of them"
+            remedy = Remedy(RemedyAction.FAILED_TASKS, app=name.app, name=name.name)
+            advice = _RETRY
+            if _may_retry(facts, name, kind):
+                advice = f"The error has stopped. '{remedy.command}' lists the tasks."
+                remedy = replace(remedy, action=RemedyAction.RETRY, size=int(LATELY_S / MINUTE_S))
             yield Finding(
                 cause=Cause.TASKS_FAILING,
                 app=name.app,
@@ -200,10 +247,18 @@ def _left_behind(facts: Facts, names: list[NameFacts]) -> Iterator[Finding]:
                 reason=f"{counted(failures.failed, 'task')} of {name.name} failed in the last "
                 f"{duration(LATELY_S)}, and nobody has retried them: {kind.message}.",
                 evidence=(Evidence(seen, facts.age(kind.last_at)),),
-                remedy=Remedy(RemedyAction.FAILED_TASKS, app=name.app, name=name.name),
-                advice=f"{_RETRY} If they do not matter, mute this finding.",
+                remedy=remedy,
+                advice=f"{advice} If they do not matter, mute this finding.",
                 may_pass=True,
             )
+
+
+def _may_retry(facts: Facts, name: NameFacts, kind: Kind) -> bool:
+    """Return whether the task succeeds again, and its workers keep the messages of failures."""
+    workers = [each.model for each in facts.workers if each.app == name.app]
+    are_kept = any("failed-tasks" in each.additions for each in workers)
+    has_stopped = facts.age(kind.last_at) >= LASTING_S and name.outcomes.succeeded_at > kind.last_at
+    return are_kept and has_stopped
 
 
 def _unusual_kind(facts: Facts, name: NameFacts) -> Kind | None:

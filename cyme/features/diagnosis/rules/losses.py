@@ -11,7 +11,7 @@ from itertools import pairwise
 from typing import Final
 
 from cyme.features.diagnosis.rules.brokers import with_address
-from cyme.features.diagnosis.rules.case import Case, Verdict
+from cyme.features.diagnosis.rules.case import Case, Verdict, more_slots
 from cyme.features.diagnosis.rules.findings import TASKS_MAX, Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import Facts, TroubledTask
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
@@ -71,7 +71,8 @@ def messages_expire(case: Case) -> Verdict:
         reason=f"Messages expire in {queue.name} before a worker takes them: its x-message-ttl is "
         f"{duration(ttl_s)}.",
         evidence=case.evidence(_never_received(tasks).text),
-        remedy=Remedy(RemedyAction.DESCRIBE_QUEUE, app=queue.app, queue=queue.name),
+        remedy=more_slots(case.facts, queue.name)
+        or Remedy(RemedyAction.DESCRIBE_QUEUE, app=queue.app, queue=queue.name),
         advice=_ADD_WORKERS,
         tasks=tuple(each.uuid for each in tasks[:TASKS_MAX]),
         is_certain=False,

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
+from cyme.features.diagnosis.rules.case import more_slots
 from cyme.features.diagnosis.rules.consuming import near
 from cyme.features.diagnosis.rules.deviations import in_short
 from cyme.features.diagnosis.rules.findings import LATELY_S, TASKS_MAX, Cause, Evidence, Finding
@@ -155,7 +156,7 @@ def _refused(_facts: Facts, worker: WorkerFacts, tasks: Sequence[UnrunTask]) -> 
     )
 
 
-def _expired(_facts: Facts, worker: WorkerFacts, tasks: Sequence[UnrunTask]) -> Finding | None:
+def _expired(facts: Facts, worker: WorkerFacts, tasks: Sequence[UnrunTask]) -> Finding | None:
     if len(tasks) < EXPIRED_PART * (len(tasks) + tasks[-1].succeeded_since):
         return None
     return _about(
@@ -165,7 +166,7 @@ def _expired(_facts: Facts, worker: WorkerFacts, tasks: Sequence[UnrunTask]) -> 
         f"{worker.instance} discards {tasks[0].name or 'messages'}: the tasks expire before the "
         "worker can start them.",
         evidence=(_count(tasks, "expired"),),
-        remedy=worker.remedy(RemedyAction.DESCRIBE_INSTANCE),
+        remedy=more_slots(facts, tasks[0].queue) or worker.remedy(RemedyAction.DESCRIBE_INSTANCE),
         advice="Send them with a later 'expires', or add workers. If they expire at once, compare "
         "the clocks and time zones of the sender and the worker.",
     )

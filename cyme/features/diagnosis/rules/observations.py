@@ -80,7 +80,9 @@ WORDS: Final = {
         "instance", "{} may send periodic tasks twice: {}.",
         "Remove -B from its arguments, or delete the schedules.",
     ),
-    Cause.MEMORY_GROWING: _Words("instance", "{} may leak memory: {}.", LEAK_ADVICE),
+    Cause.MEMORY_GROWING: _Words(
+        "instance", "{} may leak memory: {}.", LEAK_ADVICE, RemedyAction.RESTART
+    ),
     Cause.CLOCK_DIFFERS: _Words(
         "branch", "Clocks differ: {1}.",
         "Synchronize the clock of its machine (chrony, systemd-timesyncd).",

@@ -121,8 +121,10 @@ def _pile(count_at: Callable[[int], int | None], known_s: float) -> Pile | None:
 
 
 def piling_queue(case: Case) -> Doubt | Note | None:
-    """Return the doubt about a backlog that rises. One that has stayed small is only a note."""
+    """Return the doubt about a backlog that rises. A batch or a small one is only a note."""
     pile, queue = case.progress.pile, case.queue
+    if case.is_overloaded and case.is_taking_batch and not case.may_grow:
+        return _batch(case)
     is_backlog = case.waiting > case.slots and (queue.depth or case.waited_s >= STALLED_AFTER_S)
     # The scaler answers a rise with more workers, and a deploy judges it by itself.
     if pile is None or not is_backlog or case.is_passing or case.may_grow or queue.release:
@@ -131,7 +133,15 @@ def piling_queue(case: Case) -> Doubt | Note | None:
         return None  # its peak has passed
     if (age_s := case.facts.age(case.progress.backlog.since)) >= PASSING_S:
         return Note(f"{queue.name} has had a backlog for {duration(age_s)} ({case.waiting} wait)")
+    if case.would_drain:
+        return _batch(case)
     return Doubt(f"whether the workers of {queue.name} keep up ({_rise(pile, 'tasks wait')})")
+
+
+def _batch(case: Case) -> Note:
+    return Note(
+        f"the backlog of {case.queue.name} has grown to {case.waiting} tasks, which may be a batch"
+    )
 
 
 def piling_names(facts: Facts) -> Iterator[Doubt]:

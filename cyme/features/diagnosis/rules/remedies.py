@@ -1,4 +1,8 @@
-"""Remedies as data: the page makes a button of one, and the command prints its command line."""
+"""Remedies as data: the page makes a button of one, and the command prints its command line.
+
+A finding carries its command line too. So an older branch, client or page shows a remedy whose
+action it does not know.
+"""
 
 from __future__ import annotations
 
@@ -24,6 +28,7 @@ class RemedyAction(StrEnum):
     RESUME = "resume"
     CONSUME = "consume"
     DECLARE_AND_CONSUME = "declare-and-consume"
+    ADD_CONSUMER = "add-consumer"
     CANCEL = "cancel"
     TERMINATE = "terminate"
     RETRY = "retry"
@@ -45,7 +50,7 @@ _COMMANDS: Final = {
     RemedyAction.START: "cyme start {instances}",
     RemedyAction.RESTART: "cyme restart {instances}",
     RemedyAction.RESTART_NOW: "cyme restart {instances} --stop-timeout 0",
-    RemedyAction.RESTART_APP: "cyme restart -a {app} --all",
+    RemedyAction.RESTART_APP: "cyme restart -a {app} --all --yes",
     RemedyAction.SCALE: "cyme scale {app} {size} --like {instances}",
     RemedyAction.SCALE_MAX: "cyme scale {app} --max {size}{group}",
     RemedyAction.LIMIT_AT_ONCE: "cyme limit {name} -a {app} --at-once {size}",
@@ -57,9 +62,10 @@ _COMMANDS: Final = {
     RemedyAction.DECLARE_AND_CONSUME: (
         "cyme create queue {queue} -a {app} && cyme create consumer {instances} {queue}"
     ),
+    RemedyAction.ADD_CONSUMER: "cyme control {instances} add_consumer queue={queue}",
     RemedyAction.CANCEL: "cyme cancel {task}",
     RemedyAction.TERMINATE: "cyme cancel {tasks} --terminate",
-    RemedyAction.RETRY: "cyme retry {task}",
+    RemedyAction.RETRY: "cyme retry -a {app} --name {name} --since {size}m --yes",
     RemedyAction.ROLLBACK: "cyme rollback {app} --release {size}",
     RemedyAction.CONTINUE: "cyme continue {continues}",
     RemedyAction.STACK: "cyme stack {task_or_instance}",
@@ -82,6 +88,12 @@ _WITHOUT_INSTANCE: Final = {
     ),
 }
 
+#: The commands for a finding whose app is not known.
+_WITHOUT_APP: Final = {
+    RemedyAction.DESCRIBE_APP: "cyme get apps",
+    RemedyAction.DESCRIBE_QUEUE: "cyme get queues",
+}
+
 
 @dataclass(frozen=True, slots=True)
 class Remedy:
@@ -92,8 +104,8 @@ class Remedy:
         queue: A queue, or those of a scaled group with commas.
         task: The id of a task; ``tasks`` has the ids if it takes several.
         name: The name of a task or of a schedule.
-        size: The number of instances that the app is scaled to, the value of a limit, or the
-            number of a release.
+        size: The number of instances that the app is scaled to, the value of a limit, the
+            number of a release, or the minutes that a retry looks back.
     """
 
     action: str
@@ -109,10 +121,11 @@ class Remedy:
     @property
     def command(self) -> str:
         """The command line. Names are quoted, since any sender of a task can choose them."""
-        instances = " ".join(map(quote, self.instances)) or "INSTANCE"
+        instances = " ".join(map(quote, self.instances))
         commands = _COMMANDS if self.instances else _COMMANDS | _WITHOUT_INSTANCE
+        commands = commands if self.app else commands | _WITHOUT_APP
         return commands[RemedyAction(self.action)].format(
-            app=quote(self.app or "APP"),
+            app=quote(self.app),
             instances=instances,
             queue=quote(self.queue),
             task=quote(self.task),

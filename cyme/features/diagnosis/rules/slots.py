@@ -125,7 +125,7 @@ def _all_busy(case: Case) -> Verdict:
     reason = f"{slots} busy with {listed(task_names) or 'short tasks'}"
     if not is_long and (idle := _idle_between_tasks(case)):
         return idle
-    if not (is_held_up or case.is_overloaded):
+    if not (is_held_up or (case.is_overloaded and not case.is_taking_batch)):
         return f"{reason.lower()[0]}{reason[1:]}, and the queue drains" if is_long else None
     odd = next((task for _, task in running if is_held_up and _is_odd(facts, task)), None)
     if odd is None and case.may_grow:

@@ -91,7 +91,7 @@ export async function mount(root, /** @type {Context} */ context) {
   return () => {};
 }
 
-async function continued(/** @type {Api} */ api, /** @type {"/cluster/workflows/{}/continue/"} */ path) {
+export async function continued(/** @type {Api} */ api, /** @type {"/cluster/workflows/{}/continue/"} */ path) {
   const { tasks, following, chords, left_out: leftOut } = await api.post(path, { query: { dry_run: true } });
   const sentences = [
     tasks > 0 && `${plural(tasks, "failed task runs", "failed tasks run")} again, with the same arguments.`,
