@@ -103,9 +103,8 @@ class TaskCancelling(UseCases):
                 request = CancelRequest(wanted=members, terminate=terminate)
         else:
             # A rejected task may be back in its queue.
-            if seen.state not in {*UNDER_WAY, TaskState.REJECTED} and not self._will_run_again(
-                seen
-            ):
+            may_wait = seen.state in {*UNDER_WAY, TaskState.REJECTED}
+            if not (may_wait or self._will_run_again(seen)):
                 raise Conflict(f"The task {uuid!r} has already ended: it is {seen.state}.")
             if terminate and seen.state == TaskState.STARTED and seen.instance is not None:
                 self._check_can_end(seen.instance)

@@ -240,6 +240,19 @@ def test_a_group_that_a_release_has_not_reached_is_a_doubt(two_groups):
     assert "mail has no worker" in two_groups.judgement("v2", is_strict=True).reason
 
 
+def test_a_group_that_has_passed_gets_a_doubt_while_the_verdict_waits_for_another(platform):
+    platform.start("v1", queue="mail")
+    platform.run(60)
+    platform.start("v2")
+    platform.run(50)
+    assert platform.verdicts("v2")["celery"] is Verdict.GOOD
+    platform.ends["v2@pod"] = TaskEventKind.REVOKED
+    platform.start("v2", queue="mail")
+    platform.run(60)
+    (doubt,) = platform.judgement("v2").doubts
+    assert doubt.startswith("pay ends as revoked in")
+
+
 def test_a_later_group_fails_by_itself_and_is_rolled_back_by_itself(two_groups):
     platform = two_groups
     platform.start("v2", TaskEventKind.FAILED, queue="mail")

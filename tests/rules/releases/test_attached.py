@@ -97,13 +97,14 @@ def test_how_a_trial_ends(name):
     assert words in step.reason
 
 
-def test_tasks_that_the_new_workers_lack_or_have_not_run_are_doubts():
+def test_a_task_that_the_new_workers_lack_is_a_doubt_and_one_that_has_not_come_is_named():
     tallies = {GROUP: Tally(ended=20, awaited=("mail", "pay"))}
     tasks = Comparison(tallies=tallies, errors=ErrorVerdict(unseen=("mail", "pay")))
-    assert judged([pod("v2", registered=("mail",))], tasks, 120).doubts == (
-        "the new workers have not registered pay, which ran before",
-        "the new workers have not run mail, which is frequent",
-    )
+    step = judged([pod("v2", registered=("mail",))], tasks, 120)
+    assert step.doubts == ("the new workers have not registered pay, which ran before",)
+    step = judged([pod("v2", registered=("mail", "pay"))], tasks, 120)
+    assert not step.doubts
+    assert "cannot tell whether mail, pay is no longer sent" in step.reason
 
 
 def test_a_trial_names_the_task_that_it_waits_for():

@@ -216,6 +216,7 @@ def _nobody(case: Case) -> Finding:
     slip = f"; {does(names(others), 'consume')} from {alike[0]}" if others else ""
     app = queue.app or next((each.app for each in able), owner)
     action = RemedyAction.CONSUME if queue.app else RemedyAction.DECLARE_AND_CONSUME
+    remedy = Remedy(action, app=app, instances=names(able[:1]), queue=queue.name)
     advice = "" if queue.app else "Or send the tasks to another queue: queue=, task_routes."
     if not app:
         advice = "Cyme cannot tell which app has these tasks. Add the queue to one of its workers."
@@ -226,9 +227,7 @@ def _nobody(case: Case) -> Finding:
         app=owner or app,
         reason=f"No {worker} consumes from {queue.name}{slip}.",
         evidence=case.evidence(),
-        remedy=Remedy(action, app=app, instances=names(able[:1]), queue=queue.name)
-        if app
-        else None,
+        remedy=remedy if app else None,
         advice=advice,
         instances=names(others),
         is_certain=queue.consumers == 0,

@@ -86,15 +86,13 @@ def for_watched(facts: Facts, finding: Finding) -> Finding:
     workers = [each for each in of_app if not each.model.is_supervised]
     named = [each for each in workers if not each.names.isdisjoint(nodes)]
     lacks = {name for it in named or workers for name in ADDITIONS.keys() - it.model.additions}
-    if remedy and remedy.action == RemedyAction.RETRY:
+    action = remedy.action if remedy else ""
+    if action == RemedyAction.RETRY:
         return finding  # its rule has checked that the workers keep failed tasks
-    if remedy and (finding.cause, remedy.action) == (
-        Cause.TASKS_FAILING,
-        RemedyAction.DESCRIBE_TASK,
-    ):
+    if finding.cause is Cause.TASKS_FAILING and action == RemedyAction.DESCRIBE_TASK:
         return finding  # rejected and retrying tasks leave no copies
     advice = _ADVICE.get(finding.cause, finding.advice)
-    needed, gain = _NEEDS.get(remedy.action if remedy else "", ("", ""))
+    needed, gain = _NEEDS.get(action, ("", ""))
     if remedy and remedy.action in _STEPS and not _works(remedy, needed, lacks):
         step = _STEPS[remedy.action].format(
             workers=listed(nodes) or "the workers", queue=finding.queue, name=finding.name

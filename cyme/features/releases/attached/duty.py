@@ -21,6 +21,7 @@ from cyme.features.releases.inquiries import Inquiries
 from cyme.features.releases.rules.attached_trial import as_release, next_step, workers_of
 from cyme.features.releases.rules.group_queues import QueueUse
 from cyme.features.releases.rules.noticing import REPLACED_S, AttachedWorker, Change, Observation
+from cyme.features.releases.rules.rollout import DOUBTS_MAX
 from cyme.features.releases.rules.verdicts import AppVerdicts
 from cyme.features.releases.trial_tasks import TrialTasks
 from cyme.features.releases.writer import ReleaseWriter
@@ -191,7 +192,23 @@ class AttachedReleases(UseCases):
             now=now,
             back_at=now - back_s,
         )
+        if step.verdict.is_final and record.state in OPEN:
+            self._review_passed(app, record, workers)
         self._group_writer.take_step(app, record, trial, step)
+
+    def _review_passed(self, app: App, record: Release, workers: Sequence[AttachedWorker]) -> None:
+        """Look again at the groups that have passed, before the last trial of a release ends."""
+        histories = stored_histories(self._records, app.name).values()
+        reached = [latest for latest, *_ in histories if latest.label == record.label]
+        if sum(each.is_on_trial for each in reached) > 1:
+            return
+        for passed in (it for it in reached if it.verdict is Verdict.GOOD and not it.doubts):
+            tasks = self._attached_facts.compared_by_account(passed, record, workers)
+            scope = self._queue_use(app, workers).scope_of(passed, self._clock.wall())
+            health = self._inquiries.health_of_group(as_release(passed, record), tasks, scope)
+            doubts = tuple(tasks.errors.work.doubts(has_backlog=health.has_backlog))
+            step = replace(passed, doubts=doubts[:DOUBTS_MAX])
+            self._group_writer.take_step(app, record, passed, step)
 
     def _queue_use(self, app: App, workers: Sequence[AttachedWorker]) -> QueueUse:
         key = broker_key(self._unmanaged_workers.watched_broker)

@@ -141,8 +141,7 @@ class AttachedFacts(UseCases):
         """Compare the tasks of a group's new workers with the earlier tasks of that group."""
         release = as_release(trial, record)
         memory = self._memory_of(record.app, trial)
-        history = stored_histories(self._records, record.app).get(trial.group, ())
-        kept = earlier_code(trial.label, history, self._records.releases_of(record.app))
+        kept = self._earlier_code(record.app, trial)
         new = workers_of(trial, workers)
         of_new = memory.retried.added_to(self._of_new(release, new))
         runs = self._runs(of_new, trial, workers)
@@ -172,6 +171,19 @@ class AttachedFacts(UseCases):
         )
         drops = self._missing_periods.recent_drops(release.app, since=release.created_at)
         return despite(tasks, within(drops, release.created_at, inf), self._clock.wall())
+
+    def compared_by_account(
+        self, trial: GroupRelease, record: Release, workers: Sequence[AttachedWorker]
+    ) -> Comparison:
+        """Compare a group that has had its trial. This reads no list of tasks."""
+        kept = self._earlier_code(record.app, trial)
+        new = workers_of(trial, workers)
+        memory = _Memory((trial.label, trial.began_at))
+        return Comparison(errors=self._errors(as_release(trial, record), trial, kept, new, memory))
+
+    def _earlier_code(self, app: str, trial: GroupRelease) -> list[Release]:
+        history = stored_histories(self._records, app).get(trial.group, ())
+        return earlier_code(trial.label, history, self._records.releases_of(app))
 
     def _memory_of(self, app: str, trial: GroupRelease) -> _Memory:
         identity = trial.label, trial.began_at

@@ -137,20 +137,15 @@ def _with_missing_tasks(
     new: Sequence[AttachedWorker],
     workers: Sequence[AttachedWorker],
 ) -> Comparison:
-    """Add doubts about earlier tasks that the new workers would discard, or have not run."""
+    """Add a doubt about earlier tasks that the new workers would discard."""
     if not any(each.registered for each in new):
         return tasks
     known = {name for each in workers if each.group == trial.group for name in each.registered}
     lost = known.intersection(tasks.errors.unseen).difference(*(it.registered for it in new))
-    awaited = set(tasks.of(group_title(trial.group)).awaited) - lost
-    doubts = list(tasks.errors.doubts)
-    if lost:
-        doubts.append(
-            f"the new workers have not registered {named(sorted(lost))}, which ran before"
-        )
-    if awaited:
-        doubts.append(f"the new workers have not run {named(sorted(awaited))}, which is frequent")
-    return replace(tasks, errors=replace(tasks.errors, doubts=tuple(doubts)))
+    if not lost:
+        return tasks
+    doubt = f"the new workers have not registered {named(sorted(lost))}, which ran before"
+    return replace(tasks, errors=replace(tasks.errors, doubts=(*tasks.errors.doubts, doubt)))
 
 
 class _Trial(Rollout):
