@@ -189,6 +189,10 @@ class _Account:
     def take_answer(self, answer: OwnCount, sends: Sends, listened_s: float, now: float) -> None:
         earlier = self.answer
         if earlier and (answer.count < earlier.count or answer.uptime_s < earlier.uptime_s):
+            # A survey and a diagnosis may hand in their answers out of order. A process that is
+            # older than the last answer is no new one.
+            if answer.uptime_s > now - self.answered_at + CONFIRM_S:
+                return
             self.restart()
             earlier = None
         self.answer = answer

@@ -358,3 +358,14 @@ def test_a_shared_name_excuses_no_other_worker():
     worker.accounts.distrust("w2@pod", worker.now)
     worker.answer(CONFIRM_S + 1)
     assert worker.shortfall.lost == 1
+
+
+def test_an_answer_that_a_later_one_has_overtaken_is_no_restart():
+    worker = Worker()
+    worker.answer(60)
+    overtaken = worker.own_count()
+    worker.start(fate="wait")
+    worker.answer(1)
+    worker.accounts.take_answer(NODE, overtaken, Sends.FROM_START, worker.now)
+    worker.deliver()
+    assert not worker.periods
