@@ -72,6 +72,12 @@ def test_a_finding_from_before_or_of_another_app_means_nothing(diagnosis):
     assert health([replace(WAITING, findings=diagnosis.findings)] * 2) == Health(waiting=2)
 
 
+def test_an_outage_only_gives_the_platform_its_time_again():
+    outage = {"watched_since": 250.0, "sends": SENDS | {Send("celery", OLD.node, "v1"): 100.0}}
+    assert step([UNREAD] * 2, **outage).verdict == "pending"
+    assert step([UNREAD] * 2, 250.0 + READER_DUE_S, **outage).verdict == "failed"
+
+
 def test_a_failed_release_does_not_excuse_the_next():
     assert health([UNREAD] * 2, sends=SENDS | {Send("mailz", "v0@pod", "v0"): 50.0}).fault
 

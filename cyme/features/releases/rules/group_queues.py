@@ -9,7 +9,8 @@ Laws:
 * A queue is the release's if its workers send to it, and no other code was seen to do so. The code
   of a failed release does not count.
 * So is a queue that the group's earlier workers have read, and its new ones do not.
-* The platform has ``READER_DUE_S`` to start a worker for such a queue.
+* The platform has ``READER_DUE_S`` to start a worker for such a queue. That time begins anew after
+  an outage, during which no worker could connect.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ class QueueUse:
         foreign: The queues of the other apps on the broker.
         sends: When each worker on the broker first named a queue that it sends to.
         failed: The names of its releases that have failed.
-        watched_since: The start of the time in which Cyme has seen all of that.
+        watched_since: Since when Cyme has seen the workers without a break.
     """
 
     workers: Sequence[AttachedWorker]
@@ -61,11 +62,12 @@ class QueueUse:
         read.update(*(queues for name, queues in self.groups.items() if name != trial.group))
         # Workers that have not answered may read any queue.
         unread = frozenset(changed_at.keys() - read - self.foreign if trial.group else ())
+        due_at = {it: max(changed_at[it], self.watched_since) + READER_DUE_S for it in unread}
         return GroupScope(
             nodes=nodes,
             queues=frozenset({*read, *sent_at, *unread}),
             unread=unread,
-            overdue=frozenset(it for it in unread if now - changed_at[it] >= READER_DUE_S),
+            overdue=frozenset(it for it in unread if now >= due_at[it]),
         )
 
     def _first_sent_at(self, trial: GroupRelease, nodes: Collection[str]) -> dict[str, float]:
@@ -76,7 +78,8 @@ class QueueUse:
         return {queue: max(at, trial.began_at) for queue, at in first_at.items()}
 
     def _added(self, trial: GroupRelease, sent_at: Mapping[str, float]) -> dict[str, float]:
-        if trial.began_at - self.watched_since < NAMING_PERIOD_S:
+        listened_at = min([self.watched_since, *self.sends.values()])  # also before an outage
+        if trial.began_at - listened_at < NAMING_PERIOD_S:
             return {}
         suspects = {trial.label, *self.failed}
         usual = {each.queue for each in self.sends if each.release not in suspects}
