@@ -191,7 +191,8 @@ class _Account:
         if earlier and (answer.count < earlier.count or answer.uptime_s < earlier.uptime_s):
             # A survey and a diagnosis may hand in their answers out of order. A process that is
             # older than the last answer is no new one.
-            if answer.uptime_s > now - self.answered_at + CONFIRM_S:
+            age_s = now - self.answered_at
+            if age_s < _ANSWER_S and answer.uptime_s > age_s + CONFIRM_S:
                 return
             self.restart()
             earlier = None
