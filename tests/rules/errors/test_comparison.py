@@ -18,6 +18,11 @@ def test_the_verdict_begins_with_the_task_and_its_error():
     assert verdict.unseen == ("report",)
 
 
+def test_a_task_that_only_rejected_code_has_run_is_not_missed():
+    story = healthy().old("..", name="report", release=1).new(".")
+    assert judged(list(story.record), Sides(release=2, rejected=(1,)), story.now).unseen == ()
+
+
 def test_a_trial_does_not_wait_for_a_task_that_the_record_has_seen_succeed():
     story = healthy().new(".").new("c", name="mail")
 

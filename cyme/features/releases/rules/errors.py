@@ -57,13 +57,14 @@ def judged(records: Sequence[NameRecord], sides: Sides, now: float) -> ErrorVerd
         is_open=is_unconfirmed or bool(texts(Severity.OPEN)),
         excused=tuple(each.class_name for each in excused),
         succeeded=frozenset(each.name for each in records if _has_succeeded(each, sides)),
-        unseen=tuple(it.name for it in latest_first if it.succeeded and not _has_run(it, sides)),
+        unseen=tuple(it.name for it in latest_first if _is_unseen(it, sides)),
         work=work.judged(records, sides, now),
     )
 
 
-def _has_run(record: NameRecord, sides: Sides) -> bool:
-    return any(each.runs or each.work.ignored for each in sides.new(record))
+def _is_unseen(record: NameRecord, sides: Sides) -> bool:
+    ran_before = any(each.succeeded for each in sides.old(record))
+    return ran_before and not any(each.runs or each.work.ignored for each in sides.new(record))
 
 
 def _has_succeeded(record: NameRecord, sides: Sides) -> bool:

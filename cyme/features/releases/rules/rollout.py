@@ -54,7 +54,7 @@ from cyme.models.releases import (
     part_size,
 )
 from cyme.models.workers import FAILURES_FATAL, WorkerProgress
-from cyme.text.words import counted
+from cyme.text.words import counted, does
 from cyme.timers import timer_s
 
 #: A worker on trial must stay up this long, in seconds, and is judged by this many tasks.
@@ -284,7 +284,7 @@ class Rollout:
         has_work = health.waiting or any(tasks.of(name).running for name in tasks.lagging)
         may_pile_up_yet = has_work and self._newest_up_s < STAYS_UP_S
         if health.is_piling_up or may_pile_up_yet:
-            return f"{named(sorted(tasks.lagging))} ends fewer tasks than before, and tasks wait"
+            return f"{does(sorted(tasks.lagging), 'end')} fewer tasks than before, and tasks wait"
         return ""
 
     @property
