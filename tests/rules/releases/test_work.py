@@ -143,6 +143,12 @@ def test_a_group_is_compared_with_its_own_work(group, count):
     assert len(found.work.changes) == count
 
 
+def test_the_work_of_a_worker_that_has_not_named_its_group_counts_for_no_other_group():
+    shop = Shop().orders(50, group="orders").orders(20, release=2, run_s=5)
+    runs = GroupRuns(group="mail", new={2}, earlier={0}, since=0, nodes=())
+    assert not judged_in_group(list(shop.record), runs, Sides(release=2), shop.now).work.changes
+
+
 def test_untidy_but_unchanged_work_gets_no_doubt():
     for seed in range(20):
         chance = Random(seed)

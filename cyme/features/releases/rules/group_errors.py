@@ -86,7 +86,7 @@ def _narrowed(record: NameRecord, runs: GroupRuns) -> NameRecord:
     alike = dict.fromkeys(_groups_in(earlier) - _unlike(earlier, runs.group), record.kinds.keys())
     periods = [
         *_earlier_side(earlier, alike, runs.group),
-        *_on_side(new, _NEW, _own_kinds(record, new, runs)),
+        *_on_side(new, _NEW, _own_kinds(record, new, runs), work_of={runs.group}),
     ]
     periods.sort(key=lambda each: each.first_at)
     return NameRecord(record.app, record.name, periods, record.kinds)
@@ -97,23 +97,25 @@ def _earlier_side(
 ) -> Iterator[Period]:
     """Keep the releases apart, because the baseline has only the latest ones."""
     latest = max((each.release for each in periods), default=0)
-    has_own_past = bool(group) and group in _groups_in(periods)
+    groups = _groups_in(periods)
+    work_of = {group} if group and group in groups else groups
     for each in periods:
-        for narrowed in _on_side([each], _EARLIER - (latest - each.release), kinds_by_group):
-            if has_own_past:
-                narrowed.work = total_work(it.work for it in each.by_group() if it.group == group)
-            yield narrowed
+        yield from _on_side([each], _EARLIER - (latest - each.release), kinds_by_group, work_of)
 
 
 def _on_side(
-    periods: Iterable[Period], side: int, kinds_by_group: Mapping[str, Collection[str]]
+    periods: Iterable[Period],
+    side: int,
+    kinds_by_group: Mapping[str, Collection[str]],
+    work_of: Collection[str],
 ) -> Iterator[Period]:
-    """Yield periods as those of a side, with only some groups and some of their kinds of errors."""
+    """Yield periods as those of a side, with only the errors and the work of some groups."""
     for period in periods:
         parts = [each for each in period.by_group() if each.group in kinds_by_group]
         narrowed = Period(side, period.first_at, period.last_at)
         for part in parts:
             narrowed.add(part, kinds_by_group[part.group])
+        narrowed.work = total_work(each.work for each in parts if each.group in work_of)
         if parts:
             yield narrowed
 
