@@ -22,7 +22,6 @@ from cyme.features.diagnosis.rules import (
     brokers,
     consuming,
     deviations,
-    discarded,
     doubled_runs,
     failures,
     holding,
@@ -30,14 +29,12 @@ from cyme.features.diagnosis.rules import (
     memory,
     not_run,
     piles,
-    policies,
     progress,
     put_off,
     redelivery,
     restarts,
     silence,
     slots,
-    stopped,
     timed,
     unmanaged,
     unreported,
@@ -60,6 +57,7 @@ from cyme.features.diagnosis.rules.rule import (
     statements,
 )
 from cyme.features.diagnosis.rules.watched_advice import for_watched
+from cyme.features.diagnosis.rules.work import discarded, policies, stopped
 from cyme.models.inspection import HeldTask, Holding
 from cyme.monitoring.vitals import TaskSighting
 from cyme.text.words import counted, duration

@@ -20,12 +20,18 @@ from math import expm1
 from typing import Final
 
 from cyme.features.diagnosis.rules.case import MINUTE_S, STANDSTILL_S, Case, cases_of
-from cyme.features.diagnosis.rules.discarded import REVOKED_ADVICE
 from cyme.features.diagnosis.rules.findings import LATELY_S, Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import Facts, NameFacts
-from cyme.features.diagnosis.rules.lost_work import HOUR_S, IF_MEANT, PROVEN_S, LostWork, judged
 from cyme.features.diagnosis.rules.remedies import RemedyAction
 from cyme.features.diagnosis.rules.rule import Fallback
+from cyme.features.diagnosis.rules.work.discarded import REVOKED_ADVICE
+from cyme.features.diagnosis.rules.work.lost_work import (
+    HOUR_S,
+    IF_MEANT,
+    PROVEN_S,
+    LostWork,
+    judged,
+)
 from cyme.monitoring.baselines import DAY_S, FACTOR
 from cyme.monitoring.errors.arrivals import Arrivals, last_arrival_at
 from cyme.monitoring.errors.evidence import DECISIVE, Count, has_stopped
