@@ -25,8 +25,9 @@ from cyme.monitoring.reconciliation import Shortfall
 from cyme.testing import WALL_S
 from tests.alert_targets import alert_target
 from tests.api.branch import ADMIN, BRANCH_ID
-from tests.rules.diagnosis.builders import NOW, counted, facts, rising, worker
+from tests.rules.diagnosis.builders import HOUR_S, NOW, counted, facts, rising, scheduled, worker
 from tests.rules.diagnosis.test_deviations import GROWS, Broker
+from tests.rules.diagnosis.test_lost_work import DONE, HELD, REVOKED, Shop, revokes
 from tests.rules.diagnosis.test_open_workflows import IN_CHAIN, part
 from tests.rules.diagnosis.test_progress import NAMED, behind
 
@@ -73,6 +74,13 @@ def of_deviations():
     yield from stopped.findings(of_names={"beat_period_s": 60.0})
 
 
+def of_lost_work():
+    revoked = revokes(on_arrival=True)
+    yield from Shop().run(60, mail=DONE).run(60, mail=REVOKED).why(revoked=revoked).findings
+    holding = worker("w1", scheduled(8 * HOUR_S))
+    yield from Shop().run(60, mail=DONE).run(60, mail=HELD).why(holding).findings
+
+
 def of_cluster():
     yield from (refuses_tokens(BRANCH_ID, "it was away"), unfinished(BRANCH_ID))
     for cause, words in WORDS.items():
@@ -82,7 +90,7 @@ def of_cluster():
     yield from with_cluster(Diagnosis(), known).findings
 
 
-FINDINGS = [*of_situations(), *of_deviations(), *of_cluster()]
+FINDINGS = [*of_situations(), *of_deviations(), *of_lost_work(), *of_cluster()]
 COMMANDS = sorted({each.command for each in FINDINGS if each.command.startswith("cyme ")})
 
 

@@ -31,6 +31,7 @@ def test_the_error_record_and_the_ledger_stop_growing(monkeypatch):
         (recent_tasks, "ENDED_MAX"),
         (outcomes, "FAILED_MAX"),
         (record, "RETRYING_MAX"),
+        (record, "FINAL_ERRORS_MAX"),
     ):
         monkeypatch.setattr(module, bound, 20)
     house, sizes = House(), []

@@ -22,6 +22,7 @@ from cyme.features.adoption.file import AdoptionFile
 from cyme.features.alerts.targets import AlertTargets
 from cyme.features.cancelling.file import CancelledTasks
 from cyme.features.mutes.shared import SharedMutes
+from cyme.features.releases.attached.duty import NOTICE_PERIOD_S_MAX
 from cyme.features.schedules.unsent import UnsentRuns
 from cyme.features.tokens.shared import SharedTokens
 from cyme.greenlets.part import Part
@@ -111,6 +112,9 @@ class Branch:
         release = labelled(self._records.releases_of(APP), label)
         if release is None:
             raise LookupError(f"{label} has no record: {judgement.reason}")
+        if release.state in OPEN:  # the record gets the verdict at the branch's next step
+            gevent.sleep(NOTICE_PERIOD_S_MAX)
+            release = labelled(self._records.releases_of(APP), label) or release
         if judgement.verdict is Verdict.FAILED:
             scene.want(before)
         return release
