@@ -31,6 +31,7 @@ def limited():
 @app.task(name="deadly", acks_late=True)  # type: ignore[untyped-decorator]
 def deadly():
     """End the worker, as the kernel does that runs out of memory."""
+    time.sleep(1)  # a killed worker loses the events that it has not sent yet
     os.kill(os.getppid() if os.environ.get("IN_A_CHILD") else os.getpid(), signal.SIGKILL)
 
 
