@@ -104,6 +104,12 @@ def test_arrivals_do_not_push_the_latest_runs_out_of_an_excerpt():
     assert [each.runs for each in periods if each.errors] == [1, 1]
 
 
+def test_an_excerpt_without_errors_has_the_earlier_work_in_one_period():
+    shop = Shop().orders(50)
+    (period,) = shop.record.of("shop", "order").excerpt(shop.now + 1).periods
+    assert period.work == shop.work("order")
+
+
 def test_a_period_of_an_earlier_cyme_has_no_work():
     period = msgspec.convert([3, 1.0, 2.0, 40, {}], Period)
     assert (period.succeeded, period.work) == (40, Work())
