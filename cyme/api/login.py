@@ -13,11 +13,11 @@ from cyme.api.auth import Authenticator
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Ok
 from cyme.api.sessions import check_csrf, is_secure
-from cyme.build import build_version
 from cyme.errors import InvalidRequest, NotAuthenticated
 from cyme.greenlets.rate_limit import RateLimit
 from cyme.http.problems import Refusal
 from cyme.models.access import Caller
+from cyme.runtime.build import build_version
 from cyme.service.service import Service
 
 #: A failed login is answered after this delay, in seconds. If ``DELAYED_MAX`` are already delayed,

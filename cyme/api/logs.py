@@ -12,10 +12,10 @@ from cyme.api.auth import still_welcome
 from cyme.api.inputs import Flag, Since, moment_meant, whole
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.errors import NotFound
+from cyme.features.logs.use_cases import LogReading
 from cyme.http.requests import MUST_END
 from cyme.models.access import Clearance
 from cyme.models.worker_log import LINES_MAX, LogCursor, LogPosition
-from cyme.reports.logs import LogReading
 from cyme.text.masking import masked_text
 
 MEDIA_TYPE = "text/plain; charset=utf-8"

@@ -16,7 +16,7 @@ from cyme.errors import InvalidRequest
 from cyme.features.cancelling.use_cases import CANCEL_TIMEOUT_S
 from cyme.features.limits.per_worker import LIMITS, TaskType
 from cyme.features.retrying.use_cases import RATE_DEFAULT
-from cyme.reports.tasks import SELECTED_MAX
+from cyme.features.tasks.use_cases import SELECTED_MAX
 
 Count = Annotated[int, whole(1, SELECTED_MAX)]
 Rate = Annotated[

@@ -13,11 +13,11 @@ from cyme.api.inputs import whole
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import reply
 from cyme.api.tasks import TaskFilterParameters, wanted_tasks
+from cyme.features.tasks.use_cases import SELECTED_MAX
 from cyme.models.releases import is_baseline
 from cyme.models.tasks import TaskState
-from cyme.monitoring.errors.record import NameRecord
+from cyme.monitoring.accounts.record import NameRecord
 from cyme.monitoring.failure_groups import FailureGroup, grouped, release_behind
-from cyme.reports.tasks import SELECTED_MAX
 
 #: A reply has at most this many groups.
 GROUPS_MAX = 200

@@ -27,9 +27,9 @@ from cyme.application.released import (
 )
 from cyme.errors import WorkerStartFailed
 from cyme.interpreter import homes
-from cyme.latest import Latest
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.clock import Clock
+from cyme.models.latest import Latest
 from cyme.models.load_failures import LoadFailure
 from cyme.models.records import App, Instance, Record, Release, WorkerSpec
 from cyme.store.records import RecordStore

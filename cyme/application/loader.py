@@ -27,9 +27,9 @@ from cyme.errors import UnusableBroker, WorkerStartFailed
 from cyme.greenlets.threads import in_thread
 from cyme.interpreter.children import output_file
 from cyme.interpreter.programs import Interpreter, are_unchanged
-from cyme.latest import Latest
 from cyme.models.application import Application, ApplicationSource, application_of
 from cyme.models.bundles import bundle_in
+from cyme.models.latest import Latest
 from cyme.models.parameters import uncontrolled
 from cyme.models.records import WorkerSpec
 from cyme.store.files import replace_file

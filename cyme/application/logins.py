@@ -16,10 +16,10 @@ from gevent.pool import Pool
 from cyme.application.known import KnownApplications
 from cyme.errors import WorkerStartFailed
 from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.latest import Latest
 from cyme.models.clock import Clock
+from cyme.models.latest import Latest
 from cyme.models.records import Broker
-from cyme.timers import timer_s
+from cyme.runtime.timers import timer_s
 
 logger = logging.getLogger(__name__)
 

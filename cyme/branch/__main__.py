@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import NoReturn
 
-from cyme.windows import IS_WINDOWS, needs_wsl
+from cyme.runtime.windows import IS_WINDOWS, needs_wsl
 
 _COMMANDS = {
     "init",

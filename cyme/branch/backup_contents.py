@@ -9,11 +9,11 @@ from typing import cast
 
 import msgspec
 
-from cyme.backup_format import FILES, RECORDS, SETTINGS, Member
 from cyme.branch import directory as names
 from cyme.branch.registry import ADMIN_TOKEN_FILE
 from cyme.cluster.codec import calls
 from cyme.cluster.secret import read_secret
+from cyme.formats.backup_format import FILES, RECORDS, SETTINGS, Member
 from cyme.greenlets.threads import in_thread
 from cyme.models.records import Record
 from cyme.settings import Loaded, shared_dir

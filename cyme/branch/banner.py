@@ -16,7 +16,7 @@ from cyme.branch.cluster_setup import ClusterSetup, is_exposed
 from cyme.branch.directory import AUTHORITY_FILE, DATABASE_FILE
 from cyme.branch.http_access import access_policy
 from cyme.branch.registry import RunningBranch, start_token
-from cyme.build import build_version
+from cyme.runtime.build import build_version
 from cyme.settings import Loaded, Settings
 from cyme.text.urls import masked
 

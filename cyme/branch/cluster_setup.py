@@ -18,7 +18,6 @@ from cyme.branch.directory import CLUSTER_ADDRESS_FILE, RESTORED_FILE
 from cyme.branch.membership.keys import KeyFollower, open_keyring
 from cyme.branch.membership.lookout import Lookout
 from cyme.branch.registry import running
-from cyme.build import build_version
 from cyme.cluster.authority import is_successor
 from cyme.cluster.codec import wire
 from cyme.cluster.driver import Driver
@@ -45,6 +44,7 @@ from cyme.models.member import Profile
 from cyme.models.records import BranchId
 from cyme.models.records.tombstones import is_old
 from cyme.peers.peers import Peers
+from cyme.runtime.build import build_version
 from cyme.settings import Settings, shared_dir
 from cyme.text.urls import authority_of, host_and_port, is_loopback
 

@@ -12,7 +12,6 @@ import click
 
 from cyme.branch import daemon
 from cyme.branch.options import SectionedCommand, options, split
-from cyme.build import build_version
 from cyme.errors import (
     CymeError,
     DirectoryUnusable,
@@ -20,8 +19,9 @@ from cyme.errors import (
     StartupError,
     StorageUnavailable,
 )
-from cyme.repetitions import repetitions
+from cyme.runtime.build import build_version
 from cyme.settings import Loaded, read_settings, worker_environment
+from cyme.text.repeated_options import repetitions
 
 PROGRAM = "cyme-branch"
 

@@ -33,10 +33,10 @@ from cyme.models.records import BranchId, Broker
 from cyme.monitoring.broker_budgets import BrokerBudgets
 from cyme.monitoring.namespaces import Namespaces
 from cyme.monitoring.traces.exporter import TraceExporter, collector_outbox
+from cyme.runtime.timers import timer_s
 from cyme.service.service import Service
 from cyme.supervisor.orphans import OrphanWorkers
 from cyme.supervisor.supervisor import Supervisor
-from cyme.timers import timer_s
 
 #: The period for asking other branches about applications that this one does not know, in seconds.
 LEARN_S = timer_s(5.0)

@@ -32,10 +32,10 @@ from cyme.features.applying.entries import NoteCause
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.threads import in_thread
 from cyme.models.access import Caller, Role
+from cyme.runtime.timers import timer_s
 from cyme.service.service import Service
 from cyme.settings import Settings
 from cyme.store.files import replace_file
-from cyme.timers import timer_s
 
 logger = logging.getLogger(__name__)
 

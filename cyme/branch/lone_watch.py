@@ -12,9 +12,9 @@ from pathlib import Path
 from cyme.branch.directory import WORKERS_DIR
 from cyme.greenlets.dormancy import Dormancy
 from cyme.models.records import Instance, Record
+from cyme.runtime.timers import timer_s
 from cyme.settings import Settings
 from cyme.store.records import RecordStore
-from cyme.timers import timer_s
 
 #: The period of the tasks that have little work during the dormancy, in seconds.
 DORMANT_PERIOD_S = timer_s(5.0)

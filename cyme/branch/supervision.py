@@ -36,6 +36,7 @@ from cyme.cluster.liveness_check import LivenessCheck
 from cyme.controller.embedded import EmbeddedApps
 from cyme.features.backups.duty import RestoreCheck
 from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.runtime.timers import timer_s
 from cyme.settings import Settings
 from cyme.supervisor.celery_multi.log_rotation import LogLimits
 from cyme.supervisor.celery_multi.machine import LocalMachine
@@ -51,7 +52,6 @@ from cyme.supervisor.substitutes import Substitutes
 from cyme.supervisor.supervisor import Supervisor
 from cyme.supervisor.turns import RestartTurns
 from cyme.text.words import listed
-from cyme.timers import timer_s
 
 logger = logging.getLogger(__name__)
 

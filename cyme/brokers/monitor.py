@@ -31,7 +31,7 @@ from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.clock import Clock
 from cyme.models.records import Broker
 from cyme.models.workers import Report
-from cyme.timers import timer_s
+from cyme.runtime.timers import timer_s
 
 BROKERS_MAX = 64
 

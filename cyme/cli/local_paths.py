@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from cyme.cli import environment
 from cyme.cli.exits import BadUsage
 from cyme.client.addresses import LOOPBACK, address_of
-from cyme.windows import IS_WINDOWS
+from cyme.runtime.windows import IS_WINDOWS
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session

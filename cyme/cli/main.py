@@ -17,8 +17,8 @@ from cyme.cli.root import COMPLETE_VARIABLE, PROGRAM, root
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.paint import Paint, painted
 from cyme.errors import CymeError
-from cyme.repetitions import repetitions
-from cyme.windows import IS_WINDOWS, prepare_output
+from cyme.runtime.windows import IS_WINDOWS, prepare_output
+from cyme.text.repeated_options import repetitions
 
 _CLOSED_PIPE = (errno.EPIPE, errno.EINVAL) if IS_WINDOWS else (errno.EPIPE,)
 #: Output errors: the reader closed the pipe, or the device is full or broken.

@@ -24,7 +24,7 @@ import click
 from cyme.cli import messages
 from cyme.cli.exits import BadUsage
 from cyme.cli.given import DEFAULT_WAIT_TIMEOUT_S, given_in, is_typed
-from cyme.repetitions import overridden
+from cyme.text.repeated_options import overridden
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem

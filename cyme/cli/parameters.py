@@ -21,7 +21,7 @@ from cyme.client.fleet.notations import NOTATIONS
 from cyme.client.replies.workers import InstanceInfo, WorkerInfo
 from cyme.models.fields import Kind
 from cyme.models.records import parameters_of_kind
-from cyme.repetitions import overridden
+from cyme.text.repeated_options import overridden
 from cyme.text.urls import MASK, with_password
 
 _NAME = re.compile(r"[a-z][a-z0-9_-]*(\.[^=\s]+)?\Z")

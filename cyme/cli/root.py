@@ -100,7 +100,7 @@ class Root(click.Group):
 
 def _show_version(ctx: click.Context, _option: click.Parameter, is_asked: bool) -> None:
     if is_asked and not ctx.resilient_parsing:
-        from cyme.build import build_version  # noqa: PLC0415 - it runs git
+        from cyme.runtime.build import build_version  # noqa: PLC0415 - it runs git
 
         click.echo(f"{PROGRAM} {build_version()}")
         ctx.exit()

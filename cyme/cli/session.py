@@ -18,7 +18,7 @@ from cyme.cli.text.paint import Paint, painted
 from cyme.client.addresses import address_of
 from cyme.client.calls import DEFAULT_REQUEST_TIMEOUT_S
 from cyme.client.errors import ConnectionFailed, Timeout, Unavailable
-from cyme.windows import IS_WINDOWS, needs_wsl
+from cyme.runtime.windows import IS_WINDOWS, needs_wsl
 
 if TYPE_CHECKING:
     from cyme.cli.discovery import Chosen

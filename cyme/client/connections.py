@@ -32,8 +32,8 @@ from cyme.client.chunks import ChunkDecoder
 from cyme.client.errors import BadReply, ClientError, ConnectionFailed, Timeout, TooLarge
 from cyme.client.messages import Deadline, Reply, Request
 from cyme.errors import Remedy
+from cyme.runtime.windows import IS_WINDOWS
 from cyme.text.urls import CLUSTER_SERVER_NAME
-from cyme.windows import IS_WINDOWS
 from cyme.worker_protocol import system
 
 if TYPE_CHECKING:

@@ -22,9 +22,9 @@ from pathlib import Path
 from typing import Any
 
 from cyme.errors import InvalidRequest, NotFound
+from cyme.runtime.windows import IS_WINDOWS
 from cyme.text.decoding import decoded
 from cyme.text.words import did_you_mean
-from cyme.windows import IS_WINDOWS
 
 _NAME = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]{0,127}\Z")
 

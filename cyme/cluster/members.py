@@ -16,8 +16,8 @@ from cyme.models.branches import BranchInfo, ClusterView
 from cyme.models.clock import Clock
 from cyme.models.member import PRESENT, Profile, Statement
 from cyme.models.records import BranchId, Instance
+from cyme.models.records.sync_items import StatusUpdate
 from cyme.models.status import InstanceState, InstanceStatus
-from cyme.models.sync_items import StatusUpdate
 from cyme.peers.remote import CALLS
 from cyme.store.records import RecordStore
 

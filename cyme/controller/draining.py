@@ -21,7 +21,7 @@ from cyme.models.access import Caller, Role, require
 from cyme.models.placement import PlannedMove, evacuate, rebalance
 from cyme.models.records import BranchId, Instance
 from cyme.peers.remote import remote
-from cyme.timers import timer_s
+from cyme.runtime.timers import timer_s
 
 logger = logging.getLogger(__name__)
 

@@ -25,16 +25,16 @@ from cyme.controller.lookup import Lookup
 from cyme.errors import BrokerUnavailable, CymeError, DeadlineExceeded, NotFound
 from cyme.greenlets.detached import DetachedCalls
 from cyme.greenlets.gather import for_all
-from cyme.latest import Latest
 from cyme.models.clock import Clock
+from cyme.models.latest import Latest
 from cyme.models.prepared_tasks import AppCode
 from cyme.models.records import BranchId, Broker
 from cyme.peers.peers import Peers
 from cyme.peers.remote import remote
+from cyme.runtime.timers import timer_s
 from cyme.store.records import RecordStore
 from cyme.supervisor.interfaces import Machine
 from cyme.text.decoding import storable
-from cyme.timers import timer_s
 from cyme.worker_protocol.local_channel import FILE_BYTES_MAX
 
 #: The timeout of a call that another branch answers at once, in seconds.

@@ -11,9 +11,9 @@ from typing import Final
 import gevent
 from msgspec import structs
 
-from cyme.latest import Latest
 from cyme.models.clock import Clock
 from cyme.models.inspection import OwnCount
+from cyme.models.latest import Latest
 from cyme.models.records import Broker
 from cyme.models.task_events import REFUSALS, TaskEvent, WorkerEvent, exception_class
 from cyme.monitoring.history.history import TaskHistory

@@ -34,9 +34,9 @@ from cyme.monitoring.standby import StandbySink
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.peers.failures import Failures
 from cyme.peers.peers import Peers
+from cyme.runtime.timers import timer_s
 from cyme.store.records import RecordStore
 from cyme.text.arguments import ArgumentMask
-from cyme.timers import timer_s
 
 #: Seconds between two choices of the event leaders.
 JUDGE_PERIOD_S: Final = timer_s(2.0)

@@ -9,8 +9,8 @@ from hashlib import blake2b
 from typing import Final
 
 from cyme.models.task_events import exception_class
-from cyme.monitoring.errors.kinds import without_line
-from cyme.monitoring.errors.record import NameRecord
+from cyme.monitoring.accounts.kinds import without_line
+from cyme.monitoring.accounts.record import NameRecord
 from cyme.monitoring.performance.runs import FIRST_CODE
 from cyme.monitoring.vitals import TaskSighting
 

@@ -24,8 +24,8 @@ import gevent
 import msgspec
 from msgspec import structs
 
-from cyme.compressed import UnpacksTooLarge, inflated
 from cyme.errors import Conflict, CymeError, NotFound, NotSupported, TooLarge
+from cyme.formats.compressed import UnpacksTooLarge, inflated
 from cyme.models.branches import BranchState
 from cyme.models.records import BranchId
 from cyme.monitoring.collected import Collected, LastEvents

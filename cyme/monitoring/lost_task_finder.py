@@ -30,8 +30,8 @@ from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.vitals import TaskSighting
 from cyme.peers.peers import Peers
 from cyme.peers.remote import remote
+from cyme.runtime.timers import timer_s
 from cyme.store.records import RecordStore
-from cyme.timers import timer_s
 
 LOST_TASK_SEARCH_PERIOD_S: Final = timer_s(5.0)
 

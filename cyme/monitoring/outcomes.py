@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from math import log
 from typing import Final
 
-from cyme.latest import Latest
+from cyme.models.latest import Latest
 from cyme.models.task_events import EXPIRED, REFUSALS, TaskEventKind, exception_class
 from cyme.monitoring.baselines import UNDECIDED_MAX, Baseline, Tally
 from cyme.monitoring.recent_tasks import SeenTask

@@ -19,7 +19,7 @@ from cyme.models.records import Broker
 from cyme.monitoring.queue_history import QueueHistory
 from cyme.monitoring.queue_plan import BrokerQueues, Consumption
 from cyme.monitoring.vitals import QueueVitals
-from cyme.timers import timer_s
+from cyme.runtime.timers import timer_s
 
 #: Seconds between two polls: while a client is interested, while workers are busy, and otherwise.
 WANTED_PERIOD_S: Final = timer_s(5.0)

@@ -30,8 +30,8 @@ from cyme.monitoring.queue_poller import BrokerQueuePoller
 from cyme.monitoring.reserved_counter import ReservedCounter
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.vitals import QueueVitals
+from cyme.runtime.timers import timer_s
 from cyme.store.records import RecordStore
-from cyme.timers import timer_s
 
 #: Seconds between two choices of the brokers that this branch polls.
 JUDGE_PERIOD_S: Final = timer_s(5.0)

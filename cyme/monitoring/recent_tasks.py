@@ -25,7 +25,7 @@ from typing import Any, Final
 
 from msgspec import Struct, structs
 
-from cyme.latest import Latest
+from cyme.models.latest import Latest
 from cyme.models.task_events import (
     CONCLUDED,
     FAILED,

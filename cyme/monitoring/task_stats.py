@@ -17,7 +17,7 @@ from dataclasses import replace
 from itertools import chain
 from typing import Final, NamedTuple
 
-from cyme.latest import Latest
+from cyme.models.latest import Latest
 from cyme.models.task_events import (
     CONCLUDED,
     FAILED,

@@ -22,11 +22,11 @@ from cyme.models.clock import Clock
 from cyme.models.records import BranchId, Broker, WorkerSpec
 from cyme.models.records.tombstones import is_old
 from cyme.models.task_events import ARGUMENTS_CHARS_MAX, SENT, SentTask
+from cyme.monitoring.accounts.record import ErrorRecord
+from cyme.monitoring.accounts.run_counter import RunCounter
+from cyme.monitoring.accounts.storage import ERRORS_FILE, ErrorFile
 from cyme.monitoring.collected import Reported, TaskFollower
 from cyme.monitoring.collector import Collecting
-from cyme.monitoring.errors.record import ErrorRecord
-from cyme.monitoring.errors.run_counter import RunCounter
-from cyme.monitoring.errors.storage import ERRORS_FILE, ErrorFile
 from cyme.monitoring.history.copying import HistoryCopies
 from cyme.monitoring.history.history import TaskHistory
 from cyme.monitoring.history.writer import HistoryWriter
@@ -102,7 +102,7 @@ class SentTasks(PeriodicTask):
 
 
 class TaskMonitor:
-    """The tasks that this branch knows. ``cyme.reports.tasks`` asks the whole cluster.
+    """The tasks that this branch knows. ``cyme.features.tasks.use_cases`` asks the whole cluster.
 
     Args:
         feed: Receives the task events that clients of this branch watch.

@@ -18,10 +18,10 @@ from typing import Final
 from cyme.application.launch import broker_of
 from cyme.brokers.keys import NamespaceOf, shares_queues
 from cyme.errors import InvalidRequest
-from cyme.latest import Latest
 from cyme.models.application import FindApplication
 from cyme.models.broker import PLAIN
 from cyme.models.groups import GROUP
+from cyme.models.latest import Latest
 from cyme.models.names import check_name
 from cyme.models.records import App, Broker
 from cyme.models.scaling import GROUP_SCALING, SCALING

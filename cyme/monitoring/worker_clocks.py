@@ -13,8 +13,8 @@ from typing import Final, NamedTuple
 
 from msgspec import structs
 
-from cyme.latest import Latest
 from cyme.models.inspection import WorkerAnswer
+from cyme.models.latest import Latest
 from cyme.monitoring.recent_tasks import SeenTask
 
 #: A smaller difference is taken for the transit of an event, in seconds.

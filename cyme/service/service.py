@@ -49,13 +49,16 @@ from cyme.features.diagnosis.facts.servers import ServerFactFinder
 from cyme.features.diagnosis.facts.stacks import StackFactFinder
 from cyme.features.diagnosis.facts.subjects import SubjectFinder
 from cyme.features.diagnosis.use_cases import Diagnoses
+from cyme.features.events.use_cases import Events
 from cyme.features.joining.cluster_address import ClusterAddress
 from cyme.features.joining.use_cases import Joining
 from cyme.features.limits.pause_reach import PauseReach
 from cyme.features.limits.per_worker import TaskLimits
 from cyme.features.limits.use_cases import AppLimits
+from cyme.features.logs.use_cases import Logs
 from cyme.features.mirroring.duty import Mirroring
 from cyme.features.mutes.use_cases import Mutes
+from cyme.features.performance.use_cases import PerformanceReports
 from cyme.features.planning.facts import OtherApps
 from cyme.features.planning.use_cases import Plans
 from cyme.features.reachability.brokers import BrokerContacts
@@ -83,6 +86,7 @@ from cyme.features.retrying.by_id import RetriesById
 from cyme.features.retrying.facts import RetryFacts
 from cyme.features.retrying.use_cases import TaskRetries
 from cyme.features.rotation.use_cases import Rotation
+from cyme.features.running_tasks.use_cases import RunningTasks
 from cyme.features.scaling.duty import Scaler
 from cyme.features.scaling.expiry import Expiry
 from cyme.features.scaling.facts import ScalingFacts
@@ -105,14 +109,21 @@ from cyme.features.shipping.one_off.use_cases import OneOffCommands
 from cyme.features.shipping.shipments import Shipments
 from cyme.features.shipping.transfer import Transfers
 from cyme.features.shipping.use_cases import Bundles
+from cyme.features.tasks.accounts import ErrorReports
+from cyme.features.tasks.missing_periods import MissingPeriods
+from cyme.features.tasks.use_cases import TaskReports
 from cyme.features.tokens.of_branches import BranchTokens
 from cyme.features.tokens.use_cases import ClusterTokens
+from cyme.features.vitals.use_cases import Vitals
 from cyme.features.waiting.use_cases import QueueTasks
 from cyme.features.watching.duty import Watching
 from cyme.features.watching.groups import StoredGroups
 from cyme.features.watching.pauses import QueuePauses
 from cyme.features.watching.stored_pauses import StoredPauses
 from cyme.features.watching.use_cases import WatchedWorkers
+from cyme.features.workers.celery_versions import CeleryVersions
+from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
+from cyme.features.workers.use_cases import Workers
 from cyme.features.workflows.chords import Chords
 from cyme.features.workflows.facts import WorkflowFacts
 from cyme.features.workflows.listing import WorkflowLists
@@ -126,17 +137,6 @@ from cyme.monitoring.event_leaders import EventLeaders
 from cyme.monitoring.local_workers import LocalWorkers
 from cyme.monitoring.lost_task_finder import LostTasks
 from cyme.monitoring.tasks import TaskMonitor
-from cyme.reports.celery_versions import CeleryVersions
-from cyme.reports.errors import ErrorReports
-from cyme.reports.events import Events
-from cyme.reports.logs import Logs
-from cyme.reports.missing_periods import MissingPeriods
-from cyme.reports.performance import PerformanceReports
-from cyme.reports.running_tasks import RunningTasks
-from cyme.reports.tasks import TaskReports
-from cyme.reports.unmanaged_workers import UnmanagedWorkers
-from cyme.reports.vitals import Vitals
-from cyme.reports.workers import Workers
 from cyme.service.parts import Parts
 
 

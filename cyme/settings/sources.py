@@ -17,11 +17,11 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from cyme.errors import SettingsError
-from cyme.repetitions import overridden
 from cyme.settings import kinds
 from cyme.settings.rows import ENV_PREFIX, Setting
 from cyme.settings.table import TABLE, Settings
 from cyme.text.decoding import decoded
+from cyme.text.repeated_options import overridden
 from cyme.text.urls import MASK, masked
 
 DEFAULT_FILE = "cyme.toml"

@@ -15,10 +15,10 @@ from pathlib import Path
 from cyme.models.access import Role
 from cyme.models.branches import INSTANCES_MAX
 from cyme.models.names import WATCHED_APP
+from cyme.runtime.timers import timer_s
 from cyme.settings import kinds
 from cyme.settings.kinds import CLUSTER_PORT, DAY_S, LOOPBACK, YEAR_S, Address
 from cyme.settings.rows import Setting, SettingsSection, setting
-from cyme.timers import timer_s
 
 
 @dataclass(frozen=True, kw_only=True)

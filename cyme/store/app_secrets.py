@@ -6,7 +6,7 @@ values of an app on every branch. Those of an instance are known until this bran
 
 from __future__ import annotations
 
-from cyme.latest import Latest
+from cyme.models.latest import Latest
 from cyme.models.records import App, Instance, Record, Release
 from cyme.store.index import RecordIndex
 

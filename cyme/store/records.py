@@ -33,8 +33,8 @@ from cyme.models.records import (
     Stamp,
 )
 from cyme.models.records.merging import merged
+from cyme.models.records.sync_items import Key, key_of
 from cyme.models.records.tombstones import age_order, forgettable, is_old
-from cyme.models.sync_items import Key, key_of
 from cyme.store.app_secrets import AppSecrets
 from cyme.store.index import RecordIndex
 from cyme.store.interfaces import Store

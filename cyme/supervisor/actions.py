@@ -25,6 +25,7 @@ from cyme.brokers.monitor import Brokers
 from cyme.errors import BrokerRefused, Conflict, CymeError, WorkerStartFailed
 from cyme.models import releases
 from cyme.models.workers import CodeVersion, Process
+from cyme.runtime.timers import timer_s
 from cyme.supervisor.managed_instance import COLD_START, ManagedInstance
 from cyme.supervisor.managed_instances import ManagedInstances
 from cyme.supervisor.rules import decide, stopping
@@ -49,7 +50,6 @@ from cyme.supervisor.rules.state import (
     Start,
     WorkerAction,
 )
-from cyme.timers import timer_s
 
 logger = logging.getLogger(__name__)
 

@@ -11,8 +11,8 @@ from gevent import Greenlet
 
 from cyme.brokers.interfaces import BrokerView
 from cyme.brokers.monitor import PollAnswer, PolledNodes
-from cyme.latest import Latest
 from cyme.models.application import Application, ApplicationSource
+from cyme.models.latest import Latest
 from cyme.models.records import Broker, Instance, Queue
 from cyme.models.status import (
     NO_SUCCESSOR,

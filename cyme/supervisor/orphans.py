@@ -28,9 +28,9 @@ from cyme.models.cluster import Members
 from cyme.models.names import node_name
 from cyme.models.records import BranchId, Broker, Instance, Record
 from cyme.models.records.tombstones import is_old
+from cyme.runtime.timers import timer_s
 from cyme.store.records import RecordStore
 from cyme.supervisor.rules.orphans import Orphan, orphans
-from cyme.timers import timer_s
 
 logger = logging.getLogger(__name__)
 

@@ -17,7 +17,7 @@ from cyme.greenlets.gather import for_all
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.names import node_name
 from cyme.models.records import Broker
-from cyme.timers import timer_s
+from cyme.runtime.timers import timer_s
 
 SUBSTITUTE_PERIOD_S = timer_s(5.0)
 SUBSTITUTE_TIMEOUT_S = 2.0

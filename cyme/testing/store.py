@@ -9,7 +9,7 @@ from cyme.cluster.codec.rows import decoded
 from cyme.cluster.codec.wire import packed
 from cyme.errors import CymeError, DeadlineExceeded, StorageUnavailable
 from cyme.models.records import Record
-from cyme.models.sync_items import key_of
+from cyme.models.records.sync_items import key_of
 
 
 class MemoryStore:

@@ -7,12 +7,12 @@ import zlib
 
 import pytest
 
-from cyme import backup_format
-from cyme.backup_format import Member, Packer
 from cyme.branch import directory
 from cyme.branch.backup_contents import COPIED, GATHERED, LEFT_OUT, MACHINE_SETTINGS
 from cyme.branch.setup.unpacking import checked_backup, unpack_files
 from cyme.errors import SettingsError
+from cyme.formats import backup_format
+from cyme.formats.backup_format import Member, Packer
 from cyme.settings import TABLE
 from cyme.version import __version__
 from tests.house.checkout import ROOT

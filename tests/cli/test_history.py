@@ -6,8 +6,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from cyme.backup_format import Member, read_backup
 from cyme.errors import OwnerUnreachable, Unavailable
+from cyme.formats.backup_format import Member, read_backup
 
 
 @pytest.fixture(autouse=True)

@@ -7,9 +7,9 @@ import pytest
 
 from cyme.cli import releases
 from cyme.client.replies.releases import ReleaseInfo
+from cyme.features.performance.use_cases import Ranking
 from cyme.models.records import ReleaseState
 from cyme.monitoring.performance.runs import Run, Series
-from cyme.reports.performance import Ranking
 from tests.monitoring.history.tasks import writer
 
 M = 1024**2

@@ -20,7 +20,7 @@ from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.prepared_tasks import BeatEntry, BeatSchedule
 from cyme.models.stacks import Thread
 from cyme.models.task_events import Follower, TaskEvent, TaskEventKind
-from cyme.monitoring.errors.samples import Sides
+from cyme.monitoring.accounts.samples import Sides
 from cyme.monitoring.reconciliation import Shortfall
 from cyme.testing import WALL_S
 from tests.alert_targets import alert_target

@@ -14,7 +14,7 @@ from cyme.cluster.codec import messages as rows
 from cyme.cluster.protocol.messages import Gossip, Heartbeat, Items, Message, Sender
 from cyme.models.member import Statement
 from cyme.models.records import Broker, Policy, Release, Schedule
-from cyme.models.sync_items import Item, key_of
+from cyme.models.records.sync_items import Item, key_of
 
 #: Machines differ, and the figure counts for each of several kinds of messages.
 many = settings(deadline=None, max_examples=50, print_blob=True)

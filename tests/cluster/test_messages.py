@@ -30,7 +30,7 @@ from cyme.models.access import Caller, Role
 from cyme.models.branches import BranchState
 from cyme.models.names import check_name
 from cyme.models.records import AppName, BranchId, InstanceName, ScheduleName
-from cyme.models.sync_items import ALL_BUCKETS, BUCKETS
+from cyme.models.records.sync_items import ALL_BUCKETS, BUCKETS
 from tests.cluster.samples import (
     BEAT,
     CALL,

@@ -5,12 +5,12 @@ from unittest.mock import Mock
 
 import pytest
 
-from cyme.backup_format import BadBackup, Member, read_backup
 from cyme.errors import Conflict, Forbidden, NotSupported, Unavailable
 from cyme.features.audit.rules import gap
 from cyme.features.audit.use_cases import packed_entries
 from cyme.features.backups.use_cases import ARCHIVES_DIR, Backups
 from cyme.features.shipping.programs import BuildFailed
+from cyme.formats.backup_format import BadBackup, Member, read_backup
 from cyme.models.records import ReleaseState
 from tests.controller.house import ADMIN
 

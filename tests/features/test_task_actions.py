@@ -11,6 +11,7 @@ from cyme.errors import Conflict, DeadlineExceeded, InvalidRequest, NotFound
 from cyme.features.cancelling.file import CANCELLED_RETENTION_S
 from cyme.features.retrying import use_cases as task_retries
 from cyme.features.retrying.rules import RetryState
+from cyme.features.tasks.use_cases import SELECTED_MAX, TASK_QUERY_TIMEOUT_S
 from cyme.models.application import Application
 from cyme.models.branches import BranchState
 from cyme.models.records import Broker
@@ -19,7 +20,6 @@ from cyme.models.tasks import KeptDetails, TaskOutcome, TaskState
 from cyme.monitoring.history.writer import HistoryWriter
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
-from cyme.reports.tasks import SELECTED_MAX, TASK_QUERY_TIMEOUT_S
 from cyme.testing import WALL_S
 from cyme.testing.tasks import FakeFailedTasks
 from tests.controller.house import BROKER

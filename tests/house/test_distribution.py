@@ -14,7 +14,7 @@ import pytest
 
 import cyme
 from cyme.api.page.files import page_files
-from cyme.build import commit
+from cyme.runtime.build import commit
 from tests.house.checkout import ROOT
 
 NOT_SHIPPED = shutil.ignore_patterns(

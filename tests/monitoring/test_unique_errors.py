@@ -6,7 +6,7 @@ import sys
 
 from cyme.brokers.events.decoding import events_in
 from cyme.monitoring import outcomes, recent_tasks
-from cyme.monitoring.errors import record
+from cyme.monitoring.accounts import record
 from tests.controller.house import BROKER, House
 from tests.monitoring.collecting import judge
 

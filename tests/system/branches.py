@@ -22,7 +22,7 @@ from tests.waiting import WORKER_START_S, eventually
 STOP_TIMEOUT_S = 40.0
 REQUEST_TIMEOUT_S = 30.0
 
-#: The timers of a test branch take this part of their time; see :mod:`cyme.timers`.
+#: The timers of a test branch take this part of their time; see :mod:`cyme.runtime.timers`.
 TIMER_FACTOR = 0.25
 
 

@@ -34,8 +34,8 @@ from cyme.cluster.sockets.curve import Keys
 from cyme.models.branches import BranchState
 from cyme.models.member import Profile, Statement
 from cyme.models.records import App, AppName, BranchId, Instance, InstanceName, Stamp, WorkerSpec
+from cyme.models.records.sync_items import StatusUpdate
 from cyme.models.status import InstanceState
-from cyme.models.sync_items import StatusUpdate
 
 NAME = BranchId("intruder")
 BOOT = 7

@@ -16,7 +16,7 @@ import os
 import select
 import sys
 
-from cyme import timers
+from cyme.runtime import timers
 
 timers.factor = float(sys.argv[2])
 

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Container, Sequence
 from typing import Final, NamedTuple
 
-from cyme.latest import Latest
+from cyme.models.latest import Latest
 from cyme.models.task_events import CONCLUDED, TaskEvent, TaskEventKind
 from cyme.monitoring.histogram import Histogram
 from cyme.monitoring.recent_tasks import SeenTask

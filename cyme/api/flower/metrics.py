@@ -17,8 +17,8 @@ from cyme.api.metrics import TEXT_FORMAT
 from cyme.api.operations import ApiRequest, operation
 from cyme.errors import CymeError
 from cyme.greenlets.late_import import late_import
-from cyme.latest import Latest
 from cyme.models.access import Caller
+from cyme.models.latest import Latest
 from cyme.models.task_events import RECEIVED, STARTED
 from cyme.monitoring.heard_workers import WORKERS_MAX
 from cyme.monitoring.recent_tasks import SeenTask

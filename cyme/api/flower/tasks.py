@@ -17,11 +17,11 @@ from cyme.api.flower.arguments import Arguments, refusal
 from cyme.api.flower.counters import EventCounters
 from cyme.api.operations import ApiRequest, operation
 from cyme.errors import NotFound
+from cyme.features.tasks.use_cases import SELECTED_MAX
 from cyme.models.tasks import TaskState
 from cyme.monitoring.task_charts import STEPS_MIN, ChartFilter
 from cyme.monitoring.task_filter import LIMIT_MAX, TaskFilter
 from cyme.monitoring.vitals import TaskSighting
-from cyme.reports.tasks import SELECTED_MAX
 from cyme.service.service import Service
 
 #: The keys that a list can be sorted by. A task without the value comes first.

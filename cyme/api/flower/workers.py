@@ -13,8 +13,8 @@ from cyme.api.unmanaged_workers import ControlParameters
 from cyme.api.workers import stats_shown
 from cyme.errors import Conflict, DeadlineExceeded, Unavailable
 from cyme.features.sending.by_name import USUAL_QUEUE
-from cyme.latest import Latest
 from cyme.models.access import Clearance
+from cyme.models.latest import Latest
 from cyme.monitoring.heard_workers import WORKERS_MAX
 from cyme.service.service import Service
 from cyme.text.masking import masked_settings

@@ -21,7 +21,6 @@ from cyme.api.metrics import Meter
 from cyme.api.replies import cooperatively
 from cyme.api.streaming.broadcaster import Broadcaster
 from cyme.brokers.keys import broker_key
-from cyme.build import build_version
 from cyme.greenlets.late_import import late_import
 from cyme.models.alerts import AlertKind
 from cyme.models.branches import BranchState
@@ -32,6 +31,7 @@ from cyme.monitoring.histogram import Histogram
 from cyme.monitoring.measures import BranchMeasures
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.vitals import BranchFigures, QueueVitals
+from cyme.runtime.build import build_version
 from cyme.service.service import Service
 
 if TYPE_CHECKING:

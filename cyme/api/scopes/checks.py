@@ -13,7 +13,9 @@ from cyme.api.workers import app_changes, instance_changes
 from cyme.brokers.keys import broker_key
 from cyme.errors import Forbidden, NotFound
 from cyme.events.event import EventFilter
+from cyme.features.tasks.use_cases import SELECTED_MAX
 from cyme.features.tokens.separation import check_change
+from cyme.features.workers.broker_plans import broker_plans
 from cyme.models.access import Caller
 from cyme.models.bundles import with_one_place
 from cyme.models.changes import instance_spec_with, spec_with
@@ -22,8 +24,6 @@ from cyme.models.records import App, BranchId, ReleaseState
 from cyme.models.releases import OPEN
 from cyme.models.worker_spec import WORKER_PARAMETERS, WorkerSpec
 from cyme.monitoring.task_filter import LIMIT_MAX, TaskFilter
-from cyme.reports.broker_plans import broker_plans
-from cyme.reports.tasks import SELECTED_MAX
 from cyme.service.service import Service
 
 

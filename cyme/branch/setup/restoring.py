@@ -22,7 +22,6 @@ from typing import Any
 
 import click
 
-from cyme.backup_format import BadBackup
 from cyme.branch import directory as names
 from cyme.branch.backup_contents import COPIED, GATHERED, LEFT_OUT
 from cyme.branch.options import SectionedCommand
@@ -33,6 +32,7 @@ from cyme.client.errors import ClientError
 from cyme.client.pinning import pinned
 from cyme.errors import DirectoryLocked, SettingsError, StorageUnavailable
 from cyme.features.backups.check_file import CheckState, read_state, write_state
+from cyme.formats.backup_format import BadBackup
 from cyme.models.records import Instance
 from cyme.settings import load
 from cyme.store.files import lock_file, replace_file

@@ -15,20 +15,28 @@ from typing import Any
 
 import msgspec
 
-from cyme.backup_format import AUDIT, FILES, RECORDS, SETTINGS, BadBackup, Member, read_backup
 from cyme.branch import directory as names
 from cyme.branch.backup_contents import COPIED, SavedSettings, records_in
 from cyme.branch.registry import ADMIN_TOKEN_FILE
 from cyme.branch.tokens import TokenFile
-from cyme.compressed import UnpacksTooLarge
 from cyme.errors import ProtocolError, SettingsError
 from cyme.features.audit.file import AUDIT_FILE, AuditFile
 from cyme.features.audit.rules import Entry, Kind, entry_id, gap
 from cyme.features.audit.use_cases import entries_in
 from cyme.features.backups.use_cases import ARCHIVES_DIR
+from cyme.formats.backup_format import (
+    AUDIT,
+    FILES,
+    RECORDS,
+    SETTINGS,
+    BadBackup,
+    Member,
+    read_backup,
+)
+from cyme.formats.compressed import UnpacksTooLarge
 from cyme.models.access import Role
 from cyme.models.records import BranchId, Instance, Record
-from cyme.models.sync_items import key_of
+from cyme.models.records.sync_items import key_of
 from cyme.monitoring.history.shelf import COPIES_DIR
 from cyme.store.database.store import Database
 from cyme.store.files import flush, replace_file

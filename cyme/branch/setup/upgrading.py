@@ -18,12 +18,12 @@ import psutil
 from cyme.branch.options import options, split
 from cyme.branch.setup.machine import Machine, wait_for
 from cyme.branch.setup.process import DetachedProcess, running_branch, stop
-from cyme.build import build_version
 from cyme.client.calls import Calls, object_of
 from cyme.client.messages import Deadline, Request, path_of
 from cyme.cluster.memory_file import ClusterMemory
 from cyme.errors import CymeError, SettingsError, StartupError
 from cyme.models.branches import ABSENT
+from cyme.runtime.build import build_version
 from cyme.text.words import listed
 
 #: The restarted branch has this many seconds to catch up, unless the user gives another time.

@@ -26,8 +26,8 @@ from cyme.brokers.connection.calls import is_login_refused, unavailable
 from cyme.brokers.connection.latency import latency_of
 from cyme.brokers.connection.redis_channels import for_hosted_servers
 from cyme.brokers.urls import settled, with_absolute_paths
-from cyme.latest import Latest
 from cyme.models.broker import RABBITMQ, REDIS
+from cyme.models.latest import Latest
 from cyme.models.records import Broker
 
 logger = logging.getLogger(__name__)

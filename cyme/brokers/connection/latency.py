@@ -14,7 +14,7 @@ from math import inf
 from typing import Final
 
 from cyme.brokers.keys import broker_key
-from cyme.latest import Latest
+from cyme.models.latest import Latest
 from cyme.models.records import Broker
 
 #: The round trip is the shortest of so many recent samples, as a busy machine only lengthens them.

@@ -16,7 +16,7 @@ import gevent
 import redis
 from gevent import socket
 
-from cyme.latest import Latest
+from cyme.models.latest import Latest
 
 #: The waiting connection is replaced after this many seconds, in case only it is dead.
 PAUSE_WAIT_S: Final = 30.0

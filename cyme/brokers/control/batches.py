@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from cyme.brokers.control.mailbox import Mailbox, PendingCommand
-from cyme.latest import Latest
+from cyme.models.latest import Latest
 
 NODES_MAX: Final = 10_000
 

@@ -13,7 +13,7 @@ from typing import Any, Final
 from cyme.brokers.connection.connections import DROP_S, connect, connection_to, leave
 from cyme.brokers.connection.declarations import compare, declaration_of, declare, is_broadcast
 from cyme.brokers.connection.latency import latency_of
-from cyme.latest import Latest
+from cyme.models.latest import Latest
 from cyme.models.records import Broker, Queue
 
 #: A broker is distant from this round trip on, in seconds.

@@ -19,8 +19,8 @@ from redis.retry import Retry
 from cyme.brokers.connection.calls import unavailable
 from cyme.brokers.tasks.outcomes import refused_payload
 from cyme.brokers.urls import result_url, settled, with_absolute_paths
-from cyme.compressed import UnpacksTooLarge
 from cyme.errors import BrokerUnavailable, NotSupported
+from cyme.formats.compressed import UnpacksTooLarge
 from cyme.greenlets.late_import import late_import
 from cyme.models.application import ApplicationSource
 from cyme.models.records import Broker

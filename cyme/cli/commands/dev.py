@@ -10,7 +10,7 @@ from cyme.cli.exits import BadUsage
 from cyme.cli.options import command, option
 from cyme.cli.session import Session
 from cyme.errors import InvalidRequest
-from cyme.windows import IS_WINDOWS, needs_wsl
+from cyme.runtime.windows import IS_WINDOWS, needs_wsl
 
 
 @command(

@@ -22,8 +22,8 @@ from cyme.client import fleet
 from cyme.client.errors import ClientError
 from cyme.client.fleet import Action, Fleet, FleetFault, InvalidFleet, Kind, Plan, Prune
 from cyme.client.fleet.procfile import as_procfile
-from cyme.repetitions import values_of
-from cyme.windows import IS_WINDOWS
+from cyme.runtime.windows import IS_WINDOWS
+from cyme.text.repeated_options import values_of
 
 _PAINTS = {"+": Paint.GOOD, "-": Paint.BAD, "~": Paint.BUSY}
 

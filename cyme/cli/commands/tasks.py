@@ -37,7 +37,7 @@ from cyme.cli.text import figures
 from cyme.cli.text.columns import column
 from cyme.client.replies.apps import TakenOverInfo
 from cyme.client.replies.tasks import CancelledInfo, TaskRetryInfo
-from cyme.repetitions import overridden
+from cyme.text.repeated_options import overridden
 from cyme.text.words import counted
 
 #: A retry reports its progress this often, in seconds.

@@ -20,8 +20,8 @@ from cyme.cli.options import command, option
 from cyme.cli.session import Session
 from cyme.models.names import WATCHED_APP
 from cyme.models.records import Broker
+from cyme.runtime.windows import IS_WINDOWS, needs_wsl
 from cyme.store.files import is_writable, usual_state_dir
-from cyme.windows import IS_WINDOWS, needs_wsl
 
 _BROKER, _APP, _COMMAND = "CYME_BROKER", "CYME_WATCH_APP", "CYME_WATCH_COMMAND"
 _NAME = "CYME_WATCH_NAME"

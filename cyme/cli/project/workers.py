@@ -22,7 +22,7 @@ from cyme.models.bundles import PLACE
 from cyme.models.command_lines import arguments_of
 from cyme.models.parameters import check_command
 from cyme.models.worker_options import BEAT
-from cyme.repetitions import overridden
+from cyme.text.repeated_options import overridden
 from cyme.text.stages import Stage
 from cyme.text.words import first_few, listed
 

@@ -87,8 +87,7 @@ from cyme.models.records import (
     Stamp,
     WorkerSpec,
 )
-from cyme.models.status import ChangeState, InstanceState
-from cyme.models.sync_items import (
+from cyme.models.records.sync_items import (
     ALL_BUCKETS,
     BUCKETS,
     EXTRA_BUCKETS,
@@ -98,6 +97,7 @@ from cyme.models.sync_items import (
     Item,
     StatusUpdate,
 )
+from cyme.models.status import ChangeState, InstanceState
 from cyme.models.unknown import known_fields
 from cyme.models.worker_spec import WORKER_PARAMETERS
 

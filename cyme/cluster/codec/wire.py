@@ -25,7 +25,7 @@ from cyme.cluster.codec.messages import MESSAGES, SENDER_ALONE, plain
 from cyme.cluster.codec.rows import count_elements, decoded
 from cyme.cluster.protocol.messages import Directed, Message, Published
 from cyme.errors import ProtocolError, TooLarge
-from cyme.models.sync_items import Item
+from cyme.models.records.sync_items import Item
 
 #: The maximum size of all frames of a message together. The sockets' MAXMSGSIZE allows as much.
 MESSAGE_BYTES_MAX = 1024 * 1024

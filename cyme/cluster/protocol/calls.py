@@ -22,7 +22,7 @@ from dataclasses import dataclass, replace
 from cyme.cluster.protocol.actions import Link, NodeAction, Perform, Send, SendBack, Settle
 from cyme.cluster.protocol.membership import LocalBranch
 from cyme.cluster.protocol.messages import Answer, Call
-from cyme.latest import Latest
+from cyme.models.latest import Latest
 from cyme.models.member import Statement
 from cyme.models.records import BranchId
 

@@ -10,7 +10,7 @@ from cyme.cluster.protocol.membership import LocalBranch, Membership
 from cyme.models.branches import BranchState
 from cyme.models.member import Profile, Statement
 from cyme.models.records import App, BranchId, Instance, Record, Stamp
-from cyme.models.sync_items import Item, StatusUpdate, key_of
+from cyme.models.records.sync_items import Item, StatusUpdate, key_of
 
 Configuration = tuple[Stamp, Stamp | None]
 

@@ -27,11 +27,10 @@ from cyme.cluster.protocol.messages import (
 )
 from cyme.cluster.protocol.peers import PeerTracker
 from cyme.cluster.protocol.sync import SyncSchedule
-from cyme.latest import Latest
+from cyme.models.latest import Latest
 from cyme.models.member import Statement
 from cyme.models.records import BranchId, Instance, Record
-from cyme.models.status import InstanceStatus
-from cyme.models.sync_items import (
+from cyme.models.records.sync_items import (
     PIDS_MAX,
     REASON_CHARS_MAX,
     Item,
@@ -40,6 +39,7 @@ from cyme.models.sync_items import (
     joined,
     key_of,
 )
+from cyme.models.status import InstanceStatus
 
 #: A branch that sent this many items at once may have more to send.
 MANY_ITEMS = ITEMS_MAX // 2

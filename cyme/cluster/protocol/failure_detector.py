@@ -20,7 +20,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 
 from cyme.models.records import BranchId
-from cyme.timers import timer_s
+from cyme.runtime.timers import timer_s
 
 SILENCE_S = 3.0
 PROBE_S = 2.0

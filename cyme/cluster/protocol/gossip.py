@@ -12,7 +12,7 @@ from collections.abc import Callable
 
 from cyme.cluster.protocol.membership import LocalBranch
 from cyme.cluster.protocol.messages import GOSSIP_ITEMS_MAX, Gossip, GossipItem
-from cyme.models.sync_items import Item, Key, key_of
+from cyme.models.records.sync_items import Item, Key, key_of
 
 FLUSH_S = 0.1
 

@@ -32,7 +32,7 @@ from cyme.cluster.protocol.messages import Digest, Heartbeat
 from cyme.models.member import Statement
 from cyme.models.records import Instance
 from cyme.models.records.merging import has_extra_fields, has_later_parameters
-from cyme.models.sync_items import (
+from cyme.models.records.sync_items import (
     ALL_BUCKETS,
     BUCKETS,
     EXTRA_BUCKETS,

@@ -20,8 +20,8 @@ from dataclasses import dataclass, replace
 
 from cyme.cluster.protocol.failure_detector import SILENCE_S, Suspicion
 from cyme.cluster.protocol.messages import Sender
-from cyme.latest import Latest
 from cyme.models.branches import BranchState
+from cyme.models.latest import Latest
 from cyme.models.member import PRESENT, Profile, Statement
 from cyme.models.records import BranchId
 

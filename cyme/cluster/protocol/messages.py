@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from cyme.models.member import Profile, Statement
 from cyme.models.records import BranchId
-from cyme.models.sync_items import Item, Key
+from cyme.models.records.sync_items import Item, Key
 
 #: The most gossip items in one message.
 GOSSIP_ITEMS_MAX = 200

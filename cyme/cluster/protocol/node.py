@@ -35,8 +35,8 @@ from cyme.cluster.protocol.sync import Sync, SyncSchedule
 from cyme.models.branches import BranchState
 from cyme.models.member import Profile
 from cyme.models.records import BranchId, Instance, Record
+from cyme.models.records.sync_items import Item, joined, key_of
 from cyme.models.status import InstanceStatus
-from cyme.models.sync_items import Item, joined, key_of
 
 #: Seconds between two ticks. Waking up costs an idle branch more than the work of a tick.
 TICK_S = 0.25

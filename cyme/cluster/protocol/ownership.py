@@ -15,7 +15,7 @@ from cyme.cluster.protocol.migration import Migrations
 from cyme.cluster.protocol.ownership_policy import OwnershipPolicy, Room, settled
 from cyme.cluster.protocol.takeover import Takeovers
 from cyme.models.records import Instance
-from cyme.timers import timer_s
+from cyme.runtime.timers import timer_s
 
 #: The period of the search for instances whose home was deleted, in seconds, and the most that are
 #: written at a time. The period is longer than a write takes, and the driver has room for 64

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from cyme.cluster.protocol.actions import Link, NodeAction, Send
 from cyme.cluster.protocol.membership import LocalBranch
 from cyme.cluster.protocol.messages import Ping, Pong
-from cyme.latest import Latest
+from cyme.models.latest import Latest
 from cyme.models.member import Statement
 from cyme.models.records import BranchId
 

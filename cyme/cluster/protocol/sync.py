@@ -40,9 +40,9 @@ from cyme.cluster.protocol.messages import (
     Summaries,
 )
 from cyme.cluster.protocol.pings import Pings
-from cyme.latest import Latest
+from cyme.models.latest import Latest
 from cyme.models.records import BranchId
-from cyme.models.sync_items import ALL_BUCKETS, BUCKETS, Item, Key, joined, key_of
+from cyme.models.records.sync_items import ALL_BUCKETS, BUCKETS, Item, Key, joined, key_of
 
 #: The most messages that are sent in answer to one message.
 MESSAGES_MAX = 20

@@ -34,6 +34,7 @@ from cyme.features.adoption.rules.steps import (
     after_start,
 )
 from cyme.features.adoption.twins import Twin, Twins, Wish
+from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.access import Caller, Role, require
 from cyme.models.command_lines import arguments_of
@@ -42,7 +43,6 @@ from cyme.models.restart_order import restart_strategy
 from cyme.models.worker_options import BEAT, own_without_beat, read_arguments, runs_beat
 from cyme.models.workers import Process
 from cyme.peers.remote import remote
-from cyme.reports.unmanaged_workers import UnmanagedWorkers
 from cyme.text.words import listed
 
 logger = logging.getLogger(__name__)

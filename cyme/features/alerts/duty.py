@@ -24,7 +24,7 @@ from cyme.features.mutes.rules import marked
 from cyme.features.mutes.shared import SharedMutes
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.alerts import Alert, AlertKind
-from cyme.timers import timer_s
+from cyme.runtime.timers import timer_s
 
 ALERT_CHECK_PERIOD_S: Final = timer_s(5.0)
 #: The checks have stopped if none has ended for this many seconds.

@@ -28,9 +28,9 @@ from cyme.models.worker_options import runs_beat
 from cyme.monitoring.vitals import QueueVitals
 from cyme.peers.peers import Peers
 from cyme.peers.ranking import RANKED
+from cyme.runtime.timers import timer_s
 from cyme.store.group_releases import foremost_releases
 from cyme.store.records import RecordStore
-from cyme.timers import timer_s
 
 #: A queue stops being deep when its depth falls to this fraction of its threshold.
 SHALLOW_PART: Final = 0.8

@@ -13,7 +13,7 @@ import gevent
 
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.monitoring.deliveries.http_sender import HTTP_STEP_TIMEOUT_S, HttpSender, NotTaken
-from cyme.timers import timer_s
+from cyme.runtime.timers import timer_s
 
 logger = logging.getLogger(__name__)
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final, NamedTuple
 
-from cyme.latest import Latest
+from cyme.models.latest import Latest
 
 AUDIT_KEPT_S: Final = 90 * 86_400.0
 

@@ -20,7 +20,6 @@ import gevent
 import msgspec
 from gevent.lock import BoundedSemaphore
 
-from cyme.compressed import inflated
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError, StorageUnavailable, Unavailable
 from cyme.features.audit.file import AuditFile
@@ -34,6 +33,7 @@ from cyme.features.audit.rules import (
     gap,
     is_false_change,
 )
+from cyme.formats.compressed import inflated
 from cyme.greenlets.dormancy import Dormancy
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.rate_limited_log import RateLimitedLog
@@ -42,7 +42,7 @@ from cyme.models.records import BranchId
 from cyme.monitoring.missing_periods import Reason, Span, within
 from cyme.peers.failures import Failures
 from cyme.peers.remote import remote
-from cyme.timers import timer_s
+from cyme.runtime.timers import timer_s
 
 logger = logging.getLogger(__name__)
 

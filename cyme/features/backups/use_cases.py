@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Final
 
-from cyme.backup_format import AUDIT, FILES, PIECE_BYTES, Member, Packer
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError, NotSupported
 from cyme.features.audit.use_cases import Audit, packed_entries
@@ -17,6 +16,7 @@ from cyme.features.shipping.blobs import Blobs
 from cyme.features.shipping.programs import BuildFailed
 from cyme.features.shipping.rules import keeping
 from cyme.features.shipping.transfer import Transfers
+from cyme.formats.backup_format import AUDIT, FILES, PIECE_BYTES, Member, Packer
 from cyme.greenlets.threads import in_thread
 from cyme.models import bundles
 from cyme.models.access import Caller, Role, require

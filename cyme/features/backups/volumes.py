@@ -12,9 +12,9 @@ from typing import BinaryIO, Final
 from gevent.event import Event as Signalled
 from gevent.pool import Group
 
-from cyme.backup_format import FILES, PIECE_BYTES, Member
 from cyme.controller.use_cases import UseCases
 from cyme.errors import NotFound
+from cyme.formats.backup_format import FILES, PIECE_BYTES, Member
 from cyme.greenlets.threads import in_thread
 from cyme.models.records import BranchId
 from cyme.monitoring.history.copying import VOLUME_PIECE_TIMEOUT_S

@@ -30,6 +30,9 @@ from cyme.features.cancelling.tally import caveats, tally
 from cyme.features.cancelling.waiting import WaitingTasks
 from cyme.features.limits.use_cases import AppLimits
 from cyme.features.sending.use_cases import TASK_ID_CHARS_MAX
+from cyme.features.tasks.use_cases import TaskReports
+from cyme.features.workers.broker_plans import BrokerPlan
+from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
 from cyme.greenlets.gather import for_all
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
@@ -37,9 +40,6 @@ from cyme.models.running_workers import Presence
 from cyme.models.tasks import TaskState
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.vitals import TaskSighting
-from cyme.reports.broker_plans import BrokerPlan
-from cyme.reports.tasks import TaskReports
-from cyme.reports.unmanaged_workers import UnmanagedWorkers
 from cyme.text.words import counted
 from cyme.worker_protocol.additions import RULES_ADDITION
 from cyme.worker_protocol.commands import KILL_AFTER_S

@@ -14,12 +14,12 @@ from collections.abc import Callable, Collection, Container, Iterable, Mapping
 from dataclasses import KW_ONLY, dataclass, field, replace
 from typing import NamedTuple
 
+from cyme.features.tasks.use_cases import SELECTED_MAX
+from cyme.features.workers.broker_plans import BrokerPlan
 from cyme.models.open_tasks import Holdings, OpenTask
 from cyme.models.tasks import TaskState
 from cyme.monitoring.task_filter import NOWHERE, TaskFilter, WorkerLocation, matcher
 from cyme.monitoring.vitals import TaskSighting
-from cyme.reports.broker_plans import BrokerPlan
-from cyme.reports.tasks import SELECTED_MAX
 from cyme.text.arguments import CUT
 
 _IN_QUEUES = frozenset({TaskState.PENDING, TaskState.RETRY})

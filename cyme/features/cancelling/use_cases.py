@@ -26,16 +26,16 @@ from cyme.features.cancelling.report import Cancelled, combined, remark, shortfa
 from cyme.features.cancelling.run import UNDER_WAY, CancelRun, is_task_id
 from cyme.features.cancelling.search import CancelRequest
 from cyme.features.sending.use_cases import TASK_ID_CHARS_MAX
+from cyme.features.tasks.use_cases import SELECTED_MAX, TaskReports
+from cyme.features.workers.broker_plans import BrokerPlan, broker_plans
 from cyme.greenlets.gather import for_all
-from cyme.latest import Latest
 from cyme.models.access import Caller, Role, require
+from cyme.models.latest import Latest
 from cyme.models.records import App, BranchId, Broker
 from cyme.models.tasks import TaskState
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
 from cyme.peers.remote import remote
-from cyme.reports.broker_plans import BrokerPlan, broker_plans
-from cyme.reports.tasks import SELECTED_MAX, TaskReports
 from cyme.text.words import counted, listed
 from cyme.worker_protocol.commands import FROM_BRANCH
 

@@ -18,10 +18,10 @@ from cyme.features.cancelling.file import CancelledTasks
 from cyme.features.cancelling.report import Cancelled, remark, shortfall
 from cyme.features.cancelling.search import CancelRequest, CancelSearch
 from cyme.features.limits.use_cases import AppLimits
+from cyme.features.workers.broker_plans import BrokerPlan
 from cyme.models.clock import Clock
 from cyme.models.records import Broker
 from cyme.monitoring.task_filter import TaskFilter
-from cyme.reports.broker_plans import BrokerPlan
 from cyme.text.words import counted, listed
 
 #: Time for reading queues: a fraction of the timeout or, for a single id, seconds.

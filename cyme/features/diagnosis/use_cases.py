@@ -43,6 +43,8 @@ from cyme.features.diagnosis.rules.scope import Scope
 from cyme.features.limits.use_cases import AppLimits
 from cyme.features.schedules.rules.timetable import Key, key_of
 from cyme.features.schedules.runs import ScheduleRuns, queue_of
+from cyme.features.vitals.use_cases import Vitals
+from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
 from cyme.greenlets.gather import for_all
 from cyme.models.records import Schedule
 from cyme.models.tasks import TaskState
@@ -50,8 +52,6 @@ from cyme.monitoring.queues import QueueMonitor
 from cyme.monitoring.vitals import TaskSighting
 from cyme.peers.late_branches import late_branches
 from cyme.peers.remote import remote
-from cyme.reports.unmanaged_workers import UnmanagedWorkers
-from cyme.reports.vitals import Vitals
 from cyme.text.words import duration, listed
 
 #: Timeout for a whole diagnosis of brokers nearby, in seconds.

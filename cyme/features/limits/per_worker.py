@@ -14,10 +14,10 @@ from cyme.brokers.monitor import Brokers
 from cyme.controller.applications import Applications
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, CymeError, InvalidRequest, NotFound, Remedy
+from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import Broker
 from cyme.peers.remote import remote
-from cyme.reports.unmanaged_workers import UnmanagedWorkers
 
 #: What workers report and accept of a task, as Celery names it.
 LIMITS: Final = ("rate_limit", "time_limit", "soft_time_limit")

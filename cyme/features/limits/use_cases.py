@@ -22,6 +22,7 @@ from cyme.features.limits.rules import (
     with_pause,
     without_pause,
 )
+from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
 from cyme.greenlets.gather import Results, for_all
 from cyme.models.access import Caller, Role, require
 from cyme.models.limits import LimitUsage, TaskLimit
@@ -29,7 +30,6 @@ from cyme.models.policies import policy_name, value_of
 from cyme.models.records import App, Broker, Policy
 from cyme.models.running_workers import WorkerProfile, limit_warnings
 from cyme.peers.remote import remote
-from cyme.reports.unmanaged_workers import UnmanagedWorkers
 from cyme.text.words import did_you_mean
 
 logger = logging.getLogger(__name__)

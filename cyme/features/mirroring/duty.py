@@ -34,6 +34,7 @@ from cyme.features.mirroring.entries import (
     task_limit_of,
 )
 from cyme.features.watching.stored_pauses import StoredPauses
+from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
 from cyme.greenlets.gather import for_all
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.rate_limited_log import RateLimitedLog
@@ -42,10 +43,9 @@ from cyme.models.access import Caller, Role
 from cyme.models.limits import TaskLimit
 from cyme.models.policies import content_of, policy_name, value_of
 from cyme.models.records import App, Broker, Policy, Record
-from cyme.reports.unmanaged_workers import UnmanagedWorkers
+from cyme.runtime.timers import timer_s
 from cyme.store.pauses import QUEUE_PAUSE
 from cyme.text.words import counted
-from cyme.timers import timer_s
 from cyme.worker_protocol.additions import RULES_ADDITION
 from cyme.worker_protocol.stored_rules.documents import (
     CANCELLED_DOCUMENT,

@@ -25,10 +25,10 @@ from cyme.features.releases.rules.faults import START_FACTOR, START_TIMEOUT_S
 from cyme.features.shipping.duty import Builder
 from cyme.features.shipping.rules.keeping import could_run
 from cyme.interpreter import homes
-from cyme.latest import Latest
 from cyme.models.access import Caller, Role, require
 from cyme.models.application import Application
 from cyme.models.bundles import StepState
+from cyme.models.latest import Latest
 from cyme.models.parameters import check_options
 from cyme.models.records import EPOCH_STAMP, App, AppName, BranchId, Broker, WorkerSpec
 from cyme.peers.remote import remote

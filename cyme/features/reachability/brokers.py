@@ -15,8 +15,8 @@ from cyme.greenlets.gather import for_all
 from cyme.models.records import BranchId, Broker
 from cyme.monitoring.collector import Collecting
 from cyme.peers.remote import remote
+from cyme.runtime.timers import timer_s
 from cyme.text.words import listed
-from cyme.timers import timer_s
 
 #: Seconds between two checks. They cost nothing while all brokers answer.
 REACHABILITY_PERIOD_S: Final = timer_s(5.0)

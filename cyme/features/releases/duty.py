@@ -42,8 +42,8 @@ from cyme.models.records import (
 from cyme.models.releases import OPEN
 from cyme.peers.duty import Duty
 from cyme.peers.remote import remote
+from cyme.runtime.timers import timer_s
 from cyme.store.scaling import mark_of
-from cyme.timers import timer_s
 
 logger = logging.getLogger(__name__)
 

@@ -17,6 +17,7 @@ from cyme.errors import DeadlineExceeded
 from cyme.features.releases.groups import enabled
 from cyme.features.releases.rules.fleet import GateRun
 from cyme.features.releases.rules.task_comparison import TaskRun
+from cyme.features.tasks.use_cases import TaskReports
 from cyme.models import releases
 from cyme.models.clock import Clock
 from cyme.models.records import (
@@ -30,8 +31,7 @@ from cyme.models.workers import FinishingTask, WorkerProgress
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
 from cyme.peers.remote import remote
-from cyme.reports.tasks import TaskReports
-from cyme.timers import timer_s
+from cyme.runtime.timers import timer_s
 
 #: A branch reports at most this many of a worker's running tasks.
 ACTIVE_MAX = 200

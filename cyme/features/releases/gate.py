@@ -28,6 +28,8 @@ from cyme.features.releases.code_check import CodeChecker
 from cyme.features.releases.rules.faults import GATE_WAITS_S
 from cyme.features.releases.rules.fleet import GateRun
 from cyme.features.sending.use_cases import Tasks
+from cyme.features.tasks.missing_periods import MissingPeriods
+from cyme.features.tasks.use_cases import TaskReports
 from cyme.models.names import node_name
 from cyme.models.records import (
     App,
@@ -36,8 +38,6 @@ from cyme.models.records import (
 )
 from cyme.models.tasks import TaskOutcome, TaskRequest, TaskState
 from cyme.monitoring.missing_periods import Span
-from cyme.reports.missing_periods import MissingPeriods
-from cyme.reports.tasks import TaskReports
 from cyme.supervisor.interfaces import Machine
 from cyme.worker_protocol.local_channel import RUN_COMMAND
 

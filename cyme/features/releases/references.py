@@ -15,11 +15,11 @@ from cyme.errors import CymeError
 from cyme.features.limits.use_cases import AppLimits
 from cyme.features.releases.rules import changes
 from cyme.features.releases.rules.fleet import CodeCheck
+from cyme.features.tasks.use_cases import TaskReports
+from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
 from cyme.models.application import Application
 from cyme.models.records import App, Release
 from cyme.monitoring.task_filter import TaskFilter
-from cyme.reports.tasks import TaskReports
-from cyme.reports.unmanaged_workers import UnmanagedWorkers
 from cyme.store.scaling import group_scalings_of
 from cyme.text.words import listed
 

@@ -13,7 +13,7 @@ from cyme.features.releases.rules.task_comparison import (
     COMPARED_MAX,
     TaskRun,
 )
-from cyme.latest import Latest
+from cyme.models.latest import Latest
 from cyme.models.records import (
     Release,
     ReleaseState,

@@ -14,6 +14,7 @@ from cyme.features.releases.rules.task_comparison import (
     HUNG_S,
 )
 from cyme.features.releases.sightings import FAILED, HELD, distinct
+from cyme.features.tasks.use_cases import TaskReports
 from cyme.models import releases
 from cyme.models.clock import Clock
 from cyme.models.records import (
@@ -22,7 +23,6 @@ from cyme.models.records import (
 from cyme.models.tasks import TaskState
 from cyme.monitoring.task_filter import LIMIT_MAX, TaskFilter
 from cyme.monitoring.vitals import TaskSighting
-from cyme.reports.tasks import TaskReports
 
 #: Tasks are compared with those of this many seconds before the release.
 EARLIER_S = 3600.0

@@ -38,6 +38,9 @@ from cyme.features.releases.sightings import (
     run_of,
 )
 from cyme.features.releases.task_lists import EARLIER_S, WORKERS_MAX, TaskLists
+from cyme.features.tasks.accounts import ErrorReports
+from cyme.features.tasks.missing_periods import MissingPeriods
+from cyme.features.tasks.use_cases import TaskReports
 from cyme.models import releases
 from cyme.models.records import (
     Broker,
@@ -47,16 +50,13 @@ from cyme.models.records import (
 )
 from cyme.models.tasks import TaskState
 from cyme.models.workers import WorkerProgress
-from cyme.monitoring.errors.kinds import BURST_S
-from cyme.monitoring.errors.record import NameRecord
-from cyme.monitoring.errors.samples import Sides
+from cyme.monitoring.accounts.kinds import BURST_S
+from cyme.monitoring.accounts.record import NameRecord
+from cyme.monitoring.accounts.samples import Sides
 from cyme.monitoring.missing_periods import Span, within
 from cyme.monitoring.performance import worker_releases
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
-from cyme.reports.errors import ErrorReports
-from cyme.reports.missing_periods import MissingPeriods
-from cyme.reports.tasks import TaskReports
 
 #: Tasks are compared this often, in seconds.
 COMPARE_S = 1.0

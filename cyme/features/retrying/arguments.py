@@ -9,12 +9,12 @@ from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict
 from cyme.features.retrying.facts import RetryFacts
 from cyme.features.retrying.use_cases import TaskRetries
+from cyme.features.tasks.use_cases import TaskReports
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import Broker
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.peers.remote import remote
-from cyme.reports.tasks import TaskReports
 
 #: The positional and the keyword arguments are each cut here, so that they fit into one call.
 WHOLE_CHARS_MAX: Final = 60_000

@@ -14,10 +14,10 @@ from cyme.features.retrying import rules
 from cyme.features.retrying.facts import RetryFacts
 from cyme.features.retrying.rules import TaskRetry
 from cyme.features.retrying.use_cases import RATE_DEFAULT, TaskRetries
+from cyme.features.tasks.use_cases import SELECTED_MAX, TaskReports
 from cyme.models.access import Caller, Role, require
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
-from cyme.reports.tasks import SELECTED_MAX, TaskReports
 
 
 class WaitingChords(Protocol):

@@ -12,14 +12,14 @@ from cyme.brokers.task_interfaces import FailedTask
 from cyme.controller.use_cases import UseCases
 from cyme.features.cancelling.file import CancelledTasks
 from cyme.features.retrying import rules
+from cyme.features.tasks.use_cases import SELECTED_MAX, TaskReports
+from cyme.features.workers.broker_plans import BrokerPlan, broker_plans
+from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
 from cyme.models.records import Broker
 from cyme.models.tasks import KeptDetails, TaskState
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.vitals import TaskSighting
-from cyme.reports.broker_plans import BrokerPlan, broker_plans
-from cyme.reports.tasks import SELECTED_MAX, TaskReports
-from cyme.reports.unmanaged_workers import UnmanagedWorkers
 from cyme.worker_protocol.workflows import UNLOCK_TASK
 
 _NOT_KEPT_BY_PLAIN: Final = (

@@ -20,8 +20,8 @@ from cyme.greenlets.gather import Results, for_all
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import BranchId
 from cyme.peers.remote import remote
+from cyme.runtime.timers import timer_s
 from cyme.text.words import listed
-from cyme.timers import timer_s
 
 #: The timeout for the branches to answer one step, and the time that they have to follow.
 STEP_TIMEOUT_S: Final = 4.0

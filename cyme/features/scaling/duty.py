@@ -33,9 +33,9 @@ from cyme.models.records import App, BranchId, Broker, Policy, Record
 from cyme.models.scaling import GROUP_SCALING, MARK, PAUSE, SCALING, WORKERS_MAX, Bounds
 from cyme.peers.duty import Duty
 from cyme.peers.remote import remote
+from cyme.runtime.timers import timer_s
 from cyme.store.groups import group_record
 from cyme.store.scaling import group_scalings_of, mark_of, pause_of, scaling_of
-from cyme.timers import timer_s
 
 #: The pause between two looks at an app with tasks, and at an idle app. The other branches check
 #: as often whether the deciding branch answers. In seconds.

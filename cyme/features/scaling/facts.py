@@ -20,6 +20,8 @@ from cyme.features.scaling.rules.inputs import GroupLoad, Outcome, Phase, Worker
 from cyme.features.scaling.rules.queues import Claim, Remembered, scaled_to_zero, shares
 from cyme.features.schedules.rules.timetable import recurrence
 from cyme.features.schedules.runs import queue_of
+from cyme.features.tasks.accounts import ErrorReports
+from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
 from cyme.models.application import Application
 from cyme.models.groups import GROUP, Group, Queues, group_name, sorted_queues
 from cyme.models.names import direct_queue, is_stand_in
@@ -30,9 +32,7 @@ from cyme.models.releases import OPEN, is_admitted
 from cyme.models.running_workers import Presence, RunningWorker
 from cyme.models.scaling import Bounds, WorkerLoad, concurrency_max
 from cyme.models.status import InstanceState
-from cyme.monitoring.errors.evidence import Count
-from cyme.reports.errors import ErrorReports
-from cyme.reports.unmanaged_workers import UnmanagedWorkers
+from cyme.monitoring.accounts.evidence import Count
 from cyme.store.scaling import group_policy_name, mark_of, mark_record
 
 #: The broker and the workers each have this long to answer, in seconds.

@@ -24,7 +24,7 @@ from cyme.controller.applications import Applications
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError, NotFound, NotSupported, Unavailable
 from cyme.features.schedules.rules.timetable import Run
-from cyme.latest import Latest
+from cyme.models.latest import Latest
 from cyme.models.prepared_tasks import (
     DUE_HEADER,
     SCHEDULE_HEADER,

@@ -32,7 +32,7 @@ from cyme.models.access import Caller, Role, require
 from cyme.models.prepared_tasks import BeatSchedule, plan_of, row_of
 from cyme.models.records import App, Record
 from cyme.peers.remote import remote
-from cyme.timers import timer_s
+from cyme.runtime.timers import timer_s
 
 logger = logging.getLogger(__name__)
 

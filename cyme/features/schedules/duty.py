@@ -33,8 +33,8 @@ from cyme.models.moments import Moments, app_key
 from cyme.models.records import App, AppName, Broker, Record, Schedule
 from cyme.monitoring.leader import brokers_in_use
 from cyme.peers.peers import Peers
+from cyme.runtime.timers import timer_s
 from cyme.store.records import RecordStore
-from cyme.timers import timer_s
 
 #: Seconds between checks of which brokers carry runs.
 JUDGE_PERIOD_S: Final = timer_s(5.0)

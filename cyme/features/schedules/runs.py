@@ -14,6 +14,7 @@ import gevent
 from cyme.brokers.keys import broker_key
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError
+from cyme.features.running_tasks.use_cases import RunningTasks
 from cyme.features.schedules.rules.timetable import (
     Key,
     Run,
@@ -23,6 +24,7 @@ from cyme.features.schedules.rules.timetable import (
     recurrence,
     run_id,
 )
+from cyme.features.tasks.use_cases import TaskReports
 from cyme.models.inspection import TASKS_MAX
 from cyme.models.prepared_tasks import fields_of
 from cyme.models.records import Broker, Schedule
@@ -31,8 +33,6 @@ from cyme.models.tasks import TaskState
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.vitals import TaskSighting
-from cyme.reports.running_tasks import RunningTasks
-from cyme.reports.tasks import TaskReports
 
 #: Number of next and of last runs that are reported.
 RUNS_SHOWN: Final = 5

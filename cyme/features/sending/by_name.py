@@ -14,6 +14,7 @@ from cyme.controller.applications import Applications
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, InvalidRequest, NotSupported
 from cyme.features.sending.access import check_may_send
+from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
 from cyme.greenlets.rate_limit import RateLimit
 from cyme.models.access import Caller, Role, require
 from cyme.models.prepared_tasks import Sending
@@ -21,7 +22,6 @@ from cyme.models.records import EPOCH_STAMP, App, Queue, QueueName
 from cyme.models.tasks import TaskRequest
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.peers.remote import remote
-from cyme.reports.unmanaged_workers import UnmanagedWorkers
 
 #: Maximum number of suggestions for an unknown task name.
 PROPOSED_MAX = 3

@@ -17,6 +17,7 @@ from cyme.controller.statuses import OWNER_REPLY_TIMEOUT_S
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError, InvalidRequest, NotSupported
 from cyme.features.sending.access import check_may_send
+from cyme.features.tasks.use_cases import TaskReports
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import App, BranchId
 from cyme.models.task_events import QUEUED_URL_TASK, exception_class, shown_url
@@ -26,7 +27,6 @@ from cyme.monitoring.lost_tasks import WHY_LOST
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.vitals import TaskSighting
 from cyme.peers.remote import remote
-from cyme.reports.tasks import TaskReports
 
 #: Maximum length of a task id, in characters.
 TASK_ID_CHARS_MAX = 255

@@ -15,9 +15,9 @@ from pathlib import Path
 
 from gevent.lock import RLock
 
-from cyme.archives import DIGEST_DIGITS, digest_of
 from cyme.errors import Conflict, InvalidRequest
 from cyme.features.shipping.disk import check_room
+from cyme.formats.archives import DIGEST_DIGITS, digest_of
 from cyme.greenlets.threads import in_thread
 from cyme.store.files import flush, replace_file
 

@@ -24,15 +24,15 @@ from cyme.features.shipping.programs import BuildFailed, failure_of
 from cyme.features.shipping.rules import keeping
 from cyme.features.shipping.transfer import Transfers
 from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.latest import Latest
 from cyme.models import bundles
 from cyme.models.bundles import Build, StepState
+from cyme.models.latest import Latest
 from cyme.models.records import App, Instance, Record, Release, WorkerSpec
 from cyme.peers.remote import remote
+from cyme.runtime.timers import timer_s
 from cyme.text.import_errors import missing_module
 from cyme.text.sizes import rounded_size
 from cyme.text.words import listed
-from cyme.timers import timer_s
 
 logger = logging.getLogger(__name__)
 

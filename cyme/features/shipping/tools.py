@@ -16,7 +16,6 @@ from urllib.parse import urlsplit
 
 from uv import find_uv_bin
 
-from cyme import archives
 from cyme.features.shipping import disk, programs, uv_variables
 from cyme.features.shipping.dependencies import exports, pythons
 from cyme.features.shipping.dependencies.files import NotUnderstood
@@ -30,6 +29,7 @@ from cyme.features.shipping.dependencies.uv import other_version
 from cyme.features.shipping.dependencies.values import Dependencies, Format, Selection
 from cyme.features.shipping.locks import ITSELF, Lock
 from cyme.features.shipping.programs import BuildFailed, Output
+from cyme.formats import archives
 from cyme.interpreter import homes
 from cyme.interpreter.programs import Interpreter
 from cyme.text.words import listed

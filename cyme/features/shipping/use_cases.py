@@ -13,7 +13,6 @@ import gevent
 import msgspec
 from gevent.pool import Pool
 
-from cyme import archives
 from cyme.controller.use_cases import UseCases
 from cyme.errors import (
     CymeError,
@@ -30,11 +29,12 @@ from cyme.features.shipping.locks import Lock
 from cyme.features.shipping.programs import BuildFailed, failure_of
 from cyme.features.shipping.resolving import NO_LOCK, Choices, Resolver
 from cyme.features.shipping.transfer import Transfers
-from cyme.latest import Latest
+from cyme.formats import archives
 from cyme.models import bundles
 from cyme.models.access import Caller, Role, require
 from cyme.models.bundles import StepState
 from cyme.models.changes import spec_with
+from cyme.models.latest import Latest
 from cyme.models.parameters import check_changes, check_command
 from cyme.models.records import WorkerSpec
 from cyme.text.words import listed

@@ -30,6 +30,8 @@ from cyme.features.waiting.rules import (
     part_at_broker,
     parts_at_worker,
 )
+from cyme.features.workers.broker_plans import BrokerPlan, broker_plans
+from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
 from cyme.models.access import Caller, Role, require
 from cyme.models.limits import TaskLimit
 from cyme.models.records import Broker
@@ -38,8 +40,6 @@ from cyme.monitoring.seen_workers import WorkerSeen, workers_seen
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.vitals import TaskSighting
 from cyme.peers.remote import remote
-from cyme.reports.broker_plans import BrokerPlan, broker_plans
-from cyme.reports.unmanaged_workers import UnmanagedWorkers
 from cyme.text.words import counted, first_few
 
 #: The time for the whole list, and for one of its steps, in seconds.

@@ -21,16 +21,16 @@ from cyme.controller.use_cases import UseCases
 from cyme.errors import BrokerUnavailable, Conflict, CymeError, InvalidRequest
 from cyme.features.watching.groups import StoredGroups
 from cyme.features.watching.pauses import QueuePauses
+from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
 from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.models.access import Caller, Role
 from cyme.models.changes import spec_with
 from cyme.models.records import Broker
 from cyme.models.running_workers import RunningWorker
 from cyme.monitoring.watched_apps import WatchedApps
-from cyme.reports.unmanaged_workers import UnmanagedWorkers
+from cyme.runtime.timers import timer_s
 from cyme.store.groups import stored_groups
 from cyme.text.words import listed
-from cyme.timers import timer_s
 
 logger = logging.getLogger(__name__)
 

@@ -8,11 +8,11 @@ from typing import Final
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, NotFound
 from cyme.features.watching.rules import group_changes
+from cyme.features.workers.use_cases import Workers
 from cyme.models.access import Caller, Role, require
 from cyme.models.groups import GROUP, Group
 from cyme.models.policies import policy_name
 from cyme.models.running_workers import RunningWorker, groups_of
-from cyme.reports.workers import Workers
 from cyme.store.groups import group_record, stored_groups
 from cyme.text.words import first_few
 

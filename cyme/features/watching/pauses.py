@@ -25,11 +25,11 @@ from cyme.controller.queues import Queues
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError
 from cyme.features.watching.stored_pauses import StoredPauses
+from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import Broker
 from cyme.models.running_workers import Announcement, RunningWorker, reads_pauses
 from cyme.monitoring.roster import WorkerPast
-from cyme.reports.unmanaged_workers import UnmanagedWorkers
 from cyme.store.pauses import QueuePause, Taking
 from cyme.text.words import does, listed
 

@@ -16,9 +16,9 @@ from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, DeadlineExceeded
 from cyme.features.limits.per_worker import LIMITS, limits_in
 from cyme.features.watching.rules import arguments_of
+from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
 from cyme.models.access import Caller, Role, require
 from cyme.models.inspection import TASKS_MAX, HeldTask, Holding
-from cyme.reports.unmanaged_workers import UnmanagedWorkers
 
 #: A worker has this long to answer one question, and to perform a command, in seconds.
 WATCHED_REPLY_TIMEOUT_S: Final = 5.0

@@ -10,6 +10,7 @@ from cyme.brokers.task_interfaces import TaskGateway
 from cyme.controller.applications import Applications
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError, NotSupported
+from cyme.features.tasks.use_cases import SELECTED_MAX
 from cyme.features.workflows.facts import WorkflowFacts
 from cyme.features.workflows.rules import continuing
 from cyme.features.workflows.rules.shape import shape_of
@@ -17,7 +18,6 @@ from cyme.models.records import App
 from cyme.models.tasks import KeptChord, KeptDetails
 from cyme.monitoring.workflows import WorkflowTask
 from cyme.peers.remote import remote
-from cyme.reports.tasks import SELECTED_MAX
 
 #: The timeouts for gathering a workflow, and for a continue, in seconds. A database needs a query
 #: for each result of a chord.

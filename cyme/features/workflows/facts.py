@@ -11,6 +11,7 @@ import gevent
 import msgspec
 
 from cyme.controller.use_cases import UseCases
+from cyme.features.tasks.use_cases import YIELD_S, TaskReports
 from cyme.features.workflows.rules.shape import SUCCESS, plan_in
 from cyme.greenlets.gather import for_all
 from cyme.models.records import BranchId
@@ -21,7 +22,6 @@ from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.vitals import TaskSighting
 from cyme.monitoring.workflows import Ties, WorkflowTask, workflow_task
 from cyme.peers.remote import remote
-from cyme.reports.tasks import YIELD_S, TaskReports
 
 #: One call has at most this many ids of each kind, and returns at most this many tasks.
 TIES_MAX: Final = 4_000

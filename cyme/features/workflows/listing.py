@@ -16,6 +16,8 @@ import gevent
 
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Unavailable
+from cyme.features.tasks.missing_periods import MissingPeriods
+from cyme.features.tasks.use_cases import YIELD_S, TaskReports
 from cyme.features.workflows.facts import Gathered, WorkflowFacts
 from cyme.features.workflows.rules import listing
 from cyme.features.workflows.rules.listing import Summary
@@ -28,8 +30,6 @@ from cyme.monitoring.task_lists import PAGE_MAX, task_list
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.workflows import Lead, Leads, Tally, Ties, key_of
 from cyme.peers.remote import remote
-from cyme.reports.missing_periods import MissingPeriods
-from cyme.reports.tasks import YIELD_S, TaskReports
 
 LIMIT_DEFAULT: Final = 25
 LIMIT_MAX: Final = 200

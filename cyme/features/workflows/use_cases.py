@@ -17,6 +17,8 @@ from cyme.errors import CannotContinue, NotFound
 from cyme.features.cancelling.file import CancelledTasks
 from cyme.features.retrying.rules import TaskRetry
 from cyme.features.retrying.use_cases import RATE_DEFAULT, TaskRetries
+from cyme.features.tasks.missing_periods import MissingPeriods
+from cyme.features.tasks.use_cases import SELECTED_MAX
 from cyme.features.workflows.chords import CONTINUE_TIMEOUT_S, WORKFLOW_TIMEOUT_S, Chords
 from cyme.features.workflows.facts import WorkflowFacts
 from cyme.features.workflows.rules import continuing, gaps
@@ -29,8 +31,6 @@ from cyme.models.tasks import KeptDetails
 from cyme.monitoring.vitals import TaskSighting
 from cyme.monitoring.workflows import workflow_task
 from cyme.peers.remote import remote
-from cyme.reports.missing_periods import MissingPeriods
-from cyme.reports.tasks import SELECTED_MAX
 
 #: The details of one task count this many of its relatives, because the page polls them.
 RELATIVES_MAX: Final = 1_000

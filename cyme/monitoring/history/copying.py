@@ -41,7 +41,7 @@ from cyme.monitoring.missing_periods import Reason, Span
 from cyme.peers.peers import Peers
 from cyme.peers.ranking import RANKED
 from cyme.peers.remote import remote
-from cyme.timers import timer_s
+from cyme.runtime.timers import timer_s
 
 logger = logging.getLogger(__name__)
 

@@ -32,8 +32,8 @@ from msgspec import Struct
 from cyme.errors import Unavailable
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.rate_limited_log import RateLimitedLog
-from cyme.latest import Latest
 from cyme.models.clock import Clock
+from cyme.models.latest import Latest
 from cyme.models.task_events import SENT, SUCCEEDED, TaskEvent
 from cyme.models.tasks import TaskState
 from cyme.monitoring.attempts.attempt import Attempt

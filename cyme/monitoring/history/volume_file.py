@@ -18,7 +18,7 @@ from typing import BinaryIO
 
 import msgspec
 
-from cyme.compressed import inflated
+from cyme.formats.compressed import inflated
 from cyme.monitoring.attempts.attempt import Attempt
 from cyme.monitoring.history import attempts, rows, schema
 from cyme.monitoring.history.bounds import SPANS_MAX

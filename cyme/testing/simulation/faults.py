@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from functools import partial
 from random import Random
 
-from cyme.models.sync_items import Key
+from cyme.models.records.sync_items import Key
 from cyme.testing.simulation import turnover
 from cyme.testing.simulation.network import Wall, Weather, one_way, split
 from cyme.testing.simulation.release_requests import REQUESTS

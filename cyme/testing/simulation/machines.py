@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from cyme.features.tokens.rules import TokenName
 from cyme.models.records import EPOCH_STAMP, BranchId, Instance, Record, Stamp, WorkerSpec
-from cyme.models.sync_items import Key, joined, key_of
+from cyme.models.records.sync_items import Key, joined, key_of
 
 if TYPE_CHECKING:
     from cyme.testing.simulation.life import Life

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from cyme.models.branches import BranchState
 from cyme.models.records import Instance, Record
-from cyme.models.sync_items import key_of
+from cyme.models.records.sync_items import key_of
 from cyme.testing.simulation.machines import Phase
 from cyme.testing.simulation.releases import releases_end_on_all_workers
 

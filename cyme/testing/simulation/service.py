@@ -21,7 +21,7 @@ from cyme.models.records import (
     Stamp,
     WorkerSpec,
 )
-from cyme.models.sync_items import Key
+from cyme.models.records.sync_items import Key
 
 if TYPE_CHECKING:
     from cyme.testing.simulation.life import Life

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from cyme.cluster.protocol.messages import Farewell, Sender
 from cyme.models.records import BranchId
+from cyme.models.records.sync_items import key_of
 from cyme.models.records.tombstones import forgettable
-from cyme.models.sync_items import key_of
 from cyme.testing.simulation.world import World
 
 MONTHS_S = 90 * 24 * 3600.0

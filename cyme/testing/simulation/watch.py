@@ -28,7 +28,7 @@ from cyme.cluster.protocol.ownership_policy import OwnershipPolicy
 from cyme.models.branches import BranchState
 from cyme.models.member import PRESENT, Statement
 from cyme.models.records import Instance, Record, Release, ReleaseState, merging
-from cyme.models.sync_items import Key, joined, key_of
+from cyme.models.records.sync_items import Key, joined, key_of
 from cyme.testing.simulation.machines import Phase, SimulatedWorker
 from cyme.testing.simulation.transcript import items_of
 

@@ -9,8 +9,8 @@ from kombu import Message, compression
 from cyme.brokers.connection import compression as limited
 from cyme.brokers.tasks.outcomes import outcome_of
 from cyme.brokers.tasks.stores import RedisStore
-from cyme.compressed import inflated
 from cyme.errors import TooLarge
+from cyme.formats.compressed import inflated
 from cyme.models.records import Broker
 from cyme.monitoring import handover
 from cyme.monitoring.history import volume_file

@@ -9,10 +9,10 @@ from cyme.errors import Conflict, InvalidRequest, NotSupported, Unavailable
 from cyme.features.cancelling import use_cases
 from cyme.features.cancelling.report import Cancelled, remark
 from cyme.features.cancelling.search import CancelRequest
+from cyme.features.tasks.use_cases import SELECTED_MAX
 from cyme.models.records import Broker
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
-from cyme.reports.tasks import SELECTED_MAX
 from cyme.testing import WALL_S
 from cyme.worker_protocol.commands import FROM_BRANCH
 from tests.controller.house import BROKER, OPERATOR, Acting

@@ -7,12 +7,12 @@ import pytest
 
 from cyme.errors import BrokerRefused, BrokerUnavailable, NotFound, NotSupported, TooLarge
 from cyme.features.limits import use_cases
+from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
 from cyme.models.application import Application
 from cyme.models.branches import BranchInfo
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.records import Broker
 from cyme.models.running_workers import Announcement, WorkerProfile
-from cyme.reports.unmanaged_workers import UnmanagedWorkers
 from tests.controller.house import House
 
 

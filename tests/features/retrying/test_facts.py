@@ -7,12 +7,12 @@ import pytest
 
 from cyme.brokers.task_interfaces import FailedTask
 from cyme.features.retrying.facts import RetryFacts, Selection
+from cyme.features.tasks.use_cases import SELECTED_MAX
 from cyme.models.records import Broker
 from cyme.models.running_workers import Announcement, WorkerProfile
 from cyme.models.tasks import KeptDetails
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
-from cyme.reports.tasks import SELECTED_MAX
 from cyme.worker_protocol.workflows import UNLOCK_TASK
 from tests.controller.house import BROKER
 

@@ -24,7 +24,7 @@ from cyme.models.policies import policy_name
 from cyme.models.records import ReleaseState
 from cyme.models.running_workers import Presence
 from cyme.models.scaling import CONCURRENCY_USUAL_MAX, Bounds, GroupBounds, WorkerLoad
-from cyme.monitoring.errors.evidence import Count
+from cyme.monitoring.accounts.evidence import Count
 from tests.features.schedules.test_broker_schedules import schedule
 from tests.features.shop import NOW, RABBIT, stranger
 

@@ -8,13 +8,13 @@ import pytest
 from gevent.event import Event
 from msgspec import structs
 
-from cyme.archives import ARCHIVE_BYTES_MAX
 from cyme.client.packing import packed
 from cyme.errors import InvalidRequest, Overloaded, StorageFull, TooLarge
 from cyme.features.shipping import use_cases
 from cyme.features.shipping.programs import BuildFailed
 from cyme.features.shipping.resolving import NO_LOCK, Choices
 from cyme.features.shipping.use_cases import RESOLUTIONS_MAX, Bundles, Resolution
+from cyme.formats.archives import ARCHIVE_BYTES_MAX
 from cyme.models.branches import BranchState
 from cyme.models.bundles import StepState
 from tests.cli.dev.projects import write

@@ -7,13 +7,13 @@ from unittest.mock import MagicMock, Mock
 import gevent
 import pytest
 
-from cyme.archives import DIGEST_DIGITS
-from cyme.backup_format import FILES, Member, read_backup
 from cyme.errors import Forbidden, InvalidRequest, NotFound
 from cyme.features.shipping import duty
 from cyme.features.shipping.blobs import Blobs
 from cyme.features.shipping.programs import BuildFailed
 from cyme.features.shipping.resolving import Choices
+from cyme.formats.archives import DIGEST_DIGITS
+from cyme.formats.backup_format import FILES, Member, read_backup
 from cyme.models.branches import BranchInfo
 from cyme.models.bundles import StepState
 from tests.controller.house import House

@@ -5,13 +5,13 @@ import subprocess
 
 import pytest
 
-from cyme import archives
 from cyme.client.packing import packed
 from cyme.features.shipping.dependencies import offers
 from cyme.features.shipping.dependencies.reading import absent_paths, staleness
 from cyme.features.shipping.dependencies.values import Selection
 from cyme.features.shipping.programs import BuildFailed
 from cyme.features.shipping.uv_variables import of_version
+from cyme.formats import archives
 from tests.features.shipping import test_dependencies
 from tests.features.shipping.test_dependencies import older_poetry, write
 

@@ -13,7 +13,7 @@ from cyme.models.records import Broker
 from cyme.store.groups import stored_groups
 from cyme.testing.brokers import FakeControl
 from tests.controller.house import BROKER
-from tests.reports.fleet import ATTACHED, NODE, watched  # noqa: F401 - a fixture
+from tests.features.workers.fleet import ATTACHED, NODE, watched  # noqa: F401 - a fixture
 
 BILLING = replace(ATTACHED, app="billing")
 ELSEWHERE = Broker("redis://127.0.0.1:7001/0")

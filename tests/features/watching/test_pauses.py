@@ -16,7 +16,7 @@ from cyme.testing.brokers import FakeControl
 from cyme.worker_protocol.stored_rules.documents import packed, pauses_document
 from tests.controller.house import OPERATOR
 from tests.features.test_mirroring import Store
-from tests.reports.fleet import Fleet, watched  # noqa: F401 - a fixture
+from tests.features.workers.fleet import Fleet, watched  # noqa: F401 - a fixture
 
 CALL = {"caller": OPERATOR, "timeout_s": 5.0}
 ATTACHED = Announcement("shop", additions=frozenset({"pause", "rules"}))

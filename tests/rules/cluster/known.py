@@ -22,8 +22,8 @@ from cyme.models.records import (
     Stamp,
     WorkerSpec,
 )
+from cyme.models.records.sync_items import Item, StatusUpdate
 from cyme.models.status import InstanceState
-from cyme.models.sync_items import Item, StatusUpdate
 from tests.rules.cluster.nodes import statement
 
 

@@ -29,7 +29,7 @@ from cyme.cluster.protocol.node import TICK_S, Node, NodeSettings
 from cyme.models.branches import BranchState
 from cyme.models.member import Profile, Statement
 from cyme.models.records.merging import merged
-from cyme.models.sync_items import key_of
+from cyme.models.records.sync_items import key_of
 
 ALIVE, SUSPECT, FAILED = BranchState.ALIVE, BranchState.SUSPECT, BranchState.FAILED
 LEAVING, LEFT = BranchState.LEAVING, BranchState.LEFT

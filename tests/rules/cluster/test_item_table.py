@@ -3,7 +3,7 @@ from hypothesis import strategies as st
 
 from cyme.cluster.protocol import item_table
 from cyme.cluster.protocol.item_table import ItemTable
-from cyme.models.sync_items import ALL_BUCKETS, bucket_of, key_of, tag_of
+from cyme.models.records.sync_items import ALL_BUCKETS, bucket_of, key_of, tag_of
 from tests.rules.cluster import known
 
 

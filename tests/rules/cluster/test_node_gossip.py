@@ -7,7 +7,7 @@ import pytest
 
 from cyme.cluster.protocol.actions import Publish, Send
 from cyme.cluster.protocol.messages import Digest, Gossip, Missed, Pong
-from cyme.models.sync_items import key_of
+from cyme.models.records.sync_items import key_of
 from tests.rules.cluster import known
 from tests.rules.cluster.nodes import (
     ALIVE,

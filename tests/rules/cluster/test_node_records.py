@@ -8,8 +8,8 @@ from cyme.cluster.protocol import exchange
 from cyme.cluster.protocol.actions import MergeRecords
 from cyme.cluster.protocol.exchange import MERGE_S
 from cyme.cluster.protocol.messages import ITEMS_MAX, Gossip
+from cyme.models.records.sync_items import PIDS_MAX, REASON_CHARS_MAX, StatusUpdate
 from cyme.models.status import InstanceState, InstanceStatus
-from cyme.models.sync_items import PIDS_MAX, REASON_CHARS_MAX, StatusUpdate
 from tests.rules.cluster import known
 from tests.rules.cluster.nodes import gossip, gossip_item, gossiped_items, lone, of
 

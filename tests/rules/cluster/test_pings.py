@@ -4,7 +4,7 @@ from cyme.cluster.protocol.pings import (
     Pings,
     SentPing,
 )
-from cyme.latest import Latest
+from cyme.models.latest import Latest
 from tests.rules.cluster.nodes import calls_at, local, statement
 
 A, B = "a", "b"

@@ -22,7 +22,7 @@ from cyme.cluster.protocol.sync import (
     MESSAGES_MAX,
     Sync,
 )
-from cyme.models.sync_items import ALL_BUCKETS, BUCKETS, bucket_of, joined, key_of
+from cyme.models.records.sync_items import ALL_BUCKETS, BUCKETS, bucket_of, joined, key_of
 from tests.rules.cluster import known
 from tests.rules.cluster.nodes import local
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 from hypothesis import given
 
-from cyme.models.sync_items import (
+from cyme.models.records.sync_items import (
     ALL_BUCKETS,
     BUCKETS,
     EXTRA_BUCKETS,

@@ -15,8 +15,8 @@ from cyme.features.diagnosis.rules.open_findings import OpenFindings
 from cyme.models.broker import REDIS
 from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
 from cyme.models.task_events import TaskEvent, TaskEventKind
-from cyme.monitoring.errors.endings import ENDINGS, ending_of_event
-from cyme.monitoring.errors.record import ErrorRecord
+from cyme.monitoring.accounts.endings import ENDINGS, ending_of_event
+from cyme.monitoring.accounts.record import ErrorRecord
 from cyme.monitoring.missing_periods import Drops, Reason, Span
 from cyme.monitoring.queue_history import QueueHistory
 from cyme.monitoring.seen_workers import per_minute, workers_seen

@@ -24,9 +24,9 @@ from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
 from cyme.models.stacks import StackFrame, Thread
 from cyme.models.task_events import EXPIRED, Follower, TaskEvent, TaskEventKind
 from cyme.monitoring import outcomes
+from cyme.monitoring.accounts.endings import ENDINGS, ending_of_event
+from cyme.monitoring.accounts.record import ErrorRecord
 from cyme.monitoring.baselines import DAY_S
-from cyme.monitoring.errors.endings import ENDINGS, ending_of_event
-from cyme.monitoring.errors.record import ErrorRecord
 from cyme.monitoring.reserved import reserved_by_queue
 from cyme.monitoring.task_charts import NameFigures
 from cyme.monitoring.task_stats import TaskLedger

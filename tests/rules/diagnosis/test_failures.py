@@ -4,7 +4,7 @@ import pytest
 
 from cyme.features.alerts.rules.firing import AlertBook, Unseen
 from cyme.features.diagnosis.rules.findings import Cause
-from cyme.monitoring.errors.samples import Sides
+from cyme.monitoring.accounts.samples import Sides
 from tests.rules.diagnosis.test_deviations import Broker
 
 

@@ -8,8 +8,8 @@ from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.findings import Cause
 from cyme.features.diagnosis.rules.inputs import NameFacts, Rollout
 from cyme.models.task_events import EXPIRED, TaskEventKind
-from cyme.monitoring.errors.record import NameRecord
-from cyme.monitoring.errors.work import Sends, Work
+from cyme.monitoring.accounts.record import NameRecord
+from cyme.monitoring.accounts.work import Sends, Work
 from cyme.monitoring.outcomes import REVOKED_MAX, NameOutcomes
 from cyme.monitoring.recent_tasks import SeenTask
 from tests.rules.diagnosis.builders import HOUR_S, NOW, facts, scheduled, unrun, worker

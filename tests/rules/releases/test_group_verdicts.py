@@ -9,9 +9,9 @@ from cyme.features.releases.rules.verdicts import AppVerdicts
 from cyme.models.records.merging import merged
 from cyme.models.releases import has_gone_wrong, verdict_of
 from cyme.models.releases.groups import histories_of
-from cyme.monitoring.errors.record import Ending, ErrorRecord
-from cyme.monitoring.errors.samples import Sides
-from cyme.monitoring.errors.storage import decoded, encoded
+from cyme.monitoring.accounts.record import Ending, ErrorRecord
+from cyme.monitoring.accounts.samples import Sides
+from cyme.monitoring.accounts.storage import decoded, encoded
 from cyme.monitoring.performance.runs import Series
 from tests.rules.releases.test_attached import FAILED, GOOD, ON_TRIAL, V1, record
 from tests.rules.releases.test_noticing import had

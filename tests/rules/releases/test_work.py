@@ -8,8 +8,8 @@ from cyme.features.releases.rules.errors import judged
 from cyme.features.releases.rules.group_errors import GroupRuns, judged_in_group
 from cyme.features.releases.rules.task_comparison import Comparison, Tally
 from cyme.models.task_events import EXPIRED
-from cyme.monitoring.errors.samples import Sides
-from tests.rules.errors.shop import Shop
+from cyme.monitoring.accounts.samples import Sides
+from tests.rules.accounts.shop import Shop
 
 
 def verdict(shop, **sides):

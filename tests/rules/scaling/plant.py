@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from cyme.features.scaling.rules.inputs import GroupLoad, Outcome, Phase, ScalingAction, Worker
 from cyme.features.scaling.rules.plan import plan
 from cyme.models.scaling import WorkerLoad
-from cyme.monitoring.errors.evidence import Count
+from cyme.monitoring.accounts.evidence import Count
 
 LOOK_S = 2.0
 START_S = 6.0

@@ -2,7 +2,7 @@
 
 from cyme.features.scaling.rules.failures import SHRINK_WAIT_S, Growth, Size, judged
 from cyme.features.scaling.rules.inputs import Outcome
-from cyme.monitoring.errors.evidence import Count
+from cyme.monitoring.accounts.evidence import Count
 
 SMALL, UNTRIED = Size(1, False, Count(0, 50)), Size(1, True, Count(0, 2))
 

@@ -5,7 +5,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from cyme.errors import DatabaseUnusable, DirectoryLocked, InvalidRequest, StorageUnavailable
-from cyme.models.sync_items import key_of
+from cyme.models.records.sync_items import key_of
 from cyme.store.database import servers
 from cyme.store.database.models import AboutTable, BrokerTable, KeptResult
 from cyme.store.database.store import _TABLES

@@ -50,9 +50,11 @@ from cyme.features.diagnosis.rules.watched import (
     watched_workers,
 )
 from cyme.features.reachability.brokers import BrokerContacts
-from cyme.latest import Latest
+from cyme.features.tasks.use_cases import TaskReports
+from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
 from cyme.models.alerts import Alert
 from cyme.models.inspection import Failure, Inspection, RedisInfo
+from cyme.models.latest import Latest
 from cyme.models.names import direct_queue
 from cyme.models.records import Broker, Instance
 from cyme.models.running_workers import Presence, RunningWorker
@@ -65,8 +67,6 @@ from cyme.monitoring.roster import WorkerPast
 from cyme.monitoring.seen_workers import WorkerSeen, per_minute, workers_seen
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.tasks import TaskMonitor
-from cyme.reports.tasks import TaskReports
-from cyme.reports.unmanaged_workers import UnmanagedWorkers
 from cyme.store.scaling import mark_of
 from cyme.supervisor.interfaces import Machine
 from cyme.text.words import listed

@@ -25,14 +25,14 @@ from cyme.features.diagnosis.rules.inputs import RecentMemory, WorkerFacts
 from cyme.features.diagnosis.rules.memory import MINUTES
 from cyme.features.diagnosis.rules.observations import failed_release, observed
 from cyme.features.tokens.shared import SharedTokens
-from cyme.latest import Latest
+from cyme.features.vitals.use_cases import BRANCHES_TIMEOUT_S, Vitals
+from cyme.features.workers.use_cases import Workers
 from cyme.models.branches import BranchState
+from cyme.models.latest import Latest
 from cyme.models.records import BranchId, Instance
 from cyme.models.releases import needs_attention
 from cyme.models.status import InstanceState
 from cyme.peers.remote import remote
-from cyme.reports.vitals import BRANCHES_TIMEOUT_S, Vitals
-from cyme.reports.workers import Workers
 from cyme.store.group_releases import foremost_releases
 
 #: The events that show why an instance is being started again.

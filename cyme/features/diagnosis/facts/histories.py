@@ -13,9 +13,9 @@ from cyme.features.diagnosis.rules.inputs import (
     Facts,
     WorkerFacts,
 )
+from cyme.features.events.use_cases import Events
+from cyme.features.logs.use_cases import Logs
 from cyme.greenlets.gather import for_all
-from cyme.reports.events import Events
-from cyme.reports.logs import Logs
 
 #: Limits for worker histories: the number of workers, how many seconds to look back, the number of
 #: log lines to read, and the timeout of each call in seconds.

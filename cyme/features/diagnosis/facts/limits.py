@@ -13,14 +13,14 @@ from cyme.errors import BrokerRefused
 from cyme.features.diagnosis.rules.case import MINUTE_S
 from cyme.features.diagnosis.rules.limits import LimitFacts, Rise
 from cyme.features.limits.use_cases import AppLimits
-from cyme.latest import Latest
+from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
+from cyme.models.latest import Latest
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.names import direct_queue
 from cyme.models.running_workers import RunningWorker
 from cyme.models.status import InstanceState
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.tasks import TaskMonitor
-from cyme.reports.unmanaged_workers import UnmanagedWorkers
 
 RISES_MAX: Final = 1_000
 

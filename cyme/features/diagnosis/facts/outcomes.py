@@ -26,20 +26,20 @@ from cyme.features.diagnosis.rules.seen import self_sent, unrun
 from cyme.features.limits.use_cases import AppLimits
 from cyme.features.schedules.application_runs import ApplicationRuns
 from cyme.features.schedules.rules.timetable import last_due, recurrence, run_id
+from cyme.features.tasks.accounts import ErrorReports
+from cyme.features.tasks.use_cases import TaskReports
 from cyme.models import releases
 from cyme.models.application import Application
 from cyme.models.records import Release, Schedule
-from cyme.monitoring.errors.change_points import fails_now_and_then
-from cyme.monitoring.errors.record import NameRecord
-from cyme.monitoring.errors.samples import Sides
+from cyme.monitoring.accounts.change_points import fails_now_and_then
+from cyme.monitoring.accounts.record import NameRecord
+from cyme.monitoring.accounts.samples import Sides
 from cyme.monitoring.outcomes import Outcomes
 from cyme.monitoring.performance.worker_releases import rejected, withdrawn
 from cyme.monitoring.periods import Minutes
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_filter import WorkerLocation
 from cyme.monitoring.tasks import TaskMonitor
-from cyme.reports.errors import ErrorReports
-from cyme.reports.tasks import TaskReports
 from cyme.text.masking import masked_text
 
 #: New baselines get this many minutes of the task history.

@@ -17,7 +17,7 @@ from cyme.features.diagnosis.rules.holding import limited
 from cyme.features.diagnosis.rules.inputs import DueStep, Facts
 from cyme.features.diagnosis.rules.open_workflows import OpenWorkflows
 from cyme.features.diagnosis.rules.workflows import due_steps
-from cyme.latest import Latest
+from cyme.models.latest import Latest
 from cyme.monitoring.collector import LISTENERS_MAX
 from cyme.monitoring.queues import QueueMonitor
 from cyme.monitoring.recent_tasks import SeenTask

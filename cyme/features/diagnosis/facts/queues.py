@@ -19,8 +19,9 @@ from cyme.features.diagnosis.facts.question import Asked
 from cyme.features.diagnosis.rules.abandoned import REMEMBERED_MAX, StrayPasts, Strays
 from cyme.features.diagnosis.rules.consuming import DEFAULT_QUEUE, slips
 from cyme.features.diagnosis.rules.inputs import QueueFacts
-from cyme.latest import Latest
+from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
 from cyme.models.inspection import StrayQueue, StraySearch
+from cyme.models.latest import Latest
 from cyme.models.names import DIRECT_QUEUE_PREFIX, direct_queue
 from cyme.models.records import App, Broker
 from cyme.models.releases import OPEN
@@ -30,7 +31,6 @@ from cyme.monitoring.collector import LISTENERS_MAX
 from cyme.monitoring.queues import QueueMonitor
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.vitals import QueueVitals
-from cyme.reports.unmanaged_workers import UnmanagedWorkers
 from cyme.store.scaling import group_scalings_of, pause_of, scaling_of
 
 #: Maximum number of queues that are read afresh, and of guessed queue names that are tried.

@@ -13,12 +13,12 @@ from cyme.features.diagnosis.rules.inputs import (
     Facts,
     WorkerFacts,
 )
+from cyme.features.running_tasks.use_cases import RunningTasks
 from cyme.greenlets.gather import for_all
-from cyme.latest import Latest
 from cyme.models.access import Caller, Role
 from cyme.models.inspection import HeldTask
+from cyme.models.latest import Latest
 from cyme.models.stacks import Thread
-from cyme.reports.running_tasks import RunningTasks
 
 #: Stacks that one diagnosis reads, how long a result is cached in seconds, and the cache's size.
 STACKS_MAX: Final = 2

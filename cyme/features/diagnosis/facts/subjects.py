@@ -11,14 +11,14 @@ from cyme.controller.use_cases import UseCases
 from cyme.features.diagnosis.facts.question import Asked
 from cyme.features.diagnosis.rules.scope import Scope
 from cyme.features.diagnosis.rules.watched import watched_queues
+from cyme.features.running_tasks.use_cases import RunningTasks
+from cyme.features.tasks.use_cases import TaskReports
+from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
 from cyme.models.names import direct_queue
 from cyme.models.records import App, BranchId, Broker, Instance, Schedule
 from cyme.monitoring.queue_plan import BrokerQueues
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
-from cyme.reports.running_tasks import RunningTasks
-from cyme.reports.tasks import TaskReports
-from cyme.reports.unmanaged_workers import UnmanagedWorkers
 
 #: Timeouts for branches to report a task's events, and for workers to list their tasks, in seconds.
 TASKS_TIMEOUT_S: Final = 0.8

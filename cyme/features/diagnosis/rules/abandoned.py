@@ -18,8 +18,8 @@ from typing import Final, NamedTuple
 from cyme.features.diagnosis.rules.findings import LATELY_S
 from cyme.features.diagnosis.rules.inputs import Facts
 from cyme.features.diagnosis.rules.rule import Note
-from cyme.latest import Latest
 from cyme.models.inspection import StrayQueue
+from cyme.models.latest import Latest
 from cyme.text.words import counted, duration
 
 #: Maximum number of stray queues that are remembered.

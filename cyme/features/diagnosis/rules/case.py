@@ -20,8 +20,8 @@ from cyme.features.diagnosis.rules.inputs import (
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.inspection import HeldTask, Holding
 from cyme.monitoring.baselines import SAMPLES_MIN
+from cyme.runtime.timers import timer_s
 from cyme.text.words import counted, duration
-from cyme.timers import timer_s
 
 #: A worker that has taken no task for this many seconds while messages wait counts as stalled.
 STALLED_AFTER_S: Final = 5.0

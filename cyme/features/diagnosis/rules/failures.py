@@ -1,6 +1,6 @@
 """Rule: which tasks have turned to failing, and is a release or one worker the cause?
 
-``cyme.monitoring.errors.change_points`` decides what is unusual. The failed tasks are still there
+``cyme.monitoring.accounts.change_points`` decides what is unusual. The failed tasks are still there
 when the errors have stopped, so many of them stay a finding for a while.
 """
 
@@ -23,10 +23,10 @@ from cyme.features.diagnosis.rules.inputs import Facts, NameFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.features.diagnosis.rules.rule import Fallback, Note, unless_named
 from cyme.models.task_events import REFUSALS, TaskEventKind
-from cyme.monitoring.errors import change_points
-from cyme.monitoring.errors.change_points import ChangePoint
-from cyme.monitoring.errors.comparison import Severity, compare
-from cyme.monitoring.errors.evidence import (
+from cyme.monitoring.accounts import change_points
+from cyme.monitoring.accounts.change_points import ChangePoint
+from cyme.monitoring.accounts.comparison import Severity, compare
+from cyme.monitoring.accounts.evidence import (
     ERRORS_MIN,
     STRONG,
     Count,
@@ -34,8 +34,8 @@ from cyme.monitoring.errors.evidence import (
     total,
     with_clean_prior,
 )
-from cyme.monitoring.errors.kinds import LOST, REJECTED
-from cyme.monitoring.errors.record import Kind
+from cyme.monitoring.accounts.kinds import LOST, REJECTED
+from cyme.monitoring.accounts.record import Kind
 from cyme.monitoring.outcomes import FAILED
 from cyme.text.words import counted, duration, listed
 

@@ -22,8 +22,8 @@ from cyme.models.inspection import HeldTask, Holding, StrayQueue, WorkerAnswer
 from cyme.models.running_workers import RunningWorker
 from cyme.models.status import InstanceState
 from cyme.models.task_events import Follower
-from cyme.monitoring.errors.record import NameRecord
-from cyme.monitoring.errors.samples import Sides
+from cyme.monitoring.accounts.record import NameRecord
+from cyme.monitoring.accounts.samples import Sides
 from cyme.monitoring.missing_periods import Outage, Span
 from cyme.monitoring.outcomes import NameOutcomes
 from cyme.monitoring.recent_tasks import SeenTask

@@ -15,7 +15,7 @@ from cyme.features.diagnosis.rules.findings import TASKS_MAX
 from cyme.features.diagnosis.rules.inputs import DueStep, Facts, UnrunTask
 from cyme.features.diagnosis.rules.not_run import breaks_workflow
 from cyme.features.diagnosis.rules.workflows import is_overdue
-from cyme.latest import Latest
+from cyme.models.latest import Latest
 from cyme.monitoring.baselines import DAY_S
 from cyme.monitoring.recent_tasks import RecentTasks
 

@@ -25,6 +25,7 @@ from cyme.features.releases.rules.rollout import DOUBTS_MAX
 from cyme.features.releases.rules.verdicts import AppVerdicts
 from cyme.features.releases.trial_tasks import TrialTasks
 from cyme.features.releases.writer import ReleaseWriter
+from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
 from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.models import releases
 from cyme.models.groups import GROUPS_MAX
@@ -33,10 +34,9 @@ from cyme.models.releases import OPEN, PLATFORM, RolloutOptions, Verdict, labell
 from cyme.models.releases.groups import GroupRelease, on_trial_in
 from cyme.monitoring.performance.attached_runs import Announced
 from cyme.monitoring.tasks import TaskMonitor
-from cyme.reports.unmanaged_workers import UnmanagedWorkers
+from cyme.runtime.timers import timer_s
 from cyme.store.group_releases import stored_histories
 from cyme.store.groups import stored_groups
-from cyme.timers import timer_s
 
 logger = logging.getLogger(__name__)
 

@@ -34,21 +34,21 @@ from cyme.features.releases.sightings import (
 )
 from cyme.features.releases.task_lists import EARLIER_S, TaskLists
 from cyme.features.releases.trial_tasks import CONFIRM_TIMEOUT_S, NAMES_MAX, TrialTasks, slow_names
+from cyme.features.tasks.missing_periods import MissingPeriods
+from cyme.features.tasks.use_cases import TaskReports
+from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
 from cyme.models.groups import sorted_queues
 from cyme.models.records import Release
 from cyme.models.releases.groups import GroupRelease, group_title, on_trial_in
 from cyme.models.running_workers import Presence, WorkerProfile
 from cyme.models.tasks import TaskState
-from cyme.monitoring.errors.samples import Sides
+from cyme.monitoring.accounts.samples import Sides
 from cyme.monitoring.heard_workers import DEPARTED_AFTER_S
 from cyme.monitoring.missing_periods import within
 from cyme.monitoring.roster import WorkerPast
 from cyme.monitoring.task_filter import LIMIT_MAX, TaskFilter
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.vitals import TaskSighting
-from cyme.reports.missing_periods import MissingPeriods
-from cyme.reports.tasks import TaskReports
-from cyme.reports.unmanaged_workers import UnmanagedWorkers
 from cyme.store.group_releases import stored_histories
 from cyme.store.groups import stored_groups
 

@@ -11,7 +11,7 @@ from cyme.features.releases.attached.facts import AttachedFacts
 from cyme.features.releases.rules.report import named
 from cyme.features.releases.rules.verdicts import AppVerdicts, Judgement
 from cyme.features.releases.writer import ReleaseWriter
-from cyme.reports.unmanaged_workers import UnmanagedWorkers
+from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
 from cyme.store.group_releases import stored_histories
 
 VERDICT_POLL_S: Final = 0.5

@@ -1,4 +1,4 @@
-"""What the errors of its tasks mean for a release. ``cyme.monitoring.errors`` weighs them."""
+"""What the errors of its tasks mean for a release. ``cyme.monitoring.accounts`` weighs them."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 
 from cyme.features.releases.rules import work
 from cyme.features.releases.rules.work import WorkVerdict
-from cyme.monitoring.errors.comparison import Severity, compare
-from cyme.monitoring.errors.record import NameRecord
-from cyme.monitoring.errors.samples import Sides
+from cyme.monitoring.accounts.comparison import Severity, compare
+from cyme.monitoring.accounts.record import NameRecord
+from cyme.monitoring.accounts.samples import Sides
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

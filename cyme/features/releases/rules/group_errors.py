@@ -19,12 +19,12 @@ from typing import Final
 from cyme.features.releases.rules.errors import ErrorVerdict, judged
 from cyme.models.records import Release
 from cyme.models.releases.groups import GroupRelease, named_in
-from cyme.monitoring.errors.evidence import SUGGESTIVE, has_changed
-from cyme.monitoring.errors.periods import Period
-from cyme.monitoring.errors.precedents import count_of
-from cyme.monitoring.errors.record import NameRecord
-from cyme.monitoring.errors.samples import Sides
-from cyme.monitoring.errors.work import total_work
+from cyme.monitoring.accounts.evidence import SUGGESTIVE, has_changed
+from cyme.monitoring.accounts.periods import Period
+from cyme.monitoring.accounts.precedents import count_of
+from cyme.monitoring.accounts.record import NameRecord
+from cyme.monitoring.accounts.samples import Sides
+from cyme.monitoring.accounts.work import total_work
 from cyme.monitoring.performance.worker_releases import rejected
 
 #: The two sides get these numbers, because a group may get the names of its app in any order.

@@ -24,7 +24,7 @@ from cyme.features.releases.rules.blame import GroupScope
 from cyme.features.releases.rules.noticing import AttachedWorker
 from cyme.models.releases.groups import GroupRelease
 from cyme.monitoring.task_stats import Send
-from cyme.timers import timer_s
+from cyme.runtime.timers import timer_s
 
 #: A platform may need this many seconds for a machine and an image.
 READER_DUE_S: Final = timer_s(120.0)

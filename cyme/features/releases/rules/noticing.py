@@ -23,7 +23,7 @@ from cyme.models.records import Release, ReleaseKind, ReleaseState
 from cyme.models.releases import OPEN, Verdict, is_baseline, labelled, verdict_of
 from cyme.models.releases.groups import GroupRelease, Histories, named_in
 from cyme.monitoring.performance.worker_releases import rejected
-from cyme.timers import timer_s
+from cyme.runtime.timers import timer_s
 
 #: A platform may replace a worker this many seconds after its shutdown, and after its crash.
 #: Kubernetes waits up to five minutes between two restarts.

@@ -54,8 +54,8 @@ from cyme.models.releases import (
     part_size,
 )
 from cyme.models.workers import FAILURES_FATAL, WorkerProgress
+from cyme.runtime.timers import timer_s
 from cyme.text.words import counted, does
-from cyme.timers import timer_s
 
 #: A worker on trial must stay up this long, in seconds, and is judged by this many tasks.
 STAYS_UP_S = timer_s(10.0)

@@ -21,7 +21,7 @@ from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from cyme.features.releases.rules.errors import ErrorVerdict
-from cyme.monitoring.errors.evidence import DECISIVE, Count, has_risen
+from cyme.monitoring.accounts.evidence import DECISIVE, Count, has_risen
 
 #: A list of tasks that are compared has at most this many, the latest.
 COMPARED_MAX = 200

@@ -16,13 +16,13 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final, NamedTuple
 
-from cyme.monitoring.errors import work_changes
-from cyme.monitoring.errors.evidence import STRONG, SUGGESTIVE
-from cyme.monitoring.errors.periods import Period
-from cyme.monitoring.errors.record import NameRecord
-from cyme.monitoring.errors.samples import Sides
-from cyme.monitoring.errors.work import Discard, Work, total_work
-from cyme.monitoring.errors.work_changes import Shift
+from cyme.monitoring.accounts import work_changes
+from cyme.monitoring.accounts.evidence import STRONG, SUGGESTIVE
+from cyme.monitoring.accounts.periods import Period
+from cyme.monitoring.accounts.record import NameRecord
+from cyme.monitoring.accounts.samples import Sides
+from cyme.monitoring.accounts.work import Discard, Work, total_work
+from cyme.monitoring.accounts.work_changes import Shift
 from cyme.text.words import fine_duration
 
 #: Fewer runs may be the first ones of new processes, which are slow, or be of one customer.

@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from cyme.features.scaling.rules.inputs import Outcome
-from cyme.monitoring.errors.change_points import RISE_MIN
-from cyme.monitoring.errors.evidence import SUGGESTIVE, Count, has_risen, total
+from cyme.monitoring.accounts.change_points import RISE_MIN
+from cyme.monitoring.accounts.evidence import SUGGESTIVE, Count, has_risen, total
 
 #: A size is judged by at least this many tasks.
 TASKS_MIN: Final = 10

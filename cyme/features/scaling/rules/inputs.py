@@ -7,7 +7,7 @@ from enum import Enum, auto
 
 from cyme.models.groups import Queues, group_name
 from cyme.models.scaling import GroupBounds, WorkerLoad
-from cyme.monitoring.errors.evidence import Count
+from cyme.monitoring.accounts.evidence import Count
 
 
 class Phase(Enum):

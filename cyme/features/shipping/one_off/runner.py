@@ -21,8 +21,8 @@ from cyme.features.shipping.one_off.run import NOT_STARTED, CommandOutput, Run
 from cyme.features.shipping.programs import failure_of
 from cyme.features.shipping.rules.one_off import title_of, user_of
 from cyme.interpreter.programs import Interpreter
-from cyme.latest import Latest
 from cyme.models import releases
+from cyme.models.latest import Latest
 from cyme.models.records import App, Instance, Release, WorkerSpec
 from cyme.peers.remote import remote
 

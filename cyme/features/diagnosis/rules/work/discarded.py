@@ -15,8 +15,8 @@ from cyme.features.diagnosis.rules.inputs import Facts, NameFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.features.diagnosis.rules.rule import Fallback, Note, Question
 from cyme.features.diagnosis.rules.work.lost_work import IF_MEANT, PROVEN_S, LostWork, judged
-from cyme.monitoring.errors.evidence import Count
-from cyme.monitoring.errors.share_changes import LATEST_PERIODS, ShareChange, higher_share
+from cyme.monitoring.accounts.evidence import Count
+from cyme.monitoring.accounts.share_changes import LATEST_PERIODS, ShareChange, higher_share
 from cyme.text.words import duration
 
 REVOKED_ADVICE: Final = (

@@ -32,13 +32,13 @@ from cyme.features.diagnosis.rules.work.lost_work import (
     LostWork,
     judged,
 )
+from cyme.monitoring.accounts.arrivals import Arrivals, last_arrival_at
+from cyme.monitoring.accounts.evidence import DECISIVE, Count, has_stopped
+from cyme.monitoring.accounts.periods import FINE_PERIODS, Period
+from cyme.monitoring.accounts.record import NameRecord
+from cyme.monitoring.accounts.share_changes import LATEST_PERIODS, ShareChange, higher_share
+from cyme.monitoring.accounts.work import Work
 from cyme.monitoring.baselines import DAY_S, FACTOR
-from cyme.monitoring.errors.arrivals import Arrivals, last_arrival_at
-from cyme.monitoring.errors.evidence import DECISIVE, Count, has_stopped
-from cyme.monitoring.errors.periods import FINE_PERIODS, Period
-from cyme.monitoring.errors.record import NameRecord
-from cyme.monitoring.errors.share_changes import LATEST_PERIODS, ShareChange, higher_share
-from cyme.monitoring.errors.work import Work
 from cyme.text.words import duration, listed
 
 #: A parent has stopped sending a task if it sends at most this part of the usual number.

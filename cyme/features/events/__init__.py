@@ -1,0 +1,1 @@
+"""Lists and follows the events of the whole cluster."""

@@ -1,0 +1,1 @@
+"""Reads and follows the log of any worker from any branch."""

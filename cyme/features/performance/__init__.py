@@ -1,0 +1,1 @@
+"""Reports which tasks are slow or large, and since when."""

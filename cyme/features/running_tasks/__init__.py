@@ -1,0 +1,1 @@
+"""Lists the tasks that run now, and reads their stacks."""

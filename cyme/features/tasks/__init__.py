@@ -1,0 +1,1 @@
+"""Gathers what all branches know of tasks: lists, counts, accounts and gaps in the history."""

@@ -1,0 +1,92 @@
+"""Gathers the error records of the branches that read, or have read, task events."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from functools import partial
+from itertools import chain
+from math import inf
+from typing import Final
+
+from cyme.controller.use_cases import UseCases
+from cyme.features.tasks.use_cases import TaskReports
+from cyme.greenlets.gather import for_all
+from cyme.models.records import BranchId
+from cyme.monitoring.accounts.endings import ENDED_STATES, ending_of_row
+from cyme.monitoring.accounts.record import ErrorRecord, NameRecord
+from cyme.monitoring.accounts.storage import decoded, encoded
+from cyme.monitoring.performance.worker_releases import release_at
+from cyme.monitoring.task_filter import LIMIT_MAX, TaskFilter
+from cyme.monitoring.tasks import TaskMonitor
+from cyme.peers.remote import remote
+
+#: The timeout for all branches to answer, in seconds.
+RECORD_TIMEOUT_S: Final = 1.5
+
+#: An answer has at most this size. From half of it on, it has only the totals of further names.
+ANSWER_BYTES_MAX: Final = 700 * 1024
+
+
+class ErrorReports(UseCases):
+    _task_reports: TaskReports
+    _telemetry: TaskMonitor
+
+    def of_app(self, app: str, *, since: float) -> list[NameRecord] | None:
+        """Return the records of an app, in detail from some time on; None without any answer."""
+        sources = sorted(self._telemetry.collecting.sources() & {*self._members.ids()})
+        answers = self._ask(sources or [self._peers.here], app, since)
+        record = ErrorRecord()
+        for each in answers:
+            record.adopt(each)
+        return list(record) if answers else None
+
+    def totals(self, apps: Iterable[str]) -> list[NameRecord]:
+        """Return the records of some apps without their details."""
+        of_app = partial(self.of_app, since=self._clock.wall())
+        answers = for_all(apps, of_app, timeout_s=2 * RECORD_TIMEOUT_S)
+        return [record for each in answers.values() for record in each or ()]
+
+    def take_over(self, apps: Iterable[str]) -> None:
+        """Add to this branch's record what earlier event leaders know of some apps."""
+        others = self._peers.others()
+        answers = for_all(
+            apps, lambda app: self._ask(others, app, 0.0), timeout_s=2 * RECORD_TIMEOUT_S
+        )
+        for records in chain.from_iterable(answers.values()):
+            self._telemetry.errors.adopt(records)
+
+    def _ask(self, branches: Iterable[BranchId], app: str, since: float) -> list[list[NameRecord]]:
+        call, fallback = self.error_record_here, self._of_old_branch
+        answers = self._peers.ask_all(
+            branches, call, fallback, app=app, since=since, timeout_s=RECORD_TIMEOUT_S
+        )
+        return [decoded(each) for each in answers.values()]
+
+    @remote(writes=False)
+    def error_record_here(self, app: str, since: float) -> bytes:
+        return encoded(_excerpts([it for it in self._telemetry.errors if it.app == app], since))
+
+    def _of_old_branch(
+        self, branch: BranchId, *, app: str, since: float, timeout_s: float
+    ) -> bytes:
+        """Make a record of the latest tasks of an earlier Cyme, which keeps none."""
+        latest = TaskFilter(apps=(app,), states=ENDED_STATES, limit=LIMIT_MAX)
+        call = self._task_reports.recent_tasks_here
+        tasks = self._peers.ask(branch, call, wanted=latest, timeout_s=timeout_s)
+        record, releases = ErrorRecord(), self._records.releases_of(app)
+        for task in sorted(tasks, key=lambda each: each.at):
+            release = release_at(task.started_at or task.at, task.instance or "", releases)
+            record.take(ending_of_row(task, release), task.at)
+        return encoded(_excerpts(list(record), since))
+
+
+def _excerpts(records: list[NameRecord], since: float) -> Iterator[NameRecord]:
+    """Yield what fits into an answer, beginning with the names that had an error last."""
+    records.sort(key=lambda it: -max((kind.last_at for kind in it.kinds.values()), default=0.0))
+    size = 0
+    for record in records:
+        excerpt = record.excerpt(since if size < ANSWER_BYTES_MAX / 2 else inf)
+        size += len(encoded([excerpt]))
+        if size > ANSWER_BYTES_MAX:
+            return
+        yield excerpt

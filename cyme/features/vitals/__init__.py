@@ -1,0 +1,1 @@
+"""Reports the current health of branches, workers and queues."""

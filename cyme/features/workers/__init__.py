@@ -1,0 +1,1 @@
+"""Lists the workers that run, whoever has started them."""

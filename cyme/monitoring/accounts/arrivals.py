@@ -1,0 +1,61 @@
+"""The arrivals of a task name over time."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Sequence
+from dataclasses import dataclass
+from itertools import accumulate, pairwise
+from math import inf
+
+from cyme.monitoring.accounts.periods import Period
+from cyme.monitoring.accounts.record import NameRecord
+
+
+def last_arrival_at(record: NameRecord) -> float:
+    return next((each.last_at for each in reversed(record.periods) if each.work.arrived), -inf)
+
+
+@dataclass(frozen=True, slots=True)
+class Arrivals:
+    """The periods that have arrivals, and the number of arrivals up to the end of each."""
+
+    periods: Sequence[Period]
+    totals: Sequence[int]
+
+    @classmethod
+    def of(cls, record: NameRecord) -> Arrivals:
+        periods = [each for each in record.periods if each.work.arrived]
+        return cls(periods, list(accumulate(each.work.arrived for each in periods)))
+
+    @property
+    def first_at(self) -> float:
+        return self.periods[0].first_at
+
+    @property
+    def last_at(self) -> float:
+        return self.periods[-1].last_at
+
+    @property
+    def span_s(self) -> float:
+        return self.last_at - self.first_at
+
+    def longest_gap_s(self, since: float) -> float:
+        """Return the longest gap that has ended since some time. Joined periods hide short ones."""
+        pairs = pairwise(self.periods)
+        gaps_s = (later.first_at - it.last_at for it, later in pairs if later.first_at >= since)
+        return max(gaps_s, default=0.0)
+
+    def per_s(self, first_at: float, last_at: float) -> float:
+        return self.between(first_at, last_at) / (last_at - first_at)
+
+    def between(self, first_at: float, last_at: float) -> float:
+        return self._until(last_at) - self._until(first_at)
+
+    def _until(self, moment: float) -> float:
+        position = bisect_right(self.periods, moment, key=lambda each: each.first_at) - 1
+        if position < 0:
+            return 0.0
+        period = self.periods[position]
+        later_part = max(0.0, period.last_at - moment) / max(1.0, period.last_at - period.first_at)
+        return self.totals[position] - later_part * period.work.arrived

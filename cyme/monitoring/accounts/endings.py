@@ -1,0 +1,65 @@
+"""Reads how a run has ended from its event, or from the row of its task."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cyme.models.task_events import (
+    STATES,
+    TaskEvent,
+    TaskEventKind,
+    call_in,
+    unregistered_name,
+)
+from cyme.monitoring.accounts.kinds import LOST, REJECTED
+from cyme.monitoring.accounts.record import Ending
+from cyme.monitoring.performance.runs import ENDS, Series
+from cyme.monitoring.recent_tasks import SeenTask
+from cyme.monitoring.vitals import TaskSighting
+
+#: The events that the record counts, and the states that they lead to.
+ENDINGS: Final = ENDS | {TaskEventKind.REJECTED, TaskEventKind.LOST}
+ENDED_STATES: Final = tuple(sorted(STATES[each] for each in ENDINGS))
+
+_NEXT_TRACEBACK: Final = "\nTraceback (most recent call last):"
+_IMPLIED: Final = {"FAILURE": "Exception()", "REJECTED": REJECTED, "LOST": LOST}
+
+
+def ending_of_event(
+    task: SeenTask, event: TaskEvent, app: str, release: int, group: str = ""
+) -> Ending:
+    state = STATES[event.kind]
+    return Ending(
+        Series(app, task.name or unregistered_name(event.exception), release),
+        task.uuid,
+        event.node,
+        task.queue,
+        _exception(state, event.exception),
+        *_call(event.traceback, is_retried=state == "RETRY"),
+        is_retried=state == "RETRY",
+        group=group,
+        is_expected=event.is_expected,
+    )
+
+
+def ending_of_row(task: TaskSighting, release: int) -> Ending:
+    exception = _exception(task.state, task.exception or "")
+    return Ending(
+        Series(task.app or "", task.name or unregistered_name(exception), release),
+        task.uuid,
+        task.worker,
+        task.queue or "",
+        exception,
+        task.place or "",
+        is_retried=task.state == "RETRY",
+    )
+
+
+def _call(traceback: str, *, is_retried: bool) -> tuple[str, str]:
+    """Return where an error was raised, and not where its handler has asked for a retry."""
+    cause = traceback.rpartition(_NEXT_TRACEBACK)[0] if is_retried else ""
+    return call_in(cause or traceback)
+
+
+def _exception(state: str, reported: str) -> str:
+    return reported if reported and state != "LOST" else _IMPLIED.get(state, "")

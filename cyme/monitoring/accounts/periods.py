@@ -1,0 +1,161 @@
+"""The counts of a task name over time: by the second at first, and coarser as they age."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Hashable, Iterable, Sequence
+from math import ceil, log2
+from operator import add
+from typing import Final
+
+from msgspec import Struct, field, structs
+
+from cyme.monitoring.accounts.evidence import Bin
+from cyme.monitoring.accounts.work import Work
+
+#: A name has at most so many periods. The latest ones are never joined.
+PERIODS_MAX: Final = 240
+FINE_PERIODS: Final = 120
+COARSE_PERIODS_MAX: Final = 80
+
+#: A joined period spans about this part of its age.
+AGE_PART: Final = 0.25
+
+#: A period tells this many groups of workers apart. The runs of further ones have no group.
+PARTS_MAX: Final = 20
+
+
+class Errors(Struct, array_like=True, gc=False):
+    """The errors of one kind in one period.
+
+    Attributes:
+        tasks: The tasks that raised it. A task that raises it again at its retry counts once.
+        failed: The tasks that ended with it.
+        recovered: The tasks that succeeded after it, on the same release.
+        onsets: How often it came right after a success. An outage has one, however long it lasts.
+        seconds: In how many different seconds a task first raised it.
+    """
+
+    tasks: int = 0
+    failed: int = 0
+    recovered: int = 0
+    onsets: int = 0
+    seconds: int = 0
+
+    def __add__(self, other: Errors) -> Errors:
+        return Errors(*map(add, structs.astuple(self), structs.astuple(other)))
+
+
+class Period(Struct, array_like=True, gc=False):
+    """The runs that the workers of one release ended in a span of time; errors by their kinds.
+
+    Attributes:
+        group: The group of watched workers that ended its first run; empty if that is not known.
+        parts: The same runs by group, if they are of several.
+        work: The other counts of that time. A period may have them without any run.
+    """
+
+    release: int
+    first_at: float
+    last_at: float
+    succeeded: int = 0
+    errors: dict[str, Errors] = field(default_factory=dict)
+    succeeded_at_retry: int = 0
+    group: str = ""
+    parts: tuple[Period, ...] = ()
+    work: Work = field(default_factory=Work)
+
+    def by_group(self) -> tuple[Period, ...]:
+        return self.parts or (self,)
+
+    def counters(self, group: str) -> tuple[Period, ...]:
+        """Return the periods that count a run of a group: this one, and any part for the group."""
+        if not self.parts:
+            if group == self.group:
+                return (self,)
+            self.parts = (self._new_part(self.group),)
+            self.parts[0].add(self, self.errors)
+        if len(self.parts) >= PARTS_MAX and all(each.group != group for each in self.parts):
+            group = ""
+        part = next((each for each in self.parts if each.group == group), None)
+        if part is None:
+            part = self._new_part(group)
+            self.parts = (*self.parts, part)
+        return self, part
+
+    def _new_part(self, group: str) -> Period:
+        return Period(self.release, 0, 0, group=group)  # its times are those of the whole
+
+    def add(self, other: Period, kinds: Collection[str]) -> None:
+        """Add the successes and the work of another period, and its errors of some kinds."""
+        self.work.add(other.work)
+        self.succeeded += other.succeeded
+        self.succeeded_at_retry += other.succeeded_at_retry
+        for kind, errors in other.errors.items():
+            if kind in kinds:
+                self.errors[kind] = self.errors.get(kind, Errors()) + errors
+
+    @property
+    def has_endings(self) -> bool:
+        return bool(self.succeeded or self.errors)
+
+    @property
+    def runs(self) -> int:
+        return self.succeeded + sum(each.tasks for each in self.errors.values())
+
+    def of(self, kinds: Collection[str]) -> Errors:
+        return sum((self.errors[each] for each in self.errors if each in kinds), Errors())
+
+    def raised(self, kinds: Collection[str]) -> Bin:
+        """Return how many of its tasks raised some kinds, also inside a retry."""
+        errors = self.of(kinds)
+        return Bin(self.first_at, self.last_at, errors.tasks, self.runs, errors.seconds)
+
+    def raised_at_first(self, kinds: Collection[str]) -> Bin:
+        """Leave out the retries that succeed, which may all go to the workers of one release."""
+        return self.raised(kinds)._replace(runs=self.runs - self.succeeded_at_retry)
+
+    def failed(self, kinds: Collection[str]) -> Bin:
+        """Return how many of the tasks that ended in it have failed with some kinds."""
+        errors = self.of(kinds)
+        ended = self.succeeded + sum(each.failed for each in self.errors.values())
+        seconds = min(errors.failed, max(1, errors.seconds))
+        return Bin(self.first_at, self.last_at, errors.failed, ended, seconds)
+
+    def onsets(self, kind: str) -> Bin:
+        """Return how many of its successes were followed by an error of a kind."""
+        errors = self.of((kind,))
+        runs = max(self.succeeded, errors.onsets)
+        seconds = min(errors.onsets, errors.seconds)
+        return Bin(self.first_at, self.last_at, errors.onsets, runs, seconds)
+
+
+def joined(periods: Iterable[Period], key: Callable[[Period], Hashable]) -> list[Period]:
+    """Return new periods, in which those with the same release and the same key are added up."""
+    by_key: dict[Hashable, Period] = {}
+    for each in periods:
+        place = each.release, key(each)
+        if place not in by_key:
+            by_key[place] = Period(each.release, each.first_at, each.last_at, group=each.group)
+        period = by_key[place]
+        period.last_at = max(period.last_at, each.last_at)
+        seconds = {
+            kind: period.of((kind,)).seconds + it.seconds for kind, it in each.errors.items()
+        }
+        for part in each.by_group():
+            for counter in period.counters(part.group):
+                counter.add(part, part.errors)
+        for kind, count in seconds.items():  # two groups may have raised it in the same second
+            period.errors[kind].seconds = count
+    return list(by_key.values())
+
+
+def coarsened(periods: Sequence[Period]) -> list[Period]:
+    """Return fewer periods for the same runs."""
+    now = periods[-1].last_at
+
+    def step_of(period: Period) -> tuple[int, float]:
+        step_s = 2 ** ceil(log2(max(1.0, AGE_PART * (now - period.first_at))))
+        return step_s, period.first_at // step_s
+
+    coarse = joined(periods[:-FINE_PERIODS], step_of)
+    return [*coarse[-COARSE_PERIODS_MAX:], *periods[-FINE_PERIODS:]]

@@ -1,0 +1,117 @@
+"""Finds the app and the release of each run, and counts it in the record and in the history."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from copy import copy
+from dataclasses import dataclass
+from functools import partial
+from typing import Final
+
+from cyme.models.latest import Latest
+from cyme.models.task_events import LOST, SUCCEEDED, TaskEventKind
+from cyme.monitoring.accounts.endings import ENDINGS, ending_of_event
+from cyme.monitoring.accounts.parents import Origin
+from cyme.monitoring.accounts.record import ErrorRecord
+from cyme.monitoring.accounts.work import Work
+from cyme.monitoring.accounts.work_counter import WorkCounter
+from cyme.monitoring.collected import Reported
+from cyme.monitoring.heard_workers import WORKERS_MAX
+from cyme.monitoring.history.history import TaskHistory
+from cyme.monitoring.performance.attached_runs import AttachedRuns, UnnumberedRun
+from cyme.monitoring.performance.runs import ENDS, FIRST_CODE, Series, ended_run
+from cyme.monitoring.performance.worker_releases import release_of
+from cyme.monitoring.recent_tasks import SeenTask
+from cyme.monitoring.task_filter import WorkerLocation
+from cyme.store.records import RecordStore
+
+_COUNTED: Final = ENDINGS | {TaskEventKind.REVOKED}
+
+#: The node name and the pid of a worker.
+_Process = tuple[str, int | None]
+
+
+@dataclass(eq=False, repr=False)
+class RunCounter:
+    records: RecordStore
+    errors: ErrorRecord
+    history: TaskHistory
+    attached_runs: AttachedRuns
+    locate: Callable[[str], WorkerLocation]
+
+    def __post_init__(self) -> None:
+        self._work = WorkCounter(self.errors)
+        #: A worker keeps the release of its first event, while the records go on to the next one.
+        self._releases: Latest[_Process, tuple[str, int | None]] = Latest(WORKERS_MAX)
+
+    def take(self, reported: Reported, now: float, *, is_biased: bool) -> None:
+        task, event = reported[0]
+        process = event.node, event.pid
+        if process not in self._releases or event.kind is LOST:  # that event has no pid
+            self._releases[process] = self._present_release(event.node)
+        if event.kind not in _COUNTED and not task.has_just_arrived:
+            return
+        app, release = self._release_of(process, task.release)
+        if release is not None:
+            self._count(reported, app, release, now, is_biased=is_biased)
+            return
+        for task, event in reported:
+            enter = partial(self._count, [(copy(task), event)], is_biased=is_biased)
+            self.attached_runs.put_off(UnnumberedRun(event.node, app, task.release, now, enter))
+
+    def take_ignored(self, task: SeenTask, now: float) -> None:
+        if not task.name:
+            return
+        enter = partial(self._count_ignored, task.name, task.worker)
+        app, release = self._release_of((task.worker, task.pid), task.release)
+        if release is None:
+            self.attached_runs.put_off(UnnumberedRun(task.worker, app, task.release, now, enter))
+        else:
+            enter(app, release, now)
+
+    def _count(
+        self, reported: Reported, app: str, release: int, now: float, *, is_biased: bool
+    ) -> None:
+        first, first_event = reported[0]
+        if not is_biased:  # without the successes, all tasks would seem to fail
+            group = self.attached_runs.group_of(first_event.node)
+            origin = Origin(Series(app, first.name, release), group)
+            self._count_endings(reported, origin, now)
+            self._work.take(reported, origin, now)
+        if first_event.kind in ENDS and first.name:
+            series = Series(first.app or app, first.name, release)
+            for task, event in reported:
+                self.history.note_run(ended_run(task, event, series), task)
+
+    def _count_endings(self, reported: Reported, origin: Origin, now: float) -> None:
+        first, first_event = reported[0]
+        series, group = origin
+        if first_event.kind is SUCCEEDED:
+            uuids = [task.uuid for task, _ in reported]
+            self.errors.take_successes(series, first.queue, uuids, now, group)
+        elif first_event.kind in ENDINGS:
+            for task, event in reported:
+                ending = ending_of_event(task, event, series.app, series.release, group)
+                self.errors.take(ending, now)
+
+    def _count_ignored(self, name: str, node: str, app: str, release: int, now: float) -> None:
+        origin = Origin(Series(app, name, release), self.attached_runs.group_of(node))
+        self.errors.add_work(origin, Work(ignored=1), now)
+
+    def _release_of(self, process: _Process, label: str) -> tuple[str, int | None]:
+        """Return the app and the release of a worker; no release while that is not known."""
+        node, _ = process
+        app, release = self._releases.get(process) or self._present_release(node)
+        if release is not None:
+            return app, release
+        app = self.locate(node).app or app  # it may have answered since
+        return app, self.attached_runs.number_of(node, app, label)
+
+    def _present_release(self, node: str) -> tuple[str, int | None]:
+        """Return the app and the release of a worker. A watched worker names its own release."""
+        where = self.locate(node)
+        if where.app is None:
+            return "", FIRST_CODE
+        if where.instance is None:
+            return where.app, None
+        return where.app, release_of(where.instance, self.records.releases_of(where.app))

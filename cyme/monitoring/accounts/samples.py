@@ -1,0 +1,274 @@
+"""Chooses the two samples for each kind of error: the runs of a release, and of the earlier code.
+
+Laws:
+
+* A task that is retried has not failed. So a known error counts only where it ends a task, and its
+  retries are a sample of their own.
+* A new error counts inside a retry too, because an old worker may rescue the task. So does any
+  error of a task that never succeeds on the new code.
+* A kind that has replaced another is a known one, with the past of the other.
+* A task may poll with an exception, so it has some tries to recover on the new code.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from math import inf
+from typing import Final
+
+from cyme.monitoring.accounts import precedents
+from cyme.monitoring.accounts.evidence import ERRORS_MIN, SUGGESTIVE, Bin, Count, has_risen, total
+from cyme.monitoring.accounts.kinds import BURST_S, LOST, Nature
+from cyme.monitoring.accounts.outages import without_outages
+from cyme.monitoring.accounts.periods import Period
+from cyme.monitoring.accounts.precedents import count_of, kinds_in
+from cyme.monitoring.accounts.record import Kind, NameRecord
+from cyme.runtime.timers import timer_s
+from cyme.text.words import counted, listed
+
+#: The baseline consists of the latest earlier releases that have this many runs together.
+BASELINE_RUNS: Final = 1_000
+
+#: A task has this many pauses between its tries to recover, but no more seconds than this.
+#: Celery's default pause is 180 seconds.
+RECOVERY_PAUSES: Final = 4
+RECOVERY_MAX_S: Final = timer_s(200.0)
+
+#: Counts some kinds of errors in a period.
+_Measure = Callable[[Period, Collection[str]], Bin]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Sides:
+    """Which runs are compared.
+
+    Attributes:
+        rejected: The earlier releases that were taken back. They are not the earlier code.
+        since: Errors before this time do not count, as while the broker was down.
+        expects_success: Whether a task with a short past is presumed to succeed.
+        title: The name of the release in a sentence, if that is more than its number.
+    """
+
+    release: int
+    rejected: Collection[int] = ()
+    since: float = -inf
+    expects_success: bool = True
+    title: str = ""
+
+    def new(self, record: NameRecord) -> list[Period]:
+        own = (each for each in record.periods if each.release == self.release)
+        return [each for each in own if each.first_at >= self.since or not each.errors]
+
+    def old(self, record: NameRecord) -> list[Period]:
+        earlier = (each for each in record.periods if each.release < self.release)
+        return [each for each in earlier if each.release not in self.rejected]
+
+    def baseline(self, record: NameRecord) -> list[Period]:
+        old = self.old(record)
+        periods: list[Period] = []
+        for release in sorted({each.release for each in old}, reverse=True):
+            if sum(each.runs for each in periods) < BASELINE_RUNS:
+                periods += (each for each in old if each.release == release)
+        return periods
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Samples:
+    """The runs of both sides, counted for a kind of error that the release has raised.
+
+    Attributes:
+        new: The runs of the release, without the errors that an outage explains.
+        old: The runs of the earlier code, of which ``baseline`` counts the latest.
+        precedent: The count of an earlier error that a new kind may continue; else no runs.
+        is_new: Whether the earlier code has not raised it, as far as is known.
+        seems_renamed: Whether it is probably an earlier error with another class or place.
+        has_succeeded: Whether the task has succeeded on the release.
+        has_outage: Whether an outage explains some of its errors.
+        due_at: When its retries have had their time; never if a task has recovered.
+    """
+
+    names: tuple[str, ...]
+    kind: Kind
+    new: Sequence[Bin]
+    old: Sequence[Bin]
+    baseline: Count
+    precedent: Count
+    is_new: bool
+    seems_renamed: bool
+    has_succeeded: bool
+    has_outage: bool
+    due_at: float
+
+    @property
+    def count(self) -> Count:
+        return total(self.new)
+
+    @property
+    def with_errors(self) -> list[Bin]:
+        return [each for each in self.new if each.hits]
+
+    def text(self, release: int | str) -> str:
+        names = listed([each or "a task" for each in self.names])
+        after = f"{self.count.hits} of {counted(int(self.count.runs), 'run')}"
+        baseline = self.baseline
+        before = f"{baseline.hits} of {baseline.runs}" if baseline.runs else "none ran"
+        return (
+            f"{names} raised {self.kind.message} in {after} of release {release} (before: {before})"
+        )
+
+
+def samples_of(records: Sequence[NameRecord], sides: Sides) -> Iterator[Samples]:
+    """Yield the samples for each task and each kind of error that it has raised on a release."""
+    for record in records:
+        others = [each for each in records if each is not record]
+        task = _Task(record, others, sides)
+        for key in sorted(task.raised):
+            # The end of a worker is judged once, and not for each of its tasks.
+            if record.kinds[key].exception != LOST:
+                yield from task.samples(key)
+
+
+def pooled(every: Iterable[Samples]) -> Iterator[Samples]:
+    """Pool the new errors of one class in the tasks that no longer succeed, which may be rare."""
+    by_class: dict[str, dict[tuple[str, ...], Samples]] = {}
+    for each in every:
+        is_error = each.with_errors and not each.kind.is_outcome
+        if is_error and each.is_new and not each.has_succeeded:
+            by_class.setdefault(each.kind.class_name, {})[each.names] = each
+    for by_task in by_class.values():
+        if len(by_task) >= ERRORS_MIN:
+            yield _pool(list(by_task.values()))
+
+
+def _pool(alike: Sequence[Samples]) -> Samples:
+    return replace(
+        alike[0],
+        names=tuple(name for each in alike for name in each.names),
+        new=sorted(it for each in alike for it in each.new),
+        old=sorted(it for each in alike for it in each.old),
+        baseline=total(each.baseline for each in alike),
+        due_at=max(each.due_at for each in alike),
+    )
+
+
+class _Task:
+    """The periods of one task on both sides. ``raised`` has the keys of the release's kinds."""
+
+    def __init__(self, record: NameRecord, others: Sequence[NameRecord], sides: Sides) -> None:
+        self._record = record
+        self._others = others
+        self._sides = sides
+        self._new = _with_endings(sides.new(record))
+        self._old = _with_endings(sides.old(record))
+        self._baseline = sides.baseline(record)
+        self.raised = kinds_in(self._new)
+        self._known = kinds_in(self._old)
+        self._has_succeeded = any(each.succeeded for each in self._new)
+
+    def samples(self, key: str) -> Iterator[Samples]:
+        replaced = self._replaced_by(key)
+        is_known = key in self._known or bool(replaced)
+        earlier_keys = self._earlier_keys(key) | replaced
+        beside = [each.raised(earlier_keys) for each in self._old]
+        other_tasks = [self._in_other_task(each, key) for each in self._others]
+        baseline = _since_arrival(earlier_keys, self._baseline)
+        for measure, due_at in self._measures(key, is_known=is_known):
+            new = [measure(each, (key,)) for each in self._new]
+            unexplained = without_outages(new, beside, other_tasks)
+            yield Samples(
+                names=(self._record.name,),
+                kind=self._record.kinds[key],
+                new=unexplained,
+                old=[measure(each, earlier_keys) for each in self._old],
+                baseline=total(measure(each, earlier_keys) for each in baseline),
+                precedent=Count() if is_known else self._precedent(key),
+                is_new=not (is_known or self._is_as_in_other_task(key)),
+                seems_renamed=not is_known and self._seems_renamed(key),
+                has_succeeded=self._has_succeeded,
+                has_outage=total(unexplained) != total(new),
+                due_at=due_at,
+            )
+
+    def _earlier_keys(self, key: str) -> set[str]:
+        """Return the keys that an error has in the earlier code. The release may have moved it."""
+        if key in self._known:
+            return {key}
+        kinds = self._record.kinds
+        vanished = self._known - self.raised
+        return {key, *(it for it in vanished if kinds[it].class_name == kinds[key].class_name)}
+
+    def _replaced_by(self, key: str) -> set[str]:
+        question = self._record, key, self._baseline, self._new
+        if key in self._known or not precedents.has_replaced(*question):
+            return set()
+        return precedents.predecessors(*question)
+
+    def _seems_renamed(self, key: str) -> bool:
+        question = self._record, key, self._baseline, self._new
+        return self._has_succeeded and precedents.seems_to_replace(*question)
+
+    def _precedent(self, key: str) -> Count:
+        """A task that only fails needs none, because it used to succeed between its errors."""
+        if not self._has_succeeded:
+            return Count()
+        predecessors = precedents.predecessors(self._record, key, self._baseline, self._new)
+        own = count_of(predecessors, self._baseline) if predecessors else Count()
+        return max(own, self._precedent_elsewhere(key), key=lambda each: each.rate)
+
+    def _precedent_elsewhere(self, key: str) -> Count:
+        others = (self._sides.baseline(each) for each in self._others if key in each.kinds)
+        return precedents.in_other_tasks(key, self._record.kinds[key], others)
+
+    def _is_as_in_other_task(self, key: str) -> bool:
+        """Return whether shared code has this rate, and the task's own past does not deny that."""
+        elsewhere = self._precedent_elsewhere(key)
+        if not (elsewhere.hits and self._has_succeeded):
+            return False
+        count = count_of((key,), self._new)
+        own_past = count_of((key,), self._baseline)
+        return not any(has_risen(count, each, SUGGESTIVE) for each in (elsewhere, own_past))
+
+    def _in_other_task(self, other: NameRecord, key: str) -> list[Bin]:
+        """Return the runs of another task on the earlier code, if it has raised the same error."""
+        exception = self._record.kinds[key].exception
+        same = {it for it, kind in other.kinds.items() if it == key or kind.exception == exception}
+        return [each.raised(same) for each in self._sides.old(other)] if same else []
+
+    def _measures(self, key: str, *, is_known: bool) -> Iterator[tuple[_Measure, float]]:
+        """Yield what is counted of a kind, and from when that can be a fault."""
+        if not (is_known and self._has_succeeded):
+            yield Period.raised, self._due_at(key)
+            return
+        yield Period.failed, -inf
+        errors = (each.of((key,)) for each in self._new)
+        if any(each.tasks > each.failed for each in errors):
+            yield Period.raised_at_first, inf  # more retries are at most a doubt
+
+    def _due_at(self, key: str) -> float:
+        """Return when the errors of a kind count, although their tasks may only be polling."""
+        kind = self._record.kinds[key]
+        periods = [each for each in self._new if key in each.errors]
+        failed = sum(each.errors[key].failed for each in periods)
+        recovered = sum(each.errors[key].recovered for each in periods)
+        may_poll = kind.nature in {Nature.OUTAGE, Nature.UNKNOWN}
+        if failed > recovered or not may_poll:
+            return -inf
+        if recovered:
+            return inf
+        pauses_s = inf if kind.pause_s is None else RECOVERY_PAUSES * kind.pause_s
+        recovery_s = max(pauses_s, BURST_S[Nature.UNKNOWN])
+        return periods[0].first_at + min(recovery_s, RECOVERY_MAX_S)
+
+
+def _with_endings(periods: Iterable[Period]) -> list[Period]:
+    return [each for each in periods if each.has_endings]
+
+
+def _since_arrival(keys: Collection[str], baseline: Sequence[Period]) -> Sequence[Period]:
+    """Leave out the releases before the one that brought an error. They would dilute its rate."""
+    first = min((each.release for each in baseline if each.of(keys).tasks), default=inf)
+    before = [each for each in baseline if each.release < first]
+    since = [each for each in baseline if each.release >= first]
+    has_arrived = has_risen(count_of(keys, since), count_of(keys, before), SUGGESTIVE)
+    return since if has_arrived else baseline

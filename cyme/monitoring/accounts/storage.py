@@ -1,0 +1,87 @@
+"""Encodes the error record, and keeps it in a file so that it outlasts a restart."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Final
+
+import gevent
+import msgspec
+
+from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.greenlets.rate_limited_log import RateLimitedLog
+from cyme.greenlets.threads import in_thread
+from cyme.models.clock import Clock
+from cyme.monitoring.accounts.record import ErrorRecord, NameRecord
+from cyme.store.files import replace_file
+
+logger = logging.getLogger(__name__)
+
+#: The file is beside the task history.
+ERRORS_FILE: Final = "errors.msgpack"
+
+#: A power cut loses the runs of at most this many seconds.
+SAVE_PERIOD_S: Final = 60.0
+
+_decoder: Final = msgspec.msgpack.Decoder(list[NameRecord])
+
+
+def encoded(records: Iterable[NameRecord]) -> bytes:
+    return msgspec.msgpack.encode(list(records))
+
+
+def decoded(data: bytes) -> list[NameRecord]:
+    """Return the records in some data. Raises ``ValueError`` if it is damaged."""
+    records = _decoder.decode(data)
+    if not all(map(_is_consistent, records)):
+        raise ValueError("its counts do not fit its kinds of errors")
+    return records
+
+
+def _is_consistent(record: NameRecord) -> bool:
+    counted = {key for each in record.periods for key in each.errors}
+    counted.update(record.streak.tasks if record.streak else ())
+    return bool(record.periods) and counted <= record.kinds.keys()
+
+
+class ErrorFile(PeriodicTask):
+    """Loads a record at the start, and saves it while it changes. A branch works without it."""
+
+    def __init__(self, record: ErrorRecord, path: Path, clock: Clock, *, kept_s: float) -> None:
+        super().__init__(self.save, period_s=SAVE_PERIOD_S, what="saving the error record")
+        self._record = record
+        self._path = path
+        self._clock = clock
+        self._kept_s = kept_s
+        self._saved_changes = 0
+        self._log = RateLimitedLog(logger, clock)
+
+    def start(self) -> None:
+        try:
+            self._record.adopt(decoded(self._path.read_bytes()))
+        except FileNotFoundError:
+            pass
+        except (OSError, ValueError) as exc:
+            logger.warning("the error record %s cannot be used (%s)", self._path, exc)
+        self._saved_changes = self._record.changes
+        super().start()
+
+    def stop(self, timeout_s: float) -> None:
+        super().stop(timeout_s)
+        with gevent.Timeout(timeout_s, False):
+            self.save()
+
+    def save(self) -> None:
+        self._record.forget(self._clock.wall() - self._kept_s)
+        changes = self._record.changes
+        if changes == self._saved_changes:
+            return
+        data = encoded(self._record)
+        try:
+            in_thread(lambda: replace_file(self._path, data))
+        except OSError as exc:
+            self._log.warn("cannot save the error record", str(exc))
+        else:
+            self._saved_changes = changes

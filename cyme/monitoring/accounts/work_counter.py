@@ -1,0 +1,48 @@
+"""Enters the work of tasks into the record, from their events."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from cyme.models.task_events import EXPIRED, SUCCEEDED, TaskEvent, TaskEventKind
+from cyme.monitoring.accounts.parents import Origin, Parents
+from cyme.monitoring.accounts.record import ErrorRecord
+from cyme.monitoring.accounts.work import HELD_S, Discard, Work
+from cyme.monitoring.recent_tasks import SeenTask
+
+
+class WorkCounter:
+    def __init__(self, record: ErrorRecord) -> None:
+        self._record = record
+        self._parents = Parents()
+
+    def take(
+        self, reported: Sequence[tuple[SeenTask, TaskEvent]], origin: Origin, now: float
+    ) -> None:
+        """Count the latest events of some tasks that have one name and one queue."""
+        work = Work()
+        for task, event in reported:
+            if task.has_just_arrived:
+                work.arrived += 1
+                work.held += (event.eta or 0.0) >= event.at + HELD_S
+                self._count_for_parent(task, now)
+            if event.kind is SUCCEEDED:
+                self._count_success(work, event, origin)
+            elif event.kind is TaskEventKind.REVOKED:
+                is_expired = event.exception == EXPIRED
+                work.count_discard(Discard.EXPIRED if is_expired else Discard.REVOKED)
+        # A plain worker does not name a task that it discards. Any other name was lost on its way.
+        if work.discarded or (origin.series.name and (work.arrived or work.done)):
+            first, _ = reported[0]
+            self._record.add_work(origin, work, now, queue=first.queue)
+
+    def _count_success(self, work: Work, event: TaskEvent, origin: Origin) -> None:
+        work.count_success(event.runtime_s, event.usage.kept_bytes if event.usage else None)
+        if origin.series.name:
+            for name, sends in self._parents.note_success(event.uuid, origin).items():
+                work.count_sends(name, sends)
+
+    def _count_for_parent(self, task: SeenTask, now: float) -> None:
+        if task.parent and (match := self._parents.note_child(task.parent, task.name)):
+            parent, sends = match
+            self._record.add_work(parent, Work(sent={task.name: sends}), now)

@@ -1,1 +1,0 @@
-"""Use cases that gather what branches, brokers and workers observe."""

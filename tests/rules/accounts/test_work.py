@@ -1,0 +1,115 @@
+"""The account counts each task once, and credits it to the run that has sent it."""
+
+from itertools import permutations
+
+import msgspec
+import pytest
+
+from cyme.models.task_events import EXPIRED
+from cyme.monitoring.accounts.parents import Origin
+from cyme.monitoring.accounts.periods import PERIODS_MAX, Period
+from cyme.monitoring.accounts.work import SENT_NAMES_MAX, Sends, Work
+from cyme.monitoring.accounts.work_changes import median_s
+from cyme.monitoring.performance.runs import Series
+from tests.rules.accounts.shop import Shop
+from tests.rules.accounts.story import healthy
+
+
+@pytest.mark.parametrize("order", list(permutations(["end", "a", "b", "c"]))[::5])
+def test_sends_count_for_the_release_of_the_parent_in_any_order_of_events(order):
+    shop = Shop()
+    shop.report("received", "p", name="order", release=2)
+    for step in order:
+        if step == "end":
+            shop.report("succeeded", "p", release=2)
+        else:
+            shop.report("received", step, name="receipt", parent="p")
+    assert shop.work("order", 2).sent == {"receipt": Sends(3, (1, 1))}
+    assert shop.work("order", 0) == Work()
+
+
+def test_neither_a_redelivery_nor_a_retry_arrives_again():
+    shop = Shop().orders(1, receipts=0)
+    for _ in range(2):
+        shop.report("received", "r", name="receipt", parent="0", queue="mail")
+    shop.report("revoked", "r", name="receipt", parent="0")
+    shop.report("received", "unknown", name="receipt", retries=1)
+    assert shop.work("receipt") == Work(arrived=1, revoked=1)
+    assert shop.work("order").sent["receipt"].tasks == 1
+    assert shop.record.of("shop", "receipt").queues == {"mail"}
+
+
+def test_an_id_that_is_used_again_is_another_task():
+    shop = Shop()
+    for number in range(3):
+        shop.report("received", "p", name="order")
+        shop.report("succeeded", "p")
+        shop.report("received", f"r{number}", name="receipt", parent="p")
+    work = shop.work("order")
+    assert (work.arrived, work.sent) == (3, {"receipt": Sends(3, (3,))})
+
+
+def test_the_sends_of_a_failed_run_do_not_count():
+    shop = Shop()
+    shop.report("received", "p", name="order")
+    shop.report("failed", "p")
+    shop.report("received", "e", name="apologise", parent="p")
+    assert shop.work("order") == Work(arrived=1)
+
+
+def test_a_task_that_is_discarded_at_once_has_arrived():
+    work = Shop().discards(2).discards(3, exception=EXPIRED).work("order")
+    assert work == Work(arrived=5, revoked=2, expired=3)
+
+
+def test_without_a_name_only_a_discard_counts():
+    shop = Shop()
+    shop.report("revoked", "a")
+    shop.report("succeeded", "b")
+    assert shop.work("") == Work(revoked=1)
+
+
+def test_only_a_late_eta_holds_a_task():
+    assert Shop().orders(2, countdown_s=30).orders(3, countdown_s=90).work("order").held == 3
+
+
+def test_the_names_that_a_task_sends_have_a_bound():
+    shop = Shop().orders(2, receipts=0)
+    for number in range(100):
+        shop.report("received", f"c{number}", name=f"task{number}", parent=str(number % 2))
+    assert len(shop.work("order").sent) == SENT_NAMES_MAX
+
+
+def test_coarser_periods_keep_the_work_of_each_group():
+    runs = 2 * PERIODS_MAX
+    shop = Shop().orders(runs, kept_mb=1, group="a").orders(5, group="b")
+    periods = shop.record.of("shop", "order").periods
+    parts = [it.work for each in periods for it in each.by_group() if it.group == "a"]
+    assert len(periods) <= PERIODS_MAX
+    assert sum(each.grown for each in parts) == runs
+    assert shop.work("order").sent["receipt"] == Sends(runs + 5, (runs + 5,))
+
+
+@pytest.mark.parametrize("run_s", [0.003, 0.3, 7, 4000])
+def test_the_median_is_near_and_ignores_outliers(run_s):
+    work = Shop().orders(9, run_s=run_s).orders(1, run_s=0).orders(1, run_s=1e300).work("order")
+    assert median_s(work) == pytest.approx(run_s, rel=0.2)
+
+
+def test_arrivals_do_not_push_the_latest_runs_out_of_an_excerpt():
+    story = healthy(50).old("CC")
+    for _ in range(20):
+        story.record.add_work(Origin(Series("shop", "pay", 0)), Work(arrived=1), story.wait(1).now)
+    periods = story.pay.excerpt(story.now).periods
+    assert [each.runs for each in periods if each.errors] == [1, 1]
+
+
+def test_an_excerpt_without_errors_has_the_earlier_work_in_one_period():
+    shop = Shop().orders(50)
+    (period,) = shop.record.of("shop", "order").excerpt(shop.now + 1).periods
+    assert period.work == shop.work("order")
+
+
+def test_a_period_of_an_earlier_cyme_has_no_work():
+    period = msgspec.convert([3, 1.0, 2.0, 40, {}], Period)
+    assert (period.succeeded, period.work) == (40, Work())
