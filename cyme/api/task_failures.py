@@ -16,7 +16,7 @@ from cyme.api.tasks import TaskFilterParameters, wanted_tasks
 from cyme.features.tasks.use_cases import SELECTED_MAX
 from cyme.models.releases import is_baseline
 from cyme.models.tasks import TaskState
-from cyme.monitoring.accounts.record import NameRecord
+from cyme.monitoring.accounts.record import Account
 from cyme.monitoring.failure_groups import FailureGroup, grouped, release_behind
 
 #: A reply has at most this many groups.
@@ -68,7 +68,7 @@ class TaskFailuresResource(Resource):
         groups = grouped(self._service.task_reports.matching(task_filter))
         hidden = {} if req.caller.sees_values else {"place": None}
         shown = groups[:GROUPS_MAX]
-        records = self._service.error_reports.totals({app for each in shown for app in each.apps})
+        records = self._service.account_reports.totals({app for each in shown for app in each.apps})
         return FailuresReply(
             groups=[
                 reply(FailureGroupReply, each, **self._origin(each, records), **hidden)
@@ -78,7 +78,7 @@ class TaskFailuresResource(Resource):
             and sum(each.count for each in groups) < task_filter.limit,
         )
 
-    def _origin(self, group: FailureGroup, records: Sequence[NameRecord]) -> dict[str, object]:
+    def _origin(self, group: FailureGroup, records: Sequence[Account]) -> dict[str, object]:
         number = release_behind(group, records)
         every = (it for app in group.apps for it in self._service.parts.records.releases_of(app))
         release = next((each for each in every if each.number == number), None)

@@ -10,7 +10,7 @@ from typing import Final
 
 from cyme.models.task_events import exception_class
 from cyme.monitoring.accounts.kinds import without_line
-from cyme.monitoring.accounts.record import NameRecord
+from cyme.monitoring.accounts.record import Account
 from cyme.monitoring.performance.runs import FIRST_CODE
 from cyme.monitoring.vitals import TaskSighting
 
@@ -58,7 +58,7 @@ def grouped(tasks: Iterable[TaskSighting]) -> list[FailureGroup]:
     return sorted(groups, key=lambda each: (-each.count, -each.last_at))
 
 
-def release_behind(group: FailureGroup, records: Iterable[NameRecord]) -> int | None:
+def release_behind(group: FailureGroup, records: Iterable[Account]) -> int | None:
     """Return the release that first raised the error of a group, if earlier code ran without it."""
     own = [each for each in records if each.app in group.apps and each.name in group.names]
     error = group.exception, without_line(group.place or "")

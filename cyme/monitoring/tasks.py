@@ -22,7 +22,7 @@ from cyme.models.clock import Clock
 from cyme.models.records import BranchId, Broker, WorkerSpec
 from cyme.models.records.tombstones import is_old
 from cyme.models.task_events import ARGUMENTS_CHARS_MAX, SENT, SentTask
-from cyme.monitoring.accounts.record import ErrorRecord
+from cyme.monitoring.accounts.record import Accounts
 from cyme.monitoring.accounts.run_counter import RunCounter
 from cyme.monitoring.accounts.storage import ERRORS_FILE, ErrorFile
 from cyme.monitoring.collected import Reported, TaskFollower
@@ -145,7 +145,7 @@ class TaskMonitor:
             answered=lambda: self.copies.answered(),  # noqa: PLW0108 - likewise
         )
         self.copies: HistoryCopies = HistoryCopies(self.history, peers, clock)
-        self.errors = ErrorRecord()
+        self.errors = Accounts()
         self.task_feed = TaskFeed(clock, self.locate, records.branch_id)
         self._followers: list[TaskFollower] = [self.task_feed.put]
         self.attached_runs = AttachedRuns()

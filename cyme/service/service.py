@@ -109,7 +109,7 @@ from cyme.features.shipping.one_off.use_cases import OneOffCommands
 from cyme.features.shipping.shipments import Shipments
 from cyme.features.shipping.transfer import Transfers
 from cyme.features.shipping.use_cases import Bundles
-from cyme.features.tasks.accounts import ErrorReports
+from cyme.features.tasks.accounts import AccountReports
 from cyme.features.tasks.missing_periods import MissingPeriods
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.features.tokens.of_branches import BranchTokens
@@ -254,7 +254,7 @@ class Service:
         self.logs = Logs(context, parts.log_files)
         self.task_reports = TaskReports(context, self.feed, telemetry)
         self.missing_periods = MissingPeriods(context, telemetry)
-        self.error_reports = ErrorReports(context, self.task_reports, telemetry)
+        self.account_reports = AccountReports(context, self.task_reports, telemetry)
         self.performance = PerformanceReports(context, telemetry)
         self.unmanaged_workers = UnmanagedWorkers(context, telemetry, parts.surveys)
         self.running_workers = Workers(context, statuses, self.unmanaged_workers)
@@ -380,7 +380,7 @@ class Service:
         )
 
     def _build_worker_features(self, parts: Parts, context: Context) -> None:
-        applications, errors = self.applications, self.error_reports
+        applications, errors = self.applications, self.account_reports
         instances, unmanaged, brokers = self.instances, self.unmanaged_workers, parts.brokers
         self._build_shipping(parts, context)
         self._build_releases(parts, context)
@@ -480,7 +480,7 @@ class Service:
         )
         self._stand_ins = stand_ins = StandIns(context, self.branches, self.instances)
         tasks = TrialTasks(
-            context, facts, reports, brokers, self.error_reports, self.missing_periods
+            context, facts, reports, brokers, self.account_reports, self.missing_periods
         )
         watched = self.unmanaged_workers
         attached = AttachedFacts(
@@ -548,7 +548,7 @@ class Service:
             context, self.queue_monitor, parts.inspections, self.unmanaged_workers
         )
         outcomes = OutcomeFactFinder(
-            context, self.application_runs, self.limits, reports, telemetry, self.error_reports
+            context, self.application_runs, self.limits, reports, telemetry, self.account_reports
         )
         limits = LimitFactFinder(context, self.limits, statuses, telemetry, self.unmanaged_workers)
         self._backend_facts = BackendFactFinder(
@@ -621,7 +621,7 @@ class Service:
             self.lost_tasks,
             self.lost_tasks.workers,
             *self.telemetry.remote_targets(),
-            self.error_reports,
+            self.account_reports,
         ]
         reports = [
             self.celery_versions,

@@ -38,7 +38,7 @@ from cyme.features.releases.sightings import (
     run_of,
 )
 from cyme.features.releases.task_lists import EARLIER_S, WORKERS_MAX, TaskLists
-from cyme.features.tasks.accounts import ErrorReports
+from cyme.features.tasks.accounts import AccountReports
 from cyme.features.tasks.missing_periods import MissingPeriods
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.models import releases
@@ -51,7 +51,7 @@ from cyme.models.records import (
 from cyme.models.tasks import TaskState
 from cyme.models.workers import WorkerProgress
 from cyme.monitoring.accounts.kinds import BURST_S
-from cyme.monitoring.accounts.record import NameRecord
+from cyme.monitoring.accounts.record import Account
 from cyme.monitoring.accounts.samples import Sides
 from cyme.monitoring.missing_periods import Span, within
 from cyme.monitoring.performance import worker_releases
@@ -114,7 +114,7 @@ class TrialTasks(UseCases):
     _release_facts: ReleaseFacts
     _task_reports: TaskReports
     _brokers: Brokers
-    _error_reports: ErrorReports
+    _account_reports: AccountReports
     _missing_periods: MissingPeriods
 
     def __post_init__(self) -> None:
@@ -167,9 +167,9 @@ class TrialTasks(UseCases):
         )
         return errors.judged([each for each in records if each.name != release.gate], sides, now)
 
-    def error_records(self, app: str, began_at: float) -> list[NameRecord] | None:
+    def error_records(self, app: str, began_at: float) -> list[Account] | None:
         """Return the errors of an app as a trial needs them; None if no branch has answered."""
-        return self._error_reports.of_app(app, since=began_at - max(BURST_S.values()))
+        return self._account_reports.of_app(app, since=began_at - max(BURST_S.values()))
 
     def _memory_of(self, release: Release) -> _Memory:
         identity = release.name, release.created_at

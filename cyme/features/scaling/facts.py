@@ -20,7 +20,7 @@ from cyme.features.scaling.rules.inputs import GroupLoad, Outcome, Phase, Worker
 from cyme.features.scaling.rules.queues import Claim, Remembered, scaled_to_zero, shares
 from cyme.features.schedules.rules.timetable import recurrence
 from cyme.features.schedules.runs import queue_of
-from cyme.features.tasks.accounts import ErrorReports
+from cyme.features.tasks.accounts import AccountReports
 from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
 from cyme.models.application import Application
 from cyme.models.groups import GROUP, Group, Queues, group_name, sorted_queues
@@ -65,7 +65,7 @@ class ScalingFacts(UseCases):
 
     _limits: AppLimits
     _statuses: InstanceStatuses
-    _error_reports: ErrorReports
+    _account_reports: AccountReports
     _unmanaged_workers: UnmanagedWorkers
 
     def __post_init__(self) -> None:
@@ -385,7 +385,7 @@ class ScalingFacts(UseCases):
         offset_s = self._clock.monotonic() - self._clock.wall()
         return tuple(
             Outcome(each.first_at + offset_s, Count(each.runs - each.succeeded, each.runs))
-            for record in self._error_reports.of_app(app.name, since=since) or ()
+            for record in self._account_reports.of_app(app.name, since=since) or ()
             if not record.queues.isdisjoint(queues) or not any(record.queues)
             for each in record.periods
             if each.runs and each.first_at >= since

@@ -13,7 +13,7 @@ from cyme.features.tasks.use_cases import TaskReports
 from cyme.greenlets.gather import for_all
 from cyme.models.records import BranchId
 from cyme.monitoring.accounts.endings import ENDED_STATES, ending_of_row
-from cyme.monitoring.accounts.record import ErrorRecord, NameRecord
+from cyme.monitoring.accounts.record import Account, Accounts
 from cyme.monitoring.accounts.storage import decoded, encoded
 from cyme.monitoring.performance.worker_releases import release_at
 from cyme.monitoring.task_filter import LIMIT_MAX, TaskFilter
@@ -27,20 +27,20 @@ RECORD_TIMEOUT_S: Final = 1.5
 ANSWER_BYTES_MAX: Final = 700 * 1024
 
 
-class ErrorReports(UseCases):
+class AccountReports(UseCases):
     _task_reports: TaskReports
     _telemetry: TaskMonitor
 
-    def of_app(self, app: str, *, since: float) -> list[NameRecord] | None:
+    def of_app(self, app: str, *, since: float) -> list[Account] | None:
         """Return the records of an app, in detail from some time on; None without any answer."""
         sources = sorted(self._telemetry.collecting.sources() & {*self._members.ids()})
         answers = self._ask(sources or [self._peers.here], app, since)
-        record = ErrorRecord()
+        record = Accounts()
         for each in answers:
             record.adopt(each)
         return list(record) if answers else None
 
-    def totals(self, apps: Iterable[str]) -> list[NameRecord]:
+    def totals(self, apps: Iterable[str]) -> list[Account]:
         """Return the records of some apps without their details."""
         of_app = partial(self.of_app, since=self._clock.wall())
         answers = for_all(apps, of_app, timeout_s=2 * RECORD_TIMEOUT_S)
@@ -55,7 +55,7 @@ class ErrorReports(UseCases):
         for records in chain.from_iterable(answers.values()):
             self._telemetry.errors.adopt(records)
 
-    def _ask(self, branches: Iterable[BranchId], app: str, since: float) -> list[list[NameRecord]]:
+    def _ask(self, branches: Iterable[BranchId], app: str, since: float) -> list[list[Account]]:
         call, fallback = self.error_record_here, self._of_old_branch
         answers = self._peers.ask_all(
             branches, call, fallback, app=app, since=since, timeout_s=RECORD_TIMEOUT_S
@@ -73,14 +73,14 @@ class ErrorReports(UseCases):
         latest = TaskFilter(apps=(app,), states=ENDED_STATES, limit=LIMIT_MAX)
         call = self._task_reports.recent_tasks_here
         tasks = self._peers.ask(branch, call, wanted=latest, timeout_s=timeout_s)
-        record, releases = ErrorRecord(), self._records.releases_of(app)
+        record, releases = Accounts(), self._records.releases_of(app)
         for task in sorted(tasks, key=lambda each: each.at):
             release = release_at(task.started_at or task.at, task.instance or "", releases)
             record.take(ending_of_row(task, release), task.at)
         return encoded(_excerpts(list(record), since))
 
 
-def _excerpts(records: list[NameRecord], since: float) -> Iterator[NameRecord]:
+def _excerpts(records: list[Account], since: float) -> Iterator[Account]:
     """Yield what fits into an answer, beginning with the names that had an error last."""
     records.sort(key=lambda it: -max((kind.last_at for kind in it.kinds.values()), default=0.0))
     size = 0

@@ -9,10 +9,10 @@ from itertools import accumulate, pairwise
 from math import inf
 
 from cyme.monitoring.accounts.periods import Period
-from cyme.monitoring.accounts.record import NameRecord
+from cyme.monitoring.accounts.record import Account
 
 
-def last_arrival_at(record: NameRecord) -> float:
+def last_arrival_at(record: Account) -> float:
     return next((each.last_at for each in reversed(record.periods) if each.work.arrived), -inf)
 
 
@@ -24,7 +24,7 @@ class Arrivals:
     totals: Sequence[int]
 
     @classmethod
-    def of(cls, record: NameRecord) -> Arrivals:
+    def of(cls, record: Account) -> Arrivals:
         periods = [each for each in record.periods if each.work.arrived]
         return cls(periods, list(accumulate(each.work.arrived for each in periods)))
 

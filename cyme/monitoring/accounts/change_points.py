@@ -32,7 +32,7 @@ from cyme.monitoring.accounts.evidence import (
 from cyme.monitoring.accounts.kinds import BURST_S, Nature
 from cyme.monitoring.accounts.periods import FINE_PERIODS
 from cyme.monitoring.accounts.precedents import predecessors
-from cyme.monitoring.accounts.record import Kind, NameRecord, Streak
+from cyme.monitoring.accounts.record import Account, Kind, Streak
 from cyme.monitoring.accounts.samples import Samples, Sides
 from cyme.monitoring.baselines import DAY_S
 
@@ -65,7 +65,7 @@ class ChangePoint:
     release: int | None = None
 
 
-def fails_now_and_then(record: NameRecord) -> bool:
+def fails_now_and_then(record: Account) -> bool:
     """Return whether both errors and successes are usual for a task."""
     return sum(each.of(record.kinds).onsets for each in record.periods) >= ERRORS_MIN
 
@@ -73,7 +73,7 @@ def fails_now_and_then(record: NameRecord) -> bool:
 # --- every run fails -----------------------------------------------------------------------------
 
 
-def only_fails(record: NameRecord, now: float) -> ChangePoint | None:
+def only_fails(record: Account, now: float) -> ChangePoint | None:
     """Return the errors since the last success of a task, unless they are an ordinary streak."""
     streak = record.streak
     if streak is None:
@@ -106,7 +106,7 @@ def only_fails(record: NameRecord, now: float) -> ChangePoint | None:
     )
 
 
-def _baseline_before(streak: Streak, record: NameRecord) -> Count:
+def _baseline_before(streak: Streak, record: Account) -> Count:
     """Return how many successes the streak's kind had followed, without the streak's own onset."""
     key = streak.kind
     onsets = sum(each.of((key,)).onsets for each in record.periods)
@@ -116,7 +116,7 @@ def _baseline_before(streak: Streak, record: NameRecord) -> Count:
     return Count(min(onsets, record.succeeded), record.succeeded)
 
 
-def _is_long_enough(streak: Streak, record: NameRecord) -> bool:
+def _is_long_enough(streak: Streak, record: Account) -> bool:
     tasks = sum(streak.tasks.values())
     if record.succeeded:
         return tasks >= ERRORS_MIN or streak.tries >= TRIES_MIN
@@ -148,9 +148,7 @@ class _Candidate(NamedTuple):
     position: int
 
 
-def fails_more(
-    record: NameRecord, key: str, now: float, rise: float = RISE_MIN
-) -> ChangePoint | None:
+def fails_more(record: Account, key: str, now: float, rise: float = RISE_MIN) -> ChangePoint | None:
     """Return since when a task fails more often with one kind of error, if it still does."""
     kind = record.kinds[key]
     bins = [each.onsets(key) for each in record.periods]
@@ -174,7 +172,7 @@ def fails_more(
     return ChangePoint(kind=kind, since=since, count=failed, baseline=total(failures[:at]))
 
 
-def _continues_another(record: NameRecord, key: str) -> bool:
+def _continues_another(record: Account, key: str) -> bool:
     """Return whether a release has only given an everyday error another class or place."""
     first_release = record.kinds[key].first_release
     old = [each for each in record.periods if each.release < first_release]
@@ -220,7 +218,7 @@ def _goes_on(bins: Sequence[Bin], baseline: Count) -> bool:
 # --- runs fail since a release -------------------------------------------------------------------
 
 
-def since_release(record: NameRecord, sides: Sides, now: float) -> ChangePoint | None:
+def since_release(record: Account, sides: Sides, now: float) -> ChangePoint | None:
     """Return an error that would have failed a deploy, had its trial lasted until now."""
     for severity, samples in compare([record], sides, now):
         is_defect = samples.kind.nature is Nature.DEFECT

@@ -35,7 +35,7 @@ from cyme.monitoring.accounts.evidence import (
     within,
 )
 from cyme.monitoring.accounts.kinds import BURST_S, Nature
-from cyme.monitoring.accounts.record import NameRecord
+from cyme.monitoring.accounts.record import Account
 from cyme.monitoring.accounts.samples import Samples, Sides, pooled, samples_of
 
 #: An error that hits fewer of the runs is at most a doubt.
@@ -62,7 +62,7 @@ class Result(NamedTuple):
     samples: Samples
 
 
-def compare(records: Sequence[NameRecord], sides: Sides, now: float) -> list[Result]:
+def compare(records: Sequence[Account], sides: Sides, now: float) -> list[Result]:
     """Return a result for each kind of error that a release has raised, the worst first."""
     every = list(samples_of(records, sides))
     # New and known kinds are two families of tests, so flaky tasks do not hide a new error.

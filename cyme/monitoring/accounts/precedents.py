@@ -32,7 +32,7 @@ from cyme.monitoring.accounts.evidence import (
     total,
 )
 from cyme.monitoring.accounts.periods import Period
-from cyme.monitoring.accounts.record import Kind, NameRecord
+from cyme.monitoring.accounts.record import Account, Kind
 
 
 def count_of(keys: Collection[str], periods: Iterable[Period]) -> Count:
@@ -44,7 +44,7 @@ def kinds_in(periods: Iterable[Period]) -> set[str]:
 
 
 def predecessors(
-    record: NameRecord, key: str, old: Sequence[Period], new: Sequence[Period]
+    record: Account, key: str, old: Sequence[Period], new: Sequence[Period]
 ) -> set[str]:
     """Return the kinds that a new one may have replaced: related ones, or the most frequent."""
     kind = record.kinds[key]
@@ -66,9 +66,7 @@ def _most_frequent(keys: Sequence[str], old: Sequence[Period]) -> set[str]:
     return {max(frequent, key=hits.__getitem__)} if frequent else set()
 
 
-def has_replaced(
-    record: NameRecord, key: str, old: Sequence[Period], new: Sequence[Period]
-) -> bool:
+def has_replaced(record: Account, key: str, old: Sequence[Period], new: Sequence[Period]) -> bool:
     """Return whether the predecessors of a kind have stopped, and it has their rate."""
     earlier_keys = predecessors(record, key, old, new)
     if not earlier_keys:
@@ -81,7 +79,7 @@ def has_replaced(
 
 
 def seems_to_replace(
-    record: NameRecord, key: str, old: Sequence[Period], new: Sequence[Period]
+    record: Account, key: str, old: Sequence[Period], new: Sequence[Period]
 ) -> bool:
     """Return whether a kind has the rate of related predecessors, which need not be overdue."""
     earlier_keys = predecessors(record, key, old, new)

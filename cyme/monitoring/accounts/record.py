@@ -126,7 +126,7 @@ class Streak(Struct, array_like=True):
         return self.last_at - self.first_at
 
 
-class NameRecord(Struct, array_like=True):
+class Account(Struct, array_like=True):
     """The runs of one task name of an app. The latest period is last."""
 
     app: str
@@ -152,7 +152,7 @@ class NameRecord(Struct, array_like=True):
         if len(self.queues) < QUEUES_MAX:
             self.queues.add(queue)
 
-    def excerpt(self, since: float) -> NameRecord:
+    def excerpt(self, since: float) -> Account:
         """Return the record with one period for each release before some time."""
         cut = sum(each.last_at < since for each in self.periods)
         if self.kinds:
@@ -225,20 +225,20 @@ class _FinalError(NamedTuple):
     is_onset: bool
 
 
-class ErrorRecord:
+class Accounts:
     """The records of all names. ``changes`` grows whenever one of them changes."""
 
     def __init__(self) -> None:
-        self._names: Latest[tuple[str, str], NameRecord] = Latest(NAMES_MAX)
+        self._names: Latest[tuple[str, str], Account] = Latest(NAMES_MAX)
         self._retrying: Latest[str, _Retry] = Latest(RETRYING_MAX)
         self._final_errors: Latest[tuple[Series, str], _FinalError] = Latest(FINAL_ERRORS_MAX)
         self.changes = 0
 
-    def __iter__(self) -> Iterator[NameRecord]:
+    def __iter__(self) -> Iterator[Account]:
         return iter(self._names.values())
 
-    def of(self, app: str, name: str) -> NameRecord:
-        return self._names.get((app, name)) or NameRecord(app, name)
+    def of(self, app: str, name: str) -> Account:
+        return self._names.get((app, name)) or Account(app, name)
 
     def take_successes(
         self, series: Series, queue: str, uuids: Sequence[str], now: float, group: str = ""
@@ -286,7 +286,7 @@ class ErrorRecord:
             final = _FinalError(key, periods, record.streak, follows_success)
             self._final_errors[ending.series, ending.uuid] = final
 
-    def _is_counted(self, record: NameRecord, ending: Ending) -> bool:
+    def _is_counted(self, record: Account, ending: Ending) -> bool:
         """Return whether a rejection repeats an error. Any other error replaces a rejection."""
         task = ending.series, ending.uuid
         if ending.exception == REJECTED:
@@ -304,14 +304,14 @@ class ErrorRecord:
         for period in record.counters(now, release, origin.group):
             period.work.add(work)
 
-    def _record_to_change(self, app: str, name: str) -> NameRecord:
+    def _record_to_change(self, app: str, name: str) -> Account:
         if (app, name) not in self._names:
-            self._names[app, name] = NameRecord(app, name)
+            self._names[app, name] = Account(app, name)
         self._names.move_to_end((app, name))
         self.changes += 1
         return self._names[app, name]
 
-    def _earlier_kind(self, record: NameRecord, ending: Ending, now: float) -> str:
+    def _earlier_kind(self, record: Account, ending: Ending, now: float) -> str:
         """Return the kind that a task raised at its last try on the same release, if it did."""
         retry = self._retrying.pop(ending.uuid, None)
         if retry is None or retry.kind not in record.kinds:
@@ -319,7 +319,7 @@ class ErrorRecord:
         record.kinds[retry.kind].pause_s = now - retry.at
         return retry.kind if retry.release == ending.series.release else ""
 
-    def adopt(self, records: Iterable[NameRecord]) -> None:
+    def adopt(self, records: Iterable[Account]) -> None:
         """Add the records of a file or of another branch. A run that both have counts once."""
         for each in records:
             self._names[each.app, each.name] = _merged(self.of(each.app, each.name), each)
@@ -349,7 +349,7 @@ def _count_task(errors: Errors, *, is_onset: bool) -> None:
     errors.seconds = 1  # a period that still counts runs spans one second
 
 
-def _subtract_rejection(record: NameRecord, rejection: _FinalError) -> None:
+def _subtract_rejection(record: Account, rejection: _FinalError) -> None:
     one = Errors(tasks=-1, failed=-1, onsets=-rejection.is_onset)
     for period in rejection.periods:
         rest = period.errors.pop(_REJECTION, Errors()) + one
@@ -368,7 +368,7 @@ def _subtract_rejection(record: NameRecord, rejection: _FinalError) -> None:
 
 
 def _lengthen_streak(
-    record: NameRecord, key: str, ending: Ending, now: float, *, is_repeated: bool
+    record: Account, key: str, ending: Ending, now: float, *, is_repeated: bool
 ) -> None:
     streak = record.streak = record.streak or Streak(now)
     streak.last_at = now
@@ -377,7 +377,7 @@ def _lengthen_streak(
     streak.tasks[key] = max(1, streak.tasks.get(key, 0) + (not is_repeated))
 
 
-def _describe_kind(record: NameRecord, key: str, ending: Ending, now: float) -> None:
+def _describe_kind(record: Account, key: str, ending: Ending, now: float) -> None:
     if key not in record.kinds:
         record.kinds[key] = Kind(without_line(ending.place), now, ending.series.release)
     kind = record.kinds[key]
@@ -394,7 +394,7 @@ def _describe_kind(record: NameRecord, key: str, ending: Ending, now: float) -> 
         record.forget_kinds()
 
 
-def _merged(one: NameRecord, other: NameRecord) -> NameRecord:
+def _merged(one: Account, other: Account) -> Account:
     """Return the later of two records, with the times that only the earlier one has."""
     earlier, later = sorted((other, one), key=lambda each: each.last_at)
     if not earlier.periods:

@@ -12,7 +12,7 @@ from cyme.models.latest import Latest
 from cyme.models.task_events import LOST, SUCCEEDED, TaskEventKind
 from cyme.monitoring.accounts.endings import ENDINGS, ending_of_event
 from cyme.monitoring.accounts.parents import Origin
-from cyme.monitoring.accounts.record import ErrorRecord
+from cyme.monitoring.accounts.record import Accounts
 from cyme.monitoring.accounts.work import Work
 from cyme.monitoring.accounts.work_counter import WorkCounter
 from cyme.monitoring.collected import Reported
@@ -34,7 +34,7 @@ _Process = tuple[str, int | None]
 @dataclass(eq=False, repr=False)
 class RunCounter:
     records: RecordStore
-    errors: ErrorRecord
+    errors: Accounts
     history: TaskHistory
     attached_runs: AttachedRuns
     locate: Callable[[str], WorkerLocation]

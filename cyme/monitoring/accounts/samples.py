@@ -23,7 +23,7 @@ from cyme.monitoring.accounts.kinds import BURST_S, LOST, Nature
 from cyme.monitoring.accounts.outages import without_outages
 from cyme.monitoring.accounts.periods import Period
 from cyme.monitoring.accounts.precedents import count_of, kinds_in
-from cyme.monitoring.accounts.record import Kind, NameRecord
+from cyme.monitoring.accounts.record import Account, Kind
 from cyme.runtime.timers import timer_s
 from cyme.text.words import counted, listed
 
@@ -56,15 +56,15 @@ class Sides:
     expects_success: bool = True
     title: str = ""
 
-    def new(self, record: NameRecord) -> list[Period]:
+    def new(self, record: Account) -> list[Period]:
         own = (each for each in record.periods if each.release == self.release)
         return [each for each in own if each.first_at >= self.since or not each.errors]
 
-    def old(self, record: NameRecord) -> list[Period]:
+    def old(self, record: Account) -> list[Period]:
         earlier = (each for each in record.periods if each.release < self.release)
         return [each for each in earlier if each.release not in self.rejected]
 
-    def baseline(self, record: NameRecord) -> list[Period]:
+    def baseline(self, record: Account) -> list[Period]:
         old = self.old(record)
         periods: list[Period] = []
         for release in sorted({each.release for each in old}, reverse=True):
@@ -118,7 +118,7 @@ class Samples:
         )
 
 
-def samples_of(records: Sequence[NameRecord], sides: Sides) -> Iterator[Samples]:
+def samples_of(records: Sequence[Account], sides: Sides) -> Iterator[Samples]:
     """Yield the samples for each task and each kind of error that it has raised on a release."""
     for record in records:
         others = [each for each in records if each is not record]
@@ -155,7 +155,7 @@ def _pool(alike: Sequence[Samples]) -> Samples:
 class _Task:
     """The periods of one task on both sides. ``raised`` has the keys of the release's kinds."""
 
-    def __init__(self, record: NameRecord, others: Sequence[NameRecord], sides: Sides) -> None:
+    def __init__(self, record: Account, others: Sequence[Account], sides: Sides) -> None:
         self._record = record
         self._others = others
         self._sides = sides
@@ -229,7 +229,7 @@ class _Task:
         own_past = count_of((key,), self._baseline)
         return not any(has_risen(count, each, SUGGESTIVE) for each in (elsewhere, own_past))
 
-    def _in_other_task(self, other: NameRecord, key: str) -> list[Bin]:
+    def _in_other_task(self, other: Account, key: str) -> list[Bin]:
         """Return the runs of another task on the earlier code, if it has raised the same error."""
         exception = self._record.kinds[key].exception
         same = {it for it, kind in other.kinds.items() if it == key or kind.exception == exception}

@@ -14,7 +14,7 @@ from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.greenlets.threads import in_thread
 from cyme.models.clock import Clock
-from cyme.monitoring.accounts.record import ErrorRecord, NameRecord
+from cyme.monitoring.accounts.record import Account, Accounts
 from cyme.store.files import replace_file
 
 logger = logging.getLogger(__name__)
@@ -25,14 +25,14 @@ ERRORS_FILE: Final = "errors.msgpack"
 #: A power cut loses the runs of at most this many seconds.
 SAVE_PERIOD_S: Final = 60.0
 
-_decoder: Final = msgspec.msgpack.Decoder(list[NameRecord])
+_decoder: Final = msgspec.msgpack.Decoder(list[Account])
 
 
-def encoded(records: Iterable[NameRecord]) -> bytes:
+def encoded(records: Iterable[Account]) -> bytes:
     return msgspec.msgpack.encode(list(records))
 
 
-def decoded(data: bytes) -> list[NameRecord]:
+def decoded(data: bytes) -> list[Account]:
     """Return the records in some data. Raises ``ValueError`` if it is damaged."""
     records = _decoder.decode(data)
     if not all(map(_is_consistent, records)):
@@ -40,7 +40,7 @@ def decoded(data: bytes) -> list[NameRecord]:
     return records
 
 
-def _is_consistent(record: NameRecord) -> bool:
+def _is_consistent(record: Account) -> bool:
     counted = {key for each in record.periods for key in each.errors}
     counted.update(record.streak.tasks if record.streak else ())
     return bool(record.periods) and counted <= record.kinds.keys()
@@ -49,7 +49,7 @@ def _is_consistent(record: NameRecord) -> bool:
 class ErrorFile(PeriodicTask):
     """Loads a record at the start, and saves it while it changes. A branch works without it."""
 
-    def __init__(self, record: ErrorRecord, path: Path, clock: Clock, *, kept_s: float) -> None:
+    def __init__(self, record: Accounts, path: Path, clock: Clock, *, kept_s: float) -> None:
         super().__init__(self.save, period_s=SAVE_PERIOD_S, what="saving the error record")
         self._record = record
         self._path = path

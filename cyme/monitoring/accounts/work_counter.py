@@ -6,13 +6,13 @@ from collections.abc import Sequence
 
 from cyme.models.task_events import EXPIRED, SUCCEEDED, TaskEvent, TaskEventKind
 from cyme.monitoring.accounts.parents import Origin, Parents
-from cyme.monitoring.accounts.record import ErrorRecord
+from cyme.monitoring.accounts.record import Accounts
 from cyme.monitoring.accounts.work import HELD_S, Discard, Work
 from cyme.monitoring.recent_tasks import SeenTask
 
 
 class WorkCounter:
-    def __init__(self, record: ErrorRecord) -> None:
+    def __init__(self, record: Accounts) -> None:
         self._record = record
         self._parents = Parents()
 

@@ -45,7 +45,7 @@ def outcomes(shop):
         it.limits,
         it.task_reports,
         it.telemetry,
-        it.error_reports,
+        it.account_reports,
     )
 
 

@@ -37,7 +37,7 @@ ORDERS, MAIL, BOTH = ("orders",), ("mail",), ("mail", "orders")
 def facts(shop):
     it = shop.service
     return ScalingFacts(
-        shop.context, it.limits, it.statuses, it.error_reports, it.unmanaged_workers
+        shop.context, it.limits, it.statuses, it.account_reports, it.unmanaged_workers
     )
 
 
@@ -358,7 +358,7 @@ def test_a_group_is_judged_by_the_recent_runs_that_may_be_its_own(shop, look):
         return Mock(queues={queue}, periods=periods)
 
     records = [record("orders", OUTCOMES_S + 1, OUTCOMES_S), record("mail", 9), record("", 5)]
-    shop.service.error_reports.of_app = Mock(return_value=records)
+    shop.service.account_reports.of_app = Mock(return_value=records)
     assert look()[ORDERS].outcomes == ()
     assert look(with_outcomes=["orders"])[ORDERS].outcomes == tuple(
         Outcome(shop.clock.monotonic() - age_s, Count(7, 10)) for age_s in (OUTCOMES_S, 5)

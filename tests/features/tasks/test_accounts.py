@@ -5,7 +5,7 @@ import pytest
 from cyme.errors import NotSupported
 from cyme.features.tasks import accounts as errors
 from cyme.models.task_events import TaskEvent, TaskEventKind
-from cyme.monitoring.accounts.record import ErrorRecord
+from cyme.monitoring.accounts.record import Accounts
 from cyme.monitoring.accounts.storage import ErrorFile, decoded, encoded
 from cyme.testing.clock import FakeClock
 from tests.features.releases.test_releases import town  # noqa: F401
@@ -13,7 +13,7 @@ from tests.rules.accounts.story import Story
 
 
 def loaded(path, record=None):
-    record = record or ErrorRecord()
+    record = record or Accounts()
     file = ErrorFile(record, path, FakeClock(), kept_s=float("inf"))
     file.start()
     return record, file
@@ -59,16 +59,16 @@ def test_another_branch_reads_the_errors_and_takes_them_over(town, leader, monke
         return forward(branch, call, *arguments, **more)
 
     monkeypatch.setattr(other.members, "forward", to_old_branch)
-    (pay,) = other.service.error_reports.of_app("shop", since=0.0)
+    (pay,) = other.service.account_reports.of_app("shop", since=0.0)
     assert [each.exception for each in pay.kinds.values()] == ["KeyError()"]
-    other.service.error_reports.take_over(["shop"])
+    other.service.account_reports.take_over(["shop"])
     assert list(other.service.telemetry.errors) == [pay]
 
 
 def test_a_leader_that_does_not_answer_gives_no_record(town, leader):  # noqa: F811
     town.cut.add(leader.records.branch_id)
     other = next(house for house in town if house is not leader)
-    assert other.service.error_reports.of_app("shop", since=0.0) is None
+    assert other.service.account_reports.of_app("shop", since=0.0) is None
 
 
 def test_an_answer_is_bounded_and_has_the_names_with_errors(leader, monkeypatch):
@@ -77,12 +77,12 @@ def test_an_answer_is_bounded_and_has_the_names_with_errors(leader, monkeypatch)
     for number in range(100):
         story.old("." * 20, name=f"job{number}")
     leader.service.telemetry.errors.adopt(story.record)
-    answer = leader.service.error_reports.error_record_here("shop", 0.0)
+    answer = leader.service.account_reports.error_record_here("shop", 0.0)
     assert (len(answer) <= 2000, decoded(answer)[0].name) == (True, "pay")
 
 
 def test_the_second_half_of_an_answer_has_only_totals(house, monkeypatch):
-    story, reports = Story(), house.service.error_reports
+    story, reports = Story(), house.service.account_reports
     for number in range(5):
         story.old("." * 20, name=f"job{number}")
     house.service.telemetry.errors.adopt(story.record)
@@ -93,5 +93,5 @@ def test_the_second_half_of_an_answer_has_only_totals(house, monkeypatch):
 
 def test_the_totals_of_an_app_have_one_period_for_each_release(house):
     house.service.telemetry.errors.adopt(Story().old("...").new("..").record)
-    (pay,) = house.service.error_reports.totals(["blog", "shop", "wiki"])
+    (pay,) = house.service.account_reports.totals(["blog", "shop", "wiki"])
     assert [(each.release, each.succeeded) for each in pay.periods] == [(0, 3), (2, 2)]

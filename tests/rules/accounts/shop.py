@@ -5,7 +5,7 @@ from itertools import count
 from cyme.models.task_events import TaskEvent, Usage
 from cyme.models.task_events import TaskEventKind as Kind
 from cyme.monitoring.accounts.parents import Origin
-from cyme.monitoring.accounts.record import ErrorRecord
+from cyme.monitoring.accounts.record import Accounts
 from cyme.monitoring.accounts.work import total_work
 from cyme.monitoring.accounts.work_counter import WorkCounter
 from cyme.monitoring.performance.runs import Series
@@ -14,7 +14,7 @@ from cyme.monitoring.recent_tasks import RecentTasks
 
 class Shop:
     def __init__(self):
-        self.record = ErrorRecord()
+        self.record = Accounts()
         self.now = 1000.0
         self._counter = WorkCounter(self.record)
         self._recents = RecentTasks()

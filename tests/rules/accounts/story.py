@@ -3,7 +3,7 @@
 from itertools import count
 
 from cyme.monitoring.accounts.comparison import compare
-from cyme.monitoring.accounts.record import Ending, ErrorRecord
+from cyme.monitoring.accounts.record import Accounts, Ending
 from cyme.monitoring.accounts.samples import Sides
 from cyme.monitoring.performance.runs import Series
 
@@ -19,7 +19,7 @@ EXCEPTIONS = {
 
 class Story:
     def __init__(self):
-        self.record, self.now, self._ids = ErrorRecord(), 1000.0, count()
+        self.record, self.now, self._ids = Accounts(), 1000.0, count()
 
     def old(self, pattern, *, every_s=1.0, release=0, name="pay", uuid=None, **more):
         for letter in pattern:

@@ -51,7 +51,7 @@ def test_successes_count_the_same_together_as_one_by_one(name, uuids):
 
 
 def test_the_counts_of_groups_add_up_and_stay_bounded():
-    errors, series = record.ErrorRecord(), Series("shop", "pay", 0)
+    errors, series = record.Accounts(), Series("shop", "pay", 0)
     for second in range(2 * PERIODS_MAX):
         for group in ("mail", "reports"):
             errors.take(record.Ending(series, "a", exception="KeyError()", group=group), second)

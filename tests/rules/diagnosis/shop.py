@@ -16,7 +16,7 @@ from cyme.models.broker import REDIS
 from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.monitoring.accounts.endings import ENDINGS, ending_of_event
-from cyme.monitoring.accounts.record import ErrorRecord
+from cyme.monitoring.accounts.record import Accounts
 from cyme.monitoring.missing_periods import Drops, Reason, Span
 from cyme.monitoring.queue_history import QueueHistory
 from cyme.monitoring.seen_workers import per_minute, workers_seen
@@ -58,7 +58,7 @@ class Shop:
         self.now, self.queue, self.flows, self.looks = BEGIN, deque(), {}, []
         self._ledger, self._history, self._backlog = TaskLedger(), QueueHistory(), Backlog()
         self._ledger.missed_at = BEGIN
-        self._errors = ErrorRecord()
+        self._errors = Accounts()
         self._open, self._ids, self._taken = OpenFindings(), count(), 0
         self.schedules, self._other_queues = {}, ()
         self.drops, self._dropped = None, Drops()  # a function that chooses the tasks to drop

@@ -25,7 +25,7 @@ from cyme.models.stacks import StackFrame, Thread
 from cyme.models.task_events import EXPIRED, Follower, TaskEvent, TaskEventKind
 from cyme.monitoring import outcomes
 from cyme.monitoring.accounts.endings import ENDINGS, ending_of_event
-from cyme.monitoring.accounts.record import ErrorRecord
+from cyme.monitoring.accounts.record import Accounts
 from cyme.monitoring.baselines import DAY_S
 from cyme.monitoring.reserved import reserved_by_queue
 from cyme.monitoring.task_charts import NameFigures
@@ -42,7 +42,7 @@ class Broker:
 
     def __init__(self):
         self.ledger, self.now, self._ids = TaskLedger(), NOW, count()
-        self.errors, self.release = ErrorRecord(), 0
+        self.errors, self.release = Accounts(), 0
 
     def add_event(self, kind, uuid=None, name="mail", after_s=0.1, on="w1", **more):
         self.now += after_s

@@ -8,7 +8,7 @@ from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.findings import Cause
 from cyme.features.diagnosis.rules.inputs import NameFacts, Rollout
 from cyme.models.task_events import EXPIRED, TaskEventKind
-from cyme.monitoring.accounts.record import NameRecord
+from cyme.monitoring.accounts.record import Account
 from cyme.monitoring.accounts.work import Sends, Work
 from cyme.monitoring.outcomes import REVOKED_MAX, NameOutcomes
 from cyme.monitoring.recent_tasks import SeenTask
@@ -32,7 +32,7 @@ class Shop:
         for _ in range(int(seconds / every_s)):
             self.now += every_s
             for name, each in work.items():
-                record = self.records.setdefault(name, NameRecord("shop", name, queues={"orders"}))
+                record = self.records.setdefault(name, Account("shop", name, queues={"orders"}))
                 [period] = record.counters(self.now, 0, "")
                 period.work.add(each)
                 period.succeeded += each.done

@@ -9,7 +9,7 @@ from cyme.features.releases.rules.verdicts import AppVerdicts
 from cyme.models.records.merging import merged
 from cyme.models.releases import has_gone_wrong, verdict_of
 from cyme.models.releases.groups import histories_of
-from cyme.monitoring.accounts.record import Ending, ErrorRecord
+from cyme.monitoring.accounts.record import Accounts, Ending
 from cyme.monitoring.accounts.samples import Sides
 from cyme.monitoring.accounts.storage import decoded, encoded
 from cyme.monitoring.performance.runs import Series
@@ -141,7 +141,7 @@ def test_a_group_compares_with_what_it_has_kept_itself():
 @pytest.fixture
 def errors():
     """The task pay succeeds on release 5, and then fails on release 3 on the worker b."""
-    errors = ErrorRecord()
+    errors = Accounts()
     for second in range(60):
         errors.take(Ending(Series("shop", "pay", 5), f"a{second}", "old", "celery"), second)
         errors.take(Ending(Series("shop", "mail", 5), f"b{second}", "old", "mail"), second)
@@ -188,7 +188,7 @@ def shared_task(*, mail, busy):
 
     The group mail runs the task once a second, and the group busy 30 times.
     """
-    errors = ErrorRecord()
+    errors = Accounts()
     for second in range(240):
         for group, times, (release, before, after) in (("mail", 1, mail), ("busy", 30, busy)):
             series = Series("shop", "pay", release if second >= 200 else 1)
@@ -234,7 +234,7 @@ def test_groups_that_share_a_task_are_judged_apart(name):
 
 
 def test_an_error_from_before_the_first_answer_of_a_worker_counts_for_its_group():
-    errors = ErrorRecord()
+    errors = Accounts()
     errors.take(Ending(Series("shop", "pay", 1), "a", "old", group="mail"), 0)
     errors.take(Ending(Series("shop", "pay", 2), "b", "new", "", "NameError('x')"), 100)
     errors.take(Ending(Series("shop", "pay", 2), "c", "new", group="mail"), 101)

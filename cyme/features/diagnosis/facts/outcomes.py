@@ -26,13 +26,13 @@ from cyme.features.diagnosis.rules.seen import self_sent, unrun
 from cyme.features.limits.use_cases import AppLimits
 from cyme.features.schedules.application_runs import ApplicationRuns
 from cyme.features.schedules.rules.timetable import last_due, recurrence, run_id
-from cyme.features.tasks.accounts import ErrorReports
+from cyme.features.tasks.accounts import AccountReports
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.models import releases
 from cyme.models.application import Application
 from cyme.models.records import Release, Schedule
 from cyme.monitoring.accounts.change_points import fails_now_and_then
-from cyme.monitoring.accounts.record import NameRecord
+from cyme.monitoring.accounts.record import Account
 from cyme.monitoring.accounts.samples import Sides
 from cyme.monitoring.outcomes import Outcomes
 from cyme.monitoring.performance.worker_releases import rejected, withdrawn
@@ -60,7 +60,7 @@ class OutcomeFactFinder(UseCases):
     _limits: AppLimits
     _task_reports: TaskReports
     _telemetry: TaskMonitor
-    _error_reports: ErrorReports
+    _account_reports: AccountReports
 
     def names(
         self, asked: Asked, outcomes: Outcomes, apps: Collection[str], tasks: Collection[SeenTask]
@@ -100,7 +100,7 @@ class OutcomeFactFinder(UseCases):
 
     def with_work(self, facts: Facts, cancelled: Container[str]) -> Facts:
         """Add the work of the apps, and what operators have done that may explain a change."""
-        records: dict[str, list[NameRecord]] = {each.app: [] for each in facts.names if each.app}
+        records: dict[str, list[Account]] = {each.app: [] for each in facts.names if each.app}
         for record in self._telemetry.errors:
             if record.app in records and record.periods:
                 records[record.app].append(record)
@@ -136,7 +136,7 @@ class OutcomeFactFinder(UseCases):
         if outcomes.began_at is not None and not outcomes.is_extended:
             end = int(outcomes.began_at // MINUTE_S)
             figures, _ = self._task_reports.period(Minutes(end - USUAL_MINUTES, end, USUAL_MINUTES))
-            self._error_reports.take_over(apps)
+            self._account_reports.take_over(apps)
             if not outcomes.is_extended:  # another diagnosis may have been faster
                 outcomes.extend(each for each in figures.names if each.app in {"", *apps})
 

@@ -22,7 +22,7 @@ from cyme.models.inspection import HeldTask, Holding, StrayQueue, WorkerAnswer
 from cyme.models.running_workers import RunningWorker
 from cyme.models.status import InstanceState
 from cyme.models.task_events import Follower
-from cyme.monitoring.accounts.record import NameRecord
+from cyme.monitoring.accounts.record import Account
 from cyme.monitoring.accounts.samples import Sides
 from cyme.monitoring.missing_periods import Outage, Span
 from cyme.monitoring.outcomes import NameOutcomes
@@ -313,7 +313,7 @@ class NameFacts:
     received: int = 0
     self_sent: int = 0
     repeated: int = 0
-    errors: NameRecord = field(default_factory=lambda: NameRecord("", ""))
+    errors: Account = field(default_factory=lambda: Account("", ""))
     workers: Mapping[str, str] = field(default_factory=dict)
     deployed: Sides | None = None
     withdrawn: frozenset[int] = frozenset()
@@ -584,7 +584,7 @@ class Facts:
     due_steps: tuple[DueStep, ...] = ()
     periodic: frozenset[str] = frozenset()
     switched_off: frozenset[str] = frozenset()
-    records: Mapping[str, Sequence[NameRecord]] = field(default_factory=dict)
+    records: Mapping[str, Sequence[Account]] = field(default_factory=dict)
     rollouts: Mapping[str, Sequence[Rollout]] = field(default_factory=dict)
     timed: Mapping[str, float] = field(default_factory=dict)
     piles: Mapping[str, Pile] = field(default_factory=dict)

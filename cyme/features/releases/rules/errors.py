@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from cyme.features.releases.rules import work
 from cyme.features.releases.rules.work import WorkVerdict
 from cyme.monitoring.accounts.comparison import Severity, compare
-from cyme.monitoring.accounts.record import NameRecord
+from cyme.monitoring.accounts.record import Account
 from cyme.monitoring.accounts.samples import Sides
 
 
@@ -40,7 +40,7 @@ class ErrorVerdict:
 UNKNOWN = ErrorVerdict(doubts=("Cyme could not read the errors of the tasks",), is_open=True)
 
 
-def judged(records: Sequence[NameRecord], sides: Sides, now: float) -> ErrorVerdict:
+def judged(records: Sequence[Account], sides: Sides, now: float) -> ErrorVerdict:
     results = compare(records, sides, now)
     title = sides.title or sides.release
 
@@ -62,11 +62,11 @@ def judged(records: Sequence[NameRecord], sides: Sides, now: float) -> ErrorVerd
     )
 
 
-def _is_unseen(record: NameRecord, sides: Sides) -> bool:
+def _is_unseen(record: Account, sides: Sides) -> bool:
     ran_before = any(each.succeeded for each in sides.old(record))
     return ran_before and not any(each.runs or each.work.ignored for each in sides.new(record))
 
 
-def _has_succeeded(record: NameRecord, sides: Sides) -> bool:
+def _has_succeeded(record: Account, sides: Sides) -> bool:
     periods = (each for each in sides.new(record) if each.first_at >= sides.since)
     return any(each.succeeded or each.work.ignored for each in periods)

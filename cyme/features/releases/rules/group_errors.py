@@ -22,7 +22,7 @@ from cyme.models.releases.groups import GroupRelease, named_in
 from cyme.monitoring.accounts.evidence import SUGGESTIVE, has_changed
 from cyme.monitoring.accounts.periods import Period
 from cyme.monitoring.accounts.precedents import count_of
-from cyme.monitoring.accounts.record import NameRecord
+from cyme.monitoring.accounts.record import Account
 from cyme.monitoring.accounts.samples import Sides
 from cyme.monitoring.accounts.work import total_work
 from cyme.monitoring.performance.worker_releases import rejected
@@ -71,7 +71,7 @@ def earlier_code(
 
 
 def judged_in_group(
-    records: Sequence[NameRecord], runs: GroupRuns, sides: Sides, now: float
+    records: Sequence[Account], runs: GroupRuns, sides: Sides, now: float
 ) -> ErrorVerdict:
     narrowed = [_narrowed(each, runs) for each in records]
     verdict = judged(narrowed, replace(sides, release=_NEW, rejected=()), now)
@@ -80,7 +80,7 @@ def judged_in_group(
     return replace(verdict, unseen=tuple(name for name in verdict.unseen if name in own))
 
 
-def _narrowed(record: NameRecord, runs: GroupRuns) -> NameRecord:
+def _narrowed(record: Account, runs: GroupRuns) -> Account:
     earlier = [each for each in record.periods if each.release in runs.earlier]
     new = [it for it in record.periods if it.release in runs.new and it.last_at >= runs.since]
     alike = dict.fromkeys(_groups_in(earlier) - _unlike(earlier, runs.group), record.kinds.keys())
@@ -89,7 +89,7 @@ def _narrowed(record: NameRecord, runs: GroupRuns) -> NameRecord:
         *_on_side(new, _NEW, _own_kinds(record, new, runs), work_of={runs.group}),
     ]
     periods.sort(key=lambda each: each.first_at)
-    return NameRecord(record.app, record.name, periods, record.kinds)
+    return Account(record.app, record.name, periods, record.kinds)
 
 
 def _earlier_side(
@@ -144,7 +144,7 @@ def _differ(one: Period, other: Period) -> bool:
 
 
 def _own_kinds(
-    record: NameRecord, new: Sequence[Period], runs: GroupRuns
+    record: Account, new: Sequence[Period], runs: GroupRuns
 ) -> dict[str, Collection[str]]:
     """Return the kinds that count for the new code: in the group, and in the runs without one."""
     raised = _raised(record, runs)
@@ -157,7 +157,7 @@ def _own_kinds(
     return kinds
 
 
-def _raised(record: NameRecord, runs: GroupRuns) -> Collection[str]:
+def _raised(record: Account, runs: GroupRuns) -> Collection[str]:
     """Return the kinds of error that the group's new workers have raised."""
     raised = {
         key

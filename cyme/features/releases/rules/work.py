@@ -19,7 +19,7 @@ from typing import Final, NamedTuple
 from cyme.monitoring.accounts import work_changes
 from cyme.monitoring.accounts.evidence import STRONG, SUGGESTIVE
 from cyme.monitoring.accounts.periods import Period
-from cyme.monitoring.accounts.record import NameRecord
+from cyme.monitoring.accounts.record import Account
 from cyme.monitoring.accounts.samples import Sides
 from cyme.monitoring.accounts.work import Discard, Work, total_work
 from cyme.monitoring.accounts.work_changes import Shift
@@ -65,7 +65,7 @@ class WorkVerdict:
                 yield f"{each.text}, unless they still wait in a queue" if may_wait else each.text
 
 
-def judged(records: Sequence[NameRecord], sides: Sides, now: float) -> WorkVerdict:
+def judged(records: Sequence[Account], sides: Sides, now: float) -> WorkVerdict:
     tasks = (_task(each, sides, now) for each in records if each.name)
     return WorkVerdict(tuple(change for task in tasks if task for change in task.changes()))
 
@@ -138,7 +138,7 @@ class _Task(NamedTuple):
         return WorkChange(text=f"{self.name} {words}", is_certain=_is_certain(shift))
 
 
-def _task(record: NameRecord, sides: Sides, now: float) -> _Task | None:
+def _task(record: Account, sides: Sides, now: float) -> _Task | None:
     new = [each for each in sides.new(record) if each.first_at >= sides.since]
     if not new:
         return None

@@ -35,7 +35,7 @@ from cyme.features.diagnosis.rules.work.lost_work import (
 from cyme.monitoring.accounts.arrivals import Arrivals, last_arrival_at
 from cyme.monitoring.accounts.evidence import DECISIVE, Count, has_stopped
 from cyme.monitoring.accounts.periods import FINE_PERIODS, Period
-from cyme.monitoring.accounts.record import NameRecord
+from cyme.monitoring.accounts.record import Account
 from cyme.monitoring.accounts.share_changes import LATEST_PERIODS, ShareChange, higher_share
 from cyme.monitoring.accounts.work import Work
 from cyme.monitoring.baselines import DAY_S, FACTOR
@@ -70,7 +70,7 @@ class _App:
     """The tasks of one app, also those in queues that the question is not about."""
 
     facts: Facts
-    records: Sequence[NameRecord]
+    records: Sequence[Account]
 
     @property
     def heard_since(self) -> float:
@@ -81,8 +81,8 @@ class _App:
         return {each.queue.name: each for each in cases_of(self.facts)}
 
     @cached_property
-    def parents(self) -> Mapping[str, Sequence[NameRecord]]:
-        parents: dict[str, list[NameRecord]] = {}
+    def parents(self) -> Mapping[str, Sequence[Account]]:
+        parents: dict[str, list[Account]] = {}
         for record in self.records:
             for child in {name for each in record.periods for name in each.work.sent}:
                 parents.setdefault(child, []).append(record)
@@ -95,7 +95,7 @@ class _App:
         busiest = nlargest(NEIGHBOURS_MAX, untimed, key=self._activity)
         return {each.name: Arrivals.of(each) for each in busiest}
 
-    def controls(self, record: NameRecord) -> Mapping[str, Arrivals]:
+    def controls(self, record: Account) -> Mapping[str, Arrivals]:
         """Return the tasks whose arrivals show whether those of a name should go on."""
         if not self._follows(record):
             return self.neighbours
@@ -103,16 +103,16 @@ class _App:
         working = (it for it in parents if any(p.succeeded for p in it.periods[-LATEST_PERIODS:]))
         return {each.name: Arrivals.of(each) for each in working}
 
-    def _follows(self, record: NameRecord) -> bool:
+    def _follows(self, record: Account) -> bool:
         sent = sum(_sent(record.name, each.periods) for each in self.parents.get(record.name, ()))
         return sent > 0 and 2 * sent >= sum(each.work.arrived for each in record.periods)
 
-    def polls(self, record: NameRecord) -> bool:
+    def polls(self, record: Account) -> bool:
         """Return whether a task runs on when there is no work for it to send."""
         sends_itself = any(each is record for each in self.parents.get(record.name, ()))
         return sends_itself or self.is_timed(record.name)
 
-    def _activity(self, record: NameRecord) -> float:
+    def _activity(self, record: Account) -> float:
         """Return the recent periods per second. Unlike a count of tasks, that favours no batch."""
         latest = record.periods[-FINE_PERIODS:]
         return len(latest) / max(LATELY_S, self.facts.age(latest[0].first_at))
@@ -185,7 +185,7 @@ def _with_unnamed_revokes(app: _App, name: NameFacts, lost: LostWork) -> LostWor
 # --- the parent goes on --------------------------------------------------------------------------
 
 
-def _unsent(app: _App, name: NameFacts, parent: NameRecord) -> LostWork | None:
+def _unsent(app: _App, name: NameFacts, parent: Account) -> LostWork | None:
     facts = app.facts
     if parent.name == name.name or facts.age(parent.last_at) >= LATELY_S:
         return None
@@ -228,9 +228,7 @@ def _runs_without(child: str, work: Work) -> Count:
     return Count(work.done - senders, work.done)
 
 
-def _unsent_finding(
-    facts: Facts, name: NameFacts, parent: NameRecord, change: ShareChange
-) -> Finding:
+def _unsent_finding(facts: Facts, name: NameFacts, parent: Account, change: ShareChange) -> Finding:
     senders = change.count.complement
     share = f"{senders.rate:.0%}" if senders.hits else "none"
     finding = _finding(
