@@ -117,7 +117,8 @@ def main() -> None:
             while b"event: hello" not in (received := connection.recv(65536)):
                 assert received, "The stream ended before it began."
     print("ready", flush=True)
-    over, ms = Event(), list[float]()
+    over = Event()
+    ms = list[float]()
     if follows:
         work = [gevent.spawn(_follow, each, ms) for each in made]
     else:

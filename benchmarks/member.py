@@ -37,7 +37,8 @@ RUNNING = InstanceStatus(state=InstanceState.RUNNING, reason="it answers", pids=
 
 def started(cluster: str, boot: int, instances: int, name: str) -> Driver:
     """Start the cluster component of a branch."""
-    here, nonce = BranchId(name), f"{name}.{boot}"
+    here = BranchId(name)
+    nonce = f"{name}.{boot}"
     links = ZmqLinks("127.0.0.1", 0, secret=cluster.encode(), cluster=cluster)
     links.open()
     profile = Profile(calls_at=links.calls_at, heartbeats_at=links.heartbeats_at, nonce=nonce)

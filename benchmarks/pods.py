@@ -51,7 +51,8 @@ class Pods:
         app = Celery(broker=url)
         self._real = {command: _real_reply(app, command) for command in QUESTIONS}
         app.control.shutdown()
-        self._fleet, self._departed = Fleet(live=0), 0
+        self._fleet = Fleet(live=0)
+        self._departed = 0
         self._beats = count()
         self._began_at = {"live": time.time()}  # by release
         self._beaten_until = time.monotonic()
@@ -95,8 +96,11 @@ class Pods:
 
     def _depart(self, number: int) -> None:
         """Play the life of a worker: it runs one step of a workflow, and shuts down."""
-        fleet, node, uuid = self._fleet, f"celery@pod-{number}", str(uuid4())
-        name, root = self._names[number % fleet.names], f"root-{number // 4}"
+        fleet = self._fleet
+        node = f"celery@pod-{number}"
+        uuid = str(uuid4())
+        name = self._names[number % fleet.names]
+        root = f"root-{number // 4}"
         self._beat(node, "online", release=f"v{number * fleet.releases // fleet.departed}")
         queue = f"queue{number % fleet.queues}"
         self._send(f"gen1@web-{number}", "task-sent", uuid=uuid, name=name, queue=queue)
@@ -129,7 +133,8 @@ class Pods:
     def _answer(self, command: dict[str, Any], _message: object) -> None:
         if not (to := command.get("reply_to")):
             return
-        asked, ticket = set(command["destination"] or ()), command["ticket"]
+        asked = set(command["destination"] or ())
+        ticket = command["ticket"]
         with self._together():
             for number in range(self._fleet.live):
                 if (node := self._node(number)) in asked or not asked:

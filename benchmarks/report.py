@@ -51,7 +51,8 @@ def quantile(samples: Sequence[float], q: float) -> float:
     """Return a quantile, 0 for the least to 1 for the greatest, interpolated as numpy does."""
     ordered = sorted(samples)
     below, part = divmod(q * (len(ordered) - 1), 1.0)
-    low, high = ordered[int(below)], ordered[min(int(below) + 1, len(ordered) - 1)]
+    low = ordered[int(below)]
+    high = ordered[min(int(below) + 1, len(ordered) - 1)]
     return low + (high - low) * part
 
 

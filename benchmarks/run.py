@@ -178,7 +178,8 @@ class Run:
 
     def restart_all(self, *ids: str) -> dict[str, Branch]:
         """Start branches again that were killed, and return them when they know all others."""
-        processes, state = {id_: self._start_branch(id_) for id_ in ids}, self.directory / "state"
+        processes = {id_: self._start_branch(id_) for id_ in ids}
+        state = self.directory / "state"
         pids = {process.pid for process in processes.values()}
         self.wait_until(lambda: pids <= {each.pid for each in running(state)}, "they run")
         clients = {each.pid: Client(str(each.url), token=each.token) for each in running(state)}

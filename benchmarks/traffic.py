@@ -29,7 +29,9 @@ def evenly(per_s: float, run_s: float = 0.0) -> Traffic:
 @contextmanager
 def sending(traffic: Traffic, send: Callable[[int, float], object]) -> Iterator[list[int]]:
     """Call ``send`` with each task's number and duration within a block; yield the sent numbers."""
-    is_over, turn, began = Event(), Lock(), time.monotonic()
+    is_over = Event()
+    turn = Lock()
+    began = time.monotonic()
     tasks = enumerate((job.at_s, task.run_s) for job in traffic.jobs() for task in job.tasks)
     sent: list[int] = []
 

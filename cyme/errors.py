@@ -282,7 +282,8 @@ class BrokerUnavailable(Unavailable):
     ) -> None:
         super().__init__(detail, retry_after_s)
         if reason:
-            self.reason, self.kind = reason, kind
+            self.reason = reason
+            self.kind = kind
 
 
 def still_loading(what: str) -> BrokerUnavailable:

@@ -39,7 +39,9 @@ class Broker(ABC):
     process: psutil.Popen
 
     def __init__(self, run: Run, setup: Setup, name: str = "broker") -> None:
-        self._run, self._setup, self._name = run, setup, name
+        self._run = run
+        self._setup = setup
+        self._name = name
         self._data = run.directory / name
         self._reservations: list[socket.socket] = []
         self._before_restart = Counter[str]()
@@ -273,11 +275,13 @@ class _Frames:
 
     def __init__(self, on_method: Callable[[], None]) -> None:
         self._on_method = on_method
-        self._rest, self._offset = b"", len(self._GREETING)
+        self._rest = b""
+        self._offset = len(self._GREETING)
         self.has_heartbeat = False
 
     def read(self, chunk: bytes) -> None:
-        data, offset = self._rest + chunk, self._offset
+        data = self._rest + chunk
+        offset = self._offset
         while offset + self._HEAD.size <= len(data):
             kind, _, size = self._HEAD.unpack_from(data, offset)
             if kind == self._METHOD_FRAME:
@@ -285,4 +289,5 @@ class _Frames:
             if tune_ok := self._TUNE_OK.match(data, offset):
                 self.has_heartbeat = any(tune_ok[1])
             offset += self._HEAD.size + size + 1
-        self._rest, self._offset = data[offset:], max(0, offset - len(data))
+        self._rest = data[offset:]
+        self._offset = max(0, offset - len(data))

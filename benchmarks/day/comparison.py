@@ -15,8 +15,10 @@ from benchmarks.day.side import Outcome
 from benchmarks.report import number, quantile
 from cyme.testing.days import Setup
 
-WAITING, DONE = "waiting p99, s", "all done, s"
-IDLE_COMMANDS, IDLE_WRITES = "idle commands a minute", "idle MB written a minute"
+WAITING = "waiting p99, s"
+DONE = "all done, s"
+IDLE_COMMANDS = "idle commands a minute"
+IDLE_WRITES = "idle MB written a minute"
 NEIGHBOURS = "share of the plain neighbours"
 #: Cyme's figure may be plain Celery's times a factor, plus a margin.
 BARS = {
@@ -51,7 +53,8 @@ class Round:
 
 
 def compare(setup: Setup, cyme: Outcome, plain: Outcome) -> Round:
-    ours, theirs = cyme.ledger, plain.ledger
+    ours = cyme.ledger
+    theirs = plain.ledger
     comparable = _undisturbed(ours, setup) & _undisturbed(theirs, setup)
     ran_once = [
         key for key, each in theirs.attempts.items() if len(each.started) == len(each.ended) == 1
@@ -140,7 +143,8 @@ def _undisturbed(ledger: Ledger, setup: Setup) -> set[str]:
 
 
 def _figures(ledger: Ledger, comparable: set[str], setup: Setup) -> dict[str, float]:
-    attempts, timed = ledger.attempts.values(), [ledger.attempts[key] for key in comparable]
+    attempts = ledger.attempts.values()
+    timed = [ledger.attempts[key] for key in comparable]
     waits_s = [each.wait_s for each in timed] or [0.0]
     figures = {
         "runs": sum(len(each.started) for each in attempts),

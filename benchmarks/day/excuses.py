@@ -23,7 +23,8 @@ def may_be_lost(attempt: Attempt, ledger: Ledger, setup: Setup) -> bool:
 
 
 def _explains_loss(incident: Incident, attempt: Attempt, setup: Setup) -> bool:
-    kind, sent_at = incident.fault.kind, attempt.sent_at
+    kind = incident.fault.kind
+    sent_at = attempt.sent_at
     if sent_at is None:
         return False
     # A task writes its last line before its worker sends the retry or the next stage.

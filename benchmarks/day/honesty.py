@@ -14,7 +14,8 @@ from cyme.testing.days import Setup
 #: A task that has waited so much longer than under plain Celery is not taken.
 UNTAKEN_S = 10.0
 #: A task that has waited so long explains a finding, for as long as a finding may outlast it.
-BACKLOG_S, AFTERMATH_S = 2.0, 60.0
+BACKLOG_S = 2.0
+AFTERMATH_S = 60.0
 _OF_A_BACKLOG = {"slots-busy", "falling-behind", "prefetch-full", "task-floods", "tasks-held"}
 
 

@@ -8,7 +8,8 @@ from typing import Any
 from cyme.testing.days import Setup
 
 #: The user of the workers, if they may not do everything.
-USER, PASSWORD = "shop", "made-up"
+USER = "shop"
+PASSWORD = "made-up"
 DEAD_LETTERS = "dead-letters"
 
 #: Hosts of Redis keep these for themselves.

@@ -99,10 +99,12 @@ class Ledger:
         for stage in job.stages:
             last_attempts = []
             for task in stage:
-                after, delay_s = stage_before, 0.0 if stage_before else job.countdown_s
+                after = stage_before
+                delay_s = 0.0 if stage_before else job.countdown_s
                 for number in range(len(task.attempts)):
                     attempt = self.attempts[f"{task.id}/{number}"] = Attempt(task, delay_s, after)
-                    after, delay_s = [attempt], task.kind.retry_delay_s
+                    after = [attempt]
+                    delay_s = task.kind.retry_delay_s
                 last_attempts += after
             if any(task.attempts[-1] for task in stage):
                 return

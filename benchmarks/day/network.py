@@ -13,7 +13,8 @@ from typing import Protocol
 
 CHUNK_BYTES = 256 * 1024
 #: A long way holds more than a short one.
-CHUNKS_IN_FLIGHT_MIN, CHUNKS_IN_FLIGHT_PER_S = 16, 6400
+CHUNKS_IN_FLIGHT_MIN = 16
+CHUNKS_IN_FLIGHT_PER_S = 6400
 #: Linux sizes the buffers of a socket by its packets. With the large ones of loopback, a client
 #: could send megabytes to a broker that has stopped reading.
 ETHERNET_SEGMENT_BYTES = 1460
@@ -52,7 +53,9 @@ class Proxy:
     def __init__(
         self, ports: Sequence[int], round_trip_s: float, new_tap: Callable[[], Tap] | None = None
     ) -> None:
-        self._ports, self._delay_s, self._new_tap = ports, round_trip_s / 2, new_tap
+        self._ports = ports
+        self._delay_s = round_trip_s / 2
+        self._new_tap = new_tap
         self.clients: dict[socket.socket, _Use] = {}
 
     def start(self) -> int:

@@ -27,7 +27,8 @@ def python_with(celery: str, own: Path) -> Path:
     """Return an interpreter that has a version of Celery, preferably that of the checkout."""
     if metadata.version("celery").startswith(f"{celery}."):
         return own
-    base, packages = Path(sys.executable).resolve(), (*CELERY_PACKAGES[celery], "gevent")
+    base = Path(sys.executable).resolve()
+    packages = (*CELERY_PACKAGES[celery], "gevent")
     return cached_python(f"celery-{celery}", base, partial(create_venv, base), packages)
 
 

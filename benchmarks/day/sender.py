@@ -18,7 +18,8 @@ class Sender:
     """Sends no job twice, so a second run is never its doing."""
 
     def __init__(self, app: celery.Celery, ledger: Path) -> None:
-        self._app, self._ledger = app, ledger
+        self._app = app
+        self._ledger = ledger
         self._producer: Any = None
 
     def connect(self) -> None:
@@ -47,7 +48,8 @@ class Sender:
             self._write("sent", job)
 
     def _signature(self, task: Task) -> Any:
-        kind, errors = task.kind, [each.exception if each else "" for each in task.attempts]
+        kind = task.kind
+        errors = [each.exception if each else "" for each in task.attempts]
         ballast = "x" * kind.size_bytes
         if kind.text and kind.text.place == "arguments":
             ballast = chr(kind.text.code_point) * kind.text.length + ballast

@@ -45,7 +45,8 @@ def create(directory: Path) -> Celery:
     def work(
         task: Any, task_id: str, run_s: float, errors: list[str], delay_s: float, _ballast: str
     ) -> str | None:
-        attempt, node = task.request.retries, task.request.hostname
+        attempt = task.request.retries
+        node = task.request.hostname
         write("started", task_id, attempt, node)
         while task.name in described.get("backlogs", ()) and (directory / LOCK).exists():
             time.sleep(0.05)

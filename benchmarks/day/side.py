@@ -30,7 +30,8 @@ SAMPLE_PERIOD_S = 0.5
 START_TIMEOUT_S = 120.0
 #: A side gives up on its missing tasks after so long without progress. Cyme's side waits longer if
 #: no fault explains them, because each would count as lost.
-PATIENCE_S, LONG_PATIENCE_S = 8.0, 30.0
+PATIENCE_S = 8.0
+LONG_PATIENCE_S = 30.0
 #: The last acknowledgements and events are not part of the idle time.
 AFTERMATH_S = 2.0
 #: Somebody asks ``cyme why`` so often while the tasks run.
@@ -48,11 +49,14 @@ class Outcome:
 
 class Side:
     def __init__(self, run: Run, day: Day, *, is_managed: bool) -> None:
-        self._run, self._day, self._is_managed = run, day, is_managed
+        self._run = run
+        self._day = day
+        self._is_managed = is_managed
         self._broker = (RabbitMQ if day.setup.is_amqp else Redis)(run, day.setup)
         managed = day.setup.managed_workers if is_managed else 0
         self._workers = Workers(run, day.setup, managed)
-        self._path, self._read_bytes = run.directory / "ledger", 0
+        self._path = run.directory / "ledger"
+        self._read_bytes = 0
         self._sent_until_s = 0.0
 
     def prepare(self) -> None:
@@ -78,10 +82,13 @@ class Side:
         self._ledger.began_at = began_at
         self._sleep_until(-1.0)
         self._broker.peaks.clear()
-        before, before_s = self._broker.sample(), self._workers.processor_s()
+        before = self._broker.sample()
+        before_s = self._workers.processor_s()
         actors = [_in_thread(partial(self._cause, each)) for each in self._day.faults]
         actors.append(_in_thread(self._send_jobs))
-        client, account, is_done = self._workers.client, Account(), Event()
+        client = self._workers.client
+        account = Account()
+        is_done = Event()
         asker = _in_thread(partial(_keep_asking, client, account, is_done)) if client else None
         self._watch(lambda: all(map(Future.done, actors)), self._day.traffic.length_s + TIMEOUT_S)
         for actor in actors:
@@ -91,8 +98,10 @@ class Side:
         if asker:
             asker.result(TIMEOUT_S)
         time.sleep(AFTERMATH_S)
-        after_s, after = self._workers.processor_s(), self._broker.sample()
-        busy, peaks = after - before, self._broker.peaks
+        after_s = self._workers.processor_s()
+        after = self._broker.sample()
+        busy = after - before
+        peaks = self._broker.peaks
         usage = {
             **{f"processor of the {role}, s": after_s[role] - before_s[role] for role in after_s},
             "commands": busy["commands"],

@@ -21,7 +21,8 @@ class Workers:
     """Cyme runs or attaches the first ``managed`` workers. Plain commands restart when they end."""
 
     def __init__(self, run: Run, setup: Setup, managed: int) -> None:
-        self._run, self._setup = run, setup
+        self._run = run
+        self._setup = setup
         self._names = [worker_name(number) for number in range(setup.workers)]
         self._managed = [] if setup.is_attached else self._names[:managed]
         self._attached = self._names[:managed] if setup.is_attached else []

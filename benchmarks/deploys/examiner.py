@@ -48,7 +48,8 @@ def timetable(seed: int, length_s: float, good: int, broken: int) -> Iterator[tu
 
 class Examiner:
     def __init__(self, site: Site, tell: Callable[[str], object]) -> None:
-        self._site, self._tell = site, tell
+        self._site = site
+        self._tell = tell
         self._numbers = count(1)
         self._broken: list[_Broken] = []
         self._seen_alerts: set[str] = set()
@@ -56,7 +57,8 @@ class Examiner:
         self.false_alarms = 0
 
     def deploy(self, change: Change) -> None:
-        began_at, defect = time.time(), defect_of(change, self._site.day, len(self.deploys) + 1)
+        began_at = time.time()
+        defect = defect_of(change, self._site.day, len(self.deploys) + 1)
         code, deploy = self._release(change, defect)
         if defect and not deploy.is_back:
             deploy = replace(deploy, is_named_later=self._follow(code, defect))
@@ -67,7 +69,8 @@ class Examiner:
         self._tell(f"{deploy.wrong or 'right'}: {deploy}")
 
     def _release(self, change: Change, defect: Defect | None, *waived: str) -> tuple[Path, Deploy]:
-        site, number = self._site, next(self._numbers)
+        site = self._site
+        number = next(self._numbers)
         code = site.write_code(number, defect)
         status, lines = site.deploy(code, *(["--skip-comparison"] if waived else []))
         self._tell("\n    | ".join([f"  cyme deploy exits with {status}", *lines[-LAST_LINES:]]))
@@ -117,7 +120,8 @@ class Examiner:
                 self._tell(f"{label}: at {at_s:.0f} s {alert.data['alert']}: {alert.reason}")
 
     def _causes_of(self, alert: Event) -> Iterator[str]:
-        at, is_of_release = alert.at.timestamp(), alert.data["alert"] == AlertKind.RELEASE_FAILED
+        at = alert.at.timestamp()
+        is_of_release = alert.data["alert"] == AlertKind.RELEASE_FAILED
         for defect, began_at, ended_at in reversed(self._broken):
             # Tasks that hang also block their queues.
             is_about_it = is_of_release or defect.task in alert.reason or defect.error is None

@@ -39,7 +39,8 @@ def create(directory: Path, code: Path) -> Celery:
     def work(
         task: Any, task_id: str, run_s: float, errors: list[str], delay_s: float, _ballast: str
     ) -> None:
-        attempt, retries = task.request.retries, len(errors) - 1
+        attempt = task.request.retries
+        retries = len(errors) - 1
         exception = errors[min(attempt, retries)]
         place = described["places"][task.name].get(exception)
         time.sleep(run_s)
@@ -48,8 +49,10 @@ def create(directory: Path, code: Path) -> Celery:
             with (directory / f"{code.name}.runs").open("a") as ledger:
                 ledger.write(f"{time.time()} {is_struck:d}\n")
             if is_struck and defect["error"]:
-                exception, place = defect["error"]["exception"], defect["error"]["place"]
-                retries, delay_s = defect["max_retries"], defect["retry_delay_s"]
+                exception = defect["error"]["exception"]
+                place = defect["error"]["place"]
+                retries = defect["max_retries"]
+                delay_s = defect["retry_delay_s"]
             elif is_struck:
                 time.sleep(HANG_S)
         try:

@@ -32,7 +32,9 @@ from cyme.testing.playing.scene import APP, BRANCH
 
 class Site:
     def __init__(self, run: Run, day: Day, recorder: Recorder) -> None:
-        self._run, self.day, self.recorder = run, day, recorder
+        self._run = run
+        self.day = day
+        self.recorder = recorder
         self._broker = Redis(run, day.setup)
         self._ended = Event()
         self._threads = ThreadPoolExecutor(4)
@@ -42,7 +44,8 @@ class Site:
 
     def start(self) -> None:
         """Begin the day when all workers run."""
-        run, setup = self._run, self.day.setup
+        run = self._run
+        setup = self.day.setup
         self._broker.start()
         run.broker = self._broker.url
         if self.recorder.path:
@@ -95,7 +98,8 @@ class Site:
             raise BenchmarkFailed("The branch has ended.")
         variables = {"CYME_URL": str(branches[0].url), "CYME_TOKEN": str(branches[0].token)}
         command = str(run.python.with_name("cyme")), "deploy", APP, f"workdir={code}", *options
-        process, status = run.spawn(code.name, *command, variables=variables), None
+        process = run.spawn(code.name, *command, variables=variables)
+        status = None
         try:
             status = process.wait(RELEASE_S_MAX)
         except psutil.TimeoutExpired:
@@ -106,7 +110,8 @@ class Site:
         self._actors.append(self._threads.submit(actor, *arguments))
 
     def _application(self) -> dict[str, Any]:
-        setup, kinds = self.day.setup, self.day.traffic.kinds
+        setup = self.day.setup
+        kinds = self.day.traffic.kinds
         results = Redis(self._run, setup, "results")
         results.start()
         steps = list(range(setup.priorities))

@@ -61,7 +61,8 @@ def write(run: Run) -> None:
 
     def commits_per_s() -> float:
         """Commit one row at a time, durably."""
-        began, done = time.monotonic(), 0
+        began = time.monotonic()
+        done = 0
         while time.monotonic() - began < seconds:
             peer.execute("INSERT OR REPLACE INTO queue VALUES (?, ?)", (done % SLOTS, done))
             done += 1
@@ -91,7 +92,8 @@ def forward(run: Run) -> None:
         return median(flood(run, seconds, branch.client.url + ONE + path, method))
 
     for method, path in (("GET", "events/"), ("PUT", "autoscale/?min=1&max={slot}")):
-        there, here = f"forwarded {method}, ms", f"{method} at the owner, ms"
+        there = f"forwarded {method}, ms"
+        here = f"{method} at the owner, ms"
         run.alternate(
             rounds,
             (there, partial(median_ms, other, method, path)),

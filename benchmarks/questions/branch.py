@@ -122,7 +122,8 @@ def _customer(number: int) -> str:
 
 
 def _order(number: int, at: float) -> TaskSighting:
-    order, has_failed = FIRST_ORDER + number, number % 100 == 0
+    order = FIRST_ORDER + number
+    has_failed = number % 100 == 0
     return replace(
         _task(at),
         state="FAILURE" if has_failed else "SUCCESS",
@@ -135,7 +136,8 @@ def _order(number: int, at: float) -> TaskSighting:
 
 
 def _task(at: float) -> TaskSighting:
-    task, worker = random.randrange(40), random.randrange(40)
+    task = random.randrange(40)
+    worker = random.randrange(40)
     has_failed = random.randrange(32) == 0
     return TaskSighting(
         uuid=str(uuid4()),

@@ -86,7 +86,8 @@ def converge(run: Run) -> None:
 
     def seen_s(name: str, state: str) -> list[float]:
         """Return after how long each other member sees one in a state."""
-        began, at = time.monotonic(), dict[str, float]()
+        began = time.monotonic()
+        at = dict[str, float]()
         others = members.keys() - {name}
 
         def all_see() -> bool:

@@ -44,7 +44,8 @@ def _watch(run: Run, fleet: Fleet) -> None:
     if not run.broker:
         raise BenchmarkFailed("Name the broker of the plain workers with --broker.")
     run.spawn("real", run.python, "-m", "celery", "worker", "--concurrency=1")
-    pods, state = run.start("-m", "benchmarks.pods"), run.directory / "state"
+    pods = run.start("-m", "benchmarks.pods")
+    state = run.directory / "state"
     _become(pods, Fleet(heartbeats=1))
     branch = run.start("-m", "cyme.cli", "watch", "--port=0", "--state-dir", state)
     run.wait_until(lambda: running(state), "the branch runs")

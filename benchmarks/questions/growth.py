@@ -59,7 +59,8 @@ def _fleet(run: Run, count: int, workers: int) -> dict[str, list[psutil.Process]
 
 
 def _cyme_s(run: Run, *arguments: str) -> float:
-    began, variables = time.monotonic(), {"CYME_STATE_DIR": str(run.directory / "state")}
+    began = time.monotonic()
+    variables = {"CYME_STATE_DIR": str(run.directory / "state")}
     command = run.start(run.python.with_name("cyme"), *arguments, variables=variables)
     printed, _ = command.communicate(timeout=900)
     if command.returncode:

@@ -90,7 +90,8 @@ def values(run: Run) -> None:
     app.limits.add("early", at_once=1, per="number", total=2)
     app.instances.add("w1", min_concurrency=4, max_concurrency=4, wait_s=120)
     (run.directory / "calls").touch()
-    worker, many = psutil.Process(app.instances.get("w1").pids[0]), run.either(10_000, 2_000)
+    worker = psutil.Process(app.instances.get("w1").pids[0])
+    many = run.either(10_000, 2_000)
 
     def count(kind: str) -> int:
         return (run.directory / "calls").read_text().count(kind)
@@ -110,7 +111,9 @@ def values(run: Run) -> None:
     with Celery(broker=run.broker, set_as_current=False) as celery:
         for figure, numbers in (("with 100 values, ms", 100), ("with many values, ms", many)):
             blocking = park(celery, numbers)
-            goal, before, began_s = count("end") + 100, count("end"), sum(worker.cpu_times()[:2])
+            goal = count("end") + 100
+            before = count("end")
+            began_s = sum(worker.cpu_times()[:2])
             celery.control.revoke(blocking, terminate=True)
             run.wait_until(lambda goal=goal: count("end") >= goal, "100 tasks have run")  # type: ignore[misc]
             spent_s = sum(worker.cpu_times()[:2]) - began_s
@@ -132,7 +135,9 @@ def _send(broker: str, count: int) -> None:
 
 def _ended(run: Run) -> Iterator[int]:
     """Yield how many different tasks have ended, twice a second."""
-    numbers, grew_at, rest = set[str](), time.monotonic(), ""
+    numbers = set[str]()
+    grew_at = time.monotonic()
+    rest = ""
     with (run.directory / "calls").open() as file:
         while time.monotonic() - grew_at < STALLED_S:
             *lines, rest = (rest + file.read()).split("\n")
@@ -148,7 +153,8 @@ def _kill_worker(run: Run, branch: Branch) -> dict[int, float]:
     instances = branch.client.apps.of("calls").instances
     run.wait_until(lambda: {each.state for each in instances.values()} == {"running"}, "all run", 1)
     process = psutil.Process(random.choice(instances.values()).pids[0])
-    session, processes = os.getsid(process.pid), [process, *process.children()]
+    session = os.getsid(process.pid)
+    processes = [process, *process.children()]
     process.kill()
     # The tasks count as running until their processes are seen to be gone.
     while any(map(_lives, processes)):
@@ -170,7 +176,8 @@ def _kill_branches(run: Run, branches: dict[str, Branch], ids: Sequence[str]) ->
 
 
 def _calls(run: Run, killed: Mapping[int, float]) -> list[Call]:
-    calls, begun = [], defaultdict[tuple[int, int], list[float]](list)
+    calls = []
+    begun = defaultdict[tuple[int, int], list[float]](list)
     for line in (run.directory / "calls").read_text().splitlines():
         kind, number, moment, worker = line.split()
         if kind == "start":
@@ -190,7 +197,10 @@ def _judge(run: Run, calls: Sequence[Call], count: int) -> None:
     # The last tasks may be those that a killed worker had prefetched; they wait for no limit.
     until = starts[-1 - len(WORKERS) * SLOTS * 4]
     steps = sorted([*((each.start, 1) for each in calls), *((each.end, -1) for each in calls)])
-    running, most, used_s, full = 0, 0, 0.0, list[float]()
+    running = 0
+    most = 0
+    used_s = 0.0
+    full = list[float]()
     for (moment, change), (following, _) in pairwise(steps):
         running += change
         most = max(most, running)

@@ -23,7 +23,8 @@ def leak(run: Run) -> None:
     A prefork worker of 8 processes runs 5 tasks a second. They take 0.7 s on average, at most 20.
     """
     minutes, limit_mib = run.either((30, 300), (3, 220))
-    per_s, leaked_bytes_per_s = 5.0, 50e6 / 60
+    per_s = 5.0
+    leaked_bytes_per_s = 50e6 / 60
     client = run.branches("one")[0].client
     app = client.add("leaks", run.broker, celery_app="benchmarks.leaks", workdir=str(ROOT))
     app.update(min_concurrency=8, max_concurrency=8, max_memory=limit_mib * MIB)

@@ -49,7 +49,8 @@ def performance(run: Run) -> None:
 
 
 def _task_run(name: str, now: float) -> runs.Run:
-    at, run_s = now - 7 * DAY_S * random.random(), random.lognormvariate(-2, 1)
+    at = now - 7 * DAY_S * random.random()
+    run_s = random.lognormvariate(-2, 1)
     release = 1 if at > now - DAY_S else runs.FIRST_CODE
     return runs.Run(
         runs.Series(APP, name, release),

@@ -62,7 +62,8 @@ def releases(run: Run) -> None:
         for queue in ("naps", "plain"):
             celery.send_task("benchmarks.naps.nap", (f"{queue}-{number}", seconds), queue=queue)
 
-    first_sent_at, good = time.monotonic(), 0
+    first_sent_at = time.monotonic()
+    good = 0
     with sending(at_random(50.0, median_s=3.5, sigma=2.0, longest_s=longest_s), send) as sent:
         for number in range(1, rounds + 1):
             began = time.monotonic()
@@ -103,7 +104,8 @@ def broken(run: Run) -> None:
         for is_killed in run.either((False, True), (False,)):
             for kind in _BROKEN:
                 before = _pids(run, branches["one"])
-                began, shop = time.monotonic(), branches["one"].client.apps.of("shop")
+                began = time.monotonic()
+                shop = branches["one"].client.apps.of("shop")
                 release = shop.releases.add(**_shop(run, kind))  # type: ignore[arg-type]
                 if is_killed:
                     release, driver = _kill_driver(run, release, branches)

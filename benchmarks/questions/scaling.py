@@ -27,7 +27,8 @@ def flood(run: Run) -> None:
     app.update(pool="gevent", max_concurrency=10, stop_timeout=0)
     app.instances.add("w1", wait_s=60)
     app.scaling.set(wait_under=WAIT_UNDER_S, min=1, max=12, max_concurrency=50, calm=calm_s)
-    celery, ended = Celery(broker=run.broker, set_as_current=False), run.directory / "ended"
+    celery = Celery(broker=run.broker, set_as_current=False)
+    ended = run.directory / "ended"
     ended.touch()
     sent_at: dict[int, float] = {}
 

@@ -96,7 +96,8 @@ def instructions(run: Run) -> None:
     Prefork with two processes, without the broker and the branch. The counts show gains that the
     noise of ``cost`` hides. It needs valgrind.
     """
-    callgrind, sides = Callgrind(run.directory), _Sides(run)
+    callgrind = Callgrind(run.directory)
+    sides = _Sides(run)
     rounds, tasks = run.either((3, 600), (1, 300))
     sides.start("prefork", {"plain": ()}, {"Cyme": {}})
     sides.kill_branch()  # it would replace the worker
@@ -161,7 +162,8 @@ class _Sides:
 
     def drain(self, side: str, tasks: int) -> tuple[dict[str, float], float]:
         """Let a worker empty a full queue; return the processor time of each part, and the time."""
-        stored, run_all = self._stored(), self._fill(side, tasks)
+        stored = self._stored()
+        run_all = self._fill(side, tasks)
         before = self._used_s(side)
         took_s = run_all()
         after = self._used_s(side)
@@ -173,7 +175,9 @@ class _Sides:
     def restart_in(self, callgrind: Callgrind, side: str) -> None:
         """Replace a worker with one under callgrind, with the same command and environment."""
         worker = self._workers[side]
-        command, variables, cwd = worker.cmdline(), worker.environ(), Path(worker.cwd())
+        command = worker.cmdline()
+        variables = worker.environ()
+        cwd = Path(worker.cwd())
         variables["SLOWDOWN"] = f"{SLOWDOWN}"
         worker.terminate()
         self._run.wait_until(lambda: _has_ended(worker), f"{side} ends")
@@ -186,7 +190,8 @@ class _Sides:
 
     def count(self, callgrind: Callgrind, side: str, tasks: int) -> Counter[str]:
         """Let a worker empty a full queue, and return what its processes have executed."""
-        worker, run_all = self._workers[side], self._fill(side, tasks)
+        worker = self._workers[side]
+        run_all = self._fill(side, tasks)
         with callgrind.counting([each.pid for each in (worker, *worker.children())]) as counts:
             run_all()
             time.sleep(SLOWDOWN * LAST_EVENTS_S)
@@ -194,8 +199,10 @@ class _Sides:
 
     def _fill(self, side: str, tasks: int) -> Callable[[], float]:
         """Block a worker and fill its queue; return a function that runs and times the tasks."""
-        run, name = self._run, _name_of(side)
-        gate, blocked = run.directory / f"gate-{uuid4()}", self._begun(name) + SLOTS
+        run = self._run
+        name = _name_of(side)
+        gate = run.directory / f"gate-{uuid4()}"
+        blocked = self._begun(name) + SLOTS
         with self._sender.producer_or_acquire() as producer:
             for _ in range(SLOTS):
                 self._sender.send_task("block", [str(gate)], queue=name, producer=producer)

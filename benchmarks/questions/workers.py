@@ -131,7 +131,8 @@ def overload(run: Run) -> None:
     """Are silent, hung, dead workers and lost brokers distinguished on a busy machine?"""
     rounds, minutes = run.either((4, 10), (1, 1))
     client = run.branches("one")[0].client
-    silent, others = _naps(run, client, pool="solo"), client.add(APP)
+    silent = _naps(run, client, pool="solo")
+    others = client.add(APP)
     for name in ("s1", "s2", "s3"):
         silent.instances.add(name, queues=["naps"], wait_s=60)
     for name in ("paused", "killed"):
@@ -216,9 +217,11 @@ def _beside_flower(run: Run, branch: Branch) -> None:
     expected = seen()
     for _ in range(rounds):
         idle = [each / window_s for each in used_s(window_s, followers.values())]
-        began, before = time.monotonic(), used()
+        began = time.monotonic()
+        before = used()
         count = round_of_tasks()
-        took_s, expected = time.monotonic() - began, expected + count
+        took_s = time.monotonic() - began
+        expected = expected + count
         for name, share, then, now in zip(followers, idle, before, used(), strict=True):
             run.add(f"{name}, us", 1e6 * (now - then - share * took_s) / count)
             run.add(f"{name} at rest, %", 100.0 * share)

@@ -34,7 +34,8 @@ def as_worker(
     messages: list[Message], number: int, began: float, round_s: float, rounds: int
 ) -> Iterator[Due]:
     times = [event["timestamp"] for each in messages for event in each.events]
-    first, pace = min(times), round_s / (max(times) - min(times))
+    first = min(times)
+    pace = round_s / (max(times) - min(times))
     clock = 0
     for turn in range(rounds):
         ids: dict[str, str] = defaultdict(lambda: str(uuid4()))

@@ -35,7 +35,8 @@ def count(messages: list[Message], *types: str) -> int:
 
 def record(broker: str, rate: int) -> list[Message]:
     """Send tasks to the running worker at a rate, and return its messages until all have ended."""
-    app, tasks = Celery(broker=broker, set_as_current=False), round(rate * LENGTH_S)
+    app = Celery(broker=broker, set_as_current=False)
+    tasks = round(rate * LENGTH_S)
     messages: list[Message] = []
 
     def keep(body: Any, message: Any) -> None:

@@ -64,7 +64,8 @@ class Trial:
         """Start Cyme, and the worker that is recorded."""
         run = self._run
         if is_watched:
-            state, directory = run.directory / "state", run.directory / "watch"
+            state = run.directory / "state"
+            directory = run.directory / "watch"
             options = ("--port=0", "--state-dir", state, "--", "-D", directory)
             process = run.start("-m", "cyme.cli", "watch", *options)
             run.wait_until(lambda: running(state), "the branch runs")
@@ -107,9 +108,11 @@ class Trial:
     # --- Cyme -----------------------------------------------------------------------------------
 
     def measure_cyme(self, rate: int, length_s: float) -> None:
-        run, before = self._run, self._settled()
+        run = self._run
+        before = self._settled()
         leader, *others = sorted(self._branches, key=_counted, reverse=True)
-        counted, memory = _counted(leader), []
+        counted = _counted(leader)
+        memory = []
 
         def observe() -> None:
             began = time.perf_counter()
@@ -123,12 +126,14 @@ class Trial:
 
         # What a branch takes at rest, and for the questions above, is no cost of a task.
         processes = [each.process for each in (leader, *others)]
-        at_first, began = list(map(_cpu_s, processes)), time.monotonic()
+        at_first = list(map(_cpu_s, processes))
+        began = time.monotonic()
         while time.monotonic() < began + SETTLED_S:
             for each in self._branches:
                 each.client.all_branches()
             time.sleep(0.1)
-        at_start, since = list(map(_cpu_s, processes)), time.time()
+        at_start = list(map(_cpu_s, processes))
+        since = time.time()
         played = self._play(rate, length_s, observe)
         stored = self._settled()
         figures = ("Cyme, us", "the branch with the copy, us")
@@ -189,7 +194,8 @@ class Trial:
         followed = None
         for rate in FLOWER_RATES:
             time.sleep(1.0)
-            before, start = counted(), _cpu_s(flower)
+            before = counted()
+            start = _cpu_s(flower)
             played = self._play(rate, FLOWER_STEP_S, lambda: None)
             time.sleep(1.0)
             cost_s = _cpu_s(flower) - start

@@ -24,7 +24,8 @@ HEALTHY = "healthy"
 EDITED = "edited"
 KINDS = tuple(map(str, (*Change, EDITED, *Harm, HEALTHY, *Turn, *Loss)))
 #: So many releases share a day.
-GOOD_RELEASES, BROKEN_RELEASES = 10, 3
+GOOD_RELEASES = 10
+BROKEN_RELEASES = 3
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -114,7 +115,8 @@ def _is_good_and_doubted(result: Result) -> bool:
 def _measure(kind: str, trials: list[Trial], method: _Method) -> bool:
     """Return whether all bars are met. An interrupted run prints its figures so far."""
     results: list[Result] = []
-    days, began_s = 0, time.process_time()
+    days = 0
+    began_s = time.process_time()
     try:
         for trial in trials:
             for result in method.play(trial, kind):

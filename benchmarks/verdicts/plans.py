@@ -25,7 +25,8 @@ RATES_PER_S = 0.05, 200.0
 HISTORY_S = 60.0, 3 * 3600.0
 GAP_S = 10.0, 600.0
 #: A busy day has less history and shorter gaps, because each task costs processor time.
-HISTORY_TASKS_MAX, GAP_TASKS_MAX = 5_000, 300
+HISTORY_TASKS_MAX = 5_000
+GAP_TASKS_MAX = 300
 
 EXCEPTIONS = (
     *("KeyError", "ValueError", "TypeError", "AttributeError", "IndexError"),
@@ -33,7 +34,9 @@ EXCEPTIONS = (
 )
 #: Celery's default.
 RETRY_DELAY_S = 180.0
-RARE, YOUNG, FLAKY = "shop.settle", "shop.welcome", "shop.geocode"
+RARE = "shop.settle"
+YOUNG = "shop.welcome"
+FLAKY = "shop.geocode"
 IMPORT = "shop.import_row"
 SELDOM = RARE, "shop.payout", "shop.close_account"
 
@@ -142,7 +145,8 @@ def like_usual(day: Day, name: str) -> TaskKind:
 
 def with_targets(day: Day) -> Day:
     """Add a rare task and a flaky one, so that each defect has a task on each day."""
-    chance, flows = stream(day.seed, "targets"), day.traffic.flows
+    chance = stream(day.seed, "targets")
+    flows = day.traffic.flows
     errors = ((ErrorKind("LookupError", "find_address"), chance.log_uniform(0.02, 0.2)),)
     added = (
         Flow(like_usual(day, RARE), 1 / chance.log_uniform(20, 300)),
@@ -153,7 +157,8 @@ def with_targets(day: Day) -> Day:
 
 def defect_of(change: Change, day: Day, number: int) -> Defect | None:
     """Return the defect of a release. Each regular task is as likely to have it as any other."""
-    chance, traffic = stream(day.seed, f"defect {number}"), day.traffic
+    chance = stream(day.seed, f"defect {number}")
+    traffic = day.traffic
     kinds = [each.kind for each in traffic.flows if each.kind.name not in SELDOM]
     error = ErrorKind(chance.choice(EXCEPTIONS), f"feature_{number}")
     defect = Defect(task=chance.choice(kinds).name, error=error)

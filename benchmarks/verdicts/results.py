@@ -18,7 +18,8 @@ T = TypeVar("T")
 #: A release must go back once its broken task has run so often.
 RUNS_DUE = 40
 #: A failing task must be named within so many runs or seconds, whichever is later.
-NAMING_RUNS, NAMING_S = 5, 120.0
+NAMING_RUNS = 5
+NAMING_S = 120.0
 #: A task whose work has stopped must be named within so many seconds.
 LOSS_S = 300.0
 #: The event of a run has so many seconds to arrive.
@@ -26,7 +27,8 @@ ARRIVAL_S = 1.0
 
 
 def is_finding_due(planted: Planted, now_s: float) -> bool:
-    defect, runs = planted.defect, planted.runs
+    defect = planted.defect
+    runs = planted.runs
     if defect.share < 1:
         return len(runs) >= RUNS_DUE
     runs_due = NAMING_RUNS if defect.error else 1  # One task that hangs may block all others.
@@ -215,7 +217,8 @@ def figures(results: Sequence[Result]) -> Iterator[Figure]:
         yield _share("named within 5 minutes", incidents, lambda it: it.is_named, least=1)
         yield _spread("seconds until then", (it.took_s for it in incidents if it.is_named))
     if days := [each for each in results if isinstance(each, Health)]:
-        alerts, hours = sum(len(it.alerts) for it in days), sum(it.length_s for it in days) / 3600
+        alerts = sum(len(it.alerts) for it in days)
+        hours = sum(it.length_s for it in days) / 3600
         yield Figure("alerts", f"{alerts} in {hours:.1f} hours", 30 * alerts <= len(days))
         yield _share("days with an alert", days, lambda it: it.alerts)
     if turns := [it for it in results if isinstance(it, Naming) and it.is_named is not None]:

@@ -55,7 +55,8 @@ class Trial:
     tell: Callable[[str], object] | None = None  # receives the story
 
     def releases(self, change: Change, count: int) -> Iterator[Deploy]:
-        chance, is_good = stream(self.seed, "moments"), change is Change.NONE
+        chance = stream(self.seed, "moments")
+        is_good = change is Change.NONE
         history_s = self.size.history_s(chance)
         room_s = ROOM_S if is_good else ROOM_S + FOLLOW_S
         day = self.size.day(self.seed, history_s + count * room_s + RELEASE_S_MAX)
@@ -65,7 +66,8 @@ class Trial:
                 gevent.sleep(history_s if number == 1 else self.size.gap_s(chance))
                 if player.clock.now_s + room_s > day.traffic.length_s:
                     return
-                defect, workdir = plans.defect_of(change, day, number), workdir_of(number)
+                defect = plans.defect_of(change, day, number)
+                workdir = workdir_of(number)
                 planted = player.plant(workdir, defect) if defect else None
                 self._note(player.clock.now_s, f"TRUTH {workdir}: {defect or change}")
                 verdict = self._verdict(branch, workdir, planted)
@@ -236,7 +238,9 @@ def _await_name(player: Player, branch: Branch, planted: Planted) -> bool | None
 
     The branch diagnoses at its own pace. Only when the time is up does somebody ask ``cyme why``.
     """
-    clock, runs, diagnoses = player.clock, planted.runs, branch.service.diagnoses
+    clock = player.clock
+    runs = planted.runs
+    diagnoses = branch.service.diagnoses
     deadline_s = clock.now_s + FOLLOW_S
     while clock.now_s < deadline_s:
         is_due = is_finding_due(planted, clock.now_s) and player.broker.up

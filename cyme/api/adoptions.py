@@ -106,7 +106,8 @@ class AdoptionsResource(Resource):
 
 
 def _shown(req: ApiRequest, adoption: Adoption) -> AdoptionReply:
-    manager, is_admin = adoption.manager, req.caller.role >= Role.ADMIN
+    manager = adoption.manager
+    is_admin = req.caller.role >= Role.ADMIN
     return reply(
         AdoptionReply,
         adoption,

@@ -141,7 +141,8 @@ class Authenticator:
         """Count a request with an unknown token, and log it within a rate limit."""
         self.unknown_tokens += 1
         if self._rate_limit.take(self.monotonic()):
-            address, count = env.get("REMOTE_ADDR", "?"), self.unknown_tokens
+            address = env.get("REMOTE_ADDR", "?")
+            count = self.unknown_tokens
             logger.warning(
                 "%s sent an unknown token (%d such requests since the start)", address, count
             )
@@ -155,7 +156,8 @@ def still_welcome(req: ApiRequest) -> Callable[[], bool]:
     """
     names = (name for name in req.env if name in _CREDENTIALS or name.startswith("HTTP_"))
     credentials = {name: req.env[name] for name in names}
-    caller_of, caller = req.caller_of, req.caller
+    caller_of = req.caller_of
+    caller = req.caller
 
     def is_welcome() -> bool:
         try:

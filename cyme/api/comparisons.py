@@ -66,7 +66,8 @@ class ComparisonsResource(Resource):
     def _differing(self, compared: Compared) -> Sequence[str]:
         find = self._service.find
         try:
-            name, is_app = compared.name, compared.kind == "app"
+            name = compared.name
+            is_app = compared.kind == "app"
             record = find.app(name) if is_app else find.instance(name, compared.app)
             changes = worker_changes(_PARAMETERS.accept(compared.parameters.items()), record.spec)
             return _names(record.spec, changes)
@@ -76,7 +77,8 @@ class ComparisonsResource(Resource):
 
 def _names(spec: WorkerSpec, changes: Mapping[str, object]) -> Sequence[str]:
     changed = spec_with(spec, changes)
-    before, after = env_map(spec), env_map(changed)
+    before = env_map(spec)
+    after = env_map(changed)
     variables = sorted(name for name in {*before, *after} if before.get(name) != after.get(name))
     others = [name for name in what_changed(spec, changed) if name != "env"]
     return [*others, *(f"env.{name}" for name in variables)]

@@ -197,12 +197,14 @@ class DiagnosisResource(Resource):
     @operation("Show why something is stuck", "GET /cluster/why", takes=WhyParameters)
     def show_why(self, req: ApiRequest) -> DiagnosisReply:
         """Find out within three seconds why tasks are not done, and how to fix that."""
-        diagnoses, subject = self._service.diagnoses, req.given.get("subject") or ""
+        diagnoses = self._service.diagnoses
+        subject = req.given.get("subject") or ""
         diagnosis = diagnoses.why(subject, req.given.get("app"))
         expiries = self._service.parts.cluster_tokens.expiries(req.caller.app)
         if (app := req.caller.app) is not None:
             diagnosis = replace(diagnoses.within(app, diagnosis), notes=tuple(expiries))
-        mutes, now = self._service.mutes.lasting(), self._service.parts.clock.wall()
+        mutes = self._service.mutes.lasting()
+        now = self._service.parts.clock.wall()
         diagnosis, accepted = self._service.mutes.apart(diagnosis)
         findings, muted = (
             [

@@ -120,7 +120,8 @@ class DryRunsResource(Resource):
         )
 
     def _try(self, dry_run: Trial, change: TriedChange, parameters: Mapping[str, Any]) -> None:
-        app, name = change.app, change.name
+        app = change.app
+        name = change.name
         if change.deleted:
             if change.kind == "instance":
                 dry_run.delete_instance(name)

@@ -185,7 +185,9 @@ _TYPES: Mapping[Kind, Any] = {
 
 
 def _type_of(parameter: Parameter) -> Any:
-    least, most, form = parameter.least, parameter.limit or 0, parameter.form
+    least = parameter.least
+    most = parameter.limit or 0
+    form = parameter.form
     match parameter.kind:
         case Kind.CHOICE:
             return Literal[parameter.choices]

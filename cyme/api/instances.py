@@ -168,7 +168,8 @@ class InstancesResource(Resource):
         takes=AutoscaleParameters,
     )
     def set_limits(self, req: ApiRequest, app: str, name: str) -> Limits:
-        maximum, minimum = req.given.get("max"), req.given.get("min")
+        maximum = req.given.get("max")
+        minimum = req.given.get("min")
         if maximum is None and minimum is None:
             raise InvalidRequest("Give max, min or both.")
         service = self._service

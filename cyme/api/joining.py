@@ -130,7 +130,8 @@ class JoiningResource(Resource):
     )
     def invite(self, req: ApiRequest) -> InvitationReply:
         """Create the token for ``cyme login``, which works once, or for ``cyme-branch join``."""
-        joining, name = self._service.joining, req.given.get("name")
+        joining = self._service.joining
+        name = req.given.get("name")
         life_s = seconds_in(req.given["expires"])
         if life_s is None or not 1 <= life_s <= LIFE_S_MAX:
             raise InvalidRequest.of("expires", "must be a time from 1s to 366d, such as 30m or 2d")

@@ -93,12 +93,14 @@ class LimitsResource(Resource):
 
     @operation("List the limits of all apps", "GET /cluster/limits", takes=LimitListParameters)
     def list_all_limits(self, req: ApiRequest) -> Sequence[LimitReply]:
-        limits, apps = self._service.limits, self._service.limits.limited_apps()
+        limits = self._service.limits
+        apps = self._service.limits.limited_apps()
         # Without the figures the list has only what a fleet file can declare, so no mere pause.
         listed = limits.in_effect if req.given["usage"] else limits.all
         replies_by_app = {app: [self._reply(app, each) for each in listed(app)] for app in apps}
         if req.given["usage"]:
-            read, timeout_s = self._with_usage, req.given["timeout"]
+            read = self._with_usage
+            timeout_s = req.given["timeout"]
             replies_by_app |= for_all(apps, read, at_once_max=APPS_AT_A_TIME, timeout_s=timeout_s)
         return [each for app in apps for each in replies_by_app[app]]
 
@@ -118,7 +120,8 @@ class LimitsResource(Resource):
     def put_limit(self, req: ApiRequest, app: str, name: str) -> LimitReply:
         """Limit the task of that name over all workers of the app."""
         limits = self._service.limits
-        put, find = partial(limits.put, app, name, req.given), partial(limits.get, app, name)
+        put = partial(limits.put, app, name, req.given)
+        find = partial(limits.get, app, name)
         policy = self._write(req, put, app, "limits", name, find=find).record
         req.resp.set_header("ETag", tag_of(policy))
         [limit] = limits_in([policy])
@@ -129,7 +132,8 @@ class LimitsResource(Resource):
     def delete_limit(self, req: ApiRequest, app: str, name: str) -> Ok:
         """Remove the limit. The tasks that wait for it run as workers become free."""
         limits = self._service.limits
-        delete, find = partial(limits.delete, app, name), partial(limits.get, app, name)
+        delete = partial(limits.delete, app, name)
+        find = partial(limits.get, app, name)
         self._write(req, delete, app, "limits", name, find=find)
         return Ok()
 
@@ -153,7 +157,8 @@ class LimitsResource(Resource):
 
     def _with_usage(self, app: str, limits: Sequence[TaskLimit] = ()) -> list[LimitReply]:
         limits = limits or self._service.limits.all(app, removed=True)
-        usages, fault = {}, ""
+        usages = {}
+        fault = ""
         try:
             usages = {
                 each.task: each for each in self._service.limits.usage(app, timeout_s=USAGE_S)

@@ -82,7 +82,8 @@ class LogsResource(Resource):
         if req.method == "HEAD":
             self._service.find.instance(name, app)
             return
-        lines, since = req.given.get("lines"), req.given.get("since")
+        lines = req.given.get("lines")
+        since = req.given.get("since")
         reading = self._service.logs.open(
             name,
             app,
@@ -113,7 +114,8 @@ class LogsResource(Resource):
 
     @operation("Read what a task wrote to a log", "GET /instances/{name}/log/tasks/{task}")
     def read_of_task(self, req: ApiRequest, name: str, task: str) -> TaskLogReply:
-        records, shown = self._service.logs.of_task(name, task), self._shown(req, name)
+        records = self._service.logs.of_task(name, task)
+        shown = self._shown(req, name)
         return TaskLogReply([shown(each.encode()).decode() for each in records])
 
     def _shown(self, req: ApiRequest, name: str) -> Callable[[bytes], bytes]:

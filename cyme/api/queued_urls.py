@@ -102,14 +102,16 @@ def target_of(env: Mapping[str, Any], app: str, queue: str) -> str:
     """
     path, separator, query = str(env["RAW_URI"]).partition("?")
     if not separator and env["QUERY_STRING"]:
-        separator, query = "?", env["QUERY_STRING"]
+        separator = "?"
+        query = env["QUERY_STRING"]
     url = "".join(path.split("/", _SEGMENTS_BEFORE)[_SEGMENTS_BEFORE:])
     url = _with_scheme(url, f"/{app}/queue/{quote(queue, safe='')}/") + separator + query
     if not url.isascii():
         url = quote(url.encode("latin-1"), safe=_URL_KEPT)
     try:
         parts = urlsplit(url)
-        host, _ = parts.hostname, parts.port
+        host = parts.hostname
+        _ = parts.port
     except ValueError:
         host = None
     if not host:
@@ -132,7 +134,8 @@ def _with_scheme(url: str, path: str) -> str:
 
 
 def _send_options(given: Mapping[str, Any]) -> SendOptions:
-    countdown_s, eta = given.get("X-Cyme-Countdown"), given.get("X-Cyme-Eta")
+    countdown_s = given.get("X-Cyme-Countdown")
+    eta = given.get("X-Cyme-Eta")
     if countdown_s is not None and eta is not None:
         raise InvalidRequest.of(
             "X-Cyme-Eta", "cannot be combined with X-Cyme-Countdown; send only one of them"

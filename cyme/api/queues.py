@@ -239,7 +239,8 @@ class QueuesResource(Resource):
         RabbitMQ cannot show a message without changing it, so the request is refused there.
         """
         waiting = self._service.vitals.waiting_tasks
-        count, caller = req.given["limit"], req.caller
+        count = req.given["limit"]
+        caller = req.caller
         tasks = waiting(app, name, count=count, caller=caller, timeout_s=STATS_TIMEOUT_S)
         return [reply(WaitingTaskReply, each) for each in tasks]
 

@@ -241,7 +241,8 @@ class ScalingResource(Resource):
 
         A parameter that is left out keeps its value, and an empty one takes that of the app.
         """
-        scaling, group = self._service.scaling, _group_in(queues)
+        scaling = self._service.scaling
+        group = _group_in(queues)
         changes, until = self._changes(req)
         put = partial(scaling.put_group, app, group, changes, until=until)
         path = (app, "scaling", "queues", ",".join(group))
@@ -253,7 +254,8 @@ class ScalingResource(Resource):
     @operation("Delete the scaling policy of a group", f"DELETE {_GROUP}", headers=CONDITIONS)
     def delete_group_scaling(self, req: ApiRequest, app: str, queues: str) -> Ok:
         """Leave the group to the app's policy. Without one, its instances become ordinary ones."""
-        scaling, group = self._service.scaling, _group_in(queues)
+        scaling = self._service.scaling
+        group = _group_in(queues)
         delete = partial(scaling.delete_group, app, group)
         self._write(req, delete, app, "scaling", find=lambda: scaling.get_group(app, group)[0])
         return Ok()
@@ -313,7 +315,8 @@ class ScalingResource(Resource):
         )
 
     def _group_reply(self, record: Policy, scaling: GroupScaling) -> GroupScalingReply:
-        of_app, standing = self._service.scaling.of_app(record.app), None
+        of_app = self._service.scaling.of_app(record.app)
+        standing = None
         if scaling.until is not None and scaling.standing:
             then = of_app.at(scaling.until).bounds
             standing = GroupBoundsReply(**_group_members(scaling.standing, then))

@@ -181,7 +181,8 @@ class SchedulesResource(Resource):
     def delete_schedule(self, req: ApiRequest, app: str, name: str) -> Ok:
         """Send no more runs. Runs that were already sent are not cancelled."""
         schedules = self._service.schedules
-        delete, find = partial(schedules.delete, app, name), partial(schedules.get, app, name)
+        delete = partial(schedules.delete, app, name)
+        find = partial(schedules.get, app, name)
         self._write(req, delete, app, "schedules", name, find=find)
         return Ok()
 

@@ -109,7 +109,8 @@ class TaskChartsResource(Resource):
     def show_period(self, req: ApiRequest) -> PeriodReply:
         now = self._service.events.now()
         since, until = (moment_meant(req.given.get(each), now) for each in ("since", "until"))
-        since, until = since or 0.0, now if until is None else min(now, until)
+        since = since or 0.0
+        until = now if until is None else min(now, until)
         if not 0 < until - since <= MINUTES_RETENTION_S:
             raise InvalidRequest.of(
                 "since", "must be in the past, and up to four days before until"

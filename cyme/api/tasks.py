@@ -283,7 +283,8 @@ class TasksResource(Resource):
         An application may keep the results of its own tasks in the same backend, and viewers can
         see the ids of all tasks. A task sent to watched workers has an id like a queued URL's.
         """
-        find, unmanaged = self._service.find, self._service.unmanaged_workers
+        find = self._service.find
+        unmanaged = self._service.unmanaged_workers
         if origin_hint(task) is None or unmanaged.is_watched(find.broker_of(find.app(app))):
             require(req.caller, Role.OPERATOR, "read the result of a task that is not a queued URL")
 

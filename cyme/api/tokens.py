@@ -150,8 +150,10 @@ class TokensResource(Resource):
     )
     def put_cluster_token(self, req: ApiRequest, name: str) -> NewClusterTokenReply:
         """Create a token that every branch accepts, also one that joins later."""
-        tokens, role = self._service.cluster_tokens, Role[req.given["role"].upper()]
-        life_s, app = req.given.get("expires"), app_of_token(req)
+        tokens = self._service.cluster_tokens
+        role = Role[req.given["role"].upper()]
+        life_s = req.given.get("expires")
+        app = app_of_token(req)
         made = tokens.issue(name, role, Purpose.ACCESS, life_s=life_s, app=app, caller=req.caller)
         created(req.resp, path_of("cluster", "tokens", name))
         unconfirmed = tokens.lacking(made.token)
@@ -171,7 +173,8 @@ class TokensResource(Resource):
     )
     def revoke_cluster_token(self, req: ApiRequest, name: str) -> RevocationReply:
         """Revoke all tokens of a name, also those of single branches."""
-        tokens, force = self._service.cluster_tokens, req.given["force"]
+        tokens = self._service.cluster_tokens
+        force = req.given["force"]
         unconfirmed = tokens.revoke(name, force=force, caller=req.caller)
         return RevocationReply(unconfirmed, still_valid=tokens.made_by(name))
 
@@ -183,7 +186,8 @@ class TokensResource(Resource):
     )
     def revoke_with_made(self, req: ApiRequest, name: str) -> RevocationReply:
         """Revoke a name and all that it has made, except the caller's token and what that made."""
-        tokens, force = self._service.cluster_tokens, req.given["force"]
+        tokens = self._service.cluster_tokens
+        force = req.given["force"]
         ended, unconfirmed = tokens.revoke_with_made(name, force=force, caller=req.caller)
         return RevocationReply(unconfirmed, ended, tokens.made_by(name))
 

@@ -141,6 +141,7 @@ class UnmanagedWorkersResource(Resource):
     )
     def control_watched(self, req: ApiRequest, node: str) -> ControlReply:
         """Send one of Celery's commands. Its effect lasts until the worker restarts."""
-        given, workers = dict(req.given), self._service.watched_workers
+        given = dict(req.given)
+        workers = self._service.watched_workers
         command = given.pop("command")
         return ControlReply(node, workers.control(node, command, given, caller=req.caller))

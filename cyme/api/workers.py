@@ -270,7 +270,8 @@ def worker_changes(accepted: Mapping[str, Any], before: WorkerSpec | None = None
     """
     current_spec = before or WorkerSpec()
     changes = {name: value for name, value in accepted.items() if name not in _BROKER_FIELDS}
-    hostname, password = accepted.get("hostname"), accepted.get("password")
+    hostname = accepted.get("hostname")
+    password = accepted.get("password")
     url = current_spec.broker.url if current_spec.broker else None
     if "broker" in accepted:
         if hostname is not None:

@@ -39,7 +39,8 @@ def code_digest(packages: Mapping[str, str]) -> str:
 
 
 def _digest(package: Path) -> str:
-    digest, count = sha256(), 0
+    digest = sha256()
+    count = 0
     for path in islice(_files(package), FILES_MAX):
         if path.suffix == ".py" and not (path.is_symlink() or _LOCAL.fullmatch(path.stem)):
             with suppress(OSError):

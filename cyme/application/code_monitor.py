@@ -56,7 +56,9 @@ class CodeMonitor(PeriodicTask):
         super().__init__(
             self.poll, period_s=CODE_CHECK_PERIOD_S, what="monitoring the code of applications"
         )
-        self._known, self._journal, self._clock = known, journal, clock
+        self._known = known
+        self._journal = journal
+        self._clock = clock
         self._monitored: dict[ApplicationSource, _Monitored] = {}
         self._reported: set[tuple[str, float]] = set()  # app, and since when it fails
         self._look_at = 0.0
@@ -112,7 +114,8 @@ class CodeMonitor(PeriodicTask):
 
     def _needs_load(self, source: ApplicationSource, monitored: _Monitored) -> bool:
         files = in_thread(lambda: moments(monitored.loaded))
-        before, monitored.seen = monitored.seen, None if files == monitored.loaded else files
+        before = monitored.seen
+        monitored.seen = None if files == monitored.loaded else files
         if monitored.seen is not None:
             return monitored.seen == before  # editors and pip write for a while
         if not self._known.has_failed(source):
@@ -124,7 +127,8 @@ class CodeMonitor(PeriodicTask):
 
     def _load(self, source: ApplicationSource, monitored: _Monitored) -> None:
         began = self._clock.monotonic()
-        monitored.loaded, monitored.seen = monitored.seen or monitored.loaded, None
+        monitored.loaded = monitored.seen or monitored.loaded
+        monitored.seen = None
         try:
             load = self._known.load if self._known.is_awaited(source) else self._known.check
             monitored.loaded = dict(load(source).files)

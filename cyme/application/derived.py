@@ -24,7 +24,9 @@ class Derived(Generic[T]):
     def __init__(
         self, records: RecordIndex, find: FindApplication, derive: Callable[[FindApplication], T]
     ) -> None:
-        self._records, self._find, self._derive = records, find, derive
+        self._records = records
+        self._find = find
+        self._derive = derive
         self._kept: tuple[int, Sequence[_Lookup], T] | None = None
 
     def get(self) -> T:
@@ -46,6 +48,7 @@ class Derived(Generic[T]):
             lookups[settings, id(found)] = instance, app, found
             return found
 
-        changes, value = self._records.changes, self._derive(find)
+        changes = self._records.changes
+        value = self._derive(find)
         self._kept = changes, list(lookups.values()), value
         return value

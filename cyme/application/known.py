@@ -101,8 +101,10 @@ class KnownApplications:
         records: RecordStore,
         file: LastGoodFile | None = None,
     ) -> None:
-        self._applications, self._clock = applications, clock
-        self._records, self._file = records, file
+        self._applications = applications
+        self._clock = clock
+        self._records = records
+        self._file = file
         self._source = lru_cache(_SOURCES_MAX)(partial(source_of, python=python))
         self._code = LastGoodCode(self._source)
         self._failures: Latest[ApplicationSource, Failure] = Latest(FAILURES_MAX)
@@ -151,7 +153,8 @@ class KnownApplications:
     def _want(self, user: User, instance: Instance | None) -> None:
         app = self._records.app(user[0])
         desired_spec = wanted_spec(self._records, instance, app)
-        source, named = self._source(desired_spec), self._source(self._declared(instance, app))
+        source = self._source(desired_spec)
+        named = self._source(self._declared(instance, app))
         self._code.want(user, desired_spec, None if source is None else self.known(source))
         self._code.name(user, None if named == source else named)
 
@@ -162,7 +165,8 @@ class KnownApplications:
             return None
         # Several duties ask for every instance of the cluster every few seconds.
         user = app.name if app else "", instance.name if instance else ""
-        records, now = (instance, app, self._records.release(user[0])), self._clock.monotonic()
+        records = (instance, app, self._records.release(user[0]))
+        now = self._clock.monotonic()
         # During a deploy, some callers pass the app's record and others its released settings.
         key = user, app is self._records.app(user[0])
         kept = self._specs.get(key)
@@ -258,10 +262,8 @@ class KnownApplications:
         self, instance: Instance | None, app: App
     ) -> Iterator[ApplicationSource | None]:
         """Yield the sources of the same code on other machines, whose directories may differ."""
-        named, revision = (
-            named_spec(self._records, instance, app),
-            revision_of(self._records, instance, app),
-        )
+        named = named_spec(self._records, instance, app)
+        revision = revision_of(self._records, instance, app)
         if revision is not None:
             own = (
                 each
@@ -374,7 +376,8 @@ class KnownApplications:
         """Return the digests that some code must have, as it replaces a missing directory."""
         digests: set[str] = set()
         for name, own in self._code.users_of(source):
-            app, instance = self._records.app(name), self._records.instance(own)
+            app = self._records.app(name)
+            instance = self._records.instance(own)
             revision = revision_of(self._records, instance, app)
             if revision is None or (instance and has_own_code(instance.spec)):
                 return set()

@@ -77,7 +77,8 @@ class LastGoodCode:
         self.version = 0
 
     def restore(self, good: Mapping[User, LastGood]) -> None:
-        self.good, self._by_source = dict(good), None
+        self.good = dict(good)
+        self._by_source = None
 
     def want(self, user: User, spec: WorkerSpec, known: Application | None) -> None:
         """Note the spec of a user; ``known`` are earlier answers of its code on this machine."""
@@ -87,7 +88,8 @@ class LastGoodCode:
             self.forget(user)
             return
         self._wanted[user] = code
-        good, app = self.good.get(user), (user[0], "")
+        good = self.good.get(user)
+        app = (user[0], "")
         if good is None and self._source_of(self._wanted.get(app, WorkerSpec())) == source:
             good = self.good.get(app)
         if user == app and (good is None or self._source_of(good.spec) != source):
@@ -129,7 +131,8 @@ class LastGoodCode:
 
     def fallback(self, user: User) -> LastGood | None:
         """Return the last good code of a user that is behind, else None."""
-        good, desired_spec = self.good.get(user), self._wanted.get(user)
+        good = self.good.get(user)
+        desired_spec = self._wanted.get(user)
         if (
             good is None
             or desired_spec is None
@@ -140,7 +143,8 @@ class LastGoodCode:
 
     def is_like_its_app(self, user: User) -> bool:
         """Return whether a user should run the code of its app, and has that as its last good."""
-        good, wanted = self.good.get(user), self._wanted.get(user)
+        good = self.good.get(user)
+        wanted = self._wanted.get(user)
         return good is not None and good.spec == wanted == self._wanted.get((user[0], ""))
 
     def answering_for(self, source: ApplicationSource) -> LastGood | None:

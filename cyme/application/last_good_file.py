@@ -60,7 +60,8 @@ class LastGoodFile:
         first_targets: Noted,
     ) -> None:
         """Replace the file, or raise ``OSError``."""
-        entries, failed = list(good.items()), list(failures.items())
+        entries = list(good.items())
+        failed = list(failures.items())
         in_thread(lambda: self._write(entries, failed, first_targets))
 
     def _write(

@@ -177,7 +177,8 @@ def _broker_of(
     own: WorkerSpec, default_broker: Broker | None, application: Application | None
 ) -> Broker | None:
     if own.application_name is None:
-        broker, options = own.broker or default_broker, _options_in(own.extra_config or "")
+        broker = own.broker or default_broker
+        options = _options_in(own.extra_config or "")
     elif application is None:
         return own.broker or default_broker
     else:
@@ -320,7 +321,8 @@ def launch_of(
     # No other worker can take a task of the direct queue, so it must not wait behind a backlog.
     consumed = [direct_queue_of(instance), *queues]
     named = [queue.name for queue in consumed if _is_named(queue, application)]
-    cancelled, limits = defaults.cancelled_tasks, defaults.limits
+    cancelled = defaults.cancelled_tasks
+    limits = defaults.limits
     celery_app = spec.celery_app if spec.application_name else OWN_APP
     covered = {
         "node": node,

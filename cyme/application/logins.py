@@ -48,7 +48,9 @@ class LoginMonitor(PeriodicTask):
         self, known: KnownApplications, refused: Callable[[], Iterable[str]], clock: Clock
     ) -> None:
         super().__init__(self.poll, period_s=LOGIN_CHECK_PERIOD_S, what="following refused logins")
-        self._known, self._refused, self._clock = known, refused, clock
+        self._known = known
+        self._refused = refused
+        self._clock = clock
         self._pauses: Latest[str, _Pause] = Latest(URLS_MAX)
         self._due: Latest[str, None] = Latest(URLS_MAX)
         self._loading: set[str] = set()

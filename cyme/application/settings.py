@@ -63,7 +63,8 @@ def settings_in_use(
         results = app.spec.result_backend
     elif application is not None:
         results = application.result_backend or ""
-    broker, mine = spec.broker or default_broker, app.spec
+    broker = spec.broker or default_broker
+    mine = app.spec
     usual = {name: _text(value) for name, value in usual_settings(spec, application).items()}
     given = settings_in(mine.extra_config or "")
     explicit = {name: masked_in(_text(value)) for name, value in given}
@@ -115,7 +116,8 @@ def soft_shutdown_s(spec: WorkerSpec, application: Application | None) -> float:
 def doubts(app: App, application: Application, default_broker: Broker) -> Sequence[str]:
     """Return warnings for a user who expects an application to run unchanged."""
     warnings = []
-    explicit, own = app.spec.broker, application.broker
+    explicit = app.spec.broker
+    own = application.broker
     if explicit is not None and own is not None and _address(explicit) != _address(own):
         warnings.append(
             f"Workers use the broker that is set in Cyme, {explicit.masked_url}. The application "
@@ -204,7 +206,8 @@ def _configured(application: Application, options: BrokerOptions) -> Mapping[str
 
 
 def _concurrency(spec: WorkerSpec) -> str:
-    least, most = spec.min_concurrency, spec.max_concurrency
+    least = spec.min_concurrency
+    most = spec.max_concurrency
     return f"{most}" if least == most else f"{least} to {most}"
 
 

@@ -63,16 +63,19 @@ def read_worker_command(words: Sequence[str]) -> CeleryCommand:
     """Return the process that such a command starts, with the parameter ``worker_command``."""
     program, arguments = _split(words)
     name = _base(program[-1])
-    before, behind = arguments, []
+    before = arguments
+    behind = []
     if "celery" in arguments:
         at = arguments.index("celery") + 1
-        before, behind = arguments[:at], arguments[at:]
+        before = arguments[:at]
+        behind = arguments[at:]
     if name == "airflow":
         kept: list[str] = []
         command = read_command(list(_as_of_celery(behind, kept)), {})[0]
         arguments = [*before, WORKER, *kept]
     elif name in KNOWN_PROGRAMS or behind[:1] in ([BEAT_COMMAND], ["flower"]):
-        command, arguments = read_command(behind, {})[0], [*before, WORKER]
+        command = read_command(behind, {})[0]
+        arguments = [*before, WORKER]
     else:
         has_beat = bool({BEAT, "--beat"}.intersection(arguments))
         command = CeleryCommand(action=WORKER, beat_options={BEAT: None} if has_beat else {})
@@ -91,9 +94,11 @@ def _split(words: Sequence[str]) -> tuple[list[str], list[str]]:
 
     The parameter ``python`` replaces the interpreter, and finds the programs of its environment.
     """
-    rest, start = list(words), []
+    rest = list(words)
+    start = []
     if rest and PYTHON.fullmatch(_base(rest[0])):
-        rest, start = rest[1:], ["python"]
+        rest = rest[1:]
+        start = ["python"]
         while rest and rest[0].startswith("-") and rest[0] not in {"-m", "-c"}:
             del rest[: 2 if rest[0] in {"-W", "-X"} else 1]
     if not rest or rest[0] == "-c":

@@ -48,7 +48,8 @@ def facts_of(
     more_warnings: Sequence[str],
 ) -> BranchFacts:
     """Return the facts of a ready branch; ``served_at`` is its HTTP socket, if any."""
-    settings, directory = loaded.settings, base.directory
+    settings = loaded.settings
+    directory = base.directory
     url = url_of(served_at, settings)
     is_public = served_at is not None and not is_loopback(served_at)
     warnings = [*more_warnings, *_warnings(loaded, is_public)]

@@ -64,10 +64,12 @@ class Base:
 
 def open_base(loaded: Loaded, lifetimes: ShutdownStack) -> Base:
     """Open the shared resources in order; raise the errors of ``start_branch``."""
-    settings, clock = loaded.settings, SystemClock()
+    settings = loaded.settings
+    clock = SystemClock()
     files = BranchDirectory(settings.instance_dir.absolute())
     lifetimes.step(f"opening the directory {files.path}", files.open, end=files.close)
-    branch_id, directory = files.branch_id(settings.branch_id), files.path
+    branch_id = files.branch_id(settings.branch_id)
+    directory = files.path
     _insist_on_own_id(settings, files, branch_id)
     log = _open_log(settings, directory)
     tokens = open_tokens(directory, given_admin_token(settings))

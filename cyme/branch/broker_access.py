@@ -159,7 +159,8 @@ def _relayed(
 
 def _start_relay(base: Base, cluster: ClusterSetup, applications: KnownApplications) -> BrokerRelay:
     """Start the relay, and the parts that tend the local channels."""
-    lifetimes, directory = base.lifetimes, base.directory / CHANNELS_DIR
+    lifetimes = base.lifetimes
+    directory = base.directory / CHANNELS_DIR
     channels = ChannelDirectories(directory)
     clients = ResidentBrokerClients(base.interpreter, base.clock)
     lifetimes.at_end(partial(clients.stop, PART_STOP_TIMEOUT_S))

@@ -79,13 +79,15 @@ class BranchCertificate:
         return self._context
 
     def _renew(self) -> None:
-        now, subject = self._wall(), self._subject()
+        now = self._wall()
+        subject = self._subject()
         hosts = (CLUSTER_SERVER_NAME, *subject.hosts)
         certificate, key = subject.authority.issue(hosts, now - BACKDATED_S, now + self._life_s)
         certificate += "".join(subject.chain)
         with _readable(certificate) as certificate_file, _readable(key) as key_file:
             self._context = context_of(certificate_file, key_file)
-        self._issued_at, self._issued_for = now, subject
+        self._issued_at = now
+        self._issued_for = subject
 
 
 def hosts_of(settings: Settings, bound: str, endpoint: str) -> list[str]:

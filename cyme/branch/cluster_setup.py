@@ -78,8 +78,10 @@ class ClusterSetup:
         memory = ClusterMemory(base.directory)
         # One native thread serializes the writes, and keeps the disk from blocking the hub.
         writing = ThreadPool(1)
-        self._name, self._files = settings.cluster, base.files
-        self._on_halt, self._has_joined = on_halt, False
+        self._name = settings.cluster
+        self._files = base.files
+        self._on_halt = on_halt
+        self._has_joined = False
         self._settings = settings
         self.keyring = open_keyring(settings, base.directory)
         self.links = ZmqLinks(

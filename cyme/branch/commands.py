@@ -142,7 +142,8 @@ def status(**given: Any) -> int:
             )
             return 1
     if report.service is not None:
-        url, pid = report.service.broker.masked_url, report.service.pid
+        url = report.service.broker.masked_url
+        pid = report.service.pid
         click.echo(f"The embedded broker runs at {url} as process {pid}. {where}")
     return 0
 

@@ -75,7 +75,8 @@ def make_duties(
     restore_check: RestoreCheck,
 ) -> Duties:
     """Build the duties. The alerts come last, because they report on all others."""
-    parts, queues = service.parts, service.queue_monitor
+    parts = service.parts
+    queues = service.queue_monitor
     diagnoses = DiagnosisMonitor(
         service.diagnoses, queues, service.telemetry.collecting, base.clock
     )
@@ -208,7 +209,8 @@ def start_duties(
 
 
 def _start_tracing(base: Base, service: Service, after_workers: ShutdownStack) -> None:
-    url, telemetry = base.settings.traces_url, service.telemetry
+    url = base.settings.traces_url
+    telemetry = service.telemetry
     if url is None:
         return
     traces = TraceExporter(collector_outbox(url), telemetry.sighting)
@@ -243,11 +245,13 @@ def _orphan_workers(base: Base, service: Service, restore_check: RestoreCheck) -
 def _start_following_workers(base: Base, service: Service) -> None:
     """Learn the applications of other branches, and the workers that no branch has started."""
     run = base.lifetimes.run
-    applications, unmanaged = service.applications, service.unmanaged_workers
+    applications = service.applications
+    unmanaged = service.unmanaged_workers
     run(PeriodicTask(applications.learn, period_s=LEARN_S, what="fetching application settings"))
     run(PeriodicTask(unmanaged.refresh, period_s=UNMANAGED_S, what="looking for unmanaged workers"))
     if base.settings.watch:
-        keep, step = service.watching.keep_app, service.watching.step
+        keep = service.watching.keep_app
+        step = service.watching.step
         run(
             PeriodicTask(
                 keep, period_s=watching.ENABLE_EVENTS_PERIOD_S, is_due=True, what="keeping its app"

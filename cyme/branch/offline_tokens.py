@@ -33,7 +33,8 @@ class DirectoryTokens:
         """Return a new token of the cluster. The name ``admin`` replaces a lost ``admin.token``."""
         if check_name("token", name) == FIRST_ADMIN:
             return self._own.create(name, role)
-        secret, now = new_secret(role), time.time()
+        secret = new_secret(role)
+        now = time.time()
         token = ClusterToken(
             digest=digest_of(secret),
             name=name,
@@ -68,7 +69,8 @@ class DirectoryTokens:
         """Revoke a name, and return the names of the valid tokens that it has made."""
         if was_own := self._is_own(name):  # first, because the list may be unreadable
             self._own.revoke(name)
-        names, now = self._names(self._own.pending()), time.time()
+        names = self._names(self._own.pending())
+        now = time.time()
         if name in names and names[name].valid(now):
             change = text_of(names[name].revoked(self._branch(), now))
             self._own.add_pending(lambda _: change)

@@ -82,8 +82,10 @@ def service_parts(
     alert_secret: bytes | None,
 ) -> Parts:
     """Return the parts of a ``Service``. Nothing is started."""
-    settings, access_to = base.settings, broker_parts.access_to
-    inspections, pollers = AnyInspections(access_to), broker_parts.pollers
+    settings = base.settings
+    access_to = broker_parts.access_to
+    inspections = AnyInspections(access_to)
+    pollers = broker_parts.pollers
     new_queue_monitor = partial(
         QueueMonitor,
         pollers=pollers,

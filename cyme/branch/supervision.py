@@ -109,7 +109,9 @@ def start_supervisor(
     restore_check: RestoreCheck,
 ) -> Supervisor:
     """Start the supervisor, its monitors and the rotation of logs."""
-    settings, lifetimes, records = base.settings, base.lifetimes, base.records
+    settings = base.settings
+    lifetimes = base.lifetimes
+    records = base.records
     brokers = broker_parts.brokers
     defaults = WorkerDefaults(
         branch=base.branch_id,

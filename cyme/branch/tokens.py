@@ -173,7 +173,8 @@ class TokenFile:
                 logger.error(("%s The tokens that were read earlier stay valid."), exc)  # noqa: TRY400 - foreseen
             self._faulty = look
         else:
-            self._known, self._faulty = look, _NEVER_SEEN
+            self._known = look
+            self._faulty = _NEVER_SEEN
 
     def _read(self) -> _Content:
         try:

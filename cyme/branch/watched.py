@@ -51,7 +51,8 @@ def broker_of_application(
 ) -> DefaultBroker:
     """Load the application before any command goes to its workers, and return their broker."""
     spec = spec_with(WorkerSpec(), watched_parameters(settings))
-    source, name = source_of(spec, sys.executable), spec.application_name
+    source = source_of(spec, sys.executable)
+    name = spec.application_name
     assert source is not None
     lifetimes.at_end(partial(loader.stop, PART_STOP_TIMEOUT_S))
     try:

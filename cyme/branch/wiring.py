@@ -152,7 +152,8 @@ def start_branch(
 
 def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Parts:
     """Build each part after those that it uses, and start those that workers need."""
-    serializers, open_alerts = SerializersCircle(), AlertsCircle()
+    serializers = SerializersCircle()
+    open_alerts = AlertsCircle()
 
     applications = start_applications(base)
     namespaces = _namespaces(base, applications)

@@ -93,7 +93,8 @@ def queue_names(reply: object) -> tuple[str, ...]:
     """
     names: list[str] = []
     for each in _maps(reply):
-        name, alias = str(each.get("name") or ""), str(each.get("alias") or "")
+        name = str(each.get("name") or "")
+        alias = str(each.get("alias") or "")
         names += [alias] if alias and _MADE_UP.search(name) else [name, alias]
     return tuple(dict.fromkeys(filter(None, names)))
 
@@ -284,7 +285,8 @@ def _maps(reply: object) -> Iterator[Mapping[str, object]]:
 def _held(reply: Mapping[str, object], holding: Holding, eta: object = None) -> HeldTask:
     delivery = reply.get("delivery_info")
     delivery = delivery if isinstance(delivery, Mapping) else {}
-    began, pid = reply.get("time_start"), reply.get("worker_pid")
+    began = reply.get("time_start")
+    pid = reply.get("worker_pid")
     return HeldTask(
         uuid=str(reply.get("id")),
         name=str(reply.get("name")),

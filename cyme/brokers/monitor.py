@@ -137,7 +137,8 @@ class BrokerMonitor:
 
     def set_polled(self, polled: PolledNodes) -> None:
         """Set the nodes to poll. A change of the urgent nodes takes effect at once."""
-        before, self._polled = self._polled, polled
+        before = self._polled
+        self._polled = polled
         self.used_at = self.clock.monotonic()
         if polled.limits_wanted:
             self._next_full = 0.0
@@ -146,7 +147,8 @@ class BrokerMonitor:
 
     def clear_polled(self) -> None:
         """Poll no node any more, and drop the answers. This is no use of the broker."""
-        self._polled, self._answers = PolledNodes(), {}
+        self._polled = PolledNodes()
+        self._answers = {}
 
     def poll_soon(self) -> None:
         """Poll all nodes as soon as earlier calls and any running poll have finished."""
@@ -155,7 +157,8 @@ class BrokerMonitor:
 
     def take_answers(self) -> Mapping[str, PollAnswer]:
         """Return the poll answers since the last call, by node."""
-        answers, self._answers = self._answers, {}
+        answers = self._answers
+        self._answers = {}
         return answers
 
     def call(self, method: str, *arguments: Any, timeout_s: float, **named: Any) -> object:
@@ -201,7 +204,8 @@ class BrokerMonitor:
         return max(0.0, due - self.clock.monotonic())
 
     def _poll_if_due(self) -> None:
-        now, polled = self.clock.monotonic(), self._polled
+        now = self.clock.monotonic()
+        polled = self._polled
         if now >= self._next_full:
             with_limits = polled.limits_wanted or self._full_polls % LIMITS_EVERY_POLLS == 0
             self._full_polls += 1

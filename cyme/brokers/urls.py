@@ -75,7 +75,8 @@ def in_directory(broker: Broker, directory: str | None) -> Broker:
 @lru_cache(maxsize=1024)
 def with_absolute_paths(broker: Broker) -> Broker:
     """Return the broker as a process in any directory can connect to it."""
-    options, directory = broker.options, broker.options.directory
+    options = broker.options
+    directory = broker.options.directory
     if not directory:
         return broker
     ssl, transport = (
@@ -106,7 +107,8 @@ def _absolute(value: Any, directory: str, name: object = "") -> Any:
 
 def worker_settings(broker: Broker) -> Mapping[str, str]:
     """Return the settings in a broker's URL as the command line of a worker takes them."""
-    given, settled_options = broker.options, settled(broker).options
+    given = broker.options
+    settled_options = settled(broker).options
     return {
         name: f"(json){json.dumps(literal_eval(after))}"
         for name, before, after in (

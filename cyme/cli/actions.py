@@ -187,8 +187,10 @@ def start(session: Session, row: InstanceInfo) -> None:
 
 def stop(session: Session, row: InstanceInfo) -> None:
     """Stop an instance until it is started, and report the tasks that its worker finishes."""
-    app, name = row.app, row.name
-    stop_timeout_s, for_s = session.given.stop_timeout_s, session.given.for_s
+    app = row.app
+    name = row.name
+    stop_timeout_s = session.given.stop_timeout_s
+    for_s = session.given.for_s
     try:
         instances = _instances_beside(session, row)
         answer = instances.stop(name, stop_timeout=stop_timeout_s, until=for_s)
@@ -202,7 +204,8 @@ def stop(session: Session, row: InstanceInfo) -> None:
 
 
 def restart(session: Session, row: InstanceInfo) -> None:
-    name, instances = row.name, _instances_beside(session, row)
+    name = row.name
+    instances = _instances_beside(session, row)
     answer = instances.restart(name, stop_timeout=session.given.stop_timeout_s)
     _report_end(session, name, answer, "restart", "restarts")
 
@@ -219,7 +222,8 @@ def _finishing(answer: OkInfo, verb: str) -> str:
     tasks = answer.tasks
     if not tasks:
         return ""
-    count, longest_s = tasks.running, tasks.longest_s
+    count = tasks.running
+    longest_s = tasks.longest_s
     what = "1 task, which has" if count == 1 else f"{count} tasks, the longest has"
     return (
         f" Its worker finishes {what} run for {longest_s:.0f} s; 'cyme {verb}' with "
@@ -254,7 +258,8 @@ def each_of(
     succeeded. Other errors are printed. The exit code is then PARTLY, or the first error's code if
     no item succeeded. With ``missing_ok``, a missing item counts as done.
     """
-    done, codes = 0, []
+    done = 0
+    codes = []
     for thing in things:
         try:
             action(thing)

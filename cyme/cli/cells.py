@@ -40,7 +40,8 @@ def queue_rate(index: int, title: str, **options: Any) -> Column[QueueRow]:
 
 def concurrency(row: WorkerInfo) -> str:
     """Return the limits of a worker's concurrency: ``4``, or ``1-10``."""
-    least, most = row.min_concurrency, row.max_concurrency
+    least = row.min_concurrency
+    most = row.max_concurrency
     if most is None or least is None or least == most:
         return text_of(most if most is not None else least)
     return f"{least}-{most}"
@@ -62,7 +63,8 @@ def workflow_progress(row: ListedWorkflowInfo) -> str:
 
 
 def workflow_duration(row: ListedWorkflowInfo) -> str:
-    began, ended = figures.parsed(row.began_at), figures.parsed(row.ended_at)
+    began = figures.parsed(row.began_at)
+    ended = figures.parsed(row.ended_at)
     return figures.seconds((ended - began).total_seconds()) if began and ended else ""
 
 

@@ -62,7 +62,9 @@ def choose(url: str | None, context: str | None, state_dir: str | None = None) -
         url = ""  # an option takes precedence over variables and the current context
     login = read_login(whole(), url=url, context=context)
     if login.urls:
-        urls, why, nearby = login.urls, login.why, _on_this_machine(login.urls, state_dir)
+        urls = login.urls
+        why = login.why
+        nearby = _on_this_machine(login.urls, state_dir)
     else:
         nearby, why = _nearby(state_dir)
         urls = tuple(nearby)
@@ -71,7 +73,8 @@ def choose(url: str | None, context: str | None, state_dir: str | None = None) -
             why += f", and {'a' if urls else 'no'} Cyme answers at {DEFAULT_URL}"
     tokens: Mapping[str, str]
     if login.token:
-        tokens, token_from = dict.fromkeys(urls, login.token), login.token_from
+        tokens = dict.fromkeys(urls, login.token)
+        token_from = login.token_from
     else:
         tokens, token_from = _tokens_of(nearby)
     if not all(map(may_be_token, tokens.values())):

@@ -43,7 +43,8 @@ def warn(
     ]
     if not left:
         return
-    names, usual = [row.name for row in left], ""
+    names = [row.name for row in left]
+    usual = ""
     with suppress(ClientError):
         app = session.client.apps.get(left[0].app).info
         if all(application_of(row) == application_of(app) for row in left):

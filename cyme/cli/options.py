@@ -161,7 +161,8 @@ def kept(spelling: str, text: str, **settings: Any) -> Decorator:
 
 
 _TIMEOUT_RANGE_S = click.FloatRange(0.1, 86400)
-_DIRECTORY, _FILE = click.Path(file_okay=False), click.Path(dir_okay=False)
+_DIRECTORY = click.Path(file_okay=False)
+_FILE = click.Path(dir_okay=False)
 LEVEL = click.Choice(("DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL"), case_sensitive=False)
 _REPLY = click.Choice(("pretty", "json"))
 

@@ -81,7 +81,8 @@ def _check_knows_groups(session: Session, app: str) -> None:
 
 def _explain_group(session: Session, policy: ScalingInfo, of_app: ScalingInfo | None) -> None:
     """Warn of the ways in which a group's policy may differ from what its author expects."""
-    queues, consumed = set(policy.queues), session.client.consumed_queues()
+    queues = set(policy.queues)
+    consumed = session.client.consumed_queues()
     rows = infos(session.client.apps.of(policy.app).instances.all())
     members = [row for row in rows if set(consumed.get(row.name, ())) == queues]
     _warn_of_own(session, members, policy.min)
@@ -149,7 +150,8 @@ def switch(session: Session, app: str, *, pauses: bool, for_s: float | None) -> 
 def show(session: Session, app: str, group: Group) -> None:
     policies = policies_of(session, app)
     demand = session.client.apps.of(app).scaling.wanted()
-    policy, groups = policy_of(policies), [each for each in policies if each.queues]
+    policy = policy_of(policies)
+    groups = [each for each in policies if each.queues]
     if group is not None:
         groups = [each for each in groups if each.queues == group]
         demand = _only(demand, group, has_policy=bool(groups))

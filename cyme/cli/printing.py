@@ -100,7 +100,8 @@ def print_rows(
 
 def warn_of_periods(session: Session, periods: Sequence[MissingPeriodInfo]) -> None:
     for each in periods[-PERIODS_SHOWN_MAX:]:
-        since, until = date_time(each.since), date_time(each.until)
+        since = date_time(each.since)
+        until = date_time(each.until)
         session.warn(f"The time from {since} to {until} may be missing: {each.detail}.")
     if len(periods) > PERIODS_SHOWN_MAX:
         session.warn(f"These are the latest of {len(periods)} such periods; -o yaml lists all.")
@@ -147,7 +148,8 @@ def print_next(session: Session, kind: ResourceKind[Any], row: Row, form: Form) 
 
 def print_data(session: Session, data: Any, form: Form | None = None) -> None:
     """Print data that is not a table: as JSON unless another form is wanted."""
-    form, data = form or form_of(session), plain(data)
+    form = form or form_of(session)
+    data = plain(data)
     if form.name == "yaml":
         from cyme.cli.text.yaml import to_yaml  # noqa: PLC0415 - on request
 

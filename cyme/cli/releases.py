@@ -237,19 +237,25 @@ def is_taken_back(release: ReleaseInfo) -> bool:
 
 def follow(session: Session, release: ReleaseInfo, step_s: float = math.inf) -> ReleaseInfo:
     """Report each step of a release, and return it when it has ended or one step takes too long."""
-    history, number = session.client.apps.of(release.app).releases, release.number
-    shown, since, is_explained = "", time.monotonic(), False
+    history = session.client.apps.of(release.app).releases
+    number = release.number
+    shown = ""
+    since = time.monotonic()
+    is_explained = False
 
     def poll(_is_last: bool) -> bool:
         nonlocal release, shown, since, is_explained
-        before, release = release, history.get(number).info
+        before = release
+        release = history.get(number).info
         _show_shipment(session, release.shipment, before.shipment)
         if release.code != before.code:
             _show_code(session, release)
         _warn(session, release, before)
         if (line := _progress(release)) != shown:
             (session.warn if line.startswith(("revert", "failed")) else session.info)(line)
-            shown, since, is_explained = line, time.monotonic(), False
+            shown = line
+            since = time.monotonic()
+            is_explained = False
         if not is_explained and time.monotonic() - since > EXPLAIN_AFTER_S:
             _explain_delay(session, release)
             is_explained = True
@@ -300,7 +306,8 @@ def goes_on(release: ReleaseInfo) -> str:
 
 def roll_out(session: Session, app: str, members: Mapping[str, Any]) -> None:
     """Change an app by a release, for ``--rolling``; raise ``CommandFailed`` unless it is done."""
-    step_s, part = session.given.wait_timeout_s + ROLLING_WATCH_S, session.given.at_a_time or 1
+    step_s = session.given.wait_timeout_s + ROLLING_WATCH_S
+    part = session.given.at_a_time or 1
     options = {
         "at_a_time": "all" if part >= COUNT_MAX else part,
         "watch": ROLLING_WATCH_S,

@@ -36,7 +36,8 @@ def policy_of(
 
 def policy_text(policy: BoundsInfo, otherwise: str = "no scaling") -> str:
     """Return a policy as in ``1 to 12 workers, for a wait under 30s``."""
-    least, most = policy.min, policy.max
+    least = policy.min
+    most = policy.max
     text = counted(most, "worker") if least == most else f"{least} to {most} workers"
     if policy.max_concurrency:
         text += f" of up to {counted(policy.max_concurrency, 'slot')}"
@@ -58,14 +59,16 @@ def pause_text(policies: Sequence[ScalingInfo]) -> str:
     """Return a sentence about the pause of an app's scaling; empty if it is not paused."""
     if not policies or not policies[0].is_paused:
         return ""
-    app, until = policies[0].app, policies[0].paused_until
+    app = policies[0].app
+    until = policies[0].paused_until
     end = f" until {clock_time(until)}" if until else ""
     return f"The scaling of {app} is paused{end}; 'cyme scale {app} --resume' continues it."
 
 
 def clock_time(moment: str) -> str:
     """Format a time in the local zone, with its date unless it is today."""
-    at, now = datetime.fromisoformat(moment).astimezone(), datetime.now().astimezone()
+    at = datetime.fromisoformat(moment).astimezone()
+    now = datetime.now().astimezone()
     return at.strftime("%H:%M" if at.date() == now.date() else "%Y-%m-%d %H:%M")
 
 

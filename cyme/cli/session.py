@@ -220,7 +220,8 @@ class Session:
             )
 
     def _log(self) -> None:
-        level, logfile = self.given.loglevel, self.given.logfile
+        level = self.given.loglevel
+        logfile = self.given.logfile
         if level is None and logfile is None:
             return
         import logging  # noqa: PLC0415 - only on request

@@ -58,7 +58,8 @@ def until(
                 session.warn(f"{exc.detail} Trying again.")
             is_away = True
         else:
-            answered_at, is_away = time.monotonic(), False
+            answered_at = time.monotonic()
+            is_away = False
         time.sleep(min(pause_s, max(0.0, left_s) + 0.01))
         pause_s = min(_WAIT_POLL_S_MAX, pause_s * 1.2)
 

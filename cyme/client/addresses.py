@@ -38,7 +38,8 @@ def address_of(url: str) -> BranchAddress:
         text = f"http://{text}"
     try:
         parts = urlsplit(text)
-        host, port = parts.hostname, parts.port
+        host = parts.hostname
+        port = parts.port
     except ValueError:
         host = port = None
         parts = urlsplit("")

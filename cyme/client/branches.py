@@ -140,7 +140,8 @@ class ClusterTokens:
         app: str | None = None,
     ) -> Token:
         """Create a token with a new name, for one app or all, and return it with its secret."""
-        path, query = path_of(*self._path, name), {"role": role, "expires": expires_s, "app": app}
+        path = path_of(*self._path, name)
+        query = {"role": role, "expires": expires_s, "app": app}
         return _token(self._calls.info("PUT", path, query=query, is_idempotent=False))
 
     def delete(self, name: str) -> list[str]:
@@ -234,7 +235,8 @@ def _given(**parameters: object) -> dict[str, object]:
 
 
 def _token(members: Mapping[str, Any]) -> Token:
-    created_at, expires_at = members.get("created_at"), members.get("expires_at")
+    created_at = members.get("created_at")
+    expires_at = members.get("expires_at")
     return Token(
         name=str(members["name"]),
         role=str(members["role"]),

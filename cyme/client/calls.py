@@ -36,7 +36,8 @@ PAUSE_S_MAX = 5.0
 
 _READS = frozenset({"GET", "HEAD"})
 _IDEMPOTENT = frozenset({"GET", "HEAD", "PUT", "DELETE", "OPTIONS"})
-_OK_MIN, _OK_END = 200, 300
+_OK_MIN = 200
+_OK_END = 300
 
 
 class Calls:
@@ -67,7 +68,8 @@ class Calls:
         self.timeout_s = timeout_s
         self._retries = retries
         self._retry_after_s_max = retry_after_s_max
-        self._load_timeout_s, self._on_loading = load_timeout_s, on_loading
+        self._load_timeout_s = load_timeout_s
+        self._on_loading = on_loading
 
     def ask(
         self,
@@ -147,7 +149,8 @@ class Calls:
         raise error_of(opened.status, opened.headers, body, request=str(request), url=opened.url)
 
     def _until_loaded(self, request: Request, timeout_s: float) -> Reply:
-        until, is_first = time.monotonic() + self._load_timeout_s, True
+        until = time.monotonic() + self._load_timeout_s
+        is_first = True
         while True:
             try:
                 return self._until_answered(request, Deadline(timeout_s))

@@ -51,12 +51,14 @@ class Command:
         while self.exit_code is None:
             reply = self._read()
             for stream in ("stdout", "stderr"):
-                data, offset = b64decode(reply[stream]), f"{stream}_offset"
+                data = b64decode(reply[stream])
+                offset = f"{stream}_offset"
                 self.lost_bytes += reply[offset] - self._offsets[offset]
                 self._offsets[offset] = reply[offset] + len(data)
                 if data:
                     yield stream, data
-            self.exit_code, self.detail = reply["exit_code"], reply["detail"]
+            self.exit_code = reply["exit_code"]
+            self.detail = reply["detail"]
 
     def wait(self) -> CommandResult:
         """Wait for the end, and return the output that was not read yet."""
@@ -72,7 +74,8 @@ class Command:
         self._calls.ask("POST", path_of(*self._segments, "signal"), members={"signal": name})
 
     def _read(self) -> Info:
-        path, deadline = path_of(*self._segments), time.monotonic() + RECONNECT_S
+        path = path_of(*self._segments)
+        deadline = time.monotonic() + RECONNECT_S
         while True:
             try:
                 return self._calls.info(

@@ -87,7 +87,9 @@ class Connections:
     ) -> None:
         self._addresses = tuple(addresses)
         self._tokens = dict(tokens)
-        self._ca, self._given_tls, self._server_name = ca, tls, server_name
+        self._ca = ca
+        self._given_tls = tls
+        self._server_name = server_name
         self._good = 0
         self._closings = 0  # how often ``close`` was called
         self._lock = threading.Lock()
@@ -120,10 +122,12 @@ class Connections:
         read: Callable[[_BranchConnection, HTTPResponse], T],
     ) -> T:
         """Return the answer of the first branch that answers. Quick reads skip a silent one."""
-        first, count = self._good, len(self._addresses)
+        first = self._good
+        count = len(self._addresses)
         for offset in range(count):
             index = (first + offset) % count
-            address, is_last = self._addresses[index], offset == count - 1
+            address = self._addresses[index]
+            is_last = offset == count - 1
             deadline.check(request, address.url)
             begins = deadline
             if request.is_quick and not is_last:
@@ -245,7 +249,8 @@ class _BranchConnection(HTTPConnection):
                     f"authority that signed it {remedies[0]}."
                 )
                 if self._server_name == CLUSTER_SERVER_NAME:
-                    remedies, why = [], _NOT_OF_CLUSTER.format(exc.verify_message)
+                    remedies = []
+                    why = _NOT_OF_CLUSTER.format(exc.verify_message)
             elif isinstance(exc, ssl.SSLError):
                 why = f"cannot be reached: {_reason(exc)}. Does it use https, or http?"
             error = ConnectionFailed(f"{self.address.url} {why}", **self._about())
@@ -253,7 +258,8 @@ class _BranchConnection(HTTPConnection):
 
     def _connect_to_any(self, deadline: Deadline, tls: ssl.SSLContext | None) -> None:
         """Try each address of the host, because an old record may lead to another's server."""
-        hosts, errors = hosts_of(self.address), []
+        hosts = hosts_of(self.address)
+        errors = []
         for host in hosts:
             try:
                 limit_s = CONNECT_TIMEOUT_S if host == hosts[-1] else NEXT_RECORD_AFTER_S
@@ -283,7 +289,8 @@ class _BranchConnection(HTTPConnection):
 
     def ask(self, request: Request, deadline: Deadline, token: str | None) -> HTTPResponse:
         """Send a request, and return its answer once the headers have arrived."""
-        self.request_served, self.deadline = request, deadline
+        self.request_served = request
+        self.deadline = deadline
         headers = {"User-Agent": "cyme-client", "Accept": "application/json", **request.headers}
         if token is not None:
             headers["Authorization"] = f"Bearer {token}"
@@ -302,7 +309,8 @@ class _BranchConnection(HTTPConnection):
 
     def failed(self, exc: OSError | HTTPException) -> ClientError:
         """Return the client error for an exception of the connection."""
-        asked, url = self.request_served, self.address.url
+        asked = self.request_served
+        url = self.address.url
         if isinstance(exc, TimeoutError):
             is_read = asked.method in {"GET", "HEAD"}
             rest = (
@@ -453,7 +461,8 @@ def _read_all(connection: _BranchConnection, response: HTTPResponse) -> bytes:
     except (OSError, HTTPException) as exc:
         raise connection.failed(exc) from exc
     if len(body) > REPLY_BYTES_MAX:
-        asked, url = str(connection.request_served), connection.address.url
+        asked = str(connection.request_served)
+        url = connection.address.url
         raise TooLarge(
             f"{url} answers {asked} with more than {REPLY_BYTES_MAX} bytes; ask for less.",
             request=asked,

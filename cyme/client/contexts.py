@@ -104,7 +104,8 @@ def read_config(environment: Mapping[str, str] = os.environ) -> Config:
 
 
 def _config_of(data: Mapping[str, Any]) -> Config:
-    current, contexts = data.get("current"), data.get("contexts", {})
+    current = data.get("current")
+    contexts = data.get("contexts", {})
     if not isinstance(current, str | None):
         raise ValueError("'current' is not a text")  # noqa: TRY004 - reported like its other faults
     if not isinstance(contexts, dict) or not all(

@@ -53,14 +53,18 @@ def read_login(
     text = sources.get(source)
     if text is None and use_current:
         text = read_config(environment).current
-    stored, name = Context(), None
+    stored = Context()
+    name = None
     urls: tuple[str, ...]
     if text is None or (source == "--url" and not text.strip()):
-        urls, why = (), ""
+        urls = ()
+        why = ""
     elif source in {"--url", "CYME_URL"}:
-        urls, why = _urls(text.split(","), source), f"{source} names it"
+        urls = _urls(text.split(","), source)
+        why = f"{source} names it"
     else:
-        stored, name = read_config(environment).context(text), text
+        stored = read_config(environment).context(text)
+        name = text
         urls = _urls(stored.urls, f"the context {name!r}")
         why = f"it is the context {name!r}, which {source} names"
     return Login(

@@ -163,7 +163,9 @@ class _Selection:
         self.left_out: list[str] = []
         self.ignored: list[str] = []
         self.empty_submodules: list[str] = []
-        self._root, self._without, self._unix = root, without, unix
+        self._root = root
+        self._without = without
+        self._unix = unix
         self._included, self._toward_included = included, _with_parents(included)
         self._size = 0
 

@@ -146,7 +146,8 @@ def _shown(connections: Connections) -> list[str]:
 def _connections(address: BranchAddress, authority: str | None) -> Connections:
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     if authority is None:
-        tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
+        tls.check_hostname = False
+        tls.verify_mode = ssl.CERT_NONE
     else:
         tls.load_verify_locations(cadata=authority)
     return Connections([address], {}, tls=tls, server_name=CLUSTER_SERVER_NAME)

@@ -203,7 +203,8 @@ class Releases:
         options |= {name: True for name, is_set in flags.items() if is_set}  # for earlier branches
         members = {**changes, **options, "start_timeout": start_timeout, "dry_run": dry_run}
         members |= shipment_members(project, before)
-        path, headers = self._path("releases"), conditions(if_match)
+        path = self._path("releases")
+        headers = conditions(if_match)
         return self._model(self._calls.info("POST", path, members=members, headers=headers))
 
     def add_with(self, parameters: Mapping[str, Any]) -> Release:

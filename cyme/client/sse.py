@@ -74,8 +74,11 @@ class FrameParser:
         return None
 
     def _dispatch(self) -> Frame | None:
-        event, data = self._event, self._data
-        self._event, self._data, self._data_chars = "", [], 0
+        event = self._event
+        data = self._data
+        self._event = ""
+        self._data = []
+        self._data_chars = 0
         if not data:
             return None
         return Frame(event or "message", "\n".join(data), self.last_id)

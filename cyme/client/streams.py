@@ -170,7 +170,8 @@ class EventStream(Iterator[T], Generic[T]):
             self._break_off()
 
     def _break_off(self) -> None:
-        opened, self._opened = self._opened, None
+        opened = self._opened
+        self._opened = None
         if opened is not None:
             opened.close()
 

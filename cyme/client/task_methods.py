@@ -180,7 +180,8 @@ class TaskMethods:
 
         With ``terminate`` a task that runs is ended.
         """
-        path, query = path_of("cluster", "tasks", uuid, "cancel"), {"terminate": terminate}
+        path = path_of("cluster", "tasks", uuid, "cancel")
+        query = {"terminate": terminate}
         timeout_s = max(CANCEL_TIMEOUT_S, self._calls.timeout_s)
         return self._calls.read(
             CancelledInfo, "POST", path, query=query, is_idempotent=True, timeout_s=timeout_s

@@ -43,7 +43,8 @@ class UnixFiles:
     def add_to(self, tar: tarfile.TarFile, path: Path, name: str) -> None:
         member = tarfile.TarInfo(name)
         if (target := self._link_target(path)) is not None:
-            member.type, member.linkname = tarfile.SYMTYPE, target
+            member.type = tarfile.SYMTYPE
+            member.linkname = target
             tar.addfile(member)
             return
         with path.open("rb") as file:

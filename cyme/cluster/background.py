@@ -61,7 +61,8 @@ class RecordMerger:
         self._merging = PeriodicTask(
             self._merge_all, period_s=None, what="merging records of other branches"
         )
-        self.start, self.stop = self._merging.start, self._merging.stop
+        self.start = self._merging.start
+        self.stop = self._merging.stop
 
     def take(self, records: Sequence[Record]) -> None:
         if len(self._batches) < BATCHES_MAX:

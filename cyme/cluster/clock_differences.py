@@ -49,7 +49,8 @@ class ClockDifferences:
         is tied, as between two branches, the first branch by the alphabet names both sides.
         """
         differences_s = {**self._found(now), me: 0.0}
-        low, high = median_low(differences_s.values()), median_high(differences_s.values())
+        low = median_low(differences_s.values())
+        high = median_high(differences_s.values())
         if high - low > DIFFERENCE_S_MAX and min(abs(low), abs(high)) <= DIFFERENCE_S_MAX:
             if me != min(differences_s):
                 return ""

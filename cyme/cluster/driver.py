@@ -188,7 +188,8 @@ class Driver:
         self, supervisor: Supervisor, examine: Callable[[Instance], tuple[Verdict, str]]
     ) -> None:
         """Set the supervisor, and the function that checks whether a takeover is allowed."""
-        self._supervisor, self._examine = supervisor, examine
+        self._supervisor = supervisor
+        self._examine = examine
 
     def wait_joined(self, timeout_s: float) -> str:
         """Wait until the branch has joined; return why it must halt, or an empty string."""
@@ -228,7 +229,8 @@ class Driver:
         """Return the monotonic time. If the machine has slept, notify the node first."""
         now = self._clock.monotonic()
         wall_ahead_s = self._clock.wall() - now
-        slept_s, self._wall_ahead_s = wall_ahead_s - self._wall_ahead_s, wall_ahead_s
+        slept_s = wall_ahead_s - self._wall_ahead_s
+        self._wall_ahead_s = wall_ahead_s
         if slept_s >= STALL_S:
             self.do(self.node.on_slept(now, slept_s))
         return now
@@ -381,7 +383,8 @@ class Driver:
     # --- actions --------------------------------------------------------------------------------
 
     def _table_of_performers(self) -> dict[type, Callable[[Any], None]]:
-        links, log = self._links, self._log
+        links = self._links
+        log = self._log
         return {
             Publish: self._publish,
             Send: lambda action: self._send(partial(links.send, action.endpoint), action.message),
@@ -473,7 +476,8 @@ class Driver:
             self.do(self.node.on_not_written(self.now(), instance))
 
     def _find_out(self, instance: Instance) -> None:
-        verdict, why = Verdict.BROKER_AWAY, "this branch is still starting"
+        verdict = Verdict.BROKER_AWAY
+        why = "this branch is still starting"
         if self._examine is not None:
             verdict, why = self._examine(instance)
         self.do(self.node.on_examined(self.now(), instance, verdict, why))

@@ -52,8 +52,11 @@ class Keyring:
     def __init__(
         self, path: Path, cluster: str, configured: bytes, secret_file: Path, own_file: Path
     ) -> None:
-        self._path, self._cluster = path, cluster
-        self._configured, self._secret_file, self._own_file = configured, secret_file, own_file
+        self._path = path
+        self._cluster = cluster
+        self._configured = configured
+        self._secret_file = secret_file
+        self._own_file = own_file
         self._stored = _Stored(secret=configured)
         self._authority: tuple[bytes, Authority] | None = None
         self._writing = RLock()

@@ -76,7 +76,8 @@ class LivenessCheck:
         self._defaults = defaults
         self._default_broker = default_broker
         self._is_on_this_machine = is_on_this_machine
-        self._applications, self._spec_in_use = applications, spec_in_use
+        self._applications = applications
+        self._spec_in_use = spec_in_use
         self._wait_after_revived_s = wait_after_revived_s
         self._polls: dict[Broker, _Polls] = {}
 

@@ -64,7 +64,8 @@ class ClusterMembers:
         if statement is None:
             return None
         if (now := self.clock.monotonic()) > self._infos_at + INFO_SHARED_S:
-            self._infos, self._infos_at = {}, now
+            self._infos = {}
+            self._infos_at = now
         facts = statement, self._cluster.is_gone(branch), self._cluster.heard_at(statement.branch)
         if branch not in self._infos or self._infos[branch][0] != facts:
             self._infos[branch] = facts, self._info(statement)
@@ -166,7 +167,8 @@ class ClusterMembers:
         return [each for each in self.remembered() if self._cluster.members.get(each) is None]
 
     def _info(self, statement: Statement) -> BranchInfo:
-        now, wall = self.clock.monotonic(), self.clock.wall()
+        now = self.clock.monotonic()
+        wall = self.clock.wall()
         me = statement.branch == self._cluster.me
         member = self._cluster.members.get(statement.branch)
         since = self._started_at if member is None else member.entered_at

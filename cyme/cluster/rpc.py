@@ -57,7 +57,8 @@ class RpcServer:
         try:
             ok, value = True, encode(self._perform(asked))
         except Exception as exc:  # noqa: BLE001 - the error is returned to the caller
-            ok, value = False, encode_error(exc)
+            ok = False
+            value = encode_error(exc)
         self._answer(asked.call, ok, value, reads)
 
     def _perform(self, asked: Perform) -> object:

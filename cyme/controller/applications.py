@@ -67,11 +67,13 @@ class Applications(UseCases):
     def get(self, app: str, *, timeout_s: float) -> ApplicationInUse:
         """Return the settings of an app's workers. Reloads the application if its code changed."""
         record = self._find.app(app)
-        error, is_loading = "", False
+        error = ""
+        is_loading = False
         try:
             self.insist_on(record, timeout_s, is_to_be_current=True)
         except (WorkerStartFailed, DeadlineExceeded) as exc:
-            error, is_loading = exc.detail, exc.suggests(AWAIT_LOAD)
+            error = exc.detail
+            is_loading = exc.suggests(AWAIT_LOAD)
         failures = self.load_failures(app, timeout_s=APPLICATION_QUERY_TIMEOUT_S)
         if not error and self._is_behind(record):
             error = failures[0].error if failures else _still_loading(record.spec)
@@ -93,7 +95,8 @@ class Applications(UseCases):
     def broker_doubts(self, app: str) -> Sequence[str]:
         """Return what an app's broker denies its workers. Nothing, if it does not answer soon."""
         record = self._find.app(app)
-        broker, refusal = self._find.broker_of(record), ""
+        broker = self._find.broker_of(record)
+        refusal = ""
         if "reliable-fetch" not in (record.spec.disabled_additions or ()):
             with suppress(NotSupported):  # no branch runs
                 refusal = self._inspections.fetch_refusal(
@@ -192,7 +195,8 @@ class Applications(UseCases):
         """
         if app.spec.application_name is None:
             return
-        learning, spec = self._known, wanted_spec(self._records, None, app)
+        learning = self._known
+        spec = wanted_spec(self._records, None, app)
         is_known = self._find_application(None, app) is not None
         if is_known and not is_to_be_current and not self._is_behind(app):
             return
@@ -283,7 +287,8 @@ class Applications(UseCases):
         Raises:
             NotFound: The queue has no record, and the application remains unknown.
         """
-        record, learning = self._find.app(app), self._known
+        record = self._find.app(app)
+        learning = self._known
         is_cymes = name.startswith(DIRECT_QUEUE_PREFIX) or self._records.queue(app, name)
         if is_cymes or self._find.own_queue(record, name) is not None:
             return

@@ -182,19 +182,22 @@ class Apps(UseCases):
         """Delete instances with their app; ``rest`` has the tombstones of its other records."""
         deleted = tuple(map(self._writes.tombstone, instances))
         self._writes.commit([*deleted, *rest], deadline)
-        kind, action = "instance.deleted", "deleted with its app"
+        kind = "instance.deleted"
+        action = "deleted with its app"
         for each in deleted:
             self._writes.record(kind, caller, action, app=each.app, instance=each.name)
         return deleted
 
     def delete_left(self, name: str, *, by: Caller, timeout_s: float) -> None:
         """Delete the records that this branch created in an app that another branch deleted."""
-        deadline, here = self._deadlines.after(timeout_s), self._records.branch_id
+        deadline = self._deadlines.after(timeout_s)
+        here = self._records.branch_id
         with self._writes.holding_app(name, deadline, alone=True):
             if self._records.app(name) is not None:
                 return  # it was created again
             instances = [i for i in self._records.instances_of(name) if i.owner == here]
-            queues, schedules = self._records.queues_of(name), self._records.schedules_of(name)
+            queues = self._records.queues_of(name)
+            schedules = self._records.schedules_of(name)
             tombstone = self._writes.tombstone
             rest: list[Record] = [
                 *(tombstone(each) for each in queues if each.stamp.origin == here),

@@ -131,7 +131,8 @@ class Branches(UseCases):
             candidates = self._beside_broker(candidates, app, spec.labels or ())
         if spec.broker is None and app is not None:
             spec = replace(spec, broker=self._find.broker_of(app))
-        labels, needs = spec.labels or (), needs_of(spec)
+        labels = spec.labels or ()
+        needs = needs_of(spec)
         too_old = {
             each.branch: self._too_old_for(each.branch, needs) or self._lacks(each.branch, spec)
             for each in candidates

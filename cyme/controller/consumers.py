@@ -79,7 +79,8 @@ class Consumers(UseCases):
             queues = tuple(dict.fromkeys([*self._find.queues_consumed(record), name]))
             after = self._writes.next_version(record, queues=queues)
             self._writes.commit([after], deadline)
-            kind, action = "instance.consumer-added", f"consumer of {queue!r} added"
+            kind = "instance.consumer-added"
+            action = f"consumer of {queue!r} added"
             self._writes.record(kind, caller, action, app=app, instance=instance, queue=queue)
         return Written(after, created=False, changed=True)
 
@@ -121,7 +122,8 @@ class Consumers(UseCases):
                 raise NotFound.of("consumer", queue, hint)
             after = self._writes.without_queue(record, queue)
             self._writes.commit([after], deadline)
-            kind, action = "instance.consumer-cancelled", f"consumer of {queue!r} cancelled"
+            kind = "instance.consumer-cancelled"
+            action = f"consumer of {queue!r} cancelled"
             action += event_note(self._find, record, queue)
             self._writes.record(kind, caller, action, app=app, instance=instance, queue=queue)
         return after

@@ -273,7 +273,8 @@ class Draining(UseCases):
         Returns the target of each instance, or the reason why it has none.
         """
         require(caller, Role.OPERATOR, "delete branches")
-        id_, info = BranchId(branch), self._members.info(branch)
+        id_ = BranchId(branch)
+        info = self._members.info(branch)
         # If all others restarted after a branch was gone, only their files and its instances still
         # name it.
         if info is None and not self._forget(id_) and not self._records.instances_owned(branch):
@@ -295,7 +296,8 @@ class Draining(UseCases):
     def _forget(self, branch: BranchId) -> bool:
         """Have all branches forget one of their last life; return whether any knew it."""
         self._check_unfenced()
-        present, call = self._peers.present(), self.forget_branch_here
+        present = self._peers.present()
+        call = self.forget_branch_here
         return any(
             self._peers.ask_all(present, call, branch=branch, timeout_s=FORGET_TIMEOUT_S).values()
         )

@@ -304,7 +304,8 @@ class Instances(UseCases):
                 f"The worker of {name!r} keeps running unchanged, because {NO_SUCCESSOR}: "
                 f"{obstacle}."
             )
-        restart, action = partial(self._supervisor.restart, name), "restart requested"
+        restart = partial(self._supervisor.restart, name)
+        action = "restart requested"
         moved = self._link_follower.moved(instance)
         if moved or self._supervisor.status(name).pids:
             spec = moved or next_spec(self._records, instance)

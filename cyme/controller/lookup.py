@@ -180,7 +180,8 @@ class Lookup:
 
     def effective(self, instance: Instance) -> WorkerSpec:
         """Return an instance's effective spec: its own over its app's over the defaults."""
-        app, release = self._records.app(instance.app), self._records.release(instance.app)
+        app = self._records.app(instance.app)
+        release = self._records.release(instance.app)
         if app is not None and release is not None and not release.is_declared:
             app = self._records.released_app(instance)  # a deploy changes the app last
         cached = self._effective.get(instance.name)
@@ -221,8 +222,10 @@ class Lookup:
         return self._in_use.get()
 
     def _derive_in_use(self, find: FindApplication) -> BrokersAndQueues:
-        records, default = self._records, self._default_broker
-        apps, instances = records.apps(), records.instances()
+        records = self._records
+        default = self._default_broker
+        apps = records.apps()
+        instances = records.instances()
         app_of = partial(running_app, records)
         brokers, _ = brokers_in_use(apps, instances, default, find, app_of)
         declared = (queue for app in apps for queue in records.queues_of(app.name))

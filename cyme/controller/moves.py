@@ -83,7 +83,8 @@ class Moves(UseCases):
                 action = f"not moved to branch {target!r} ({exc.detail})"
                 self._writes.record("instance.not-moved", caller, action, app=app, instance=name)
                 raise
-            kind, action = "instance.handed-over", f"handed over to branch {target!r}"
+            kind = "instance.handed-over"
+            action = f"handed over to branch {target!r}"
             self._writes.record(kind, caller, action, app=app, instance=name, branch=target)
         return Written(moved, created=False, changed=True)
 

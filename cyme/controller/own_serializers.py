@@ -108,7 +108,9 @@ class OwnSerializers(UseCases):
 
     def _application_of(self, broker: Broker) -> tuple[App, Instance | None] | None:
         """Return the app, or instance, whose application has the options of a broker."""
-        default, lookup, fallback = self._default_broker, self._find_application, None
+        default = self._default_broker
+        lookup = self._find_application
+        fallback = None
         options = replace(broker.options, app="", directory="")
         for app in self._records.apps():
             for instance in (None, *self._records.instances_of(app.name)):
@@ -130,7 +132,8 @@ class OwnSerializers(UseCases):
     def _code_of(self, app: App, instance: str | None) -> AppCode:
         record = None if instance is None else self._records.instance(instance)
         spec = self._applications.spec_in_use(record, app)
-        source, application = source_of(spec, OWN_PYTHON), self._find_application(record, app)
+        source = source_of(spec, OWN_PYTHON)
+        application = self._find_application(record, app)
         if source is None:
             raise NotFound(f"The app {app.name!r} has no application.")
         name = app.name if instance is None else f"{app.name}/{instance}"

@@ -116,10 +116,12 @@ class Judge:
         if caller.role >= Role.ADMIN:
             return attributed(spec, named, caller.role)
         if instance is not None:
-            before, affected = instance.spec, [(explicit_spec(instance, app), spec.over(app.spec))]
+            before = instance.spec
+            affected = [(explicit_spec(instance, app), spec.over(app.spec))]
         else:
             owns = (WorkerSpec(), *(each.spec for each in self._instances_of(app.name)))
-            before, affected = app.spec, [(own.over(app.spec), own.over(spec)) for own in owns]
+            before = app.spec
+            affected = [(own.over(app.spec), own.over(spec)) for own in owns]
         for old, new in affected:
             if old.bundle and new.user != old.user:  # without --uid, it has the branch's user
                 require(caller, Role.ADMIN, "change the user that shipped code runs as,")
@@ -241,7 +243,8 @@ class Judge:
                 )
 
     def _check_together(self, instance: Instance | None, app: App) -> None:
-        given, find = explicit_spec(instance, app), self._find_application
+        given = explicit_spec(instance, app)
+        find = self._find_application
         check_spec(
             given, effective_spec(instance, app, self._default_broker, find), find(instance, app)
         )

@@ -200,7 +200,8 @@ class Queues(UseCases):
     def _retiring(self, app: App, consumers: Iterable[Instance]) -> Iterator[Policy]:
         """Yield the marks that retire the workers which the scaler added for one queue alone."""
         for each in consumers:
-            mark, record = mark_of(self._records, each), mark_record(self._records, each)
+            mark = mark_of(self._records, each)
+            record = mark_record(self._records, each)
             if record is not None and mark.is_added and len(each.queues) == 1:
                 yield self._writes.policy_with(app, record.name, replace(mark, is_retiring=True))
 
@@ -220,7 +221,8 @@ class Queues(UseCases):
 
     def cancel_left(self, app: str, name: str, *, by: Caller, timeout_s: float) -> None:
         """Cancel this branch's consumers of a queue that another branch deleted."""
-        deadline, here = self._deadlines.after(timeout_s), self._records.branch_id
+        deadline = self._deadlines.after(timeout_s)
+        here = self._records.branch_id
         with self._writes.holding_app(app, deadline, alone=True):
             record = self._records.app(app)
             if record is None or self._records.queue(app, name) is not None:

@@ -243,7 +243,8 @@ class BrokerRelay:
 
     @remote(writes=True)
     def at_broker_here(self, broker: Broker, action: str, of: str, *, timeout_s: float) -> str:
-        code, until = self._code_for(broker), self._clock.monotonic() + BEGIN_PART * timeout_s
+        code = self._code_for(broker)
+        until = self._clock.monotonic() + BEGIN_PART * timeout_s
         request = {"action": action, "of": json.loads(of), "until": until}
         done = self._calls.make(lambda: self._ask(broker, code, request), WAIT_PART * timeout_s)
         failure = self._failures.get(broker)

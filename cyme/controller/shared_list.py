@@ -69,7 +69,8 @@ class SharedList(Generic[T]):
             return
         with self.writing:
             if not self._is_loaded:
-                self.items, self._is_loaded = in_thread(self._read), True
+                self.items = in_thread(self._read)
+                self._is_loaded = True
                 self.changed()
 
     def merge(self, items: Iterable[T], *, must_write: bool = True) -> tuple[T, ...]:
@@ -89,7 +90,8 @@ class SharedList(Generic[T]):
                     if must_write:
                         raise
                     self._is_unwritten = True
-                self.items, self.is_unreadable = after, False
+                self.items = after
+                self.is_unreadable = False
                 self.changed()
             return self.items
 
@@ -100,7 +102,8 @@ class SharedList(Generic[T]):
         """
         if self._is_unwritten:
             self.merge((), must_write=False)
-        ours, others = self.items, (it for it in self.peers.infos() if it.id != self.peers.here)
+        ours = self.items
+        others = (it for it in self.peers.infos() if it.id != self.peers.here)
         lives = {each.id: (each.id, each.boot) for each in others if not each.is_absent}
         self._sent = {life: self._sent.get(life) for life in lives.values()}
         self._too_old &= self._sent.keys()

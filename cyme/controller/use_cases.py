@@ -58,13 +58,20 @@ class UseCases:
 
     def __post_init__(self) -> None:
         context = self._context
-        self._records, self._find, self._writes = context.records, context.find, context.writes
-        self._journal, self._default_broker = context.journal, context.default_broker
-        self._clock, self._deadlines = context.clock, context.deadlines
-        self._members, self._peers = context.members, context.peers
-        self._owners, self._leaders = context.owners, context.leaders
+        self._records = context.records
+        self._find = context.find
+        self._writes = context.writes
+        self._journal = context.journal
+        self._default_broker = context.default_broker
+        self._clock = context.clock
+        self._deadlines = context.deadlines
+        self._members = context.members
+        self._peers = context.peers
+        self._owners = context.owners
+        self._leaders = context.leaders
         self._find_application = context.find_application
-        self._namespace_of, self._embedded = context.namespace_of, context.embedded
+        self._namespace_of = context.namespace_of
+        self._embedded = context.embedded
 
     def _can_write(self) -> bool:
         """Return whether this branch has current records, and can store changes of them."""

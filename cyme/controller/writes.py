@@ -72,7 +72,8 @@ class Writes:
         if before := self._records.policy(app.name, name):
             return self.next_version(before, content=content_of(value, before))
         first = self.first_version(self._records.policy_or_tombstone(app.name, name))
-        content, since = content_of(value), app.created_at
+        content = content_of(value)
+        since = app.created_at
         return Policy(app=app.name, name=name, content=content, app_created_at=since, **first)
 
     def without_queue(self, instance: Instance, queue: str) -> Instance:

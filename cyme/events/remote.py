@@ -80,7 +80,8 @@ class Pullers:
             self._greenlets[branch] = gevent.spawn(self._pull_on, branch)
 
     def stop(self, timeout_s: float) -> None:
-        greenlets, self._greenlets = self._greenlets, {}
+        greenlets = self._greenlets
+        self._greenlets = {}
         gevent.killall(greenlets.values(), timeout=timeout_s)
 
     def _pull_on(self, branch: BranchId) -> None:
@@ -93,7 +94,8 @@ class Pullers:
                 pause_s = NOT_SUPPORTED_RETRY_S
             except CymeError as exc:
                 logger.debug("cannot fetch %s of branch %s: %s", self._what, branch, exc)
-                pause_s, retry_s = retry_s, min(2 * retry_s, RETRY_S_MAX)
+                pause_s = retry_s
+                retry_s = min(2 * retry_s, RETRY_S_MAX)
             except Exception:  # top of a greenlet; polling must continue
                 logger.exception("fetching %s of branch %s failed", self._what, branch)
                 pause_s = RETRY_S_MAX

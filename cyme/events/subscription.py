@@ -65,7 +65,8 @@ class Subscription:
 
     def take(self) -> tuple[list[Arrival], int]:
         """Return the events since the last call, and the number of lost ones."""
-        taken, dropped = list(self._waiting), self._dropped
+        taken = list(self._waiting)
+        dropped = self._dropped
         self._waiting.clear()
         self._dropped = 0
         return taken, dropped

@@ -80,7 +80,9 @@ class Packer:
 
     def add(self, member: Member) -> Iterator[bytes]:
         header = tarfile.TarInfo(member.name)
-        header.size, header.mode, header.mtime = member.size, 0o600, self._at
+        header.size = member.size
+        header.mode = 0o600
+        header.mtime = self._at
         self._digest.update(f"{member.name}\0{member.size}\0".encode())
         yield from self._padding()
         yield self._packed(header.tobuf())

@@ -16,7 +16,8 @@ from gevent.monkey import get_original
 
 def close_directories_at_once() -> None:
     """Correct ``os.close``. Call this once, after gevent has patched the process."""
-    close_now, close_later = get_original("os", "close"), os.close
+    close_now = get_original("os", "close")
+    close_later = os.close
 
     def close(fd: int) -> None:
         # The delay protects greenlets that wait for the descriptor. None waits for a directory.

@@ -53,7 +53,8 @@ class PeriodicTask:
 
     def stop(self, timeout_s: float) -> None:
         """Stop the task, and interrupt a round in progress."""
-        greenlet, self._greenlet = self._greenlet, None
+        greenlet = self._greenlet
+        self._greenlet = None
         if greenlet is not None:
             greenlet.kill(timeout=timeout_s)
 

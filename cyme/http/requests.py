@@ -77,7 +77,8 @@ class RequestHandler(WSGIHandler):  # type: ignore[misc] # gevent is untyped
         if exc_info and self.headers_sent:
             raise exc_info[1]
         self.code = int(status[:3])
-        self._status, self._headers = status, headers
+        self._status = status
+        self._headers = headers
         return self.write
 
     def write(self, data: bytes) -> None:

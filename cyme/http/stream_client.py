@@ -37,7 +37,8 @@ DROPPED_MAX = 5_000
 #: A client that sends more than this many bytes after its request is disconnected.
 HEARD_BYTES_MAX = 64 * 1024
 
-_READ, _WRITE = 1, 2
+_READ = 1
+_WRITE = 2
 _RECEIVE_BYTES = 4096
 
 
@@ -168,7 +169,8 @@ class StreamClient:
         return time.monotonic() - self._stalled_since > STALLED_S_MAX
 
     def _report_dropped(self) -> None:
-        frame, self._dropped = self._dropped_frame(self._dropped), 0
+        frame = self._dropped_frame(self._dropped)
+        self._dropped = 0
         self.push(frame)
 
     # --- receiving ------------------------------------------------------------------------------

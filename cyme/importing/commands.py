@@ -138,7 +138,9 @@ class _Reader:
         self, words: Sequence[str], start: int, call: Invocation, depth: int
     ) -> Iterator[Invocation]:
         """Yield the calls in the command that begins at ``start``, behind a wrapper."""
-        wrapper, inner, name = words[:start], words[start:], name_of(words[0])
+        wrapper = words[:start]
+        inner = words[start:]
+        name = name_of(words[0])
         for word, following in zip(wrapper, [*wrapper[1:], ""], strict=True):
             if assigned := _ASSIGNMENT.match(word):
                 call.env[assigned[1]] = assigned[2]

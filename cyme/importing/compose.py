@@ -92,7 +92,8 @@ def _set_command(service: Service, definition: Definition, sources: Sources) -> 
     build = table(definition.get("build"))
     build = build and {"context": definition["directory"], **build}
     image = _dockerfile(build, sources)
-    entrypoint, command = definition.get("entrypoint"), definition.get("command")
+    entrypoint = definition.get("entrypoint")
+    command = definition.get("command")
     if entrypoint is None and command is None:
         command = image.get("CMD")
     if entrypoint is None and "celery" in _words(image.get("ENTRYPOINT"))[:3]:
@@ -194,7 +195,8 @@ def _ignored(definition: Definition) -> Iterator[str]:
 def _naming(env: Mapping[str, str], hosts: Sequence[str]) -> list[str]:
     """Return the variables whose values have the name of a service as a host."""
     names = "|".join(map(re.escape, hosts))
-    in_url, alone = re.compile(rf"(//|@)({names})([:/]|$)"), re.compile(rf"({names})(:\d+)?")
+    in_url = re.compile(rf"(//|@)({names})([:/]|$)")
+    alone = re.compile(rf"({names})(:\d+)?")
     return sorted(
         name
         for name, value in env.items()

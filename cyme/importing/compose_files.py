@@ -140,7 +140,9 @@ class ComposeFiles:
         if not (parent := own.get("extends")):
             return definition
         parent = parent if isinstance(parent, dict) else {"service": parent}
-        base, path, documents = str(parent.get("service")), document.path, [document]
+        base = str(parent.get("service"))
+        path = document.path
+        documents = [document]
         if file := parent.get("file"):
             path = project.directory / str(file)
             project = _Project(path.parent, project.variables)
@@ -261,7 +263,8 @@ def _mounts(volumes: Sequence[Any], base: Path) -> Iterator[tuple[str, str | Non
     """Yield the target of each volume, and its source if that is a path of this machine."""
     for volume in volumes:
         if isinstance(volume, dict):
-            source, target = str(volume.get("source")), str(volume.get("target"))
+            source = str(volume.get("source"))
+            target = str(volume.get("target"))
         else:
             source, target, *_ = f"{volume}:".split(":")
         if target.startswith("/"):

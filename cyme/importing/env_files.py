@@ -115,7 +115,8 @@ class EnvFiles:
             return substituted(_BRACED, lambda it: replacement(it, variables), text)
 
         def replacement(reference: re.Match[str], variables: Mapping[str, str]) -> str:
-            variable, operator = reference[2], reference[3]
+            variable = reference[2]
+            operator = reference[3]
             if operator or variable in variables or not self.keeps_unset:
                 return value_of(reference, variables, expand)
             kept.append(variable)

@@ -140,7 +140,9 @@ def value_of(
     expand: Callable[[str, Mapping[str, str]], str] = interpolated,
 ) -> str:
     """Return the value of a match of ``REFERENCE``. ``expand`` reads the text of a default."""
-    name, operator, other = reference[1] or reference[2], reference[3] or "", reference[4] or ""
+    name = reference[1] or reference[2]
+    operator = reference[3] or ""
+    other = reference[4] or ""
     value = variables.get(name)
     is_set = bool(value) if operator.startswith(":") else value is not None
     if operator.endswith("+"):

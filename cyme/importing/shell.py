@@ -71,7 +71,8 @@ def statements(script: str) -> Iterator[Statement]:
 
 def _commands(script: str) -> Iterator[list[str]]:
     words: list[str] = []
-    position, is_target = 0, False
+    position = 0
+    is_target = False
     while position < len(script):
         token = _TOKEN.match(script, position)
         if token is None:
@@ -141,7 +142,8 @@ def _quoted(text: str, variables: Mapping[str, str]) -> str:
 
 def _other_word(part: re.Match[str], variables: Mapping[str, str]) -> str | None:
     """Return the word of ``${NAME:-word}`` or ``${NAME:+word}``, if it replaces the value."""
-    operator, value = part[3] or "", variables.get(part[2] or "")
+    operator = part[3] or ""
+    value = variables.get(part[2] or "")
     is_set = bool(value) if operator.startswith(":") else value is not None
     return part[4] if operator.endswith("+" if is_set else ("-", "=")) else None
 

@@ -103,10 +103,8 @@ def _processes(
         **environ, "program_name": name, "group_name": group or name,
         "host_node_name": unknown("HOSTNAME"),
     }  # fmt: skip
-    count, first = (
-        _number(section, "numprocs", 1, names),
-        _number(section, "numprocs_start", 0, names),
-    )
+    count = _number(section, "numprocs", 1, names)
+    first = _number(section, "numprocs_start", 0, names)
     if count > REPLICAS_MAX:
         raise Unreadable(f"numprocs is over {REPLICAS_MAX}")
     for number in range(first, first + count):

@@ -214,7 +214,8 @@ def _command(line: str, variables: Mapping[str, str], *, is_complete: bool) -> l
         return variables.get(name, "" if is_complete else unknown(name))
 
     command = line.lstrip("-@:+!")
-    prefixes, words = line.removesuffix(command), _words(command)
+    prefixes = line.removesuffix(command)
+    words = _words(command)
     if "@" in prefixes:
         del words[1:2]  # the name that the program sees
     if ":" in prefixes:

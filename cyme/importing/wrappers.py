@@ -79,5 +79,6 @@ def _programs(words: Sequence[str]) -> Iterator[str]:
                 awaits_argument = False
                 continue
         if _PROGRAM.fullmatch(name):
-            program, awaits_argument = name, name in _WITH_ARGUMENT
+            program = name
+            awaits_argument = name in _WITH_ARGUMENT
             yield program

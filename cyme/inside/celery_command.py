@@ -68,7 +68,8 @@ def prepared_command() -> Any:
 
 def load_command() -> Any:
     """Load ``celery`` without the shell of ``celery amqp``, and without the commands of others."""
-    shell, entry_points = types.ModuleType("click_repl"), importlib.metadata.entry_points
+    shell = types.ModuleType("click_repl")
+    entry_points = importlib.metadata.entry_points
     vars(shell)["register_repl"] = lambda _: None
     sys.modules["click_repl"] = shell
     vars(importlib.metadata)["entry_points"] = lambda **selection: (
@@ -124,7 +125,8 @@ def _ignore_variables(command: Any, names: Collection[str]) -> None:
     """Keep some options of a command from being read from the environment."""
     for option in command.params:
         if option.name in names:
-            option.envvar, option.allow_from_autoenv = None, False
+            option.envvar = None
+            option.allow_from_autoenv = False
 
 
 def _defer_defaults(command: Any) -> None:
@@ -176,7 +178,8 @@ def _keep_overrides() -> None:
     from celery.loaders.base import BaseLoader
 
     names = [name for flag, (_, name) in OVERRIDES.items() if flag in os.environ]
-    values, original = {name: os.environ[name] for name in names}, BaseLoader.init_worker
+    values = {name: os.environ[name] for name in names}
+    original = BaseLoader.init_worker
 
     def init_worker(loader: Any) -> None:
         original(loader)

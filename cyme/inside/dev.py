@@ -42,10 +42,12 @@ def on_worker_init(sender: Any, **_: object) -> None:
     sender.quiet = True  # the command prints its own banner
     if terminal := read_file().get("terminal"):
         sender.redirect_stdouts = False  # a debugger's prompt must not go to the log
-        descriptor, targets = os.open(terminal, os.O_RDWR | os.O_NOCTTY), [0, 1, 2]
+        descriptor = os.open(terminal, os.O_RDWR | os.O_NOCTTY)
+        targets = [0, 1, 2]
     else:
         # The branch copies direct output to the log only every few seconds.
-        descriptor, targets = _open_log(), [1, 2]
+        descriptor = _open_log()
+        targets = [1, 2]
     for target in targets:
         os.dup2(descriptor, target)
     os.close(descriptor)

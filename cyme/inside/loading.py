@@ -53,7 +53,8 @@ def load(name: str, arguments: Sequence[str] = ()) -> Loaded:
     """
     words = [*arguments, "--"]
     end = words.index("--")
-    options, settings = words[:end], words[end + 1 : -1]
+    options = words[:end]
+    settings = words[end + 1 : -1]
     load_now = partial(_load, name, options, settings)
     with _ports_spared() as ports:
         loaded, owned = load_by_command(load_now) if worker_command.is_given() else (load_now(), [])
@@ -105,7 +106,8 @@ def preload(run: Callable[[], object]) -> Any:
         apps.append(app)
 
     # Each run of the command adds the application's own options to these.
-    parameters, callback = list(worker.params), worker.callback
+    parameters = list(worker.params)
+    callback = worker.callback
     worker.callback = click.pass_context(handle_preload_options(import_modules))
     try:
         # The sockets of eventlet have no such method to replace.
@@ -114,7 +116,8 @@ def preload(run: Callable[[], object]) -> Any:
     except SystemExit:
         if not apps:
             raise
-    worker.params[:], worker.callback = parameters, callback
+    worker.params[:] = parameters
+    worker.callback = callback
     return apps[0]
 
 

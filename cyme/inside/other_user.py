@@ -45,7 +45,8 @@ def change_user(options: dict[str, Any]) -> dict[str, Any]:
 
     if FILES_VARIABLE in os.environ:
         return {**options, **_options_of_user()}
-    user, group = options.get("uid"), options.get("gid")
+    user = options.get("uid")
+    group = options.get("gid")
     if MARKER not in os.environ or not (user or group):
         return options
     try:

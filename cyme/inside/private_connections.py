@@ -16,7 +16,8 @@ def new_connection(app: Any, heartbeat_s: int = 0, *, timeout_s: float | None = 
     Args:
         timeout_s: Replaces the usual timeouts for connecting, and for each answer of Redis.
     """
-    connect_s, answer_s = timeout_s or CONNECT_TIMEOUT_S, timeout_s or ANSWER_S
+    connect_s = timeout_s or CONNECT_TIMEOUT_S
+    answer_s = timeout_s or ANSWER_S
     connection = app.connection_for_read(connect_timeout=connect_s, heartbeat=heartbeat_s)
     if connection.get_transport_cls().driver_type == "redis":  # it ignores that timeout
         timeouts = {"socket_connect_timeout": connect_s, "socket_timeout": answer_s}

@@ -42,7 +42,8 @@ def explained(error: Exception) -> str:
     """Return in words why SQS refuses the application's user; empty for any other error."""
     cause: BaseException | None = error
     while cause is not None:  # Kombu wraps the errors of a connect
-        code, action = _code(cause), getattr(cause, "operation_name", None)
+        code = _code(cause)
+        action = getattr(cause, "operation_name", None)
         if code in _BAD_KEYS:
             return f"it refuses the application's user ({code}); correct the AWS credentials"
         if code in _DENIED and action:

@@ -144,7 +144,8 @@ class _Arrival:
     def __init__(self, function: Callable[[], object]) -> None:
         self.has_happened = False
         self._function = function
-        self._pid, self._argv = os.getpid(), sys.argv[1:]
+        self._pid = os.getpid()
+        self._argv = sys.argv[1:]
         self._restore: Callable[[], None] = lambda: None
 
     @contextmanager
@@ -153,7 +154,8 @@ class _Arrival:
         from celery.bin.celery import celery
         from celery.worker import WorkController
 
-        commands, make_worker = dict(celery.commands), WorkController.__init__
+        commands = dict(celery.commands)
+        make_worker = WorkController.__init__
         parameters = {name: list(each.params) for name, each in commands.items()}
 
         def restore() -> None:

@@ -49,7 +49,8 @@ def execute(command: Sequence[str], env: Mapping[str, str]) -> NoReturn:
 
 def _enter_home(user: str, group: str) -> None:
     """Become the user of a home, and take the variables that were kept from root."""
-    env, prefix = os.environ, other_user.LATER_PREFIX
+    env = os.environ
+    prefix = other_user.LATER_PREFIX
     uid, _ = ids_of(user, group)
     account = pwd.getpwuid(uid)
     env.update(USER=account.pw_name, LOGNAME=account.pw_name)

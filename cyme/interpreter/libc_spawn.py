@@ -30,13 +30,17 @@ def spawn_in_session(
     def strings(texts: Sequence[str]) -> Any:
         return (ctypes.c_char_p * (len(texts) + 1))(*map(os.fsencode, texts), None)
 
-    libc, opaque = ctypes.CDLL(None), ctypes.c_uint64 * _OPAQUE_WORDS
+    libc = ctypes.CDLL(None)
+    opaque = ctypes.c_uint64 * _OPAQUE_WORDS
     add_action = {
         os.POSIX_SPAWN_OPEN: libc.posix_spawn_file_actions_addopen,
         os.POSIX_SPAWN_DUP2: libc.posix_spawn_file_actions_adddup2,
         os.POSIX_SPAWN_CLOSE: libc.posix_spawn_file_actions_addclose,
     }
-    actions, attributes, signals, pid = opaque(), opaque(), opaque(), ctypes.c_int()
+    actions = opaque()
+    attributes = opaque()
+    signals = opaque()
+    pid = ctypes.c_int()
     with ExitStack() as cleanup:
         _check(libc.posix_spawn_file_actions_init(actions))
         cleanup.callback(libc.posix_spawn_file_actions_destroy, actions)
@@ -49,7 +53,8 @@ def spawn_in_session(
             libc.sigaddset(signals, number)
         _check(libc.posix_spawnattr_setsigdefault(attributes, signals))
         _check(libc.posix_spawnattr_setflags(attributes, _FLAGS))
-        argv, envp = strings(arguments), strings([f"{name}={env[name]}" for name in env])
+        argv = strings(arguments)
+        envp = strings([f"{name}={env[name]}" for name in env])
         _check(libc.posix_spawn(ctypes.byref(pid), argv[0], actions, attributes, argv, envp))
     return pid.value
 

@@ -176,9 +176,11 @@ class Program:
     """
 
     def __init__(self, child: Child) -> None:
-        self.pid, self.ended = child.pid, child.ended
+        self.pid = child.pid
+        self.ended = child.ended
         self._child = child
-        self._is_gone, self._is_released = Event(), Event()
+        self._is_gone = Event()
+        self._is_released = Event()
         try:
             self._lifeline = Lifeline.of(child.pid)
         except OSError:

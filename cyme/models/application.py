@@ -185,7 +185,8 @@ def application_of(data: Mapping[str, Any]) -> Application:
         event_exchange=data["event_exchange"] or "",
         has_credential_provider=data.get("has_credential_provider", False),
     )
-    missing, entries = data["missing_queue"], data.get("beat_entries")
+    missing = data["missing_queue"]
+    entries = data.get("beat_entries")
     return Application(
         celery=data["celery"],
         broker_url=data["broker_url"] or None,

@@ -133,7 +133,8 @@ def localized(spec: WorkerSpec, branch_dir: str, home: str = "") -> WorkerSpec:
 
 @lru_cache(maxsize=4096)
 def _localized(spec: WorkerSpec, bundle: str, branch_dir: str, home: str) -> WorkerSpec:
-    env, python = dict(env_map(spec)), spec.python
+    env = dict(env_map(spec))
+    python = spec.python
     if home:
         env[HOME_VARIABLE] = home
     _, lock = parts_of(bundle)

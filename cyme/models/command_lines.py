@@ -193,7 +193,8 @@ def _options(
         word = words.popleft()
         name, equals, value = word.partition("=")
         if not word.startswith("--"):
-            name, value = word[:2], word[2:].removeprefix("=")
+            name = word[:2]
+            value = word[2:].removeprefix("=")
             equals = value
         option = _known(name, options_by_name)
         if option is not None and option.kind is OptionKind.FLAG:
@@ -219,7 +220,8 @@ def _command(action: str, first: Options, words: deque[str]) -> CeleryCommand:
     if action not in {WORKER, BEAT_COMMAND}:
         return command
     options_by_name = _BEAT_OPTIONS if action == BEAT_COMMAND else _WORKER_OPTIONS
-    options, settings = dict(first), []
+    options = dict(first)
+    settings = []
     while words:
         options.update(_options(words, options_by_name))
         if words and (word := words.popleft()) != "--":

@@ -133,7 +133,8 @@ def check_spec(
     spec: WorkerSpec, effective: WorkerSpec, application: Application | None = None
 ) -> None:
     """Validate the combination of parameters. ``effective`` is the spec with its defaults."""
-    minimum, maximum = effective.min_concurrency or 1, effective.max_concurrency or 1
+    minimum = effective.min_concurrency or 1
+    maximum = effective.max_concurrency or 1
     pool = pool_named(effective.pool)
     faults: list[Fault] = []
     try:
@@ -217,7 +218,8 @@ def role_needed(changes: Mapping[str, object]) -> tuple[Role, str]:
         text = changes.get(name)
         if isinstance(text, str):
             reasons += [f"{item} in {name}" for item in read(text).admin_only]
-    broker, backend = changes.get("broker"), changes.get("result_backend")
+    broker = changes.get("broker")
+    backend = changes.get("result_backend")
     if isinstance(broker, Broker):
         reasons += _unsafe_in_urls("broker", broker.url, SAFE_BROKER_SCHEMES)
     if isinstance(backend, str):

@@ -156,7 +156,8 @@ def concurrency_max(bounds: Bounds, effective: WorkerSpec, *, is_set: bool) -> i
 
     ``is_set`` is whether Cyme or the application sets the concurrency of the worker.
     """
-    own, pool = effective.max_concurrency or 1, pool_named(effective.pool)
+    own = effective.max_concurrency or 1
+    pool = pool_named(effective.pool)
     if not pool.can_autoscale:
         return own
     ceiling = bounds.max_concurrency or (own if is_set else CONCURRENCY_USUAL_MAX)

@@ -25,7 +25,8 @@ def urls_of(spec: WorkerSpec) -> Mapping[str, str | None]:
 
 
 def changed_connections(before: WorkerSpec, after: WorkerSpec) -> list[str]:
-    old, new = urls_of(before), urls_of(after)
+    old = urls_of(before)
+    new = urls_of(after)
     return [name for name in CONNECTIONS if old[name] != new[name]]
 
 
@@ -52,6 +53,7 @@ def with_notes_of(spec: WorkerSpec, own: WorkerSpec, other: WorkerSpec) -> Worke
     """Return a mixture of two specs in which each URL is noted as in the spec that it is from."""
     if not (own.operator_urls or other.operator_urls):
         return spec
-    urls, taken = urls_of(spec), changed_connections(own, spec)
+    urls = urls_of(spec)
+    taken = changed_connections(own, spec)
     noted = (urls[name] for name in urls if name in unconfirmed(other if name in taken else own))
     return replace(spec, operator_urls=tuple(sorted(set(filter(None, noted)))) or None)

@@ -241,7 +241,8 @@ def _short(word: str, words: deque[str]) -> Iterator[tuple[Option, str | None]]:
     """Read ``-B``, ``-BE``, ``-lINFO`` or ``-l INFO``."""
     rest = word[1:]
     while rest:
-        name, rest = f"-{rest[0]}", rest[1:]
+        name = f"-{rest[0]}"
+        rest = rest[1:]
         if name not in _BY_NAME:
             yield _added(name), rest or _value_behind(words)
             return

@@ -125,7 +125,8 @@ class Baseline:
         tally.log_sum += logarithm
         if is_outlier:
             tally.outliers += 1
-            self.outlier_at, self._ordinary = now, 0
+            self.outlier_at = now
+            self._ordinary = 0
             self.deviates = self.deviates or tally.exceeds(self.usual)
             if self.deviates and tally.count > RECENT_MAX:
                 self.recent = tally.halved()
@@ -140,7 +141,8 @@ class Baseline:
         self.deviates = self.recent.exceeds(self.usual)
 
     def _has_ended(self) -> bool:
-        recent, usual = self.recent, self.usual
+        recent = self.recent
+        usual = self.usual
         if recent.rate < (usual.rate + usual.unusual_rate) / 2:
             return True
         if not self.deviates:

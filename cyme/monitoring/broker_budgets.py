@@ -34,7 +34,8 @@ class BrokerBudgets(PeriodicTask):
         super().__init__(
             self.check_due, period_s=self._pause_s, what="checking the budgets at brokers"
         )
-        self._pollers, self._clock = pollers, clock
+        self._pollers = pollers
+        self._clock = clock
         self._due_at: dict[QueueProbe, float] = {}
         self._under_way: set[QueueProbe] = set()
         self._checks = Group()

@@ -163,8 +163,10 @@ class Collected:
 
     def enter(self, events: Iterable[list[Success] | TaskEvent | WorkerEvent]) -> None:
         """Add events that no other branch has taken."""
-        now, ledger = self.clock.wall(), self.ledger
-        omits_rows, is_biased = self._detail is Detail.COUNTS, self._detail is Detail.NOTHING
+        now = self.clock.wall()
+        ledger = self.ledger
+        omits_rows = self._detail is Detail.COUNTS
+        is_biased = self._detail is Detail.NOTHING
         for each in events:
             if isinstance(each, TaskEvent):
                 self._enter_event(each, now, is_biased)
@@ -346,7 +348,8 @@ class Collected:
     # --- a change of the leader (``handover``) --------------------------------------------------
 
     def hold(self) -> None:
-        self.is_holding, self._held_since = True, self.clock.monotonic()
+        self.is_holding = True
+        self._held_since = self.clock.monotonic()
         self._adopted.clear()
 
     def release(self) -> None:
@@ -363,7 +366,8 @@ class Collected:
         self._is_relieved = True
 
     def discard_held(self) -> None:
-        self.is_holding, self._held = False, []
+        self.is_holding = False
+        self._held = []
 
     def last_events(self) -> LastEvents:
         return [(node, kind, at) for (node, kind), at in self._last.items()]

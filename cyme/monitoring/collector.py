@@ -201,7 +201,8 @@ class Collecting(PeriodicTask):
         self._refresh()
         key = self.namespace_of(key)
         able = [each for each in self.peers.infos() if each.relays or key not in self._relayed]
-        owners, cut_off = self._owners.get(key, frozenset()), self.cut_off(key)
+        owners = self._owners.get(key, frozenset())
+        cut_off = self.cut_off(key)
         if self.default_broker.is_embedded and key == broker_key(self.default_broker):
             # This key stands for each machine's own broker, which no other machine can read.
             is_near = partial(self.peers.share_machine, self.peers.here)
@@ -232,7 +233,8 @@ class Collecting(PeriodicTask):
 
     def cut_off(self, key: str) -> set[BranchId]:
         """Return the branches that cannot reach a broker."""
-        now, namespace_of = self.clock.monotonic(), self.namespace_of
+        now = self.clock.monotonic()
+        namespace_of = self.namespace_of
         return {
             branch
             for branch, (until, keys, _) in self._cuts.items()
@@ -257,7 +259,8 @@ class Collecting(PeriodicTask):
         loaded = applications_in_use(self.records, self.find_application)
         if list(map(id, loaded)) != list(map(id, self._applications)):
             # An application was loaded, and may name another broker than the assumed one.
-            self._applications, self._is_outdated = loaded, True
+            self._applications = loaded
+            self._is_outdated = True
         self._refresh()
         now = self.clock.monotonic()
         mine: dict[_Source, Broker] = {}
@@ -317,7 +320,8 @@ class Collecting(PeriodicTask):
 
     def _change_settings(self, source: _Source, broker: Broker) -> None:
         """Replace the listener of a source, as a new password or a release may demand."""
-        key, collected = source[0], self._collected[source[0]]
+        key = source[0]
+        collected = self._collected[source[0]]
         # Events in files wait for the next listener, and a broker that is away has none.
         if not (self.is_running and collected.is_listening and broker.kind.carries_events):
             self._leave(source)
@@ -331,7 +335,8 @@ class Collecting(PeriodicTask):
 
     def _replace(self, source: _Source, former: Part, standby: StandbySink) -> None:
         """Stop a listener once the next one has tried to connect, and let that one go on."""
-        collected, new = self._collected[source[0]], self._listeners.get(source)
+        collected = self._collected[source[0]]
+        new = self._listeners.get(source)
         try:
             if standby.has_tried.wait(HANDOVER_TIMEOUT_S) and standby.is_connected:
                 gevent.sleep(OVERLAP_S)

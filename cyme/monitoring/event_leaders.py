@@ -51,7 +51,8 @@ class EventLeaders:
         **arguments: object,
     ) -> T:
         """Ask the leader of a broker, like ``Peers.ask``. Without it, this branch does the work."""
-        [leader], deadline = self.of([broker]), self._deadlines.after(timeout_s)
+        [leader] = self.of([broker])
+        deadline = self._deadlines.after(timeout_s)
         if leader != self._peers.here and (info := self._peers.info(leader)) and info.is_alive:
             may_have_run = False
             try:

@@ -107,12 +107,15 @@ class WorkerRecord:
         if self.pid is not None:
             self.pids_before = (*self.pids_before, self.pid)[-PIDS_MAX:]
             self.pid_since = now
-        self.pid, self.sends_events = pid, None
+        self.pid = pid
+        self.sends_events = None
 
     def record_event(self, event: WorkerEvent, now: float) -> None:
-        self.online, self.left_at = event.online, None if event.online else now
+        self.online = event.online
+        self.left_at = None if event.online else now
         self.period_s = event.period_s or self.period_s
-        self.heartbeat_at, self.load = now, event.load
+        self.heartbeat_at = now
+        self.load = event.load
         self.release = event.release if event.is_start else event.release or self.release
         self.celery = event.celery
         if event.pid is not None:
@@ -129,7 +132,8 @@ class WorkerRecord:
 
     def heard(self, node: str, now: float) -> HeardWorker:
         """Return the same object until the worker changes, so a departed one costs little."""
-        is_up, last = self.is_up(now), self.described
+        is_up = self.is_up(now)
+        last = self.described
         if last is None or last.is_up != is_up or last.active != self.active:
             last = self.described = HeardWorker(
                 node=node,

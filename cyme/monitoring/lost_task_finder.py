@@ -118,7 +118,8 @@ class LostTasks(PeriodicTask):
 
     def _without_unread_events(self, key: str, left: Sequence[SeenTask]) -> list[SeenTask]:
         """Return the tasks whose worker ended so long ago that its last events have been read."""
-        now, before = self.clock.monotonic(), self._left_at.get(key, {})
+        now = self.clock.monotonic()
+        before = self._left_at.get(key, {})
         left_at = self._left_at[key] = {task.uuid: before.get(task.uuid, now) for task in left}
         return [task for task in left if now - left_at[task.uuid] >= UNREAD_S]
 
@@ -172,7 +173,8 @@ class LostTasks(PeriodicTask):
         holders_by_node: dict[str, TaskHolders] = {}
         for node in nodes:
             name, _, branch = node.rpartition("@")
-            record, info = self.records.instance_or_tombstone(name), self.members.info(branch)
+            record = self.records.instance_or_tombstone(name)
+            info = self.members.info(branch)
             if record is None or info is None:
                 continue
             if info.state is BranchState.ALIVE:

@@ -149,7 +149,8 @@ def uncovered(use: BrokerUse, spans: Sequence[Span], now: float) -> Iterator[Spa
             yield Span(since, each.since, Reason.NOT_RECORDED)
         until = each.until if is_own else min(each.until + FIRST_LISTENER_S, moved_at)
         if until > reached:
-            reached, since = until, until - IN_FLIGHT_S
+            reached = until
+            since = until - IN_FLIGHT_S
 
 
 def explained(gap: Span, causes: Iterable[Span]) -> Span:

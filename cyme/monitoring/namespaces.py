@@ -91,17 +91,20 @@ class Namespaces(PeriodicTask):
         }
 
     def _refresh(self) -> None:
-        apps, lookup = self.records.apps(), self.find_application
+        apps = self.records.apps()
+        lookup = self.find_application
         applications: list[object] = [*applications_in_use(self.records, self.find_application)]
         if self._loaded is not None and list(map(id, applications)) == list(map(id, self._loaded)):
             return
         self._loaded = applications
-        instances, app_of = self.records.instances(), partial(running_app, self.records)
+        instances = self.records.instances()
+        app_of = partial(running_app, self.records)
         in_use, owners = brokers_in_use(apps, instances, self.default_broker, lookup, app_of)
         brokers = {key: broker for (key, _), broker in in_use.items()}
         if brokers != self._brokers:
             self._ask_at = 0.0
-        self._brokers, self._owned = brokers, frozenset(owners)
+        self._brokers = brokers
+        self._owned = frozenset(owners)
 
     def _ask(self) -> None:
         alike: defaultdict[tuple[BrokerKind, str], dict[Broker, str]] = defaultdict(dict)
@@ -121,7 +124,8 @@ class Namespaces(PeriodicTask):
                 groups.append(group.union(*before))
                 silent -= groups[-1]
             groups += [each for each in self._groups if each <= silent]
-        self._groups, self._ask_at = groups, self.clock.monotonic() + pause_s
+        self._groups = groups
+        self._ask_at = self.clock.monotonic() + pause_s
 
     def _rank(self, key: str) -> tuple[bool, bool, str]:
         """Order a namespace's names so that the branch that leads the first can reach them all.

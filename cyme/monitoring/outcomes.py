@@ -73,12 +73,16 @@ class NameOutcomes:
     def arrive(self, task: SeenTask, now: float) -> None:
         self.arrivals += 1
         if self.arrivals == 1:
-            self.first_at, self._paced, self._paced_at = now, 1, now
+            self.first_at = now
+            self._paced = 1
+            self._paced_at = now
         elif abs(now - self._paced_at) >= PACE_S:  # the clock may have been set back
             self.pace.measure((self.arrivals - self._paced) / abs(now - self._paced_at), now)
-            self._paced, self._paced_at = self.arrivals, now
+            self._paced = self.arrivals
+            self._paced_at = now
             self.longest_gap_s = max(self.longest_gap_s, now - self.arrived_at)
-        self.arrived_at, self.latest = now, task
+        self.arrived_at = now
+        self.latest = task
 
 
 @dataclass(slots=True)
@@ -183,13 +187,15 @@ class Outcomes:
 
     def _failed(self, stats: NameOutcomes, task: SeenTask, now: float) -> None:
         self.failed[task.uuid] = task.name, now, stats.succeeded
-        stats.last, stats.failed_at = task, now
+        stats.last = task
+        stats.failed_at = now
         self._add_runs(task, [FAILED], now)
 
     def _retried(self, stats: NameOutcomes, task: SeenTask, now: float) -> None:
         # A retry without an exception is how a task waits for something.
         if task.retries >= RETRIES_MIN and task.exception not in {"", "None"}:
-            stats.last, stats.failed_at = task, now
+            stats.last = task
+            stats.failed_at = now
 
     def _revoked(self, stats: NameOutcomes, task: SeenTask, _now: float) -> None:
         if task.exception != EXPIRED:

@@ -49,7 +49,8 @@ class PeriodFigures:
 
 def minutes_of(since: float, until: float) -> Minutes:
     """Return the whole minutes that cover a period of at most ``MINUTES_RETENTION_S``."""
-    first, end = int(since // 60), math.ceil(until / 60)
+    first = int(since // 60)
+    end = math.ceil(until / 60)
     fitting = (step for step in _STEPS_MIN if end - first <= step * _POINTS_MAX)
     return Minutes(first, end, next(fitting, _STEPS_MIN[-1]))
 

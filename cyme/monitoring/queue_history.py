@@ -75,7 +75,8 @@ class QueueHistory:
             at: The time, in monotonic seconds.
             taken: How many messages were taken since the previous sample; None if unknown.
         """
-        look, looks = _Look(at, depth), self._looks
+        look = _Look(at, depth)
+        looks = self._looks
         if looks:
             last = looks[-1]
             # Messages that left without being taken were purged or expired. They count as taken.
@@ -94,11 +95,14 @@ class QueueHistory:
             return None, None
         last = self._looks[-1]
         window = [each for each in self._looks if each.at >= last.at - RATE_S]
-        first, seconds = window[0], last.at - window[0].at
-        earlier, ways = self._looks[: -len(window)], window[1:]
+        first = window[0]
+        seconds = last.at - window[0].at
+        earlier = self._looks[: -len(window)]
+        ways = window[1:]
         if earlier and earlier[-1].is_like(first):
             # The queue did not change in the unsampled start of the window, if that is exact.
-            seconds, ways = RATE_S, window
+            seconds = RATE_S
+            ways = window
         if seconds < RATE_S_MIN or not all(each.exact for each in ways):
             return None, None
         return (last.came - first.came) / seconds, (last.went - first.went) / seconds
@@ -160,14 +164,16 @@ class QueueHistory:
 
     def _thin_out(self) -> None:
         """Drop the least useful sample: the one whose neighbours are closest for their age."""
-        looks, now = self._looks, self._looks[-1].at
+        looks = self._looks
+        now = self._looks[-1].at
 
         def gap(number: int) -> float:
             before = looks[number - 1].at
             return (looks[number + 1].at - before) / (now - before)
 
         number = min(range(1, len(looks) - 1), key=gap)
-        dropped, after = looks[number], looks[number + 1]
+        dropped = looks[number]
+        after = looks[number + 1]
         # The merged interval is exact only if both of its parts were.
         looks[number + 1] = replace(after, exact=after.exact and dropped.exact)
         del looks[number]

@@ -137,7 +137,8 @@ class BrokerQueuePoller(PeriodicTask):
         return () if polled is None else polled.history.depths(self.clock.monotonic())
 
     def _unseen(self, name: str, why: str) -> QueueVitals:
-        url, is_per_app = self.broker.masked_url, self.broker.kind.is_per_app
+        url = self.broker.masked_url
+        is_per_app = self.broker.kind.is_per_app
         return QueueVitals(app="", name=name, broker=url, error=why, is_relayed=is_per_app)
 
     def ask(
@@ -159,7 +160,8 @@ class BrokerQueuePoller(PeriodicTask):
 
     def _poll_if_due(self) -> None:
         """Poll all queues if a poll is due, and otherwise only the new ones."""
-        is_asked, self._is_asked = self._is_asked, False
+        is_asked = self._is_asked
+        self._is_asked = False
         try:
             if is_asked or self._due_s() <= 0:
                 self.poll()
@@ -214,7 +216,8 @@ class BrokerQueuePoller(PeriodicTask):
     ) -> None:
         """Record a poll. Without ``reserved``, the counts of the previous poll stay."""
         consumption = self.consumption(self.queues)
-        now, wall = self.clock.monotonic(), self.clock.wall()
+        now = self.clock.monotonic()
+        wall = self.clock.wall()
         for name, observed in statuses.items():
             row = replace(
                 self._unseen(name, observed.error),
@@ -223,10 +226,12 @@ class BrokerQueuePoller(PeriodicTask):
             )
             polled = self._known.setdefault(name, _PolledQueue(row))
             held = polled.row.reserved if reserved is None else reserved.get(name, 0)
-            polled.at, polled.row = now, row
+            polled.at = now
+            polled.row = row
             if observed.depth is None:
                 continue
-            counted, ours = observed.consumers, consumption.get(name, _NOBODY)
+            counted = observed.consumers
+            ours = consumption.get(name, _NOBODY)
             if counted not in {None, len(ours.nodes)}:
                 # The broker's count differs, as with unmanaged consumers, so ``taken`` is unknown.
                 ours = replace(ours, taken=None)

@@ -277,8 +277,10 @@ class QueueMonitor(PeriodicTask):
 
     def _consumption(self, key: str, queues: BrokerQueues) -> Mapping[str, Consumption]:
         """Return which workers consume from each queue, and what they took from it."""
-        by_node, ledger = self._by_node(key, queues), self._ledger(key)
+        by_node = self._by_node(key, queues)
+        ledger = self._ledger(key)
         heard = {each.node for each in ledger.present_workers(self.clock.wall()) if each.is_heard}
-        counts, unplaced = ledger.counters.received_by(by_node), ledger.unplaced()
+        counts = ledger.counters.received_by(by_node)
+        unplaced = ledger.unplaced()
         by_queue = consumption_of(queues.queues, by_node, counts, unplaced, heard)
         return {queue: replace(each, shed=ledger.shed) for queue, each in by_queue.items()}

@@ -206,7 +206,8 @@ class SeenTask(Struct, eq=False, gc=False):
         return is_same_try and self.exception.startswith("TimeLimitExceeded(")
 
     def take(self, event: TaskEvent) -> None:
-        kind, retries = event.kind, event.retries or 0
+        kind = event.kind
+        retries = event.retries or 0
         self.attempt = None
         self.has_just_arrived = self._is_arrival(event)
         is_next_running = kind is RETRIED and self._runs_after_retry(event.node)
@@ -239,8 +240,12 @@ class SeenTask(Struct, eq=False, gc=False):
         else:
             setattr(self, _MOMENTS[kind], event.at)
         if latest:
-            self.kind, self.at, self.worker, self.pid = kind, event.at, event.node, event.pid
-            self.exception, self.result = event.exception, event.result
+            self.kind = kind
+            self.at = event.at
+            self.worker = event.node
+            self.pid = event.pid
+            self.exception = event.exception
+            self.result = event.result
             self.place = event.traceback and location_in(event.traceback)
             self.usage = event.usage or _UNMEASURED
             if kind is RECEIVED:  # a new attempt, so clear the times of the last one
@@ -275,7 +280,8 @@ class SeenTask(Struct, eq=False, gc=False):
     def _take_end(self, end: TaskEvent) -> None:
         """Note the attempt that an event ends. It must see the task as it was before the event."""
         if self.unended is not None and self._ends_overtaken(self.unended, end):
-            begun, self.unended = self.unended, None
+            begun = self.unended
+            self.unended = None
         elif end.kind in _FAILURES or (self.kind is STARTED and end.kind is not SUCCEEDED):
             begun = self._present_attempt(end.node)
         else:
@@ -329,7 +335,8 @@ class SeenTask(Struct, eq=False, gc=False):
         if retries == self.received_retries:  # a retry is sent while its last try still runs
             self.due_at = max(event.at, event.eta or 0.0, self.due_at or 0.0)
         if not self.worker:
-            self.at, self.has_eta = event.at, event.has_eta
+            self.at = event.at
+            self.has_eta = event.has_eta
 
     def _take_texts(self, event: TaskEvent) -> None:
         self.name = event.name or self.name
@@ -349,17 +356,26 @@ class SeenTask(Struct, eq=False, gc=False):
         if sent:
             self.take(*sent)
         self._take_texts(receipt)
-        self.plan, self.outer_group, self.call = receipt.plan, receipt.outer_group, receipt.call
+        self.plan = receipt.plan
+        self.outer_group = receipt.outer_group
+        self.call = receipt.call
         self.group = end.group or start.group or self.group
-        self.kind, self.at, self.worker, self.pid = end.kind, end.at, end.node, end.pid
-        self.received_at, self.started_at, self.ended_at = receipt.at, start.at, end.at
-        self.runtime_s, self.usage = end.runtime_s, end.usage or _UNMEASURED
+        self.kind = end.kind
+        self.at = end.at
+        self.worker = end.node
+        self.pid = end.pid
+        self.received_at = receipt.at
+        self.started_at = start.at
+        self.ended_at = end.at
+        self.runtime_s = end.runtime_s
+        self.usage = end.usage or _UNMEASURED
         self.result = end.result
         self.deliveries = self.starts = self.successes = 1
         self.has_just_arrived = True
 
     def note_return(self, event: TaskEvent) -> None:
-        self.returned, self.deaths = event.returned, event.deaths
+        self.returned = event.returned
+        self.deaths = event.deaths
         self.deliveries = min(self.deliveries, event.deaths)
         self.starts = event.deaths
 
@@ -387,7 +403,9 @@ class SeenTask(Struct, eq=False, gc=False):
         self.deliveries += 1
         self.received_retries = max(self.received_retries, retries)
         self.has_eta = event.has_eta
-        self.plan, self.outer_group, self.call = event.plan, event.outer_group, event.call
+        self.plan = event.plan
+        self.outer_group = event.outer_group
+        self.call = event.call
         if self.started_at is not None and self.started_at < event.at:
             self.tries = self.tries_with_last(event.at, is_retry=retries > self.retries)
 
@@ -405,7 +423,8 @@ class SeenTask(Struct, eq=False, gc=False):
 
     def tries_with_last(self, until: float, *, is_retry: bool = False) -> tuple[Try, ...]:
         """Return its earlier tries, and the one that has ended by a moment."""
-        started_at, tries = self.started_at, self.tries
+        started_at = self.started_at
+        tries = self.tries
         if started_at is None or (tries and tries[-1][1] == started_at):
             return tries
         ends = (self.ended_at, self.retried_at, until)
@@ -499,7 +518,8 @@ class RecentTasks:
     def take_success(self, events: Success, now: float) -> SeenTask:
         task = SeenTask(events[0].uuid, events[0].kind)
         task.take_success(events)
-        task.uncounted, task.heard_at = tuple(events), now
+        task.uncounted = tuple(events)
+        task.heard_at = now
         if self.awaited:
             self.awaited.pop(task.uuid, None)
         self._keep(task)
@@ -507,7 +527,8 @@ class RecentTasks:
 
     def remove_open(self) -> list[SeenTask]:
         """Remove the unfinished tasks, and return them."""
-        tasks, self._open = self._open, OrderedDict()
+        tasks = self._open
+        self._open = OrderedDict()
         self._queued.clear()
         return list(tasks.values())
 

@@ -49,7 +49,8 @@ class ReservedCounter:
     def _ask(
         self, workers: Mapping[str, frozenset[str]], ledger: TaskLedger
     ) -> Mapping[str, WorkerAnswer]:
-        now, wall = self._clock.monotonic(), self._clock.wall()
+        now = self._clock.monotonic()
+        wall = self._clock.wall()
         self._silent_until = {node: at for node, at in self._silent_until.items() if at > now}
         seen = workers_seen(ledger.recents.held(), wall)
         idle = {

@@ -259,8 +259,10 @@ class Roster:
         *,
         awaits_load: bool = False,
     ) -> None:
-        self.awaits_load, self.answers = awaits_load, len(profiles)
-        self.surveyed_at, self.surveys = began_at, self.surveys + 1
+        self.awaits_load = awaits_load
+        self.answers = len(profiles)
+        self.surveyed_at = began_at
+        self.surveys = self.surveys + 1
         for past in self.known(heard):
             if past.answers:
                 self._known[past.node] = past._replace(answers=False)
@@ -295,7 +297,8 @@ class Roster:
         Args:
             events: How many task events each worker has sent so far.
         """
-        before, self._work = self._work, {}
+        before = self._work
+        self._work = {}
         idle: set[str] = set()
         others: set[str] = set()
         for past in self.known(heard):
@@ -308,7 +311,8 @@ class Roster:
             elif not past.has_ended:
                 others.update(profile.queues)
         idle -= others
-        self._followed, self._unvisited = idle & self._vanished.keys(), frozenset()
+        self._followed = idle & self._vanished.keys()
+        self._unvisited = frozenset()
         self._vanished = {queue: self._vanished.get(queue, ()) for queue in idle}
         return idle
 

@@ -83,7 +83,8 @@ class Successes:
                 yield from waiting.pop(event.ignored, ())
                 yield event
                 continue
-            uuid, kind = event.uuid, event.kind
+            uuid = event.uuid
+            kind = event.kind
             earlier = waiting.get(uuid)
             if earlier is None and uuid in self._before_gap:
                 earlier = waiting[uuid] = self._before_gap.pop(uuid)
@@ -121,7 +122,8 @@ def _is_first_try(event: TaskEvent) -> bool:
 
 def _extend(events: list[TaskEvent], event: TaskEvent) -> bool:
     """Add an event to those of its task if they can still become a success."""
-    last, kind = events[-1], event.kind
+    last = events[-1]
+    kind = event.kind
     if kind is STARTED or kind is SUCCEEDED:
         is_next = last.kind is (RECEIVED if kind is STARTED else STARTED)
         fits = is_next and event.node == last.node and event.at >= last.at

@@ -94,7 +94,9 @@ class TaskCounts:
 
     def _give_up_workers(self) -> None:
         """This is final, because a sum that came and went would mislead ``rate()``."""
-        rows, self._rows, self._has_workers = self._rows, defaultdict(int), False
+        rows = self._rows
+        self._rows = defaultdict(int)
+        self._has_workers = False
         for (name, _, queue, kind, exception), count in rows.items():
             self._rows[name, OTHER, queue, kind, exception] += count
 

@@ -201,7 +201,8 @@ class TaskPulling(PeriodicTask):
         return self._here.page(after, wait_s=min(wait_s, timeout_s))
 
     def _pull(self, branch: BranchId) -> float:
-        call, after = self.task_events_here, self._cursors.get(branch)
+        call = self.task_events_here
+        after = self._cursors.get(branch)
         page = self._peers.ask(
             branch,
             call,

@@ -208,7 +208,8 @@ def _pattern(text: str) -> re.Pattern[str]:
     before = "(?<![0-9])" if re.match("[0-9]", text[:1]) else ""
     after = "(?![0-9])" if re.match("[0-9]", text[-1:]) else ""
     if _ADDRESS.fullmatch(text):
-        before, after = r"(?<![\w.+-])", r"(?!\.?[\w-])"
+        before = r"(?<![\w.+-])"
+        after = r"(?!\.?[\w-])"
     # Celery writes an apostrophe with a backslash.
     return re.compile(before + re.escape(folded(text)).replace("'", r"\\?'") + after)
 

@@ -108,7 +108,8 @@ def found_tasks(tasks: Sequence[TaskSighting], *, is_whole: bool) -> FoundTasks:
     """Pack tasks for another branch, truncated to the size that it accepts."""
     packed = _encode(tasks)
     while len(packed) > BYTES_MAX:
-        tasks, is_whole = tasks[: len(tasks) // 2], False
+        tasks = tasks[: len(tasks) // 2]
+        is_whole = False
         packed = _encode(tasks)
     return FoundTasks(packed=packed, is_whole=is_whole)
 

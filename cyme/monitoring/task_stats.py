@@ -246,7 +246,9 @@ class TaskLedger:
             self.counters.add((name, who, queue, kind, error), tasks[0].queue, count)
 
     def _measure(self, tasks: Sequence[SeenTask], name: str, queue: str) -> None:
-        usages, runtimes_s, waits_s = [], [], []
+        usages = []
+        runtimes_s = []
+        waits_s = []
         for task in tasks:
             for event in task.uncounted:
                 if event.usage is not None:

@@ -92,7 +92,8 @@ class SentTasks(PeriodicTask):
             self._enter(each, by)
 
     def _report(self) -> None:
-        call, here = self.note_sent_here, self._peers.here
+        call = self.note_sent_here
+        here = self._peers.here
         while self._waiting:
             batch = [self._waiting.popleft() for _ in range(min(BATCH_MAX, len(self._waiting)))]
             for leader in {leader for leader, _ in batch}:
@@ -400,7 +401,8 @@ class TaskMonitor:
             sightings = {}
         for ledger in self.collecting.ledgers().values():
             for seen in filter(None, map(ledger.recents.find, uuids)):
-                latest, written = self.sighting(seen), sightings.get(seen.uuid)
+                latest = self.sighting(seen)
+                written = sightings.get(seen.uuid)
                 # On a tie the written record wins, because it has more fields. Its time is rounded,
                 # so compare positions.
                 if written is None or first_position(written.at) < first_position(latest.at):

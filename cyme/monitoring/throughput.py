@@ -16,7 +16,8 @@ STEPS: Final = 60
 #: Rates cover this many steps, including the current one.
 RATE_STEPS: Final = 6
 
-_SUCCEEDED, _FAILED = TaskEventKind.SUCCEEDED, TaskEventKind.FAILED
+_SUCCEEDED = TaskEventKind.SUCCEEDED
+_FAILED = TaskEventKind.FAILED
 
 
 class TaskSeries:
@@ -46,7 +47,8 @@ class TaskSeries:
         latest = int(now // STEP_S)
         steps = range(latest - STEPS + 1, latest + 1)
         counts = [self._steps.get(step, Counter()) for step in steps]
-        every, lately = sum(counts, Counter()), sum(counts[-RATE_STEPS:], Counter())
+        every = sum(counts, Counter())
+        lately = sum(counts[-RATE_STEPS:], Counter())
         lately_s = (RATE_STEPS - 1) * STEP_S + now % STEP_S
         return TaskTotals(
             rate=(lately[_SUCCEEDED] + lately[_FAILED]) / lately_s,

@@ -39,7 +39,8 @@ class WorkerClocks:
         last = self._samples.get(node)
         if last is not None and 0 <= now - last.at < TRANSIT_S:
             return
-        late_s, behind_s = now - claimed, 0.0
+        late_s = now - claimed
+        behind_s = 0.0
         if last is not None and abs(late_s) >= TRANSIT_S:
             is_steady = abs(late_s - last.late_s) < STEADY_PART * abs(late_s)
             behind_s = min(late_s, last.late_s) if is_steady else last.behind_s
@@ -70,7 +71,8 @@ def _answer(answer: WorkerAnswer, by_s: float) -> WorkerAnswer:
 
 
 def _task(task: SeenTask, by_s: float) -> SeenTask:
-    at, sent_at = task.at + by_s, task.sent_at
+    at = task.at + by_s
+    sent_at = task.sent_at
     if sent_at is not None:  # the sender may have either clock, so take the shorter possible wait
         sent_at = max((it for it in (sent_at, sent_at + by_s) if it < at + TRANSIT_S), default=at)
     return structs.replace(

@@ -62,7 +62,9 @@ class Ties:
     groups: tuple[str, ...] = ()
 
     def matcher(self) -> Callable[[SeenTask | WorkflowTask], bool]:
-        uuids, roots, groups = set(self.uuids), set(self.roots), set(self.groups)
+        uuids = set(self.uuids)
+        roots = set(self.roots)
+        groups = set(self.groups)
         return lambda task: (
             task.uuid in uuids
             or task.root in roots

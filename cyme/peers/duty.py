@@ -95,7 +95,8 @@ class Duty:
                 self.on_done(app)
 
     def _round(self, app: str) -> None:
-        pause_s, self._due_at[app] = self.standby_s, inf
+        pause_s = self.standby_s
+        self._due_at[app] = inf
         try:
             if self.is_able() and self.in_charge(app) == self.peers.here:
                 pause_s = self.step(app)

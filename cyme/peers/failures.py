@@ -19,7 +19,8 @@ class Failures:
 
     def last_seconds(self, now: float) -> list[tuple[float, float]]:
         """Return the last seconds of each branch that has failed since the previous call."""
-        before, self._present = self._present, set(self._peers.others())
+        before = self._present
+        self._present = set(self._peers.others())
         return [
             (now - info.heard_s - UNSENT_S, now - info.heard_s + UNSENT_S)
             for info in map(self._peers.info, before - self._present)

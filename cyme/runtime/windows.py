@@ -29,7 +29,8 @@ def prepare_output() -> None:
         import ctypes  # noqa: PLC0415 - other systems do not need it
         import msvcrt  # noqa: PLC0415 - other systems lack it
 
-        kernel, mode = ctypes.windll.kernel32, ctypes.c_ulong()
+        kernel = ctypes.windll.kernel32
+        mode = ctypes.c_ulong()
         for stream in (sys.stdout, sys.stderr):
             with suppress(AttributeError, OSError, ValueError):  # the stream is not a file
                 handle = ctypes.c_void_p(msvcrt.get_osfhandle(stream.fileno()))

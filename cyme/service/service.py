@@ -155,7 +155,9 @@ class Service:
         self._build_worker_features(parts, self.context)
 
     def _build_context(self, parts: Parts) -> None:
-        records, peers, clock = parts.records, parts.peers, parts.clock
+        records = parts.records
+        peers = parts.peers
+        clock = parts.clock
         deadlines = Deadlines(clock)
         self.background = BackgroundPool()
         self.feed = Feed(parts.journal, peers, clock)
@@ -195,7 +197,8 @@ class Service:
         )
 
     def _build_controller(self, parts: Parts, context: Context) -> None:
-        supervisor, background = parts.supervisor, self.background
+        supervisor = parts.supervisor
+        background = self.background
         self._judge = judge = Judge(
             parts.records,
             parts.find_application,
@@ -248,7 +251,9 @@ class Service:
         )
 
     def _build_reports(self, parts: Parts, context: Context) -> None:
-        telemetry, statuses, supervisor = self.telemetry, self.statuses, parts.supervisor
+        telemetry = self.telemetry
+        statuses = self.statuses
+        supervisor = parts.supervisor
         self.events = Events(context, self.feed)
         self.audit = Audit(context, AuditFile(Path(parts.records.branch_dir, AUDIT_FILE)))
         self.logs = Logs(context, parts.log_files)
@@ -288,8 +293,12 @@ class Service:
         )
 
     def _build_task_features(self, parts: Parts, context: Context) -> None:
-        applications, reports, telemetry = self.applications, self.task_reports, self.telemetry
-        gateway, cancelled, unmanaged = parts.gateway, parts.cancelled, self.unmanaged_workers
+        applications = self.applications
+        reports = self.task_reports
+        telemetry = self.telemetry
+        gateway = parts.gateway
+        cancelled = parts.cancelled
+        unmanaged = self.unmanaged_workers
         self.tasks = Tasks(context, applications, reports, telemetry, gateway)
         self.task_sending = TaskSending(context, applications, telemetry, gateway, unmanaged)
         pauses = StoredPauses(context)
@@ -380,8 +389,11 @@ class Service:
         )
 
     def _build_worker_features(self, parts: Parts, context: Context) -> None:
-        applications, errors = self.applications, self.account_reports
-        instances, unmanaged, brokers = self.instances, self.unmanaged_workers, parts.brokers
+        applications = self.applications
+        errors = self.account_reports
+        instances = self.instances
+        unmanaged = self.unmanaged_workers
+        brokers = parts.brokers
         self._build_shipping(parts, context)
         self._build_releases(parts, context)
         others = OtherApps(context, applications, parts.identify_namespaces)
@@ -435,10 +447,8 @@ class Service:
 
     def _build_shipping(self, parts: Parts, context: Context) -> None:
         root = Path(parts.records.branch_dir, bundles.DIRECTORY)
-        blobs, directories = (
-            Blobs(root / "archives"),
-            BundleDirectories(root.parent, parts.interpreter),
-        )
+        blobs = Blobs(root / "archives")
+        directories = BundleDirectories(root.parent, parts.interpreter)
         self._transfers = transfers = Transfers(context, blobs)
         self.bundles = Bundles(context, blobs, transfers, directories)
         self._volumes = volumes = VolumeReader(context, self.telemetry)
@@ -456,8 +466,11 @@ class Service:
         self._shipments = Shipments(context, self.builder, self._release_commands)
 
     def _build_releases(self, parts: Parts, context: Context) -> None:
-        applications, reports, writer = self.applications, self.task_reports, self._release_writer
-        brokers, machine = parts.brokers, parts.machine
+        applications = self.applications
+        reports = self.task_reports
+        writer = self._release_writer
+        brokers = parts.brokers
+        machine = parts.machine
         checker = CodeChecker(context, self.limits, brokers, machine, parts.known_applications)
         gate = Gate(
             context,
@@ -525,14 +538,17 @@ class Service:
         )
 
     def _build_reachability(self, parts: Parts, context: Context) -> None:
-        brokers, inspections = parts.brokers, parts.inspections
+        brokers = parts.brokers
+        inspections = parts.inspections
         self.contacts = BrokerContacts(context, brokers, inspections, self.telemetry.collecting)
         self.partitions = Partitions(context, brokers, inspections, parts.unheard)
         self.rotation = Rotation(context, parts.secrets, self.joining, self.partitions.parted)
         self.lending = Lending(context, self.contacts, self.draining)
 
     def _build_diagnosis(self, parts: Parts, context: Context) -> None:
-        reports, statuses, telemetry = self.task_reports, self.statuses, self.telemetry
+        reports = self.task_reports
+        statuses = self.statuses
+        telemetry = self.telemetry
         self._cluster_facts = cluster = ClusterFactFinder(
             context,
             statuses,
@@ -670,7 +686,9 @@ class Service:
         self.feed.stop(timeout_s)
 
     def dry_run(self, caller: Caller) -> Trial:
-        records, broker, now = self.parts.records, self.parts.default_broker, self.events.now()
+        records = self.parts.records
+        broker = self.parts.default_broker
+        now = self.events.now()
         learn = self.applications.learn_serializers
         return Trial(
             records,

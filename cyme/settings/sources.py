@@ -98,7 +98,8 @@ def load(
             parsed = [row.kind.parse(text.strip()) for text in texts]
         except ValueError as exc:
             raise SettingsError(f"{source}: {exc}.") from None
-        values[row.field], sources[row.key] = tuple(parsed) if row.is_list else parsed[0], source
+        values[row.field] = tuple(parsed) if row.is_list else parsed[0]
+        sources[row.key] = source
         for_file[row.key] = _for_file(row, texts, parsed[0] if parsed else None)
     # The values have the types of their rows' kinds, which the table pairs with the fields.
     settings = Settings(**values)  # type: ignore[arg-type]
@@ -182,7 +183,8 @@ def _read_file(path: Path) -> dict[str, object]:
 
 
 def _known_key(written: str, path: Path) -> str:
-    key, keys = written.replace("_", "-"), [row.key for row in TABLE]
+    key = written.replace("_", "-")
+    keys = [row.key for row in TABLE]
     if key in keys:
         return key
     alike = difflib.get_close_matches(key, keys, n=1)

@@ -90,7 +90,8 @@ class RecordIndex:
 
     def release(self, app: str) -> Release | None:
         """Return the latest release of an app: the only one that its workers follow."""
-        record, latest = self.app(app), self.release_or_tombstone(app)
+        record = self.app(app)
+        latest = self.release_or_tombstone(app)
         if record is None or latest is None or latest.app_created_at != record.created_at:
             return None
         return _alive(latest)
@@ -100,7 +101,8 @@ class RecordIndex:
 
         The instances of a revision get the same object, because callers cache by its identity.
         """
-        app, release = self.app(instance.app), self.release(instance.app)
+        app = self.app(instance.app)
+        release = self.release(instance.app)
         if app is None or release is None:
             return app
         key = app.name, is_admitted(release, instance.name)
@@ -126,7 +128,8 @@ class RecordIndex:
 
     def policy(self, app: str, name: str) -> Policy | None:
         # An earlier Cyme deletes an app without its policies.
-        record, policy = self.app(app), self.policy_or_tombstone(app, name)
+        record = self.app(app)
+        policy = self.policy_or_tombstone(app, name)
         if record is None or policy is None or policy.app_created_at != record.created_at:
             return None
         return _alive(policy)

@@ -20,7 +20,8 @@ def new_secret(role: Role) -> str:
 
 def check_secret(secret: str, role: Role) -> None:
     """Check that a token has Cyme's format and looks random."""
-    letter, chance = secret[5:6], secret[7:]
+    letter = secret[5:6]
+    chance = secret[7:]
     if _SECRET.fullmatch(secret) is None or letter != role.label[0]:
         detail = f"is not a token of the role {role.label}; leave it out to generate one"
     elif len(set(chance)) < _DISTINCT_MIN:

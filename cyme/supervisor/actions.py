@@ -81,9 +81,14 @@ class ActionRunner:
         builds: Builds,
         policy: Policy,
     ) -> None:
-        self._instances, self._workers, self._clock = instances, instances.workers, instances.clock
-        self._brokers, self._applications, self._policy = brokers, applications, policy
-        self._builds, self._accept = builds, instances.accept
+        self._instances = instances
+        self._workers = instances.workers
+        self._clock = instances.clock
+        self._brokers = brokers
+        self._applications = applications
+        self._policy = policy
+        self._builds = builds
+        self._accept = instances.accept
         self._pool = Pool(ACTIONS_MAX)
 
     def stop(self, timeout_s: float) -> None:
@@ -196,7 +201,8 @@ class ActionRunner:
                 why = f"{type(exc).__name__} in the branch; see the branch's log"
             # Users look for the reason in the worker's log, which has no other line about it.
             self._workers.log(managed.name, f"The worker was not started: {why}")
-            now, seen = self._clock.monotonic(), ObservedState()
+            now = self._clock.monotonic()
+            seen = ObservedState()
             case = Situation(managed.desired, seen, self._policy, managed.name, now)
             self._accept(managed, decide.not_started(case, managed.memory, why))
         else:
@@ -213,7 +219,9 @@ class ActionRunner:
         """Follow the application. If that takes a load, a fork server loads it at the same time."""
 
         def begin() -> None:
-            guess, source, application = managed.guess, managed.source, managed.application
+            guess = managed.guess
+            source = managed.source
+            application = managed.application
             is_futile = why_not_forked(managed.memory) or (
                 application and application.needs_cold_start
             )
@@ -229,12 +237,14 @@ class ActionRunner:
 
     def _preload(self, managed: ManagedInstance, stack: ExitStack) -> str:
         """Prepare a warm start, if that is wanted; return why the worker has to start cold."""
-        launch, memory = managed.launch, managed.memory
+        launch = managed.launch
+        memory = managed.memory
         if launch is None or not launch.preload:
             return ""
         if why := why_not_forked(memory):
             return why
-        source, release = managed.source, self._instances.records.release(managed.app)
+        source = managed.source
+        release = self._instances.records.release(managed.app)
         application = source and self._applications.known(managed.fallback or source)
         version = CodeVersion(
             release=releases.revision_for(release, managed.name).code if release else 0,
@@ -252,7 +262,8 @@ class ActionRunner:
                 self._workers.preloaded(launch, version, start_limit_s(case, memory))
             )
         finally:
-            managed.loading, managed.loads_long = None, False
+            managed.loading = None
+            managed.loads_long = False
         managed.memory = decide.loaded(managed.memory, self._clock.monotonic() - began)
         if managed.launch != launch:
             raise _Withheld("its settings changed while its application was loaded")
@@ -267,7 +278,8 @@ class ActionRunner:
         try:
             managed.obstacle = self._workers.obstacle(managed.launch) if managed.launch else ""
         finally:
-            managed.is_probing, managed.probed_at = False, self._clock.monotonic()
+            managed.is_probing = False
+            managed.probed_at = self._clock.monotonic()
             self._instances.touch(managed.name)
 
     def _await_predecessor(self, managed: ManagedInstance) -> None:
@@ -328,7 +340,8 @@ class ActionRunner:
         if has_news:
             self._instances.learnt(managed)
         if managed.source == source and managed.is_understood and managed.fallback is None:
-            managed.learn_at, managed.load_error = 0.0, ""
+            managed.learn_at = 0.0
+            managed.load_error = ""
             managed.loaded_at = self._clock.monotonic()
         return has_news
 
@@ -358,7 +371,8 @@ class ActionRunner:
             if not has_news:
                 raise
         finally:
-            managed.loading, managed.loads_long = None, False
+            managed.loading = None
+            managed.loads_long = False
         if managed.application is not None:  # its worker needs as long, also at the first start
             managed.memory = decide.loaded(managed.memory, managed.application.load_took_s)
         if has_news:
@@ -379,7 +393,8 @@ class ActionRunner:
         tried = managed.broker, managed.queues
         if managed.fitting == tried:
             return
-        control, fitting = self._brokers.control(managed.broker), 0
+        control = self._brokers.control(managed.broker)
+        fitting = 0
         for name, queue in managed.queues.items():
             try:
                 control.check_queue(queue, timeout_s=CONTROL_TIMEOUT_S)

@@ -46,10 +46,12 @@ def follow_record(
 ) -> None:
     """Update an instance from its records, its release and its last good application."""
     app = records.released_app(record)
-    current, desired_spec = spec_in_use(record, app), wanted_spec(records, record, app)
+    current = spec_in_use(record, app)
+    desired_spec = wanted_spec(records, record, app)
     source = source_of(desired_spec, defaults.python)
     as_it_runs = replace(record, spec=current)
-    in_use, application = source_of(current, defaults.python), find_application(as_it_runs, None)
+    in_use = source_of(current, defaults.python)
+    application = find_application(as_it_runs, None)
     fallback = None if in_use == source else in_use
     spec = effective_spec(as_it_runs, None, default_broker, find_application)
     paused = app.paused_queues if app is not None else ()
@@ -61,7 +63,9 @@ def follow_record(
         **{each.name: _declaration(each) for each in queues},
     }
     allowed = managed.memory.allowed(declared)
-    launch, guess, why_not = None, None, "" if spec.is_enabled else "it is not enabled"
+    launch = None
+    guess = None
+    why_not = "" if spec.is_enabled else "it is not enabled"
     try:
         if source is None or application is not None:
             queues_allowed = [queue for queue in queues if queue.name in allowed]
@@ -78,7 +82,8 @@ def follow_record(
         why_not = exc.detail
     if record.deleted:
         why_not = "it was deleted"
-    pool, strategy = pool_of(spec), restart_strategy(current, application)
+    pool = pool_of(spec)
+    strategy = restart_strategy(current, application)
     limits = spec.min_concurrency or 1, spec.max_concurrency or 1
     broker = spec.broker or default_broker
     managed.queues = {
@@ -112,10 +117,16 @@ def follow_record(
     managed.desired = _scaled(managed.unscaled, mark_of(records, record), direct)
     is_changed = managed.desired.digest != digest_before  # a release may have mended the code
     if is_changed or (source, fallback) != (managed.source, managed.fallback):
-        managed.learn_at, managed.loaded_at, managed.load_error = 0.0, -inf, ""
-    managed.fallback, managed.guess = fallback, guess
-    managed.record, managed.broker = record, broker
-    managed.source, managed.application, managed.launch = source, application, launch
+        managed.learn_at = 0.0
+        managed.loaded_at = -inf
+        managed.load_error = ""
+    managed.fallback = fallback
+    managed.guess = guess
+    managed.record = record
+    managed.broker = broker
+    managed.source = source
+    managed.application = application
+    managed.launch = launch
 
 
 def _guess(record: Instance, spec: WorkerSpec, defaults: WorkerDefaults) -> Launch:

@@ -56,7 +56,8 @@ def _described(
 
 def task_holders(managed: ManagedInstance) -> TaskHolders | None:
     """Return which tasks the workers of an instance may have; None if no worker lives."""
-    ages, listed = [], []
+    ages = []
+    listed = []
     statuses = managed.living()
     for status in statuses:
         if status and status.finishing and len(status.finishing.tasks) <= HELD_IDS_MAX:

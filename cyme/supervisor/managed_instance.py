@@ -220,7 +220,8 @@ class ManagedInstance:
 
     def is_at_rest(self, workers: Workers, now: float) -> bool:
         """Return whether its worker runs as before, so that its pool need not be observed now."""
-        memory, status = self.memory, self.process_status
+        memory = self.memory
+        status = self.process_status
         return (
             now - self.observed_at < AT_REST_S
             and memory.state is InstanceState.RUNNING
@@ -236,13 +237,17 @@ class ManagedInstance:
         """Keep the age of a worker at rest current."""
         if status := self.process_status:
             age_s = status.age_s + now - self.checked_at
-            self.process_status, self.checked_at = replace(status, age_s=age_s), now
+            self.process_status = replace(status, age_s=age_s)
+            self.checked_at = now
 
     def observe(self, workers: Workers, now: float) -> bool:
         """Observe its processes, and return whether they changed."""
-        before, process = self.process_status, self.memory.process
+        before = self.process_status
+        process = self.memory.process
         status = workers.observe(process) if process is not None else None
-        self.process_status, self.observed_at, self.checked_at = status, now, now
+        self.process_status = status
+        self.observed_at = now
+        self.checked_at = now
         if self.memory.leaving or self.leaving:
             earlier = [each.process for each in self.memory.leaving]
             self.leaving = {each: workers.observe(each) for each in earlier}
@@ -261,16 +266,21 @@ class ManagedInstance:
 
     def _measure(self, workers: Mapping[Process, ProcessStatus], now: float) -> None:
         cpu_s = sum(status.cpu_s for status in workers.values())
-        latest, before = (tuple(workers), now, cpu_s), self.cpu_time
+        latest = (tuple(workers), now, cpu_s)
+        before = self.cpu_time
         if before is None or before[0] != latest[0]:
-            self.cpu_time, self.cpu = latest, None
+            self.cpu_time = latest
+            self.cpu = None
         elif (passed_s := now - before[1]) >= CPU_WINDOW_S_MIN:
             # The time of an unreaped child is lost when it exits, so the sum may fall.
-            self.cpu_time, self.cpu = latest, max(0.0, cpu_s - before[2]) / passed_s
+            self.cpu_time = latest
+            self.cpu = max(0.0, cpu_s - before[2]) / passed_s
 
     def observed(self, workers: Workers, view: BrokerView, now: float) -> ObservedState:
         """Return the observed state. The log is read if the worker is gone or slow to start."""
-        memory, answer, status = self.memory, self.answer, self.process_status
+        memory = self.memory
+        answer = self.answer
+        status = self.process_status
         observed = ObservedState(
             process_status=status,
             broker_up=view.up,
@@ -339,7 +349,8 @@ class ManagedInstance:
         pids: tuple[int, ...] = ()
         if self.process_status is not None and self.memory.process is not None:
             pids = self.process_status.pids
-        reason, (change, why) = self.memory.reason, self._change()
+        reason = self.memory.reason
+        (change, why) = self._change()
         if why:
             reason += f"; {why}"
         elif reason == ANSWERS and (count := len(self.memory.leaving)):
@@ -375,7 +386,8 @@ class ManagedInstance:
         return ChangeState.QUEUED if self.waits_for else ChangeState.NONE, ""
 
     def vitals(self) -> InstanceVitals:
-        status, limits = self.process_status, self.memory.limits
+        status = self.process_status
+        limits = self.memory.limits
         if status is None or not self.is_alive:
             return InstanceVitals(name=self.name)
         by_pid = self.memory_sample.by_pid if self.memory_sample else {}
@@ -401,7 +413,8 @@ class ManagedInstance:
         Silence proves nothing for a pool that cannot answer during a task. Such a worker is doubted
         only briefly, unless its process is paused.
         """
-        memory, desired = self.memory, self.desired
+        memory = self.memory
+        desired = self.desired
         if memory.state in (InstanceState.STARTING, InstanceState.STOPPING):
             return False  # an answer would change nothing, or is asked for more often anyhow
         if memory.missed >= MISSED_SHOWN and not (

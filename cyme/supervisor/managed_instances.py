@@ -85,12 +85,21 @@ class ManagedInstances:
         why_misplaced: Callable[[Instance], str],
         why_wait: Callable[[Broker], str],
     ) -> None:
-        self.records, self.workers, self.journal, self.clock = records, workers, journal, clock
-        self.find_application, self.why_misplaced = find_application, why_misplaced
-        self.is_unfenced, self.spec_in_use = is_unfenced, spec_in_use
-        self._defaults, self._default_broker = defaults, default_broker
-        self._keeps, self._on_standby, self._predecessors = keeps, on_standby, predecessors
-        self._substitutes, self._why_wait = substitutes, why_wait
+        self.records = records
+        self.workers = workers
+        self.journal = journal
+        self.clock = clock
+        self.find_application = find_application
+        self.why_misplaced = why_misplaced
+        self.is_unfenced = is_unfenced
+        self.spec_in_use = spec_in_use
+        self._defaults = defaults
+        self._default_broker = default_broker
+        self._keeps = keeps
+        self._on_standby = on_standby
+        self._predecessors = predecessors
+        self._substitutes = substitutes
+        self._why_wait = why_wait
         self.by_name: dict[str, ManagedInstance] = {}
         self._is_emptied = False  # whether all workers must stop
         #: The instances whose workers are prepared here; None once the result is reported.
@@ -116,7 +125,8 @@ class ManagedInstances:
 
     def take_touched(self) -> set[str]:
         """Return the instances that need a decision, and begin a new set of them."""
-        touched, self.touched = self.touched, set()
+        touched = self.touched
+        self.touched = set()
         return touched
 
     def empty(self) -> None:
@@ -130,7 +140,9 @@ class ManagedInstances:
 
     def accept(self, managed: ManagedInstance, decision: Decision) -> None:
         """Store the memory of a decision, and record its events."""
-        before, after, name = managed.memory, decision.memory, managed.name
+        before = managed.memory
+        after = decision.memory
+        name = managed.name
         managed.memory = after
         self.restarts += max(0, after.restarts - before.restarts)
         self.crashes += max(0, after.crashes - before.crashes)
@@ -138,7 +150,8 @@ class ManagedInstances:
             self.refresh(name)  # its worker is started without those queues
         if after.process is not None:
             managed.survived &= after.process == before.process
-            queues, took_s = after.declared.keys(), after.start_took_s
+            queues = after.declared.keys()
+            took_s = after.start_took_s
             if (queues, took_s) != (before.declared.keys(), before.start_took_s):
                 self.workers.remember(name, queues=queues, start_took_s=took_s)
         was = {"was": before.state.value} if before.state is not after.state else {}
@@ -167,7 +180,8 @@ class ManagedInstances:
 
     def announce(self) -> None:
         """Wake all current waiters; later ones wait for the next change."""
-        changed, self._changed = self._changed, Signalled()
+        changed = self._changed
+        self._changed = Signalled()
         changed.set()
 
     def wait(self, done: Callable[[], bool], timeout_s: float) -> bool:
@@ -251,7 +265,8 @@ class ManagedInstances:
         self.outdate(*self.by_name)
 
     def _adopt(self, managed: ManagedInstance, process: Process) -> None:
-        name, before = managed.name, managed.memory
+        name = managed.name
+        before = managed.memory
         queues, _ = self.workers.remembered(name)
         if queues is None:
             # Assume that Cyme gave it the app's declared queues; its application may add others.
@@ -268,7 +283,8 @@ class ManagedInstances:
 
     def refresh(self, name: str) -> ManagedInstance | None:
         """Recompute the desired state of an instance; return the instance if it is managed here."""
-        record, managed = self.records.instance_or_tombstone(name), self.by_name.get(name)
+        record = self.records.instance_or_tombstone(name)
+        managed = self.by_name.get(name)
         managed_as = self._managed_as(name, record, managed)
         is_there = record is not None and not record.deleted
         is_gone = managed_as is ManagedAs.GONE
@@ -276,10 +292,12 @@ class ManagedInstances:
             if record is None or not is_there or is_gone:
                 return None
             managed = self._begin(record, managed_as)
-        before, managed.managed_as = managed.managed_as, managed_as
+        before = managed.managed_as
+        managed.managed_as = managed_as
         if before is not managed_as:
             self._forget_predecessor(managed)
-            managed.may_run_elsewhere, managed.is_prepared = True, False
+            managed.may_run_elsewhere = True
+            managed.is_prepared = False
         if record is None or not is_there or is_gone:
             # A remaining record no longer has the broker or the stop timeout, so keep the old ones.
             why = _why_gone(record)
@@ -309,8 +327,10 @@ class ManagedInstances:
             managed.restart_asked_at = self.clock.monotonic()
 
     def _begin(self, record: Instance, managed_as: ManagedAs) -> ManagedInstance:
-        now, name = self.clock.monotonic(), record.name
-        (queues, took_s), stop = self.workers.remembered(name), Stop(signal="TERM", since=now)
+        now = self.clock.monotonic()
+        name = record.name
+        (queues, took_s) = self.workers.remembered(name)
+        stop = Stop(signal="TERM", since=now)
         memory = Memory(
             since=now,
             leaving=tuple(Leaving(process, stop) for process in self.workers.leaving(name)),
@@ -370,7 +390,8 @@ class ManagedInstances:
 
     def report_standby(self, name: str) -> None:
         """Report the result of a preparation, once it is known."""
-        instance, managed = self.standby[name], self.by_name.get(name)
+        instance = self.standby[name]
+        managed = self.by_name.get(name)
         record = self.records.instance_or_tombstone(name)
         impossible = self._why_impossible(record)
         came_to = None
@@ -397,7 +418,8 @@ class ManagedInstances:
 
 def _came_to(managed: ManagedInstance) -> tuple[bool, str] | None:
     """Return whether a standby worker runs, and why; None while that is undecided."""
-    desired, memory = managed.desired, managed.memory
+    desired = managed.desired
+    memory = managed.memory
     if not desired.is_enabled:
         return True, "it is not enabled, so no worker has to start"
     if not desired.runs:

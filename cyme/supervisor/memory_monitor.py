@@ -47,7 +47,8 @@ class MemoryMonitor(PeriodicTask):
                 self._measure(managed, status)
 
     def _needs_sample(self, managed: ManagedInstance, status: ProcessStatus) -> bool:
-        latest, use = managed.memory_sample, managed.memory.use
+        latest = managed.memory_sample
+        use = managed.memory.use
         limit = managed.desired.max_memory_bytes
         if latest is None or limit != use.limit_bytes:
             return True
@@ -59,12 +60,14 @@ class MemoryMonitor(PeriodicTask):
         return self._instances.clock.monotonic() - latest.at >= interval_s
 
     def _measure(self, managed: ManagedInstance, status: ProcessStatus) -> None:
-        process, before = managed.memory.process, managed.memory_sample
+        process = managed.memory.process
+        before = managed.memory_sample
         by_pid = self._instances.workers.proportional_memory(status.pids)
         # Other greenlets ran meanwhile, so the worker may have ended.
         if process is None or process != managed.memory.process or status.pids[0] not in by_pid:
             return
-        used, now = sum(by_pid.values()), self._instances.clock.monotonic()
+        used = sum(by_pid.values())
+        now = self._instances.clock.monotonic()
         floors = with_sample(
             before.floors if before else (),
             age_s=status.age_s,

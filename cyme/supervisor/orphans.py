@@ -109,7 +109,8 @@ class OrphanWorkers(PeriodicTask):
             return
         branches = (self.members.ids(), gone)
         if self._is_outdated or branches != self._branches:
-            self._is_outdated, self._branches = False, branches
+            self._is_outdated = False
+            self._branches = branches
             self._orphans = self._possible(*branches)
         orphans_by_broker: dict[Broker, list[Orphan]] = {}
         for orphan in self._orphans:
@@ -137,7 +138,8 @@ class OrphanWorkers(PeriodicTask):
     def _possible(
         self, member_ids: Sequence[BranchId], gone: Sequence[BranchId]
     ) -> Sequence[Orphan]:
-        instances, now = [], self.clock.wall()
+        instances = []
+        now = self.clock.wall()
         for count, record in enumerate(self.records.records(), start=1):
             if isinstance(record, Instance) and not is_old(record, now):
                 instances.append(record)
@@ -153,10 +155,13 @@ class OrphanWorkers(PeriodicTask):
         return broker_of(instance, app, self.default_broker, self.find_application)
 
     def _search(self, broker: Broker, those: Mapping[str, Orphan]) -> None:
-        search, now = self._searches[broker], self.clock.monotonic()
+        search = self._searches[broker]
+        now = self.clock.monotonic()
         if search.nodes != those.keys():
             # Orphans arise when a branch goes away or an owner changes, so search at once.
-            search.nodes, search.pause_s, search.due = frozenset(those), ORPHAN_POLL_PAUSE_S, now
+            search.nodes = frozenset(those)
+            search.pause_s = ORPHAN_POLL_PAUSE_S
+            search.due = now
         if now < search.due:
             return
         asked = {node: at for node, at in search.asked.items() if now < at + LEAVE_ALONE_S}
@@ -168,10 +173,8 @@ class OrphanWorkers(PeriodicTask):
         if search.seen:
             search.due = now + CONFIRM_AFTER_S
         else:
-            search.due, search.pause_s = (
-                now + search.pause_s,
-                min(search.pause_s * 2, ORPHAN_POLL_PAUSE_S_MAX),
-            )
+            search.due = now + search.pause_s
+            search.pause_s = min(search.pause_s * 2, ORPHAN_POLL_PAUSE_S_MAX)
 
     def _answering(self, broker: Broker, nodes: Sequence[str]) -> Iterator[str]:
         """Yield the nodes that answer; a broker that is away is asked another time."""

@@ -28,14 +28,18 @@ _FAILING = frozenset({InstanceState.BACKOFF, InstanceState.DISABLED, InstanceSta
 def progress_of(
     managed: ManagedInstance, *, is_broker_up: bool, now: float, wall: float
 ) -> WorkerProgress:
-    memory, desired, process = managed.memory, managed.desired, managed.memory.process
+    memory = managed.memory
+    desired = managed.desired
+    process = managed.memory.process
     is_running = memory.state is InstanceState.RUNNING
     is_new = process is not None and not managed.fallback and process.digest in {"", desired.digest}
     passing = memory.record.delays if is_broker_up else 0
     failed = memory.record.failures + max(0, passing - PASSING_FAILURES_FREE)
-    failures, trouble = failed if memory.failed_with == desired.settings else 0, memory.trouble
+    failures = failed if memory.failed_with == desired.settings else 0
+    trouble = memory.trouble
     if cannot_start := managed.load_error or ("" if desired.runs else desired.why_not):
-        failures, trouble = FAILURES_FATAL, cannot_start
+        failures = FAILURES_FATAL
+        trouble = cannot_start
     silent_since = memory.silent_since if desired.answers_when_busy else None
     if memory.state is InstanceState.STARTING:
         silent_since = memory.since
@@ -61,7 +65,9 @@ def progress_of(
 
 
 def _blocking_pid(managed: ManagedInstance, now: float) -> int | None:
-    memory, desired, status = managed.memory, managed.desired, managed.process_status
+    memory = managed.memory
+    desired = managed.desired
+    status = managed.process_status
     if memory.stop is None or status is None or not status.pids:
         return None
     if not desired.may_overlap or (desired.answers_when_busy and memory.answered_since is None):

@@ -73,8 +73,10 @@ class StallMonitor(PeriodicTask):
             self.observe, period_s=STALL_CHECK_PERIOD_S, what="looking for stalled workers"
         )
         self._consuming = consuming
-        self._restart, self._can_start = restart, can_start
-        self._probe_of, self._pollers = probe_of, pollers
+        self._restart = restart
+        self._can_start = can_start
+        self._probe_of = probe_of
+        self._pollers = pollers
         self._brokers = brokers
         self._records = records
         self._journal = journal
@@ -88,7 +90,8 @@ class StallMonitor(PeriodicTask):
             groups.setdefault(each.broker, {})[each] = each.memory.queues or frozenset()
         for gone in self._probes.keys() - groups.keys():
             del self._probes[gone]
-        before, self._filled = self._filled, {b: self._filled_of(b, groups[b]) for b in groups}
+        before = self._filled
+        self._filled = {b: self._filled_of(b, groups[b]) for b in groups}
         suspects = [
             (each, waiting)
             for broker, group in groups.items()

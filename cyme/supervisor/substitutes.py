@@ -38,7 +38,8 @@ class Substitutes(PeriodicTask):
 
     def __init__(self, brokers: Brokers, unmet: Callable[[], Collection[str]]) -> None:
         super().__init__(self.ask, period_s=self._pause_s, what="pinging the workers of others")
-        self._brokers, self._unmet = brokers, unmet
+        self._brokers = brokers
+        self._unmet = unmet
         self._found: dict[str, _Substitute] = {}
 
     def look_for(self, instance: str, broker: Broker) -> None:

@@ -102,9 +102,13 @@ class Supervisor:
         parallel_starts: int,
         on_status: Callable[[str, InstanceStatus], None],
     ) -> None:
-        self._instances, self._managed = instances, instances.by_name
-        self._brokers, self._turns, self._policy = brokers, turns, policy
-        self._clock, self._parallel_starts = instances.clock, parallel_starts
+        self._instances = instances
+        self._managed = instances.by_name
+        self._brokers = brokers
+        self._turns = turns
+        self._policy = policy
+        self._clock = instances.clock
+        self._parallel_starts = parallel_starts
         self._builds = builds
         self._actions = ActionRunner(instances, brokers, applications, builds, policy)
         self._was_unfenced = False
@@ -159,7 +163,8 @@ class Supervisor:
 
     def reconcile(self, *, everything: bool = True) -> None:
         """Reconcile the touched instances; with ``everything``, check all the others too."""
-        began, instances = self._clock.monotonic(), self._instances
+        began = self._clock.monotonic()
+        instances = self._instances
         self._take_changes()
         if everything:
             self._take_news_of_applications()
@@ -201,10 +206,12 @@ class Supervisor:
                 self._instances.learnt(managed)
 
     def _reconcile(self, name: str, *, is_touched: bool) -> None:
-        instances, managed = self._instances, self._managed.get(name)
+        instances = self._instances
+        managed = self._managed.get(name)
         if name in instances.outdated or (managed and managed.managed_as is ManagedAs.HELD):
             instances.outdated.discard(name)
-            managed, is_touched = instances.refresh(name), True
+            managed = instances.refresh(name)
+            is_touched = True
         if managed is not None and not managed.is_busy:
             now = self._clock.monotonic()
             if not is_touched and managed.is_at_rest(instances.workers, now):
@@ -229,7 +236,8 @@ class Supervisor:
         self._report_status(managed, now)
 
     def _decide(self, managed: ManagedInstance, now: float) -> None:
-        instances, before = self._instances, managed.memory
+        instances = self._instances
+        before = managed.memory
         fenced = instances.fenced(managed)
         if before.process is not None:
             managed.survived |= not instances.is_unfenced()
@@ -268,7 +276,8 @@ class Supervisor:
         decision = decide.decide(case, before)
         managed.answer = None
         if not fenced:
-            managed.stop_within_s, managed.to_end = None, frozenset()
+            managed.stop_within_s = None
+            managed.to_end = frozenset()
         instances.accept(managed, decision)
         self._actions.perform(managed, decision.actions, before)
 
@@ -278,7 +287,8 @@ class Supervisor:
         The check writes to the disk, so it runs outside the loop.
         """
         if not is_due or managed.memory.state not in _WORKING:
-            managed.obstacle, managed.probed_at = "", -inf
+            managed.obstacle = ""
+            managed.probed_at = -inf
             return False
         if not managed.is_probing and now >= managed.probed_at + PROBE_PERIOD_S:
             self._actions.probe(managed)
@@ -289,7 +299,8 @@ class Supervisor:
 
         An instance keeps its turn until it runs with the change, or should no longer run.
         """
-        desired, memory = managed.desired, managed.memory
+        desired = managed.desired
+        memory = managed.memory
         # An adopted worker may not have answered yet, but it is running tasks.
         is_well = managed.is_alive and memory.state is InstanceState.RUNNING
         may_work = is_well or (managed.is_alive and memory.state is InstanceState.UNKNOWN)
@@ -314,7 +325,8 @@ class Supervisor:
         if (managed := self._managed.get(instance)) is not None:
             asked = managed.desired.restarts_asked + 1
             managed.desired = replace(managed.desired, restarts_asked=asked)
-            managed.restart_asked_at, managed.probed_at = self._clock.monotonic(), -inf
+            managed.restart_asked_at = self._clock.monotonic()
+            managed.probed_at = -inf
             self._instances.touch(instance)
 
     def limit_stop(self, instance: str, within_s: float) -> bool:
@@ -374,14 +386,16 @@ class Supervisor:
         if managed.managed_as is ManagedAs.GONE:
             managed.reported = None
             return
-        status, last = self._status_of(managed), managed.reported
+        status = self._status_of(managed)
+        last = managed.reported
         if last == (managed.managed_as, status):
             return
         is_same = last and (last[0], last[1].state) == (managed.managed_as, status.state)
         if is_same and now - managed.reported_at < SAME_STATE_PERIOD_S:
             self._instances.touched.add(managed.name)  # report it in a later round
             return
-        managed.reported, managed.reported_at = (managed.managed_as, status), now
+        managed.reported = (managed.managed_as, status)
+        managed.reported_at = now
         self._on_status(managed.name, status)
 
     @property
@@ -402,7 +416,8 @@ class Supervisor:
         status = managed.status()
         if status.state is not InstanceState.RUNNING:
             return status
-        desired, memory = managed.desired, managed.memory
+        desired = managed.desired
+        memory = managed.memory
         held, why_held = held_change(managed, self._instances.records.release(managed.app))
         remarks = (
             status.reason,
@@ -418,7 +433,8 @@ class Supervisor:
         if managed is None or instance in self._instances.outdated:
             return WorkerProgress(instance=instance)
         is_up = not managed.is_understood or self._brokers.view_of(managed.broker).up is not False
-        now, wall = self._clock.monotonic(), self._clock.wall()
+        now = self._clock.monotonic()
+        wall = self._clock.wall()
         return progress_of(managed, is_broker_up=is_up, now=now, wall=wall)
 
     def trouble(self, instance: str) -> str:
@@ -428,7 +444,9 @@ class Supervisor:
             return f"it gets no tasks here. {why.removesuffix('.')}"
         if managed.obstacle:
             return f"it is not restarted, because {NO_SUCCESSOR}: {managed.obstacle}"
-        desired, memory, now = managed.desired, managed.memory, self._clock.monotonic()
+        desired = managed.desired
+        memory = managed.memory
+        now = self._clock.monotonic()
         return trouble_of(desired, memory, self._policy, now) or why_limit_too_low(desired, memory)
 
     def memory_growth(self, instance: str) -> str:
@@ -460,7 +478,8 @@ class Supervisor:
         }
 
     def earlier_workers(self) -> list[EarlierWorker]:
-        now, wall = self._clock.monotonic(), self._clock.wall()
+        now = self._clock.monotonic()
+        wall = self._clock.wall()
         return [each for one in self._managed.values() for each in earlier_workers(one, now, wall)]
 
     def standby(self) -> list[str]:

@@ -60,7 +60,8 @@ class Reach:
     def read(cls, text: str) -> Reach:
         """Parse a comma-separated list. An item that is no keyword or network is a host name."""
         networks: list[Network] = []
-        names, words = set(), set()
+        names = set()
+        words = set()
         for item in filter(None, (part.strip().lower() for part in text.split(","))):
             if item == "any" or item in WORDS:
                 words.add(item)

@@ -47,7 +47,8 @@ class Url:
         login, at, authority = netloc.rpartition("@")
         try:
             parts = urlsplit(f"//{authority}")
-            host, port = parts.hostname, parts.port
+            host = parts.hostname
+            port = parts.port
         except ValueError as exc:
             raise WebhookInvalid(f"The host of the URL cannot be read: {exc}") from exc
         if not host:

@@ -89,7 +89,8 @@ class FakeControl:
             raise BrokerRefused(self._controls.refused[queue.name])
         worker = self._answering(node, timeout_s)
         if queue.name in self._controls.deadly:
-            worker.state, worker.exit_status = ProcessState.GONE, 1
+            worker.state = ProcessState.GONE
+            worker.exit_status = 1
             return
         worker.queues.add(queue.name)
 
@@ -125,7 +126,8 @@ class FakeControl:
         """End the responsive workers among the nodes on this broker."""
         self._reach("shutdown", *nodes)
         for worker in filter(None, map(self._worker, nodes)):
-            worker.state, worker.exit_status = ProcessState.GONE, 0
+            worker.state = ProcessState.GONE
+            worker.exit_status = 0
 
     def running_tasks(self, node: str, *, timeout_s: float) -> RunningTasks:
         self._reach("running_tasks", node)

@@ -57,7 +57,8 @@ class FakeSurveys:
         return self.silent & set(nodes)
 
     def passed(self, broker: Broker, queues: Set[str]) -> Set[str] | None:
-        followed, self._followed = self._followed, queues
+        followed = self._followed
+        self._followed = queues
         if not followed:
             return None
         return followed if self.passing & set(followed) else set()

@@ -202,7 +202,8 @@ class FakeWorkers:
         worker = self._workers.get(instance)
         if worker is None or worker.state is not ProcessState.GONE:
             return 0
-        left, worker.children = worker.children, ()
+        left = worker.children
+        worker.children = ()
         return len(left)
 
     def log_tail(self, instance: str, lines_max: int) -> Sequence[str]:
@@ -238,7 +239,8 @@ class FakeWorkers:
     def kill(self, instance: str, exit_status: int = -9) -> None:
         """End a worker as if it crashed; its children stay."""
         worker = self._workers[instance]
-        worker.state, worker.exit_status = ProcessState.GONE, exit_status
+        worker.state = ProcessState.GONE
+        worker.exit_status = exit_status
 
     def pause(self, instance: str) -> None:
         """Pause a worker as SIGSTOP does."""
@@ -259,7 +261,9 @@ class FakeWorkers:
         )
 
     def _end(self, worker: FakeWorker, exit_status: int) -> None:
-        worker.state, worker.exit_status, worker.children = ProcessState.GONE, exit_status, ()
+        worker.state = ProcessState.GONE
+        worker.exit_status = exit_status
+        worker.children = ()
 
     def _of(self, process: Process) -> FakeWorker | None:
         leaving = (worker for workers in self._leaving.values() for worker in workers)

@@ -32,7 +32,8 @@ def duration_text(seconds: float) -> str:
         if exponent:
             digits = "0." + "0" * (int(exponent) - 1) + digits.replace(".", "")
         return f"{digits}s"
-    parts, rest = [], int(seconds)
+    parts = []
+    rest = int(seconds)
     for unit in ("d", "h", "m", "s"):
         count, rest = divmod(rest, _UNITS_S[unit])
         parts += [f"{count}{unit}"] if count else []

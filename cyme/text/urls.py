@@ -263,7 +263,8 @@ def host_and_port(text: str, usual_port: int) -> str:
         text,
     )
     if match is not None:
-        host, port = match[1] or match[2], int(match[3] or usual_port)
+        host = match[1] or match[2]
+        port = int(match[3] or usual_port)
         is_numeric = bool(match[1]) or host.rpartition(".")[2].isdigit()
         is_host = (
             is_address(host) and host.strip("0.:") if is_numeric else len(host) <= _HOST_CHARS_MAX

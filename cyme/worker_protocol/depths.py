@@ -31,7 +31,8 @@ def _waiting_rows(channel: Any, queue: str) -> int:
     That query also creates a missing queue. A sender or a worker that creates it at the same time
     then fails with a duplicate key.
     """
-    messages, queues = channel.message_cls, channel.queue_cls
+    messages = channel.message_cls
+    queues = channel.queue_cls
     try:
         waiting = channel.session.query(messages).filter_by(visible=True)
         of_queue = waiting.join(queues, queues.id == messages.queue_id).filter(queues.name == queue)

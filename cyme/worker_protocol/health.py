@@ -14,8 +14,10 @@ import os
 import time
 
 FILE_PREFIX = "cyme-health-"
-HEALTH_OFFSET, TASK_OFFSET = 0, 1
-TASK_RUNS, NO_TASK_RUNS = b"1", b"0"
+HEALTH_OFFSET = 0
+TASK_OFFSET = 1
+TASK_RUNS = b"1"
+NO_TASK_RUNS = b"0"
 
 #: A fault fails the liveness probe once it has lasted this many seconds.
 FAULT_S = 60.0

@@ -24,9 +24,17 @@ from pathlib import Path
 SELF = "self"
 
 #: Positions in the result of ``stat``, as proc(5) numbers them.
-PID, STATE, PARENT, SESSION, THREADS, START_TICKS, RESIDENT_PAGES = 1, 3, 4, 6, 20, 22, 24
+PID = 1
+STATE = 3
+PARENT = 4
+SESSION = 6
+THREADS = 20
+START_TICKS = 22
+RESIDENT_PAGES = 24
 CPU_TICKS = slice(14, 18)
-ARGUMENTS_START, ARGUMENTS_END, ENVIRONMENT_START = 48, 49, 50
+ARGUMENTS_START = 48
+ARGUMENTS_END = 49
+ENVIRONMENT_START = 50
 
 #: A Python that was built with old headers, as some of conda's are, lacks these names.
 _CLOCK_BOOTTIME = 7
@@ -44,8 +52,10 @@ _MEMORY_LIMITS = (
 )
 
 # Python lacks the names of these options of prctl(2), ip(7) and ipv6(7).
-_PR_SET_DUMPABLE, _PR_SET_CHILD_SUBREAPER = 4, 36
-_IP_MULTICAST_ALL, _IPV6_MULTICAST_ALL = 49, 29
+_PR_SET_DUMPABLE = 4
+_PR_SET_CHILD_SUBREAPER = 36
+_IP_MULTICAST_ALL = 49
+_IPV6_MULTICAST_ALL = 29
 
 
 # --- /proc and /sys ------------------------------------------------------------------------------
@@ -241,7 +251,8 @@ def file_access_of(uid: int, gid: int) -> Iterator[None]:
     import ctypes
 
     libc = ctypes.CDLL(None)
-    own_gid, own_uid = libc.setfsgid(gid), libc.setfsuid(uid)
+    own_gid = libc.setfsgid(gid)
+    own_uid = libc.setfsuid(uid)
     try:
         yield
     finally:

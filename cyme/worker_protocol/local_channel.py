@@ -24,8 +24,13 @@ Files outlive both the branch and the worker. Their names sort by age.
 #: The variable with the path of the directory. Other workers do not have it.
 VARIABLE = "CYME_LOCAL_CHANNEL"
 
-CONTROL, EVENTS, FAILED, RESULTS = "control", "events", "failed", "results"
-DEATHS, HANDLES, REJECTED = "deaths", "handles", "rejected"
+CONTROL = "control"
+EVENTS = "events"
+FAILED = "failed"
+RESULTS = "results"
+DEATHS = "deaths"
+HANDLES = "handles"
+REJECTED = "rejected"
 FOLDERS = (CONTROL, DEATHS, EVENTS, FAILED, HANDLES, REJECTED, RESULTS)
 
 #: The command that makes a worker run a task without arguments, as if its direct queue had it.

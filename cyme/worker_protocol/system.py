@@ -51,7 +51,8 @@ def _from_proc(pid: int | str) -> LivingProcess | None:
 
 def _from_ps(*selection: str) -> Iterator[LivingProcess]:
     command = ["/bin/ps", *selection, "-o", "pid=", "-o", "ppid=", "-o", "state=", "-o", "lstart="]
-    env, pipe = {"LC_ALL": "C", "TZ": "UTC0"}, subprocess.PIPE
+    env = {"LC_ALL": "C", "TZ": "UTC0"}
+    pipe = subprocess.PIPE
     with subprocess.Popen(command, env=env, stdout=pipe, stderr=pipe, text=True) as ps:  # noqa: S603
         try:
             listing, _ = ps.communicate(timeout=PS_TIMEOUT_S)

@@ -194,7 +194,8 @@ def shipment_reply(release: Release, caller: Caller) -> ShipmentReply | None:
     def shown(output: str) -> str | None:
         return output if caller.role >= Role.OPERATOR else None
 
-    shipment, run = release.shipment, release.shipment.before
+    shipment = release.shipment
+    run = release.shipment.before
     return ShipmentReply(
         bundle=release.after.spec.bundle,
         commit=shipment.commit or None,

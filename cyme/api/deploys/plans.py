@@ -70,7 +70,8 @@ class PlansResource(Resource):
     def plan_deploy(self, req: ApiRequest, app: str) -> DeployPlanReply:
         """Load the application, and change nothing. Repeat the request while the status is 202."""
         given = dict(req.given)
-        queues, start_timeout_s = given.pop("queues", None), given.pop("start_timeout", None)
+        queues = given.pop("queues", None)
+        start_timeout_s = given.pop("start_timeout", None)
         plan = self._service.plans.make(
             app,
             app_changes(self._service, app, given),

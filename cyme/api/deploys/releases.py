@@ -226,7 +226,8 @@ class ReleasesResource(Resource):
     def list_all_releases(self, req: ApiRequest) -> Sequence[ReleaseReply]:
         """Return at most the latest 500 releases, the latest first."""
         since = moment_meant(req.given.get("since"), self._service.parts.clock.wall()) or 0.0
-        apps, use_cases = req.given.get("app"), self._service.releases
+        apps = req.given.get("app")
+        use_cases = self._service.releases
         names = [name for name in self._service.apps.names() if not apps or name in apps]
         all_releases = [each for name in cooperatively(names) for each in use_cases.all(name)]
         latest = sorted(all_releases, key=lambda each: -each.created_at)[:LISTED_MAX]
@@ -256,7 +257,8 @@ class ReleasesResource(Resource):
     def deploy(self, req: ApiRequest, app: str) -> ReleaseReply:
         """Start a release. Without settings it restarts the workers for new code in place."""
         given = dict(req.given)
-        part, watch_s = given.pop("at_a_time", None), given.pop("watch", None)
+        part = given.pop("at_a_time", None)
+        watch_s = given.pop("watch", None)
         options = RolloutOptions(
             gate=given.pop("gate", None),
             at_a_time=read_part(part or 1),
@@ -398,7 +400,8 @@ def code_replies(revision: Revision | None) -> list[CodeReply]:
 def _changes(
     release: Release, clearance: Clearance, default_broker: Broker | None
 ) -> list[ChangeReply]:
-    first, last = release.before.spec, release.after.spec
+    first = release.before.spec
+    last = release.after.spec
     if first.application_name is None and (first.broker, last.broker) == (default_broker, None):
         first = replace(first, broker=None)  # the default only stood in for the application's own
     specs = first, last

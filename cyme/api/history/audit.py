@@ -70,7 +70,9 @@ class AuditResource(Resource):
         "Read the audit record", "GET /cluster/audit", role=Role.ADMIN, takes=AuditParameters
     )
     def list_audit(self, req: ApiRequest) -> AuditReply:
-        given, now, audit = req.given, self._service.events.now(), self._service.audit
+        given = req.given
+        now = self._service.events.now()
+        audit = self._service.audit
         if given.get("kind") not in {None, *Kind}:
             raise InvalidRequest.of("kind", f"must be {_KINDS}")
         wanted = AuditFilter(

@@ -74,7 +74,8 @@ class Auditor:
         self, req: ApiRequest, resp: falcon.Response, _resource: object, _succeeded: bool
     ) -> None:
         caller: Caller | None = getattr(req, "caller", None)
-        template, status = _template_of(req), resp.status_code
+        template = _template_of(req)
+        status = resp.status_code
         kind = _kind_of(req, template, status, caller)
         if kind is None:
             return
@@ -133,7 +134,8 @@ def _pool_of(kind: Kind, template: str, caller: Caller | None) -> str:
 
 def _address_of(req: ApiRequest) -> str:
     """Return the peer's address. Any client can set the header of a proxy, so it only follows."""
-    address, forwarded = req.remote_addr, req.get_header("X-Forwarded-For")
+    address = req.remote_addr
+    forwarded = req.get_header("X-Forwarded-For")
     return _cleaned(f"{address} for {forwarded.split(',')[-1].strip()}") if forwarded else address
 
 

@@ -115,7 +115,8 @@ class MetricsCollector:
         figures = self.service.vitals.figures()
         measures = self.measures()
         collecting = self.service.telemetry.collecting
-        ledgers, listening = collecting.ledgers(), collecting.listening()
+        ledgers = collecting.ledgers()
+        listening = collecting.listening()
         for families in (
             _of_branch(figures, measures),
             self._of_http(),

@@ -68,7 +68,8 @@ class PerformanceResource(Resource):
         takes=RankingParameters,
     )
     def rank_names(self, req: ApiRequest) -> RankingReply:
-        by, app = Criterion(req.given["by"]), req.given.get("app")
+        by = Criterion(req.given["by"])
+        app = req.given.get("app")
         ranking = self._service.performance.ranking(_hours(req), by, app)
         members = {
             "since": ranking.since,
@@ -95,7 +96,8 @@ class PerformanceResource(Resource):
     )
     def show_name(self, req: ApiRequest) -> NamePerformanceReply:
         """Show the figures of a name. Without an app, take the one that ran it for the longest."""
-        name, hours = req.given["name"], _hours(req)
+        name = req.given["name"]
+        hours = _hours(req)
         app = "" if req.given["unmanaged"] else req.given.get("app")
         report = self._service.performance.of_name(name, hours, app)
         members = _of_name(report) | self._references(report.row)

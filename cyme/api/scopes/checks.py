@@ -119,7 +119,9 @@ def no_foreign_task(it: Scoped) -> None:
 
 def own_queue(it: Scoped) -> None:
     """Refuse the messages of a queue that another app has at the same broker."""
-    name, find, parts = it.names["name"], it.service.find, it.service.parts
+    name = it.names["name"]
+    find = it.service.find
+    parts = it.service.parts
     ours = parts.namespace_of(broker_key(find.broker_of(find.app(it.app))))
     for app in parts.records.apps():
         if app.name != it.app and parts.namespace_of(broker_key(find.broker_of(app))) == ours:
@@ -208,7 +210,8 @@ def instance_change(it: Scoped) -> None:
     record = it.service.parts.records.instance(name or "")
     own = record.spec if record else WorkerSpec()
     changes = _of_workers(instance_changes(it.service, it.app, name, it.req.given))
-    specs, release = [it.spec], it.service.parts.records.release(it.app)
+    specs = [it.spec]
+    release = it.service.parts.records.release(it.app)
     if release is not None and release.state in OPEN:  # the app may end up with either
         specs += release.before.spec, release.after.spec
     for spec in specs:
@@ -217,7 +220,8 @@ def instance_change(it: Scoped) -> None:
 
 def rollback(it: Scoped) -> None:
     """Check both ends of the release that a rollback would begin or turn round."""
-    releases, given = it.service.releases, it.req.given
+    releases = it.service.releases
+    given = it.req.given
     if given.get("to"):
         release = releases.restore(it.app, given["to"], dry_run=True, **it.req.call)
     else:

@@ -17,7 +17,8 @@ class Rule:
         *checks: Callable[[Scoped], None],
         narrow: Callable[[Scoped, Any], object] = replies.whole,
     ) -> None:
-        self.checks, self.narrow = checks, narrow
+        self.checks = checks
+        self.narrow = narrow
 
 
 _BY_PATH: Final = Rule()

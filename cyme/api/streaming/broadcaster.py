@@ -187,7 +187,8 @@ class Broadcaster:
             self._sending.start()
 
     def _channel_of(self, listener: StreamListener) -> StreamChannel:
-        event_filter, tasks = listener.wanted, listener.tasks
+        event_filter = listener.wanted
+        tasks = listener.tasks
         if (event_filter, tasks) not in self._channels:
             subscription = self._feed.subscribe(
                 event_filter, tasks=tasks, notify=self._sending.wake

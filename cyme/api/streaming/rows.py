@@ -175,7 +175,8 @@ class RowCaster:
             yield instance.app, instance.name, made_of, partial(self._instance, instance, fresh)
 
     def _instance(self, instance: Instance, fresh: FreshStatus, clearance: Clearance) -> object:
-        spec, mark = self._service.find.effective(instance), self._service.scaling.mark(instance)
+        spec = self._service.find.effective(instance)
+        mark = self._service.scaling.mark(instance)
         return instance_reply(instance, spec, fresh, mark, clearance)
 
     def _apps(self, instances: Collection[Instance]) -> Iterator[_Row]:
@@ -183,7 +184,8 @@ class RowCaster:
         for instance in instances:
             names.setdefault(instance.app, []).append(instance.name)
         for app in self._service.apps.all():
-            of_app, broker = names.get(app.name, []), self._service.find.broker_of(app)
+            of_app = names.get(app.name, [])
+            broker = self._service.find.broker_of(app)
             show = partial(app_reply, app, of_app, broker=broker)
             yield app.name, app.name, (app, of_app, broker), show
 

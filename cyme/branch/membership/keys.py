@@ -36,9 +36,11 @@ def open_keyring(settings: Settings, directory: Path, *, owner: int | None = Non
     """Return the keyring. For a cluster on one machine, create the secret if necessary."""
     if settings.cluster_secret is None:
         file = shared_dir(settings) / f"{settings.cluster}.secret"
-        secret, own_file = ensure_secret(file), file
+        secret = ensure_secret(file)
+        own_file = file
     else:
-        file, own_file = settings.cluster_secret.absolute(), directory.resolve() / SECRET_FILE
+        file = settings.cluster_secret.absolute()
+        own_file = directory.resolve() / SECRET_FILE
         secret = read_secret(file, owner=owner)
         file = own_file if file.parent.resolve() / file.name == own_file else file
     keyring = Keyring(directory / KEYRING_FILE, settings.cluster, secret, file, own_file)
@@ -59,7 +61,9 @@ class KeyFollower:
         directory: Path | None,
         on_halt: Callable[[StartupError], None],
     ) -> None:
-        self._keyring, self._links, self._directory = keyring, links, directory
+        self._keyring = keyring
+        self._links = links
+        self._directory = directory
         self._on_halt = on_halt
         self._applied = keyring.secret
         self._changed_at = time.monotonic()
@@ -117,7 +121,8 @@ class KeyFollower:
     def _publish(self) -> None:
         if self._directory is None:
             return
-        path, certificate = self._directory / AUTHORITY_FILE, self._keyring.authority.certificate
+        path = self._directory / AUTHORITY_FILE
+        certificate = self._keyring.authority.certificate
         try:
             in_thread(lambda: replace_file(path, certificate))
         except OSError as exc:  # an earlier start has usually written the same

@@ -116,7 +116,8 @@ class Lookout:
         asked += filter(None, [self.address.current])
         if not asked:
             return []
-        trusted, endpoints = self.keyring.authority, []
+        trusted = self.keyring.authority
+        endpoints = []
         for api, seen in _sightings(asked, trusted.certificate, is_one_enough=is_one_enough):
             if seen.fingerprint != trusted.fingerprint == self.keyring.fingerprint:
                 self._follow(api, seen.fingerprint)
@@ -141,7 +142,9 @@ def _sightings(
     """Ask each address of each API at the same time, and return the verified answers."""
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     tls.load_verify_locations(cadata=authority)
-    askers, found, done = Group(), [], Event()
+    askers = Group()
+    found = []
+    done = Event()
 
     def ask(api: str, host: str, port: int) -> None:
         try:
@@ -155,7 +158,8 @@ def _sightings(
     def resolve(api: str) -> None:
         try:
             target = urlsplit(f"//{api}")
-            name, port = (target.hostname or "").encode("idna"), target.port or 0
+            name = (target.hostname or "").encode("idna")
+            port = target.port or 0
             hosts = [str(it[4][0]) for it in getaddrinfo(name, port, type=socket.SOCK_STREAM)]
         except (OSError, ValueError) as exc:
             logger.debug("%s has no address: %s", api, exc)

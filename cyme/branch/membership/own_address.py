@@ -31,7 +31,8 @@ _HEADING_OF_0_4 = b"# cyme-branch --help lists all settings. Restart the branch 
 
 def with_current_address(loaded: Loaded, *, wait_s: float = 0.0) -> Loaded:
     """Return the settings, with the address that the machine has now as ``advertise``."""
-    settings, frozen = loaded.settings, _frozen(loaded)
+    settings = loaded.settings
+    frozen = _frozen(loaded)
     usual = frozen if settings.advertise else settings.usual_address
     if usual is None or settings.bind.host not in EVERYWHERE:
         return loaded

@@ -182,7 +182,8 @@ def _served(
     nobody: Any = OnlyOnline()
     state = BranchState.LEFT if may_write else BranchState.ALIVE
     members = OfflineMembers(BranchId(branch), settings, state)
-    peers, own_tokens = Peers(members, branch), TokenFile(path / TOKENS_FILE)
+    peers = Peers(members, branch)
+    own_tokens = TokenFile(path / TOKENS_FILE)
     tokens = SharedTokens(
         path / CLUSTER_TOKENS_FILE, own=own_tokens, members=members, peers=peers, clock=clock
     )

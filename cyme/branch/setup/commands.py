@@ -162,7 +162,8 @@ def _resume(machine: Machine, *, foreground: bool) -> None:
 
 def _secret_to_write(machine: Machine) -> bytes | None:
     """Return the secret that a branch has used, or a new one; None if the user names a file."""
-    settings, runner = machine.given.settings, machine.runner
+    settings = machine.given.settings
+    runner = machine.runner
     if settings.cluster_secret is not None:
         return None
     if not machine.has_data:

@@ -73,7 +73,8 @@ def leave(yes: bool, force: bool, keep_data: bool, **given: Any) -> None:
         branch = calls.value("GET", "/cluster/")["branch"]
         _drain(calls, branch, force=force)
         _await_copies(calls)
-        farewell, known = _farewell(calls, branch), current_secrets(calls)
+        farewell = _farewell(calls, branch)
+        known = current_secrets(calls)
     stop(machine.runner, signal.SIGQUIT)
     machine.runner.remove()
     if farewell is not None:

@@ -100,7 +100,8 @@ class Machine:
 
     def named_host(self) -> str | None:
         """Return the machine's address if a setting names it."""
-        settings, sources = self.given.settings, self.given.sources
+        settings = self.given.settings
+        sources = self.given.sources
         bound = settings.bind.host if "bind" in sources else None
         return settings.advertise or (None if bound in _LOOPBACK_OF else bound)
 
@@ -158,7 +159,8 @@ class Machine:
     @contextmanager
     def own_api(self) -> Iterator[Calls]:
         """Yield the API of the running branch, as its first administrator."""
-        branch, address = running_branch(self.runner), self.settings().address
+        branch = running_branch(self.runner)
+        address = self.settings().address
         if branch is None or branch.token is None:
             what = "does not run" if branch is None else f"has no file {branch.token_file}"
             raise StartupError(f"The branch {what}.")
@@ -184,7 +186,8 @@ def settings_of(planned: Mapping[str, object]) -> Settings:
     planned = {"advertise": planned.get("usual-address"), **planned}
     keys = ("address", "bind", "advertise")
     settings = load({key: str(planned[key]) for key in keys}, {}, file=os.devnull, here=Path())
-    address, bind = settings.settings.address, settings.settings.bind
+    address = settings.settings.address
+    bind = settings.settings.bind
     if planned.get("without-http") or not (address.port and bind.port):
         raise SettingsError(
             "Other machines need the API and fixed ports. Leave out --without-http and the port 0."

@@ -172,7 +172,8 @@ def _branches_in(backup: Backup) -> list[str]:
 
 
 def _fill(machine: Machine, backup: Backup, planned: Mapping[str, object], *, force: bool) -> None:
-    directory, given = machine.runner.directory, machine.given.settings
+    directory = machine.runner.directory
+    given = machine.given.settings
     digest = backup.description["digest"]
     # A repetition must choose the same id, because a database on a server remembers it.
     branch = given.branch_id or names.new_id(socket.gethostname(), digest[:4])

@@ -149,7 +149,8 @@ class SystemdService:
 
     def _check_variables(self) -> None:
         """Refuse a variable of the service that would override the new settings file."""
-        file, environ = str(self.directory / SETTINGS_FILE), variables()
+        file = str(self.directory / SETTINGS_FILE)
+        environ = variables()
         written = load({}, {}, file=file, here=Path()).settings
         in_force = load({}, environ, file=file, here=Path()).settings
         for row in TABLE:

@@ -117,7 +117,8 @@ def unpack_files(backup: Backup, directory: Path, branch: str) -> None:
         raise OSError(
             errno.ENOSPC, f"the backup unpacks to {needed // 2**20:,} MiB, more than is free"
         )
-    audit, now = AuditFile(directory / AUDIT_FILE), time.time()
+    audit = AuditFile(directory / AUDIT_FILE)
+    now = time.time()
 
     def take(member: Member) -> None:
         if member.name.startswith(AUDIT):
@@ -159,7 +160,8 @@ def _entries_of(backup: Backup, branch: str, now: float) -> list[Entry]:
 
 def _ensure_admin(directory: Path) -> None:
     """Give this machine's commands a token, if that of the lost one was revoked or removed."""
-    tokens, path = TokenFile(directory / names.TOKENS_FILE), directory / ADMIN_TOKEN_FILE
+    tokens = TokenFile(directory / names.TOKENS_FILE)
+    path = directory / ADMIN_TOKEN_FILE
     caller = tokens.authenticate(path.read_text().strip()) if path.exists() else None
     if caller is None or caller.role < Role.ADMIN:
         replace_file(path, tokens.create(f"restore-{secrets.token_hex(2)}", Role.ADMIN) + "\n")

@@ -210,7 +210,8 @@ def _timed_out(broker: Broker, reason: str) -> BrokerUnavailable:
 
 def unavailable(url: str, reason: object, what: str = "The broker") -> BrokerUnavailable:
     """Return the error for an unavailable service. ``what`` names it and starts the sentence."""
-    text, kind = reason_of(reason, url).rstrip("."), kind_of(reason)
+    text = reason_of(reason, url).rstrip(".")
+    kind = kind_of(reason)
     if missing_permission(reason) or kind in _WRITE_REFUSED:
         fault = f"refuses: {text}."
     elif _VHOST_REFUSED.search(text):

@@ -93,7 +93,8 @@ def connection_to(
         acknowledges: Whether the caller consumes messages that must be redelivered if it loses
             them.
     """
-    given_url, broker = broker.url, settled(with_absolute_paths(broker))
+    given_url = broker.url
+    broker = settled(with_absolute_paths(broker))
     hosts = broker.url.count(";") + 1
     options = dict(literal_eval(broker.options.transport) or {})
     allowance_s = latency_of(broker).allowance_s

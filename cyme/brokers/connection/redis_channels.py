@@ -97,7 +97,8 @@ class ListReader:
     """
 
     def __init__(self, channel: Any, queue: str, on_message: Callable[[Any], None]) -> None:
-        self._channel, self._on_message = channel, on_message
+        self._channel = channel
+        self._on_message = on_message
         self._keys = lists_of(channel, queue)
         self._pool = channel.pool
         self._blocked: Any = None  # the connection that waits for a message
@@ -141,7 +142,8 @@ class ListReader:
 
     def close(self) -> None:
         """Give up a wait, so that the next command needs no second socket."""
-        blocked, self._blocked = self._blocked, None
+        blocked = self._blocked
+        self._blocked = None
         if blocked is not None:
             blocked.disconnect()
             self._pool.release(blocked)
@@ -152,14 +154,16 @@ class ListReader:
         except redis.ResponseError as exc:
             if "timeout is not an integer" not in str(exc):  # before Redis 6
                 raise
-            popped, self._allows_fractions = None, False
+            popped = None
+            self._allows_fractions = False
         messages = [popped[1]] if popped else []
         if self._reads_batch:
             try:
                 messages += self._blocked.read_response() or ()
             except redis.ResponseError:  # RPOP takes no count before Redis 6.2
                 self._allows_batches = False
-        blocked, self._blocked = self._blocked, None
+        blocked = self._blocked
+        self._blocked = None
         self._pool.release(blocked)
         self._is_behind = len(messages) > BATCH_MAX
         for message in messages:

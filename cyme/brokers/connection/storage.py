@@ -73,7 +73,9 @@ class Sweeper:
 
     def __init__(self) -> None:
         #: The figures after the last sweep.
-        self._memory, self._own_bytes, self._swept_at = Memory(None, None), 0, -inf
+        self._memory = Memory(None, None)
+        self._own_bytes = 0
+        self._swept_at = -inf
         self._rests_until = -inf
 
     def check(self, storage: Storage) -> float:

@@ -86,7 +86,8 @@ class CeleryControl:
         decoder_of: DecoderOf = no_decoder,
     ) -> None:
         self._broker = broker
-        self._serialize, self._decoder_of = serialize, decoder_of
+        self._serialize = serialize
+        self._decoder_of = decoder_of
         self._decode: Decode = read
         self._name = f"cyme-{branch_id}"
         self._timeout_s = wait_s
@@ -117,7 +118,8 @@ class CeleryControl:
                 reports[node] = Report(queues=frozenset(order), order=order, late_s=late_s)
             poll.answers = {}
         for node, answer in queues.answers.items():
-            order, worker_stats = queue_names(answer), stats.answers.get(node)
+            order = queue_names(answer)
+            worker_stats = stats.answers.get(node)
             reports[node] = Report(
                 queues=frozenset(order),
                 order=order,
@@ -162,7 +164,8 @@ class CeleryControl:
         return 0
 
     def running_tasks(self, node: str, *, timeout_s: float) -> RunningTasks:
-        reply, now = self._command(node, "active", QUESTIONS["active"], timeout_s), time.time()
+        reply = self._command(node, "active", QUESTIONS["active"], timeout_s)
+        now = time.time()
         # A task without a start time has just begun.
         ages_s = [now - (each.began_at or now) for each in held_tasks(reply, Holding.ACTIVE)]
         return RunningTasks(len(ages_s), max([0.0, *ages_s]))
@@ -219,7 +222,8 @@ class CeleryControl:
         self._drop(CLOSE_TIMEOUT_S)
 
     def _drop(self, timeout_s: float) -> None:
-        line, self._line = self._line, None
+        line = self._line
+        self._line = None
         if line is not None:
             line.close(timeout_s)
         self._queue_checks.close()

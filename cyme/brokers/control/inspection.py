@@ -80,7 +80,8 @@ class CeleryInspections:
         decoder_of: DecoderOf = no_decoder,
         batches: Batches | None = None,
     ) -> None:
-        self._serialize, self._decoder_of = serialize, decoder_of
+        self._serialize = serialize
+        self._decoder_of = decoder_of
         self._name = f"cyme-{branch_id}-why"
         self._reply_names = ReplyNames()
         self._batches = batches or Batches()
@@ -92,7 +93,8 @@ class CeleryInspections:
             inspection = self._ask(broker, asked, _of_broker, timeout_s)
         except CymeError as exc:
             return Inspection(failure=Failure.of(exc))
-        workers, is_loading = _answers(asked), asked[0].is_unsent
+        workers = _answers(asked)
+        is_loading = asked[0].is_unsent
         return replace(inspection or Inspection(), workers=workers, is_loading=is_loading)
 
     def allowance_s(self, broker: Broker) -> float:
@@ -215,7 +217,8 @@ def _of_broker(connection: Connection) -> Inspection:
     if connection.transport.driver_type == "amqp":
         server = server_of(connection, None)
         return Inspection(rabbitmq_version=version_of(connection.connection), server=server)
-    held, figures = unacknowledged(connection), _redis_info(connection)
+    held = unacknowledged(connection)
+    figures = _redis_info(connection)
     return Inspection(unacknowledged=held, redis=figures, server=figures.server)
 
 

@@ -85,7 +85,8 @@ class CeleryLoadProbe(CeleryControl):
         super().close()
 
     def _load_of(self, answers: Mapping[str, object]) -> WorkerLoad:
-        answer, begun = answer_of(answers), tasks_begun(answers["stats"])
+        answer = answer_of(answers)
+        begun = tasks_begun(answers["stats"])
         return WorkerLoad(
             queues=answer.queues,
             slots=answer.slots,

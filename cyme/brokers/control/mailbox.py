@@ -147,7 +147,8 @@ class Mailbox:
         serialize: Callable[[object], Serialized] | None = None,
         decode: Decode | None = None,
     ) -> None:
-        self.connection, options = connection, broker.options
+        self.connection = connection
+        options = broker.options
         self._latency = latency_of(broker)
         self._decode = decode or read
         self._serialize = serialize or partial(written, accepts=options.accepts)
@@ -296,7 +297,8 @@ class Mailbox:
         }
         if pending.also is not None:
             body[ALSO] = [[each.command, dict(each.arguments)] for each in pending.also]
-        message, routes = self._serialize(body), sorted(pending.routes)
+        message = self._serialize(body)
+        routes = sorted(pending.routes)
         if routes and self.connection.transport.driver_type == "amqp":
             self._publish(message, "", routes[0], ticket, BCC=routes[1:])
         else:

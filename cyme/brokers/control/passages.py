@@ -39,13 +39,15 @@ class Passages:
     """Keeps one connection to a Redis while it follows any queue."""
 
     def __init__(self, broker: Broker, name: str) -> None:
-        self.broker, self._name = broker, name
+        self.broker = broker
+        self._name = name
         self._open: tuple[Connection, Any] | None = None
         self._followed: dict[str, list[str]] = {}
 
     def swap(self, queues: Set[str]) -> Set[str] | None:
         """Do as ``WorkerSurveys.passed``."""
-        followed, self._followed = self._followed, {}
+        followed = self._followed
+        self._followed = {}
         passed: Set[str] | None = None
         with answering(self.broker, REDIS_S, self.close), suppress(redis.ResponseError):
             if followed and not self._has_changed():
@@ -59,7 +61,8 @@ class Passages:
         return passed
 
     def close(self) -> None:
-        opened, self._open = self._open, None
+        opened = self._open
+        self._open = None
         if opened is not None:
             connection, client = opened
             leave(connection, CLOSE_TIMEOUT_S, client.close)

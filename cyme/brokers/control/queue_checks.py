@@ -29,7 +29,8 @@ class QueueChecks:
     """For one caller at a time, which bounds the time."""
 
     def __init__(self, broker: Broker, name: str) -> None:
-        self._broker, self._name = broker, name
+        self._broker = broker
+        self._name = name
         self._connection: Any = None
         self._used_at = -inf
         self._passed_at: Latest[Queue, float] = Latest(PASSED_MAX)
@@ -52,7 +53,8 @@ class QueueChecks:
             self.close()
 
     def close(self) -> None:
-        connection, self._connection = self._connection, None
+        connection = self._connection
+        self._connection = None
         if connection is not None:
             leave(connection, DROP_S)
 

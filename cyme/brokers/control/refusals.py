@@ -21,8 +21,10 @@ COUNT_FRESH_S: Final = 60.0
 
 class Refusals:
     def __init__(self, broker: Broker, name: str) -> None:
-        self._broker, self._name = broker, name
-        self._count, self._counted_at = 0, -inf
+        self._broker = broker
+        self._name = name
+        self._count = 0
+        self._counted_at = -inf
 
     def are_recent(self, channel: Any, timeout_s: float) -> bool:
         """Do as ``Control.refuses_connections``, with a channel that is open."""
@@ -44,5 +46,6 @@ class Refusals:
     def _has_risen(self, count: int) -> bool:
         now = time.monotonic()
         has_risen = count > self._count and now - self._counted_at < COUNT_FRESH_S
-        self._count, self._counted_at = count, now
+        self._count = count
+        self._counted_at = now
         return has_risen

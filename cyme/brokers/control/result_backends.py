@@ -41,7 +41,8 @@ def backend_fault(url: str, timeout_s: float) -> Failure | None:
     is_one_server = not (parts.scheme.endswith(("+socket", "+srv")) or {",", ";"} & set(url))
     if scheme not in _PORTS or not host or port is None or not is_one_server:
         return None
-    timeout, began = RunningTimeout(timeout_s), time.monotonic()
+    timeout = RunningTimeout(timeout_s)
+    began = time.monotonic()
     round_trip_s = 0.0
     try:
         with timeout:

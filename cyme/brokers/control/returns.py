@@ -67,7 +67,9 @@ class MessageReturns(PeriodicTask):
             period_s=lambda: self._pause_s,
             what="returning the tasks of dead workers",
         )
-        self._directory, self._relay, self._brokers = directory, relay, brokers
+        self._directory = directory
+        self._relay = relay
+        self._brokers = brokers
         self._pause_s = RETURN_ROUND_PERIOD_S
         #: When the polls of dead workers end, by the folder of their journals and by queue.
         self._polls: dict[tuple[Path, str], float] = {}
@@ -202,7 +204,8 @@ def _record(journal: Path, done: Sequence[Handle], events: Sequence[object]) -> 
     with journal.open("ab") as file:
         file.write(b"".join(line_of(number=each.number) for each in done))
     if events:
-        name, folder = f"{time.time_ns()}.{os.getpid()}.returned", journal.parent.parent / EVENTS
+        name = f"{time.time_ns()}.{os.getpid()}.returned"
+        folder = journal.parent.parent / EVENTS
         (folder / f".{name}").write_text(json.dumps(events), encoding="utf-8")
         (folder / f".{name}").rename(folder / name)
 

@@ -22,10 +22,8 @@ def swapped(connection: Any, own: Sequence[str], wanted: Sequence[str]) -> Itera
     """Leave some signs on RabbitMQ or Redis, and yield those of ``wanted`` that are there."""
     channel = connection.default_channel
     if connection.transport.driver_type == "redis":
-        client, prefix = (
-            Redis(connection_pool=channel.pool),
-            f"{channel.global_keyprefix}cyme-sign.",
-        )
+        client = Redis(connection_pool=channel.pool)
+        prefix = f"{channel.global_keyprefix}cyme-sign."
         for sign in own:
             client.set(prefix + sign, "", px=SIGN_MS)
         yield from (sign for sign in wanted if client.exists(prefix + sign))

@@ -119,7 +119,8 @@ def _on_redis(channel: Any, broker: Broker, search: StraySearch) -> Iterator[Str
 def other_mailboxes(channel: Any, broker: Broker) -> list[MailboxName]:
     """Return under which other prefixes and exchanges workers have listened on a Redis."""
     client: Any = redis.Redis(connection_pool=channel.pool)
-    cursor, keys = 0, list[bytes]()
+    cursor = 0
+    keys = list[bytes]()
     with suppress(redis.ResponseError):  # this user may not ask
         for _ in range(_SCANS_MAX):
             cursor, batch = client.scan(cursor, "*_kombu.binding.*.pidbox", count=_KEYS_AT_ONCE)
@@ -205,7 +206,8 @@ def _task_in(message: bytes | None) -> str:
 
 def _lists(client: Any) -> list[str]:
     """Return the keys of lists that a bounded scan finds, and that may be queues."""
-    cursor, list_keys = 0, list[str]()
+    cursor = 0
+    list_keys = list[str]()
     for _ in range(_SCANS_MAX):
         cursor, keys = client.scan(cursor, count=_KEYS_AT_ONCE, _type="list")
         list_keys += filter(_may_be_queue, (key.decode(errors="replace") for key in keys))

@@ -82,7 +82,8 @@ class CelerySurveys:
         decoder_of: DecoderOf = no_decoder,
         batches: Batches | None = None,
     ) -> None:
-        self._serialize, self._decoder_of = serialize, decoder_of
+        self._serialize = serialize
+        self._decoder_of = decoder_of
         self._name = f"cyme-{branch_id}-survey"
         self._reply_names = ReplyNames()
         self._passages: Passages | None = None  # a branch watches one broker
@@ -224,7 +225,8 @@ class CelerySurveys:
             with suppress(BrokerUnavailable):  # a proxy may have closed the idle connection
                 self._ask_with(kept, prepare, broker, commands, timeout_s, keeps=True)
                 return
-        serialize, decode = serializer_for(broker, self._serialize), self._decoder_of(broker)
+        serialize = serializer_for(broker, self._serialize)
+        decode = self._decoder_of(broker)
         connection = connection_to(broker, self._name)
         keeps = broker.kind is RABBITMQ or commands[0].command == _ENABLE_EVENTS
         with (self._kept_names if keeps else self._reply_names).lend() as name:
@@ -257,7 +259,8 @@ def _profile(
     broker: Broker, queues: object, registered: object, stats: object, active: object
 ) -> WorkerProfile:
     figures: Mapping[str, Any] = stats if isinstance(stats, Mapping) else {}
-    pid, uptime = figures.get("pid"), figures.get("uptime")
+    pid = figures.get("pid")
+    uptime = figures.get("uptime")
     return WorkerProfile(
         queues=queue_names(queues),
         registered=tuple(registered_tasks(registered)),

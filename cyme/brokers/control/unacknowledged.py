@@ -36,7 +36,8 @@ def unacknowledged(connection: Connection) -> tuple[DeliveredTask, ...]:
 def _read(connection: Connection) -> tuple[DeliveredTask, ...]:
     channel = connection.default_channel
     prefix = getattr(channel, "global_keyprefix", "")
-    kept, index = f"{prefix}{channel.unacked_key}", f"{prefix}{channel.unacked_index_key}"
+    kept = f"{prefix}{channel.unacked_key}"
+    index = f"{prefix}{channel.unacked_index_key}"
     client: Any = redis.Redis(connection_pool=channel.pool)
     delivered = client.zrangebyscore(index, "-inf", time.time(), 0, _TASKS_MAX, withscores=True)
     with client.pipeline(transaction=False) as asking:

@@ -134,7 +134,8 @@ def watch(directory: Path, idle_s: float) -> bool:
         while not server.ends_within(min(USE_POLL_S, max(USE_POLL_S_MIN, idle_s / POLLS))):
             others, now_clients = server.uses()
             if others or now_clients != clients:
-                used_at, clients = time.monotonic(), now_clients
+                used_at = time.monotonic()
+                clients = now_clients
             is_idle = time.monotonic() >= used_at + idle_s
             if is_idle and not directory.exists():
                 return _ended(server, "NOSAVE")

@@ -150,7 +150,8 @@ class EventQueue:
         self._unacknowledged = None
         self._dropped = None
         self._queue = None
-        connection, self._connection = self._connection, None
+        connection = self._connection
+        self._connection = None
         if connection is not None:
             leave(connection, CLOSE_TIMEOUT_S)
 
@@ -179,13 +180,16 @@ class EventQueue:
         self._intake.put_gap()
 
     def _acknowledge(self) -> None:
-        now, last = time.monotonic(), self._unacknowledged
+        now = time.monotonic()
+        last = self._unacknowledged
         if self._dropped is not None and now - self._dropped_at >= DROPS_PERIOD_S:
             self._dropped.ack()
             self._dropped = None
         is_old = now - self._acknowledged_at >= ACKNOWLEDGE_PERIOD_S
         if last is not None and (is_old or self._unacknowledged_count >= WINDOW / 10):
-            self._unacknowledged, self._unacknowledged_count, self._acknowledged_at = None, 0, now
+            self._unacknowledged = None
+            self._unacknowledged_count = 0
+            self._acknowledged_at = now
             last.channel.basic_ack(last.delivery_tag, multiple=True)
 
     def _check(self) -> None:
@@ -201,7 +205,8 @@ class EventQueue:
         now = time.monotonic()
         if self._unobserved < WINDOW / 10 or now - self._observed_at < BACKLOG_POLL_S:
             return
-        self._observed_at, self._unobserved = now, 0
+        self._observed_at = now
+        self._unobserved = 0
         _, waiting, _ = self._queue.queue_declare(passive=True)
         if waiting > WAITING_MAX or waiting * self._message_bytes > WAITING_BYTES_MAX:
             self._intake.finish(self._slices, FINISH_S, missed=self._queue.purge() or 0)

@@ -41,8 +41,10 @@ class EventFiles:
     """The event source of a relayed broker. It removes a file after it has processed it."""
 
     def __init__(self, broker: Broker, relay: Relay, intake: Intake, slices: TimeSlices) -> None:
-        self._broker, self._relay = broker, relay
-        self._intake, self._slices = intake, slices
+        self._broker = broker
+        self._relay = relay
+        self._intake = intake
+        self._slices = slices
         #: When each branch was read, and the files that it had then.
         self._read: dict[BranchId, tuple[float, Mapping[str, bytes]]] = {}
 
@@ -54,7 +56,8 @@ class EventFiles:
 
     def receive(self) -> bool:
         """Read the branches that are due, and return whether one of them had events."""
-        branches, now = self._relay.branches(self._broker), time.monotonic()
+        branches = self._relay.branches(self._broker)
+        now = time.monotonic()
         self._read = {each: self._read.get(each, (-OTHER_S, {})) for each in branches}
         due = [
             branch

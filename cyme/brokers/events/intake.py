@@ -49,7 +49,8 @@ class Intake:
     """Converts messages into events for a sink."""
 
     def __init__(self, sink: EventSink, on_events: Callable[[], None] = lambda: None) -> None:
-        self._sink, self._on_events = sink, on_events
+        self._sink = sink
+        self._on_events = on_events
         self._events_per_message = 1.0
         #: Each message, or the events of a large one, with its content type,
         #: its size, and when it was read.

@@ -75,14 +75,16 @@ class CeleryEventListener(PeriodicTask):
         )
         intake = Intake(sink, latency_of(broker).note_event)
         self._source = source_of(broker, f"cyme-{branch_id}-events", intake, slices)
-        self._intake, self._slices = intake, slices
+        self._intake = intake
+        self._slices = slices
         self._broker = broker
         self._sink = sink
         self._gather_s = gather_s
         self._retry_s = RETRY_S_FIRST
 
     def _next_retry_s(self) -> float:
-        retry_s, self._retry_s = self._retry_s, min(RETRY_S_MAX, self._retry_s * 2)
+        retry_s = self._retry_s
+        self._retry_s = min(RETRY_S_MAX, self._retry_s * 2)
         return retry_s
 
     def _listen(self) -> None:

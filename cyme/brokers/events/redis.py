@@ -85,7 +85,8 @@ class RedisSubscription:
         self._unbroken_bytes = 0
         self._replies = Replies()
         self._is_asked = False
-        connection, self._connection = self._connection, None
+        connection = self._connection
+        self._connection = None
         if connection is not None:
             connection.disconnect()
 

@@ -39,7 +39,8 @@ class Replies:
             ValueError: A reply is malformed, too long, or an error.
         """
         self._left += data
-        replies, at = [], 0
+        replies = []
+        at = 0
         while parsed := _message(self._left, at) or _reply(self._left, at):
             reply, at = parsed
             replies.append(reply)

@@ -85,7 +85,8 @@ class KombuBrowser:
     ) -> Iterator[QueuePass]:
         if broker.kind not in (RABBITMQ, REDIS):
             raise broker.kind.refusal("Searches in queues")
-        deadline, names = time.monotonic() + timeout_s, sorted(queues)
+        deadline = time.monotonic() + timeout_s
+        names = sorted(queues)
         with temporary_connection(broker, self._name) as connection:
             with answering(broker, CONNECT_TIMEOUT_S):
                 connect(connection)
@@ -225,9 +226,13 @@ class _AmqpReader:
         Args:
             life_s: The queue's time to live; None if no message can expire because it is taken.
         """
-        began_at, at_first, count, due_at = time.monotonic(), depth, 0, math.inf
+        began_at = time.monotonic()
+        at_first = depth
+        count = 0
+        due_at = math.inf
         while depth and time.monotonic() < min(self._deadline, due_at):
-            before, size = count, min(depth, WINDOW, self._room(taken))
+            before = count
+            size = min(depth, WINDOW, self._room(taken))
             if size <= 0:
                 break
             with suppress(ChannelError):  # an exclusive consumer has the queue
@@ -276,7 +281,8 @@ class _AmqpReader:
 
     @staticmethod
     def _stop_consuming(taken: _Taken) -> None:
-        tag, taken.consumer = taken.consumer, None
+        tag = taken.consumer
+        taken.consumer = None
         if on_message := taken.channel.callbacks.get(tag):
             taken.channel.basic_cancel(tag)
             taken.channel.callbacks[tag] = on_message  # py-amqp would return a late delivery
@@ -454,7 +460,8 @@ def _task(
     headers: Mapping[str, Any], properties: Mapping[str, Any], body: str | bytes, queue: str
 ) -> OpenTask | None:
     """Return the task in a message; None if it has none. A body is read only if it is JSON."""
-    fields, groups = headers, [headers.get("group")]
+    fields = headers
+    groups = [headers.get("group")]
     if "task" not in headers:  # Celery's first protocol
         decoded = _json(body)
         fields = decoded if isinstance(decoded, dict) else {}

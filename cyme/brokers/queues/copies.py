@@ -43,7 +43,8 @@ class Copier:
 
     def open(self) -> None:
         """Try to publish, because it is too late for a refusal once messages are taken."""
-        self._channel, self._published = self._connection.channel(), 0
+        self._channel = self._connection.channel()
+        self._published = 0
         self._channel.confirm_select()
         self._channel.events["basic_ack"].add(partial(self._settle, is_stored=True))
         self._channel.events["basic_nack"].add(partial(self._settle, is_stored=False))

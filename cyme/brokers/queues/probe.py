@@ -97,7 +97,9 @@ class KombuProbe:
         return self._calls.make(lambda _: self._sweeper.check(storage_at(self._open())), timeout_s)
 
     def close(self) -> None:
-        connection, self._connection, self._channel = self._connection, None, None
+        connection = self._connection
+        self._connection = None
+        self._channel = None
         self._has_marked = False
         if connection is not None:
             leave(connection, CLOSE_TIMEOUT_S)

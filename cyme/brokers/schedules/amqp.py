@@ -144,13 +144,16 @@ class AmqpLease:
             # The broker deletes the holder's queue with its consumer.
             self._request_channel.basic_cancel(self._request_tag)
             self._request_channel.close()
-            self._channel, self._is_held = None, False
+            self._channel = None
+            self._is_held = False
 
     def close(self) -> None:
         self._drop(CLOSE_TIMEOUT_S)
 
     def _drop(self, timeout_s: float = DROP_S) -> None:
-        connection, self._connection, self._channel = self._connection, None, None
+        connection = self._connection
+        self._connection = None
+        self._channel = None
         self._is_held = False
         if connection is not None:
             leave(connection, timeout_s)
@@ -301,7 +304,8 @@ class AmqpLease:
             self._publish_token(moments.as_text())
             self._channel.basic_ack(self._token.delivery_tag, multiple=True)
         self._channel.tx_commit()
-        self._token, self._moments = None, moments
+        self._token = None
+        self._moments = moments
         if self._has_token:
             self._renewed_at = time.monotonic()
 

@@ -15,7 +15,8 @@ def lease_of(cluster: str, branch_id: str, broker: Broker) -> Lease:
     Raises:
         NotSupported: This kind of broker has no lease.
     """
-    key, name = f"cyme.schedules.{cluster}", f"cyme-{branch_id}-schedules"
+    key = f"cyme.schedules.{cluster}"
+    name = f"cyme-{branch_id}-schedules"
     if broker.kind is RABBITMQ:
         return AmqpLease(broker, name, key)
     if broker.kind is REDIS:

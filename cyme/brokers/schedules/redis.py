@@ -119,13 +119,15 @@ class RedisLease:
     def take(self, request: LeaseRequest) -> Moments | None:
         with answering(self._broker, TAKE_S, self._drop):
             self._channel = self._channel_for(self._broker.options)
-            before, self._holder = self._holder, f"{self._name} {uuid4().hex}"
+            before = self._holder
+            self._holder = f"{self._name} {uuid4().hex}"
             lease_ms = int(LEASE_S * 1000)
             note = (request.candidate, request.as_text(), REQUEST_LIFE_S)
             taken = self._run(TAKE_SCRIPT, (), self._holder, before, lease_ms, *note)
             if taken is None:
                 return None
-            until, moments = float(taken[0] or 0.0), moments_of(taken[1])
+            until = float(taken[0] or 0.0)
+            moments = moments_of(taken[1])
         # An earlier release updates only the latest moment.
         return moments.merged(Moments(floor=until)) if until > moments.until else moments
 
@@ -136,7 +138,8 @@ class RedisLease:
         return self._send((), "", "") is not None
 
     def requests(self) -> Sequence[LeaseRequest]:
-        requests, self._requests = self._requests, []
+        requests = self._requests
+        self._requests = []
         return requests
 
     def release(self) -> None:
@@ -149,7 +152,8 @@ class RedisLease:
     def _drop(
         self, timeout_s: float = DROP_S, farewell: Callable[[], object] | None = None
     ) -> None:
-        connections, self._connections = self._connections, {}
+        connections = self._connections
+        self._connections = {}
         for connection in connections.values():
             leave(connection, timeout_s, farewell)
             farewell = None

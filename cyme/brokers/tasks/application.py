@@ -130,7 +130,8 @@ class ApplicationTasks:
         )
 
     def late_tasks(self, names: Collection[str]) -> frozenset[str]:
-        what, question = "report how it acknowledges tasks", {"names": sorted(names)}
+        what = "report how it acknowledges tasks"
+        question = {"names": sorted(names)}
         answer = self._request(
             what, question, APPLICATION_REPLY_TIMEOUT_S, loaded_s_max=LOADED_S_MAX
         )
@@ -184,7 +185,8 @@ class ApplicationTasks:
 
     def _log_in(self, task: str, timeout_s: float, loaded_s_max: float) -> None:
         """Load the application, and load it again if a server refuses the password that it has."""
-        what, began = "send the task", time.monotonic()
+        what = "send the task"
+        began = time.monotonic()
         tried = self._request(what, {"logins": task}, timeout_s, loaded_s_max=loaded_s_max)
         if is_login_refused(tried.get("failed", "")):
             # A program that was loaded since this call began has the newest password already.
@@ -195,7 +197,8 @@ class ApplicationTasks:
     def serialize(self, body: str, *, timeout_s: float) -> Serialized:
         answer = self._request("serialize a message", {"serialize": body}, timeout_s)
         if "why" in answer:
-            name, why = self._source.celery_app, self._masked(answer["why"])
+            name = self._source.celery_app
+            why = self._masked(answer["why"])
             raise NotSupported(f"The application {name!r} cannot serialize a message: {why}.")
         return Serialized(b64decode(answer["body"]), answer["type"], answer["encoding"])
 
@@ -203,7 +206,8 @@ class ApplicationTasks:
         parts = [b64encode(message.body).decode(), message.content_type, message.content_encoding]
         answer = self._request("read a message", {"decode": parts}, timeout_s)
         if "why" in answer:
-            name, why = self._source.celery_app, self._masked(answer["why"])
+            name = self._source.celery_app
+            why = self._masked(answer["why"])
             raise NotSupported(f"The application {name!r} cannot read a message: {why}.")
         return answer["body"]
 
@@ -285,7 +289,8 @@ class ApplicationTasks:
 
     def close(self) -> None:
         """End the program. A later request starts it again."""
-        process, self._process = self._process, None
+        process = self._process
+        self._process = None
         if process is not None:
             process.close()
 
@@ -370,7 +375,8 @@ class ApplicationTasks:
         if process is None or not self._is_running:
             self.close()
             process = self._process = self._start()
-            self._started_at, self._is_loading = time.monotonic(), True
+            self._started_at = time.monotonic()
+            self._is_loading = True
             with suppress(ConnectionError):
                 process.channel.sendall(_READY)
         if self._is_loading:
@@ -390,7 +396,8 @@ class ApplicationTasks:
                 raise RuntimeError(STILL_LOADING)
             self.close()
             raise RuntimeError(f"it did not load within {LOAD_S_MAX:g} s")
-        self._started_at, self._is_loading = time.monotonic(), False
+        self._started_at = time.monotonic()
+        self._is_loading = False
         return self._exchange(process, b"", SEND_S_MIN)
 
     def _exchange(self, process: _Sender, line: bytes, timeout_s: float) -> bytes:

@@ -19,7 +19,8 @@ class ResidentBrokerClients:
     """The ``BrokerClients`` port. They run no hooks of tasks, which could delay a reading."""
 
     def __init__(self, interpreter: Interpreter, clock: Clock) -> None:
-        self._interpreter, self._clock = interpreter, clock
+        self._interpreter = interpreter
+        self._clock = clock
         self._residents = ConnectionCache()
 
     def stop(self, timeout_s: float) -> None:

@@ -40,15 +40,14 @@ class FailedTaskFiles:
         self.refused: set[str] = set()
         self.vanished: set[str] = set()
         self.unsure: frozenset[str] = frozenset()
-        self._broker, self._relay = broker, relay
+        self._broker = broker
+        self._relay = relay
         #: The files of each task with their branches, the latest last.
         self._files: dict[str, list[tuple[str, BranchId]]] = {}
 
     def __iter__(self) -> Iterator[FailedTask]:
-        branches, list_at = (
-            self._relay.branches(self._broker),
-            partial(self._relay.names, self._broker),
-        )
+        branches = self._relay.branches(self._broker)
+        list_at = partial(self._relay.names, self._broker)
         names_by_branch = for_all(
             branches, lambda each: list_at(each, FAILED), timeout_s=LIST_TIMEOUT_S
         )

@@ -83,7 +83,8 @@ def addressed(
 
 def readdressed(kept: Mapping[str, Any], now: float) -> tuple[str, str, dict[str, Any]]:
     """Return the exchange, routing key and headers that bring a kept message to its queue alone."""
-    headers, route = renewed(kept["headers"], now), (kept["exchange"], kept["routing_key"])
+    headers = renewed(kept["headers"], now)
+    route = (kept["exchange"], kept["routing_key"])
     if not kept.get("queue"):
         return *route, headers
     headers.pop("CC", None)  # RabbitMQ would route by these keys too

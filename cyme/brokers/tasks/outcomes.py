@@ -42,7 +42,8 @@ def outcome_of(payload: bytes) -> TaskOutcome:
         return UNREADABLE
     # A custom state means that the task is running.
     state = TaskState(meta["status"]) if meta["status"] in _STATES else TaskState.STARTED
-    result, traceback = meta.get("result"), meta.get("traceback")
+    result = meta.get("result")
+    traceback = meta.get("traceback")
     if state in _WITH_EXCEPTION and isinstance(result, dict):
         result = _exception(result)
     return TaskOutcome(

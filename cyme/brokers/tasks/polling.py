@@ -102,7 +102,8 @@ class PolledResults:
         return max(0.0, self._due_at - self._clock.monotonic()) if self._waiters else None
 
     def _look(self) -> None:
-        fresh, self._fresh = self._fresh, []
+        fresh = self._fresh
+        self._fresh = []
         # Poll for new waiters at once, and for all waiters at intervals.
         is_due = self._clock.monotonic() >= self._due_at
         task_ids = self._waiters.tasks() if is_due else list(dict.fromkeys(fresh))

@@ -172,7 +172,8 @@ class ReplyResults:
     # --- the greenlet that consumes --------------------------------------------------------------
 
     def _next_pause_s(self) -> float:
-        pause_s, self._pause_s = self._pause_s, min(RECONNECT_S_MAX, self._pause_s * 2)
+        pause_s = self._pause_s
+        self._pause_s = min(RECONNECT_S_MAX, self._pause_s * 2)
         return pause_s
 
     def _collect(self) -> None:
@@ -195,7 +196,8 @@ class ReplyResults:
             raise
         finally:
             self._caught_up.clear()
-            self._came, self._ended = [], {}
+            self._came = []
+            self._ended = {}
             leave(connection, leave_s)
 
     def _open(self, connection: Connection) -> None:
@@ -223,7 +225,8 @@ class ReplyResults:
                 if connection.supports_heartbeats:
                     connection.heartbeat_check()
             self._keep()
-            self._failure, self._pause_s = None, RECONNECT_S_MIN
+            self._failure = None
+            self._pause_s = RECONNECT_S_MIN
 
     def _take(self, message: Message) -> None:
         """Notify the waiters. The result is stored and acknowledged with its batch."""
@@ -248,7 +251,8 @@ class ReplyResults:
         if self._came:
             self._came[-1].ack(multiple=True)
             self._record_progress(len(self._came))
-        self._came, self._ended = [], {}
+        self._came = []
+        self._ended = {}
 
     def _keep_one(self, task_id: str, payload: bytes) -> None:
         try:

@@ -84,7 +84,8 @@ class ResidentApplication:
                 return earlier
         elif is_broken:
             raise BrokerUnavailable(why)
-        begun, wait_s = self._take_begun(code), timeout_s
+        begun = self._take_begun(code)
+        wait_s = timeout_s
         if is_urgent and earlier is not None:
             wait_s = min(timeout_s, 0.0 if begun else BRIEF_S)
         new = begun or self._start(source)
@@ -102,14 +103,17 @@ class ResidentApplication:
                 raise
             logger.warning("The previously loaded code stays in use. %s", exc.detail)
             return earlier
-        replaced, self._current, self._code = self._current, new, code
+        replaced = self._current
+        self._current = new
+        self._code = code
         if replaced is not None:
             replaced.close_when_idle(timeout_s)
         return new
 
     def _take_begun(self, code: Hashable) -> ApplicationTasks | None:
         """Return the interpreter that has begun to load some code. One with other code ends."""
-        (its_code, begun), self._next = self._next or (code, None), None
+        (its_code, begun) = self._next or (code, None)
+        self._next = None
         if begun is not None and its_code != code:
             begun.close()
             return None

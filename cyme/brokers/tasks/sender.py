@@ -264,7 +264,9 @@ class TaskSender:
 
     def _hang_up(self, timeout_s: float = DROP_S) -> None:
         self._is_blocked = False
-        connection, self._connection, self._producer = self._connection, None, None
+        connection = self._connection
+        self._connection = None
+        self._producer = None
         self._declared.clear()
         if connection is not None:
             leave(connection, timeout_s)

@@ -78,7 +78,8 @@ class RedisStore:
         return unavailable(self.url, reason, "The result backend")
 
     def close(self) -> None:
-        backend, self._backend = self._backend, None
+        backend = self._backend
+        self._backend = None
         if backend is not None:
             backend.client.connection_pool.disconnect()
 

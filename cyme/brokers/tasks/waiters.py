@@ -34,7 +34,8 @@ class ResultWaiter:
         """Update the outcome, unless it is already final."""
         if self.outcome.state.is_final:
             return
-        self.outcome, self.failure = outcome, None
+        self.outcome = outcome
+        self.failure = None
         if outcome.state.is_final or outcome.note or not self.until_final:
             self.over.set()
 

@@ -107,7 +107,8 @@ def adopt(
 def _warn_of_other_machines(session: Session, plans: Sequence[AdoptionInfo]) -> None:
     here = system.boot_id()
     for plan in plans:
-        worker, branch = f"{plan.node} (pid {plan.pid})", plan.branch
+        worker = f"{plan.node} (pid {plan.pid})"
+        branch = plan.branch
         if "boot_id" not in plan:  # an earlier Cyme does not report it
             session.warn(f"{worker} runs on the machine of the branch {branch}.")
         elif plan.boot_id != here:

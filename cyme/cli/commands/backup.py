@@ -39,7 +39,8 @@ def backup(session: Session, file: str, without_history: bool) -> None:
         raise BadUsage(f"{file} cannot be written: {exc.strerror}.") from exc
     for warning in made.warnings:
         session.warn(warning)
-    apps, instances = counted(made.apps, "app"), counted(made.instances, "instance")
+    apps = counted(made.apps, "app")
+    instances = counted(made.instances, "instance")
     schedules = counted(made.schedules, "schedule")
     line = f"Saved {apps}, {instances} and {schedules} in {file} ({figures.size(made.bytes)})."
     print_result(session, made, [line])

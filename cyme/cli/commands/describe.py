@@ -181,7 +181,8 @@ def describe(session: Session, words: Sequence[str], span: str) -> None:
 
 def _print_task_names(session: Session, names: Sequence[str], span: str) -> bool:
     """Print the figures of words that are no ids of tasks; return whether they are names."""
-    figures_of, hours = session.patient_client.performance.task, performance.HOURS[span]
+    figures_of = session.patient_client.performance.task
+    hours = performance.HOURS[span]
     try:
         rows = [figures_of(name, hours=hours, app=session.app) for name in names]
     except ClientError as error:
@@ -410,7 +411,8 @@ def _running(session: Session, row: InstanceInfo) -> Iterator[str]:
 
 def _history(session: Session, row: InstanceInfo) -> Iterator[str]:
     """Yield an instance's events. If its branch is unavailable, use the cluster's events."""
-    app, name = row.app, row.name
+    app = row.app
+    name = row.name
     with suppress(ClientError):
         try:
             events = session.client.apps.of(app).instances.of(name).event_infos()

@@ -115,7 +115,8 @@ def apply(
     asked = len(plan.changes) if environment.may_ask() else plan.count(Action.DELETE)
     session.confirm("Do that", asked)
     rollout = Rollout(session, plan, is_rolling)
-    code, done = rollout.perform(), rollout.done
+    code = rollout.perform()
+    done = rollout.done
     if code is not Exit.OK:
         session.warn(f"{len(done)} of {len(plan.changes)} changes are made.")
         for change in plan.changes:

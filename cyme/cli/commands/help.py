@@ -40,7 +40,8 @@ else to a branch of yours on this machine. 'cyme context show' shows which branc
 def show_help(session: Session, words: Sequence[str], everything: bool) -> None:
     if words and everything:
         raise BadUsage("Name a command, or give --all, but not both.")
-    ctx, rest = click.get_current_context().find_root(), list(words)
+    ctx = click.get_current_context().find_root()
+    rest = list(words)
     while rest and isinstance(ctx.command, click.Group):
         name, inner, rest = ctx.command.resolve_command(ctx, rest)
         assert inner is not None

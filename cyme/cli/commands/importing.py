@@ -67,7 +67,8 @@ def import_(
         raise BadUsage("--file and --env-file must be two files.")
     paths_given = {"workdir": workdir, "python": python}
     given = {name: absolute(path) for name, path in paths_given.items() if path}
-    files, app = [Path(each) for each in paths], session.given.app
+    files = [Path(each) for each in paths]
+    app = session.given.app
     is_project = len(files) == 1 and files[0].is_dir()
     if workers_from is not None and not is_project:
         raise BadUsage("--workers-from needs the directory of a project in place of the files.")

@@ -37,7 +37,8 @@ _NONE = "none"
 @option("--total N", "With --per: run at most this many at a time over all values.")
 @OUTPUT
 def limit(session: Session, task: str, **options: str | None) -> None:
-    app, given = session.need_app(), present(options)
+    app = session.need_app()
+    given = present(options)
     if not given:
         print_rows(session, LIMITS, [row_of(session, LIMITS, task)], single=True)
         return

@@ -51,7 +51,8 @@ _MOMENT = re.compile(
 )
 
 TAIL_MAX = 10_000
-_TAIL_OF_ONE, _TAIL_OF_MANY = 100, 20
+_TAIL_OF_ONE = 100
+_TAIL_OF_MANY = 20
 
 
 class Source(NamedTuple):
@@ -275,10 +276,12 @@ class Followed:
         while not self._is_over.is_set():
             if heard_at is not None:
                 # Request the missed lines by age, because the clocks may differ.
-                lines, since = TAIL_MAX, time.monotonic() - heard_at
+                lines = TAIL_MAX
+                since = time.monotonic() - heard_at
             try:
                 with _instance(self.session, source).follow_log(lines, since=since) as stream:
-                    failures, heard_at = 0, time.monotonic()
+                    failures = 0
+                    heard_at = time.monotonic()
                     for line in stream:
                         pause_s = _RECONNECT_PAUSE_S
                         self._put(self._printer.line, source, line)

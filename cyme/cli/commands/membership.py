@@ -46,7 +46,10 @@ def rotate_secret(session: Session, dry_run: bool) -> None:
 
 def _rotated(session: Session, *, dry_run: bool) -> RotationPlanInfo | RotationInfo:
     """Rotate, and wait while the cluster finds out whether a silent branch runs."""
-    membership, waited_s, accepted, shown = session.client.membership, 0.0, "", ""
+    membership = session.client.membership
+    waited_s = 0.0
+    accepted = ""
+    shown = ""
     while True:
         began = time.monotonic()
         try:
@@ -55,7 +58,8 @@ def _rotated(session: Session, *, dry_run: bool) -> RotationPlanInfo | RotationI
                 return plan
             if (action := _described(plan)) != accepted:
                 session.confirm(action[0].upper() + action[1:], MANY)
-                accepted, began = action, time.monotonic()
+                accepted = action
+                began = time.monotonic()
             session.learn_branches()  # a repetition needs another branch if this one dies
             return membership.rotate_secret(shut_out=plan.shut_out)
         except Unavailable as exc:

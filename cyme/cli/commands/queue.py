@@ -234,7 +234,9 @@ def _named(
         kind, given_names = split_types(words, (kinds.QUEUES, *others))
         apps: Sequence[str] = ()
     else:
-        kind, given_names, apps = kinds.QUEUES, [words[-1]], words[:-1]
+        kind = kinds.QUEUES
+        given_names = [words[-1]]
+        apps = words[:-1]
     if len(given_names) != 1 or len(apps) > 1:
         raise BadUsage(f"Name only one {kind.singular}.")
     return kind, session.need_app(*apps), given_names[0]
@@ -267,9 +269,11 @@ def pause(session: Session, words: Sequence[str], only: str | None) -> None:
         return
     kind, app, name = _named(session, words, kinds.SCHEDULES)
     done = section_of(session, kind, app).of(name).pause()
-    of_type, again = "", "lets workers consume again"
+    of_type = ""
+    again = "lets workers consume again"
     if kind is kinds.SCHEDULES:
-        of_type, again = "schedule ", "lets it run again"
+        of_type = "schedule "
+        again = "lets it run again"
     session.info(f"{name} is paused: 'cyme resume {of_type}{name} -a {app}' {again}.")
     if kind is kinds.QUEUES:
         if done.note:

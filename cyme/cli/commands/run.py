@@ -117,7 +117,8 @@ def start(session: Session, choice: _Choice) -> int:
 
 
 def _start(session: Session, choice: _Choice) -> int:
-    rows, whole = _to_start(choice), choice.scaled_apps(session)
+    rows = _to_start(choice)
+    whole = choice.scaled_apps(session)
     code = actions.each_of(session, rows, partial(actions.start, session))
     # The scaler continues last, or it would add workers in place of the stopped ones.
     paused = [app for app, policies in whole.items() if pause_text(policies)]
@@ -150,7 +151,8 @@ def stop(session: Session, choice: _Choice) -> int:
 
 
 def _stop(session: Session, choice: _Choice, question: str) -> int:
-    rows, whole = choice.rows, choice.scaled_apps(session)
+    rows = choice.rows
+    whole = choice.scaled_apps(session)
     if session.given.for_s == 0:
         raise BadUsage("--for needs a duration over 0, such as 1h.")
     question += f" and pause the scaling of {listed(list(whole))}" if whole else ""
@@ -190,7 +192,8 @@ def _stop_one(session: Session, row: InstanceInfo) -> None:
 @AT_A_TIME
 @YES
 def restart(session: Session, choice: _Choice) -> int:
-    rows, are_named = choice.rows, choice.are_named
+    rows = choice.rows
+    are_named = choice.are_named
     if not are_named:
         rows = _without_stopped(session, rows)
     batch_size = min(session.given.at_a_time or 1, len(rows))

@@ -189,7 +189,8 @@ def _scale_to(
         names = [row.name for row in _surplus(group, len(group) - count)]
         session.confirm(f"Delete {', '.join(names)}", len(names))
         act = partial(actions.delete, session, kinds.INSTANCES)
-        goal, what = waiting.is_gone, "gone"
+        goal = waiting.is_gone
+        what = "gone"
     code = actions.each_of(session, names, act)
     if not names:
         session.info(f"The app {app_name} has {counted(count, 'instance')} already.")

@@ -94,11 +94,13 @@ def send(
     **options: Any,
 ) -> int:
     if args and (not session.app or session.has_app(first)):
-        app_name, (name, *args) = session.need_app(first), args
+        app_name = session.need_app(first)
+        (name, *args) = args
     elif session.app in {None, first}:
         raise BadUsage("Name an app and a task. Use: cyme send APP TASK.")
     else:
-        app_name, name = session.need_app(), first
+        app_name = session.need_app()
+        name = first
     arguments = [json_or_text(text) for text in args]
     task = session.client.apps.of(app_name).tasks.send(name, arguments, _named(kwarg), **options)
     return print_sent(session, task)
@@ -351,7 +353,8 @@ def _ended(session: Session, retries: Sequence[TaskRetryInfo]) -> Sequence[TaskR
         nonlocal retries, reported_at
         retries = [each for each in session.patient_client.task_retries() if each.id in ids]
         is_over = all(each.ended_at is not None for each in retries)
-        sent, matched = sum(each.sent for each in retries), sum(each.matched for each in retries)
+        sent = sum(each.sent for each in retries)
+        matched = sum(each.matched for each in retries)
         if sent and not is_over and time.monotonic() - reported_at >= PROGRESS_S:
             reported_at = time.monotonic()
             left = figures.age(max(0, matched - sent) / sum(each.rate for each in retries))
@@ -447,7 +450,9 @@ def cancel(
 
 def _cancelled(result: CancelledInfo, *, dry_run: bool, terminate: bool) -> str:
     """Return the counts of a cancel in words; a branch of release 0.1 has only the first."""
-    count, ended, running = result.count, result.terminated, result.running
+    count = result.count
+    ended = result.terminated
+    running = result.running
     verb = "would be" if dry_run else "is" if count == 1 else "are"
     sentences = [f"{counted(count, 'task')} {verb} cancelled."]
     if ended:
@@ -462,7 +467,8 @@ def _cancelled(result: CancelledInfo, *, dry_run: bool, terminate: bool) -> str:
 
 
 def _cancelled_by_id(uuid: str, result: CancelledInfo, *, terminate: bool) -> str:
-    count, running = result.count, result.running
+    count = result.count
+    running = result.running
     if count + running > 1:
         return f"Group {uuid}: {_cancelled(result, dry_run=False, terminate=terminate)}"
     if running and terminate:

@@ -177,7 +177,8 @@ def revoke(
 def _revoke_everywhere(
     session: Session, name: str, *, cascade: bool, force: bool, is_sure: bool
 ) -> Exit:
-    access, of_name = all_tokens(session), all_tokens(session, made_by=name)
+    access = all_tokens(session)
+    of_name = all_tokens(session, made_by=name)
     made = sorted({each.name for each in of_name.tokens}) if of_name else []
     also = f", and what it has made ({', '.join(made)})" if made and cascade else ""
     session.confirm(f"Revoke the token {name} of all branches{also}", 1)

@@ -15,7 +15,9 @@ from cyme.runtime.build import build_version
 @option("--client", "Do not ask a branch.", name="client_only")
 @OUTPUT
 def version(session: Session, client_only: bool) -> None:
-    own, python, of_branch = build_version(), platform.python_version(), None
+    own = build_version()
+    python = platform.python_version()
+    of_branch = None
     lines = [f"cyme {own} (Python {python})"]
     if not client_only:
         branch = session.client.branch(here(session))

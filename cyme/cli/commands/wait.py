@@ -133,7 +133,8 @@ def _wait_for_instances(
 
 def _unseen_s(app: AppInfo, instance: InstanceInfo) -> float:
     """Return how long an instance's state may still predate the last change of its app."""
-    changed, seen = parsed(app.updated_at), parsed(instance.as_of)
+    changed = parsed(app.updated_at)
+    seen = parsed(instance.as_of)
     if changed is None or seen is None or app.version == 1:
         return 0.0
     return min(SEEN_S, max(0.0, SEEN_S - (seen - changed).total_seconds()))
@@ -146,9 +147,11 @@ def _wait_for_queues(session: Session, names: Sequence[str]) -> None:
 
     def are_empty(is_last: bool) -> bool:
         nonlocal filled_at
-        depths, is_approximate = {}, False
+        depths = {}
+        is_approximate = False
         for row in rows:
-            app, name = row.app, row.name
+            app = row.app
+            name = row.name
             stats = session.client.apps.of(app).queues.of(name).stats()
             depths[name] = _waiting(session, app, name, stats)
             is_approximate |= stats.hidden is not None

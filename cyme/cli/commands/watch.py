@@ -23,7 +23,9 @@ from cyme.models.records import Broker
 from cyme.runtime.windows import IS_WINDOWS, needs_wsl
 from cyme.store.files import is_writable, usual_state_dir
 
-_BROKER, _APP, _COMMAND = "CYME_BROKER", "CYME_WATCH_APP", "CYME_WATCH_COMMAND"
+_BROKER = "CYME_BROKER"
+_APP = "CYME_WATCH_APP"
+_COMMAND = "CYME_WATCH_COMMAND"
 _NAME = "CYME_WATCH_NAME"
 _VARIABLES = (_BROKER, "CELERY_BROKER_URL")
 

@@ -49,7 +49,8 @@ def run_dev(
     sends_schedules: bool = True,
 ) -> None:
     """Run the project in the current directory until a signal ends the command."""
-    environ, project = environment.whole(), Path.cwd()
+    environ = environment.whole()
+    project = Path.cwd()
     terminal = _terminal() if debug else None
     files = [project / each for each in env_files or [".env"] if each]
     if missing := [each for each in env_files if each and not Path(each).is_file()]:
@@ -102,12 +103,14 @@ def _run_branch(
     project = Path.cwd()
     application = reading.application
     read = variables_in(files, environ)
-    variables, is_root = {**environ, **read.values, **application.env}, os.geteuid() == 0
+    variables = {**environ, **read.values, **application.env}
+    is_root = os.geteuid() == 0
     signals: list[int] = []
     if is_root:  # the banner has this warning once, and Celery would repeat it at each save
         filters = (variables.get("PYTHONWARNINGS"), _WITHOUT_ROOT_WARNING)
         variables["PYTHONWARNINGS"] = ",".join(filter(None, filters))
-    branch, transcript = DevBranch(project, _state_dir(session), variables), Transcript(session)
+    branch = DevBranch(project, _state_dir(session), variables)
+    transcript = Transcript(session)
     with ExitStack() as stack:
         stack.enter_context(branch.reserved())
         stack.callback(transcript.close)

@@ -155,7 +155,9 @@ class DevLoop:
         }
 
     def _stop(self) -> None:
-        self._began, self._is_expected, self._is_running = time.monotonic(), False, False
+        self._began = time.monotonic()
+        self._is_expected = False
+        self._is_running = False
         self._disable()
         # The next request would share the load that this one waits for.
         while self._request and not self._request.done():
@@ -194,8 +196,10 @@ class DevLoop:
             self._disable()
             self.transcript.note(f"The worker cannot start: {error_text(exc)}", Paint.BAD)
             return
-        self._has_process, self._poll_at = False, 0.0
-        self._is_expected, self._explain_at = True, time.monotonic() + EXPLAIN_AFTER_S
+        self._has_process = False
+        self._poll_at = 0.0
+        self._is_expected = True
+        self._explain_at = time.monotonic() + EXPLAIN_AFTER_S
         self._remind_at = time.monotonic() + REMINDER_S
         self._wait_until(lambda: self._has_process)  # its fork server has the sender loaded too
         if not self.sends_schedules:
@@ -208,7 +212,8 @@ class DevLoop:
     def _next_instance(self) -> None:
         if self._count:  # its worker still finishes its tasks
             self._model.instances.delete(self._instance, nowait=True)
-        self._count, self._needs_instance = self._count + 1, False
+        self._count = self._count + 1
+        self._needs_instance = False
         self.transcript.add(self.branch.log_of(self._instance))
 
     def _load(self) -> ApplicationInfo:
@@ -284,13 +289,16 @@ class DevLoop:
     def _observe(self) -> None:
         """Report that the worker runs, or why it does not."""
         worker = self._model.instances.get(self._instance).info
-        now, state = time.monotonic(), worker.state
+        now = time.monotonic()
+        state = worker.state
         pid = next(iter(worker.pids), None)
         self._has_process = pid is not None and state in {"starting", "running"}
         if state == "running" and (pid != self._pid or self._reason):
             took = "again" if self._is_running else f"after {now - self._began:.1f} s"
             self.transcript.note(f"The worker is ready {took}.")
-            self._pid, self._is_running, self._reason = pid, True, ""
+            self._pid = pid
+            self._is_running = True
+            self._reason = ""
         elif state == "starting" and not self._is_running and now > self._remind_at:
             self.transcript.note("The worker is still starting.", Paint.BUSY)
             self._remind_at = now + REMINDER_S
@@ -315,7 +323,8 @@ class DevLoop:
 
     def _show(self, label: str, text: str) -> bool:
         """Write a line of the banner if it is new, and return whether it is."""
-        is_new, self._facts[label] = self._facts.get(label) != text, text
+        is_new = self._facts.get(label) != text
+        self._facts[label] = text
         if is_new:
             self.transcript.fact(label, text)
         return is_new
@@ -327,7 +336,8 @@ class DevLoop:
             broker = self.client.apps.get(self.app).broker
             assert broker is not None
             url = with_password(broker.url, quote(broker.password or "", safe=""))
-            line, file = f"export CELERY_BROKER_URL={url}", self.branch.home / "broker.env"
+            line = f"export CELERY_BROKER_URL={url}"
+            file = self.branch.home / "broker.env"
             replace_file(file, f"{line}\n")
             self.transcript.fact("", line if self.shows_password else f". {shlex.quote(str(file))}")
             if names := [*self.reading.brokers]:

@@ -38,7 +38,8 @@ def files_in(
     directory: Path, depth_max: int = DEPTH_MAX, is_wanted: Callable[[str], object] = _is_source
 ) -> Iterator[str]:
     """Yield some files of a project, those at its top first: by default, modules and ``.env``."""
-    unread, left = deque([(str(directory), 0)]), ENTRIES_MAX
+    unread = deque([(str(directory), 0)])
+    left = ENTRIES_MAX
     while unread and left > 0:
         path, depth = unread.popleft()
         with suppress(OSError), os.scandir(path) as listing:
@@ -63,7 +64,8 @@ class Saves:
     """Compares the files of a project with those at the previous look."""
 
     def __init__(self, directory: Path, others: Sequence[Path] = ()) -> None:
-        self._directory, self._others = directory, others
+        self._directory = directory
+        self._others = others
         self._seen: dict[str, tuple[int, int]] | None = None
         self._look_at = 0.0
 
@@ -77,7 +79,8 @@ class Saves:
             with suppress(OSError):
                 status = os.stat(path)  # noqa: PTH116 - thousands of them
                 now[path] = status.st_mtime_ns, status.st_size
-        before, self._seen = now if self._seen is None else self._seen, now
+        before = now if self._seen is None else self._seen
+        self._seen = now
         self._look_at = began + max(FILE_SCAN_PAUSE_S, PAUSE_FACTOR * (time.monotonic() - began))
         changed = sorted({path for path, _ in before.items() ^ now.items()})
         names = [os.path.relpath(path, self._directory) for path in changed]

@@ -25,7 +25,9 @@ if TYPE_CHECKING:
 
 _ENTER = "\x1b[?1049h\x1b[?25l\x1b[?7l"
 _LEAVE = "\x1b[?7h\x1b[?25h\x1b[?1049l"
-_HOME, _LINE_END, _REST = "\x1b[H", "\x1b[K", "\x1b[J"
+_HOME = "\x1b[H"
+_LINE_END = "\x1b[K"
+_REST = "\x1b[J"
 
 _KEY_WAIT_S = 0.25
 _PAGE = 10
@@ -78,10 +80,12 @@ def run(session: Session, view: View, period_s: float) -> None:
         while True:
             if polling is not None and polling.ready():
                 try:
-                    snapshot, view.trouble = polling.get(), ""
+                    snapshot = polling.get()
+                    view.trouble = ""
                 except CymeError as exc:
                     view.trouble = exc.detail
-                polling, polled_at = None, time.monotonic()
+                polling = None
+                polled_at = time.monotonic()
             is_due = polling is None and time.monotonic() - polled_at >= period_s
             if is_due and not view.is_paused:
                 polling = pool.apply_async(poll, (session,))
@@ -102,7 +106,9 @@ def run(session: Session, view: View, period_s: float) -> None:
 
 def _obey(view: View, key: str) -> None:
     if key in _BY_KEY:
-        view.sort, view.reverse, view.skip = _BY_KEY[key], False, 0
+        view.sort = _BY_KEY[key]
+        view.reverse = False
+        view.skip = 0
     elif key in _SCROLL:
         view.skip = max(0, view.skip + _SCROLL[key])
     elif key == "i":

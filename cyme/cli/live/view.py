@@ -72,7 +72,8 @@ def poll(session: Session) -> Snapshot:
         vitals = session.client.vitals()
     except NotFound:
         vitals = ClusterVitalsInfo({})
-    used, loads = vitals.instances, vitals.branches
+    used = vitals.instances
+    loads = vitals.branches
     queues = [row for row in queues_in(vitals) if not app or row.app == app]
     if queues and (limits := limits_at_hand(session)):
         queues = [
@@ -244,7 +245,9 @@ class _Page:
 
 
 def _alert_text(alert: AlertInfo) -> str:
-    kind, subject, reason = alert.kind, alert.subject, alert.reason
+    kind = alert.kind
+    subject = alert.subject
+    reason = alert.reason
     kind = f"(muted) {kind}" if alert.is_muted else kind
     return f"{kind}: {reason}" if subject in reason else f"{kind} {subject}: {reason}"
 

@@ -90,7 +90,8 @@ class Applications:
             is_same = command.celery_app == celery_app and self._counts(command)
             if is_same and not self._is_aside(command):
                 return self._of_command(command, [])
-        top, here = re.split("[.:]", celery_app)[0], self.directory
+        top = re.split("[.:]", celery_app)[0]
+        here = self.directory
         root = next((it for it in (here, here / "src") if modules.has_module(it, top)), None)
         module = modules.locate(self.tree, celery_app, root or here, is_hint=root is None)
         if module and module.root.is_relative_to(here) and root in {None, module.root}:
@@ -143,7 +144,8 @@ class Applications:
         return [replace(self._of_module(each), is_guess=found != every) for each in found]
 
     def _of_command(self, command: Command, created: Sequence[Module]) -> Application:
-        parameters, module = command.process.parameters, command.module
+        parameters = command.process.parameters
+        module = command.module
         here = (self.tree.root / command.file).parent
         workdir = Path(parameters.get("workdir") or here)
         if here != self.directory and self._runs_own_script(command):

@@ -108,7 +108,8 @@ def command_files(
     tree: Tree, environ: Mapping[str, str], *, is_shipped: bool
 ) -> Iterator[CommandFile]:
     """Yield the files that may start a worker. A deploy does not read the developer's ``.env``."""
-    find, defaults = cache(partial(locate, tree)), _image_variables(tree)
+    find = cache(partial(locate, tree))
+    defaults = _image_variables(tree)
     for name, text in tree.texts.items():
         if (format_ := _format_of(name, text)) is None:
             continue
@@ -205,13 +206,16 @@ def _processes(service: Service, sources: Sources, faults: dict[str, str]) -> li
 
 
 def _command(file: str, format_: Format, process: Process, path: Path, find: _Locate) -> Command:
-    parameters, service, stage = process.parameters, process.service, stage_of(file)
+    parameters = process.parameters
+    service = process.service
+    stage = stage_of(file)
     line = " ".join(word for each in service.commands for word in each)
     is_debugged = process.command.options.get("--loglevel") == "DEBUG" or _RELOADER.search(line)
     is_for_dev = is_debugged or not process.is_enabled
     if is_for_dev and stage is Stage.UNSTATED and format_ is not Format.PROCFILE:
         stage = Stage.DEVELOPMENT
-    name, module = parameters.get("worker_command") or parameters["celery_app"], None
+    name = parameters.get("worker_command") or parameters["celery_app"]
+    module = None
     if "worker_command" not in parameters:
         workdir = Path(parameters.get("workdir") or path.parent)
         is_stated = format_ <= Format.COMPOSE and workdir.is_dir()

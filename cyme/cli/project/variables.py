@@ -21,7 +21,8 @@ class Variables:
 
 def variables_in(paths: Sequence[Path], environ: Mapping[str, str]) -> Variables:
     """Read the files that exist. A fault is only a warning, because the next save may mend it."""
-    files, warnings = EnvFiles(environ, outer_wins=True), []
+    files = EnvFiles(environ, outer_wins=True)
+    warnings = []
     # A virtual environment is often named .env too.
     names = [os.path.relpath(each) for each in dict.fromkeys(paths) if each.is_file()]
     for name in names:

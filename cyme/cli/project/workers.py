@@ -113,7 +113,8 @@ def together(commands: Sequence[Command]) -> list[Command]:
 def options_of(command: Command, *, with_queues: bool) -> str:
     """Return the options that tell one worker from another, as Celery spells them."""
     given = command.process.parameters
-    least, most = given.get("min_concurrency"), given.get("max_concurrency")
+    least = given.get("min_concurrency")
+    most = given.get("max_concurrency")
     size = f"-c {most}" if least == most else f"--autoscale {most},{least}"
     words = [f"-P {given['pool']}"] if given.get("pool", "prefork") != "prefork" else []
     words += [size] if most else []
@@ -195,7 +196,8 @@ def _options(worker: Process) -> dict[str, str | None]:
 
 
 def _left_out(worker: Process) -> Iterator[str]:
-    command, service = worker.command, worker.service
+    command = worker.command
+    service = worker.service
     line = " ".join(word for each in service.commands for word in each)
     if unset := [f"${name}" for name in dict.fromkeys(UNKNOWN.findall(line)) if name.strip("_")]:
         yield f"Its command needs {listed(unset)}, which no variable sets."

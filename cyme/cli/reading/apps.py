@@ -59,7 +59,8 @@ def read_releases(session: Session, row_filter: RowFilter) -> list[ReleaseInfo]:
         else:
             rows += infos(session.client.apps.of(name).releases.all())
     if not row_filter.names:
-        client, only = session.client, session.app
+        client = session.client
+        only = session.app
         rows = infos(client.apps.of(only).releases.all() if only else client.all_releases())
     return [row for row in rows if row_filter.fits(row)][: row_filter.limit]
 

@@ -79,7 +79,9 @@ def note_unknown_queues(session: Session, row_filter: RowFilter) -> None:
 def read_workflows(session: Session, row_filter: RowFilter) -> list[ListedWorkflowInfo]:
     if row_filter.names:
         return [_workflow(session, name) for name in row_filter.names]
-    limit, rows, cursor = row_filter.limit or _WORKFLOWS, dict[str, ListedWorkflowInfo](), None
+    limit = row_filter.limit or _WORKFLOWS
+    rows = dict[str, ListedWorkflowInfo]()
+    cursor = None
     deadline = time.monotonic() + _WORKFLOWS_S * max(1, limit / _WORKFLOWS_MAX)
     while True:
         page = session.patient_client.workflows(

@@ -29,7 +29,8 @@ _RESET = ("pool", "arguments")
 def report(session: Session, app: str, draft: Draft) -> None:
     """Print the commands that make the instances equal to the lines, if they differ."""
     model = session.client.apps.of(app)
-    application, rows = model.application(), infos(model.instances.all())
+    application = model.application()
+    rows = infos(model.instances.all())
     drift = Drift(
         app=app,
         draft=draft,

@@ -165,7 +165,8 @@ class Plan:
         return [each for each in dict.fromkeys([*declared, *names]) if each != ALL_QUEUES]
 
     def _periodic(self) -> Iterator[str]:
-        tasks, origin = self.loaded.periodic_tasks, self.loaded.periodic_origin
+        tasks = self.loaded.periodic_tasks
+        origin = self.loaded.periodic_origin
         if self.loaded.needs_beat:
             yield "only the application's own beat can send them, so keep that running"
         elif tasks is None:
@@ -180,7 +181,8 @@ class Plan:
             yield "none"
 
     def _unused(self) -> Iterator[str]:
-        options, stated = self.options, self.draft.reading.workers
+        options = self.options
+        stated = self.draft.reading.workers
         for names, noun, flag in (
             (self.bundle.unused_files, "file", "--requirements"),
             (self.bundle.unused_extras, "extra", "--extra"),
@@ -209,7 +211,8 @@ class Plan:
         yield from self.draft.unused
 
     def _unused_env_files(self) -> list[str]:
-        reading, used = self.draft.reading, {Path(it).resolve() for it in self.options.env_files}
+        reading = self.draft.reading
+        used = {Path(it).resolve() for it in self.options.env_files}
         return [reading.tree.name_of(it) for it in reading.env_files if it.resolve() not in used]
 
 

@@ -77,7 +77,8 @@ class Shipping:
 
     def dry_run(self) -> None:
         """List the files, which needs no branch, and show the plan."""
-        session, app = self.session, None
+        session = self.session
+        app = None
         try:
             app = self._app_row()
         except CymeError as exc:
@@ -94,7 +95,9 @@ class Shipping:
 
     def deploy(self, finish: Callable[[ReleaseInfo], int]) -> int:
         """Ship the project. ``finish`` follows a release, and returns its exit code."""
-        session, app, plan = self.session, self._app_row(), None
+        session = self.session
+        app = self._app_row()
+        plan = None
         with self._packed(app) as project, _changing_nothing():
             report(session, project, self.options.build)
             if app.bundle and not lacks_worker(session, self.app):
@@ -109,7 +112,8 @@ class Shipping:
                 session.info(f"The environment has {python}{'; '.join(dependencies(bundle))}.")
             else:
                 plan = self._plan(project, app)
-                changes, bundle = plan.draft.changes, plan.bundle
+                changes = plan.draft.changes
+                bundle = plan.bundle
             lines = self._worker_lines(project, app, changes)
         members = {**changes, **self.options.rollout, **bundles.shipment_members(project)}
         members["bundle"] = bundle.bundle
@@ -160,7 +164,8 @@ class Shipping:
             return AppInfo({})
 
     def _given(self, project: Project, app: AppInfo) -> Mapping[str, Any]:
-        session, options = self.session, self.options
+        session = self.session
+        options = self.options
         changes = parameters_with_files(options.words, app, options.env_files, session.warn)
         if changes.get("workdir"):
             changes["workdir"] = str(PurePosixPath(PLACE, project.member, changes["workdir"]))
@@ -202,7 +207,8 @@ class Shipping:
 
     def _plan(self, project: Project, app: AppInfo) -> Plan:
         """Show the plan, and raise ``CommandFailed`` if the deploy must not begin."""
-        session, options = self.session, self.options
+        session = self.session
+        options = self.options
         needs_workers = not app or lacks_worker(session, self.app)
         given = self._given(project, app)
         draft = draft_of(self.app, app, given, project, options, needs_workers=needs_workers)
@@ -301,7 +307,9 @@ class Shipping:
         finish: Callable[[ReleaseInfo], int],
         app: AppInfo,
     ) -> int:
-        session, workers, number = self.session, FirstWorkers(self.session, self.app), None
+        session = self.session
+        workers = FirstWorkers(self.session, self.app)
+        number = None
         if not app:  # the release needs it at once, also with --nowait
             session.client.apps.write(self.app, {}, must_be_new=True)
             session.info(f"The app {self.app} is created.")
@@ -322,7 +330,8 @@ class Shipping:
         # The empty app has the default broker of the asked branch, which nobody has chosen.
         reset = {} if "hostname" in members else {"broker": None}
         release = self._model.releases.add_with({**reset, **members}).info
-        number, bundle = release.number, members["bundle"]
+        number = release.number
+        bundle = members["bundle"]
         self.session.info(f"Release {number} of {self.app} begins, with the bundle {bundle}.")
         return release
 
@@ -340,7 +349,8 @@ class Shipping:
         )
 
     def _undo(self, number: int | None, workers: FirstWorkers, before: AppInfo) -> None:
-        session, model = self.session, self._model
+        session = self.session
+        model = self._model
         try:
             latest = next(iter(model.releases), None)
             others = {each.name for each in model.instances.all()} - {*workers.created}
@@ -366,7 +376,8 @@ class Shipping:
             self.session.client.apps.write(self.app, {it: before[it] for it in names & {*before}})
 
     def _send_periodic(self, *, is_first: bool) -> int:
-        session, is_wanted = self.session, self.options.take_over
+        session = self.session
+        is_wanted = self.options.take_over
         if session.given.nowait:
             if is_first or is_wanted:
                 session.warn("With --nowait, the command starts no worker and no periodic task.")
@@ -386,7 +397,8 @@ def _changing_nothing() -> Iterator[None]:
 
 def _check_broker(plan: Plan) -> None:
     """Stop if the first workers would wait at another broker than the project's."""
-    setting, brokers = plan.setting("broker_url"), plan.draft.reading.brokers
+    setting = plan.setting("broker_url")
+    brokers = plan.draft.reading.brokers
     if not (plan.draft.workers and setting and setting.origin == "default"):
         return
     is_known = str(setting.value) in map(masked_in, brokers.values())

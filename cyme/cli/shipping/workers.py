@@ -64,9 +64,11 @@ class FirstWorkers:
         since: dict[tuple[object, ...], float] = {}
 
         def has_passed(name: str, row: InstanceInfo | None) -> bool:
-            is_running, now = waiting.is_running(name, row), time.monotonic()
+            is_running = waiting.is_running(name, row)
+            now = time.monotonic()
             assert row is not None
-            state, restarts = row.state, row.restarts
+            state = row.state
+            restarts = row.restarts
             lasted_s = now - since.setdefault((name, state, restarts), now)
             if restarts + (state == "backoff") >= FAILURES_FATAL:
                 reason = row.reason.partition(", next try")[0]

@@ -60,7 +60,8 @@ def cut(text: str, columns: int) -> str:
         return text
     if columns < 1:
         return ""
-    kept, taken = [], 0
+    kept = []
+    taken = 0
     for character in text:
         taken += _columns(character)
         if taken > columns - 1:
@@ -75,7 +76,8 @@ def folded(text: str, columns: int) -> list[str]:
     Args:
         columns: At least 1.
     """
-    lines, taken = [""], 0
+    lines = [""]
+    taken = 0
     for word in text.split(" "):
         needed = columns_of(word)
         if lines[-1] and taken + 1 + needed <= columns:

@@ -167,7 +167,9 @@ def _condition(text: str) -> Callable[[Any], bool]:
         return lambda value: any(
             each not in (None, False, "", [], {}) for each in find(value, value)
         )
-    find, compare, right = _path(comparison[1]), _OPERATORS[comparison[2]], _value(comparison[3])
+    find = _path(comparison[1])
+    compare = _OPERATORS[comparison[2]]
+    right = _value(comparison[3])
 
     def fits(left: Any) -> bool:
         try:

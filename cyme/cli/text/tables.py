@@ -21,7 +21,9 @@ R = TypeVar("R")
 _GAP = "  "
 #: The smallest readable widths of a row's name, a wrapped text, and any other text. If the table is
 #: still too wide, columns shrink further.
-_NAME_MIN, _FOLDED_MIN, _TEXT_MIN = 16, 20, 8
+_NAME_MIN = 16
+_FOLDED_MIN = 20
+_TEXT_MIN = 8
 _KEPT_MIN = 6
 
 

@@ -169,7 +169,8 @@ class _Writer:
         """Register a variable for a value, and return its unique name."""
         name = re.sub(r"[^A-Z0-9]+", "_", "_".join(path).upper()).strip("_")
         name = name if not name[:1].isdigit() else f"_{name}"
-        unique, number = name, 1
+        unique = name
+        number = 1
         while unique in self.variables and self.variables[unique] != value:
             number += 1
             unique = f"{name}_{number}"

@@ -142,7 +142,8 @@ class _Reader:
         if not isinstance(table, dict):
             self._fault(app, SCALING, "must be a table")
             return {}
-        where, own = f"{app}.{SCALING}", dict(table)
+        where = f"{app}.{SCALING}"
+        own = dict(table)
         is_paused = self._plain(where, SCALING_PAUSED, own.pop(SCALING_PAUSED, False), bool)
         tables = own.pop(SCALING_GROUPS, {})
         valid_keys = [*SCALING_PARAMETERS, SCALING_GROUPS, SCALING_PAUSED]
@@ -159,7 +160,8 @@ class _Reader:
         return {"scaling": bounds, "group_scaling": groups, "is_scaling_paused": bool(is_paused)}
 
     def _groups(self, scaling: str, tables: Any, *, needs_max: bool) -> dict[str, Parameters]:
-        where, groups = f"{scaling}.{SCALING_GROUPS}", dict[str, Parameters]()
+        where = f"{scaling}.{SCALING_GROUPS}"
+        groups = dict[str, Parameters]()
         if not isinstance(tables, dict):
             self._fault(scaling, SCALING_GROUPS, f"must have tables, such as [{where}.mails]")
             return {}

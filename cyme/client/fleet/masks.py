@@ -35,7 +35,8 @@ def compared(client: Client, current: Fleet, wanted: Fleet) -> Fleet:
 def _with_masks(current: Fleet, wanted: Fleet) -> Iterator[dict[str, Any]]:
     """Yield the wanted values of the parameters that are masked."""
     for app in current.apps.keys() & wanted.apps.keys():
-        now, then = current.apps[app], wanted.apps[app]
+        now = current.apps[app]
+        then = wanted.apps[app]
         pairs = [("app", app, now.parameters, then.parameters)]
         pairs += [
             ("instance", name, now.instances[name], then.instances[name])

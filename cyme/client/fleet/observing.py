@@ -44,7 +44,8 @@ def _observed(client: Client, wanted: Fleet | None) -> Fleet:
     apps = client.apps.all()
     queues = _by_app(client.all_queues(), queue_parameters)
     own = scaling.in_fleet(client, client.instances.all(), wanted)
-    instances, policies = _by_app(own, instance_parameters), scaling.policies(client)
+    instances = _by_app(own, instance_parameters)
+    policies = scaling.policies(client)
     schedules: Mapping[str, Mapping[str, Parameters]] = {}
     with suppress(NotFound, NotSupported):  # an older branch has none
         # Schedules that follow the application do not belong in a fleet file.
@@ -138,7 +139,8 @@ def _of(info: Info, name: str) -> Any:
 
 def broker_url(broker: Mapping[str, Any]) -> str:
     """Return the URL of a broker with its password, as far as the caller may see it."""
-    url, password = str(broker["url"]), broker.get("password")
+    url = str(broker["url"])
+    password = broker.get("password")
     if not password or MASK not in url:
         return url
     return with_password(url, password if password == MASK else quote(password, safe=""))

@@ -64,7 +64,8 @@ def plan(current: Fleet, wanted: Fleet, prune: Prune = Prune.NOTHING) -> Plan:
         # An export that failed leaves such a file.
         detail = "it is empty; a line [apps] declares that there are no apps"
         raise InvalidFleet([FleetFault("the fleet file", "", "", detail)])
-    now, then = _things(current), _things(wanted)
+    now = _things(current)
+    then = _things(wanted)
     changes = [
         change for key in _ordered(then) for change in _changes(*key, now.get(key), then[key])
     ]
@@ -192,7 +193,8 @@ def _fields(key: str, old: Any, new: Any) -> Iterator[FieldChange]:
     if key not in MAPS or not (old or new):
         yield FieldChange(key, old, new)
         return
-    before, after = old or {}, new or {}
+    before = old or {}
+    after = new or {}
     for each in sorted({*before, *after}):
         if not is_same(key, before.get(each), after.get(each)):
             yield FieldChange(f"{key}.{each}", before.get(each), after.get(each))

@@ -100,7 +100,9 @@ def _command(parameters: Mapping[str, Any], words: Iterator[str]) -> str:
     application = ["-A", parameters.get("celery_app", "cyme.tasks")]
     if "worker_command" in parameters:
         action, *_ = words
-        program, application, words = _own_command(parameters, action), [], iter(())
+        program = _own_command(parameters, action)
+        application = []
+        words = iter(())
     return " ".join(
         [
             *(["cd", _quoted(parameters["workdir"]), "&&"] if "workdir" in parameters else []),

@@ -187,7 +187,8 @@ def applied(fleet: Fleet, planned: Iterable[Change]) -> Fields:
     """Return the policies of each app as they will be after some changes."""
     apps = dict(fleet.apps)
     for change in (each for each in planned if each.kind == Kind.SCALING):
-        app, group = apps.get(change.app, FleetApp()), group_of(change)
+        app = apps.get(change.app, FleetApp())
+        group = group_of(change)
         written = {key: value for key, value in change.parameters.items() if value is not None}
         groups = {name: each for name, each in app.group_scaling.items() if name != group}
         if SCALING_PAUSED in written:
@@ -217,7 +218,8 @@ def perform(client: Client, change: Change) -> None:
     group = group_of(change)
     path = path_of(change.app, "scaling", *(("queues", group) if group else ()))
     now: Parameters = {}
-    headers, query = conditions(must_be_new=True), {}
+    headers = conditions(must_be_new=True)
+    query = {}
     try:
         reply = client.calls.ask("GET", path)
     except NotFound:
@@ -225,7 +227,8 @@ def perform(client: Client, change: Change) -> None:
             return  # somebody else has deleted it
     else:
         shown = object_of(reply)
-        now, headers = _standing(shown) or {}, conditions(reply.headers.get("etag"))
+        now = _standing(shown) or {}
+        headers = conditions(reply.headers.get("etag"))
         if not group and SCALING_PAUSED in shown:  # an older branch knows no groups
             query = {"keep_groups": True}
     if change.found is not None and now != change.found:

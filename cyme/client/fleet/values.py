@@ -41,7 +41,8 @@ def is_same(name: str, old: Any, new: Any) -> bool:
     if old == MASK and (new is not None or name in _HIDDEN):
         return True
     if name not in MAPS:  # in a map, an empty text is a value
-        old, new = _without_blank(old), _without_blank(new)
+        old = _without_blank(old)
+        new = _without_blank(new)
     if isinstance(old, str) and isinstance(new, str):
         return _is_same_text(name, old, new)
     if name in MAPS and isinstance(old, Mapping) and isinstance(new, Mapping):

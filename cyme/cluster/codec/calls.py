@@ -434,7 +434,8 @@ def decode_error(data: bytes) -> CymeError:
     """
     match _unpacked(data):
         case [names, detail, fields, *_]:
-            (names, detail), attributes = converted([names, detail], _error), _untagged(fields)
+            (names, detail) = converted([names, detail], _error)
+            attributes = _untagged(fields)
         case _:
             raise ProtocolError("must be an error")
     cls = class_of(next((_CLASSES[name] for name in names if name in _CLASSES), CymeError), detail)

@@ -348,7 +348,8 @@ def _plain_gossip(gossip: Gossip) -> object:
 
 class _ItemsRow(RowFormat[Items]):
     def __init__(self) -> None:
-        items, wanted_keys = listed(ITEM, ITEMS_MAX), listed(KEY, SUMMARIES_MAX)
+        items = listed(ITEM, ITEMS_MAX)
+        wanted_keys = listed(KEY, SUMMARIES_MAX)
         super().__init__(Items, items=items, wanted=wanted_keys)
         first_fields = [("sender", TYPES[Sender]), ("items", items), ("wanted", wanted_keys)]
         self.type = shape("Items", [*first_fields, ("oddly_named", items, ())], self.made)

@@ -116,7 +116,8 @@ class ItemExchange:
         mine = table.digest, table.newer_digest, table.release_digest
         digests = *theirs, heartbeat.extra_digest, *mine, table.extra_digest
         if digests != member.digests:
-            member.digests, member.compared = digests, False
+            member.digests = digests
+            member.compared = False
             if table.is_known_to(heartbeat):
                 self._cluster.fence.saw_same_items()
         elif not (member.compared or table.is_known_to(heartbeat)):
@@ -205,7 +206,8 @@ class PendingMerges:
 
     def begin(self) -> list[MergeRecords]:
         """Return the records that were added since the last call, in bounded batches."""
-        new, self._new = self._new, []
+        new = self._new
+        self._new = []
         return [
             MergeRecords(tuple(new[first : first + ITEMS_MAX]))
             for first in range(0, len(new), ITEMS_MAX)

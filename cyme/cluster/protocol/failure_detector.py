@@ -115,12 +115,14 @@ class FailureDetector:
             return
         if watch.probe_ends is not None:
             self._health.better()
-        watch.heard_at, watch.probe_ends = now, None
+        watch.heard_at = now
+        watch.probe_ends = None
 
     def forgive(self, now: float) -> None:
         self._well_since = now
         for watch in self._watches.values():
-            watch.heard_at, watch.probe_ends = now, None
+            watch.heard_at = now
+            watch.probe_ends = None
 
     def due(self, now: float) -> tuple[list[BranchId], list[BranchId]]:
         silent = [id_ for id_, each in self._watches.items() if now - each.heard_at > SILENCE_S]
@@ -130,7 +132,8 @@ class FailureDetector:
                 watch.probe_ends = None  # probe again after the longer timeout
             return [], []
         timeout_s = SILENCE_S * self._health.factor
-        probed, suspected = [], []
+        probed = []
+        suspected = []
         for branch in sorted(silent):
             watch = self._watches[branch]
             if now - watch.heard_at <= timeout_s:

@@ -68,7 +68,8 @@ class Fence:
             self.lowered_at = now
 
     def raise_(self, now: float) -> None:
-        self.up, self.lowered_at = True, None
+        self.up = True
+        self.lowered_at = None
         self.raised_at = now
         self._heard = self._compared = self.has_caught_up = False
         self._peer = self._number = None
@@ -84,7 +85,8 @@ class Fence:
         return self.up and not self._compared and now >= self._round_ends
 
     def begin_round(self, now: float, peer: BranchId, number: int) -> None:
-        self._peer, self._number = peer, number
+        self._peer = peer
+        self._number = number
         self._round_ends = now + COMPARISON_TIMEOUT_S
 
     def goes_on(self, peer: BranchId) -> bool:
@@ -120,9 +122,12 @@ class Fence:
         timeout_s = FENCE_TIMEOUT_S
         if self.is_stale:
             has_met_all = self._stale_peers.issuperset(expected) and not merging
-            alone, timeout_s = has_met_all and now >= self.raised_at + ALONE_S, self._stale_s
+            alone = has_met_all and now >= self.raised_at + ALONE_S
+            timeout_s = self._stale_s
         if not (alone or compared or now >= self.raised_at + timeout_s):
             return False
-        self.up, self.lowered_at, self._stale_s = False, now, 0.0
+        self.up = False
+        self.lowered_at = now
+        self._stale_s = 0.0
         self.has_caught_up |= compared
         return True

@@ -108,7 +108,8 @@ class Identity:
         # A rival that announces another life has heard that it was superseded, so it is alive.
         is_same = last is not None and last.profile.nonce == rival.profile.nonce
         is_alive = is_same and self._joining.joined and rival.by == rival.branch
-        self._rival, self._seen = rival, rival if is_alive else None
+        self._rival = rival
+        self._seen = rival if is_alive else None
         if rival.profile.calls_at == self._me.profile.calls_at:
             self._check_ends = now
             return
@@ -139,14 +140,16 @@ class Identity:
         """End a check that has timed out: give way to the rival, or supersede it."""
         if self._check_ends is None or now < self._check_ends:
             return
-        self._check_ends, self.checked = None, True
+        self._check_ends = None
+        self.checked = True
         self._joining.greet_again(now)
         # After direct contact, the rival has reached the same decision and may have given way.
         seen = self._seen if now > self._met_at + MET_S else None
         if seen is not None and seen.life > self._me.statement.life:
             self._give_way(seen)
         elif self._rival is not None and self._rival.boot >= self._me.boot:
-            self._me.boot, self._me.incarnation = self._rival.boot + 1, 0
+            self._me.boot = self._rival.boot + 1
+            self._me.incarnation = 0
             self.announce()
 
     def on_message(self, now: float, link: Link, message: Message) -> None:

@@ -69,7 +69,8 @@ class ItemTable:
         self._digests = [0] * ALL_BUCKETS
 
     def put(self, item: Item) -> None:
-        key, tag = key_of(item), tag_of(item)
+        key = key_of(item)
+        tag = tag_of(item)
         self.drop(key)
         for bucket, entry_tag in _entries(key, item, tag):
             self._buckets[bucket][key] = (item, entry_tag)
@@ -164,9 +165,11 @@ def is_plausible(known: Item | None, item: Item) -> bool:
             # Its counters matter only together with the record of its instance.
             return len(item.reason) <= UPDATE_REASON_CHARS_MAX
         case Statement():
-            boot, incarnation = 0, 0
+            boot = 0
+            incarnation = 0
             if isinstance(known, Statement):
-                boot, incarnation = known.boot, known.incarnation
+                boot = known.boot
+                incarnation = known.incarnation
             if item.boot == boot:
                 return item.incarnation <= incarnation + COUNT_JUMP_MAX
             return item.boot <= boot + COUNT_JUMP_MAX and item.incarnation <= COUNT_JUMP_MAX

@@ -176,7 +176,8 @@ class Membership:
         return [self._members[id_] for id_ in sorted(self._missed)]
 
     def mark_gone(self, member: Member, since: float) -> None:
-        member.gone_since, member.heard_at = since, min(member.heard_at, since)
+        member.gone_since = since
+        member.heard_at = min(member.heard_at, since)
         self._missed.discard(member.id)
 
     def with_age(self, now: float, statement: Statement) -> Statement:
@@ -210,7 +211,8 @@ class Membership:
             return MembershipChange(before, before, disputed=True)
         member.statement = statement
         if statement.state is not before.state or statement.life != before.life:
-            member.since, member.gone_since = now, None
+            member.since = now
+            member.gone_since = None
         if statement.by == statement.branch:
             member.heard_at = max(member.heard_at, now)
         self._changed(now, member)

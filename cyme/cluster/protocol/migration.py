@@ -133,7 +133,9 @@ class Migrations:
         one = self._migrations.get(record.name)
         if one is None or one.record.generation != record.generation:
             one = _Migration(record=record, due=now)
-        one.record, one.moves, one.ends = record, True, now + self._policy.prepare_s
+        one.record = record
+        one.moves = True
+        one.ends = now + self._policy.prepare_s
         if record.deleted:
             return self._give_up(now, one, "it was deleted")
         if record.owner == self._view.me:
@@ -158,7 +160,8 @@ class Migrations:
             return []
         if not running:
             return self._failed(now, one, f"its worker does not start here: {why}")
-        one.stage, one.due = _Stage.READY, now
+        one.stage = _Stage.READY
+        one.due = now
         return self._write(now, one) if self._is_settled(now) else []
 
     def on_applied(self, now: float, before: Instance | None, after: Instance) -> list[NodeAction]:
@@ -268,13 +271,15 @@ class Migrations:
             return []
         if not _is_enabled(one.record, app):
             return self._write(now, one)
-        one.stage, one.due = _Stage.PREPARING, now + self._policy.prepare_s
+        one.stage = _Stage.PREPARING
+        one.due = now + self._policy.prepare_s
         return [Prepare(one.record)]
 
     def _write(self, now: float, one: _Migration) -> list[NodeAction]:
         if not takes(self._view):
             return self._give_up(now, one, _DRAINED)
-        one.stage, one.due = _Stage.WRITING, now + self._policy.write_s
+        one.stage = _Stage.WRITING
+        one.due = now + self._policy.write_s
         one.epoch = one.record.epoch + 1
         me = self._view.me
         return [Write(replace(one.record, owner=me, home=me, epoch=one.epoch))]
@@ -284,7 +289,8 @@ class Migrations:
         if one.writes >= self._policy.tries_max:
             why = "the change of owner could not be stored"
             return self._give_up(now, one, why, self._policy.retry_s_max)
-        one.stage, one.due = _Stage.READY, now + pause_s
+        one.stage = _Stage.READY
+        one.due = now + pause_s
         return []
 
     def _failed(self, now: float, one: _Migration, why: str) -> list[NodeAction]:
@@ -293,7 +299,8 @@ class Migrations:
         one.failures += 1
         if not one.kept or one.failures >= self._policy.tries_max:
             return self._give_up(now, one, why, pause_s)
-        one.stage, one.due = _Stage.QUEUED, now + pause_s
+        one.stage = _Stage.QUEUED
+        one.due = now + pause_s
         return [_event(_kind(one, "not-"), why, one.record, again_s=pause_s)]
 
     def _done(self, one: _Migration, latest: Instance) -> list[NodeAction]:
@@ -301,7 +308,8 @@ class Migrations:
         self._rests.pop(latest.name, None)
         if latest.generation != one.record.generation:
             return []
-        owner, app = one.record.owner, self._view.app(latest.app)
+        owner = one.record.owner
+        app = self._view.app(latest.app)
         is_run = app is None or _is_enabled(latest, app)
         reason = (
             "this branch runs it now"

@@ -176,7 +176,8 @@ class Node:
         self._exchange.merges.expire(now)
         if self.joined:
             self._actions += self._syncs.on_tick(now)
-        merging, others = bool(self._exchange.merges), bool(self.cluster.members.present())
+        merging = bool(self._exchange.merges)
+        others = bool(self.cluster.members.present())
         expected = self._expected() if self.cluster.fence.is_stale else ()
         if self.cluster.fence.comes_down(now, merging=merging, others=others, expected=expected):
             reason = "this branch knows which instances it owns, and supervises them"
@@ -381,7 +382,8 @@ class Node:
 
         The messages are sent three times, because no branch can sync with this one afterwards.
         """
-        self._me.state, self._me.has_stopped_workers = BranchState.LEFT, has_stopped_workers
+        self._me.state = BranchState.LEFT
+        self._me.has_stopped_workers = has_stopped_workers
         self._peers.identity.announce_change()
         last: list[NodeAction] = []
         while self._outbox.waits:

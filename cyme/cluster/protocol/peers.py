@@ -301,16 +301,19 @@ class PeerTracker:
 
     def heard(self, now: float, link: Link | None, message: Message) -> None:
         """Record that a message's sender is alive, and ping it if it is unknown or absent."""
-        branch, boot = message.sender.branch, message.sender.boot
+        branch = message.sender.branch
+        boot = message.sender.boot
         if self._members.heard(now, branch, boot):
             self._detector.heard(now, branch)
         if link is None or isinstance(message, Pong):
             return
         member = self._members.get(branch)
         if member is None or member.statement.boot < boot:
-            about, asks = None, not isinstance(message, Hello | Welcome)
+            about = None
+            asks = not isinstance(message, Hello | Welcome)
         else:
-            about, asks = member.statement, member.statement.boot == boot and not member.present
+            about = member.statement
+            asks = member.statement.boot == boot and not member.present
         if asks and self._pings.may_confront(now, branch):
             self._actions.append(SendBack(link, self._pings.ping(now, branch, about)))
 
@@ -324,7 +327,8 @@ class PeerTracker:
             case Ping() if message.target == self._me.id:
                 if message.about is not None and message.about.branch == self._me.id:
                     self.identity.take(now, message.about, link)
-                pong, is_stale = self._pings.pong(message.number), self._cluster.fence.is_stale
+                pong = self._pings.pong(message.number)
+                is_stale = self._cluster.fence.is_stale
                 self._actions.append(SendBack(link, replace(pong, is_stale=is_stale)))
             case PingRequest():
                 self._on_ping_request(now, link, message)

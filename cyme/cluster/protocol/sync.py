@@ -132,7 +132,8 @@ class Sync:
         table = self._table
         mine = table.digests() + table.newer_digests() + table.release_digests()
         theirs = message.digests + message.newer_digests + message.release_digests
-        mine, theirs = mine + table.extra_digests(), theirs + message.extra_digests
+        mine = mine + table.extra_digests()
+        theirs = theirs + message.extra_digests
         differing = [
             bucket
             for bucket, (one, other) in enumerate(zip(mine, theirs, strict=False))
@@ -195,7 +196,9 @@ class Sync:
                 or size + more > SUMMARIES_BYTES_MAX
             ):
                 yield batch, summaries
-                batch, summaries, size = [], [], 0
+                batch = []
+                summaries = []
+                size = 0
             batch.append(bucket)
             summaries += bucket_summaries
             size += more
@@ -297,7 +300,8 @@ def _parts(
             continue
         if part and (len(part) == count_max or size + more > bytes_max):
             yield part
-            part, size = [], 0
+            part = []
+            size = 0
         part.append(thing)
         size += more
     if part:

@@ -252,13 +252,15 @@ class Takeovers:
         return [Examine(record)]
 
     def _take_over(self, now: float, takeover: _Takeover) -> list[NodeAction]:
-        record, me = takeover.record, self._view.me
+        record = takeover.record
+        me = self._view.me
         room = self._view.profile.instances_max > self._view.owned(me)
         gone = self._grace_s(record) is not None
         if not room or not gone or not self._may_take_over(now):
             del self._takeovers[record.name]
             return []
-        takeover.writing, takeover.deadline = True, now + self._policy.write_s
+        takeover.writing = True
+        takeover.deadline = now + self._policy.write_s
         home = me if self._is_forgotten(now, record.home) else record.home
         return [Write(replace(record, owner=me, home=home, epoch=record.epoch + 1))]
 

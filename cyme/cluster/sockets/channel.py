@@ -244,7 +244,8 @@ class SocketChannel:
                 if self.closed:  # closed while the reader yielded
                     return None
                 raise
-            count, size = count + 1, size + len(frame)
+            count = count + 1
+            size = size + len(frame)
             more = bool(self._option(zmq.RCVMORE))
             if count <= self._frames_max and size <= _RECEIVED_BYTES_MAX:
                 frames.append(frame)

@@ -86,7 +86,8 @@ class Signature:
 
     def endpoint(self, datagram: bytes) -> str | None:
         """Return the endpoint in a beacon; None if the beacon is invalid or wrongly signed."""
-        payload, code = datagram[:-_CODE_BYTES], datagram[-_CODE_BYTES:]
+        payload = datagram[:-_CODE_BYTES]
+        code = datagram[-_CODE_BYTES:]
         if len(payload) < _HEAD_BYTES or not hmac.compare_digest(code, self._code(payload)):
             return None
         address = payload[_HEAD_BYTES:]

@@ -159,7 +159,8 @@ class ZmqLinks:
             self._beacon.stop()
             self._beacon = None
         if self._bound is not None:
-            bound, self._bound = self._bound, None
+            bound = self._bound
+            self._bound = None
             bound.stop(timeout_s)
 
     def change_secret(self, secret: bytes) -> None:
@@ -169,7 +170,8 @@ class ZmqLinks:
             AddressUnavailable: Another program has taken a port meanwhile.
         """
         assert self._bound is not None, "it is started"
-        ports, deadline = self._bound.ports, time.monotonic() + REBIND_TIMEOUT_S
+        ports = self._bound.ports
+        deadline = time.monotonic() + REBIND_TIMEOUT_S
         self.stop(_SWITCH_LINGER_S)
         self._keys = Keys.derived(secret, self._cluster)
         while True:

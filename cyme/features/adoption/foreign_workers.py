@@ -71,7 +71,8 @@ class LocalForeignWorkers:
 
 
 def _worker(process: Process, hostname: str) -> ForeignWorker | None:
-    pid, words = process.pid, _words(process.pid)
+    pid = process.pid
+    words = _words(process.pid)
     title = _TITLE.match(" ".join(words))
     program, arguments = ("", title[2].split()) if title else celery_words(words) or ("", [])
     own = () if arguments and not title else _own_command(pid, words, arguments)
@@ -93,11 +94,13 @@ def _worker(process: Process, hostname: str) -> ForeignWorker | None:
     program = words[0] if own and not title else program
     if command.action != WORKER:
         return None
-    pids, user = status.get("NSpid", [str(pid)]), int(status["Uid"][0])
+    pids = status.get("NSpid", [str(pid)])
+    user = int(status["Uid"][0])
     is_in_container = len(pids) > 1 or _has_other_root(pid)
     difference = ""
     if is_in_container:
-        difference, hostname = "It runs in a container", (env or {}).get("HOSTNAME", hostname)
+        difference = "It runs in a container"
+        hostname = (env or {}).get("HOSTNAME", hostname)
     may_be_signalled = os.geteuid() in {0, user}
     if user != os.geteuid() and not (is_in_container and may_be_signalled):
         difference = f"It runs as {_user(user)}, and the branch as {_user(os.geteuid())}"

@@ -177,7 +177,8 @@ class Twins(UseCases):
         self, worker: ForeignWorker, application: Application, slots: int | None
     ) -> Mapping[str, int]:
         """Return the limits that the twin needs, because Cyme's default is not Celery's."""
-        given, machine = worker.command.parameters, self._machine
+        given = worker.command.parameters
+        machine = self._machine
         pool = pool_named(given.get("pool") or application.pool)
         if "max_concurrency" in given or application.autoscale or pool.name == "solo":
             return {}
@@ -197,7 +198,8 @@ class Twins(UseCases):
             raise Conflict(f"There is an instance {wish.name!r} already. Choose another name.")
         short = usable_name(worker.node.partition("@")[0])
         name = wish.name or free_name(instance_name(short, app), taken)
-        command, env = worker.command, dict(own_spec.env or ())
+        command = worker.command
+        env = dict(own_spec.env or ())
         shown = {**{each: getattr(own_spec, each) for each in _CODE}, **given}
         beat = arguments_of({**command.options, **command.beat_options})
         return Adoption(

@@ -129,7 +129,8 @@ class Adoptions(UseCases):
         )
 
     def _seen(self, caller: Caller) -> Sequence[Candidate]:
-        branches, call = self._peers.present(), self.candidates_here
+        branches = self._peers.present()
+        call = self.candidates_here
         candidates_by_branch = self._peers.ask_all(
             branches, call, caller=caller, timeout_s=ADOPTIONS_TIMEOUT_S
         )
@@ -244,7 +245,8 @@ class Adoptions(UseCases):
                     logger.warning("the adoption of %s is held up: %s", adoption.node, exc)
 
     def _step(self, before: Adoption, workers: Sequence[ForeignWorker]) -> None:
-        now, twin = self._clock.wall(), self._twin(before)
+        now = self._clock.wall()
+        twin = self._twin(before)
         is_alive = self._foreign_workers.is_alive(before.process)
         # To roll back, a user stops or deletes the twin and starts the old worker on purpose.
         is_off = twin is None or not self._find.effective(twin).is_enabled
@@ -308,7 +310,8 @@ class Adoptions(UseCases):
     def _restart_if_exclusive(self, twin: Instance) -> None:
         """Run a worker command again, because the old worker had its port, lock or file."""
         app = self._find.app(twin.app)
-        spec, application = explicit_spec(twin, app), self._find_application(twin, app)
+        spec = explicit_spec(twin, app)
+        application = self._find_application(twin, app)
         if spec.worker_command is not None and restart_strategy(spec, application).is_exclusive:
             self._instances.restart(twin.name, twin.app, caller=ADOPTING, timeout_s=WRITE_TIMEOUT_S)
 

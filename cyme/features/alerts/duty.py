@@ -82,7 +82,8 @@ class AlertMonitor(PeriodicTask):
         event_filter = EventFilter(kinds=("alert.*",), branches=(self._me,))
         open_alerts: dict[object, Alert] = {}
         for event in self._journal.find(event_filter, ALERTS_MAX):
-            kind, alert_id = event.data.get("alert"), str(event.data.get("id"))
+            kind = event.data.get("alert")
+            alert_id = str(event.data.get("id"))
             if event.kind == f"alert.{AlertState.RESOLVED}":
                 open_alerts.pop(alert_id, None)
             elif kind in tuple(AlertKind):  # a later version may have more kinds

@@ -148,7 +148,9 @@ class OwnFindings:
         return key.kind is not AlertKind.BRANCH_FAILED or self._is_reporter_of(key.subject)
 
     def _can_check(self, key: AlertKey) -> bool:
-        kind, subject, app = key.kind, key.subject, self._records.app(key.app or "")
+        kind = key.kind
+        subject = key.subject
+        app = self._records.app(key.app or "")
         if app is None:
             return subject not in self._brokers or self._brokers[subject][1].up is not None
         if kind in OF_INSTANCES and self._records.instance(subject):
@@ -181,7 +183,8 @@ class OwnFindings:
 
     def _of_instances(self) -> Iterator[Finding]:
         for instance in self._records.instances_owned():
-            name, app = instance.name, instance.app
+            name = instance.name
+            app = instance.app
             status = self._sources.status_of(name)
             if status.state in {InstanceState.DISABLED, InstanceState.UNRESPONSIVE}:
                 since = status.since or None
@@ -211,7 +214,8 @@ class OwnFindings:
         )
 
     def _of_branches(self, of_parts: tuple[Finding, ...]) -> Iterator[Finding]:
-        now, branches = self._sources.clock.wall(), tuple(self._sources.peers.infos())
+        now = self._sources.clock.wall()
+        branches = tuple(self._sources.peers.infos())
         stranded = (
             it for each in branches if each.is_gone for it in self._records.instances_owned(each.id)
         )
@@ -249,7 +253,8 @@ class OwnFindings:
                 yield observed(Cause.QUEUE_DEEP, row.name, reason, row.app)
 
     def _of_brokers(self) -> Iterator[Finding]:
-        now, wall = self._sources.clock.monotonic(), self._sources.clock.wall()
+        now = self._sources.clock.monotonic()
+        wall = self._sources.clock.wall()
         for url, (broker, view) in self._brokers.items():
             if view.up is False and self._sources.leads(broker):
                 reason = view.reason or "it does not answer"

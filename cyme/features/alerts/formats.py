@@ -98,7 +98,8 @@ def _quoted(text: str, form: str, chars_max: int) -> str:
     """Return a text as one line without markup. It is cut before a word is escaped."""
     line = ""
     for whole in "".join(each if each.isprintable() else " " for each in text).split():
-        word, room = whole[:chars_max], chars_max - len(line)
+        word = whole[:chars_max]
+        room = chars_max - len(line)
         while word and len(shown := _word(word, form, is_first=not line)) > room:
             word = word[: len(word) * 3 // 4]
         line += f"{shown} " if word else ""

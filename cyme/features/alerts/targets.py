@@ -160,9 +160,13 @@ class AlertTargets(PeriodicTask):
             with gevent.Timeout(TEST_S, NotTaken(f"no answer within {TEST_S:g} s")):
                 answer = route.sender.post(route.body_of(alert), delivery=f"{alert['id']}-test")
         except NotTaken as exc:
-            ok, status, text = False, None, str(exc)
+            ok = False
+            status = None
+            text = str(exc)
         else:
-            ok, status, text = answer.is_accepted, answer.status, answer.text
+            ok = answer.is_accepted
+            status = answer.status
+            text = answer.text
         return TargetAnswer(
             name=name, ok=ok, status=status, text=text, took_s=time.monotonic() - began
         )
@@ -227,7 +231,8 @@ class AlertTargets(PeriodicTask):
         targets_by_name = {
             each.name: each for each in (*self._shared.items, *self._fixed) if each.url
         }
-        before, routes = self._routes, {}
+        before = self._routes
+        routes = {}
         for name, target in targets_by_name.items():
             old = before.get(name)
             if old is not None and old.target == target:

@@ -114,7 +114,8 @@ class Audit(UseCases):
     def write(self) -> None:
         for since, until in self._failures.last_seconds(self._clock.wall()):
             self.note(gap(since, until, secrets.token_hex(4)))
-        entries, now = list(self._unwritten.entries.values()), self._clock.monotonic()
+        entries = list(self._unwritten.entries.values())
+        now = self._clock.monotonic()
         if now - self._checked_at > AUDIT_CHECK_PERIOD_S and self._file.path.exists():
             self._checked_at = now
         elif not entries:
@@ -136,7 +137,8 @@ class Audit(UseCases):
     def share(self) -> None:
         if not self._changes:
             return
-        here, sent = self._peers.here, dict[BranchId, tuple[int, int]]()
+        here = self._peers.here
+        sent = dict[BranchId, tuple[int, int]]()
         able = (each for each in self._peers.infos() if each.is_alive and each.keeps_audit)
         for info in sorted(able, key=lambda each: (each.id <= here, each.id)):
             if info.id == here or len(sent) == FOLLOWERS:
@@ -172,7 +174,8 @@ class Audit(UseCases):
 
     @remote(writes=False)
     def keep_audit_here(self, file: str, after: int, last: int, packed: bytes) -> int:
-        entries, now = entries_in(packed), self._clock.wall()
+        entries = entries_in(packed)
+        now = self._clock.wall()
         reached = self._on_disk(partial(self._file.receive, file, after, last, entries, now))
         if entries:
             self._note_change()

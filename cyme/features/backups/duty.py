@@ -130,7 +130,8 @@ class RestoreCheck(PeriodicTask):
         for_all(self._unknown(), self._load, timeout_s=LOAD_WAIT_S)
         is_all_known = not self._unknown()
         in_use = {self._broker_of(*each) for each in self._users() if self._is_known(*each)}
-        due, self._asked = (in_use | self._asked) - self._cleared, set()
+        due = (in_use | self._asked) - self._cleared
+        self._asked = set()
         obstacle = self._look_at(due)
         if is_all_known and due <= self._cleared:
             self.path.unlink(missing_ok=True)
@@ -179,7 +180,8 @@ class RestoreCheck(PeriodicTask):
 
     def _load(self, user: _User) -> None:
         """Load an application, which may name a broker. A takeover would do so only later."""
-        applications, spec = self.applications, wanted_spec(self.records, *user)
+        applications = self.applications
+        spec = wanted_spec(self.records, *user)
         source = applications.source(spec)
         is_futile = applications.builds.is_pending(source) or applications.has_failed(source)
         if not is_futile and not self.machine.lacks(spec.python, spec.workdir):

@@ -50,7 +50,8 @@ class Backups(UseCases):
             raise NotSupported("Only a running branch makes a backup.")
         self._check_unfenced()
         # No other greenlet runs here, so the records and their code belong to one moment.
-        own, archives = self._own_members(list(self._records.records())), self._archives()
+        own = self._own_members(list(self._records.records()))
+        archives = self._archives()
         description = self._description(with_history=with_history)
         warnings: list[str] = []
         parts = [own, self._code(archives, warnings), self._audit_pages()]
@@ -61,7 +62,8 @@ class Backups(UseCases):
     def _packed(
         self, description: Mapping[str, object], members: Iterable[Member], warnings: list[str]
     ) -> Iterator[bytes]:
-        packer, error = Packer(self._clock.wall(), in_thread), None
+        packer = Packer(self._clock.wall(), in_thread)
+        error = None
         yield from packer.first(description)
         try:
             for member in members:
@@ -76,7 +78,8 @@ class Backups(UseCases):
             fingerprint = self._joining.credentials().fingerprint
             addresses = self._joining.addresses()
         except CymeError:  # the branch serves no TLS
-            fingerprint, addresses = "", []
+            fingerprint = ""
+            addresses = []
         count = partial(self._records.count, deleted=False)
         return {
             "version": __version__,

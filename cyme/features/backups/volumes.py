@@ -59,7 +59,8 @@ class VolumeReader(UseCases):
             yield Member(FILES + copy_name(key), size, self._pieces(branch, handle, size))
 
     def _pieces(self, branch: BranchId, handle: str, size: int) -> Iterator[bytes]:
-        ask, timeout_s = self._peers.ask, VOLUME_PIECE_TIMEOUT_S
+        ask = self._peers.ask
+        timeout_s = VOLUME_PIECE_TIMEOUT_S
         for at in range(0, size, PIECE_BYTES):
             yield ask(branch, self.volume_piece_here, handle=handle, offset=at, timeout_s=timeout_s)
         ask(branch, self.close_volume_here, handle=handle, timeout_s=timeout_s)
@@ -70,7 +71,9 @@ class VolumeReader(UseCases):
         while len(self._snapshots) >= SNAPSHOTS_MAX:  # those of interrupted backups
             self.close_volume_here(next(iter(self._snapshots)))
         self._telemetry.history.write(whole=True)
-        file, handle, used = self._telemetry.copies.snapshot(key), secrets.token_hex(8), Signalled()
+        file = self._telemetry.copies.snapshot(key)
+        handle = secrets.token_hex(8)
+        used = Signalled()
         self._snapshots[handle] = file, used
         self._closers.spawn(self._close_when_idle, handle, file, used)
         return handle, file.seek(0, io.SEEK_END)

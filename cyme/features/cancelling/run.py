@@ -169,7 +169,8 @@ class CancelRun(UseCases):
 
     def _failed_and_returning(self) -> list[TaskSighting]:
         """Return the matching tasks that have failed, and wait for the broker to repeat them."""
-        uuid, task_filter = self._request.uuid, self._request.wanted
+        uuid = self._request.uuid
+        task_filter = self._request.wanted
         if task_filter.states is not None and TaskState.RETRY not in task_filter.states:
             return []
         rejected = {
@@ -192,7 +193,8 @@ class CancelRun(UseCases):
 
     def _find_workers(self, with_matches: Container[str]) -> None:
         """Find the workers to ask: those on the queues, and those whose events match."""
-        plan, apps = self._plan, self._request.wanted.apps
+        plan = self._plan
+        apps = self._request.wanted.apps
         for node, instance in plan.instances.items():
             if self._statuses.of(instance).status.state not in ASKABLE:
                 continue
@@ -410,7 +412,8 @@ class CancelRun(UseCases):
         """Return the most messages that a worker reserves; infinite if no limit is known."""
         if node not in self._plan.instances:
             return math.inf
-        instance, records = self._plan.instances[node], self._records
+        instance = self._plan.instances[node]
+        records = self._records
         application = self._find_application(instance, records.app(instance.app))
         multiplier = application.prefetch_multiplier if application is not None else None
         if multiplier == 0:

@@ -134,7 +134,9 @@ class CancelSearch:
             self.matches[task.uuid] = Match(task, node)
 
     def _is_chosen(self, task: OpenTask, node: str, state: str) -> bool:
-        uuid, group, apps = self.request.uuid, self.request.wanted.group, self.request.wanted.apps
+        uuid = self.request.uuid
+        group = self.request.wanted.group
+        apps = self.request.wanted.apps
         if uuid is not None:
             return uuid == task.uuid or uuid in task.groups
         if not (node or task.queue or self._apps_of(task, node)):

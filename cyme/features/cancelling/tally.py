@@ -25,7 +25,9 @@ def tally(
     reports = []
     # A task counts as running until a worker that listed it reports another outcome.
     running = {uuid: each.node for uuid, each in matches.items() if each.task.runs}
-    terminated, ended, out_of_reach = set[str](), set[str](), set[str]()
+    terminated = set[str]()
+    ended = set[str]()
+    out_of_reach = set[str]()
     for node, outcome in outcomes.items():
         for task in holdings[node].tasks:
             running.pop(task.uuid, None)

@@ -114,7 +114,8 @@ class TaskCancelling(UseCases):
         self, app: str, uuid: str, terminate: bool, caller: Caller, timeout_s: float
     ) -> Cancelled:
         """Cancel a group or a task only where it is found, because the id may be another app's."""
-        deadline, of_app = self._deadlines.after(timeout_s), TaskFilter(apps=(app,))
+        deadline = self._deadlines.after(timeout_s)
+        of_app = TaskFilter(apps=(app,))
 
         def cancel(wanted: TaskFilter) -> Cancelled:
             request = CancelRequest(wanted=replace(wanted, limit=SELECTED_MAX), terminate=terminate)
@@ -295,7 +296,8 @@ class TaskCancelling(UseCases):
 
     def _keep(self, uuids: Sequence[str], caller: Caller) -> Cancelled:
         """Store ids on all branches, this one first, so that others can fetch them later."""
-        now, others = self._clock.wall(), self._peers.others()
+        now = self._clock.wall()
+        others = self._peers.others()
         self._cancelled.add(dict.fromkeys(uuids, now), renews=True)
         missing: set[str] = set()
         for some in _in_calls(uuids):
@@ -355,7 +357,8 @@ class TaskCancelling(UseCases):
         if not others:
             return
         branch = random.choice(others)  # noqa: S311 - spreads load, not for security
-        digest, after = self._cancelled.digest, (0.0, "")
+        digest = self._cancelled.digest
+        after = (0.0, "")
         learnt: list[str] = []
         try:
             while page := self._peers.ask(

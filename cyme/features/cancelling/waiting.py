@@ -58,7 +58,8 @@ class WaitingTasks:
 
     def includes(self, queue: str) -> bool:
         """Return whether a queue can contain a matching task."""
-        task_filter, apps = self.request.wanted, self.plan.queues.get(queue)
+        task_filter = self.request.wanted
+        apps = self.plan.queues.get(queue)
         if task_filter.queues is not None and queue not in task_filter.queues:
             return False
         if apps is None:  # no app of the cluster uses it, so it counts only if it is named

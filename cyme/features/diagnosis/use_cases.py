@@ -273,7 +273,8 @@ class Diagnoses(UseCases):
         diagnosis = self._ask(asked, self._deadlines.left_s(deadline))
         if not runs:
             return replace(diagnosis, state=f"{name} has not run yet. {diagnosis.state}".strip())
-        [run], now = runs, self._clock.wall()
+        [run] = runs
+        now = self._clock.wall()
         if run.task is not None and (text := over(run.task, now)):
             return replace(diagnosis, state=f"Its last run is done: {text}")
         ago = duration(now - run.due)
@@ -437,7 +438,8 @@ class Diagnoses(UseCases):
         for key, questions in by_key.items():
             if key in answers:
                 continue
-            url, error = questions[0].broker.masked_url, answers.errors.get(key)
+            url = questions[0].broker.masked_url
+            error = answers.errors.get(key)
             why = " (no answer in time)" if error is None else f": {error.detail}"
             gaps.append(f"the state of {url}{why}")
         rest = Diagnosis(unknown=tuple(gaps), is_whole=not gaps)

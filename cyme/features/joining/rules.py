@@ -57,7 +57,8 @@ def api_address(info: BranchInfo) -> str | None:
     url = urlsplit(info.url or "")
     if url.scheme != "https" or url.hostname is None or info.port is None:
         return None
-    host, advertised = url.hostname, urlsplit(info.address or "").hostname
+    host = url.hostname
+    advertised = urlsplit(info.address or "").hostname
     # The URL of a wildcard address has the machine's name, which others often cannot resolve.
     if not is_address(host) and advertised is not None and not _is_loopback(advertised):
         host = advertised

@@ -154,7 +154,8 @@ class Joining(UseCases):
         self, name: str, role: Role, *, life_s: float, app: str | None = None, caller: Caller
     ) -> Invitation:
         require(caller, Role.ADMIN, "invite people")
-        fingerprint, addresses = self.credentials().fingerprint, self._named()
+        fingerprint = self.credentials().fingerprint
+        addresses = self._named()
         made = self._tokens.issue(name, role, Purpose.LOGIN, life_s=life_s, app=app, caller=caller)
         return Invitation(Guest.PERSON, tuple(addresses), fingerprint, made.token)
 
@@ -200,7 +201,8 @@ class Joining(UseCases):
 
     def admit(self, secret: str, applicant: Applicant) -> tuple[Credentials, Caller]:
         """Return the cluster's secret to a machine that this branch reaches, and its token."""
-        credentials, token = self.credentials(), self._checked(secret)
+        credentials = self.credentials()
+        token = self._checked(secret)
         result = {self._peers.here: self.call_back_here(applicant)}
         if fault := port_fault(applicant.host, result):
             raise Conflict(fault)

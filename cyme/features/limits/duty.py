@@ -55,7 +55,8 @@ class LimitFiles(PeriodicTask):
         self.wake()
 
     def _write_outdated(self) -> None:
-        apps, self._outdated = self._outdated, set()
+        apps = self._outdated
+        self._outdated = set()
         self._outdated.update([app for app in apps if not self._write(app)])
 
     def _write(self, app: str) -> bool:

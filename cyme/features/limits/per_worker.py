@@ -164,9 +164,11 @@ class TaskLimits(UseCases):
         workers_max: int | None = None,
     ) -> Iterator[object]:
         """Yield what workers answer on the brokers whose events this branch reads."""
-        nodes, answer_s = self._nodes(app), min(LIMIT_REPLY_TIMEOUT_S, timeout_s)
+        nodes = self._nodes(app)
+        answer_s = min(LIMIT_REPLY_TIMEOUT_S, timeout_s)
         for broker in self._leaders.asked_about(nodes):
-            ask, asked = self._brokers.control(broker).ask, nodes[broker][:workers_max]
+            ask = self._brokers.control(broker).ask
+            asked = nodes[broker][:workers_max]
             yield from ask(asked, command, arguments, timeout_s=answer_s).values()
 
     def _nodes(self, app: str) -> Mapping[Broker, Sequence[str]]:

@@ -123,7 +123,8 @@ class AppLimits(UseCases):
         deadline = self._deadlines.after(timeout_s)
         self._check_broker(app, self.proposal(app, task, changes), timeout_s)
         with self._writes.holding(KIND, app, task, deadline):
-            record, before = self._find.app(app), self._policy(app, task)
+            record = self._find.app(app)
+            before = self._policy(app, task)
             check_match(KIND, before, if_match)
             limit = self.proposal(app, task, changes)
             if before is not None and value_of(before, TaskLimit) == limit:
@@ -172,10 +173,8 @@ class AppLimits(UseCases):
 
     def _check_broker(self, app: str, limit: TaskLimit, timeout_s: float) -> None:
         """Raise if the broker would refuse the limit. A broker that is away is no obstacle."""
-        broker, timeout_s = (
-            self._find.broker_of(self._find.app(app)),
-            min(PERMISSION_CHECK_TIMEOUT_S, timeout_s / 2),
-        )
+        broker = self._find.broker_of(self._find.app(app))
+        timeout_s = min(PERMISSION_CHECK_TIMEOUT_S, timeout_s / 2)
         if not broker.kind.has_limits:
             raise broker.kind.refusal("Limits")
         try:
@@ -273,14 +272,17 @@ class AppLimits(UseCases):
 
     @remote(writes=False)
     def limit_usage_here(self, app: str, *, timeout_s: float) -> tuple[LimitUsage, ...]:
-        reader, limits = self._limit_reader, self.all(app, removed=True)
+        reader = self._limit_reader
+        limits = self.all(app, removed=True)
         self._read = {name: each for name, each in self._read.items() if self._records.app(name)}
-        policies, last = list(self._records.policies_of(app, KIND)), self._read.get(app)
+        policies = list(self._records.policies_of(app, KIND))
+        last = self._read.get(app)
         if last is not None and last.policies != policies:
             last = None
         if last is not None and last.is_fresh(self._clock.monotonic()):
             return last.usages
-        broker, began = self._find.broker_of(self._find.app(app)), self._clock.monotonic()
+        broker = self._find.broker_of(self._find.app(app))
+        began = self._clock.monotonic()
         read = zip(limits, reader.usage(broker, app, limits, timeout_s=timeout_s), strict=True)
         usages = tuple(usage for limit, usage in read if usage.waiting or limit.has_effect)
         now = self._clock.monotonic()

@@ -163,7 +163,8 @@ class Logs(UseCases):
 
     def of_task(self, name: str, uuid: str) -> Sequence[str]:
         """Return the records that an instance's worker has noted for a task, the oldest first."""
-        owner, call = self._find.instance(name).owner, self.task_log_here
+        owner = self._find.instance(name).owner
+        call = self.task_log_here
         try:
             return self._peers.ask(owner, call, name=name, uuid=uuid, timeout_s=PIECE_TIMEOUT_S)
         except NotSupported:  # the workers of an earlier Cyme note nothing
@@ -196,10 +197,12 @@ class LogReading:
         follow: bool,
     ) -> None:
         self._records = context.records
-        self._peers, self._logs = context.peers, logs
+        self._peers = context.peers
+        self._logs = logs
         self._name = name
         self._opened_at = context.clock.wall()
-        self._lines, self._since = lines, since
+        self._lines = lines
+        self._since = since
         self._follow = follow
         self._branch = BranchId("")
         self._first: LogPiece | None = None
@@ -221,7 +224,8 @@ class LogReading:
 
     def chunk(self, cursor: LogCursor | None) -> LogChunk:
         """Read one chunk, in place of ``begin`` and iterating."""
-        read_at, text = self._opened_at, b""
+        read_at = self._opened_at
+        text = b""
         if cursor is not None:
             self._branch = BranchId(cursor.branch)
             self._positions[self._branch] = cursor.position
@@ -324,8 +328,10 @@ class LogReading:
             if piece.left_bytes > rest_bytes_max:
                 yield _note(f"the last lines on branch {self._branch} are left out")
         yield _note(f"{self._name} runs on branch {owner} now")
-        self._branch, self._silent = owner, False
-        self._lines, self._since = None, self._opened_at
+        self._branch = owner
+        self._silent = False
+        self._lines = None
+        self._since = self._opened_at
 
     def _silence_notice(self) -> Iterator[bytes]:
         if self._silent:

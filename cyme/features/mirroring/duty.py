@@ -147,7 +147,8 @@ class Mirroring(UseCases):
         """
         if not _can_store(broker):
             return 0
-        mirror, announced = self._mirrors.setdefault(broker, _Mirror()), self._announced(broker)
+        mirror = self._mirrors.setdefault(broker, _Mirror())
+        announced = self._announced(broker)
         apps = self._apps_by_broker().get(broker, [])
         changed = self._changed.intersection(apps)
         self._changed -= changed
@@ -167,7 +168,8 @@ class Mirroring(UseCases):
                         self._merge_pauses(store, mirror, app, takes_over=takes_over)
                 if mirror.has_attached:
                     self._merge_ids(store, mirror, takes_over=self._workers.is_watched(broker))
-            mirror.inputs, mirror.merged_at = inputs, self._clock.monotonic()
+            mirror.inputs = inputs
+            mirror.merged_at = self._clock.monotonic()
         except CymeError as exc:
             if isinstance(exc, BrokerRefused | NotSupported):
                 mirror.has_attached = bool(mirror.has_attached)
@@ -242,9 +244,11 @@ class Mirroring(UseCases):
     def _merge_limits(
         self, store: RuleStore, mirror: _Mirror, app: str, *, takes_over: bool
     ) -> None:
-        document, own = limits_document(app), entries_of(self._records.policies_of(app, KIND))
+        document = limits_document(app)
+        own = entries_of(self._records.policies_of(app, KIND))
         takes_over &= self._can_write()
-        state, now = (store.version(document), own, takes_over), self._clock.monotonic()
+        state = (store.version(document), own, takes_over)
+        now = self._clock.monotonic()
         if mirror.is_current(document, state, now):
             return
         snapshots = store.read(document)
@@ -261,7 +265,8 @@ class Mirroring(UseCases):
 
     def _take_over(self, app: str, task: str, entry: Mapping[str, Any]) -> None:
         """Record a stored limit with the time of its change, so that it is no new change."""
-        limit, name = task_limit_of(task, entry), policy_name(KIND, task)
+        limit = task_limit_of(task, entry)
+        name = policy_name(KIND, task)
         declaration = declaration_of(entry)
         deadline = self._deadlines.after(MIRROR_TIMEOUT_S)
         with self._writes.holding(KIND, app, task, deadline):
@@ -281,9 +286,11 @@ class Mirroring(UseCases):
             self._writes.record(kind, _CALLER, action, app=app, task=task)
         if str(earlier) == str(limit):
             return  # its numbers are the same
-        kind, action = "limit.changed" if before else "limit.created", f"{task} limited to {limit}"
+        kind = "limit.changed" if before else "limit.created"
+        action = f"{task} limited to {limit}"
         if limit.is_removed:
-            kind, action = "limit.deleted", f"the limit of {task} deleted"
+            kind = "limit.deleted"
+            action = f"the limit of {task} deleted"
         self._writes.record(kind, _CALLER, action, app=app, task=task)
 
     # --- pauses ----------------------------------------------------------------------------------
@@ -319,11 +326,14 @@ class Mirroring(UseCases):
     # --- cancelled ids ---------------------------------------------------------------------------
 
     def _merge_ids(self, store: RuleStore, mirror: _Mirror, *, takes_over: bool) -> None:
-        version, moments = store.version(CANCELLED_DOCUMENT), self._cancelled.moments
-        state, now = (version, moments), self._clock.monotonic()
+        version = store.version(CANCELLED_DOCUMENT)
+        moments = self._cancelled.moments
+        state = (version, moments)
+        now = self._clock.monotonic()
         if mirror.is_current(CANCELLED_DOCUMENT, state, now):
             return
-        snapshots, wall = store.read(CANCELLED_DOCUMENT), self._clock.wall()
+        snapshots = store.read(CANCELLED_DOCUMENT)
+        wall = self._clock.wall()
         valid = range(*map(milliseconds, (wall - CANCELLED_RETENTION_S, wall + CANCEL_AHEAD_S_MAX)))
         own = {each: milliseconds(at) for each, at in moments.items()}
         stored = in_thread(lambda: _within(valid, merged_ids(unpacked(snapshots))))

@@ -103,7 +103,8 @@ class PerformanceReports(UseCases):
         Raises:
             NotFound: No task of that name has ended within the week.
         """
-        now, missing = self._clock.wall(), set[BranchId]()
+        now = self._clock.wall()
+        missing = set[BranchId]()
         week = Selection(since=spans.kept_since(now), name=name)
         in_week = self._totals(week, missing)
         apps = [key.app for key in sorted(in_week, key=lambda key: -in_week[key].run_s.total)]

@@ -141,7 +141,8 @@ class Plans(UseCases):
         return plan
 
     def _plan(self, request: PlanRequest) -> DeployPlan:
-        app, plan = request.app, DeployPlan(state=StepState.DONE, branch=self._peers.here)
+        app = request.app
+        plan = DeployPlan(state=StepState.DONE, branch=self._peers.here)
         if app.spec.bundle and (build := self._builder.build_ahead(app)).state != StepState.DONE:
             return replace(_failed(plan, app, "build", build.detail), log=build.log)
         spec = homes.localized(app.spec, self._records.branch_dir)
@@ -175,7 +176,8 @@ class Plans(UseCases):
     def _with_application(
         self, plan: DeployPlan, request: PlanRequest, application: Application, broker: Broker
     ) -> DeployPlan:
-        app, declared = request.app, tuple(each.name for each in application.queues)
+        app = request.app
+        declared = tuple(each.name for each in application.queues)
         queues = frozenset({*request.queues, *(declared if "*" in request.queues else ())})
         unknown = self._others.learn(app.name)
         shared = self._others.sharing(QueueUse(app.name, broker, queues))
@@ -211,7 +213,9 @@ class Plans(UseCases):
     def _with_periodic(
         self, plan: DeployPlan, spec: WorkerSpec, application: Application
     ) -> DeployPlan:
-        source, entries, origin = self._known.source(spec), application.beat_entries, "application"
+        source = self._known.source(spec)
+        entries = application.beat_entries
+        origin = "application"
         assert source is not None
         try:
             beat = self._gateway.beat_schedule(
@@ -224,7 +228,8 @@ class Plans(UseCases):
             notes = [f"Cyme can send no periodic task: {beat.refusal}."] if beat.refusal else []
             plan = replace(plan, needs_beat=bool(beat.refusal))
             if not beat.refusal:
-                entries, origin = tuple((it.name, it.why) for it in beat.entries or ()), beat.source
+                entries = tuple((it.name, it.why) for it in beat.entries or ())
+                origin = beat.source
         some = (entries or ())[:PERIODIC_MAX]
         notes += [f"Cyme cannot send {name}: {why}" for name, why in some if why]
         return replace(

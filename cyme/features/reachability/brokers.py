@@ -69,7 +69,8 @@ class BrokerContacts(UseCases):
 
     def check(self) -> None:
         """Check the brokers that are lost, and report the cuts to the other branches."""
-        now, in_use = self._clock.monotonic(), self._collecting.keys_in_use()
+        now = self._clock.monotonic()
+        in_use = self._collecting.keys_in_use()
         contacts = {
             broker: contact
             for broker, contact in self.contacts.items()

@@ -67,7 +67,8 @@ class Partitions(UseCases):
                 return f"{here} gets no heartbeats of {branch}, but its calls arrive"
             return ""
         others = self._peers.ranking(branch, lambda it: it.is_alive and it.id not in {here, branch})
-        call, info = self.reaches_branch_here, self._peers.info(branch)
+        call = self.reaches_branch_here
+        info = self._peers.info(branch)
         answers = self._peers.ask_all(
             others[:WITNESSES_MAX], call, to=branch, timeout_s=REACH_TIMEOUT_S
         )
@@ -108,14 +109,16 @@ class Partitions(UseCases):
         seem to run. A branch that hears nobody is slow to count others as failed, so it leaves its
         signs as soon as it misses them.
         """
-        infos, doubted = self._peers.infos(), self._doubted()
+        infos = self._peers.infos()
+        doubted = self._doubted()
         # Machines that died earlier must not crowd out those behind a partition.
         infos.sort(key=lambda it: (it.is_gone, -it.since))
         failed = [it for it in infos if it.state is BranchState.FAILED]
         missed = [it for it in infos if it.state in _MISSED or (it.is_alive and it.id in doubted)]
         if not missed:
             return {}
-        here, sign = self._peers.here, self._sign
+        here = self._peers.here
+        sign = self._sign
         readers = {
             reader
             for some in (missed, [it for it in missed if not it.is_gone], missed[:WITNESSES_MAX])
@@ -146,7 +149,8 @@ class Partitions(UseCases):
 
     def must_yield(self, involved: Collection[str]) -> bool:
         """Return whether the other side of a partition may go on with the work of some branches."""
-        here, infos = self._peers.here, self._peers.infos()
+        here = self._peers.here
+        infos = self._peers.infos()
         failed = {it.id for it in infos if it.state is BranchState.FAILED and it.id in involved}
         if not failed:
             return False

@@ -90,7 +90,8 @@ class ReleaseChecks(UseCases):
         self._owners.merge([app, release])
         if self._records.release(app.name) != release:
             raise Conflict(f"Release {release.number} has advanced or was replaced.")
-        facts, work = self._facts, self._work_for(app, release)
+        facts = self._facts
+        work = self._work_for(app, release)
         instances = facts.instances_here(app)
         back_s = facts.broker_back_s(release, instances)
         workers = [facts.progress(release, each.name, work.history, back_s) for each in instances]
@@ -160,7 +161,8 @@ class ReleaseChecks(UseCases):
             check, work.unloadable = self._code_checker.check(app, release)
         except Exception:  # the top of a greenlet; the release must not wait for ever
             logger.exception("checking release %d of %s failed", release.number, app.name)
-            check, work.unloadable = CodeCheck(has_ended=True, error=_UNFORESEEN), None
+            check = CodeCheck(has_ended=True, error=_UNFORESEEN)
+            work.unloadable = None
         now = self._clock.monotonic()
         work.check = replace(check, took_s=now - work.began_at)
         work.retry_at = now + work.retry_s

@@ -108,7 +108,8 @@ class ReleaseDriver(UseCases):
                     self.duty.watch(app)
 
     def _needs_driver(self, name: str) -> bool:
-        app, release = self._records.app(name), self._records.release(name)
+        app = self._records.app(name)
+        release = self._records.release(name)
         if app is None or release is None:
             return bool(self._left_behind(name))
         return releases.needs_driver(app, release) or bool(self._stand_ins.of(name))
@@ -150,7 +151,8 @@ class ReleaseDriver(UseCases):
 
     def drive(self, name: str) -> float:
         """Take the next step of an app's release if it is due; return the pause after it."""
-        app, release = self._records.app(name), self._records.release(name)
+        app = self._records.app(name)
+        release = self._records.release(name)
         if app is None or release is None:
             gone = [self._writes.tombstone(each) for each in self._left_behind(name)]
             self._writes.commit(gone, self._deadlines.after(WRITE_TIMEOUT_S))
@@ -299,7 +301,8 @@ class ReleaseDriver(UseCases):
 
     def _start_again(self, app: App, release: Release, by: str) -> None:
         """Start a release for app settings that the workers do not have yet."""
-        writer, deadline = self._release_writer, self._deadlines.after(WRITE_TIMEOUT_S)
+        writer = self._release_writer
+        deadline = self._deadlines.after(WRITE_TIMEOUT_S)
         with self._writes.holding_app(app.name, deadline, alone=True):
             if self._is_unchanged(app, release):
                 new = writer.of_changed(app, releases.current(app, release), by)

@@ -74,7 +74,8 @@ class Gate(UseCases):
         """Send the gate to a worker, and yield its progress until it has ended."""
         spec = self._code_checker.new_spec(release, instance.spec)
         app = replace(app, spec=with_targets(spec, self._machine.targets_of(spec)))
-        broker, began_at = self._find.broker_of(instance), self._clock.monotonic()
+        broker = self._find.broker_of(instance)
+        began_at = self._clock.monotonic()
         while True:
             view = self._brokers.view_of(broker)
             attempt = () if view.up is False else self._attempt(app, release, instance)

@@ -57,7 +57,8 @@ class References(UseCases):
         return warnings, changes.objection(release, every, consumers)
 
     def _consumers(self, app: App) -> changes.Consumers:
-        own, broker = self._records.instances_of(app.name), self._find.broker_of(app)
+        own = self._records.instances_of(app.name)
+        broker = self._find.broker_of(app)
         # These consume from whichever queues the code of the app names.
         following = {each.name for each in own if not (each.queues or has_own_code(each.spec))}
         scaled = group_scalings_of(self._records, app.name)

@@ -61,7 +61,8 @@ class Restarts(UseCases):
         return homes.localized(spec, self._records.branch_dir)
 
     def _followed(self, instance: Instance) -> Targets:
-        app, release = self._records.app(instance.app), self._records.release(instance.app)
+        app = self._records.app(instance.app)
+        release = self._records.release(instance.app)
         if app is None or release is None or releases.needs_driver(app, release):
             return ()
         revision = releases.common_revision(release)
@@ -103,7 +104,8 @@ class Restarts(UseCases):
     ) -> Release | None:
         deadline = self._deadlines.after(timeout_s)
         with self._writes.holding_app(instance.app, deadline, alone=True):
-            app, release = self._find.app(instance.app), self._records.release(instance.app)
+            app = self._find.app(instance.app)
+            release = self._records.release(instance.app)
             if release is None or releases.needs_driver(app, release):
                 return release
             running = releases.current(app, release)
@@ -139,7 +141,8 @@ class Restarts(UseCases):
     def note_of_restart_here(self, name: str) -> str:
         instance = self._find.owned(name)
         app = self._find.app(instance.app)
-        spec, revision = named_spec(self._records, instance, app), self._revision(app.name)
+        spec = named_spec(self._records, instance, app)
+        revision = self._revision(app.name)
         deployed = deployed_targets(spec, revision, self._peers.here)
         own = deployed_targets(spec, revision, self._peers.here, name)
         taken = own | dict(self._followed(instance))

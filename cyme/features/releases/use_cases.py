@@ -57,7 +57,8 @@ class Releases(UseCases):
         return self._release_writer.get(app, number)
 
     def history(self, app: str) -> History:
-        record, latest_first = self._find.app(app), self.all(app)
+        record = self._find.app(app)
+        latest_first = self.all(app)
         kept = keeping.kept(record, latest_first, self._records.instances_of(app))
         return History(latest_first, releases.current(record, self._records.release(app)), kept)
 

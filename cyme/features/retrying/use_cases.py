@@ -387,10 +387,12 @@ class TaskRetries(UseCases):
             in_doubt = rules.note_on_doubt(sorted(run.in_doubt - run.selected))
             state, reason = RetryState.DONE, f"{reason} {in_doubt}".strip()
         except CymeError as exc:
-            state, reason = RetryState.FAILED, exc.detail
+            state = RetryState.FAILED
+            reason = exc.detail
         except Exception:  # the top of a greenlet
             logger.exception("running tasks again failed")
-            state, reason = RetryState.FAILED, "an internal error; see the branch's log"
+            state = RetryState.FAILED
+            reason = "an internal error; see the branch's log"
         finally:
             self._end(retry.id, state, reason, task_filter, caller)
 
@@ -407,7 +409,8 @@ class TaskRetries(UseCases):
             self._writes.record("tasks.retried", caller, action, app=caller.app)
 
     def _progress_of(self, retry_id: str) -> TaskRetry:
-        retry, run = self._retries[retry_id], self._running.get(retry_id)
+        retry = self._retries[retry_id]
+        run = self._running.get(retry_id)
         if run is None:
             return retry
         return replace(

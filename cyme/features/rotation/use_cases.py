@@ -118,7 +118,8 @@ class Rotation(UseCases):
 
     def _switch(self, branches: Collection[BranchId]) -> bool:
         """Offer a secret and switch to it; return False if a concurrent offer has won."""
-        secrets, here = self._secrets(), self._peers.here
+        secrets = self._secrets()
+        here = self._peers.here
         infos = map(self._peers.info, sorted(branches, key=lambda each: each != here))
         offer = secrets.propose(here, [it.address for it in infos if it and it.address])
         stored = self._peers.ask_all(

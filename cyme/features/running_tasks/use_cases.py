@@ -193,14 +193,16 @@ class RunningTasks(UseCases):
 
     def _reported_stack(self, node: str, uuid: str, timeout_s: float) -> TaskStack:
         """Return the stack of a task on a worker whose processes no branch can read."""
-        workers, advice = self._unmanaged_workers, "Run 'py-spy dump' on that machine."
+        workers = self._unmanaged_workers
+        advice = "Run 'py-spy dump' on that machine."
         profile = workers.watched_profiles().get(node)
         if profile is None or "stacks" not in profile.announcement.additions:
             raise Conflict(
                 f"The task runs on {node}, which Cyme does not know as an attached worker, so "
                 f"Cyme cannot read its stack. {advice}"
             )
-        broker, wait_s = workers.watched_broker, timeout_s / 2
+        broker = workers.watched_broker
+        wait_s = timeout_s / 2
         answer = self._inspections.inspect(broker, [node], timeout_s=wait_s).workers.get(node)
         if answer is None:
             raise Conflict(f"{node} does not answer. Its task may block it. {advice}")

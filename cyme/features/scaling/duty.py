@@ -93,7 +93,8 @@ class _AppState:
 
     def rest(self) -> None:
         """Forget the app's figures, and close the connections."""
-        probe, self.probe = self.probe, None
+        probe = self.probe
+        self.probe = None
         self.memory = {}
         self.status = None
         if probe is not None:
@@ -262,7 +263,8 @@ class Scaler(UseCases):
         timeout_s: float,
     ) -> ScalingStatus:
         self._owners.merge(policies)
-        record, state = self._find.app(app), self._state(app)
+        record = self._find.app(app)
+        state = self._state(app)
         if self._scaling.find(app) is None:
             self._note_question(state, wait_under_s, queue)
         self.duty.watch(app)
@@ -318,8 +320,10 @@ class Scaler(UseCases):
 
     def _question(self, app: str, state: _AppState) -> Question | None:
         """Return what to measure of an app; None if it has no policy and nobody has asked."""
-        records, now = self._records, self._clock.wall()
-        scaling, groups = scaling_of(records, app), group_scalings_of(records, app)
+        records = self._records
+        now = self._clock.wall()
+        scaling = scaling_of(records, app)
+        groups = group_scalings_of(records, app)
         if scaling is None and not groups:
             return state.asked
         bounds = None if scaling is None else scaling.at(now).bounds
@@ -340,7 +344,8 @@ class Scaler(UseCases):
         """Look at an app, and take the steps that are due."""
         state = self._state(name)
         self._expiry.end_what_has_expired(name, timeout_s=WRITE_TIMEOUT_S)
-        app, question = self._find.app(name), self._question(name, state)
+        app = self._find.app(name)
+        question = self._question(name, state)
         if question is not None:
             self._look(app, question, state, may_act=True)
         elif self._has_leaving_instance(name):  # temporary instances need no policy
@@ -376,7 +381,8 @@ class Scaler(UseCases):
             state.status = replace(status, obstacle=obstacle, is_blind=True)
             return
         planned = self._plan(app, question, groups, state)
-        steps, obstacle = planned.steps, ""
+        steps = planned.steps
+        obstacle = ""
         if app.spec.is_enabled is False:
             steps = tuple(retirements(groups))  # a stopped app does not grow
         elif question.bounds.max and not planned.reports:
@@ -393,7 +399,8 @@ class Scaler(UseCases):
         self, app: App, question: Question, groups: Sequence[GroupLoad], state: _AppState
     ) -> ScalingPlan:
         """Return the steps for the groups that have a policy, and the figures of all groups."""
-        now, is_releasing = self._clock.monotonic(), state.facts.is_releasing(app)
+        now = self._clock.monotonic()
+        is_releasing = state.facts.is_releasing(app)
         scaled = [each for each in groups if each.queues and not question.advises(each.queues)]
         others = [each for each in groups if each not in scaled]
         advised = [each for each in others if each.queues]

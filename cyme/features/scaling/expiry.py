@@ -38,7 +38,8 @@ class Expiry(UseCases):
     _marks: Marks
 
     def end_what_has_expired(self, app: str, *, timeout_s: float) -> None:
-        deadline, now = self._deadlines.after(timeout_s), self._clock.wall()
+        deadline = self._deadlines.after(timeout_s)
+        now = self._clock.wall()
         for instance, mark in list(self._marks.of_app(app)):
             self._end_stop(instance, mark, now, timeout_s)
         with self._marks.holding(app, deadline):
@@ -75,9 +76,12 @@ class Expiry(UseCases):
         )
 
     def _expired_bounds(self, app: str, now: float) -> Iterator[_Expired]:
-        records, writes, kind = self._records, self._writes, "scaling.ended"
+        records = self._records
+        writes = self._writes
+        kind = "scaling.ended"
         policies: list[tuple[Policy, Scaling | GroupScaling]] = [*group_scalings_of(records, app)]
-        own, of_app = records.policy(app, SCALING), scaling_of(records, app)
+        own = records.policy(app, SCALING)
+        of_app = scaling_of(records, app)
         if own and of_app:
             policies.append((own, of_app))
         lasting = {record.name for record, each in policies if each.at(now).bounds}

@@ -78,8 +78,10 @@ class ScalingFacts(UseCases):
 
     def members(self, app: App) -> dict[Queues, list[Instance]]:
         """Return the instances by their queues on the app's broker, the oldest first."""
-        find, groups = self._find, dict[Queues, list[Instance]]()
-        broker, namespace_of = find.broker_of(app), self._namespace_of
+        find = self._find
+        groups = dict[Queues, list[Instance]]()
+        broker = find.broker_of(app)
+        namespace_of = self._namespace_of
         for each in sorted(find.instances_of(app.name), key=lambda each: each.created_at):
             if is_stand_in(each.name, each.queues):
                 continue  # it belongs to a release, and takes no task of a queue
@@ -93,7 +95,8 @@ class ScalingFacts(UseCases):
 
         A group without instances copies one that consumes from its queues among others.
         """
-        records, members = self._records, self.members(app)
+        records = self._records
+        members = self.members(app)
         candidates = members.get(queues, [])
         if not candidates and records.policy(app.name, group_policy_name(queues)):
             wider = sorted((each for each in members if set(queues) < set(each)), key=len)
@@ -149,7 +152,8 @@ class ScalingFacts(UseCases):
         try:
             limited = self._limits.usage(app.name, timeout_s=QUEUES_TIMEOUT_S)
         except CymeError:  # the event leader is away or older, so such tasks may wait unseen
-            limited, due = (), due | unpaused
+            limited = ()
+            due = due | unpaused
         # Tasks that wait for a limit need one worker. Only those that may start are a backlog.
         due = due.union(*(each.waiting for each in limited))
 
@@ -262,7 +266,8 @@ class ScalingFacts(UseCases):
         unmanaged: Iterable[RunningWorker],
         calm_s: float,
     ) -> Mapping[str, WorkerLoad]:
-        find, now = self._find, self._clock.monotonic()
+        find = self._find
+        now = self._clock.monotonic()
         # Waiting for a worker that cannot answer would delay every look.
         asked = [each for each in instances if self._phase(each) in (Phase.RUNNING, None)]
         with_scheduled = now - self._scheduled_at >= min(SCHEDULED_S, calm_s / 3)
@@ -315,9 +320,12 @@ class ScalingFacts(UseCases):
         depths: Mapping[str, int],
         question: Question,
     ) -> Worker:
-        records, now = self._records, self._clock.wall()
-        mark, record = mark_of(records, instance), mark_record(records, instance)
-        load, phase = loads.get(instance.node), self._phase(instance)
+        records = self._records
+        now = self._clock.wall()
+        mark = mark_of(records, instance)
+        record = mark_record(records, instance)
+        load = loads.get(instance.node)
+        phase = self._phase(instance)
         if phase is None and load:
             phase = Phase.RUNNING  # it outlives its branch
         elif phase is None:  # another branch takes the instance over, unless it is pinned
@@ -347,7 +355,8 @@ class ScalingFacts(UseCases):
     def _slots(self, app: App, instance: Instance | None, question: Question) -> tuple[int, int]:
         """Return the concurrency of an instance, and the limit to which it may be raised."""
         spec = effective_spec(instance, app, self._default_broker, self._find_application)
-        own, given = spec.max_concurrency or 1, explicit_spec(instance, app)
+        own = spec.max_concurrency or 1
+        given = explicit_spec(instance, app)
         if question.is_advice:
             return own, own
         is_set = _sets_concurrency(given, self._find_application(instance, app) or Application())
@@ -368,7 +377,8 @@ class ScalingFacts(UseCases):
 
     def _due_queues(self, app: App, names: Iterable[Queues]) -> set[str]:
         """Return the queues that need a worker although they may be empty."""
-        records, now = self._records, self._clock.wall()
+        records = self._records
+        now = self._clock.wall()
         application = self._find_application(None, app) or Application()
         due = {each.name for each in application.queues if each.is_broadcast}
         for schedule in records.schedules_of(app.name):

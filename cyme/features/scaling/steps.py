@@ -117,7 +117,8 @@ class ScalingSteps(UseCases):
         timeout_s: float,
     ) -> tuple[Instance | Policy, ...]:
         """Write a new instance and its mark together. Unlike ``put``, it never creates the app."""
-        deadline, branches = self._deadlines.after(timeout_s), self._branches
+        deadline = self._deadlines.after(timeout_s)
+        branches = self._branches
         self._owners.merge(context)
         with self._writes.holding("instance", app, name, deadline):
             home = self._find.app(app)

@@ -50,7 +50,8 @@ class Scalings(UseCases):
 
     def find(self, app: str) -> tuple[Policy, Scaling] | None:
         """Return the record of an app's policy, and the policy as it applies now."""
-        record, scaling = self._records.policy(app, SCALING), self.of_app(app)
+        record = self._records.policy(app, SCALING)
+        scaling = self.of_app(app)
         return None if record is None or scaling.bounds is None else (record, scaling)
 
     def get(self, app: str) -> tuple[Policy, Scaling]:
@@ -137,7 +138,8 @@ class Scalings(UseCases):
         deadline = self._deadlines.after(timeout_s)
         self._check_queues(app, queues)
         with self._marks.holding(app, deadline):
-            record, now = self._find.app(app), self._clock.wall()
+            record = self._find.app(app)
+            now = self._clock.wall()
             others = {each.queues: (policy, each) for policy, each in self.groups(app)}
             existing, before = others.pop(queues, (None, GroupScaling(queues=queues)))
             check_match("scaling policy", existing, if_match)

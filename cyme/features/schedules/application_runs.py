@@ -92,7 +92,8 @@ class ApplicationRuns(UseCases):
             app, run.schedule, run.id, run.due, LOAD_TIMEOUT_S + SEND_TIMEOUT_S
         )
         if sending.is_declined or sending.id not in ("", run.id):
-            broker, call = self._find.broker_of(app), self.note_run_here
+            broker = self._find.broker_of(app)
+            call = self.note_run_here
             with suppress(CymeError):  # the leader then reports the run as not sent
                 self._leaders.ask(
                     broker, call, run=run.id, sent_as=sending.id, timeout_s=NOTE_TIMEOUT_S
@@ -148,7 +149,8 @@ class ApplicationRuns(UseCases):
                 del by_app[gone]
         for name in set(apps) - self._loading.keys() - self._kept_until.keys():
             self._kept_until[name] = now + KEEP_LOADED_S
-            app, schedules = self._records.app(name), self._records.schedules_of(name)
+            app = self._records.app(name)
+            schedules = self._records.schedules_of(name)
             if app and any(each.is_enabled and plan_of(each.message).hook for each in schedules):
                 self._loading[name] = self._greenlets.spawn(self._keep_loaded, app)
 
@@ -199,7 +201,8 @@ class ApplicationRuns(UseCases):
     @remote(writes=False)
     def find_application_here(self, app: App) -> None:
         """Raise ``NotFound`` unless this machine has the app's interpreter and directory."""
-        source, machine = self._applications.source_of(app), self._machine
+        source = self._applications.source_of(app)
+        machine = self._machine
         if source is None or machine.lacks(source.python or None, source.workdir):
             raise NotFound(f"This machine lacks the application of {app.name!r}.")
 
@@ -219,7 +222,8 @@ class ApplicationRuns(UseCases):
 
     def code_of(self, app: App, *, is_to_be_current: bool, timeout_s: float) -> AppCode:
         """Return the application's source, with the version of its files that loaded last."""
-        applications, now = self._applications, self._clock.monotonic()
+        applications = self._applications
+        now = self._clock.monotonic()
         if is_to_be_current and now >= self._retry_at.get(app.name, 0.0):
             try:
                 applications.load_here(applications.spec_in_use(None, app), timeout_s)

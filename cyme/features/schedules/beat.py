@@ -266,7 +266,8 @@ class BeatSchedules(UseCases):
 
     def _note_runs(self, app: App, timeout_s: float) -> None:
         """Write the time of each schedule's last run to the tables of django-celery-beat."""
-        noted_at, now = self._noted.get(app.name, 0.0), self._clock.wall() - LATE_S_MAX
+        noted_at = self._noted.get(app.name, 0.0)
+        now = self._clock.wall() - LATE_S_MAX
         if now < noted_at + NOTE_PERIOD_S:
             return
         ran: dict[str, float] = {}
@@ -296,7 +297,8 @@ class BeatSchedules(UseCases):
 
     def _log_refused(self, app: App, refused: Mapping[str, str]) -> None:
         """Record each refusal once. The key ``""`` means that changes cannot be detected."""
-        before, self._refused[app.name] = self._refused.get(app.name, {}), refused
+        before = self._refused.get(app.name, {})
+        self._refused[app.name] = refused
         new = [entry for entry, why in refused.items() if before.get(entry) != why]
         if new:
             why = f"'cyme take-over {app.name} --dry-run' shows why"

@@ -173,7 +173,8 @@ class BrokerSchedules:
     def _run(self) -> None:
         while True:
             began = self._clock.monotonic()
-            pause_s, turn_s = self.pause_s(), None
+            pause_s = self.pause_s()
+            turn_s = None
             try:
                 if self.is_up_to_date():
                     turn_s = self._ask()
@@ -211,7 +212,8 @@ class BrokerSchedules:
         if not moments.until and not was_holder and now < self._others_until:
             self.lease.close()
             return None
-        self.is_held, self.host = True, None
+        self.is_held = True
+        self.host = None
         self._served_until = float("inf")
         if not was_holder:
             self.journal.record(

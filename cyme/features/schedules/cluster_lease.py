@@ -96,7 +96,8 @@ class ClusterLease:
     names_rejected_runs: bool = True
 
     def take(self, request: LeaseRequest) -> Moments | None:  # noqa: ARG002 - no broker passes it on
-        leases, peers = self.leases, self.leases.peers
+        leases = self.leases
+        peers = self.leases.peers
         self.is_held = False
         if not self._is_first():
             return None
@@ -110,7 +111,8 @@ class ClusterLease:
         return leases.moments
 
     def send(self, runs: Sequence[Outgoing], moments: Moments) -> Mapping[str, str] | None:
-        leases, peers = self.leases, self.leases.peers
+        leases = self.leases
+        peers = self.leases.peers
         if runs:
             self._check_broker()  # during an outage, runs wait as they do on other brokers
         if not self.renew():
@@ -153,8 +155,10 @@ class ClusterLease:
             del self.leases.leases[self.key]
 
     def _is_first(self) -> bool:
-        leases, peers = self.leases, self.leases.peers
-        self.used_at, leases.leases[self.key] = leases.clock.monotonic(), self
+        leases = self.leases
+        peers = self.leases.peers
+        self.used_at = leases.clock.monotonic()
+        leases.leases[self.key] = self
 
         def check(branch: BranchId) -> None:
             peers.ask(

@@ -144,7 +144,8 @@ class Scheduler(PeriodicTask):
 
     def judge(self) -> None:
         """Ask for the leases of the brokers that carry runs, and release the others."""
-        default, lookup = self.default_broker, self.find_application
+        default = self.default_broker
+        lookup = self.find_application
         apps = [
             app
             for app in self.records.apps()

@@ -138,7 +138,8 @@ class RunMonitor(PeriodicTask):
         for run in self._timetable.due(now):
             begins_at = run.due + countdown_of(run.schedule.message)
             self._due.append(MonitoredRun(run, run.id, begins_at))
-        due, self._due = self._due, deque(maxlen=DUE_MAX)
+        due = self._due
+        self._due = deque(maxlen=DUE_MAX)
         for each in due:
             if each.delay_s is None:
                 each.look(self._find)
@@ -161,7 +162,8 @@ class RunMonitor(PeriodicTask):
                 gevent.sleep(YIELD_S)
 
     def _judge(self, monitored: MonitoredRun) -> None:
-        schedule, due = monitored.run.schedule, monitored.run.due
+        schedule = monitored.run.schedule
+        due = monitored.run.due
         latest = self.records.schedule(schedule.app, schedule.name)
         if latest is None or latest.since != schedule.since or schedule.app not in self._apps:
             return  # it was deleted, paused or retimed, or another branch monitors it

@@ -126,7 +126,8 @@ class RunSender:
     def serve(self, apps: Mapping[AppName, ScheduledApp]) -> bool:
         """Send the runs of these apps from now on; return whether the lease is still held."""
         self._parts.applications.recover(self._moments)
-        before, self._apps = self._apps, apps
+        before = self._apps
+        self._apps = apps
         for name in before.keys() - apps.keys():
             del self._starts[name]
             for schedule in self._parts.schedules_of(name):
@@ -151,7 +152,8 @@ class RunSender:
             return
         key = schedule_key(app.key, schedule.name)
         ahead = max(self._moments.of(key), self._parts.sent_until.get(key, 0.0))
-        sent_until, mark = max(self._starts[schedule.app], ahead), fingerprint(schedule)
+        sent_until = max(self._starts[schedule.app], ahead)
+        mark = fingerprint(schedule)
         checkpoint = self._moments.checkpoint(mark, self._parts.clock.wall())
         aligned, sent_until = continued(schedule, app.key, sent_until, checkpoint)
         if why := self._timetable.put(aligned, sent_until):
@@ -255,7 +257,8 @@ class RunSender:
         return schedule_key(self._apps[schedule.app].key, schedule.name)
 
     def _message(self, run: Run) -> PreparedTask | None:
-        schedule, why = run.schedule, "its application could not be asked how to send it"
+        schedule = run.schedule
+        why = "its application could not be asked how to send it"
         if schedule.message is not None:
             try:
                 return prepared_task_of(schedule.message).as_run(

@@ -149,7 +149,8 @@ class ScheduleRuns(UseCases):
                 self._sent[key_of(run.schedule)] = run
         while len(self._sent) > SENT_MAX:
             del self._sent[next(iter(self._sent))]
-        key, now = broker_key(broker), self._clock.wall()
+        key = broker_key(broker)
+        now = self._clock.wall()
         self._telemetry.note_all_sent(
             broker,
             [

@@ -230,7 +230,8 @@ class Schedules(UseCases):
             Conflict: The application sent nothing.
         """
         require(caller, Role.OPERATOR, "run schedules")
-        schedule, record = self.get(app, name), self._find.app(app)
+        schedule = self.get(app, name)
+        record = self._find.app(app)
         check_may_send(caller, schedule.task)
         runs = self._application_runs
         is_elsewhere = not self._embedded.reaches(self._peers.here, app)
@@ -238,7 +239,8 @@ class Schedules(UseCases):
         needs_application = is_delegated or plan_of(schedule.message).hook
         send = runs.send_by_application if needs_application else runs.send_stored
         sending = send(record, schedule, str(uuid4()), self._clock.wall(), timeout_s)
-        uuid, broker = id_of(sending, schedule.task), self._find.broker_of(record)
+        uuid = id_of(sending, schedule.task)
+        broker = self._find.broker_of(record)
         self._telemetry.note_sent(
             broker, uuid=uuid, name=schedule.task, app=app, queue=queue_of(schedule), url=""
         )

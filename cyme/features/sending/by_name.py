@@ -95,7 +95,8 @@ class TaskSending(UseCases):
             raise InvalidRequest.of(
                 "eta", "cannot be combined with countdown; send only one of them"
             )
-        record, deadline = self._find.app(app), self._deadlines.after(timeout_s)
+        record = self._find.app(app)
+        deadline = self._deadlines.after(timeout_s)
         self._applications.insist_on(record, timeout_s)
         now = self._clock.wall()
         source = self._applications.source_of(record)
@@ -152,7 +153,8 @@ class TaskSending(UseCases):
         if not self._recorded.take(self._clock.monotonic()):
             self._unrecorded += 1
             return
-        others, self._unrecorded = self._unrecorded, 0
+        others = self._unrecorded
+        self._unrecorded = 0
         action = f"task {request.name}{f' and {others} others' if others else ''} sent"
         self._writes.record("tasks.sent", caller, action, app=app, uuid=request.id)
 

@@ -69,7 +69,8 @@ class ReleaseCommands(UseCases):
     def run_command_here(self, app: App, release: Release) -> CommandRun:
         """Begin the command of a release unless it has begun, and report how far it is."""
         self._owners.merge([app, release])
-        run, latest = open_command(release), self._latest.get(app.name)
+        run = open_command(release)
+        latest = self._latest.get(app.name)
         if run is None or run.branch != self._peers.here:
             raise Conflict(f"Release {release.number} has no command for this branch.")
         if latest is not None and latest.note.release == _identity(release):
@@ -110,7 +111,9 @@ class ReleaseCommands(UseCases):
         return run._replace(state=StepState.FAILED, detail=detail)
 
     def _run(self, release: Release, running: _Running) -> None:
-        note, state, detail = running.note, StepState.FAILED, ""
+        note = running.note
+        state = StepState.FAILED
+        detail = ""
         spec = homes.localized(release.after.spec, self._records.branch_dir)
         try:
             invocation = self._invocation(release.app, note.run.command, spec)

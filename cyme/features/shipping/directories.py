@@ -52,9 +52,12 @@ class BundleDirectories:
     def __init__(
         self, branch_dir: Path, interpreter: Interpreter, home: Path | None = None
     ) -> None:
-        self.root, self.home = (home or branch_dir) / bundles.DIRECTORY, home
-        self._branch_dir, self._interpreter = branch_dir, interpreter
-        self._scratch, self._cache = self.root / "scratch", self.root / "cache"
+        self.root = (home or branch_dir) / bundles.DIRECTORY
+        self.home = home
+        self._branch_dir = branch_dir
+        self._interpreter = interpreter
+        self._scratch = self.root / "scratch"
+        self._cache = self.root / "cache"
 
     def of(self, spec: WorkerSpec) -> BundleDirectories:
         """Return the directories of the user that a spec runs as."""

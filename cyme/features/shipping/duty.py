@@ -124,7 +124,8 @@ class Builder(UseCases):
         return attempt.build
 
     def step(self) -> None:
-        here, needed = self._peers.info(self._peers.here), set[str]()
+        here = self._peers.info(self._peers.here)
+        needed = set[str]()
         if here is None or not self._members.is_unfenced():
             return
         for app in self._records.apps():
@@ -179,8 +180,10 @@ class Builder(UseCases):
 
     def _prepare(self, app: App, spec: WorkerSpec) -> _Attempt:
         """Return the attempt to prepare a bundle, which is new if one is due."""
-        name, latest = self._name(spec), self._records.release(app.name)
-        last, release = self._attempts.get(name), latest.created_at if latest else None
+        name = self._name(spec)
+        latest = self._records.release(app.name)
+        last = self._attempts.get(name)
+        release = latest.created_at if latest else None
         if last is not None and not self._is_due(spec, last, release):
             return last
         pause_s = min(2 * last.pause_s, RETRY_S_MAX) if last else RETRY_S_MIN
@@ -199,7 +202,9 @@ class Builder(UseCases):
         return (release or 0) > (last.release or 0) or time.monotonic() >= last.retry_at
 
     def _try(self, app: App, spec: WorkerSpec, attempt: _Attempt) -> None:
-        bundle, name, note = attempt.bundle, self._name(spec), ""
+        bundle = attempt.bundle
+        name = self._name(spec)
+        note = ""
         try:
             if not self._directories.of(spec).is_ready(bundle):
                 self._build(bundle, spec, attempt)
@@ -215,7 +220,8 @@ class Builder(UseCases):
             self._load_again(bundle)
 
     def _build(self, bundle: str, spec: WorkerSpec, attempt: _Attempt) -> None:
-        here, (archive, lock) = self._peers.here, bundles.parts_of(bundle)
+        here = self._peers.here
+        (archive, lock) = bundles.parts_of(bundle)
 
         def show(received: int, size: int) -> None:
             detail = f"{100 * received // size} % of {rounded_size(size)}"
@@ -242,7 +248,8 @@ class Builder(UseCases):
         self._journal.record("app.build-failed", reason, app=app.name)
 
     def _note_of_written(self, app: App, bundle: str) -> str:
-        running, directories = app.spec.bundle, self._directories.of(app.spec)
+        running = app.spec.bundle
+        directories = self._directories.of(app.spec)
         written = directories.written_in(running) if running and running != bundle else []
         if not written:
             return ""

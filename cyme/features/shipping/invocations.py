@@ -33,7 +33,8 @@ class Invocation:
         may_have_own = spec.application_name and (application is None or application.broker)
         if spec.broker is None and may_have_own:
             return self
-        url, settings = settled(spec.broker or default).url, application.said if application else ()
+        url = settled(spec.broker or default).url
+        settings = application.said if application else ()
         return replace(self, env={**self.env, **broker_overrides(url, settings, self.env)})
 
     def as_user(self, user: str, group: str) -> Invocation:
@@ -48,9 +49,11 @@ def invocation_of(command: Sequence[str], spec: WorkerSpec, interpreter: Interpr
     Raises:
         WorkerStartFailed: This machine lacks the interpreter or the directory.
     """
-    python, workdir = spec.python or sys.executable, interpreter.directory(spec.workdir)
+    python = spec.python or sys.executable
+    workdir = interpreter.directory(spec.workdir)
     check_paths(python, workdir)
-    source, location = source_of(spec, python), location_of(workdir, python)
+    source = source_of(spec, python)
+    location = location_of(workdir, python)
     variables = interpreter.environment(dict(source.env) if source else env_map(spec))
     env = {
         "PYTHONUNBUFFERED": "1",

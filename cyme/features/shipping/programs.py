@@ -98,7 +98,8 @@ def run(
         what: Names the program in an error.
         check: Is called while the program runs, and ends it by raising.
     """
-    output, deadline = output or Output(), time.monotonic() + PROGRAM_S
+    output = output or Output()
+    deadline = time.monotonic() + PROGRAM_S
     check()
     with started(
         interpreter, command, env, cwd, [partial(output.read, secrets=secrets_of(env))]

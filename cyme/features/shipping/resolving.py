@@ -71,7 +71,8 @@ class Resolver:
         return replace(lock, build=build, build_directory=self.workdir if build else "")
 
     def _of_environment(self) -> Lock:
-        code, earlier = self.code, self.earlier
+        code = self.code
+        earlier = self.earlier
         is_still_named = earlier.is_chosen and (code / earlier.file).exists()
         named = self.choices.requirements or (earlier.file if is_still_named else None)
         file = self._file(named)
@@ -124,7 +125,8 @@ class Resolver:
     def _file(self, named: str | None) -> str:
         earlier = self.earlier.file
         found = self.tools.as_owner(lambda: finding.find(self.code, self.workdir, named, earlier))
-        self.file_reason, self.unused_files = found.reason, found.unused
+        self.file_reason = found.reason
+        self.unused_files = found.unused
         if found.preferred != found.file:
             self._warn(
                 f"The app keeps {found.file}, although the project has {found.preferred}. To "
@@ -150,7 +152,8 @@ class Resolver:
 
     def _unless_abandoned(self, file: str) -> str:
         """Return the requirements.txt beside a lock that does not satisfy its project."""
-        path, other = self.code / file, str(Path(file).with_name("requirements.txt"))
+        path = self.code / file
+        other = str(Path(file).with_name("requirements.txt"))
         if path.name not in _OFTEN_ABANDONED or other not in self.unused_files:
             return file
         selection = Selection(python=platform.python_version())

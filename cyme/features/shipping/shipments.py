@@ -56,7 +56,8 @@ class Shipments(UseCases):
 
         Without workers, this branch has made the plan, and knows the broker of the new code.
         """
-        owners, here = self._owners_of(release), self._peers.here
+        owners = self._owners_of(release)
+        here = self._peers.here
         alive = {each.id for each in self._peers.infos() if each.is_alive} - self._peers.unanswered
         return max(
             branches,

@@ -71,7 +71,8 @@ class Tools:
             return code
         # Only root can read the archive, and it must not write where the user can put a link.
         private = Path(tempfile.mkdtemp(prefix=UNPACKING, dir=self.home.parent))
-        of_root, owner = replace(self, variables={}, scratch=private, home=None), self.home.stat()
+        of_root = replace(self, variables={}, scratch=private, home=None)
+        owner = self.home.stat()
         try:
             unpacked = of_root.unpack(archive)
             of_root.hand_over(f"{owner.st_uid}:{owner.st_gid}", unpacked, private)
@@ -138,7 +139,8 @@ class Tools:
         """Return a sentence if the machine has a mirror, and the lock names other hosts."""
         mirror = next(filter(None, map(self._variables().get, _MIRRORS)), "")
         with suppress(ValueError):  # uv reports a wrong URL
-            host, hosts = urlsplit(mirror).hostname, dependencies.hosts
+            host = urlsplit(mirror).hostname
+            hosts = dependencies.hosts
             if host and hosts and host not in hosts and not is_public(mirror):
                 return (
                     f"{dependencies.file} has the URL of each file, so uv downloads from "
@@ -203,7 +205,8 @@ class Tools:
 
     def install(self, lock: Lock, code: Path) -> None:
         """Make the environment match a lock. uv leaves the packages alone that match already."""
-        python, directory = self._python_version(), code / lock.directory
+        python = self._python_version()
+        directory = code / lock.directory
         # The options and the logins may have a password, so the lock has no copy of them.
         dependencies = self.dependencies(code, lock.file, lock.selection(python))
         command: list[str | Path]
@@ -295,7 +298,8 @@ class Tools:
         more: Mapping[str, str | None] | None = None,
     ) -> str:
         """Return the end of a program's output. None in ``more`` removes a variable."""
-        output, cwd = Output(), cwd or self.scratch
+        output = Output()
+        cwd = cwd or self.scratch
         version = self.as_owner(lambda: uv_variables.of_version(cwd))
         variables = {**version, **self._variables(), **(more or {})}
         variables[HOME_VARIABLE] = str(self.home) if self.home else None

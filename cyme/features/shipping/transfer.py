@@ -104,7 +104,8 @@ class Transfers(UseCases):
 
     @remote(writes=False)
     def blob_piece_here(self, digest: str, offset: int, reader: str) -> bytes:
-        now, key = time.monotonic(), (reader, digest)
+        now = time.monotonic()
+        key = (reader, digest)
         self._readers = {each: at for each, at in self._readers.items() if now - at < READER_IDLE_S}
         if offset + PIECE_BYTES >= (self._blobs.size(digest) or 0):
             self._readers.pop(key, None)

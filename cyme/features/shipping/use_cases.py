@@ -165,13 +165,15 @@ class Bundles(UseCases):
         try:
             return self._made(request)
         except (CymeError, OSError) as exc:
-            here, failure = self._peers.here, failure_of(exc)
+            here = self._peers.here
+            failure = failure_of(exc)
             return Resolution(
                 state=StepState.FAILED, branch=here, detail=failure.detail, log=failure.log
             )
 
     def _made(self, request: _Request) -> Resolution:
-        spec, earlier = request.spec, self._lock_of(request.spec.bundle)
+        spec = request.spec
+        earlier = self._lock_of(request.spec.bundle)
         self._blobs.discard_if_damaged(request.archive)
         with self._directories.of(spec).tools(spec) as tools:
             code = tools.unpack(self._blobs.path(request.archive))

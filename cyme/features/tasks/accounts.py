@@ -56,7 +56,8 @@ class AccountReports(UseCases):
             self._telemetry.errors.adopt(records)
 
     def _ask(self, branches: Iterable[BranchId], app: str, since: float) -> list[list[Account]]:
-        call, fallback = self.error_record_here, self._of_old_branch
+        call = self.error_record_here
+        fallback = self._of_old_branch
         answers = self._peers.ask_all(
             branches, call, fallback, app=app, since=since, timeout_s=RECORD_TIMEOUT_S
         )
@@ -73,7 +74,8 @@ class AccountReports(UseCases):
         latest = TaskFilter(apps=(app,), states=ENDED_STATES, limit=LIMIT_MAX)
         call = self._task_reports.recent_tasks_here
         tasks = self._peers.ask(branch, call, wanted=latest, timeout_s=timeout_s)
-        record, releases = Accounts(), self._records.releases_of(app)
+        record = Accounts()
+        releases = self._records.releases_of(app)
         for task in sorted(tasks, key=lambda each: each.at):
             release = release_at(task.started_at or task.at, task.instance or "", releases)
             record.take(ending_of_row(task, release), task.at)

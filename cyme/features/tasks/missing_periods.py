@@ -49,7 +49,8 @@ class MissingPeriods(UseCases):
 
         ``without`` are branches that an answer lacks, even if they would reply now.
         """
-        now, uses = self._clock.wall(), self._uses(apps)
+        now = self._clock.wall()
+        uses = self._uses(apps)
         asked = [each for each in self._peers.present() if each not in without]
         with late_branches() as late:
             call = self.history_spans_here
@@ -126,7 +127,8 @@ class MissingPeriods(UseCases):
             *((each, chosen[each.app]) for each in own),
         ):
             broker = broker_of(instance, app, self._default_broker, self._find_application)
-            key, record = self._namespace_of(broker_key(broker)), instance or app
+            key = self._namespace_of(broker_key(broker))
+            record = instance or app
             use = BrokerUse(key, record.created_at, record.updated_at)
             uses[key] = min(use, uses.get(key, use))
         return list(uses.values())

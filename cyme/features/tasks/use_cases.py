@@ -249,7 +249,8 @@ class TaskReports(UseCases):
             if (spec.application_name or name in watched) and not spec.show_arguments
         }
         for instance in self._records.instances():
-            own, of_app = instance.spec, apps.get(instance.app, instance.spec)
+            own = instance.spec
+            of_app = apps.get(instance.app, instance.spec)
             is_shown = of_app.show_arguments if own.show_arguments is None else own.show_arguments
             if (own.application_name or of_app.application_name) and not is_shown:
                 unrecorded.add(instance.app)
@@ -396,7 +397,8 @@ class TaskReports(UseCases):
 
     def without_news(self, since: Mapping[str, float]) -> set[str]:
         """Return the tasks of which every branch confirms that it saw nothing after given times."""
-        needed, call = self._telemetry.copies.needed(), self.tasks_without_news_here
+        needed = self._telemetry.copies.needed()
+        call = self.tasks_without_news_here
         parts = self._peers.ask_all(needed, call, timeout_s=TASK_QUERY_TIMEOUT_S, since=since)
         return set(since).intersection(*parts.values()) if len(parts) == len(needed) else set()
 

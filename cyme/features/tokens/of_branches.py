@@ -84,7 +84,8 @@ class BranchTokens(UseCases):
         self, branch: BranchId, name: str, caller: Caller, end_own: Callable[[], None]
     ) -> None:
         with self._shared.writing:
-            named, now = self._shared.named(name), self._clock.wall()
+            named = self._shared.named(name)
+            now = self._clock.wall()
             valid = named.valid(now)
             if ending := [each for each in valid if branch in each.listed_at]:
                 change = TokenName(name, tuple(replace(each, became=ENDED) for each in ending))

@@ -235,7 +235,8 @@ def redeemed(invitation: ClusterToken, digest: str, now: float) -> TokenName:
 
 def made_by(maker: str, names: Collection[TokenName], now: float) -> list[str]:
     """Return the names of the valid tokens that a name has made, also through other tokens."""
-    tokens, line = [each for name in names for each in name.valid(now)], {maker}
+    tokens = [each for name in names for each in name.valid(now)]
+    line = {maker}
     while more := {it.name for it in tokens if not line.isdisjoint(it.makers)} - line:
         line |= more
     return sorted(line - {maker})
@@ -378,7 +379,9 @@ class CatchUp:
         The ``parted`` branches seem to have failed, but are known to run.
         """
         if returned_at != self.returned_at:
-            self.returned_at, self.is_behind, self._answers = returned_at, True, {}
+            self.returned_at = returned_at
+            self.is_behind = True
+            self._answers = {}
         boots = {each.id: each.boot for each in infos}
         present = {each.id for each in infos if not each.is_absent}
         failed = {each.id for each in infos if each.state is BranchState.FAILED}
@@ -386,7 +389,8 @@ class CatchUp:
         # Two branches that leave together must not both count as the last one.
         if not self.is_behind and self._here in present:
             self.outlived = others.difference(present, parted)
-        self._known, self._present = set(others - self.outlived), present
+        self._known = set(others - self.outlived)
+        self._present = present
         if len(failed) >= len(present):
             self.lost |= {each: boots[each] for each in failed}
         self.lost = {each: boot for each, boot in self.lost.items() if boots.get(each) == boot}
@@ -423,7 +427,8 @@ class CatchUp:
         return Standing(has_caught_up=self.has_caught_up, is_whole=is_whole, known=known_branches)
 
     def _missing(self) -> set[BranchId]:
-        needed, answers = set(self._known), self._answers
+        needed = set(self._known)
+        answers = self._answers
         while more := {it for id_ in needed & answers.keys() for it in answers[id_].known} - needed:
             needed |= more
         needed |= self._present

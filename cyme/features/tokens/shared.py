@@ -89,7 +89,9 @@ class SharedTokens:
     ) -> None:
         self.doomed: set[str] = set()
         self._own = own
-        self._members, self._peers, self._clock = members, peers, clock
+        self._members = members
+        self._peers = peers
+        self._clock = clock
         self._outlived = OutlivedFile(outlived_path)
         self._parted: Collection[str] = ()
         #: The tokens whose latest use is not in the list yet. A request waits for no disk.
@@ -178,12 +180,15 @@ class SharedTokens:
         if not (awaited := catch_up.awaited()):
             return
         absent = [each for each in awaited if self._peers.is_absent(each)]
-        remedy, repeats = f"That takes a moment, so {REPEAT}.", [REPEAT]
+        remedy = f"That takes a moment, so {REPEAT}."
+        repeats = [REPEAT]
         if absent:
             delete = f"delete a branch that is gone for good: cyme delete branch {absent[0]}"
-            remedy, repeats = f"Start {listed(absent)}, or {delete}.", []
+            remedy = f"Start {listed(absent)}, or {delete}."
+            repeats = []
         elif unreadable := catch_up.unreadable():
-            remedy, repeats = f"Branch {unreadable[0]} cannot read its file; see its log.", []
+            remedy = f"Branch {unreadable[0]} cannot read its file; see its log."
+            repeats = []
         raise Unavailable(
             f"Branch {self._peers.here!r} was away and may have missed a revocation, so it accepts "
             f"no token of the cluster until it has the tokens of {listed(awaited)}. {remedy} The "
@@ -198,7 +203,8 @@ class SharedTokens:
         if not self._is_whole():
             return "it cannot read their file"
         self._observe()
-        awaited, unreadable = self._catch_up.awaited(), self._catch_up.unreadable()
+        awaited = self._catch_up.awaited()
+        unreadable = self._catch_up.unreadable()
         if only_lasting:
             silent = {*unreadable, *self._peers.unanswered}
             awaited = [it for it in awaited if it in silent or self._peers.is_absent(it)]
@@ -239,7 +245,8 @@ class SharedTokens:
         if not self._own.pending() or not self._is_whole():
             return []
         with self.writing:
-            texts, before = self._own.pending(), self._names
+            texts = self._own.pending()
+            before = self._names
             changes = changes_in(texts)
             self.take(changes)
             with suppress(CymeError):  # they stay pending until the list is on the disk
@@ -328,7 +335,8 @@ class SharedTokens:
         self._catch_up.decide(is_whole=self._is_whole(), is_empty=not self._list.items)
 
     def _index(self) -> None:
-        before, self._names = self._names, {each.name: each for each in self._list.items}
+        before = self._names
+        self._names = {each.name: each for each in self._list.items}
         self._by_digest = {
             hash_in(token.digest): (token, name.is_revoked(token))
             for name in self._names.values()
@@ -346,7 +354,8 @@ class SharedTokens:
         if not self._unswept:
             return
         with self.writing:
-            here, now = self._peers.here, self._clock.wall()
+            here = self._peers.here
+            now = self._clock.wall()
             try:
                 self.doomed = {
                     each.name
@@ -360,4 +369,5 @@ class SharedTokens:
             except CymeError as exc:
                 logger.debug("a revoked token stays in its file for now: %s", exc.detail)
             else:
-                self.doomed, self._unswept = set(), {}
+                self.doomed = set()
+                self._unswept = {}

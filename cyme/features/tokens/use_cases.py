@@ -113,7 +113,8 @@ class ClusterTokens(UseCases):
         """Return why a token for an app does not protect the other apps; empty if it does."""
         if app is None:
             return ""
-        record, instances = self._records.app(app), self._records.instances_of(app)
+        record = self._records.app(app)
+        instances = self._records.instances_of(app)
         return warning_about(
             app,
             record.spec if record else None,
@@ -154,7 +155,8 @@ class ClusterTokens(UseCases):
         check_secret(secret, role)
         digest = digest_of(secret)
         token = self._new(name, role, digest, caller)
-        here, is_own = self._peers.here, self._own.is_own(name, role, secret)
+        here = self._peers.here
+        is_own = self._own.is_own(name, role, secret)
         if not self._shared.has(digest):
             if is_own and branch == here:  # a program repeats an import from before the upgrade
                 return TokenMade(name=name, role=role, token=secret, created=False)
@@ -193,7 +195,8 @@ class ClusterTokens(UseCases):
         )
 
     def _add(self, token: ClusterToken, caller: Caller) -> None:
-        name, places = token.name, set(token.listed_at)
+        name = token.name
+        places = set(token.listed_at)
         with self._shared.writing:
             self._check_room(name)
             taken = [each.listed_at for each in self._shared.named(name).valid(token.created_at)]
@@ -208,7 +211,9 @@ class ClusterTokens(UseCases):
         self._record_creation(token, caller)
 
     def _record_creation(self, token: ClusterToken, caller: Caller) -> None:
-        name, role, end = token.name, token.role.label, token.expires_at
+        name = token.name
+        role = token.role.label
+        end = token.expires_at
         life = "" if end is None else f" for {duration_text(round(end - token.created_at, 3))}"
         whose = f"the app {token.app}" if token.app else "the cluster"
         action = f"{token.purpose} token {name!r} of {whose} with the role {role} created{life}"
@@ -231,7 +236,8 @@ class ClusterTokens(UseCases):
         One branch decides, so that happens once: its issuer, or in its absence the first in rank.
         """
         invitation = self.check(secret, Purpose.LOGIN)
-        made, decider = new_secret(invitation.role), invitation.issuer
+        made = new_secret(invitation.role)
+        decider = invitation.issuer
         if self._peers.is_absent(decider):
             self._shared.share()  # the issuer may have reported a use to only one branch
             current = {self._peers.here, *self._shared.others()}.difference(self._shared.lacking())
@@ -257,7 +263,8 @@ class ClusterTokens(UseCases):
         with self._shared.writing:
             token = self._shared.check(invitation, Purpose.LOGIN)
             self._shared.change(redeemed(token, digest, self._clock.wall()))
-        name, role = token.name, token.role
+        name = token.name
+        role = token.role
         action = f"invitation with the role {role.label} used"
         self._writes.record("token.created", Caller(role, name), action, name=name, role=role.label)
         return self._shared.named(name)
@@ -270,12 +277,14 @@ class ClusterTokens(UseCases):
         check_manages_tokens(caller)
         check_name("token", name)
         check_not_in_use(name, caller, force=force)
-        token_name, own = self._shared.named(name), self._shared.own_named(name)
+        token_name = self._shared.named(name)
+        own = self._shared.own_named(name)
         is_known = own is not None or not all(map(token_name.is_revoked, token_name.tokens))
 
         def store() -> None:
             with self._shared.writing:
-                now, here = self._clock.wall(), self._peers.here
+                now = self._clock.wall()
+                here = self._peers.here
                 self._shared.change(self._shared.named(name).revoked(here, now, own))
             self._record_revocation(name, caller)
 
@@ -283,7 +292,8 @@ class ClusterTokens(UseCases):
             store()
         else:
             self._check_room(name)
-        revoke, present = self._own.revoke_token_here, self._peers.present()
+        revoke = self._own.revoke_token_here
+        present = self._peers.present()
         answers = self._peers.ask_all(
             present, revoke, name=name, caller=caller, timeout_s=SHARE_TIMEOUT_S
         )
@@ -312,7 +322,8 @@ class ClusterTokens(UseCases):
                 raise
             unconfirmed = []
         with self._shared.writing:
-            made, now = self.made_by(name), self._clock.wall()
+            made = self.made_by(name)
+            now = self._clock.wall()
             if caller.name in made:
                 made = sorted(set(made) - {caller.name, *self.made_by(caller.name)})
             self._shared.change(
@@ -334,7 +345,8 @@ class ClusterTokens(UseCases):
         self._take_pending()
         branches = {self._peers.here, *self._shared.share()}
         lives = {each.id: (each.id, each.boot) for each in self._peers.infos()}
-        now, names = self._clock.wall(), self._shared.names()
+        now = self._clock.wall()
+        names = self._shared.names()
         copied = [(name, each) for name in names for each in name.tokens if each.copies]
         endings = (names, [name.state(each, now) for name, each in copied])
         self._searched = {
@@ -345,9 +357,11 @@ class ClusterTokens(UseCases):
             self._searched[life] = endings
 
     def _end_copies(self, branch: BranchId) -> None:
-        ask, own = self._peers.ask, self._own
+        ask = self._peers.ask
+        own = self._own
         for each in ask(branch, own.tokens_here, caller=_CLUSTER, timeout_s=SHARE_TIMEOUT_S):
-            name, now = self._shared.named(each.name), self._clock.wall()
+            name = self._shared.named(each.name)
+            now = self._clock.wall()
             # This branch has dealt with each revocation when it arrived.
             if name.ends_own(branch, each, now, only_known=branch == self._peers.here):
                 ask(
@@ -361,7 +375,8 @@ class ClusterTokens(UseCases):
     def _offered(self, secret: str) -> TokenMade:
         """Send a new token to the other branches, and copy it to those that are too old."""
         token = self._shared.token(digest_of(secret))
-        ask, own = self._peers.ask, self._own
+        ask = self._peers.ask
+        own = self._own
 
         def copy(branch: BranchId) -> float:
             self._end_copies(branch)  # an expired one may still have the name

@@ -160,7 +160,8 @@ class Vitals(UseCases):
         """Return the vitals of this branch, its workers, and the queues that it watches."""
         now = self._clock.wall()
         collecting = self._telemetry.collecting
-        ledgers, listening = collecting.ledgers(), collecting.listening()
+        ledgers = collecting.ledgers()
+        listening = collecting.listening()
         alerts = self._alerts()
         return BranchShare(
             branch=self._branches.vitals_here(),

@@ -42,7 +42,8 @@ class BrokerPlan:
 
 def broker_plans(context: Context) -> Sequence[BrokerPlan]:
     """Return a plan for each broker that has a queue or an instance."""
-    records, namespace_of = context.records, context.namespace_of
+    records = context.records
+    namespace_of = context.namespace_of
     brokers, queues_by_access = context.find.brokers_and_queues()
     by_name: Mapping[str, Instance] = {each.name: each for each in records.instances()}
     tasks: Mapping[str, Set[str]] = {

@@ -174,7 +174,8 @@ class UnmanagedWorkers(UseCases):
 
     def watched_on(self, key: str) -> Mapping[str, frozenset[str]]:
         """Return the queues of each watched worker on the broker of a key, without waiting."""
-        namespace_of, broker = self._namespace_of, self.watched_broker
+        namespace_of = self._namespace_of
+        broker = self.watched_broker
         if self._apps.own is None or namespace_of(key) != namespace_of(broker_key(broker)):
             return {}
         return {node: frozenset(each.queues) for node, each in self.watched_profiles().items()}
@@ -253,7 +254,8 @@ class UnmanagedWorkers(UseCases):
     # --- surveys ---------------------------------------------------------------------------------
 
     def _is_due(self, plan: BrokerPlan) -> bool:
-        roster, now = self._roster(plan), self._clock.wall()
+        roster = self._roster(plan)
+        now = self._clock.wall()
         period_s = SURVEY_PERIOD_S
         heard = self._heard_lately(plan)
         if self._is_of_watched(plan):
@@ -304,7 +306,8 @@ class UnmanagedWorkers(UseCases):
 
     def _ask_watched(self, broker: Broker, heard: Set[str]) -> _Answers:
         """Ask with as few commands as possible, because a worker may log an error for each."""
-        coverage, began_at = self._coverage, self._clock.monotonic()
+        coverage = self._coverage
+        began_at = self._clock.monotonic()
         answered_before = set(filter(coverage.has_answered, heard)) - coverage.deaf.keys()
         wait_s = FIRST_PING_S if heard - answered_before else PING_TIMEOUT_S
         call = self._surveys.enable_events(broker, wait_s=_timeout_s(wait_s, len(heard)))
@@ -357,12 +360,14 @@ class UnmanagedWorkers(UseCases):
         return self._surveys.profiles(broker, asked, timeout_s=timeout_s) if asked else {}
 
     def _survey(self, plan: BrokerPlan, ask: Callable[[Broker, Set[str]], _Answers]) -> None:
-        began_at, roster = self._clock.wall(), self._roster(plan)
+        began_at = self._clock.wall()
+        roster = self._roster(plan)
         try:
             responders, profiles = ask(plan.broker, self._up(plan))
         except CymeError as exc:
             logger.debug("cannot list the workers on a broker: %s", exc.detail)
-            now, awaits_load = self._clock.wall(), exc.suggests(AWAIT_LOAD)
+            now = self._clock.wall()
+            awaits_load = exc.suggests(AWAIT_LOAD)
             roster.note_answers(self._heard(plan), {}, began_at, now, awaits_load=awaits_load)
             return
         roster.note_answers(self._heard(plan), profiles, began_at, self._clock.wall())
@@ -383,7 +388,8 @@ class UnmanagedWorkers(UseCases):
 
     def _follow_idle_queues(self, plan: BrokerPlan) -> None:
         """A plain worker drops a message that it cannot read, and sends no event for it."""
-        roster, ledger = self._roster(plan), self._ledger(plan)
+        roster = self._roster(plan)
+        ledger = self._ledger(plan)
         events = Counter(ledger.unplaced())
         events.update({node: each.events for node, each in ledger.counters.by_worker.items()})
         idle = roster.note_work(self._heard(plan), events)

@@ -133,7 +133,8 @@ class WorkflowFacts(UseCases):
     ) -> Gathered:
         """Follow the ties from some ids until they lead to no further task."""
         by_id: dict[str, WorkflowTask] = {}
-        leads, read = _Leads(uuids), cache(plan_in)
+        leads = _Leads(uuids)
+        read = cache(plan_in)
         for ties in leads:
             tasks = tasks_of(ties)
             for task in tasks:

@@ -157,7 +157,8 @@ class WorkflowLists(UseCases):
         self, branch: BranchId, *, wanted: TaskFilter, timeout_s: float, **_only_open: bool
     ) -> Leads:
         """Ask an earlier Cyme for a page of all its tasks, and take the leads from that."""
-        wanted, call = replace(wanted, limit=PAGE_MAX), self._task_reports.find_tasks_here
+        wanted = replace(wanted, limit=PAGE_MAX)
+        call = self._task_reports.find_tasks_here
         part = self._peers.ask(branch, call, wanted=wanted, limit=PAGE_MAX, timeout_s=timeout_s)
         page = task_list([part], wanted)
         leads = (Lead(position_of(it.at, it.uuid), key) for it in page.tasks if (key := key_of(it)))

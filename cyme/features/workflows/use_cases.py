@@ -81,7 +81,8 @@ class Workflows(UseCases):
     def show(self, uuid: str, *, members: int) -> Workflow:
         """Return the workflow of a task or a group, with at most ``members`` of each group."""
         shape, is_whole = self._shape(uuid)
-        now, progress = self._clock.wall(), progress_of(shape.steps.values())
+        now = self._clock.wall()
+        progress = progress_of(shape.steps.values())
         began_at, ended_at = period_of(shape.steps.values(), now) or (now, now)
         tasks = [
             *(step.task for step in shape.steps.values() if step.task),
@@ -144,7 +145,8 @@ class Workflows(UseCases):
         task = continuing.candidates(shape)[0]
         instance = self._records.instance(task.instance)
         broker = self._find.broker_of(instance or self._chords.app_of(task))
-        call, ask = self.continue_workflow_here, self._leaders.ask
+        call = self.continue_workflow_here
+        ask = self._leaders.ask
         return ask(
             broker, call, broker=broker, uuid=uuid, rate=rate, caller=caller, timeout_s=timeout_s
         )

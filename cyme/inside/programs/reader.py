@@ -271,7 +271,8 @@ def variables_of(options: dict[str, Any]) -> dict[str, Any]:
 
 def task_arguments(app: Any) -> dict[str, dict[str, str]]:
     """Return the signature of each task, and the names of its arguments unless it takes any."""
-    names, signatures = {}, {}
+    names = {}
+    signatures = {}
     for name, task in app.tasks.items():
         try:
             parameters = signature_of(task.run).parameters
@@ -342,13 +343,16 @@ def check_result_backend(app: Any) -> None:
 
 
 def describe_application(loaded: Loaded) -> dict[str, Any]:
-    app, conf, options = loaded.app, loaded.app.conf, loaded.options
+    app = loaded.app
+    conf = loaded.app.conf
+    options = loaded.options
     check_result_backend(app)
     transport, left_out = literal_entries(conf.broker_transport_options)
     try:
         tls = plain(conf.broker_use_ssl or False)
     except NoLiteral:
-        tls, left_out = True, [*left_out, "broker_use_ssl"]
+        tls = True
+        left_out = [*left_out, "broker_use_ssl"]
     return {
         "lack_of_transport": lack_of_transport(app),  # first, as broker_url changes the variables
         "broker_url": broker_url(app),

@@ -321,7 +321,8 @@ def _names_in(module: str) -> frozenset[str]:
         code = find_spec(module).loader.get_code(module)  # type: ignore[union-attr]
     except (AttributeError, ImportError, ValueError):
         return frozenset()
-    names, unread = set(), [code]
+    names = set()
+    unread = [code]
     while unread:
         code = unread.pop()
         names.update(code.co_names)

@@ -78,7 +78,8 @@ class CancelledIds:
     """The ids in the branch's file or at the broker, and those that a branch has sent."""
 
     def __init__(self, path: str | None, rules: StoredRules | None = None) -> None:
-        self._path, self._rules = path, rules
+        self._path = path
+        self._rules = rules
         self._version: object = None
         self._ids: Collection[str] = frozenset()
         self.sent = LimitedSet(maxlen=SENT_MAX, expires=CANCELLED_RETENTION_S)
@@ -194,7 +195,8 @@ class Cancellations(Gate):
     def outcome(self, since_s: float) -> dict[str, list[str]]:
         """Return the ids of the cancelled tasks that run, or began within the last seconds."""
         self._ids.refresh()
-        since, are_cancelled = time.monotonic() - since_s, self._ids.include_any
+        since = time.monotonic() - since_s
+        are_cancelled = self._ids.include_any
         with self._deciding:
             lately = [ids for at, ids in self._begun if at >= since]
         running = {each.id for each in self.held.running() if self._has(each)}

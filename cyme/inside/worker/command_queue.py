@@ -29,7 +29,8 @@ class SpareQueue:
     channel: Any
 
     def Consumer(self, channel: Any = None, *args: Any, **options: Any) -> Any:  # noqa: N802 - Kombu's name
-        node, channel = self, channel or self.channel
+        node = self
+        channel = channel or self.channel
         if isinstance(channel, Channel) and _is_taken(
             self.mailbox.get_queue(self.hostname), channel
         ):

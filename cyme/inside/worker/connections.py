@@ -116,7 +116,8 @@ class TakingTurns:
     """
 
     def __init__(self, pool: Any, exempt: int | None = None) -> None:
-        self._pool, self._exempt = pool, exempt
+        self._pool = pool
+        self._exempt = exempt
         self._turn = threading.RLock()  # gevent and eventlet make it a lock for greenlets
         self._turns_taken = 0
 

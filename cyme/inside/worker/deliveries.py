@@ -49,7 +49,8 @@ def _by_consumer_tag(consumer: Any, message: Any) -> str:
 def _by_route(consumer: Any, message: Any) -> str:
     """Return the one queue of this worker to which a message's exchange and key lead."""
     delivery = message.delivery_info or {}
-    exchange, key = delivery.get("exchange"), delivery.get("routing_key") or ""
+    exchange = delivery.get("exchange")
+    key = delivery.get("routing_key") or ""
     if not exchange:
         return str(key)
     names = {

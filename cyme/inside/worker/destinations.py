@@ -39,7 +39,8 @@ _PIPE_BYTES = 64 * 1024
 
 
 def install(hooks: Hooks) -> None:
-    app, worker = hooks.app, hooks.worker
+    app = hooks.app
+    worker = hooks.worker
     if local_channel.VARIABLE in os.environ or not worker.task_events:
         return  # a branch searches a relayed broker for no queues
     pipe = NamePipe()
@@ -113,7 +114,8 @@ class _Destinations:
 
     def _name(self, producer: Any, options: dict[str, Any]) -> None:
         if (now := time.monotonic()) - self._began_at >= DESTINATION_REPORT_PERIOD_S:
-            self._began_at, self._named = now, set()
+            self._began_at = now
+            self._named = set()
         queue = options.get("queue")
         name = getattr(queue, "name", queue)
         if not name or name in self._named or len(self._named) >= QUEUES_MAX:

@@ -60,7 +60,8 @@ class _Subscription:
             return None
 
     def _leave(self) -> None:
-        channel, self._channel = self._channel, None
+        channel = self._channel
+        self._channel = None
         if getattr(channel.subclient.connection, "_sock", None):
             channel.subclient.punsubscribe(self._topic(channel))
 

@@ -92,7 +92,8 @@ class _Job:
     """A task's way through the gates. A refused job does nothing in its thread or greenlet."""
 
     def __init__(self, gates: Sequence[Gate], request: Any) -> None:
-        self._gates, self._request = gates, request
+        self._gates = gates
+        self._request = request
         self._passed: list[Gate] = []
         self._is_admitted = False
 

@@ -78,7 +78,8 @@ class Handover(bootsteps.StartStopStep):  # type: ignore[misc]
                 persistence.save()
                 atexit.unregister(persistence.save)
             if worker.pidlock and has_branch():  # any other supervisor waits for that file
-                lock, worker.pidlock = worker.pidlock, None
+                lock = worker.pidlock
+                worker.pidlock = None
                 atexit.unregister(lock.release)
                 lock.release()
         except Exception:  # another worker starts when this one has ended

@@ -59,7 +59,8 @@ class HeldRequests:
         return [each for each in list(self._requests) if _runs(each)]
 
     def _described(self) -> dict[str, object]:
-        running, waiting = self.running(), self.waiting()
+        running = self.running()
+        waiting = self.waiting()
         tasks = [(each.name, each.message, has_begun(each)) for each in (*running, *waiting)]
         tasks += [
             (fields_of(each)["task"], each, False) for each in self.of_strategies.unacknowledged()

@@ -115,7 +115,8 @@ class LocalControl(bootsteps.StartStopStep):  # type: ignore[misc]
     _hub: Any = None
 
     def start(self, consumer: Any) -> None:
-        directory, name = os.environ[VARIABLE], socket_name(consumer.hostname)
+        directory = os.environ[VARIABLE]
+        name = socket_name(consumer.hostname)
         Path(directory, CONTROL, name).unlink(missing_ok=True)  # of an earlier worker
         self._listener = listener = socket.socket(socket.AF_UNIX)
         with socket_address(directory, name) as address:
@@ -133,7 +134,8 @@ class LocalControl(bootsteps.StartStopStep):  # type: ignore[misc]
             self._hub.add_reader(listener, answer)
 
     def stop(self, _consumer: Any) -> None:
-        listener, self._listener = self._listener, None
+        listener = self._listener
+        self._listener = None
         if listener is not None:
             if self._hub is not None:
                 self._hub.remove(listener)
@@ -184,7 +186,8 @@ class _LocalMessage(Message):  # type: ignore[misc]
 
 
 def _run(panel: Any, name: str, uuid: str, queue: str) -> dict[str, str]:
-    app, consumer = panel.app, panel.consumer
+    app = panel.app
+    consumer = panel.consumer
     task = app.amqp.create_task_message(uuid, name, (), {})
     serializer = getattr(app.tasks.get(name), "serializer", None) or app.conf.task_serializer
     content_type, encoding, body = serialization.dumps(task.body, serializer)

@@ -12,7 +12,8 @@ from typing import Any
 
 def native(module: ModuleType, name: str) -> Any:
     """Return a function or class of the standard library as it was before any patch."""
-    gevent, eventlet = sys.modules.get("gevent.monkey"), sys.modules.get("eventlet.patcher")
+    gevent = sys.modules.get("gevent.monkey")
+    eventlet = sys.modules.get("eventlet.patcher")
     if gevent is not None and gevent.is_module_patched(module.__name__):
         return gevent.get_original(module.__name__, name)
     return getattr(eventlet.original(module.__name__) if eventlet else module, name)

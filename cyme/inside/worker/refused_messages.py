@@ -136,7 +136,8 @@ def _refuse(consumer: Any, message: Any, exception: str | None) -> None:
         keeper = getattr(consumer, "failed_task_keeper", None)
         if keeper is not None:
             keeper.keep_message(uuid, message)
-        events, headers = consumer.event_dispatcher, message.headers or {}
+        events = consumer.event_dispatcher
+        headers = message.headers or {}
         if not events:
             return
         task = {"uuid": uuid, "name": name, "queue": queue_of(consumer, message)}

@@ -25,7 +25,8 @@ class Spool:
 
     def __init__(self, folder: str, *, files_max: int, bytes_max: int) -> None:
         self._path = Path(os.environ[VARIABLE], folder)
-        self._files_max, self._bytes_max = files_max, bytes_max
+        self._files_max = files_max
+        self._bytes_max = bytes_max
         self._numbers = count()
         self._unmeasured = 1.0
 

@@ -85,7 +85,8 @@ class _Dumps:
         return [(function, file, int(line)) for file, line, function in calls]
 
     def _read(self, wait_s: float) -> str:
-        dump, deadline = b"", time.monotonic() + DUMP_TIMEOUT_S
+        dump = b""
+        deadline = time.monotonic() + DUMP_TIMEOUT_S
         while time.monotonic() < deadline and select.select([self._reader], (), (), wait_s)[0]:
             dump += os.read(self._reader, _PIPE_BYTES)
             wait_s = DUMP_PAUSE_S

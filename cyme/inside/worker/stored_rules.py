@@ -150,7 +150,8 @@ class StoredRules:
         return 0.0
 
     def _check(self, store: RuleStore) -> None:
-        began_at, document = time.monotonic(), limits_document(self._app)
+        began_at = time.monotonic()
+        document = limits_document(self._app)
         self._is_unsure = False
         if limits := self._read_if_changed(store, document):
             self._apply(merged_limits([self._entries, *unpacked(limits)]))
@@ -175,7 +176,8 @@ class StoredRules:
             store.notify()  # running workers may have rules that the broker has lost
 
     def _read_if_changed(self, store: RuleStore, document: str) -> Mapping[str, bytes] | None:
-        version, now = store.version(document), time.monotonic()
+        version = store.version(document)
+        now = time.monotonic()
         self._is_unsure |= version is None
         known, read_at = self._versions.get(document, (None, -inf))
         if version in {known, None} and now - read_at < REREAD_PERIOD_S:

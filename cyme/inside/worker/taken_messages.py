@@ -39,7 +39,8 @@ class _Returning:
         connection = super().connect()  # type: ignore[misc]
         while self.unrecorded:
             # Redis may have the record already. Writing it again leaves one copy either way.
-            qos, message = connection.default_channel.qos, self.unrecorded[0]
+            qos = connection.default_channel.qos
+            message = self.unrecorded[0]
             qos.append(message, message.delivery_tag)
             qos.reject(message.delivery_tag, requeue=True)
             del self.unrecorded[0]

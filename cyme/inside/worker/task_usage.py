@@ -129,7 +129,8 @@ def _in_process(trace: Callable[..., Any], args: Any, kwargs: Any) -> tuple[Any,
     size_after = system.resident_kib()
     if size_before is None or size_after is None:
         return result, (cpu_us, None, None)
-    kept_kib, peak_kib = size_after - size_before, None
+    kept_kib = size_after - size_before
+    peak_kib = None
     if after.ru_maxrss > before.ru_maxrss:
         peak_kib = max(0, kept_kib, after.ru_maxrss - size_before)
     elif before.ru_maxrss <= size_before + SLACK_KIB:  # else an earlier peak hides that of the task

@@ -89,10 +89,12 @@ class Outline:
 
     def _add(self, signature: Any, after: Any, inside: Step | None, steps: list[Step]) -> Step:
         """Add the steps of a signature, and return the last."""
-        kind, parts = signature.get("subtask_type"), signature["kwargs"]
+        kind = signature.get("subtask_type")
+        parts = signature["kwargs"]
         if kind == "chain":
             for each in parts["tasks"]:
-                after, inside = self._add(each, after, inside, steps), None
+                after = self._add(each, after, inside, steps)
+                inside = None
             return after  # type: ignore[no-any-return]
         whole = parts["header"] if kind == "chord" else signature
         members = _members_of(whole) if kind in {"group", "chord"} else None
@@ -100,7 +102,8 @@ class Outline:
             step = Step(_id_of(signature), signature["task"])
         else:
             step = Step(_id_of(whole) or _id_of(signature), size=len(members))
-        step.after, step.inside = after, inside
+        step.after = after
+        step.inside = inside
         steps.append(step)
         for number, member in enumerate(members or ()):
             count_before = len(steps)
@@ -160,7 +163,9 @@ def _members_of(group: Any) -> Sequence[Any]:
 
 def _way_out(signature: Any) -> tuple[Any, Any]:
     """Return the group that a signature's last task belongs to, and that group's callback."""
-    kind, parts, options = signature.get("subtask_type"), signature["kwargs"], signature["options"]
+    kind = signature.get("subtask_type")
+    parts = signature["kwargs"]
+    options = signature["options"]
     last = parts["tasks"][-1] if kind == "chain" else parts["body"] if kind == "chord" else None
     group, callback = _way_out(last) if last else (None, None)
     return group or options.get("group_id"), callback or options.get("chord")

@@ -125,7 +125,8 @@ def _write_order(record: Record) -> tuple[Stamp, bool, tuple[bool, bool]]:
 
 def _progress(release: Release) -> tuple[float, bool, int, int, Stamp, bool]:
     # Two branches may start different releases under one number. The later start wins as a whole.
-    rank, is_whole = _RANKS[release.state], has_extra_fields(release)
+    rank = _RANKS[release.state]
+    is_whole = has_extra_fields(release)
     return release.created_at, release.deleted, rank, release.version, release.stamp, is_whole
 
 

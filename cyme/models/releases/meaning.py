@@ -94,7 +94,8 @@ def affects(release: Release, own: WorkerSpec) -> bool:
     """Return whether a release changes the worker of an instance with these own settings."""
     if release.before.code != release.after.code:
         return True
-    before, after = own.over(release.before.spec), own.over(release.after.spec)
+    before = own.over(release.before.spec)
+    after = own.over(release.after.spec)
     return restarts_workers(before, after) or _limits(before) != _limits(after)
 
 

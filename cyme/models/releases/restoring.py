@@ -33,7 +33,8 @@ class History:
     def code_state(self, release: Release) -> CodeState | None:
         if release.state is not ReleaseState.DONE or release.label:
             return None
-        since, bundle = self.since(release), release.after.spec.bundle
+        since = self.since(release)
+        bundle = release.after.spec.bundle
         if ships_first_code(since) or (not bundle and self._is_overwritten(release, since.before)):
             return CodeState.GONE
         if not can_go_back(since):
@@ -68,7 +69,9 @@ class History:
 
         A setting that changed without a release, such as ``max_memory``, is no part of it.
         """
-        later, now, then = self.later(target), self.running.spec, target.after.spec
+        later = self.later(target)
+        now = self.running.spec
+        then = target.after.spec
         names = {name for each in later for name in what_changed(each.before.spec, each.after.spec)}
         names.update(STARTED_WITH, LIMITS if now.pool != then.pool else ())
         # Only an app's first deploy records where the links led before it.

@@ -139,7 +139,8 @@ def stepping(app: App, release: Release, step: Release, writer: Writer) -> list[
         if app.stamp < release.app_stamp:
             # The release arrived before its app's record, which would undo the step on arrival.
             app = replace(app, spec=expected_revision(release).spec, stamp=release.app_stamp)
-        old, new = step.before.spec, step.after.spec
+        old = step.before.spec
+        new = step.after.spec
         if not step.is_declared:
             old, new = new, old
         # A setting that a caller has changed meanwhile stays as it is.

@@ -42,7 +42,8 @@ def last_change(latest_first: Sequence[Release]) -> Release | None:
 
 
 def _is_repetition(release: Release) -> bool:
-    before, after = release.before, release.after
+    before = release.before
+    after = release.after
     if before.spec != after.spec or moved_links(release):
         return False
     return after.spec.bundle is not None or has_same_digest(before, after)
@@ -107,7 +108,8 @@ def rolled_back(running: Revision, undone: Release, number: int) -> tuple[Revisi
 
 def ships_first_code(release: Release) -> bool:
     """Workers without the application would discard its tasks."""
-    before, after = release.before.spec, release.after.spec
+    before = release.before.spec
+    after = release.after.spec
     return after.bundle is not None and not (before.bundle or before.application_name)
 
 
@@ -116,7 +118,8 @@ def moved_links(release: Release) -> list[tuple[str, str]]:
     if release.before.deployed and release.after.deployed:
         pairs = _deployed_pairs(release.before.deployed, release.after.deployed)
     else:
-        before, after = dict(release.before.links), dict(release.after.links)
+        before = dict(release.before.links)
+        after = dict(release.after.links)
         pairs = {(before.get(new, new), after.get(new, new)) for new in {*before, *after}}
     moved = [(old, new) for old, new in pairs if old != new]
     # An environment that lies in the working directory moves with it.

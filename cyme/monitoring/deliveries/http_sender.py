@@ -35,7 +35,8 @@ _ANSWER_BYTES_MAX = 4_096
 _EXCERPT_CHARS_MAX = 300
 
 #: Classes of status codes, by their first digit.
-_SUCCESS, _REDIRECTION = 2, 3
+_SUCCESS = 2
+_REDIRECTION = 3
 
 #: The answers after which an alert is sent again: timeout, too early, too many requests, any 5xx.
 RETRIED = frozenset({408, 425, 429, *range(500, 600)})
@@ -173,7 +174,8 @@ class HttpSender:
             connection.close()
 
     def _connection(self) -> http.client.HTTPConnection:
-        parts, proxy = self._parts, self._proxy
+        parts = self._parts
+        proxy = self._proxy
         host, port = _address(proxy or parts)
         if parts.scheme != "https":
             return http.client.HTTPConnection(host, port, timeout=HTTP_STEP_TIMEOUT_S)

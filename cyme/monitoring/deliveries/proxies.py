@@ -17,7 +17,8 @@ def proxy_for(url: str, variables: Mapping[str, str]) -> str:
         return variables.get(name, variables.get(name.upper(), "")).strip()
 
     parts = urlsplit(url)
-    host, port = parts.hostname or "", parts.port or (443 if parts.scheme == "https" else 80)
+    host = parts.hostname or ""
+    port = parts.port or (443 if parts.scheme == "https" else 80)
     proxy = value(f"{parts.scheme}_proxy")
     exceptions = value("no_proxy").lower().replace(",", " ").split()
     if not proxy or any(_covers(each, host.removesuffix("."), port) for each in exceptions):

@@ -108,7 +108,8 @@ def period(
 
 
 def _last_hours(wanted: ChartFilter, now: float) -> Minutes:
-    step, minute = STEPS_MIN[wanted.hours], int(now // MINUTE_S)
+    step = STEPS_MIN[wanted.hours]
+    minute = int(now // MINUTE_S)
     # The clock of a worker may be ahead.
     return Minutes(minute - minute % step - wanted.hours * 60, sys.maxsize, step)
 

@@ -177,7 +177,9 @@ class HistoryCopies:
 
     def exchange(self) -> None:
         """Exchange inventories where they may be outdated, and remove spare copies."""
-        shelf, now, others = self._shelf, self._clock.monotonic(), self._others()
+        shelf = self._shelf
+        now = self._clock.monotonic()
+        others = self._others()
         shelf.keep_log(bool(others))
         for table in (self._inventories, self._exchanged, self._refused_at):
             for branch in [each for each in table if self._peers.info(each) is None]:
@@ -247,7 +249,8 @@ class HistoryCopies:
         }
 
     def _is_first(self, volume: Volume) -> bool:
-        here, writer = self._peers.here, BranchId(volume.writer)
+        here = self._peers.here
+        writer = BranchId(volume.writer)
         is_silent = writer != here and writer not in self._inventories
         if volume.depth and is_silent and self._answers(writer):
             return False  # it answers from its own file before it has sent an inventory
@@ -270,7 +273,8 @@ class HistoryCopies:
 
     def _copy(self, volume: Volume) -> bool:
         """Bring a second branch up to date, and return whether that has succeeded."""
-        peers, copies = self._peers, self._copies(volume.id)
+        peers = self._peers
+        copies = self._copies(volume.id)
         candidates = [*volumes.in_order(copies), *peers.ranking(volume.id)]
         for branch in volumes.second_keepers(peers.here, candidates, peers.share_machine):
             theirs = copies.get(branch)
@@ -334,7 +338,8 @@ class HistoryCopies:
             return in_thread(partial(volume_file.snapshot, shelf.path_of(key), shelf.directory))
 
     def _send(self, branch: BranchId, volume: Volume, file: BinaryIO, *, is_whole: bool) -> Volume:
-        transfer, size = secrets.token_hex(8), file.seek(0, io.SEEK_END)
+        transfer = secrets.token_hex(8)
+        size = file.seek(0, io.SEEK_END)
         ask = partial(self._peers.ask, branch, transfer=transfer, timeout_s=VOLUME_PIECE_TIMEOUT_S)
         file.seek(0)
         for offset in range(0, size, PIECE_BYTES):
@@ -363,7 +368,8 @@ class HistoryCopies:
         self, transfer: str, by: BranchId, source: bytes, is_whole: bool
     ) -> bytes:
         """Use a received file or received batches, and return the state of the copy."""
-        shelf, volume = self._shelf, msgspec.msgpack.decode(source, type=Volume)
+        shelf = self._shelf
+        volume = msgspec.msgpack.decode(source, type=Volume)
         # Without this, the branch would take itself for the only one that has the volume.
         self._inventories.setdefault(by, Inventory()).volumes[volume.id] = volume
         keep = shelf.install if is_whole else shelf.apply

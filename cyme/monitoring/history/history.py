@@ -169,7 +169,8 @@ class TaskHistory:
         """Write the waiting tasks within ``timeout_s`` seconds, and close the file."""
         if self.shelf is None or self._thread is None:
             return
-        reader, self._reader = self._reader, None
+        reader = self._reader
+        self._reader = None
         self._writing.stop(timeout_s)
         with gevent.Timeout(timeout_s, False):
             self.write(whole=True)
@@ -283,7 +284,8 @@ class TaskHistory:
                 if whole or each.task.is_over or self._round - each.round > ROUNDS_OPEN
             ]
             batches = [ready[at : at + BATCH_MAX] for at in range(0, len(ready), BATCH_MAX)]
-            ended, spans = dict(self._spans), self._unwritten_spans()
+            ended = dict(self._spans)
+            spans = self._unwritten_spans()
             if not batches and self._has_other_work(is_listening=bool(spans)):
                 batches = [[]]
             for batch in batches:
@@ -313,10 +315,14 @@ class TaskHistory:
 
     def _write(self, tasks: Sequence[_Unwritten], spans: Sequence[Span]) -> bool:
         """Write a batch, and return whether that succeeded."""
-        shelf, now = self.shelf, self.clock.wall()
+        shelf = self.shelf
+        now = self.clock.wall()
         assert shelf is not None
         tasks = [each for each in tasks if each.task.uuid in self._unwritten]  # not removed since
-        runs, self._runs, unlisted, self._unlisted = self._runs, [], self._unlisted, []
+        runs = self._runs
+        self._runs = []
+        unlisted = self._unlisted
+        self._unlisted = []
         batch = Batch(now=now, runs=runs, spans=spans, handed_over=list(self._removed))
         self._removed.clear()
         batch.attempts = list(self._attempts)  # readers find them here until they are written
@@ -504,7 +510,8 @@ class TaskHistory:
         self, read: Callable[..., T], *arguments: object, timeout_s: float
     ) -> tuple[list[T], bool]:
         """Return the result of each volume, the own first, and whether all have given one."""
-        paths, reader = self._paths(), self._reader
+        paths = self._paths()
+        reader = self._reader
         deadline = self.clock.monotonic() + timeout_s
         if not paths or reader is None or not self._is_read.acquire(timeout=timeout_s):
             return [], not paths

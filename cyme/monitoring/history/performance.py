@@ -98,7 +98,8 @@ def _remove_expired(db: sqlite3.Connection, now: float) -> None:
 
 
 def _add_runs(db: sqlite3.Connection, runs: Iterable[Run], now: float) -> None:
-    coarser, kept_since = spans.coarser_steps(now), spans.kept_since(now)
+    coarser = spans.coarser_steps(now)
+    kept_since = spans.kept_since(now)
     step_of = cache(lambda second: spans.step_of(second, coarser))
     steps: defaultdict[Step, list[Run]] = defaultdict(list)
     for run in runs:
@@ -229,6 +230,7 @@ def _summary(row: Sequence[Any]) -> Summary:
 
 
 def _totals(values: Sequence[Any]) -> Totals:
-    counts, width = len(_COUNTS), len(Sums._fields)
+    counts = len(_COUNTS)
+    width = len(Sums._fields)
     sums = (Sums(*values[first : first + width]) for first in range(counts, len(values), width))
     return Totals(values[0], values[1], values[2], *sums)

@@ -166,7 +166,8 @@ def execute(db: sqlite3.Connection, statement: str, rows: Sequence[Sequence[obje
 
     ``executemany`` would wait for Python's global lock after each row, while the branch is busy.
     """
-    done, results = 0, []
+    done = 0
+    results = []
     for count in _ROWS_AT_ONCE:
         while len(rows) - done >= count:
             marks = ",".join([f"({','.join('?' * len(rows[0]))})"] * count)
@@ -187,7 +188,8 @@ def _label_ids(db: sqlite3.Connection, labels: Sequence[Any]) -> dict[object, in
 def _place(db: sqlite3.Connection, rows: Sequence[list[Any]]) -> list[int]:
     """Give each row a position that no other task has; return those that are not counted yet."""
     owners: dict[int, bytes | str] = {}
-    placed, counted = set(), set()
+    placed = set()
+    counted = set()
     while rows:
         wanted = json.dumps([row[0] for row in rows])
         for position, uuid, has_ended in db.execute(_OWNERS, (wanted,)):

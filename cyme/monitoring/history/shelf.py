@@ -181,7 +181,8 @@ class Shelf:
         return (self.directory.parent / copy_name(transfer)).with_suffix(PARTIAL)
 
     def _open(self, volume: str) -> Volume:
-        path, own = self.path_of(volume), self._writer
+        path = self.path_of(volume)
+        own = self._writer
         with closing(schema.connect(path)) as db:
             label = volume_file.label_in(db)
         if label is None:

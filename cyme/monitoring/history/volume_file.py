@@ -76,7 +76,8 @@ def write_original(writer: HistoryWriter, batch: Batch, branch: str, life: str) 
             began_at = batch.now
             if db.execute("SELECT 1 FROM tasks LIMIT 1").fetchone():
                 # An earlier Cyme wrote them, and did not record when it listened.
-                began_at, batch.spans = 0.0, [Span(0.0, batch.now), *batch.spans]
+                began_at = 0.0
+                batch.spans = [Span(0.0, batch.now), *batch.spans]
             elif not (batch.tasks or batch.spans or batch.runs or batch.attempts):
                 return
             volume = Volume(secrets.token_hex(8), branch, began_at, batch.now, Mark(0, life))

@@ -135,7 +135,8 @@ def _index_some(db: sqlite3.Connection, chars_max: int, span_s: float) -> int:
     newest = tasks[0][0]
     if part is None or part.chars >= chars_max or _span_with_s(part, newest) > span_s:
         part = _new_part(db, newest)
-    taken, chars = [], part.chars
+    taken = []
+    chars = part.chars
     for task in tasks:
         taken.append(task)
         chars += len(task[1])

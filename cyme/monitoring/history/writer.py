@@ -143,7 +143,8 @@ class HistoryWriter:
         return max(now - self.kept_s, oldest if is_full else 0.0)
 
     def close(self) -> None:
-        db, self._db = self._db, None
+        db = self._db
+        self._db = None
         if db is not None:
             db.close()
 

@@ -48,7 +48,8 @@ class Change(NamedTuple):
 def clear_changes(before: Totals, after: Totals) -> list[Change]:
     changes = []
     for measure, rise_min in RISES_MIN.items():
-        old, new = getattr(before, measure), getattr(after, measure)
+        old = getattr(before, measure)
+        new = getattr(after, measure)
         if _has_risen(old, new, rise_min):
             changes.append(Change(measure, old.mean, new.mean))
     return changes
@@ -57,7 +58,8 @@ def clear_changes(before: Totals, after: Totals) -> list[Change]:
 def _has_risen(before: Sums, after: Sums, rise_min: float) -> bool:
     if min(before.samples, after.samples) < SAMPLES_MIN:
         return False
-    old, new = before.total / before.samples, after.total / after.samples
+    old = before.total / before.samples
+    new = after.total / after.samples
     # Memory that a task frees is no credit for the memory that it keeps later.
     if new - max(0.0, old) < rise_min or new < FACTOR_MIN * old:
         return False
@@ -80,7 +82,8 @@ def described(changes: Sequence[Change]) -> str:
 
 
 def _clause(change: Change) -> str:
-    before, after = change.before, change.after
+    before = change.before
+    after = change.after
     match change.measure:
         case "run_s":
             return f"takes {_seconds(after)} instead of {_seconds(before)}"

@@ -137,7 +137,8 @@ def summary_of(runs: Sequence[Run]) -> Summary:
             extremes[measure] = [Extreme(*each) for each in highest]
     if whole_waits := sum(columns["is_wait_whole"]):
         histograms[WHOLE_WAITS] = Counter({0: whole_waits})
-    failed, retried = sum(columns["has_failed"]), sum(columns["is_retried"])
+    failed = sum(columns["has_failed"])
+    retried = sum(columns["is_retried"])
     return Summary(Totals(len(runs), failed, retried, **sums), histograms, extremes)
 
 
@@ -151,7 +152,10 @@ def added_totals(parts: Collection[Totals]) -> Totals:
 
 
 def _added_sums(parts: Iterable[Sums]) -> Sums:
-    samples, total, squares, largest = 0, 0.0, 0.0, -inf
+    samples = 0
+    total = 0.0
+    squares = 0.0
+    largest = -inf
     for each in parts:
         if each.largest is not None:
             samples += each.samples
@@ -182,7 +186,8 @@ def bars_of(counts: Mapping[int, int], bars_max: int) -> list[Bar]:
     buckets = [bucket for bucket in counts if 0 < bucket < len(BOUNDS)]
     if not buckets:
         return bars
-    first, last = min(buckets), max(buckets)
+    first = min(buckets)
+    last = max(buckets)
     width = ceil((last - first + 1) / bars_max)
     for start in range(first, last + 1, width):
         end = min(start + width, len(BOUNDS))

@@ -22,7 +22,8 @@ TRACE_ID_BYTES: Final = 16
 SPAN_ID_BYTES: Final = 8
 
 #: Kinds of spans, and the status of one that failed.
-_PRODUCER, _CONSUMER = 4, 5
+_PRODUCER = 4
+_CONSUMER = 5
 _ERROR: Final = 2
 
 _KINDS: Final = {str: "stringValue", int: "intValue"}

@@ -73,7 +73,8 @@ def broker_digest(url: str) -> str:
 def row_of(record: Record) -> Row:
     """Return the row of a record; raise ``InvalidRequest`` if a value cannot be stored."""
     row: Row = _plain(record)
-    row["stamp_ms"], row["stamp_counter"] = record.stamp.time_ms, record.stamp.counter
+    row["stamp_ms"] = record.stamp.time_ms
+    row["stamp_counter"] = record.stamp.counter
     row["stamp_origin"] = record.stamp.origin
     if isinstance(record, App | Instance):
         spec = record.spec
@@ -121,7 +122,8 @@ def _upgraded(value: T) -> T:
     changes = {name: new for name, old in parts if old and (new := _upgraded(old)) is not old}
     if unknown := getattr(value, "unknown", None):
         kind: type = type(value)
-        names, hints = known_fields(kind), get_type_hints(kind)
+        names = known_fields(kind)
+        hints = get_type_hints(kind)
         changes["unknown"] = tuple(pair for pair in unknown if pair[0] >= len(names)) or None
         for name, data in ((names[at], data) for at, data in unknown if at < len(names)):
             with suppress(msgspec.ValidationError):  # its writer had another field there

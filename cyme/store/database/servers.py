@@ -61,7 +61,8 @@ class _Server(Backend):
                 f"here: pip install '{self.requirement}'"
             ) from exc
         self._database = unquote(parts.path.strip("/"))
-        host, port = parts.hostname, parts.port or self.default_port
+        host = parts.hostname
+        port = parts.port or self.default_port
         if not self._database or not host:
             raise SettingsError(
                 f"The URL of a database server is {parts.scheme}://USER:PASSWORD@HOST:PORT/NAME; "
@@ -104,7 +105,9 @@ class Postgres(_Server):
     types = MappingProxyType(
         {"text": "TEXT", "blob": "BYTEA", "double": "DOUBLE PRECISION", "table_options": ""}
     )
-    driver, requirement, default_port = "psycopg", "psycopg[binary]", 5432
+    driver = "psycopg"
+    requirement = "psycopg[binary]"
+    default_port = 5432
     defaults = MappingProxyType(
         {
             "connect_timeout": CONNECT_TIMEOUT_S,
@@ -172,7 +175,9 @@ class Mysql(_Server):
             "table_options": "ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_bin",
         }
     )
-    driver, requirement, default_port = "pymysql", "pymysql", 3306
+    driver = "pymysql"
+    requirement = "pymysql"
+    default_port = 3306
     defaults = MappingProxyType(
         {
             "connect_timeout": CONNECT_TIMEOUT_S,

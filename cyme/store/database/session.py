@@ -110,7 +110,8 @@ class DatabaseSession:
         """
         if not rows:
             return False
-        key_of, values_of = itemgetter(*table.key_names()), itemgetter(*table.field_names())
+        key_of = itemgetter(*table.key_names())
+        values_of = itemgetter(*table.field_names())
         # PostgreSQL refuses a statement that has one key twice.
         left = list({key_of(row): values_of(row) for row in rows}.values())
         cursor = self.db.cursor()  # type: ignore[no-untyped-call]  # untyped in peewee
@@ -197,7 +198,8 @@ class DatabaseSession:
 
     def _drop_connection(self) -> None:
         """Discard the connection, but keep SQLite's lock file locked."""
-        db, self._db = self._db, None
+        db = self._db
+        self._db = None
         if db is not None:
             try:
                 db.close()
@@ -209,7 +211,8 @@ class DatabaseSession:
     def _migrate(self) -> None:
         has_meta = "cyme_meta" in self.db.get_tables()
         about = {row["name"]: row["value"] for row in self.rows(AboutTable)} if has_meta else {}
-        schema, newest = int(about.get("schema", 0)), len(self._migrations)
+        schema = int(about.get("schema", 0))
+        newest = len(self._migrations)
         if schema > newest:
             raise SchemaTooNew(
                 f"The database {self._backend.name} has schema {schema}, written by Cyme "
@@ -255,7 +258,8 @@ class DatabaseSession:
 def _insert_statement(
     db: peewee.Database, table: type[BaseTable], rows: int, *, replace: bool
 ) -> str:
-    fields, keys = table.field_names(), table.key_names()
+    fields = table.field_names()
+    keys = table.key_names()
     query: Any = table.insert_many([dict.fromkeys(fields)] * rows)
     if replace:
         # MySQL checks every unique key of the table, and does not accept a conflict target.

@@ -80,7 +80,8 @@ class Writer:
 
     def close(self, timeout_s: float) -> None:
         """Finish the queued work and close the database, or give up after the timeout."""
-        greenlet, self._greenlet = self._greenlet, None
+        greenlet = self._greenlet
+        self._greenlet = None
         if greenlet is None:
             return
         try:

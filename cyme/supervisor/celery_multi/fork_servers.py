@@ -106,13 +106,16 @@ class Fork:
     """
 
     def __init__(self, launch: Launch, channel: socket.socket, pid: int, server: _Server) -> None:
-        self._launch, self._channel = launch, channel
-        self._pid, self._server = pid, server
+        self._launch = launch
+        self._channel = channel
+        self._pid = pid
+        self._server = server
         self.why_cold = _masked(server.refusal, launch)
 
     def become_worker(self, directory: Path, log_fd: int) -> Child:
         """Let the process run the worker, or raise ``OSError``."""
-        launch, command = self._launch, command_line(self._launch, directory)
+        launch = self._launch
+        command = command_line(self._launch, directory)
         variables = {name: launch.env[name] for name in _OWN_VARIABLES & launch.env.keys()}
         identity = {
             "options": _split(command)[1],
@@ -152,10 +155,14 @@ class _Server:
     ) -> None:
         self.began_at = time.monotonic()
         self.instances: set[str] = set()
-        self.shared, self._source, self._interpreter = shared, source, interpreter
+        self.shared = shared
+        self._source = source
+        self._interpreter = interpreter
         self.refusal = ""
         self._is_taken = False  # by the one start that a server with a refusal can serve
-        self._settled, self._retired, self._released = Event(), Event(), Event()
+        self._settled = Event()
+        self._retired = Event()
+        self._released = Event()
         self._completed: AsyncResult[float] = AsyncResult()  # with the timeout of the load
         self._channel: socket.socket | None = None  # while it answers requests
         self._program: Program | None = None
@@ -247,7 +254,8 @@ class _Server:
             variables = dict(set(self.shared.env) - set(guess.env))
             with suppress(ConnectionError):  # its answer explains that
                 _send(channel, {"arguments": self.shared.command[2:], "variables": variables})
-        timeout_s, receiving = self._completed.get(), gevent.spawn(_receive_if_open, channel)
+        timeout_s = self._completed.get()
+        receiving = gevent.spawn(_receive_if_open, channel)
         try:
             ready = gevent.wait([receiving, self._retired], timeout=timeout_s, count=1)
         finally:
@@ -314,7 +322,8 @@ class _Server:
 
     def _fork_sender(self, source: ApplicationSource, fd: int) -> ForkedSender | None:
         # A sender's variables include the broker of its workers, if the application names none.
-        own, python = self._source, source.python or sys.executable
+        own = self._source
+        python = source.python or sys.executable
         if own is None or self.shared.pools or replace(source, python=python, env=own.env) != own:
             return None
         if not {*own.env} <= {*source.env} <= {*own.env, *self.shared.env}:
@@ -337,7 +346,8 @@ class ForkServers:
     """
 
     def __init__(self, root: Path, interpreter: Interpreter) -> None:
-        self._root, self._interpreter = root, interpreter
+        self._root = root
+        self._interpreter = interpreter
         self._servers: dict[_Shared, _Server] = {}
         self._head_starts: dict[ApplicationSource, _Server] = {}
         self._refusals: dict[str, str] = {}  # the latest of each instance

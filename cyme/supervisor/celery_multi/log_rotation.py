@@ -105,7 +105,8 @@ def _rotate(directory: Path, kept: int) -> None:
             (directory / f"{LOG_FILE}.{number}").unlink(missing_ok=True)
         else:
             (directory / f"{LOG_FILE}.{number}").rename(directory / f"{LOG_FILE}.{number + 1}")
-    log, first = directory / LOG_FILE, directory / f"{LOG_FILE}.1"
+    log = directory / LOG_FILE
+    first = directory / f"{LOG_FILE}.1"
     owner = log.stat().st_uid
     if os.geteuid() == 0 != owner:
         # A worker with --uid cannot create its log, so the name must never be missing.

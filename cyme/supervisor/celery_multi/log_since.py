@@ -142,7 +142,8 @@ def _lines(file: LogFile, begin: int) -> Iterator[tuple[int, bytes]]:
     while part := file.file.readline(_BLOCK_BYTES):
         if is_begin:
             yield at, part
-        at, is_begin = at + len(part), part.endswith(b"\n")
+        at = at + len(part)
+        is_begin = part.endswith(b"\n")
 
 
 def _stamp_of(line: bytes) -> float | None:
@@ -188,7 +189,8 @@ def noted_sizes(directory: Path) -> Mapping[int, Sequence[Size]]:
     file, or with a larger size, belongs to a file that was removed or emptied.
     """
     sizes_by_inode: dict[int, list[Size]] = {}
-    latest, grown_to = 0, 0
+    latest = 0
+    grown_to = 0
     with contextlib.suppress(OSError):
         for line in (directory / TIMES_FILE).read_bytes().splitlines():
             with contextlib.suppress(ValueError):  # the disk was full, or the machine went down
@@ -198,7 +200,8 @@ def noted_sizes(directory: Path) -> Mapping[int, Sequence[Size]]:
                 if inode != latest or size < grown_to:
                     sizes_by_inode[inode] = []
                 sizes_by_inode[inode].append((at, size))
-                latest, grown_to = inode, size
+                latest = inode
+                grown_to = size
     return sizes_by_inode
 
 

@@ -239,8 +239,11 @@ def _piece(
     """Return as many lines as fit in a piece from an offset on, all from one file."""
     index, offset = start
     while index < len(files) - 1 and offset >= files[index].size:
-        index, offset, in_line = index + 1, 0, False
-    file, later = files[index], files[index + 1 :]
+        index = index + 1
+        offset = 0
+        in_line = False
+    file = files[index]
+    later = files[index + 1 :]
     data = file.read(offset, min(PIECE_BYTES_MAX, file.size - offset))
     is_end = offset + len(data) >= file.size
     lines, used, in_line = _lines(data, in_line, ends=is_end and (whole or bool(later)))
@@ -281,7 +284,8 @@ def _shown(line: bytes) -> bytes:
     bare = line.rstrip(b"\r\n")
     end = b"\n"
     if len(bare) > LINE_BYTES_MAX:
-        bare, end = bare[:LINE_BYTES_MAX], _CUT + b"\n"
+        bare = bare[:LINE_BYTES_MAX]
+        end = _CUT + b"\n"
     text = bare.decode("utf-8", errors="replace")
     if not text.isprintable():
         text = text.translate(_ESCAPES)

@@ -199,7 +199,8 @@ class CeleryMulti:
 
     def remembered(self, instance: str) -> tuple[frozenset[str] | None, float]:
         stored_facts = facts(self._directory_of(instance))
-        queues, took_s = stored_facts.get("queues"), stored_facts.get("start_took_s")
+        queues = stored_facts.get("queues")
+        took_s = stored_facts.get("start_took_s")
         return (
             frozenset(map(str, queues)) if isinstance(queues, list) else None,
             float(took_s) if isinstance(took_s, int | float) else 0.0,
@@ -238,7 +239,8 @@ class CeleryMulti:
         present = {Process(each.pid, each.started, main.boot_id) for each in family}
         escaped = filter(self._processes.is_alive, worker.family - present)
         worker.family = present.union(islice(escaped, ESCAPED_MAX))
-        everyone, has_let_go = [seen, *family], worker.has_let_go
+        everyone = [seen, *family]
+        has_let_go = worker.has_let_go
         is_finishing = has_let_go or worker.is_leaving
         return ProcessStatus(
             state=seen.state,
@@ -275,7 +277,8 @@ class CeleryMulti:
     # --- end ------------------------------------------------------------------------------------
 
     def signal(self, instance: str, process: Process, signal: str) -> None:
-        worker, directory = self._known.get(process), self._directory_of(instance)
+        worker = self._known.get(process)
+        directory = self._directory_of(instance)
         if worker is None:
             return
         if signal != "KILL":

@@ -276,7 +276,8 @@ def _how_it_ended(memory: Memory, observed: ObservedState) -> str:
 
 def _stopped(case: Situation, memory: Memory, *, has_ended: bool = False) -> Decision:
     """Decide about an instance that should not run and has no current worker."""
-    why_not, removed = case.desired.why_not, case.desired.removed
+    why_not = case.desired.why_not
+    removed = case.desired.removed
     if memory.leaving:
         return _waiting_for_leaving(case, memory)
     if memory.state is not InstanceState.STOPPED or memory.reason != why_not:
@@ -289,7 +290,8 @@ def _stopped(case: Situation, memory: Memory, *, has_ended: bool = False) -> Dec
 
 
 def _waiting_for_leaving(case: Situation, memory: Memory) -> Decision:
-    count, why_not = len(memory.leaving), case.desired.why_not
+    count = len(memory.leaving)
+    why_not = case.desired.why_not
     workers = "an earlier worker finishes" if count == 1 else f"{count} earlier workers finish"
     reason = f"{why_not}; {workers} tasks"
     if memory.state is InstanceState.STOPPING and memory.reason == reason:

@@ -106,7 +106,8 @@ def measured(
         fresh_bytes: The size of the worker before its first task, if it has had one.
         kept_bytes: The memory that the tasks of each name have left in it.
     """
-    use, limit = memory.use, desired.max_memory_bytes
+    use = memory.use
+    limit = desired.max_memory_bytes
     ran_s = max(0.0, age_s - memory.start_took_s)
     if use.process != memory.process:
         if fresh_bytes is None:
@@ -133,7 +134,8 @@ def measured(
 
 def is_too_large(desired: DesiredState, memory: Memory) -> bool:
     """Return whether the present worker is to be replaced for its memory."""
-    use, limit = memory.use, desired.max_memory_bytes
+    use = memory.use
+    limit = desired.max_memory_bytes
     if limit is None or (use.process, use.limit_bytes) != (memory.process, limit):
         return False
     is_spared = use.short_lives >= SHORT_LIVES_MAX and use.ran_s < SHORT_LIFE_S
@@ -142,7 +144,8 @@ def is_too_large(desired: DesiredState, memory: Memory) -> bool:
 
 def why_limit_too_low(desired: DesiredState, memory: Memory) -> str:
     """Return why restarts cannot keep the workers under ``max_memory``; empty if they can."""
-    use, limit = memory.use, desired.max_memory_bytes
+    use = memory.use
+    limit = desired.max_memory_bytes
     if limit is None or use.limit_bytes != limit or not desired.runs:
         return ""
     if use.least_bytes > limit:
@@ -170,14 +173,18 @@ def after_failure(case: Situation, memory: Memory, why: str, *, passes: bool = F
     ran_s = 0.0 if memory.answered_since is None else case.now - memory.answered_since
     policy = case.policy.restarts
     if memory.leaving and not passes and (memory.is_replacing or ran_s < policy.period_s):
-        passes, why = True, f"{why.removesuffix('.')}; {_BESIDE}"
+        passes = True
+        why = f"{why.removesuffix('.')}; {_BESIDE}"
     record = charged(
         memory.record, policy, name=case.name, ran_s=ran_s, now=case.now, passes=passes
     )
-    state, kind, reason = InstanceState.PENDING, "instance.failed", why
+    state = InstanceState.PENDING
+    kind = "instance.failed"
+    reason = why
     why = why.removesuffix(".")  # more follows, unless it is tried at once
     if record.given_up:
-        state, kind = InstanceState.DISABLED, "instance.disabled"
+        state = InstanceState.DISABLED
+        kind = "instance.disabled"
         reason = (
             f"{why}; it failed {record.failures} times in a row and is not started again: fix the "
             "cause, then change or restart the instance"

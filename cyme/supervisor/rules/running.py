@@ -158,12 +158,14 @@ def answered(case: Situation, memory: Memory, report: Report) -> Decision:
     answering = replace(answering, state=InstanceState.RUNNING, since=case.now)
     kind = "instance.answers"
     if was is InstanceState.STARTING:
-        kind, answering = "instance.started", replace(answering, start_took_s=took_s)
+        kind = "instance.started"
+        answering = replace(answering, start_took_s=took_s)
     return Decision(answering, events=(PendingEvent(kind, f"answered after {took_s:.1f} s"),))
 
 
 def _not_answered_yet(case: Situation, memory: Memory) -> Decision:
-    took_s, timeout_s = case.now - memory.since, start_limit_s(case, memory)
+    took_s = case.now - memory.since
+    timeout_s = start_limit_s(case, memory)
     if case.observed.is_ready and not case.desired.answers_when_busy:
         started = replace(_working(case, memory), start_took_s=took_s)
         return Decision(started, events=(PendingEvent("instance.started", WORKS),))
@@ -186,7 +188,8 @@ def _not_answered_yet(case: Situation, memory: Memory) -> Decision:
 
 def start_limit_s(case: Situation, memory: Memory) -> float:
     """Return how long a worker may take from its start to its first answer."""
-    policy, others = case.policy, case.observed.starts_under_way
+    policy = case.policy
+    others = case.observed.starts_under_way
     took_s = max(memory.start_took_s, memory.load_took_s)
     as_before_s = min(START_FACTOR * took_s, START_FACTOR_MAX * policy.start_timeout_s)
     distance_s = ROUND_TRIPS_PER_QUEUE * len(case.desired.queues) * case.observed.round_trip_s
@@ -206,7 +209,8 @@ def _abandon(case: Situation, memory: Memory, why: str, *, passes: bool = False)
 
 def _silent(case: Situation, memory: Memory, asked_at: float) -> Decision:
     """It was asked on a working broker and did not answer."""
-    status, policy = case.observed.process_status, case.policy
+    status = case.observed.process_status
+    policy = case.policy
     assert status is not None
     is_early = asked_at < case.observed.broker_since + policy.wait_after_broker_revived_s
     if is_early and not case.observed.is_paused:  # it may be reconnecting

@@ -49,7 +49,8 @@ IDLE_SHARE = 0.01
 
 
 def begin_stop(case: Situation, memory: Memory, cause: str) -> Decision:
-    status, within_s = case.observed.process_status, case.observed.stop_within_s
+    status = case.observed.process_status
+    within_s = case.observed.stop_within_s
     limit_s = _limit_s(case) if within_s is None else within_s
     stop = Stop(
         signal="TERM",
@@ -78,7 +79,8 @@ def counted(memory: Memory, tasks: RunningTasks) -> Decision:
 def stopping(case: Situation, memory: Memory) -> Decision:
     """Decide about a stopping worker: wait, then escalate the signal."""
     if memory.stop is None:
-        cause, stop = "its worker was already stopping", Stop(signal="TERM", since=case.now)
+        cause = "its worker was already stopping"
+        stop = Stop(signal="TERM", since=case.now)
         reason = f"{cause}; it finishes its tasks first"
         return Decision(
             memory.in_state(InstanceState.STOPPING, case.now, reason, cause=cause, stop=stop)
@@ -129,14 +131,19 @@ def _limit_s(case: Situation) -> float:
 
 def _limit_text(limit_s: float, tasks: RunningTasks | None) -> str:
     """Describe a worker's tasks and their time limit."""
-    what, have, so_far = "its tasks", "have", ""
+    what = "its tasks"
+    have = "have"
+    so_far = ""
     if tasks is not None:
         if not tasks.count:
             return "it runs no tasks"
         if tasks.count == 1:
-            what, have, so_far = "its task", "has", ", which has"
+            what = "its task"
+            have = "has"
+            so_far = ", which has"
         else:
-            what, so_far = f"its {tasks.count} tasks", ", the longest has"
+            what = f"its {tasks.count} tasks"
+            so_far = ", the longest has"
         so_far += f" run for {tasks.longest_s:.0f} s"
     if limit_s == inf:
         return f"it finishes {what} first{so_far}"
@@ -164,7 +171,8 @@ def _next(case: Situation, stop: Stop, process_status: ProcessStatus | None) -> 
     else:
         return stop, ""
     signal = "QUIT" if stop.signal == "TERM" and not is_paused else "KILL"
-    dropped, soft_s = "", 0.0
+    dropped = ""
+    soft_s = 0.0
     if signal == "QUIT":
         soft_s = case.desired.soft_shutdown_s
         after = f" after its soft shutdown of {soft_s:g} s" if soft_s else ""

@@ -40,7 +40,8 @@ def generate(
         rate_per_s = min(stream(seed, "rate").log_uniform(2, 12), intake_per_s(setup) / 4)
     if min(length_s, rate_per_s) <= 0:
         raise ValueError("The length and the rate of a day must be above 0.")
-    count, whole = math.ceil(length_s / DAY_PERIOD_MAX_S), Span(0.0, length_s)
+    count = math.ceil(length_s / DAY_PERIOD_MAX_S)
+    whole = Span(0.0, length_s)
     periods = tuple(Span(whole.at(n / count), whole.at((n + 1) / count)) for n in range(count))
     faults = tuple(draw_faults(seed, setup, periods))
     scale = Scale(setup=setup, periods=periods, faults=faults, rate_per_s=rate_per_s)

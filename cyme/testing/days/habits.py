@@ -15,7 +15,8 @@ from cyme.testing.days.faults import Fault, FaultKind
 from cyme.testing.days.setups import SMALL_PLAN_BYTES, Setup
 from cyme.testing.days.traffic import Burst, ErrorKind, Flow, Outage, Span, TaskKind, Text, Traffic
 
-KB, MB = 10**3, 10**6
+KB = 10**3
+MB = 10**6
 TOMORROW_S = 86_400.0
 USUAL_NAMES = ("notify", "index", "sync", "resize", "invoice", "audit")
 USUAL_EXCEPTIONS = ("ValueError", "KeyError", "PermissionError", "LookupError")
@@ -46,7 +47,8 @@ class Scale:
 
     def kind(self, name: str, chance: Chance, **fields: Any) -> TaskKind:
         """Return a kind of task that leaves most slots free at the day's rate."""
-        queues, longest_s = self.setup.queue_names, self.period_s / 8
+        queues = self.setup.queue_names
+        longest_s = self.period_s / 8
         median_s = chance.log_uniform(0.02, 0.15) * self.setup.all_slots / self.rate_per_s
         usual = TaskKind(
             name=f"shop.{name}",
@@ -123,10 +125,8 @@ def long_tasks(scale: Scale, chance: Chance) -> Parts:
     for fault in scale.faults:
         if fault.kind is FaultKind.ALARM:
             continue  # Its backlog needs the slots.
-        at_s, run_s = (
-            fault.at_s - scale.period_s / 10,
-            1.2 * fault.duration_s + scale.period_s / 2.5,
-        )
+        at_s = fault.at_s - scale.period_s / 10
+        run_s = 1.2 * fault.duration_s + scale.period_s / 2.5
         kind = scale.kind("export", chance, median_s=run_s, sigma=0.0, longest_s=run_s)
         yield Burst(kind, 1, Span(at_s, at_s))
 

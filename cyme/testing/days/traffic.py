@@ -143,8 +143,10 @@ class Traffic:
         yield from heapq.merge(*streams, key=lambda job: job.at_s)
 
     def _jobs_of(self, source: Flow | Burst, label: str) -> Iterator[Job]:
-        kind, ids = source.kind, (f"{label}-{number}" for number in count())
-        chance, failing = stream(self.seed, f"tasks {label}"), stream(self.seed, f"errors {label}")
+        kind = source.kind
+        ids = (f"{label}-{number}" for number in count())
+        chance = stream(self.seed, f"tasks {label}")
+        failing = stream(self.seed, f"errors {label}")
         outages = [each for each in self.outages if kind.name in each.names]
 
         def task(due_s: float) -> Task:

@@ -94,7 +94,8 @@ class Branch:
         """
         if self._scene.setup.is_attached:
             return self._roll_out(workdir, timeout_s)
-        releases, clock = self.service.releases, self._scene.clock
+        releases = self.service.releases
+        clock = self._scene.clock
         watch_s = releases.default_watch_s(APP)
         options = RolloutOptions(at_a_time=AT_A_TIME, watch_s=watch_s, waived=waived)
         release = releases.deploy(APP, {"workdir": workdir}, options, **_AS_ADMIN)
@@ -128,8 +129,12 @@ class Branch:
             self._scene.want({name: str(spec.workdir) for name, spec in specs.items()})
 
     def _parts(self, directory: Path) -> Parts:
-        scene, records, clock = self._scene, self._records, self._scene.clock
-        supervisor, gateway, pollers = SceneSupervisor(scene), FakeTaskGateway(), QueuePollers()
+        scene = self._scene
+        records = self._records
+        clock = self._scene.clock
+        supervisor = SceneSupervisor(scene)
+        gateway = FakeTaskGateway()
+        pollers = QueuePollers()
         broker: Any = SceneBroker(scene)
         members = _Alone(supervisor)
         peers = Peers(members, BRANCH)
@@ -237,7 +242,8 @@ def running(scene: Scene) -> Iterator[Branch]:
     """Start a branch, and then the scene. Call this in the scene's virtual time."""
     with TemporaryDirectory(prefix="cyme-play-") as directory, ExitStack() as stack:
         branch = Branch(scene, Path(directory))
-        service, duties = branch.service, branch.duties
+        service = branch.service
+        duties = branch.duties
         stack.callback(service.stop, REQUEST_S)
         parts: Sequence[Part] = (
             *(service.telemetry, service.lost_tasks, service.release_driver),

@@ -28,7 +28,9 @@ class Stage:
     """The tasks of a job that are sent together."""
 
     def __init__(self, job: Job, number: int = 0, parent: str = "") -> None:
-        self.job, self.number, self.parent = job, number, parent
+        self.job = job
+        self.number = number
+        self.parent = parent
         self.tasks = job.stages[number]
         self.later = [task for each in job.stages[number + 1 :] for task in each]
         self.unfinished = {task.id for task in self.tasks}

@@ -116,7 +116,8 @@ class Player(Scene):
 
     def _deliver(self) -> None:
         while self._queues and self._fetching and self.broker.up:
-            worker, name = next(iter(self._fetching)), next(iter(self._queues))
+            worker = next(iter(self._fetching))
+            name = next(iter(self._queues))
             del self._fetching[worker]
             queue = self._queues.pop(name)
             message = queue.popleft()
@@ -216,7 +217,8 @@ class Player(Scene):
             self._report(worker, Kind.FAILED, message, **fields)
             return
         # A task sends its retry before it ends, so the next receipt may precede this event.
-        eta, retries = self.clock.wall() + delay_s, message.retries + 1
+        eta = self.clock.wall() + delay_s
+        retries = message.retries + 1
         self._soon(
             HOP_S, self._publish, [replace(message, eta=eta, retries=retries, began_at=None)]
         )
@@ -353,7 +355,8 @@ class Player(Scene):
         self._remove(worker, failures)
 
     def _recover(self, worker: Worker, messages: list[Delivery]) -> None:
-        node, now = worker.node, self.clock.wall()
+        node = worker.node
+        now = self.clock.wall()
         for each in messages:
             about = Kind.REQUEUED, each.uuid, node, now, each.name, each.queue
             why = why_returned(node, ENDED)

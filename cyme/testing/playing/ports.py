@@ -48,20 +48,25 @@ class SceneSupervisor(FakeSupervisor):
     def status(self, instance: str) -> InstanceStatus:
         if (worker := self._scene.workers.get(instance)) is None:
             return UNSEEN
-        state, reason = InstanceState.RUNNING, "it answers"
+        state = InstanceState.RUNNING
+        reason = "it answers"
         if not self._scene.broker.up:
-            state, reason = InstanceState.UNKNOWN, "its broker does not answer"
+            state = InstanceState.UNKNOWN
+            reason = "its broker does not answer"
         elif worker.stopped_at is not None:
-            state, reason = InstanceState.STOPPING, "it finishes its tasks"
+            state = InstanceState.STOPPING
+            reason = "it finishes its tasks"
         elif worker.up_at is None:
-            state, reason = InstanceState.STARTING, "it has not answered yet"
+            state = InstanceState.STARTING
+            reason = "it has not answered yet"
         pids = (worker.pid, *(each.pid for each in self._earlier_of(instance)))
         since = worker.stopped_at or worker.up_at or worker.started_at
         return InstanceStatus(state=state, reason=reason, pids=pids, since=since)
 
     def progress(self, instance: str) -> WorkerProgress:
         scene = self._scene
-        worker, now = scene.workers[instance], scene.clock.wall()
+        worker = scene.workers[instance]
+        now = scene.clock.wall()
         is_new = worker.workdir == scene.wanted[instance]
         is_current = is_new and worker.is_up and bool(scene.broker.up)
         failures = worker.failures if now - worker.started_at < _FORGIVEN_S else 0
@@ -84,7 +89,8 @@ class SceneSupervisor(FakeSupervisor):
         return ""
 
     def uptimes(self, instances: Collection[str]) -> Mapping[str, float]:
-        now, workers = self._scene.clock.wall(), self._scene.workers
+        now = self._scene.clock.wall()
+        workers = self._scene.workers
         return {name: now - workers[name].started_at for name in instances if name in workers}
 
     def task_holders(self, instances: Collection[str]) -> Mapping[str, TaskHolders]:

@@ -81,7 +81,8 @@ class Scene(ABC):
     """
 
     def __init__(self, setup: Setup, names: Iterable[str], clock: VirtualClock) -> None:
-        self.setup, self.clock = setup, clock
+        self.setup = setup
+        self.clock = clock
         self.names = tuple(sorted(set(names)))
         self.address = RABBITMQ if setup.is_amqp else BROKER
         self.unread: Counter[str] = Counter()

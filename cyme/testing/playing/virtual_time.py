@@ -57,7 +57,8 @@ class _Watcher:
     """One of gevent's timers or callbacks. Without a delay it never fires."""
 
     def __init__(self, clock: VirtualClock, delay_s: float | None) -> None:
-        self._clock, self._delay_s = clock, delay_s
+        self._clock = clock
+        self._delay_s = delay_s
         self._starts = 0
         self.callback: Callable[..., object] | None = None
         self.args: tuple[object, ...] | None = None
@@ -69,14 +70,16 @@ class _Watcher:
     active = pending
 
     def start(self, callback: Callable[..., object], *args: object, **_: object) -> None:
-        self.callback, self.args = callback, args
+        self.callback = callback
+        self.args = args
         self._starts += 1
         if self._delay_s is not None:
             self._clock.after(self._delay_s, self._fire, self._starts)
 
     def _fire(self, start: int) -> None:
         if self.callback is not None and start == self._starts:
-            callback, self.callback = self.callback, None
+            callback = self.callback
+            self.callback = None
             callback(*self.args or ())
             if self.callback is None:
                 self.args = None
@@ -140,7 +143,8 @@ def _at_once(
 @contextmanager
 def virtual_time(wall_s: float = WALL_S) -> Iterator[VirtualClock]:
     """Give this thread a new hub. The greenlets of its real hub stand still meanwhile."""
-    clock, real = VirtualClock(wall_s), gevent.get_hub()
+    clock = VirtualClock(wall_s)
+    real = gevent.get_hub()
     hub = Hub(loop=_Loop(clock))
     set_hub(hub)
     try:

@@ -134,7 +134,8 @@ class Life:
             self.perform(self.node.on_message(self.now, link, message))
         if _toss(self.world.random):
             self._tick_once()
-        delayed, self._delayed = self._delayed, []
+        delayed = self._delayed
+        self._delayed = []
         for action, arguments in delayed:
             if self.alive:
                 action(*arguments)
@@ -211,7 +212,8 @@ class Life:
         self.world.halted(self, action.reason)
 
     def _remember(self, action: Remember) -> None:
-        self.machine.disk.known, self.machine.disk.gone = action.branches, action.gone
+        self.machine.disk.known = action.branches
+        self.machine.disk.gone = action.gone
 
     def write(
         self,
@@ -225,7 +227,8 @@ class Life:
             self.after(self.world.random.uniform(*_COMMIT_S), self._commit)
 
     def _commit(self) -> None:
-        writings, self._writing = self._writing, []
+        writings = self._writing
+        self._writing = []
         for writing in writings:
             if not self.alive:
                 return

@@ -40,7 +40,8 @@ class Timeline:
         heapq.heappush(self._planned, (self.now + delay_s, self._count, action, arguments))
 
     def run_until(self, end: float) -> None:
-        planned, pop = self._planned, heapq.heappop
+        planned = self._planned
+        pop = heapq.heappop
         while planned and planned[0][0] <= end:
             self.now, _, action, arguments = pop(planned)
             self.happened += 1

@@ -160,7 +160,8 @@ class Network:
     def _carry(self, source: Life, target: Life, message: Published) -> None:
         if self.walls and not self.reaches(source.name, target.name):
             return
-        weather, chance = self.weather, self._random
+        weather = self.weather
+        chance = self._random
         if weather.loss and chance.random() < weather.loss:
             return
         delay_s = self._latency_s(source.name, target.name)
@@ -177,8 +178,11 @@ class Network:
     def _carry_in_order(
         self, connection: _Connection, message: Directed, *, to_server: bool
     ) -> None:
-        now, weather, chance = self._timeline.now, self.weather, self._random
-        client, server = connection.client, connection.server
+        now = self._timeline.now
+        weather = self.weather
+        chance = self._random
+        client = connection.client
+        server = connection.server
         here, there = (client, server) if to_server else (server, client)
         if self.walls and not self.reaches(here.name, there.name):
             connection.breaks += 1
@@ -204,7 +208,8 @@ class Network:
         self, connection: _Connection, breaks: int, message: Directed, to_server: bool
     ) -> None:
         if connection.breaks == breaks:
-            client, server = connection.client, connection.server
+            client = connection.client
+            server = connection.server
             here, there = (client, server) if to_server else (server, client)
             there.receive(here.link, message)
 

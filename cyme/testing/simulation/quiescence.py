@@ -141,7 +141,8 @@ def _could_be_taken(world: World, instance: Instance) -> bool:
 
 def _differences(one: SimulatedMachine, other: SimulatedMachine) -> Iterator[str]:
     for key in sorted(one.disk.records.keys() | other.disk.records.keys()):
-        mine, theirs = one.disk.records.get(key), other.disk.records.get(key)
+        mine = one.disk.records.get(key)
+        theirs = other.disk.records.get(key)
         if mine != theirs:
             yield f"{'/'.join(key)} is {mine} on {one.name} and {theirs} on {other.name}"
 

@@ -135,7 +135,8 @@ def _group_of(instance: str) -> str:
 
 
 def report_of(release: Release, branch: str, workers: Iterable[WorkerProgress]) -> BranchReport:
-    spec, check = release.after.spec, _DOES_NOT_LOAD
+    spec = release.after.spec
+    check = _DOES_NOT_LOAD
     if behaviour_of(spec) != "unloadable":
         digest = "other" if (behaviour_of(spec), branch) == ("uneven", "b2") else tag_of(spec)
         check = CodeCheck(has_ended=True, digest=digest, packages=(("", "shop", digest),))

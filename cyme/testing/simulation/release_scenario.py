@@ -63,7 +63,10 @@ _LOOKS_MAX = 40
 
 #: The probabilities that a record is lost or duplicated, that a branch reconciles new records at
 #: once, and that clocks are skewed.
-_LOST, _DOUBLED, _PROMPT, _SKEWED = 0.2, 0.2, 0.8, 0.3
+_LOST = 0.2
+_DOUBLED = 0.2
+_PROMPT = 0.8
+_SKEWED = 0.3
 
 _STATES = tuple(ReleaseState)
 _STEP_S = 5.0
@@ -111,7 +114,8 @@ class _Branch(RecordIndex):
             if isinstance(after, App):
                 self.known_app = after
             else:
-                before, self.latest = self.latest, self.release(APP)
+                before = self.latest
+                self.latest = self.release(APP)
                 if before and self.latest and _order(self.latest) < _order(before):
                     what = f"{self.branch_id} went from {before} to {self.latest}"
                     raise Violation("a release only moves forward", what)
@@ -143,7 +147,8 @@ class ReleaseScenario:
         self._is_calm = False
 
     def run(self) -> None:
-        random, branches = self._random, self._ranked
+        random = self._random
+        branches = self._ranked
         self._request(random.choice(branches))
         for action in random.choices(self._ACTIONS, k=random.randint(*_STEPS)):
             self._now += _STEP_S * random.random()
@@ -163,7 +168,9 @@ class ReleaseScenario:
 
     def _kill(self, branch: _Branch) -> None:
         self._log(branch, "is killed")
-        branch.is_up, branch.asked, branch.was_overtaken = False, None, False
+        branch.is_up = False
+        branch.asked = None
+        branch.was_overtaken = False
 
     def _cut_off(self, branch: _Branch) -> None:
         branch.is_cut_off = not branch.is_cut_off
@@ -177,7 +184,8 @@ class ReleaseScenario:
 
     def _deliver(self, _branch: _Branch) -> None:
         """Deliver some records that are under way, in any order."""
-        chance, under_way = self._random.random, self._under_way
+        chance = self._random.random
+        under_way = self._under_way
         for _ in range(min(3, len(under_way))):
             index = int(chance() * len(under_way))
             sender, receiver, record = (
@@ -224,7 +232,8 @@ class ReleaseScenario:
         spec = spec_of(self._random.choice(CODE), self._requests)
         if kind in ("deploy", "rollback"):
             # As ``Releases._at_driver``: the driver gets the caller's app, and writes.
-            asked, branch = branch, self._driver_for(branch)
+            asked = branch
+            branch = self._driver_for(branch)
             self._receive(branch, asked.known_app)
         # With skewed clocks the last writer need not be the last caller.
         self._wanted = spec if kind.startswith("set") and not self._is_skewed else None
@@ -239,7 +248,8 @@ class ReleaseScenario:
         history = branch.releases_of(APP)
         self._write(branch, requested(kind, spec, branch.known_app, history, self._writer(branch)))
         if knows_all and branch.latest is not None:
-            self._wanted, self._wanted_deploy = spec, branch.latest.number
+            self._wanted = spec
+            self._wanted_deploy = branch.latest.number
 
     # --- workers ----------------------------------------------------------------------------------
 
@@ -247,7 +257,9 @@ class ReleaseScenario:
         if branch.is_reconciled:
             return
         branch.is_reconciled = True
-        app, release, workers = branch.known_app, branch.latest, branch.workers
+        app = branch.known_app
+        release = branch.latest
+        workers = branch.workers
         for instance in branch.known_instances:
             name = instance.name
             if instance.owner != branch.branch_id:
@@ -262,7 +274,8 @@ class ReleaseScenario:
             self._check_worker(branch, name, spec)
 
     def _check_worker(self, branch: _Branch, name: str, spec: WorkerSpec) -> None:
-        release, tag = branch.latest, tag_of(spec)
+        release = branch.latest
+        tag = tag_of(spec)
         if spec.env != (("MARK", tag),):
             raise Violation("no worker has half a release", f"{name} runs with {spec}")
         if release is None:
@@ -298,7 +311,8 @@ class ReleaseScenario:
     def _ask(self, branch: _Branch) -> None:
         """Have the driver gather its reports. Anything may happen before it writes the step."""
         branch = self._driver_for(branch)
-        app, release = branch.known_app, branch.latest
+        app = branch.known_app
+        release = branch.latest
         if branch.asked or release is None or not releases.needs_driver(app, release):
             return
         was_overtaken = branch.was_overtaken
@@ -313,7 +327,8 @@ class ReleaseScenario:
     def _step(self, branch: _Branch) -> None:
         if branch.asked is None:
             return
-        (app, release, fleet), branch.asked = branch.asked, None
+        (app, release, fleet) = branch.asked
+        branch.asked = None
         if branch.known_app is not app or branch.latest is not release:
             return
         if releases.is_blocked(release):
@@ -359,11 +374,14 @@ class ReleaseScenario:
         self._log(driver, "all faults end")
         self._is_calm = True
         for branch in self._ranked:
-            branch.is_up, branch.is_cut_off, branch.asked = True, False, None
+            branch.is_up = True
+            branch.is_cut_off = False
+            branch.asked = None
             self._receive(branch, *reversed(self._written))
         self._written.clear()
         for _ in range(_LOOKS_MAX):
-            app, release = driver.known_app, driver.latest
+            app = driver.known_app
+            release = driver.latest
             assert release is not None
             if release.state not in OPEN and not releases.is_overtaken(app, release):
                 for branch in self._ranked[1:]:

@@ -36,7 +36,8 @@ if TYPE_CHECKING:
 
 class SimulatedReleases:
     def __init__(self, life: Life) -> None:
-        self._life, self._world = life, life.world
+        self._life = life
+        self._world = life.world
         self._disk = life.machine.disk
         self._is_writing = False  # stands for the lock of the app
         self._was_overtaken = False
@@ -57,7 +58,8 @@ class SimulatedReleases:
 
     def spec_for(self, instance: str) -> WorkerSpec:
         """Return what this branch starts the worker of an instance with."""
-        app, release = self.app, self.latest
+        app = self.app
+        release = self.latest
         if app is None:
             return (
                 WorkerSpec() if release is None else releases.revision_for(release, instance).spec
@@ -96,13 +98,12 @@ class SimulatedReleases:
     # --- driving, as ``cyme.features.releases.duty`` does --------------------------------------
 
     def drive(self) -> None:
-        app, release = self.app, self.latest
+        app = self.app
+        release = self.latest
         if app is None or release is None or self._is_writing:
             return
-        was_overtaken, self._was_overtaken = (
-            self._was_overtaken,
-            releases.is_overtaken(app, release),
-        )
+        was_overtaken = self._was_overtaken
+        self._was_overtaken = releases.is_overtaken(app, release)
         if not releases.needs_driver(app, release) or not self._drives():
             return
         fleet = self._fleet(release)
@@ -117,8 +118,10 @@ class SimulatedReleases:
         """Return the life of a branch if it answers a call of this one."""
         if branch == self._life.machine.branch:
             return self._life
-        machine, reaches = self._world.machine_of(branch), self._world.network.reaches
-        other, here = machine and machine.life, self._life.name
+        machine = self._world.machine_of(branch)
+        reaches = self._world.network.reaches
+        other = machine and machine.life
+        here = self._life.name
         if other and other.acts and reaches(here, other.name) and reaches(other.name, here):
             return other
         return None
@@ -187,7 +190,8 @@ def one_release_runs_at_a_time(life: Life) -> None:
 def releases_end_on_all_workers(world: World) -> Iterator[str]:
     """In the end no release is open, and the app and all workers have the same settings."""
     for life in world.lives():
-        app, release = life.releases.app, life.releases.latest
+        app = life.releases.app
+        release = life.releases.latest
         if app is None or release is None:
             continue
         instances = [each for each in life.machine.disk.instances() if each.spec.is_enabled]

@@ -137,7 +137,9 @@ def shrink(result: RunResult, *, node: NodeFactory = Node) -> RunResult:
             fewer = events[:first] + events[first + chunk :]
             tried = simulate(result.seed, result.branches, events=[first_event, *fewer], node=node)
             if tried.violation is not None and tried.violation.rule == result.violation.rule:
-                result, events, shrunk = tried, fewer, True
+                result = tried
+                events = fewer
+                shrunk = True
             else:
                 first += chunk
         if chunk == 1 and not shrunk:

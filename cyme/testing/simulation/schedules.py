@@ -144,7 +144,8 @@ class Simulation:
             if sent.token == sent.branch.token:
                 sent.branch.timetable = None
             return
-        self._heard_at, self._until = now, sent.until
+        self._heard_at = now
+        self._until = sent.until
         for run in sent.runs:
             name = (run.schedule.name, run.due)
             if name in self.taken:

@@ -139,7 +139,9 @@ class Service:
         answer(True, "under way")
 
     def _do_to_instance(self, arguments: Arguments, answer: Callable[[bool, str], None]) -> None:
-        name, kind, target = arguments["name"], arguments["action"], arguments["target"]
+        name = arguments["name"]
+        kind = arguments["action"]
+        target = arguments["target"]
         before = self._disk.instance(name)
         if not self._life.is_unfenced:
             raise Refused("this branch does not know yet what it owns")

@@ -196,7 +196,8 @@ class SimulatedSupervisor:
         )
 
     def _report_standby(self, name: str) -> None:
-        instance, worker = self._standby.get(name), self.worker(name)
+        instance = self._standby.get(name)
+        worker = self.worker(name)
         if instance is not None and worker is not None and worker.phase is Phase.RUNNING:
             self._life.perform(self._life.node.on_standby(self._life.now, instance, running=True))
 

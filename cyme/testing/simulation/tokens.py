@@ -47,7 +47,8 @@ class _Keeper:
     _infos: Sequence[BranchInfo] = ()
 
     def observe(self) -> None:
-        life, cluster = self.life, self.life.node.cluster
+        life = self.life
+        cluster = self.life.node.cluster
         is_stalled = life.now - life.ticked_at - TICK_S >= STALL_S
         if (statements := cluster.statements()) != self._statements:
             self._statements = statements
@@ -57,7 +58,8 @@ class _Keeper:
         returned_at = life.now if is_stalled else cluster.fence.raised_at
         self.catch_up.observe(returned_at, self._infos, life.node.remembered())
         self.catch_up.decide(is_whole=True, is_empty=not self.names)
-        disk, outlived = life.machine.disk, self.catch_up.outlived
+        disk = life.machine.disk
+        outlived = self.catch_up.outlived
         if not disk.full:
             disk.outlived = outlived
         elif disk.outlived - outlived:
@@ -78,7 +80,8 @@ class _Keeper:
         if self._judged is not self.names:
             valid = {each.digest for name in self.names for each in name.valid(0.0)}
             all_digests = {each.digest for name in self.names for each in name.tokens}
-            self._judged, self._digests = self.names, (valid, all_digests - valid)
+            self._judged = self.names
+            self._digests = (valid, all_digests - valid)
         return self._digests
 
 
@@ -91,7 +94,9 @@ class SimulatedTokens:
 
     def __init__(self, world: World, random: Random, until: float) -> None:
         self.binding: set[str] = set()
-        self._world, self._random, self._until = world, random, until
+        self._world = world
+        self._random = random
+        self._until = until
         self._keepers: dict[Life, _Keeper] = {}
         #: The running branches that each machine has outlived.
         self._mistakes: dict[str, frozenset[BranchId]] = {}
@@ -116,7 +121,8 @@ class SimulatedTokens:
         return any(each.name != each.branch for each in self._world.machines.values())
 
     def _step(self) -> None:
-        world, random = self._world, self._random
+        world = self._world
+        random = self._random
         world.timeline.after(TOKEN_SHARING_PERIOD_S, self._step)
         self._keepers = {
             life: self._keepers.get(life)
@@ -147,7 +153,8 @@ class SimulatedTokens:
 
     def _revoked_at_cut_off(self, ahead: Sequence[_Keeper]) -> list[set[str]]:
         """Return the revoked digests of each machine that has outlived a running one."""
-        running, revoked = {each.life.machine.branch for each in ahead}, []
+        running = {each.life.machine.branch for each in ahead}
+        revoked = []
         for name, machine in self._world.machines.items():
             earlier = self._mistakes.get(name, frozenset())
             suspects = {*earlier, *running} if machine.branch in running else earlier
@@ -162,10 +169,12 @@ class SimulatedTokens:
         return sorted(it.life.name for it in self._keepers.values() if it.catch_up.has_caught_up)
 
     def _request(self, keeper: _Keeper, name: str) -> None:
-        life, token_name = keeper.life, keeper.named(name)
+        life = keeper.life
+        token_name = keeper.named(name)
         if life.machine.disk.full:
             return
-        here, now = BranchId(life.machine.branch), self._world.timeline.now + life.machine.skew_s
+        here = BranchId(life.machine.branch)
+        now = self._world.timeline.now + life.machine.skew_s
         if token_name.valid(now):
             keeper.take((token_name.revoked(here, now),))
         else:
@@ -181,7 +190,9 @@ class SimulatedTokens:
         self._share(keeper)
 
     def _share(self, keeper: _Keeper) -> None:
-        life, network, answers = keeper.life, self._world.network, {}
+        life = keeper.life
+        network = self._world.network
+        answers = {}
         lacking = [
             each
             for each in self._keepers.values()
@@ -191,7 +202,8 @@ class SimulatedTokens:
             return
         present = {each.calls_at: each.id for each in life.node.cluster.members.present()}
         for other in lacking:
-            there, back = (life.name, other.life.name), (other.life.name, life.name)
+            there = (life.name, other.life.name)
+            back = (other.life.name, life.name)
             is_asked = other.life.calls_at in present and other.life.acts
             if not (is_asked and network.reaches(*there)):
                 continue

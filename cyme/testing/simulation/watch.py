@@ -197,7 +197,8 @@ class Watch:
 
     def a_running_worker_has_its_grace_period(self, life: Life, instance: Instance) -> None:
         """Only the true end of the owner's workers shortens the wait for a takeover."""
-        world, view = self._world, life.node.cluster
+        world = self._world
+        view = life.node.cluster
         statement = view.statement_of(instance.owner)
         if statement is None:
             return

@@ -135,7 +135,8 @@ class AmqpSession:
     def acquire(
         self, limit: Limit, key: str, spare: Mapping[str, str] | None = None
     ) -> dict[str, str] | None:
-        counters, spare = limit.counters(key), dict(spare or {})
+        counters = limit.counters(key)
+        spare = dict(spare or {})
         permit = {each.name: spare.pop(each.name) for each in counters if each.name in spare}
         for tag in spare.values():
             self._leave_soon(tag)
@@ -202,7 +203,8 @@ class AmqpSession:
         take_in(self._connection)
         self._publisher.keep_alive()
         self._end_old_starts()
-        now, busy = time.monotonic(), set(self._taken.values())
+        now = time.monotonic()
+        busy = set(self._taken.values())
         for line, use in list(self._uses.items()):
             if line not in busy and now - use.used_at > LINE_IDLE_S_MAX:
                 self._messages.basic_cancel(self._uses.pop(line).tag)
@@ -311,7 +313,8 @@ class AmqpSession:
 
     def _log_start(self, limit: Limit, key: str, most: int) -> bool:
         """Count a start if there is room for it and for those that others are about to count."""
-        now, stream = time.monotonic(), self._streams.get((limit, key))
+        now = time.monotonic()
+        stream = self._streams.get((limit, key))
         if stream is None or stream.until < now:
             stream = self._streams[limit, key] = _Stream(now)
         stream.count += 1
@@ -404,7 +407,8 @@ class AmqpSession:
         self._listed.setdefault(line.limit, set()).add(line)
 
     def _waiting_copy(self, message: Any) -> Any:
-        copy, delivery = copy_of(self._messages, message), message.delivery_info
+        copy = copy_of(self._messages, message)
+        delivery = message.delivery_info
         copy.headers[ORIGIN_HEADER] = [delivery.get("exchange"), delivery.get("routing_key")]
         copy.properties.pop("expiration", None)  # a line would drop it without a dead letter
         copy.properties["delivery_mode"] = _PERSISTENT
@@ -425,7 +429,8 @@ class AmqpSession:
 
     def _delete_if_unused(self, line: Line) -> bool:
         """Delete an empty line once it has had no user for a while."""
-        users, now = f"{line.name}.users", time.monotonic()
+        users = f"{line.name}.users"
+        now = time.monotonic()
         if line in self._uses or self._count(users):
             self._unused_since.pop(line, None)
             return False

@@ -140,7 +140,8 @@ class AmqpLines(AmqpSession):
                 self._in_doubt = {}
             return outcomes
         with self._refusals():
-            copies, lines = [], []
+            copies = []
+            lines = []
             for waiter in waiters:
                 lines.append(self._choose_line(waiter))
                 self._open_line(lines[-1])
@@ -169,9 +170,13 @@ class AmqpLines(AmqpSession):
         return is_full or line in self._due.get(line[:2], ())
 
     def _choose_line(self, waiter: Waiter) -> Line:
-        limit, queue, key, rank = waiter.limit, waiter.queue.name, waiter.key, _rank_of(waiter)
+        limit = waiter.limit
+        queue = waiter.queue.name
+        key = waiter.key
+        rank = _rank_of(waiter)
         own, shared = (Line.ranked(limit, queue, each, rank) for each in (key, SHARED))
-        listed, waiting = self._listed.get(limit.name, ()), self._due.get(own[:2], ())
+        listed = self._listed.get(limit.name, ())
+        waiting = self._due.get(own[:2], ())
         has_room = len(listed) < LINES_MAX and shared not in waiting
         has_many = len(listed) < 2 * LINES_MAX and self._shared[key] >= MANY
         if not (own in listed or has_room or has_many or key.startswith(PAUSED)):
@@ -182,7 +187,8 @@ class AmqpLines(AmqpSession):
         return Line.ranked(limit, queue, key, rank - waiter.is_first)
 
     def _copy_with_past(self, waiter: Waiter) -> Any:
-        message, expires_at = waiter.message, None
+        message = waiter.message
+        expires_at = None
         with suppress(KeyError, TypeError, ValueError):
             expires_at = time.time() + int(message.properties["expiration"]) / 1000
         past = _Past(
@@ -273,7 +279,8 @@ class AmqpLines(AmqpSession):
         """Take the first message of a line, if its value has room."""
         if limit.pauses(line.key):
             return Outcome.BLOCKED
-        each, call = limit.for_each, Call("")
+        each = limit.for_each
+        call = Call("")
         if each is not None:
             call = Call(line.key)
             needed = 1 + self._calls(_calls_of(limit, line.key)) + _count_of(line.key, called)
@@ -377,7 +384,8 @@ class AmqpLines(AmqpSession):
 
     @staticmethod
     def restore(message: Any) -> Call | None:
-        headers, delivery = message.headers or {}, message.delivery_info
+        headers = message.headers or {}
+        delivery = message.delivery_info
         if CALL_HEADER not in headers:
             return None
         call = _call_of(message)
@@ -474,7 +482,8 @@ def _deliveries_of(message: Any) -> int:
 
 def _call_of(message: Any) -> Call | None:
     """Return the call of a message. A dead letter has the header too, and comes another way."""
-    header, delivery = (message.headers or {}).get(CALL_HEADER), message.delivery_info
+    header = (message.headers or {}).get(CALL_HEADER)
+    delivery = message.delivery_info
     way = [delivery.get("exchange"), delivery.get("routing_key")]
     return Call(str(header[0])) if isinstance(header, list) and header[1:] == way else None
 
@@ -493,7 +502,8 @@ def _counts_of(limit: Limit, call: Call) -> list[str]:
 
 
 def _called_copy(called: _Called, way: tuple[str, str]) -> Any:
-    past, properties = called.past, dict(called.raw.properties)
+    past = called.past
+    properties = dict(called.raw.properties)
     properties["application_headers"] = {**called.raw.headers, CALL_HEADER: [called.call.key, *way]}
     properties["delivery_mode"] = past.delivery_mode
     if past.expires_at is not None:

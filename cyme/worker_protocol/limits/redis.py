@@ -243,7 +243,8 @@ class RedisSession:
         if self._permits or self._is_used or now - self._renewed_at > IDLE_RENEWAL_PERIOD_S:
             for name in self._run(_KEEP_ALIVE, (f"{SESSIONS}.cleared",)):
                 self._clear(self._unprefixed(name.decode()))
-            self._renewed_at, self._is_used = now, False
+            self._renewed_at = now
+            self._is_used = False
         if now - self._pinged_at > PING_PERIOD_S:
             self._pinged_at = now
             self._subscription.ping()
@@ -257,7 +258,8 @@ class RedisSession:
         self._run(_PARK, (line.name, list_of(line.limit), *records), line.entry, raw, *delivery)
 
     def take(self, line: Line, channel: Any) -> Any:
-        tag, keys = self._new_id(), (line.name, list_of(line.limit), f"{self._name}.taken")
+        tag = self._new_id()
+        keys = (line.name, list_of(line.limit), f"{self._name}.taken")
         raw = self._run(_TAKE, keys, line.entry, tag)
         if raw is None:
             return None

@@ -209,7 +209,8 @@ class RedisLines(RepairingSession):
     def store(self, waiters: Sequence[Waiter]) -> list[bool]:
         for waiter in waiters:
             attempt = "repeat" if hasattr(waiter.message, "cyme_is_parking") else ""
-            line, (delivery, records) = self._line_of(waiter), record_of(waiter.message)
+            line = self._line_of(waiter)
+            (delivery, records) = record_of(waiter.message)
             raw = waiter.message._raw  # noqa: SLF001 - as Kombu keeps what is not acknowledged
             # With the same tag, this worker's acknowledgement could remove the next one's record.
             copy = {**raw, "properties": {**raw["properties"], "delivery_tag": new_tag(line)}}
@@ -240,7 +241,8 @@ class RedisLines(RepairingSession):
     def call(
         self, limit: Limit, queue: str, most: int, ended: Collection[str]
     ) -> tuple[int, Outcome]:
-        task, ranks = self._task(limit, queue, most, ended), self._ranks(limit, queue, SHARED)
+        task = self._task(limit, queue, most, ended)
+        ranks = self._ranks(limit, queue, SHARED)
         keys = [list_of(limit.name), limit.calls(), f"{limit.name}.numbers.{digest(queue)}"]
         keys += keys_of_terms(limit.over_all, SHARED)
         keys += (key for line in ranks for key in (self._turns_of(line), self._queue_of(line)))
@@ -255,7 +257,8 @@ class RedisLines(RepairingSession):
 
     def _task(self, limit: Limit, queue: str, most: int, ended: Collection[str]) -> str:
         """Return the first argument of the script that calls."""
-        prefix, each = self._prefix, limit.for_each
+        prefix = self._prefix
+        each = limit.for_each
         task: dict[str, object] = {
             "id": self._new_id(),
             "prefix": prefix,
@@ -274,8 +277,10 @@ class RedisLines(RepairingSession):
             ],
         }
         if each is not None:
-            at_once, starts = each.at_once or -1, each.starts or -1
-            counter, window = f"{prefix}{each.in_use}.", prefix + each.window("")
+            at_once = each.at_once or -1
+            starts = each.starts or -1
+            counter = f"{prefix}{each.in_use}."
+            window = prefix + each.window("")
             task["each"] = [counter, at_once, window, starts, round(each.period_s * 1000)]
         return json.dumps(task)
 
@@ -318,7 +323,8 @@ class RedisLines(RepairingSession):
 
     def _adopt(self, limit: Limit) -> list[Line]:
         """Return the next part of all lines. Those that workers of Cyme 0.2 filled get a turn."""
-        name, cursor = self._prefix + list_of(limit.name), self._cursors.get(limit.name, 0)
+        name = self._prefix + list_of(limit.name)
+        cursor = self._cursors.get(limit.name, 0)
         self._cursors[limit.name], entries = self._client.sscan(name, cursor, count=LINES_MAX)
         turns: dict[str, dict[str, int]] = {}
         adopted = [Line.of(limit, entry) for entry in entries]

@@ -51,7 +51,8 @@ class RepairingSession(RedisSession):
 
     def repair(self, limit: Limit, queues: Collection[str]) -> None:
         """Take the next step for a limit, if it is due."""
-        walk, now = self._walks.setdefault(limit.name, _Walk()), time.monotonic()
+        walk = self._walks.setdefault(limit.name, _Walk())
+        now = time.monotonic()
         if now < walk.due_at:
             return
         walk.due_at = now + REPAIR_PERIOD_S
@@ -61,7 +62,8 @@ class RepairingSession(RedisSession):
             self._release_orphans(limit, keys)
             walk.lines.update(key for key in keys if key.startswith(f"{limit.name}.waiting."))
             if not walk.cursor:
-                lines, walk.lines = walk.lines, set()
+                lines = walk.lines
+                walk.lines = set()
                 self._list_again(limit, lines, queues)
 
     def _scan(self, walk: _Walk) -> list[str]:

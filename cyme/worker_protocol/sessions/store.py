@@ -325,9 +325,11 @@ class SessionStore:
     def _return(
         self, session_id: str, tags: Sequence[str], push: str, death: Return | None = None
     ) -> int:
-        count, keys = 0, self.keys_of(session_id)
+        count = 0
+        keys = self.keys_of(session_id)
         while tags:
-            lists, arguments = [], []
+            lists = []
+            arguments = []
             replies = self._run(scripts.READ, session_id, *tags)
             for tag, (entry, record) in zip(tags, replies):  # noqa: B905 - Python 3.8
                 state, _, key = entry.partition(b" ")

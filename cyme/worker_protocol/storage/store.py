@@ -56,8 +56,10 @@ class Storage:
             if isinstance(size, Exception):
                 raise size
         # The index may lack some copies.
-        memory, own_bytes = self._memory_of(info), max(int(size or 0) for size in sizes)
-        self._budget_bytes, self._measured_at = memory.budget_bytes(own_bytes), time.monotonic()
+        memory = self._memory_of(info)
+        own_bytes = max(int(size or 0) for size in sizes)
+        self._budget_bytes = memory.budget_bytes(own_bytes)
+        self._measured_at = time.monotonic()
         return memory, own_bytes
 
     def keep(self, copies: Sequence[Copy]) -> list[tuple[Copy, bytes]]:

@@ -70,7 +70,8 @@ def manager_of(
     if cgroup == own_cgroup:  # stopping that unit or container would stop the branch
         return ProcessManager()
     if container := _CONTAINER.search(cgroup):
-        tool, name = "docker" if container[1] == "docker" else "podman", container[2]
+        tool = "docker" if container[1] == "docker" else "podman"
+        name = container[2]
         return ProcessManager(
             name=tool,
             line=f"{tool} update --restart=no {name} && {tool} stop {name}",

@@ -194,7 +194,8 @@ def after_start(adoption: Adoption, twin: InstanceStatus | None, now: float) -> 
 
 def after_end(adoption: Adoption, workers: Sequence[ForeignWorker], now: float) -> Adoption:
     """Return an adoption whose old worker has ended, after a check of the machine's workers."""
-    state, manager = adoption.state, adoption.manager
+    state = adoption.state
+    manager = adoption.manager
     if returned := next(filter(adoption.is_return, workers), None):
         who = manager.name or "somebody"
         reason = f"{who} has started the old worker again, with the pid {returned.process.pid}"

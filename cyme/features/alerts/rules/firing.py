@@ -220,9 +220,11 @@ class AlertBook:
                 return None
             entry = self._known[key] = _KnownAlert(self._alert(key, findings[0], wall), now)
         elif entry.over_since is not None and not entry.is_open:
-            entry.alert, entry.met_since = self._alert(key, findings[0], wall), now
+            entry.alert = self._alert(key, findings[0], wall)
+            entry.met_since = now
         entry.alert = replace(entry.alert, reason=alert_reason(findings[0]))
-        entry.findings, entry.over_since = findings, None
+        entry.findings = findings
+        entry.over_since = None
         if entry.is_resumed:  # the firing notice may not have been delivered
             entry.is_resumed = False
             return entry.alert

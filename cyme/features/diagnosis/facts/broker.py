@@ -244,7 +244,8 @@ class BrokerFactFinder(UseCases):
         for app, of_app in pasts_by_app.items():
             workers += watched_workers(app, of_app, inspection.workers, by_node, now, unheard)
         workers = [replace(each, is_asked=each.instance not in unasked) for each in workers]
-        apps, name_of = asked.apps, asked.name_of
+        apps = asked.apps
+        name_of = asked.name_of
         left = {each.uuid: each for each in left_behind(pasts, tasks, inspection, now)}
         stranded = seen.stranded(inspection.unacknowledged, tasks, now, name_of, left)
         longest_s = seen.longest_runtimes(tasks)
@@ -334,7 +335,8 @@ class BrokerFactFinder(UseCases):
         return self._machine.runs_beat(worker.pid, uptime_s)
 
     def _without_broker(self, broker: Broker, failure: Failure) -> Facts:
-        url, now = broker.masked_url, self._clock.wall()
+        url = broker.masked_url
+        now = self._clock.wall()
         since = next((each.since for each in self._alerts() if each.subject == url), now)
         is_unreached = failure.kind.is_unreached
         return Facts(
@@ -411,8 +413,10 @@ class BrokerFactFinder(UseCases):
     ) -> WorkerFacts:
         supervised = self._cluster_facts.worker(instance, self._statuses.of(instance))
         events = by_node.get(instance.node, WorkerSeen())
-        now, mark = self._clock.wall(), mark_of(self._records, instance)
-        queues, spec = asked.consumed_by(instance.name), self._find.effective(instance)
+        now = self._clock.wall()
+        mark = mark_of(self._records, instance)
+        queues = asked.consumed_by(instance.name)
+        spec = self._find.effective(instance)
         answer = inspection.workers.get(instance.node)
         should_keep = KEEPING_ADDITIONS.isdisjoint(spec.disabled_additions or ())
         return replace(

@@ -142,7 +142,8 @@ class ClusterFactFinder(UseCases):
     def worker(self, instance: Instance, fresh: FreshStatus) -> WorkerFacts:
         """Return the facts of a worker that come from its record and its supervisor."""
         # The times of the record and of the status are those of the owner's clock.
-        now, status = self._clock.wall() - self._clock_behind_s(instance.owner), fresh.status
+        now = self._clock.wall() - self._clock_behind_s(instance.owner)
+        status = fresh.status
         application = self._find_application(instance, self._records.app(instance.app))
         return WorkerFacts(
             model=self._workers.of_instance(instance, fresh),

@@ -64,7 +64,8 @@ class LimitFactFinder(UseCases):
         facts: list[LimitFacts] = []
         for name in apps:
             limits = {each.task: each for each in self._limits.all(name, removed=True)}
-            refusal, of_app = refusals.get(name, ""), usages.get(name, ())
+            refusal = refusals.get(name, "")
+            of_app = usages.get(name, ())
             app = self._records.app(name)
             paused = frozenset(app.paused_queues if app else ())
             if refusal:  # the usage is not known, but each limit gets the finding
@@ -87,10 +88,12 @@ class LimitFactFinder(UseCases):
 
     def _about(self, facts: LimitFacts, subject: str, *, is_id: bool) -> LimitFacts | None:
         """Return the part of a limit that a queue, instance, app, schedule or task is about."""
-        records, waiting = self._records, facts.usage.waiting
+        records = self._records
+        waiting = facts.usage.waiting
         if subject in waiting:
             return replace(facts, usage=replace(facts.usage, waiting={subject: waiting[subject]}))
-        instance, task = records.instance(subject), self._telemetry.seen(subject)
+        instance = records.instance(subject)
+        task = self._telemetry.seen(subject)
         schedule = records.schedule(facts.app, subject.removeprefix(f"{facts.app}/"))
         names = {subject}  # of the tasks that the subject may mean
         if schedule is not None:

@@ -66,7 +66,9 @@ class OutcomeFactFinder(UseCases):
         self, asked: Asked, outcomes: Outcomes, apps: Collection[str], tasks: Collection[SeenTask]
     ) -> Iterator[NameFacts]:
         """Yield the names of the tasks that concern a question."""
-        now, concerns, locate = self._clock.wall(), _filter(asked), cache(self._telemetry.locate)
+        now = self._clock.wall()
+        concerns = _filter(asked)
+        locate = cache(self._telemetry.locate)
         received = _received_lately(asked, tasks)
         loops = Counter(self_sent(tasks, now))  # by name, and by whether the task repeats itself
         runs = _runs_by_name(asked, outcomes, locate, now)
@@ -114,7 +116,8 @@ class OutcomeFactFinder(UseCases):
         )
 
     def not_run(self, asked: Asked, outcomes: Outcomes) -> tuple[UnrunTask, ...]:
-        concerns, telemetry = _filter(asked), self._telemetry
+        concerns = _filter(asked)
+        telemetry = self._telemetry
 
         @cache
         def is_usual(name: str, worker: str) -> bool:
@@ -165,7 +168,8 @@ class OutcomeFactFinder(UseCases):
         self, asked: Asked, apps: Collection[str], tasks: Sequence[SeenTask]
     ) -> Iterator[DoubledSchedule]:
         """Yield the periodic tasks of some apps that have more than one sender."""
-        now, concerns = self._clock.wall(), _filter(asked)
+        now = self._clock.wall()
+        concerns = _filter(asked)
         by_name: dict[str, list[SeenTask]] = {}
         own = self._application_runs.chosen_ids()  # they look like those of a beat
         for task in tasks:

@@ -205,9 +205,11 @@ class QueueFactFinder(UseCases):
         return tuple(sorted(hosts)[:QUEUES_MAX])
 
     def _facts(self, asked: Asked, row: QueueVitals) -> QueueFacts:
-        app, kind = self._records.app(row.app), asked.broker.kind
+        app = self._records.app(row.app)
+        kind = asked.broker.kind
         arguments = self._arguments(app, row.name) if app and kind.has_queue_arguments else {}
-        length_max, ttl_ms = arguments.get("x-max-length"), arguments.get("x-message-ttl")
+        length_max = arguments.get("x-max-length")
+        ttl_ms = arguments.get("x-message-ttl")
         ttl_s = ttl_ms / 1000 if isinstance(ttl_ms, int) else None
         workers_max, group = self._scaling(row.app, row.name)
         release = self._records.release(row.app)
@@ -238,7 +240,8 @@ class QueueFactFinder(UseCases):
 
     def _scaling(self, app: str, queue: str) -> tuple[int | None, str]:
         """Return ``workers_max`` and ``group`` of a queue's facts."""
-        records, now = self._records, self._clock.wall()
+        records = self._records
+        now = self._clock.wall()
         if pause_of(records, app, now) is not None:
             return None, ""
         bounds = (scaling_of(records, app) or Scaling()).at(now).bounds

@@ -46,7 +46,8 @@ class StackFactFinder(UseCases):
     def stacks(self, facts: Facts, timeout_s: float) -> dict[str, Sequence[Thread]]:
         """Return the stacks of some running tasks that block a queue, by their ids."""
         suspects = _suspects(facts)
-        now, stacks = self._clock.monotonic(), self._stacks
+        now = self._clock.monotonic()
+        stacks = self._stacks
         unread = [uuid for uuid in suspects if uuid not in stacks or stacks[uuid].expires_at < now]
 
         def read(uuid: str) -> None:

@@ -48,9 +48,11 @@ class StrayPasts:
         lists: dict[tuple[str, str], list[StrayQueue]] = {}  # Redis has one for each priority
         for each in strays:
             lists.setdefault((each.name, each.location), []).append(each)
-        in_use, abandoned = [], []
+        in_use = []
+        abandoned = []
         for key, own in lists.items():
-            depth, idle_s = sum(it.depth for it in own), min(it.idle_s or 0.0 for it in own)
+            depth = sum(it.depth for it in own)
+            idle_s = min(it.idle_s or 0.0 for it in own)
             wait_s = 0.0 if idle_s > listened_s else inf if self._has_searched else LATELY_S
             past = self._pasts.get(key) or _Past(depth, now - idle_s, now + wait_s)
             # Fewer messages may be new ones too, after a purge.

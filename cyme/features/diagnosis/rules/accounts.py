@@ -120,7 +120,9 @@ def _batch_s(
     filled = list(takewhile(lambda it: it[1], polled[::-1]))
     if not 1 < len(filled) < len(polled):
         return None
-    (last_s, depth), (burst_s, size), (empty_s, _) = filled[0], filled[-1], polled[-len(filled) - 1]
+    (last_s, depth) = filled[0]
+    (burst_s, size) = filled[-1]
+    (empty_s, _) = polled[-len(filled) - 1]
     # The other tasks pile up behind a burst, but far more slowly than it came.
     if size < LOST_MIN or size * (burst_s - last_s) < 2 * (depth - size) * (empty_s - burst_s):
         return None
@@ -153,7 +155,8 @@ def _slot_use(
     case: Case, by_worker: Callable[[], Mapping[str, Sequence[_Run]]], known_s: float
 ) -> SlotUse | None:
     """Measure the runs of a queue's workers, also those of their other queues."""
-    workers, now = case.consuming, case.facts.now
+    workers = case.consuming
+    now = case.facts.now
     waited_s = (case.queue.depth and case.queue.oldest_s) or 0.0
     within_s = min(MINUTE_S, waited_s, known_s, *(each.state_s for each in workers))
     if within_s < STANDSTILL_S or not all(each.is_heard for each in workers):

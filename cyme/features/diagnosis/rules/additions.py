@@ -29,7 +29,8 @@ def additions_missing(facts: Facts) -> Iterator[Finding]:
         command = f"cyme set app {app} disabled_additions={every}"
         confirms = "The command"
         if app in facts.watched_apps:
-            command, confirms = "", f"{DISABLED_VARIABLE}={every} in their environment"
+            command = ""
+            confirms = f"{DISABLED_VARIABLE}={every} in their environment"
         advice = []
         if failing:
             advice.append(_grant("cyme.rules.") if refusals else _CHECK_BROKER)

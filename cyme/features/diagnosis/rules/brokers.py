@@ -149,7 +149,8 @@ def broker_moved(facts: Facts) -> Iterator[Finding]:
 
 def queue_unusable(case: Case) -> Verdict:
     """The queue's node of RabbitMQ is down, or another program uses its key in Redis."""
-    name, error = case.queue.name, case.queue.error
+    name = case.queue.name
+    error = case.queue.error
     if case.queue.error_kind is FailureKind.NODE_DOWN:
         return _of_broker(
             case.facts,

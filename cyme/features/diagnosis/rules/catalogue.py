@@ -129,9 +129,11 @@ CATALOGUE: Final = {
 def alert_of(finding: Finding) -> AlertKey | None:
     """Return the alert that a finding raises when it lasts, if it raises one."""
     entry = CATALOGUE[finding.cause]
-    kind, subject = entry.raises, finding.broker or finding.name or finding.queue or finding.app
+    kind = entry.raises
+    subject = finding.broker or finding.name or finding.queue or finding.app
     if finding.observation is not None and entry.observed:
-        kind, subject = entry.observed[0 if finding.is_certain else -1], subjects_of(finding)[0]
+        kind = entry.observed[0 if finding.is_certain else -1]
+        subject = subjects_of(finding)[0]
     elif kind is _UNCONSUMED:
         subject = finding.queue  # an instance that is down has one only while messages wait
     elif kind is _STUCK:

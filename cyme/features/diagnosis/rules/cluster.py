@@ -165,7 +165,8 @@ def _instances_down(facts: ClusterFacts) -> Iterator[Finding]:
             key = worker.app, worker.state, worker.reason, worker.failure, worker.lost_branch
             alike.setdefault(key, []).append(worker)
     for first, *others in alike.values():
-        finding, names = instance_down(first), [each.instance for each in others]
+        finding = instance_down(first)
+        names = [each.instance for each in others]
         also = (Evidence(f"the same applies to {listed(names)}"),) if others else ()
         yield replace(finding, evidence=finding.evidence + also, instances=(first.instance, *names))
 
@@ -173,7 +174,8 @@ def _instances_down(facts: ClusterFacts) -> Iterator[Finding]:
 def _observed(facts: ClusterFacts) -> Iterator[Fallback]:
     """Yield each finding of the branches once, unless a fresh finding reports or explains it."""
     found = facts.of_brokers
-    unusable, brokers = _unusable_brokers(found), {each.broker for each in found if each.broker}
+    unusable = _unusable_brokers(found)
+    brokers = {each.broker for each in found if each.broker}
     for key, (first, *_) in by_alert(facts.observed).items():
         is_effect = first.cause in _UNSENT and facts.brokers.get(first.app) in unusable
         if not (is_effect or key.subject in brokers | _subjects(first.cause, found)):

@@ -283,9 +283,11 @@ def _no_watched_worker(case: Case) -> Finding | None:
 def _left_out(case: Case) -> Finding:
     """Return the finding that workers run without a consumer that they should have."""
     worker = case.running[0]
-    name, consumed = case.queue.name, worker.answer.queues if worker.answer else ()
+    name = case.queue.name
+    consumed = worker.answer.queues if worker.answer else ()
     reason = f"{worker.instance} is running, but does not consume from {name} as it should."
-    action, advice = RemedyAction.RESTART, ""
+    action = RemedyAction.RESTART
+    advice = ""
     if refusal := worker.refused.get(name):
         reason = f"RabbitMQ does not let {worker.instance} use the queue {name}: {refusal}."
         action = RemedyAction.LOGS

@@ -237,7 +237,8 @@ def floods(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
 
 def stopped(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
     """Tasks that should keep coming have stopped, and do not wait anywhere."""
-    stats, period_s = name.outcomes, name.beat_period_s
+    stats = name.outcomes
+    period_s = name.beat_period_s
     silent_s = facts.age(max(stats.arrived_at, facts.missed_at))
     if case is None or case.waiting or name.is_limited or stats.arrivals < SAMPLES_MIN // 2:
         return None

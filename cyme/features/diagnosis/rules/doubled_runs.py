@@ -65,7 +65,8 @@ def doubled_schedules(facts: Facts) -> Iterator[Finding]:
 
 
 def _by_cluster(schedule: DoubledSchedule) -> Finding:
-    task, every = schedule.task, duration(schedule.period_s)
+    task = schedule.task
+    every = duration(schedule.period_s)
     return Finding(
         cause=Cause.BEAT_DOUBLED,
         app=schedule.app,
@@ -82,7 +83,8 @@ def _doubled(facts: Facts, schedule: DoubledSchedule) -> Finding:
     watched = [it.instance for it in facts.workers if it.answer and not it.model.is_supervised]
     nodes = sorted(facts.beats) or [it.node for it in facts.unmanaged if it.answers] + watched
     suspects = (Evidence(f"workers that Cyme does not manage: {listed(nodes)}"),) if nodes else ()
-    task, every = schedule.task, f"every {duration(schedule.period_s)}"
+    task = schedule.task
+    every = f"every {duration(schedule.period_s)}"
     reason = f"{task} is sent {schedule.beats} times {every}: more than one beat is running."
     seen = f"the application's beat_schedule sends it once {every}"
     if schedule.name:

@@ -57,12 +57,14 @@ class Drops:
 
     def may_have_flushed(self, earlier_s: float, later_s: float) -> bool:
         """Return whether a database may have been emptied between two ages, in seconds."""
-        began, ended = self.at - earlier_s - _BLUR_S, self.at - later_s + _BLUR_S
+        began = self.at - earlier_s - _BLUR_S
+        ended = self.at - later_s + _BLUR_S
         return any(before <= ended and began <= after for before, after in self.flushes)
 
     def finding(self, broker: str, tool: str) -> Finding | None:
         """Return the finding, if any; ``tool`` is ``redis-cli`` with the broker's address."""
-        evicted_s, restarted_s = self.at - self.evicted_at, self.at - self.restarted_at
+        evicted_s = self.at - self.evicted_at
+        restarted_s = self.at - self.restarted_at
         policy = self.info.policy
         if evicted_s < LATELY_S and policy.startswith("allkeys"):
             return Finding(

@@ -68,7 +68,8 @@ def failing_tasks(facts: Facts) -> Iterator[Finding]:
 def doubts_about_releases(facts: Facts) -> Iterator[Fallback]:
     """Yield a note on each new error of a release that has come again, and is no finding yet."""
     for name in facts.names:
-        kinds, sides = name.errors.kinds.values(), name.deployed
+        kinds = name.errors.kinds.values()
+        sides = name.deployed
         recent = {each.first_release for each in kinds if facts.age(each.last_at) < LATELY_S}
         if sides and sides.release in recent:
             for severity, samples in compare([name.errors], sides, facts.now):
@@ -79,7 +80,8 @@ def doubts_about_releases(facts: Facts) -> Iterator[Fallback]:
 
 def _findings(facts: Facts, name: NameFacts) -> Iterator[Finding]:
     """Yield the findings of a name, the most telling first."""
-    record, now = name.errors, facts.now
+    record = name.errors
+    now = facts.now
     erring = next((each for each in reversed(record.periods) if each.errors), None)
     if erring is None or erring.release in name.withdrawn:
         return
@@ -121,7 +123,8 @@ def _finding(facts: Facts, name: NameFacts, change: ChangePoint) -> Finding:
     kind = change.kind
     streak = name.errors.streak
     how = "fails every time" if change.is_total else "fails more often than usual"
-    remedy, advice = Remedy(RemedyAction.FAILED_TASKS, app=name.app, name=name.name), _RETRY
+    remedy = Remedy(RemedyAction.FAILED_TASKS, app=name.app, name=name.name)
+    advice = _RETRY
     if change.is_total and streak and not streak.failed:
         how = "is only retried and never succeeds"
         remedy = Remedy(RemedyAction.DESCRIBE_TASK, name.app, task=kind.task)

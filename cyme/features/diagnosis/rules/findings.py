@@ -279,7 +279,8 @@ class Diagnosis:
 
     def _reservations(self, *, has_muted: bool) -> list[str]:
         """Return what is no finding, and still forbids the words "All is well"."""
-        basis, buts = self.basis, list(self.notes[:SHOWN_MAX])
+        basis = self.basis
+        buts = list(self.notes[:SHOWN_MAX])
         if basis.failed >= MANY_FAILURES and not has_muted:
             lately = f"in the last {duration(LATELY_S)}"
             buts.append(f"{basis.failed} tasks have failed {lately}, as often as usual")

@@ -42,7 +42,8 @@ _UNITS_S: Final = {None: 1.0, "s": 1.0, "m": 60.0, "h": 3600.0}
 
 def hangs(facts: Facts, task: HeldTask, *, least_s: float = LONG_S) -> bool:
     """Return whether a task runs much longer than others of its name."""
-    usual_s, longest_s = facts.usual_s.get(task.name), facts.longest(task.name)
+    usual_s = facts.usual_s.get(task.name)
+    longest_s = facts.longest(task.name)
     if usual_s is None:
         return False
     # The more the run times differ, the further the next long one may exceed the longest so far.
@@ -204,7 +205,8 @@ def _gets_nothing(case: Case, answer: WorkerAnswer) -> bool:
     if min(etas, default=0.0) < case.facts.now + STALLED_AFTER_S:
         return False
     # Another worker may take the messages, and a message may have arrived a moment ago.
-    depth, before = case.queue.depth or 0, case.queue.depth_before
+    depth = case.queue.depth or 0
+    before = case.queue.depth_before
     return bool(before and depth >= before and (case.waits or len(case.consuming) == 1))
 
 

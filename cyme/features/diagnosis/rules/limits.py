@@ -80,7 +80,9 @@ def findings_of_limits(limits: Sequence[LimitFacts], known: Sequence[Finding]) -
 
 def _too_low(facts: LimitFacts) -> Finding | None:
     """More tasks arrive than a limit lets start, and over a minute's work waits."""
-    limit, usage, rise = facts.limit, facts.usage, facts.rise
+    limit = facts.limit
+    usage = facts.usage
+    rise = facts.rise
     count = usage.waiting_count - usage.paused
     if (
         limit.is_removed
@@ -89,11 +91,14 @@ def _too_low(facts: LimitFacts) -> Finding | None:
     ):
         return None
     needed = ceil(_HEADROOM * (rise.per_minute + facts.done_lately))
-    action, size = RemedyAction.LIMIT_RATE, needed
+    action = RemedyAction.LIMIT_RATE
+    size = needed
     if limit.total is not None and usage.in_use >= limit.total:
-        action, size = RemedyAction.LIMIT_TOTAL, _HEADROOM * limit.total
+        action = RemedyAction.LIMIT_TOTAL
+        size = _HEADROOM * limit.total
     elif limit.at_once is not None and (usage.in_use >= limit.at_once or limit.rate is None):
-        action, size = RemedyAction.LIMIT_AT_ONCE, _HEADROOM * limit.at_once
+        action = RemedyAction.LIMIT_AT_ONCE
+        size = _HEADROOM * limit.at_once
     return Finding(
         cause=Cause.LIMIT_TOO_LOW,
         app=facts.app,
@@ -128,7 +133,8 @@ def with_limits(diagnosis: Diagnosis, limits: Sequence[LimitFacts]) -> Diagnosis
 
 
 def _waiting(facts: LimitFacts) -> str:
-    limit, usage = facts.limit, facts.usage
+    limit = facts.limit
+    usage = facts.usage
     count = usage.waiting_count
     waits = f"{counted(count, 'task')} of {limit.task} {'waits' if count == 1 else 'wait'}"
     if usage.paused == count:

@@ -39,7 +39,8 @@ _ADD_WORKERS: Final = (
 
 def queue_full(case: Case) -> Verdict:
     """The queue has reached its ``x-max-length``."""
-    queue, limit = case.queue, case.queue.length_max
+    queue = case.queue
+    limit = case.queue.length_max
     if limit is None or limit < LIMIT_MIN or (queue.depth or 0) < FULL_PART * limit:
         return None
     fate = "rejects new messages" if queue.rejects else "drops the oldest messages"
@@ -56,7 +57,8 @@ def queue_full(case: Case) -> Verdict:
 
 def messages_expire(case: Case) -> Verdict:
     """Messages reach the ``x-message-ttl`` of their queue before a worker takes them."""
-    queue, ttl_s = case.queue, case.queue.ttl_s
+    queue = case.queue
+    ttl_s = case.queue.ttl_s
     if ttl_s is None or case.unmanaged or (queue.consumers or 0) > len(case.workers):
         return None
     tasks = [

@@ -103,7 +103,8 @@ def _spans(
 
 def _counter(facts: Facts, spans: Sequence[_Span]) -> Callable[[int], int]:
     """Return a function that counts the spans which were open some seconds ago."""
-    begins, ends = sorted(it for it, _ in spans), sorted(it for _, it in spans if it is not None)
+    begins = sorted(it for it, _ in spans)
+    ends = sorted(it for _, it in spans if it is not None)
     return lambda age: bisect_right(begins, facts.now - age) - bisect_right(ends, facts.now - age)
 
 
@@ -122,7 +123,8 @@ def _pile(count_at: Callable[[int], int | None], known_s: float) -> Pile | None:
 
 def piling_queue(case: Case) -> Doubt | Note | None:
     """Return the doubt about a backlog that rises. A batch or a small one is only a note."""
-    pile, queue = case.progress.pile, case.queue
+    pile = case.progress.pile
+    queue = case.queue
     if case.is_overloaded and case.is_taking_batch and not case.may_grow:
         return _batch(case)
     is_backlog = case.waiting > case.slots and (queue.depth or case.waited_s >= STALLED_AFTER_S)

@@ -117,7 +117,8 @@ def _progress_of(case: Case) -> Statement | None:
 
 
 def _stalled(case: Case) -> Finding | Doubt | None:
-    facts, queue = case.facts, case.queue
+    facts = case.facts
+    queue = case.queue
     stood_s = _stood_s(case)
     if case.idle_s < STOPPED_AFTER_S or _is_beginning(case) or _is_occupied(case, stood_s):
         return None
@@ -232,7 +233,8 @@ def _piling(case: Case) -> Doubt | Note | None:
 
 
 def _falling_behind(case: Case) -> Finding | None:
-    backlog, name = case.progress.backlog, case.queue.name
+    backlog = case.progress.backlog
+    name = case.queue.name
     if backlog.is_shrinking or case.may_grow or case.is_passing:
         return None
     is_felt = case.waiting > max(SAMPLES_MIN, case.per_minute * STANDSTILL_S / MINUTE_S)
@@ -360,7 +362,8 @@ def _serves_limit(case: Case, name: str, stood_s: float) -> bool:
 
 
 def _of_limit(facts: LimitFacts, stood_s: float) -> Finding:
-    limit, usage = facts.limit, facts.usage
+    limit = facts.limit
+    usage = facts.usage
     return Finding(
         cause=Cause.NO_PROGRESS,
         app=facts.app,

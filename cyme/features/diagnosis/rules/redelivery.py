@@ -115,7 +115,8 @@ def _held_s(case: Case, task: HeldTask) -> float:
 
 
 def _redelivered(case: Case, worker: WorkerFacts, task: HeldTask, deliveries: int) -> Finding:
-    broker, held_s = case.facts.kind.name, _held_s(case, task)
+    broker = case.facts.kind.name
+    held_s = _held_s(case, task)
     waits = task.holding is Holding.SCHEDULED
     does = (
         f"waits {duration(held_s)} more for its ETA"

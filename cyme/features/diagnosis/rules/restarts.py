@@ -59,7 +59,8 @@ def restarting(facts: Facts) -> Iterator[Finding]:
 
 
 def _restarts(worker: WorkerFacts) -> Finding:
-    count, (last_s, *_, first_s) = len(worker.deaths_s), worker.deaths_s
+    count = len(worker.deaths_s)
+    (last_s, *_, first_s) = worker.deaths_s
     every = duration((first_s - last_s) / (count - 1))
     evidence = [Evidence("it last ended without a shutdown", last_s)]
     if worker.earlier:

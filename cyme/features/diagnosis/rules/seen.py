@@ -108,7 +108,8 @@ def lost(
     tasks: Iterable[SeenTask], now: float, name_of: NameOf = instance_of
 ) -> list[TroubledTask]:
     """Return the tasks that were lost after the last success of their name; the newest is first."""
-    lost_tasks, succeeded = [], set()
+    lost_tasks = []
+    succeeded = set()
     for task in tasks:
         if task.kind is TaskEventKind.SUCCEEDED:
             succeeded.add(task.name)
@@ -165,7 +166,8 @@ def self_sent(tasks: Collection[SeenTask], now: float) -> Iterator[tuple[str, bo
 
 def _repeats_senders(task: SeenTask, by_id: Mapping[str, SeenTask]) -> bool:
     # The last step of a replacement has the id of the replaced task, so parents can form a circle.
-    sender, passed = task, {task.uuid}
+    sender = task
+    passed = {task.uuid}
     for _ in range(_SENDERS_MIN):
         sender = by_id.get(sender.parent, task)
         if sender.uuid in passed or (sender.name, sender.call) != (task.name, task.call):
@@ -226,10 +228,12 @@ def late_starts_in(text: str) -> int:
 
 def refused_in(text: str) -> dict[str, str]:
     """Return why RabbitMQ refused queues to a worker, by their names."""
-    refused, queue = {}, ""
+    refused = {}
+    queue = ""
     for line in text.splitlines():
         if left_out := _LEFT_OUT.search(line):
             queue = left_out[1]
         elif queue and (refusal := _REFUSAL.search(line)):
-            refused[queue], queue = refusal[1], ""
+            refused[queue] = refusal[1]
+            queue = ""
     return refused

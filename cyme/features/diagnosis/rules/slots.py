@@ -157,7 +157,8 @@ def _all_busy(case: Case) -> Verdict:
 
 def _idle_between_tasks(case: Case) -> Finding | None:
     """Return the finding that a pool spends most of its time between tasks."""
-    queue, use = case.queue, case.progress.use
+    queue = case.queue
+    use = case.progress.use
     # A batch that drains is no fault, however slowly its processes start.
     keeps_coming = 2 * (queue.in_rate or 0.0) > (queue.out_rate or inf)
     if use is None or not (case.is_overloaded or keeps_coming):
@@ -178,7 +179,8 @@ def _is_held_up(case: Case, running: Sequence[HeldTask], same_s: float) -> bool:
 
     They are if they delay other tasks, or if one of them may hang.
     """
-    facts, queue = case.facts, case.queue
+    facts = case.facts
+    queue = case.queue
     is_short = any(
         facts.usual_s.get(task.name, MINUTE_S) < MINUTE_S
         and facts.age(task.began_at) <= LONGER_THAN_ALL * facts.longest(task.name)
@@ -249,7 +251,8 @@ def _pool_stalled(
     advice = "Do less in worker_process_init, or raise worker_max_tasks_per_child."
     if worker.late_starts:
         seen.append(f"it logged 'Timed out waiting for UP message' {worker.late_starts} times")
-        why, action = "its pool processes are killed before they have started", RemedyAction.LOGS
+        why = "its pool processes are killed before they have started"
+        action = RemedyAction.LOGS
         advice = "Raise worker_proc_alive_timeout, or do less in worker_process_init."
     return Finding(
         cause=Cause.SLOTS_UNUSED,
@@ -264,7 +267,8 @@ def _pool_stalled(
 def slots_unused(case: Case) -> Verdict:
     """A worker runs fewer tasks than it has slots, although more wait for it."""
     for worker in case.consuming:
-        answer, slots = worker.answer, worker.slots_max or 1
+        answer = worker.answer
+        slots = worker.slots_max or 1
         if answer and 0 < len(answer.active) < slots and _leaves_slots(case, worker, answer):
             takes = (
                 f"it reserves at most {counted(answer.prefetch or 0, 'message')} (prefetch count)"
@@ -289,7 +293,8 @@ def slots_unused(case: Case) -> Verdict:
 
 def _leaves_slots(case: Case, worker: WorkerFacts, answer: WorkerAnswer) -> bool:
     """Return whether a worker's slots stay free for longer than the gap between two tasks."""
-    queue, prefetch = case.queue, answer.prefetch
+    queue = case.queue
+    prefetch = answer.prefetch
     is_filled = bool(queue.depth and queue.depth_before)
     is_full_of_others = obstacle(case.facts, worker) is not Obstacle.RUNNING
     if worker.state_s < SETTLED_S or is_full_of_others or not (is_filled or answer.reserved):
@@ -351,7 +356,8 @@ def hanging_tasks(facts: Facts) -> Iterator[Fallback]:
     """Yield the names whose tasks hang, unless the finding of a queue names their workers."""
 
     def unless_listed(finding: Finding) -> Fallback:
-        causes, workers = {Cause.SUBTASK_DEADLOCK, Cause.TASK_HANGS}, set(finding.instances)
+        causes = {Cause.SUBTASK_DEADLOCK, Cause.TASK_HANGS}
+        workers = set(finding.instances)
         return Fallback(finding, lambda it: it.cause in causes and workers <= set(it.instances))
 
     hanging: dict[tuple[str, str], list[tuple[WorkerFacts, HeldTask]]] = {}
@@ -369,7 +375,8 @@ def tasks_hang(facts: Facts, running: _Running) -> Finding | None:
     hanging.
     """
     running = sorted(running, key=lambda each: -facts.age(each[1].began_at))
-    (worker, task), uuids = running[0], tuple(each.uuid for _, each in running[:_ENDED_MAX])
+    (worker, task) = running[0]
+    uuids = tuple(each.uuid for _, each in running[:_ENDED_MAX])
     delays = blocks_limit(facts, task.name) or any(_delays_others(facts, it) for it, _ in running)
     if not (delays or len(running) >= HUNG_MIN or facts.age(task.began_at) >= HUNG_FINDING_AFTER_S):
         return None

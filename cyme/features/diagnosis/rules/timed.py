@@ -52,7 +52,8 @@ def stopped_timers(facts: Facts) -> Iterator[Question]:
     cases = cases_of(facts)
     empty = {each.queue.name for each in cases if not (each.queue.depth or each.limited)}
     for name in facts.names:
-        period_s, arrived_at = facts.timed.get(name.name), name.outcomes.arrived_at
+        period_s = facts.timed.get(name.name)
+        arrived_at = name.outcomes.arrived_at
         if period_s is None or name.queue not in empty or facts.missed_at > arrived_at:
             continue
         if STANDSTILL_S < facts.age(arrived_at) - 2 * period_s < LATELY_S:

@@ -63,7 +63,8 @@ def messages_dropped(case: Case) -> Verdict:
 
 def messages_vanish(case: Case) -> Verdict:
     """Messages arrive in a queue and leave it, while its workers are idle."""
-    workers, name = case.consuming, case.queue.name
+    workers = case.consuming
+    name = case.queue.name
     if (
         not any(map(_drops_silently, workers))
         or case.queue.depth
@@ -96,7 +97,9 @@ def messages_vanish(case: Case) -> Verdict:
 
 def tasks_dropped(case: Case) -> Verdict:
     """Tasks are sent and leave their queue, and no worker reports them. Others may run."""
-    workers, queue, tasks = case.consuming, case.queue, _gone(case)
+    workers = case.consuming
+    queue = case.queue
+    tasks = _gone(case)
     if len(tasks) < TASKS_MIN or tasks[-1].at_s - tasks[0].at_s < LASTING_S:
         return None
     return Finding(
@@ -117,7 +120,8 @@ def tasks_dropped(case: Case) -> Verdict:
 
 def _gone(case: Case) -> list[TroubledTask]:
     """Return the sent tasks that are neither in a queue nor at its workers, if one is recent."""
-    workers, queue = case.consuming, case.queue
+    workers = case.consuming
+    queue = case.queue
     report = all(_drops_silently(each) and each.is_heard and each.answer for each in workers)
     if not (workers and report) or queue.depth != 0 or (queue.consumers or 0) > len(workers):
         return []
@@ -129,7 +133,9 @@ def _gone(case: Case) -> list[TroubledTask]:
 
 def deliveries_unreported(case: Case) -> Verdict:
     """A name has stopped arriving, and since then the broker delivers more than workers report."""
-    facts, workers, absent = case.facts, names(case.consuming), _absent(case)
+    facts = case.facts
+    workers = names(case.consuming)
+    absent = _absent(case)
     for name in absent:
         if surplus := _surplus_since(case, name, sum(map(_rate, absent))):
             more = f"{facts.kind.name} has delivered {surplus} messages that no worker has reported"
@@ -152,7 +158,8 @@ def _surplus_since(case: Case, name: NameFacts, absent_rate: float) -> int:
     The broker counts for its whole server, which other applications may use. So the surplus must
     begin when the name stops, still grow, and be about as large as the missing tasks.
     """
-    facts, stopped_at = case.facts, name.outcomes.arrived_at
+    facts = case.facts
+    stopped_at = name.outcomes.arrived_at
     counts = max((each.deliveries for each in case.consuming), key=len)
     earlier = [each for each in counts if facts.missed_at < each.at <= stopped_at]
     later = [each for each in counts if each.at > stopped_at]
@@ -216,7 +223,8 @@ def _drops_silently(worker: WorkerFacts) -> bool:
 
 def hides_drops(case: Case) -> bool:
     """Return whether a worker could drop the messages of a queue, and leave no sign of it."""
-    name, plain = case.queue.name, filter(_drops_silently, case.consuming)
+    name = case.queue.name
+    plain = filter(_drops_silently, case.consuming)
     is_followed = all(name in each.unvisited and not each.vanished.get(name) for each in plain)
     return not (is_followed or case.progress.is_announced)
 

@@ -267,7 +267,8 @@ def _facts(
 
 def _ended(worker: WorkerFacts, past: WorkerPast, now: float) -> WorkerFacts:
     ended_s = max(0.0, now - (past.left_at or past.seen_at))
-    state, reason = InstanceState.STOPPED, _DIED if past.is_lost else "has shut down"
+    state = InstanceState.STOPPED
+    reason = _DIED if past.is_lost else "has shut down"
     if ended_s < SETTLED_S + SUCCESSOR_DELAY_S:
         state = InstanceState.STOPPING
     elif past.is_lost and ended_s < LATELY_S:

@@ -99,7 +99,8 @@ def for_watched(facts: Facts, finding: Finding) -> Finding:
         )
         answering = [each.instance for each in named if each.instance in nodes and each.answer]
         command = f"cyme inspect {quote(answering[0])} active" if answering else ""
-        finding, advice = replace(finding, remedy=None, command=command), f"{step} {advice}"
+        finding = replace(finding, remedy=None, command=command)
+        advice = f"{step} {advice}"
     needed, gain = _GAINS.get(finding.cause, (needed, gain))
     if needed in lacks:
         advice += f" {gain} if the application imports cyme_worker.attach."

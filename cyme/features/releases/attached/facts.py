@@ -291,7 +291,8 @@ class AttachedFacts(UseCases):
         self, tasks: Sequence[TaskSighting], trial: GroupRelease, workers: Sequence[AttachedWorker]
     ) -> list[TaskRun]:
         """Return a group's runs, without those that only seem to go on in an ended process."""
-        now, by_node = self._clock.wall(), {each.node: each for each in workers}
+        now = self._clock.wall()
+        by_node = {each.node: each for each in workers}
         runs = []
         for task in tasks:
             worker = by_node.get(task.worker)

@@ -161,7 +161,8 @@ class _Trial(Rollout):
     def _next_part(self, release: Release) -> Release:
         """The platform restarts the other workers, so the release ends with its trial."""
         self.release = release
-        kept, tasks = replace(self._kept(), is_declared=False), self.fleet.tasks
+        kept = replace(self._kept(), is_declared=False)
+        tasks = self.fleet.tasks
         if tasks.errors.is_open and not tasks.has_baseline:
             reason = f"{kept.reason}; Cyme has seen too few earlier tasks to weigh that"
             return replace(kept, has_passed=False, reason=reason)

@@ -84,7 +84,8 @@ def between(old: Application, new: Application, schedules: Iterable[Schedule]) -
 
 
 def _routes(old: Application, new: Application) -> list[Route]:
-    old_queues, tasks_by_queues = dict(old.routes), defaultdict(list)
+    old_queues = dict(old.routes)
+    tasks_by_queues = defaultdict(list)
     for task, queue in new.routes:
         if task in old_queues or task not in old.tasks:  # otherwise a function has chosen its queue
             tasks_by_queues[old_queues.get(task, ""), queue].append(task)
@@ -95,7 +96,8 @@ def _routes(old: Application, new: Application) -> list[Route]:
 
 
 def _misfits(old: Application, new: Application, schedules: Iterable[Schedule]) -> list[Misfit]:
-    before, after = dict(old.signatures), dict(new.signatures)
+    before = dict(old.signatures)
+    after = dict(new.signatures)
     in_both = before.keys() & after.keys()
     comparable = [each for each in schedules if each.is_enabled and each.task in in_both]
     misfits = []
@@ -108,7 +110,8 @@ def _misfits(old: Application, new: Application, schedules: Iterable[Schedule]) 
 
 def _parameter(word: str) -> Parameter:
     """Read a word of a signature: the number of its kind, its name, and ``=`` for a default."""
-    kind, name = _KINDS[int(word[0])], word[1:].rstrip("=")
+    kind = _KINDS[int(word[0])]
+    name = word[1:].rstrip("=")
     return Parameter(name, kind, default=None if "=" in word else Parameter.empty)
 
 

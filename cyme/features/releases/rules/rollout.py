@@ -115,7 +115,8 @@ class Rollout:
     """One decision. A method that returns ``self.release`` unchanged makes the release wait."""
 
     def __init__(self, release: Release, fleet: Fleet) -> None:
-        self.release, self.fleet = release, fleet
+        self.release = release
+        self.fleet = fleet
         self.is_deploy = release.kind is ReleaseKind.DEPLOY
         self.owners = self._owners()
         reported = {
@@ -160,7 +161,8 @@ class Rollout:
         return self.release
 
     def _checking(self) -> Release:
-        release, checks = self.release, self.fleet.checks
+        release = self.release
+        checks = self.fleet.checks
         for branch, check in checks.items():
             if error := self.faults.of_check(check):
                 reason = f"release {release.number} does not load on branch {branch}: {error}"
@@ -179,7 +181,8 @@ class Rollout:
         return release if self.fleet.health.is_unsettled else self._begun()
 
     def _begun(self) -> Release:
-        release, checks = self.release, self.fleet.checks
+        release = self.release
+        checks = self.fleet.checks
         warnings = (
             *(release.warnings or ()),
             *self.fleet.warnings,
@@ -231,7 +234,8 @@ class Rollout:
     def _noted(self) -> Release | None:
         """Return the step that records that a new worker has failed once, or runs well again."""
         release = self.release
-        failed, recovered = release.failed_once or (), release.recovered or ()
+        failed = release.failed_once or ()
+        recovered = release.recovered or ()
         for worker in self.admitted if self.is_deploy else ():
             name = as_name(worker.instance)  # it may describe a group of attached workers
             if worker.failures and name not in failed and len(failed) < TRIAL_MAX:
@@ -253,7 +257,8 @@ class Rollout:
         return tuple(dict.fromkeys(filter(None, doubts)))[:DOUBTS_MAX]
 
     def _refused_for_doubt(self) -> Release | None:
-        release, doubts = self.release, self._doubts
+        release = self.release
+        doubts = self._doubts
         if not (release.is_strict and doubts):
             return None
         reason = f"{doubts[0]}. That is a doubt, and release {release.number} is strict"
@@ -271,7 +276,8 @@ class Rollout:
 
     @property
     def _sign_of_finding(self) -> str:
-        tasks, health = self.fleet.tasks, self.fleet.health
+        tasks = self.fleet.tasks
+        health = self.fleet.health
         if health.awaited_queues:
             return health.waits_for
         if health.is_unsettled:
@@ -329,7 +335,8 @@ class Rollout:
         return self._trial(worker)
 
     def _trial(self, first: WorkerProgress) -> Release:
-        release, tasks = self.release, self.fleet.tasks
+        release = self.release
+        tasks = self.fleet.tasks
         watched = [name for name in self.on_trial if not self._is_judged(self.workers[name])]
         if untried := self._untried():
             return self._widened(untried, first, len(watched))
@@ -355,7 +362,8 @@ class Rollout:
         """Return one instance of each group that has none on trial yet."""
         if not self.is_deploy:
             return []
-        group_of, reports = self.fleet.groups.get, self.fleet.reports
+        group_of = self.fleet.groups.get
+        reports = self.fleet.reports
         chosen = {group_of(name): "" for name in self.on_trial}  # these groups need nobody
         for name in sorted(self.workers, key=self._rank_for_trial):
             own = reports.get(self.owners[name])
@@ -390,7 +398,8 @@ class Rollout:
 
     def _is_judged(self, worker: WorkerProgress) -> bool:
         """Return whether a worker on trial has been watched for long enough."""
-        tasks, tally = self.fleet.tasks, self.fleet.tasks.of(worker.instance)
+        tasks = self.fleet.tasks
+        tally = self.fleet.tasks.of(worker.instance)
         has_enough = tally.ended >= TASKS_JUDGED
         if not self.is_deploy:
             is_waiting_useless = len(self.workers) == 1 or self._is_blind
@@ -432,7 +441,8 @@ class Rollout:
         return self._refused_for_doubt() or self._kept()
 
     def _kept(self) -> Release:
-        doubts, tasks = self._doubts, self.fleet.tasks
+        doubts = self._doubts
+        tasks = self.fleet.tasks
         notes = [self.release.reason, *report.unexplained(self.fleet.health)]
         if doubts:
             notes.insert(0, f"kept with {counted(len(doubts), 'doubt')}")
@@ -469,7 +479,8 @@ class Rollout:
         return self._reverted(returning)
 
     def _reverted(self, returning: list[WorkerProgress]) -> Release:
-        release, state = self.release, ReleaseState.REVERTED
+        release = self.release
+        state = ReleaseState.REVERTED
         notes = [release.reason, *report.absentees(self._away())]
         if lost := stranded(release, self.fleet):
             notes.append(f"{named(each.name for each in lost)} was asked to shut down")

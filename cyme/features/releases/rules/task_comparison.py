@@ -133,7 +133,8 @@ def compare(
     """
     waiting = [run for run in new if run.is_retried]
     new = [run for run in new if not run.is_retried]
-    new_by, old_by = _by_name(new), _by_name([*beside, *earlier])
+    new_by = _by_name(new)
+    old_by = _by_name([*beside, *earlier])
 
     may_hang = sorted(new_by.keys() - set(known_to_end))
     slow = [new_by[name] for name in may_hang if _is_slow(new_by[name], old_by[name])]
@@ -232,7 +233,8 @@ def _tallies(
 def _is_usual(runs: Sequence[TaskRun], watch_s: float) -> bool:
     """Return whether tasks came so often, until just now, that the watch should see one."""
     ages_s = [run.age_s for run in runs]
-    gaps, span_s = len(runs) - 1, max(ages_s) - min(ages_s)
+    gaps = len(runs) - 1
+    span_s = max(ages_s) - min(ages_s)
     is_recent = min(ages_s) < 2 * watch_s
     is_frequent = gaps > 0 and gaps * watch_s >= USUAL_RUNS * span_s
     return is_recent and is_frequent

@@ -110,7 +110,8 @@ class Demand:
     def has_idle_slots(self) -> bool:
         """Whether slots were idle in the last two intervals, so that more would not help."""
         last = self.intervals[-2:]
-        busy_s, span_s = sum(each.busy_s for each in last), sum(each.span_s for each in last)
+        busy_s = sum(each.busy_s for each in last)
+        span_s = sum(each.span_s for each in last)
         busy_slots = max(self.active, busy_s / (span_s or 1.0))
         return busy_slots < IDLE_PART * self.slots
 
@@ -137,7 +138,8 @@ class Demand:
 
     def slots_needed(self, wait_under_s: float, backlog: int) -> float:
         """Return the slots that keep up with the arrivals, and serve a backlog in time."""
-        runtime_s, aim_s = self.runtime_s or 0.0, AIM_PART * wait_under_s
+        runtime_s = self.runtime_s or 0.0
+        aim_s = AIM_PART * wait_under_s
         by_time = runtime_s * max(self.arrival_rate / BUSY_PART, backlog / aim_s)
         # However long tasks run, each needs only one slot.
         arriving_soon = self.arrival_rate * min(aim_s, WINDOW_S / 4)

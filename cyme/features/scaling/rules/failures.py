@@ -54,7 +54,8 @@ def grown(
 
 def judged(growth: Growth, outcomes: Iterable[Outcome], now: float) -> Growth:
     """Return the history with a ceiling if failures have risen, or without a disproved one."""
-    ceiling, sizes = growth.ceiling, growth.sizes
+    ceiling = growth.ceiling
+    sizes = growth.sizes
     tally = _tally(outcomes, growth.changed_at + (SHRINK_WAIT_S if ceiling else 0.0))
     # A ceiling that ran too few tasks gives way to a smaller size, if one is left.
     has_few_tasks = ceiling is not None and ceiling.tally.runs < TASKS_MIN

@@ -370,7 +370,8 @@ class _Sizing:
 
     def _obstacle(self, count: int) -> str:
         """Return why the waiting time stays over the bound; empty if it does not."""
-        demand, bounds = self.demand, self.bounds
+        demand = self.demand
+        bounds = self.bounds
         if demand.wait_s is not None and demand.wait_s <= bounds.wait_under_s:
             return ""
         if not bounds.max:  # with all workers stopped, the wait is no surprise

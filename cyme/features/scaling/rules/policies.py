@@ -35,7 +35,8 @@ def changed_group(
     scaling: GroupScaling, given: Changes, until: float | None, now: float, app: Scaling
 ) -> GroupScaling:
     """Return a group's policy after a change of some fields of its ``GroupBounds``."""
-    scaling, app = scaling.at(now), app.at(now)
+    scaling = scaling.at(now)
+    app = app.at(now)
     bounds = GroupBounds(**_values(scaling, given, until))
     if bounds.max is not None:
         _check_order(bounds.min or 0, bounds.max)

@@ -59,7 +59,8 @@ def changed_schedule(
     if times:
         given = {**dict.fromkeys(TIMES), **given}
     args, kwargs = json.loads(before.arguments)
-    args, kwargs = changes.get("args", args) or [], changes.get("kwargs", kwargs) or {}
+    args = changes.get("args", args) or []
+    kwargs = changes.get("kwargs", kwargs) or {}
     after = replace(before, **given, arguments=json.dumps([args, kwargs]))
     if not after.task:
         raise InvalidRequest.of("task", "is missing; name the task to run")

@@ -80,7 +80,8 @@ class Crontab:
     def _day_after(self, day: date) -> date | None:
         this_month = day.year * 12 + day.month - 1
         for number in range(this_month, this_month + _MONTHS_MAX + 1):
-            year, month = number // 12, number % 12 + 1
+            year = number // 12
+            month = number % 12 + 1
             if month not in self.months:
                 continue
             first_weekday, length = monthrange(year, month)  # Monday is 0

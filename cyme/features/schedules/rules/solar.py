@@ -80,11 +80,13 @@ def _during(sun: SunEvent, day: int) -> Sequence[float]:
     method, height, of_center = EVENTS[sun.event]
     observer = ephem.Observer()
     observer.lat, observer.lon = radians(sun.latitude), radians(sun.longitude)
-    observer.horizon, observer.pressure = radians(height), 0.0
+    observer.horizon = radians(height)
+    observer.pressure = 0.0
     find = getattr(observer, method)
     options = {"use_center": True} if of_center else {}
     moments: list[float] = []
-    start, end = sun.begin(day), sun.begin(day + 1)
+    start = sun.begin(day)
+    end = sun.begin(day + 1)
     while start < end:
         date = ephem.Date(start / _DAY_S + _DAYS_BEFORE_1970)
         try:

@@ -178,7 +178,8 @@ def _sent_now(entry: _Entry, now: float) -> tuple[list[float], float | None]:
 
     If all are too late, return the latest missed run if the schedule asks for that.
     """
-    in_time, runs = now - LATE_S_MAX, entry.recurrence
+    in_time = now - LATE_S_MAX
+    runs = entry.recurrence
     sent: list[float] = []
     run = entry.due if entry.due > in_time else runs.after(in_time)
     while run is not None and run <= now:
@@ -204,10 +205,12 @@ def last_due(schedule: Schedule, moment: float, count: int) -> list[float]:
 def last_run(runs: Recurrence, moment: float) -> float:
     """Return the last run up to a moment. Such a run must exist."""
     step_s = _LONGEST_S
-    run, before = moment, moment - step_s
+    run = moment
+    before = moment - step_s
     while step_s > EVERY_S_MIN / 4:
         step_s /= 2
         next_run = runs.after(before + step_s)
         if next_run is not None and next_run <= moment:
-            run, before = next_run, before + step_s
+            run = next_run
+            before = before + step_s
     return run

@@ -12,7 +12,8 @@ from cyme.features.shipping.dependencies.values import Dependencies, Selection
 
 def command(lock: str, selection: Selection) -> Sequence[str]:
     """Return the arguments of ``uv tool run`` that print requirements; none for another file."""
-    extras, groups = selection.extras, selection.groups
+    extras = selection.extras
+    groups = selection.groups
     match Path(lock).name:
         case "poetry.lock":
             tool = "--with=poetry-plugin-export", "poetry", "export", "--no-interaction"

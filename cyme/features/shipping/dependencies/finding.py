@@ -61,14 +61,16 @@ def find(root: Path, workdir: str, named: str | None = None, earlier: str | None
     is_guess = not paths
     paths = paths or _with_celery(root)
     if named:
-        path, reason = inside(root, root / named), "--requirements names it"
+        path = inside(root, root / named)
+        reason = "--requirements names it"
     elif not paths:
         raise BuildFailed(
             "the project has no lock, requirements.txt or pyproject.toml. Name its file with "
             "--requirements, or give the app an interpreter of its own with python=PATH"
         )
     elif earlier and root / earlier in paths[1:] and not _locks(paths[0], root / earlier):
-        path, reason = root / earlier, "the app keeps its file"
+        path = root / earlier
+        reason = "the app keeps its file"
     else:
         path = paths[0]
         reason = "it is the project's lock" if path.name in LOCKS else ""

@@ -37,8 +37,10 @@ class Need(NamedTuple):
 
     @classmethod
     def of(cls, requirement: Requirement) -> Need:
-        extras, marker = frozenset(map(normal, requirement.extras)), str(requirement.marker or "")
-        name, versions = normal(requirement.name), str(requirement.specifier)
+        extras = frozenset(map(normal, requirement.extras))
+        marker = str(requirement.marker or "")
+        name = normal(requirement.name)
+        versions = str(requirement.specifier)
         return cls(name, versions, extras, (marker,), requirement.url or "")
 
 

@@ -29,7 +29,8 @@ def read(lock: Table, project: Table, selection: Selection, into: Dependencies) 
     _check_locked(lock, project, selection)
     into.add(index_options(at(project, "tool", "pdm", "source")))
     into.is_beyond_0_4 = bool(into.options)  # otherwise the pins are all that it needs
-    entries, older_files = lock.get("package", ()), at(lock, "metadata", "files")
+    entries = lock.get("package", ())
+    older_files = at(lock, "metadata", "files")
     for entry, marker in _selected(entries, project, selection):
         key = f"{normal(entry['name'])} {entry.get('version')}"
         hashes = (each["hash"] for each in entry.get("files", older_files.get(key, ())))
@@ -86,7 +87,8 @@ def _sources(entry: Table) -> list[str]:
 
 def _hashed(project: Table) -> Iterator[Table]:
     """Yield what the versions of PDM put into the hash of a lock."""
-    own, pdm = at(project, "project"), at(project, "tool", "pdm")
+    own = at(project, "project")
+    pdm = at(project, "tool", "pdm")
     merged: defaultdict[str, list[object]] = defaultdict(list)
     for table in (at(project, "dependency-groups"), at(pdm, "dev-dependencies")):
         for name, entries in table.items():

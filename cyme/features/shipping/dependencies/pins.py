@@ -49,7 +49,8 @@ def unmet(needs: Sequence[Need], pins: Sequence[Pin], selection: Selection) -> s
 
     direct = [each for each in needs if counts(each, selection.extras)]
     with_source = {each.name for each in direct if each.source}
-    pending, seen = [(each, each) for each in direct], set(direct)
+    pending = [(each, each) for each in direct]
+    seen = set(direct)
     for need, cause in pending:  # it grows meanwhile
         fitting = [it for it in by_name.get(need.name, ()) if _has_version(it, need)]
         if need.source:  # a Pipfile may give a path any name

@@ -36,7 +36,8 @@ def read(lock: Table, project: Table, selection: Selection, into: Dependencies) 
     older = Counter(normal(each["name"]) for each in entries if "groups" not in each)
     older_files = {normal(name): it for name, it in at(lock, "metadata", "files").items()}
     for entry, marker in _selected(entries, project, selection):
-        name, source = normal(entry["name"]), at(entry, "source")
+        name = normal(entry["name"])
+        source = at(entry, "source")
         hashes = (each["hash"] for each in entry.get("files", older_files.get(name, ())))
         into.add([line_of(_requirement(entry), marker, hashes)])
         into.is_beyond_0_4 |= bool(source) or "files" not in entry or older[name] > 1
@@ -51,7 +52,8 @@ def read(lock: Table, project: Table, selection: Selection, into: Dependencies) 
 
 def installs_itself(project: Table, directory: Path) -> bool:
     """Without a package of its name, a project works only with ``poetry install --no-root``."""
-    poetry, module = at(project, "tool", "poetry"), pyproject.name_of(project).replace("-", "_")
+    poetry = at(project, "tool", "poetry")
+    module = pyproject.name_of(project).replace("-", "_")
     places = (directory / top / f"{module}{end}" for top in ("", "src") for end in ("", ".py"))
     has_code = "packages" in poetry or any(each.exists() for each in places)
     return bool(module and has_code and poetry.get("package-mode", True))
@@ -88,7 +90,8 @@ def _pin(entry: Table, asked: set[str], elsewhere: set[str]) -> pins.Pin:
     for extra, lines in at(entry, "extras").items():
         needs = map(Need.of, parsed(lines))
         extras[normal(extra)] = [each for each in needs if each.name not in elsewhere]
-    source, sources = at(entry, "source"), []
+    source = at(entry, "source")
+    sources = []
     if source.get("type") == "git":
         named = source.get("reference")
         revisions = named, source.get("resolved_reference"), None if named in _HEADS else named
@@ -117,7 +120,8 @@ def _hashed(project: Table) -> Iterator[Table]:
 
 
 def _requirement(entry: Table) -> str:
-    name, source = entry["name"], at(entry, "source")
+    name = entry["name"]
+    source = at(entry, "source")
     match source.get("type"):
         case "directory" | "file":
             return local(source["url"], is_editable=entry.get("develop", False))
@@ -144,7 +148,8 @@ def _selected(
         yield from needed(_roots(project, selection), packages, selection)
         return
     for entry in entries:
-        markers, found = entry.get("markers", ""), set()
+        markers = entry.get("markers", "")
+        found = set()
         for group in (it for it in entry["groups"] if normal(it) in {"main", *selection.groups}):
             marker = markers.get(group, "") if isinstance(markers, Mapping) else markers
             if "extra" in marker or not entry.get("optional"):  # otherwise no extra has it
@@ -167,7 +172,8 @@ def _groups(project: Table) -> dict[str, Table]:
 
 
 def _roots(project: Table, selection: Selection) -> list[Need]:
-    poetry, groups = project["tool"]["poetry"], _groups(project)
+    poetry = project["tool"]["poetry"]
+    groups = _groups(project)
     tables = at(poetry, "dependencies"), *(at(groups, it) for it in ("main", *selection.groups))
     return [need for each in tables for need in _needs(each, at(poetry, "extras"))]
 

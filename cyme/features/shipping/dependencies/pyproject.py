@@ -14,7 +14,9 @@ from cyme.features.shipping.programs import BuildFailed
 
 
 def read(project: Table, selection: Selection, into: Dependencies) -> None:
-    tools, own, uv = at(project, "tool"), at(project, "project"), at(project, "tool", "uv")
+    tools = at(project, "tool")
+    own = at(project, "project")
+    uv = at(project, "tool", "uv")
     if "poetry" in tools and "dependencies" not in own:
         raise BuildFailed("the project of Poetry has no lock. Create it: poetry lock")
     offer(project, into)
@@ -31,7 +33,8 @@ def read(project: Table, selection: Selection, into: Dependencies) -> None:
         return
     lines = selected(project, selection)
     into.arguments += [f"--extra={each}" for each in selection.extras]
-    into.is_project, into.settings = True, (uv, lines)
+    into.is_project = True
+    into.settings = (uv, lines)
     into.has_local = bool(uv.get("sources")) or any(map(LOCAL.match, lines))
 
 
@@ -80,7 +83,8 @@ def groups_of(project: Table) -> dict[str, list[str]]:
 
 def selected(project: Table, selection: Selection) -> list[str]:
     """Return the requirements of a project, with those of the selected extras and groups."""
-    extras, groups = extras_of(project), groups_of(project)
+    extras = extras_of(project)
+    groups = groups_of(project)
     lines = list(at(project, "project", "dependencies"))
     lines += [line for name in selection.extras for line in extras.get(name, ())]
     lines += [line for name in selection.groups for line in groups.get(name, ())]
@@ -110,7 +114,8 @@ def names_in(lines: Iterable[str]) -> set[str]:
 
 def needs_of(project: Table, selection: Selection) -> list[Need]:
     """Return what a lock must satisfy. An override or an exclusion voids a requirement."""
-    uv, pdm = at(project, "tool", "uv"), at(project, "tool", "pdm", "resolution")
+    uv = at(project, "tool", "uv")
+    pdm = at(project, "tool", "pdm", "resolution")
     exempt = {name_of(project)} | names_in([
         *uv.get("override-dependencies", ()), *uv.get("exclude-dependencies", ()),
         *pdm.get("overrides", ()), *pdm.get("excludes", ()),

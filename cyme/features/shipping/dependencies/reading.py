@@ -65,7 +65,8 @@ def _is_lock(path: Path) -> bool:
 
 
 def _read_lock(path: Path, project: Table, selection: Selection, into: Dependencies) -> None:
-    lock, into.is_pinned = table_of(path), True
+    lock = table_of(path)
+    into.is_pinned = True
     into.settings = into.settings, hashlib.sha256(path.read_bytes()).hexdigest()
     match path.name:
         case "uv.lock":
@@ -90,16 +91,21 @@ def staleness(path: Path, selection: Selection) -> tuple[str, str] | None:
     manifest = _manifest(path)
     if path.name not in finding.LOCKS or not manifest.is_file():
         return None
-    lock, project = table_of(path), table_of(manifest)
+    lock = table_of(path)
+    project = table_of(manifest)
     match path.name:
         case "uv.lock":
-            why, command = uv.staleness(lock, path.parent, selection.python), "uv lock"
+            why = uv.staleness(lock, path.parent, selection.python)
+            command = "uv lock"
         case "poetry.lock":
-            why, command = poetry.staleness(lock, project), "poetry lock"
+            why = poetry.staleness(lock, project)
+            command = "poetry lock"
         case "pdm.lock":
-            why, command = pdm.staleness(lock, project, selection), "pdm lock --update-reuse"
+            why = pdm.staleness(lock, project, selection)
+            command = "pdm lock --update-reuse"
         case "Pipfile.lock":
-            why, command = pipenv.staleness(lock, project), "pipenv lock"
+            why = pipenv.staleness(lock, project)
+            command = "pipenv lock"
         case _:
             why = unmet(path, selection)
             commands = {"pdm": "pdm lock --update-reuse", "pip": "pip lock ."}
@@ -112,7 +118,8 @@ def staleness(path: Path, selection: Selection) -> tuple[str, str] | None:
 def unmet(path: Path, selection: Selection) -> str | None:
     """Return why the selected packages of a stale lock do not satisfy its project; else None."""
     manifest = _manifest(path)
-    lock, project = table_of(path), table_of(manifest)
+    lock = table_of(path)
+    project = table_of(manifest)
     match path.name:
         case "uv.lock":
             lacking = uv.unmet(lock, path.parent, selection)

@@ -20,7 +20,8 @@ if TYPE_CHECKING:
     from packaging.specifiers import SpecifierSet
     from packaging.version import Version
 
-ALWAYS, NEVER = 'python_version >= "3"', 'python_version < "3"'
+ALWAYS = 'python_version >= "3"'
+NEVER = 'python_version < "3"'
 
 _EXTRA = re.compile(r"""extra\s*([=!])=\s*["']([^"']+)["']""")
 _BOUND = re.compile(r"(\^|~=?|[<>!=]=?)?\s*v?(\d[\w.*+!-]*)")
@@ -73,7 +74,8 @@ def _bound(sign: str, version: str) -> str:
     lowest = version_of(version.rstrip(".*"))
     if sign not in {"^", "~"}:
         return f"{sign}{lowest.public}"
-    parts, last = lowest.release, len(lowest.release) - 1
+    parts = lowest.release
+    last = len(lowest.release) - 1
     fixed = min(1, last) if sign == "~" else next((i for i, it in enumerate(parts) if it), last)
     return f">={lowest.public},<{'.'.join(map(str, [*parts[:fixed], parts[fixed] + 1]))}"
 

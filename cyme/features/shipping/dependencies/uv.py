@@ -22,7 +22,8 @@ _DIRECT = frozenset({"git", "url", "path", "directory", "editable", "virtual"})
 
 
 def read(lock: Table, directory: Path, selection: Selection, into: Dependencies) -> None:
-    entries, members = lock.get("package", ()), members_of(directory)
+    entries = lock.get("package", ())
+    members = members_of(directory)
     _read(entries, selection, into)
     into.format = Format.UV
     if selection.member:
@@ -110,9 +111,11 @@ def staleness(lock: Table, directory: Path, python: str) -> str | None:
     ``uv lock --check`` alone cannot decide: it also fails if the machine has another index or
     other settings than the computer that wrote the lock.
     """
-    entries, members = {it["name"]: it for it in lock.get("package", ())}, members_of(directory)
+    entries = {it["name"]: it for it in lock.get("package", ())}
+    members = members_of(directory)
     for place, project in members.items():
-        file, name = Path(place, "pyproject.toml"), pyproject.name_of(project)
+        file = Path(place, "pyproject.toml")
+        name = pyproject.name_of(project)
         if name and name not in entries:
             return f"it lacks the project {name}"
         sources = at(members["."], "tool", "uv", "sources") | at(project, "tool", "uv", "sources")
@@ -172,7 +175,8 @@ def _installed(
     for edge in pending:  # it grows meanwhile
         if not applies(edge.get("marker"), selection.python):
             continue
-        name, version = edge["name"], edge.get("version")
+        name = edge["name"]
+        version = edge.get("version")
         if name not in reached:
             fitting = (it for it in entries[name] if version in {None, it.get("version")})
             reached[name] = next(fitting), set()
@@ -260,6 +264,7 @@ def _has_moved(url: str | None, source: Table | list[Table], locked: Table) -> b
     path = urlsplit(source.get("url") or url or "").path
     if "url" in locked:
         return path != urlsplit(locked["url"]).path
-    query, keys = parse_qs(urlsplit(locked.get("git", "")).query), ("rev", "tag", "branch")
+    query = parse_qs(urlsplit(locked.get("git", "")).query)
+    keys = ("rev", "tag", "branch")
     wanted = next((source[key] for key in keys if key in source), path.partition("@")[2])
     return bool(wanted != next((query[key][0] for key in keys if key in query), ""))

@@ -32,7 +32,9 @@ KEPT_BYTES_MAX = 4 * WINDOW_BYTES
 READER_PATIENCE_S = 300.0
 
 #: The exit codes of ``timeout`` and of shells.
-TIMED_OUT, NOT_STARTED, _SIGNALLED = 124, 127, 128
+TIMED_OUT = 124
+NOT_STARTED = 127
+_SIGNALLED = 128
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -81,7 +83,8 @@ class _Stream:
     def acknowledge(self, offset: int) -> None:
         if offset > self.end:
             raise InvalidRequest(f"The offset {offset} is beyond the end of the output.")
-        self._received, self._waits_until = offset, time.monotonic() + READER_PATIENCE_S
+        self._received = offset
+        self._waits_until = time.monotonic() + READER_PATIENCE_S
         self._changed.set()
 
     def part(self, offset: int) -> tuple[int, bytes]:
@@ -120,7 +123,8 @@ class Run:
         return status, ""
 
     def end(self, exit_code: int, detail: str) -> None:
-        self._exit_code, self._detail = exit_code, detail
+        self._exit_code = exit_code
+        self._detail = detail
         self._news.set()
 
     def send_signal(self, number: int) -> None:

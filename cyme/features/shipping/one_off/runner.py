@@ -161,11 +161,13 @@ class CommandRunner(UseCases):
         run = self._running[app, command_id]
         record = partial(self._journal.record, app=app, by=by, command=command_id)
         record("command.started", f"{by} runs '{prepared.title}' as command {command_id}")
-        exit_code, detail = 128 + signal.SIGKILL, "the command was killed, because its branch stops"
+        exit_code = 128 + signal.SIGKILL
+        detail = "the command was killed, because its branch stops"
         try:
             exit_code, detail = self._perform(run, request, prepared)
         except (CymeError, OSError) as exc:
-            exit_code, detail = NOT_STARTED, failure_of(exc).detail
+            exit_code = NOT_STARTED
+            detail = failure_of(exc).detail
         except Exception:  # the top of a greenlet
             logger.exception("the command %s of %s failed", command_id, app)
             detail = "internal error; see the branch's log"

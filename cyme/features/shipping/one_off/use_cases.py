@@ -86,7 +86,8 @@ class OneOffCommands(UseCases):
     def _chosen(self, app: App) -> BranchId:
         """Prefer a machine with a worker, which has the code and reaches the database."""
         instances = self._records.instances_of(app.name)
-        owners, peers = {each.owner for each in instances}, self._peers
+        owners = {each.owner for each in instances}
+        peers = self._peers
         able = [it for it in peers.infos() if it.is_alive and could_run(it, app.spec, instances)]
         if not able:
             raise Conflict("No live branch could run the app. Name a branch with --branch.")

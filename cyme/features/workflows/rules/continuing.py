@@ -57,7 +57,9 @@ def candidates(shape: Shape) -> list[WorkflowTask]:
 
 def is_all_that_failed(shape: Shape, uuid: str) -> bool:
     """Return whether a chord waits for a task or a group, and nothing else has failed."""
-    around, failed, waiting = _groups_around(shape), _failed(shape), _awaited(shape)
+    around = _groups_around(shape)
+    failed = _failed(shape)
+    waiting = _awaited(shape)
     return bool(failed) and all(
         uuid in {task.uuid, *around[task.uuid]} and not waiting.isdisjoint(around[task.uuid])
         for task in failed
@@ -77,7 +79,8 @@ def continuation(
     shape: Shape, kept: Mapping[str, KeptDetails], cancelled: Collection[str]
 ) -> Continuation:
     """Return what to do, given the kept messages of the candidates. Raises ``Conflict``."""
-    waiting, around = _awaited(shape), _groups_around(shape)
+    waiting = _awaited(shape)
+    around = _groups_around(shape)
     kept = {uuid: details for uuid, details in kept.items() if uuid not in cancelled}
     left_out = []
     for task in (failed := _failed(shape)):
@@ -104,7 +107,8 @@ def continuation(
 
 def _following(lanes: Sequence[list[Step]], sent: Collection[str]) -> tuple[int, bool]:
     """Count the unsent tasks that wait for some tasks; also return whether lanes have any such."""
-    count, has_any = 0, False
+    count = 0
+    has_any = False
     for lane in lanes:
         is_freed = False
         for step in lane:

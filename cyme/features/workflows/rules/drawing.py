@@ -136,7 +136,8 @@ class _Pen:
         self, kind: str, lanes: Sequence[list[Step]], depth: int, *, follows: bool, uuid: str | None
     ) -> Row:
         steps = list(steps_in(lanes))
-        progress, times = progress_of(steps), period_of(steps, self.now)
+        progress = progress_of(steps)
+        times = period_of(steps, self.now)
         is_planned = times is None and not progress.not_sent
         return Row(
             kind=kind,
@@ -156,7 +157,8 @@ class _Pen:
         return set(map(id, chosen))
 
     def _interest(self, lane: list[Step]) -> tuple[int, float]:
-        rank, run_s = 0, 0.0
+        rank = 0
+        run_s = 0.0
         for step in steps_in((lane,)):
             if (task := step.task) is not None:
                 run_s += (task.ended_at or self.now) - (task.started_at or self.now)
@@ -206,7 +208,8 @@ def _spans(step: Step, ready_at: float | None, now: float) -> list[Span]:
     started = task.started_at if task.started_at and task.started_at >= since else None
     if started is not None and task.state == "RETRY":
         spans += [Span("wait", since, started), Span("try", started, task.at)]
-        since, started = task.at, None
+        since = task.at
+        started = None
     spans.append(Span("wait", since, started or end))
     if started is not None:
         spans.append(Span("run", started, end))

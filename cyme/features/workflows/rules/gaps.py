@@ -14,7 +14,8 @@ UNKNOWN: Final = "UNKNOWN"
 
 def may_lack_tasks(tasks: Collection[WorkflowTask], drops: Iterable[Span]) -> bool:
     """Return whether something was dropped between the first and the last event of some tasks."""
-    first, last = min(task.began_at for task in tasks), max(task.at for task in tasks)
+    first = min(task.began_at for task in tasks)
+    last = max(task.at for task in tasks)
     return any(each.since <= last and first <= each.until for each in drops)
 
 

@@ -73,7 +73,8 @@ def summary_of(tasks: Collection[WorkflowTask], *, is_whole: bool, now: float) -
     """Return the row of a workflow that has at least one task."""
     steps = shape_of(tasks).steps.values()
     ordered = sorted(tasks, key=lambda it: (it.name == UNLOCK_TASK, bool(it.root), it.began_at))
-    first, progress = ordered[0], progress_of(steps)
+    first = ordered[0]
+    progress = progress_of(steps)
     names = dict.fromkeys([task.name for task in ordered] + [step.name for step in steps])
     began_at, _ = period_of(steps, now) or (first.began_at, now)
     return Summary(

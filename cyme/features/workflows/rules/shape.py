@@ -190,7 +190,8 @@ def _apply(plan: Sequence[_Planned], task: WorkflowTask, steps: dict[str, Step])
 
 def _put_after(step: Step, before: Step) -> None:
     """Let a step follow another. The steps of ``Task.replace`` come in front of the replaced id."""
-    first, passed = before, {step, before}
+    first = before
+    passed = {step, before}
     while first.after is not None and first.after not in passed:
         first = first.after
         passed.add(first)
@@ -207,7 +208,8 @@ def _lanes(steps: dict[str, Step]) -> list[list[Step]]:
     firsts = [
         each for each in steps.values() if each.after is None or following[each.after] is not each
     ]
-    lanes, placed = [], set()
+    lanes = []
+    placed = set()
     for first in (*firsts, *steps.values()):  # steps that follow each other in a circle come last
         lane: list[Step] = []
         link: Step | None = first

@@ -158,7 +158,8 @@ class Hazards:
 @contextmanager
 def wrapped(owner: Any, name: str, wrapper: Callable[..., Any]) -> Iterator[None]:
     """Route the calls of a function through ``wrapper(original, ...)`` within a block."""
-    original, is_active = getattr(owner, name), True
+    original = getattr(owner, name)
+    is_active = True
 
     @wraps(original)
     def call(*args: Any, **kwargs: Any) -> Any:
@@ -182,7 +183,8 @@ def _caller() -> FrameType | None:
     frame: FrameType | None = sys._getframe()  # noqa: SLF001 - it is documented
     of_library = None
     while frame is not None:
-        path, package = frame.f_code.co_filename, frame.f_globals.get("__package__") or ""
+        path = frame.f_code.co_filename
+        package = frame.f_globals.get("__package__") or ""
         if _is_of_project(path):
             return frame
         is_ours = package.partition(".")[0] in ("_cyme", "celery", "click", "gevent", "eventlet")
@@ -275,7 +277,8 @@ def _socket_hazard(fd: int) -> Hazard:
 
 def _private_objects() -> Iterator[tuple[object, Hazard]]:
     """Yield the objects that are meant for one process."""
-    queue, broadcast = sys.modules["kombu.entity"].Queue, sys.modules["kombu.common"].Broadcast
+    queue = sys.modules["kombu.entity"].Queue
+    broadcast = sys.modules["kombu.common"].Broadcast
     for each in gc.get_objects():
         kind = type(each)  # ``isinstance`` would evaluate lazy objects, such as Django's
         if kind is tempfile.TemporaryDirectory and os.path.isdir(each.name):

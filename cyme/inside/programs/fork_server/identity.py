@@ -57,7 +57,8 @@ class Inheritance:
     """
 
     def __init__(self, app: Any, files: Collection[int]) -> None:
-        self._app, self._files = app, files
+        self._app = app
+        self._files = files
         for stream in (sys.stdout, sys.stderr):
             stream.flush()
         self._server_output = os.fstat(1)
@@ -116,7 +117,8 @@ def set_title(title: str) -> None:
     if "setproctitle" in sys.modules:
         sys.modules["setproctitle"].getproctitle()  # it needs the original once, to find the room
     stat = linux.stat(linux.SELF)
-    start, end = int(stat[linux.ARGUMENTS_START]), int(stat[linux.ARGUMENTS_END])
+    start = int(stat[linux.ARGUMENTS_START])
+    end = int(stat[linux.ARGUMENTS_END])
     text = os.fsencode(title)[: end - start - 2]
     # If the last byte is not zero, the kernel shows the text up to its first zero.
     _overwrite(start, text.ljust(end - start - 1, b"\0") + b" ")

@@ -42,7 +42,9 @@ def main(run: Callable[[], Any]) -> NoReturn:
     branch.setblocking(True)
     with open(os.devnull, "rb") as nothing:
         posix.dup2(nothing.fileno(), 0)
-    hazards, beside, before_worker = Hazards(), SideProcesses(), ExitStack()
+    hazards = Hazards()
+    beside = SideProcesses()
+    before_worker = ExitStack()
     head_start = HeadStart()
     if worker_command.is_given():
         before_worker.enter_context(head_start.traced())
@@ -91,7 +93,8 @@ def _load(
         additions.lacks()  # or else each worker would import them, and read Celery's code
     gc.collect()
     found_hazards = hazards.all()
-    inheritance, code = Inheritance(app, hazards.files()), LoadedCode()
+    inheritance = Inheritance(app, hazards.files())
+    code = LoadedCode()
     if head_start.is_given:
         _complete(branch, head_start, app, found_hazards)
         preload(run)  # imports the driver of a broker that has just been named

@@ -103,7 +103,8 @@ def _hidden(app: Any, queues: list[str], until: float) -> dict[str, int | None]:
 
 
 def _readings_of(app: Any, queues: list[str], until: float) -> dict[str, _Reading]:
-    now, readings = time.monotonic(), {}
+    now = time.monotonic()
+    readings = {}
     for queue in [name for name, each in _readings.items() if now - each.read_at > BUSY_WINDOW_S]:
         del _readings[queue]
     for queue in queues:
@@ -247,7 +248,9 @@ def _disconnect_if_stale(app: Any) -> None:
 def _publish_one(app: Any, message: dict[str, Any]) -> None:
     from kombu import Producer
 
-    channel, exchange, key = _channel(app, "write"), message["exchange"], message["routing_key"]
+    channel = _channel(app, "write")
+    exchange = message["exchange"]
+    key = message["routing_key"]
     queues = app.amqp.queues
     # Most of these transports know only the bindings that this process has declared.
     bound = [each for each in queues.values() if exchange and each.exchange.name == exchange]

@@ -48,7 +48,8 @@ def reopen(app: Any, chords: list[Any], again: list[str], *, is_dry_run: bool) -
     """
     from celery.backends.redis import RedisBackend
 
-    backend, ids = app.backend, frozenset(again)
+    backend = app.backend
+    ids = frozenset(again)
     is_counted = isinstance(backend, RedisBackend)
     chord: Any = {}
     try:
@@ -138,7 +139,9 @@ class _Counts:
     """The keys in which Celery counts a chord on Redis, and one transaction on them."""
 
     def __init__(self, backend: Any, chord: Any, pipe: Any) -> None:
-        self._backend, self._chord, self._pipe = backend, chord, pipe
+        self._backend = backend
+        self._chord = chord
+        self._pipe = pipe
         options = backend.app.conf.result_backend_transport_options or {}
         self._is_ordered = options.get("result_chord_ordered", True)
         self._keys = [backend.get_key_for_group(chord["group"], f".{end}") for end in "jtsdc"]
@@ -147,7 +150,8 @@ class _Counts:
 
     def take_out(self, again: Collection[str]) -> None:
         """Check the chord, and queue the commands that make it wait for some tasks again."""
-        backend, pipe = self._backend, self._pipe
+        backend = self._backend
+        pipe = self._pipe
         pipe.watch(*self._keys)
         parts = [(raw, score, *backend.decode(raw)[1:3]) for raw, score in self._read()]
         ended = {uuid for _, _, uuid, _ in parts}
@@ -171,8 +175,10 @@ class _Counts:
 
     def _checked_size(self, count: int, ended: set[str], again: Collection[str]) -> int:
         """Return the size of the chord, without the members that its tasks have added."""
-        pipe, is_over = self._pipe, _is_over(self._backend, self._chord)
-        size, added = pipe.get(self._size), int(pipe.get(self._added) or 0)
+        pipe = self._pipe
+        is_over = _is_over(self._backend, self._chord)
+        size = pipe.get(self._size)
+        added = int(pipe.get(self._added) or 0)
         if not ended.issuperset(self._chord["succeeded"]):
             raise _Hopeless(_EXPIRED)
         if size is None:  # Celery 5.7 deletes it when all members have ended and one has failed

@@ -152,7 +152,9 @@ def _sent(
     app: Any, call: TaskCall, task_id: str, entry: tuple[str, Any] | None = None
 ) -> dict[str, Any]:
     options = {**call.options, "task_id": task_id}
-    task, result, error = app.tasks.get(call.task), None, None
+    task = app.tasks.get(call.task)
+    result = None
+    error = None
     _published.clear()
     try:
         _declare_broadcasts(app)

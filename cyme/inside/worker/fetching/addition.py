@@ -133,7 +133,9 @@ class Fetching:
     """
 
     def __init__(self, kombu: Any, messages: Messages, *, can_block: bool) -> None:
-        self._kombu, self._messages, self._can_block = kombu, messages, can_block
+        self._kombu = kombu
+        self._messages = messages
+        self._can_block = can_block
         self._keeper = Keeper(messages)
         self._thread = 0  # or greenlet, of the consumer
         self._consumer: Any = None
@@ -156,7 +158,8 @@ class Fetching:
     def start(self, consumer: Any) -> None:
         refusal = self._messages.store.refusal if self.has_session else None
         self._refused_connections = self._refused_connections + 1 if refusal else 0
-        self._consumer, self._channel = consumer, None
+        self._consumer = consumer
+        self._channel = None
         channel = consumer.task_consumer.channel
         with channel.conn_or_acquire() as client:
             store = SessionStore(channel, client.connection_pool)
@@ -169,7 +172,8 @@ class Fetching:
         except channel.ResponseError as exc:
             self._leave_to_kombu(store, exc)
             return
-        self._channel, self._poller = channel, channel.connection.cycle
+        self._channel = channel
+        self._poller = channel.connection.cycle
         self._channels.add(channel)
         self._keeper.follow(channel)
         if channel.queue_order_strategy not in CYCLE_ALIASES:
@@ -191,7 +195,8 @@ class Fetching:
         self._close_brpop()
 
     def stop(self) -> None:
-        fetcher, self.fetcher = self.fetcher, None
+        fetcher = self.fetcher
+        self.fetcher = None
         if fetcher is None:
             return
         # After a lost connection, the next one or the end of the session does the rest.
@@ -230,7 +235,8 @@ class Fetching:
 
     def _close_brpop(self) -> None:
         """Close Kombu's connection for ``BRPOP``, which mingle may have left in the poller."""
-        poller, channel = self._poller, self._channel
+        poller = self._poller
+        channel = self._channel
         for key in [each for each in poller._chan_to_sock if each[0] is channel]:  # noqa: SLF001
             sock = poller._chan_to_sock.pop(key)  # noqa: SLF001 - as Kombu does since 5.7
             poller._fd_to_chan.pop(sock.fileno(), None)  # noqa: SLF001
@@ -286,7 +292,8 @@ class Fetching:
     def append(self, original: Any, qos: Any, message: Any, tag: str) -> None:
         channel = self._channel
         if qos.channel is channel and self._arriving:
-            message.delivery_tag, self._arriving = self._arriving, ""
+            message.delivery_tag = self._arriving
+            self._arriving = ""
         elif qos.channel is channel and self._is_popped(message):
             message.delivery_tag = f"{self._messages.prefix}{next(self._numbers)}"
             self._messages.store.record(message.delivery_tag, *record_of(message))

@@ -76,8 +76,11 @@ class Fetcher:
         can_block: bool,
         pops_until: float,
     ) -> None:
-        self._consumer, self._channel = consumer, consumer.task_consumer.channel
-        self._messages, self._deliver, self._can_block = messages, deliver, can_block
+        self._consumer = consumer
+        self._channel = consumer.task_consumer.channel
+        self._messages = messages
+        self._deliver = deliver
+        self._can_block = can_block
         self._store = messages.store
         self._prefix = messages.prefix
         self._keys = self._store.keys_of(session_of(self._prefix))
@@ -171,7 +174,8 @@ class Fetcher:
             self._link.flush()
 
     def _capacity(self) -> Capacity:
-        qos, controller = self._channel.qos, self._consumer.controller
+        qos = self._channel.qos
+        controller = self._consumer.controller
         slots = 1 if self._is_solo else controller.max_concurrency or controller.concurrency
         return Capacity(
             room=(qos.can_consume_max_estimate() or TAKE_MAX) if qos.can_consume() else 0,
@@ -197,7 +201,8 @@ class Fetcher:
 
     def _take(self, take: Take) -> None:
         sources = self._lists.in_order(take.keys)[: scripts.ARGUMENTS_MAX]
-        first, self._number = self._number, self._number + take.most
+        first = self._number
+        self._number = self._number + take.most
         arguments = [*self._terms(take), self._prefix, first, take.most]
         for each in sources:
             arguments += (each.rank, json.dumps(each.queue))
@@ -220,8 +225,10 @@ class Fetcher:
     # Waits
 
     def _wait(self, wait: Wait) -> None:
-        link, now = self._waiting.acquire(wait.key), time.monotonic()
-        queue, inbox = self._lists.queue_of(wait.key), self._keys.inbox(wait.key)
+        link = self._waiting.acquire(wait.key)
+        now = time.monotonic()
+        queue = self._lists.queue_of(wait.key)
+        inbox = self._keys.inbox(wait.key)
         tag = self._next_tag()
         if now - self._noticed_at.get(wait.key, -inf) > INBOX_NOTICE_PERIOD_S:
             self._noticed_at[wait.key] = now
@@ -282,7 +289,8 @@ class Fetcher:
         self._waiting.release(_ALL_LISTS)
         self._planner.on_pop_ended()
         if self._checked(reply) is not None:
-            (key, text), tag = reply, self._next_tag()
+            (key, text) = reply
+            tag = self._next_tag()
             self._messages.record(tag, key, queues[key], text)
             self._lists.on_delivery(queues[key])
             self._deliver(text, queues[key], tag)

@@ -35,7 +35,8 @@ class Keeper:
     def follow(self, channel: Any) -> None:
         """Use the server of the consumer's new channel. The first call starts the thread."""
         pool = private_pool(channel, KEEPER_REDIS_TIMEOUT_S)
-        is_running, self._target = self._target is not None, (SessionStore(channel, pool), pool)
+        is_running = self._target is not None
+        self._target = (SessionStore(channel, pool), pool)
         if not is_running:
             native(_thread, "start_new_thread")(self._run, ())
 

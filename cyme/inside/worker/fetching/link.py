@@ -121,7 +121,8 @@ class Link:
         if not self._unsent:
             return
         with self._lock:
-            unsent, self._unsent = self._unsent, []
+            unsent = self._unsent
+            self._unsent = []
             try:
                 self._socket.sendall(b"".join(unsent))
             except OSError as exc:  # Celery would ignore a timeout

@@ -23,7 +23,8 @@ class Lists:
     """Follows the queues of a Kombu channel. A queue has one list for each step of priority."""
 
     def __init__(self, channel: Any, settings: Any) -> None:
-        self._channel, self._settings = channel, settings
+        self._channel = channel
+        self._settings = settings
         self._cycle = channel._queue_cycle  # noqa: SLF001 - the order of the queues
         self._consumed: list[str] = []
         self._queues: list[str] = []

@@ -26,7 +26,9 @@ class Loop:
     """
 
     def __init__(self, consumer: Any, poller: Any) -> None:
-        self._hub, self._timer, self._poller = consumer.hub, consumer.timer, poller
+        self._hub = consumer.hub
+        self._timer = consumer.timer
+        self._poller = poller
         self._timer_at = inf
         self.readers: dict[int, Callable[[], object]] = {}
 

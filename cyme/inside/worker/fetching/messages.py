@@ -68,14 +68,17 @@ class Messages:
         Args:
             goes_on: Returns whether Celery will still settle the message of a request.
         """
-        session, self.store = Session(next(self._numbers), self._worker), store
+        session = Session(next(self._numbers), self._worker)
+        self.store = store
         self._repair(store, self._delivered.copy())
         if self._unrecorded:
             self.record(*self._unrecorded)
         store.renew(session)
         with self._lock:
-            earlier, self._session = self._session, session
-            self.prefix, self.is_given_up = f"{session.id}:", False
+            earlier = self._session
+            self._session = session
+            self.prefix = f"{session.id}:"
+            self.is_given_up = False
             self._drop_waiting(goes_on)
         if earlier is not None:
             self._earlier.append(earlier)
@@ -114,7 +117,9 @@ class Messages:
 
     def keep(self, store: SessionStore) -> Survey:
         """Renew the sessions, repeat what has failed, and return what this worker will not run."""
-        session, earlier, began_at = self._session, self._earlier.copy(), time.monotonic()
+        session = self._session
+        earlier = self._earlier.copy()
+        began_at = time.monotonic()
         is_open, survey = store.renew(session) if session else (True, store.survey())
         if not is_open and session is self._session:
             self.is_given_up = True

@@ -47,7 +47,8 @@ class Replies:
         while (end := self._unread.find(_END)) < 0:
             yield
         line = self._cut(end)
-        kind, head = line[0], line[1:]
+        kind = line[0]
+        head = line[1:]
         if kind == "$":
             while len(self._unread) < int(head) + len(_END):
                 yield

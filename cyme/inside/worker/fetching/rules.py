@@ -54,7 +54,8 @@ CROWDED_S = 60.0
 REFUSED_WAIT_PAUSE_S = 10.0
 
 #: A worker with too many lists in use sends at most this many probes in so many seconds.
-PROBES_MAX, PROBES_PERIOD_S = 40, 60.0
+PROBES_MAX = 40
+PROBES_PERIOD_S = 60.0
 #: If it finds one, it pops for this many seconds. Then it needs new evidence.
 POPPING_S = 300.0
 
@@ -128,7 +129,8 @@ class Planner:
     """
 
     def __init__(self, *, batch: int, can_block: bool, pops_until: float = -inf) -> None:
-        self._batch, self._can_block = batch, can_block
+        self._batch = batch
+        self._can_block = can_block
         self._keys: frozenset[str] = frozenset()
         self._ready: set[str] = set()
         self._notified: set[str] = set()  # they are ready because a message has arrived
@@ -138,7 +140,8 @@ class Planner:
         self._take: Take | None = None
         self._waits: dict[str, Wait] = {}
         self._unblocked: set[str] = set()
-        self._turn, self._ended_turn = 0, -1
+        self._turn = 0
+        self._ended_turn = -1
         self._in_a_row = 0
         self._must_take = self._must_probe = self._has_pop = False
         self._probed_at = deque([-inf] * PROBES_MAX, maxlen=PROBES_MAX)
@@ -159,7 +162,9 @@ class Planner:
     def on_consuming(self, keys: Sequence[str]) -> None:
         """Follow a change of the worker's lists. The first is the likeliest to get a message."""
         self._keys = frozenset(keys)
-        self._ready, self._notified, self._between_waits = set(), set(), set()
+        self._ready = set()
+        self._notified = set()
+        self._between_waits = set()
         self._used_at = {key: at for key, at in self._used_at.items() if key in self._keys}
         if keys and not self._used_at:
             self._used_at[keys[0]] = -inf
@@ -179,7 +184,8 @@ class Planner:
 
     def on_taken(self, sources: Sequence[str], empty: Collection[str], now: float) -> None:
         """Note the answer of a take: the list of each message, and those that are empty now."""
-        take, self._take = self._take, None
+        take = self._take
+        self._take = None
         assert take is not None
         is_waiting_in_vain = all(now - at > UNUSED_LIST_S for at in self._used_at.values())
         if is_waiting_in_vain and sources and sources[0] in self._keys:
@@ -189,7 +195,8 @@ class Planner:
         self._notified.difference_update(sources)
         for key in sorted(self._notified.intersection(empty)):  # another worker got its message
             if len({key, *self._used_at}) > WAITS_MAX:
-                self._crowded_at, self._must_probe = now, True
+                self._crowded_at = now
+                self._must_probe = True
             self._use(key, now)
             self._lost_at = now
         self._ready.difference_update(empty)
@@ -201,7 +208,8 @@ class Planner:
 
     def on_take_late(self) -> None:
         """Note that a wait ended the turn before the take arrived. Its answer is under way."""
-        take, self._take = self._take, None
+        take = self._take
+        self._take = None
         assert take is not None
         self._ended_turn = max(self._ended_turn, take.turn)
 
@@ -248,7 +256,8 @@ class Planner:
         if self._has_pop:
             return []
         if now < self._reserves_from and capacity.free_slots < capacity.room:
-            capacity, self.due_at = capacity._replace(room=capacity.free_slots), self._reserves_from
+            capacity = capacity._replace(room=capacity.free_slots)
+            self.due_at = self._reserves_from
         if capacity.room and self._pops(capacity, now) and not self._waits and self._take is None:
             self._stop_waiting()
             self._has_pop = True

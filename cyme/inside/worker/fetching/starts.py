@@ -38,15 +38,18 @@ class Starts(Gate):
         *,
         is_solo: bool,
     ) -> None:
-        self._messages, self._fetching = messages, fetching
-        self._errors, self._is_solo = errors, is_solo
+        self._messages = messages
+        self._fetching = fetching
+        self._errors = errors
+        self._is_solo = is_solo
 
     def needs_free_process(self, request: Any) -> bool:
         # A task that waits in the pool must not be blamed for a death.
         return RETURNED in request.message.properties
 
     def admit(self, request: Any) -> bool:
-        tag, fetcher = request.message.delivery_tag, self._fetching.fetcher
+        tag = request.message.delivery_tag
+        fetcher = self._fetching.fetcher
         if self._is_solo and fetcher is not None:
             fetcher.leave_lines()
         if request.acknowledged or not self._messages.owns(tag):

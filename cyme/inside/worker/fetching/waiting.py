@@ -27,7 +27,8 @@ class WaitingLinks:
     """
 
     def __init__(self, pool: Any, loop: Loop) -> None:
-        self._pool, self._loop = pool, loop
+        self._pool = pool
+        self._loop = loop
         self._idle: list[Link] = []
         self._opened: list[Link] = []
         self._open_at = -inf  # infinite while a thread opens one

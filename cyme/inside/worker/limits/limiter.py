@@ -107,7 +107,8 @@ class Limiter(Gate):
     """The worker's gate for limits, and the owner of the rounds in which it serves the lines."""
 
     def __init__(self, app: Any, limits: Limits, refusals: dict[str, str]) -> None:
-        self._app, self._limits = app, limits
+        self._app = app
+        self._limits = limits
         self._permits = Permits(app, limits, refusals)
         self._lines = Lines(self._permits)
         self._departure = Departure(app, limits, self._lines)
@@ -160,7 +161,8 @@ class Limiter(Gate):
         if self._sessions.lacks_deliveries(message):
             message.requeue()  # only the queue itself can raise its count
             return True
-        call, limits = self._sessions.restore(message), self._limits.read()
+        call = self._sessions.restore(message)
+        limits = self._limits.read()
         try:
             fields = fields_of(message) if limits else {}
             limit = limits.get(fields.get("task", ""))
@@ -295,10 +297,12 @@ class Limiter(Gate):
 
     def _follow_stuck(self) -> None:
         """Raise the prefetch count for messages that cannot be parked, so that other tasks come."""
-        since, stuck = self._lines.stuck_since, min(len(self._lines.refused), STUCK_MAX)
+        since = self._lines.stuck_since
+        stuck = min(len(self._lines.refused), STUCK_MAX)
         if since is None or time.monotonic() - since < STUCK_S:
             stuck = 0
-        change, self._extra_prefetch = stuck - self._extra_prefetch, stuck
+        change = stuck - self._extra_prefetch
+        self._extra_prefetch = stuck
         if change > 0:
             self._consumer.qos.increment_eventually(change)
         elif change < 0:
@@ -322,7 +326,8 @@ class Limiter(Gate):
         """
         scaler = self._consumer.controller.autoscaler
         slots = scaler.max_concurrency if scaler else self._consumer.pool.limit
-        ends, self._ends = self._ends, 0
+        ends = self._ends
+        self._ends = 0
         return int(max(slots - len(state.reserved_requests), ends))
 
     def _sweep(self) -> None:

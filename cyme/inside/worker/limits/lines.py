@@ -110,7 +110,8 @@ class Lines:
 
     def ends_turn(self, limit: Limit) -> bool:
         """Note that a task has ended; return whether its permit is for a worker of other queues."""
-        turns, now = self._turns[limit.name], time.monotonic()
+        turns = self._turns[limit.name]
+        now = time.monotonic()
         turns.note_end(now)
         if turns.stands_back(now):
             self._stood_back.add(limit.name)
@@ -283,7 +284,8 @@ class Lines:
         return ended
 
     def _call(self, limit: Limit, queue: str, most: int, ended: Collection[str]) -> int:
-        called, outcome = 0, Outcome.BLOCKED
+        called = 0
+        outcome = Outcome.BLOCKED
         with self._session() as session:
             if self._permits.may_grant:  # otherwise the tasks would only be parked again
                 called, outcome = session.call(limit, queue, most, ended)

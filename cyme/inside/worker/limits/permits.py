@@ -135,10 +135,12 @@ class Permits:
         if usable:
             spare = next((each for each in usable if each.key == key), usable[0])
             self._spares.remove(spare)
-            handle, until = session.acquire(limit, key, spare.handle), spare.reusable_until
+            handle = session.acquire(limit, key, spare.handle)
+            until = spare.reusable_until
         else:
             self._release_spares(session, limit)
-            handle, until = session.acquire(limit, key), now + REUSE_S
+            handle = session.acquire(limit, key)
+            until = now + REUSE_S
         if handle is None and self._release_spares(session, limit):  # they may be in its way
             return self._ask(session, limit, key)
         return None if handle is None else _Permit(limit, key, handle, until)
@@ -178,7 +180,8 @@ class Permits:
             close_old = self._close
             self._close = close
             self._session = session
-            self._permits, self._spares = {}, []
+            self._permits = {}
+            self._spares = []
             self._grants_from = time.monotonic() + NEW_SESSION_DELAY_S
             with suppress(NoSession), self.session() as new:
                 self._count_running(new)
@@ -188,14 +191,16 @@ class Permits:
 
     def _count_running(self, session: Session) -> None:
         """Make the permits match the running tasks, under the limits as they are now."""
-        limits, running = self._limits.read(), self.running.copy()
+        limits = self._limits.read()
+        running = self.running.copy()
         for request in self._permits.keys() - running:
             session.release(self._permits.pop(request).handle)
         for request in running:
             limit = limits.get(request.task.name)
             if limit is None:
                 continue
-            key, before = key_of_request(limit, request), self._permits.get(request)
+            key = key_of_request(limit, request)
+            before = self._permits.get(request)
             if before is None or _names(before.limit, before.key) != _names(limit, key):
                 with suppress(NotParked):  # no worker can use that counter; the next check asks
                     self._permits[request] = _Permit(limit, key, session.register(limit, key))

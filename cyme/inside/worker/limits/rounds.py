@@ -19,7 +19,8 @@ class Rounds:
     def __init__(
         self, consumer: Any, run_round: Callable[[], float], alarm: tuple[int, int]
     ) -> None:
-        self._hub, self._timer = consumer.hub, consumer.timer
+        self._hub = consumer.hub
+        self._timer = consumer.timer
         self._run_round = run_round
         self._alarm = alarm
         self._pause_s = 1.0
@@ -60,7 +61,8 @@ class Rounds:
     def _run(self) -> None:
         if self._is_stopped or self._is_running:
             return
-        self._is_running, self._is_wanted = True, False
+        self._is_running = True
+        self._is_wanted = False
         try:
             self._pause_s = self._run_round()
         finally:

@@ -67,7 +67,8 @@ def _on_redis(connection: Any, queues: Sequence[Any]) -> bool:
         channel = connection.default_channel
         # Kombu's own client adds the prefix to some commands only.
         client: Any = Redis(connection_pool=channel.client.connection_pool)
-        prefix, steps = channel.global_keyprefix or "", channel.priority_steps
+        prefix = channel.global_keyprefix or ""
+        steps = channel.priority_steps
         lists = [prefix + channel._q_for_pri(it.name, step) for it in queues for step in steps]  # noqa: SLF001
         waiting = client.exists(*lists) if lists else 0
         if waiting or not queues:

@@ -40,7 +40,8 @@ class HealthFile:
             self._reported_at = time.monotonic()
             os.pwrite(self._file, current.code, health.HEALTH_OFFSET)
             if not self.path.exists():  # a task has emptied the directory
-                removed, self._file = self._file, self._create(current)
+                removed = self._file
+                self._file = self._create(current)
                 os.close(removed)
 
     def count_tasks(self, change: int) -> None:

@@ -25,7 +25,8 @@ POLL_TIMEOUT_MS = 500
 def reply_to(request: bytes, health: Health) -> bytes:
     method, _, rest = request.decode("latin-1").partition(" ")
     probe = rest.partition(" ")[0].partition("?")[0].strip("/")
-    status, body = "404 Not Found", "Use /alive or /ready.\n"
+    status = "404 Not Found"
+    body = "Use /alive or /ready.\n"
     if probe in PROBES:
         status = "200 OK" if probe in health.passes else "503 Service Unavailable"
         body = f"{health.detail}\n"

@@ -107,7 +107,8 @@ def install(hooks: Hooks) -> Callable[[], bool]:
 
 def _create_queue(original: Any, channel: Any, name: str, attributes: Any) -> Any:
     """Create a standard queue without the attributes that only a FIFO queue can have."""
-    options, key = channel.transport_options, "sqs-creation-attributes"
+    options = channel.transport_options
+    key = "sqs-creation-attributes"
     given = options.get(key)
     if not given or name.endswith(".fifo"):
         return original(channel, name, attributes)
@@ -206,7 +207,8 @@ class _DirectQueue:
             return original(channel, queue, *args, **kwargs)
         if time.monotonic() < self._due_at:
             raise Empty
-        usual_s, channel.wait_time_seconds = channel.wait_time_seconds, READ_TIMEOUT_S
+        usual_s = channel.wait_time_seconds
+        channel.wait_time_seconds = READ_TIMEOUT_S
         try:
             return original(channel, queue, *args, **kwargs)
         except Empty:

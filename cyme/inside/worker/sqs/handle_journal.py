@@ -75,7 +75,9 @@ class HandleJournal:
             with self._writing:
                 if self._file is None or self._lines > 4 * len(self._handles) + SPARE_LINES:
                     self._rewrite()
-                file, was_synced, self._is_synced = self._file, self._is_synced, True
+                file = self._file
+                was_synced = self._is_synced
+                self._is_synced = True
             if file is not None and not was_synced:
                 os.fsync(file)
 
@@ -86,11 +88,13 @@ class HandleJournal:
             _write(self._file, line)
         except OSError as exc:
             logger.warning("This worker cannot record its messages: %s", exc)
-            file, self._file = self._file, None
+            file = self._file
+            self._file = None
             with suppress(OSError):
                 os.ftruncate(file, 0)
             os.close(file)
-        self._lines, self._is_synced = self._lines + 1, False
+        self._lines = self._lines + 1
+        self._is_synced = False
 
     def _rewrite(self) -> None:
         handles = list(self._handles.values())
@@ -104,7 +108,9 @@ class HandleJournal:
             raise
         if self._file is not None:
             os.close(self._file)
-        self._file, self._lines, self._is_synced = file, len(handles), False
+        self._file = file
+        self._lines = len(handles)
+        self._is_synced = False
 
 
 def _write(file: int, data: bytes) -> None:

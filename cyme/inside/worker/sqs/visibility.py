@@ -178,7 +178,9 @@ class _Receiving:
     """Notes all messages of an answer at once, because the first task may block the others."""
 
     def __init__(self, worker: Any, taken: TakenMessages, on_poll: Callable[[], None]) -> None:
-        self._worker, self._taken, self._on_poll = worker, taken, on_poll
+        self._worker = worker
+        self._taken = taken
+        self._on_poll = on_poll
         self._numbers = count()
         self._answered_by: dict[str, float] = {}  # the end of the latest poll of each queue
         self._timeouts: dict[str, tuple[float, int | None]] = {}  # with when each was read
@@ -216,7 +218,8 @@ class _Receiving:
         self._taken.journal.note_poll(queue, None)
         timeout_s = self._timeout_s(channel, queue, url)
         extension_s = max(EXTENSION_S_MIN, timeout_s or int(channel.visibility_timeout))
-        hidden_at, hidden_s = at, DEFAULT_TIMEOUT_S if timeout_s is None else timeout_s
+        hidden_at = at
+        hidden_s = DEFAULT_TIMEOUT_S if timeout_s is None else timeout_s
         if time.monotonic() - at > max(1, hidden_s):
             # The answer lay unread while a task blocked the event loop. SQS refuses to extend the
             # messages that it has shown again since, and this worker must not run those too.
@@ -225,10 +228,12 @@ class _Receiving:
                 now, refused = time.monotonic(), change_visibility(channel, queue, url, seconds)
                 lost = {receipt for receipt, code in refused.items() if code != TRY_AGAIN}
                 messages = [each for each in messages if each["ReceiptHandle"] not in lost]
-                hidden_at, hidden_s = now, extension_s
+                hidden_at = now
+                hidden_s = extension_s
         until = time.time() - time.monotonic() + hidden_at + hidden_s
         for each in messages:
-            number, receipt = next(self._numbers), each["ReceiptHandle"]
+            number = next(self._numbers)
+            receipt = each["ReceiptHandle"]
             handle = Handle(number, each["MessageId"], receipt, queue, url, until)
             with suppress(Exception):  # Kombu meets the same error
                 headers = channel._message_to_python(each, queue, url)["headers"]  # noqa: SLF001 - only decodes
@@ -260,7 +265,8 @@ class Extender:
     """
 
     def __init__(self, app: Any, taken: TakenMessages) -> None:
-        self._app, self._taken = app, taken
+        self._app = app
+        self._taken = taken
         self._channel: Any = None
         self._connection: Any = None
         self._is_started = False
@@ -311,12 +317,15 @@ class Extender:
             yield from (taken[start : start + BATCH_MAX] for start in range(0, due, BATCH_MAX))
 
     def _extend(self, batch: Sequence[Taken]) -> None:
-        channel, first = self._own_channel(), batch[0].handle
+        channel = self._own_channel()
+        first = batch[0].handle
         with self._taken.requesting:
             try:
                 for each in batch:  # first, so that a message is either dropped or waited for
                     each.is_in_request = True
-                now, wall, taken = time.monotonic(), time.time(), self._taken.by_receipt
+                now = time.monotonic()
+                wall = time.time()
+                taken = self._taken.by_receipt
                 kept = {it.handle.receipt: it for it in batch if it.handle.receipt in taken}
                 seconds = {key: next_s for key, it in kept.items() if (next_s := it.next_s(now))}
                 if not seconds:
@@ -328,7 +337,8 @@ class Extender:
         for receipt, hidden_s in seconds.items():
             each = kept[receipt]
             if receipt not in refused:
-                each.hidden_at, each.hidden_s = now, hidden_s
+                each.hidden_at = now
+                each.hidden_s = hidden_s
                 self._taken.journal.change(each.handle, until=wall + hidden_s)
             elif refused[receipt] != TRY_AGAIN:
                 self._taken.drop(receipt)

@@ -43,7 +43,8 @@ class RedisCopies(BrokerRoute):
 
 def _merged(copy: Copy, entry: bytes) -> Copy:
     """Return a copy that replaces an entry, with its queues if both have the same message."""
-    new, old = loads(copy.entry), loads(entry)
+    new = loads(copy.entry)
+    old = loads(entry)
     tags = {each["message"]["properties"]["delivery_tag"] for each in (new, old)}
     queues = {old.get("queue", ""), *old.get("other_queues", ())} if len(tags) == 1 else set()
     new["other_queues"] = sorted(queues - {""})

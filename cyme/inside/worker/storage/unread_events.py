@@ -43,7 +43,8 @@ class UnreadEvents:
         self._count += count
         if self._count < CHECK_EVENTS or time.monotonic() < self._due_at:
             return
-        self._count, self._due_at = 0, time.monotonic() + CHECK_PERIOD_S
+        self._count = 0
+        self._due_at = time.monotonic() + CHECK_PERIOD_S
         with suppress(Exception):  # the events have arrived, and must not be sent again
             self._check(storage_on(connection))
 
