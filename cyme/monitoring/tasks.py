@@ -146,11 +146,13 @@ class TaskMonitor:
             answered=lambda: self.copies.answered(),  # noqa: PLW0108 - likewise
         )
         self.copies: HistoryCopies = HistoryCopies(self.history, peers, clock)
-        self.errors = Accounts()
+        self.accounts = Accounts()
         self.task_feed = TaskFeed(clock, self.locate, records.branch_id)
         self._followers: list[TaskFollower] = [self.task_feed.put]
         self.attached_runs = AttachedRuns()
-        self._runs = RunCounter(records, self.errors, self.history, self.attached_runs, self.locate)
+        self._runs = RunCounter(
+            records, self.accounts, self.history, self.attached_runs, self.locate
+        )
         self.collecting: Collecting = Collecting(
             listener_of=listener_of,
             records=records,
@@ -178,7 +180,7 @@ class TaskMonitor:
         ]
         if history is not None:
             path = history.path.with_name(ERRORS_FILE)
-            self._parts.insert(0, ErrorFile(self.errors, path, clock, kept_s=history.kept_s))
+            self._parts.insert(0, ErrorFile(self.accounts, path, clock, kept_s=history.kept_s))
 
     def remote_targets(self) -> Sequence[object]:
         """Return the parts that other branches call."""

@@ -37,7 +37,7 @@ def test_the_error_record_and_the_ledger_stop_growing(monkeypatch):
     house, sizes = House(), []
     house.declare("q")
     judge(house)
-    kept = house.service.telemetry.errors, house.listeners.listening[BROKER.url].ledger
+    kept = house.service.telemetry.accounts, house.listeners.listening[BROKER.url].ledger
     for first in (1_000, 2_000):
         for number in range(first, first + 300):
             fail(house, number)

@@ -53,7 +53,7 @@ class AccountReports(UseCases):
             apps, lambda app: self._ask(others, app, 0.0), timeout_s=2 * RECORD_TIMEOUT_S
         )
         for records in chain.from_iterable(answers.values()):
-            self._telemetry.errors.adopt(records)
+            self._telemetry.accounts.adopt(records)
 
     def _ask(self, branches: Iterable[BranchId], app: str, since: float) -> list[list[Account]]:
         call = self.error_record_here
@@ -65,7 +65,7 @@ class AccountReports(UseCases):
 
     @remote(writes=False)
     def error_record_here(self, app: str, since: float) -> bytes:
-        return encoded(_excerpts([it for it in self._telemetry.errors if it.app == app], since))
+        return encoded(_excerpts([it for it in self._telemetry.accounts if it.app == app], since))
 
     def _of_old_branch(
         self, branch: BranchId, *, app: str, since: float, timeout_s: float

@@ -62,7 +62,7 @@ def test_another_branch_reads_the_errors_and_takes_them_over(town, leader, monke
     (pay,) = other.service.account_reports.of_app("shop", since=0.0)
     assert [each.exception for each in pay.kinds.values()] == ["KeyError()"]
     other.service.account_reports.take_over(["shop"])
-    assert list(other.service.telemetry.errors) == [pay]
+    assert list(other.service.telemetry.accounts) == [pay]
 
 
 def test_a_leader_that_does_not_answer_gives_no_record(town, leader):  # noqa: F811
@@ -76,7 +76,7 @@ def test_an_answer_is_bounded_and_has_the_names_with_errors(leader, monkeypatch)
     story = Story()
     for number in range(100):
         story.old("." * 20, name=f"job{number}")
-    leader.service.telemetry.errors.adopt(story.record)
+    leader.service.telemetry.accounts.adopt(story.record)
     answer = leader.service.account_reports.error_record_here("shop", 0.0)
     assert (len(answer) <= 2000, decoded(answer)[0].name) == (True, "pay")
 
@@ -85,13 +85,13 @@ def test_the_second_half_of_an_answer_has_only_totals(house, monkeypatch):
     story, reports = Story(), house.service.account_reports
     for number in range(5):
         story.old("." * 20, name=f"job{number}")
-    house.service.telemetry.errors.adopt(story.record)
+    house.service.telemetry.accounts.adopt(story.record)
     monkeypatch.setattr(errors, "ANSWER_BYTES_MAX", len(reports.error_record_here("shop", 0.0)))
     records = reports.of_app("shop", since=0.0)
     assert [len(each.periods) > 1 for each in records] == [True, True, True, False, False]
 
 
 def test_the_totals_of_an_app_have_one_period_for_each_release(house):
-    house.service.telemetry.errors.adopt(Story().old("...").new("..").record)
+    house.service.telemetry.accounts.adopt(Story().old("...").new("..").record)
     (pay,) = house.service.account_reports.totals(["blog", "shop", "wiki"])
     assert [(each.release, each.succeeded) for each in pay.periods] == [(0, 3), (2, 2)]

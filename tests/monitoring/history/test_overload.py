@@ -76,7 +76,7 @@ def test_successes_of_one_message_count_each_under_their_own_name(town, sink):
     assert listed(town) == {f"u{number}": "SUCCESS" for number in range(5)}
     assert followed == [(each.uuid, each) for each in events]
     telemetry = town.leader.service.telemetry
-    assert {each.name: each.succeeded for each in telemetry.errors} == {"add": 3, "mul": 2}
+    assert {each.name: each.succeeded for each in telemetry.accounts} == {"add": 3, "mul": 2}
     totals = telemetry.history.totals_by_name(Selection(since=0), 9, timeout_s=30.0)
     assert {name: its.run_s.total for _, name, its in totals} == {"add": 8.0, "mul": 7.0}
 
@@ -89,7 +89,9 @@ def test_failures_outlast_the_counts_and_do_not_look_like_an_outage(town, sink):
     sink.on_backlog(0.0, 0.0)
     assert listed(town) == {"bad": "FAILURE", "long": "STARTED"}
     assert reasons(town) == [Reason.EVENTS_DROPPED]
-    assert not any(it.runs for each in town.leader.service.telemetry.errors for it in each.periods)
+    assert not any(
+        it.runs for each in town.leader.service.telemetry.accounts for it in each.periods
+    )
 
 
 def test_no_task_stays_started_after_a_gap_and_one_that_goes_on_returns(town, sink):

@@ -81,7 +81,7 @@ class OutcomeFactFinder(UseCases):
             if latest is None or not concerns(asked.name_of(latest.worker), latest.queue):
                 continue
             app = locate(latest.worker).app or ""
-            errors = self._telemetry.errors.of(app, name)
+            errors = self._telemetry.accounts.of(app, name)
             nodes = {node for kind in errors.kinds.values() for node in kind.workers}
             yield NameFacts(
                 name=name,
@@ -103,7 +103,7 @@ class OutcomeFactFinder(UseCases):
     def with_work(self, facts: Facts, cancelled: Container[str]) -> Facts:
         """Add the work of the apps, and what operators have done that may explain a change."""
         records: dict[str, list[Account]] = {each.app: [] for each in facts.names if each.app}
-        for record in self._telemetry.errors:
+        for record in self._telemetry.accounts:
             if record.app in records and record.periods:
                 records[record.app].append(record)
         schedules = (each for app in records for each in self._records.schedules_of(app))
@@ -121,7 +121,9 @@ class OutcomeFactFinder(UseCases):
 
         @cache
         def is_usual(name: str, worker: str) -> bool:
-            return fails_now_and_then(telemetry.errors.of(telemetry.locate(worker).app or "", name))
+            return fails_now_and_then(
+                telemetry.accounts.of(telemetry.locate(worker).app or "", name)
+            )
 
         return tuple(
             replace(
