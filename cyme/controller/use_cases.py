@@ -48,7 +48,7 @@ class UseCases:
     """The use cases of one noun.
 
     Each subclass is a dataclass. Its fields are everything else that it uses. Other branches can
-    call its ``@remote`` methods once ``Service.remote_targets`` lists it.
+    call its ``@remote`` methods once its area in ``service`` lists it in ``remote_targets``.
     """
 
     _context: Context

@@ -60,7 +60,8 @@ CALLS: Final[dict[str, RemoteCall]] = {}
 def remote(*, writes: bool, is_idempotent: bool = False) -> Callable[[Method], Method]:
     """Declare a method as callable by other branches.
 
-    Add its object to ``Service.remote_targets``, or to ``branch.wiring._answer_other_branches``.
+    Add its object to the ``remote_targets`` of its area in ``service``, or to
+    ``branch.wiring._answer_other_branches``.
     """
 
     def declare(method: Method) -> Method:

@@ -222,7 +222,7 @@ def test_a_change_by_an_earlier_cyme_becomes_a_release(shop):
     shop.steps()
     service = shop.branch.service
     app = service.find.app("shop")
-    spec = service._judge.app_spec(app.spec, {"workdir": "/srv/44"})
+    spec = service.areas.controller.judge.app_spec(app.spec, {"workdir": "/srv/44"})
     shop.branch.records.apply([service.context.writes.next_version(app, spec=spec)])
     shop.steps()
     latest = shop.get("/shop/releases/2/")

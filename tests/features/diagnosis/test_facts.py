@@ -65,7 +65,7 @@ def test_a_restart_without_data_counts_the_tasks_of_all_queues(house):
 def test_the_memory_of_a_worker_reaches_its_rule(house, monkeypatch):
     worker = Mock(processes=2, keeper="render keeps it")
     vitals = Mock(**{"cluster.return_value.instances": {"w1": worker}})
-    monkeypatch.setattr(house.service._cluster_facts, "_vitals", vitals)
+    monkeypatch.setattr(house.service.areas.diagnosis.cluster_facts, "_vitals", vitals)
     for minute in range(1, 6):
         house.clock.advance(60)
         worker.proportional_bytes = minute * 200 * MIB

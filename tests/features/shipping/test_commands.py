@@ -62,7 +62,7 @@ def exec_output(house, script, **options):
 def broker_of_before(house, spec):
     app, run = house.records.app("shop"), CommandRun("sh -c 'echo $CELERY_BROKER_URL'", "b1")
     release = deploy(spec, app=app, shipment=Shipment(before=run))
-    report = house.service._release_commands.run_command_here
+    report = house.service.areas.shipping.release_commands.run_command_here
     eventually(lambda: report(app, release).state != StepState.RUNNING)
     assert report(app, release).detail == ""
     return report(app, release).output.strip()
@@ -122,7 +122,7 @@ def test_before_never_gets_the_embedded_broker_of_another_machine(house):
 def test_the_first_before_runs_on_the_branch_of_the_plan(house):
     app = house.admin.apps.put("shop", {"broker": STAGING}).record
     release = deploy(WorkerSpec(celery_app="shop", bundle=BUNDLE), app=app)
-    planned = house.service._shipments.planned(release, RolloutOptions(before="true"))
+    planned = house.service.areas.shipping.shipments.planned(release, RolloutOptions(before="true"))
     assert planned.before.branch == "b1"
 
 

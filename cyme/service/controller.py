@@ -1,0 +1,100 @@
+"""Builds the use cases of apps, instances, queues and branches."""
+
+from __future__ import annotations
+
+from cyme.controller.applications import Applications
+from cyme.controller.apps import Apps
+from cyme.controller.branches import Branches
+from cyme.controller.consumers import Consumers
+from cyme.controller.draining import Draining
+from cyme.controller.earlier_workers import EarlierWorkers
+from cyme.controller.instances import Instances
+from cyme.controller.leftovers import Leftovers
+from cyme.controller.moves import Moves
+from cyme.controller.own_serializers import OwnSerializers
+from cyme.controller.proposals import Judge
+from cyme.controller.queues import Queues
+from cyme.controller.statuses import InstanceStatuses
+from cyme.controller.workers import WorkerCommands
+from cyme.features.releases.links import Links
+from cyme.features.releases.restarts import Restarts
+from cyme.features.releases.writer import ReleaseWriter
+from cyme.features.schedules.rules.changes import changed_schedule
+from cyme.service.core import Core
+from cyme.service.parts import Parts
+
+
+class ControllerArea:
+    def __init__(self, parts: Parts, core: Core) -> None:
+        context = core.context
+        supervisor = parts.supervisor
+        background = core.background
+        self.judge = Judge(
+            parts.records,
+            parts.find_application,
+            parts.default_broker,
+            changed_schedule,
+            parts.peers.infos,
+        )
+        self.applications = Applications(
+            context,
+            parts.machine,
+            parts.known_applications,
+            parts.default_result_backend,
+            parts.inspections,
+        )
+        self.statuses = InstanceStatuses(context, supervisor)
+        self.release_writer = ReleaseWriter(context, self.statuses)
+        self.links = Links(context, supervisor, parts.machine, parts.known_applications)
+        self.restarts = Restarts(
+            context, self.release_writer, parts.machine, parts.known_applications
+        )
+        self.apps = Apps(context, self.applications, self.release_writer, self.judge)
+        self.branches = Branches(
+            context,
+            supervisor,
+            parts.machine,
+            parts.load,
+            parts.hub_lag_s,
+            parts.memory_bytes,
+            parts.takes,
+            core.telemetry.collecting.cut_off,
+        )
+        self.instances = Instances(
+            context,
+            self.applications,
+            self.apps,
+            self.branches,
+            self.judge,
+            self.restarts,
+            background,
+            supervisor,
+        )
+        self.queues = Queues(context, self.applications, self.judge)
+        self.consumers = Consumers(context, self.applications)
+        self.workers = WorkerCommands(context, self.instances, supervisor, parts.brokers)
+        self.earlier_workers = EarlierWorkers(context, supervisor)
+        self.moves = Moves(context, self.branches, supervisor)
+        self.draining = Draining(context, self.branches, self.moves, background, supervisor)
+        self.leftovers = Leftovers(context, self.apps, self.queues, background)
+        self.own_serializers = OwnSerializers(
+            context, self.applications, parts.gateway, parts.watched_app
+        )
+
+    def remote_targets(self) -> list[object]:
+        return [
+            self.applications,
+            self.apps,
+            self.branches,
+            self.consumers,
+            self.draining,
+            self.earlier_workers,
+            self.instances,
+            self.moves,
+            self.own_serializers,
+            self.queues,
+            self.statuses,
+            self.workers,
+            self.links,
+            self.restarts,
+        ]

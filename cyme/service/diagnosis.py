@@ -1,0 +1,117 @@
+"""Builds the use cases of the diagnosis, alerts and mutes."""
+
+from __future__ import annotations
+
+from cyme.features.alerts.use_cases import Alerting
+from cyme.features.diagnosis.facts.backends import BackendFactFinder
+from cyme.features.diagnosis.facts.broker import BrokerFactFinder
+from cyme.features.diagnosis.facts.cluster import ClusterFactFinder
+from cyme.features.diagnosis.facts.events import EventFactFinder
+from cyme.features.diagnosis.facts.histories import HistoryFactFinder
+from cyme.features.diagnosis.facts.limits import LimitFactFinder
+from cyme.features.diagnosis.facts.outcomes import OutcomeFactFinder
+from cyme.features.diagnosis.facts.progress import ProgressFactFinder
+from cyme.features.diagnosis.facts.queues import QueueFactFinder
+from cyme.features.diagnosis.facts.servers import ServerFactFinder
+from cyme.features.diagnosis.facts.stacks import StackFactFinder
+from cyme.features.diagnosis.facts.subjects import SubjectFinder
+from cyme.features.diagnosis.use_cases import Diagnoses
+from cyme.features.mutes.use_cases import Mutes
+from cyme.service.cluster import ClusterArea
+from cyme.service.controller import ControllerArea
+from cyme.service.core import Core
+from cyme.service.parts import Parts
+from cyme.service.reporting import ReportingArea
+from cyme.service.tasks import TaskArea
+
+
+class DiagnosisArea:
+    def __init__(
+        self,
+        parts: Parts,
+        core: Core,
+        controller: ControllerArea,
+        reporting: ReportingArea,
+        task_area: TaskArea,
+        cluster: ClusterArea,
+    ) -> None:
+        context = core.context
+        reports = reporting.task_reports
+        statuses = controller.statuses
+        telemetry = core.telemetry
+        self.cluster_facts = ClusterFactFinder(
+            context,
+            statuses,
+            reporting.running_workers,
+            reporting.vitals,
+            core.feed,
+            parts.cluster_tokens,
+            parts.not_joined,
+            lambda: [*parts.lasting_findings(), *cluster.rotation.findings()],
+            parts.clock_behind_s,
+        )
+        queues = QueueFactFinder(
+            context, reporting.queue_monitor, parts.inspections, reporting.unmanaged_workers
+        )
+        outcomes = OutcomeFactFinder(
+            context,
+            task_area.application_runs,
+            task_area.limits,
+            reports,
+            telemetry,
+            reporting.account_reports,
+        )
+        limits = LimitFactFinder(
+            context, task_area.limits, statuses, telemetry, reporting.unmanaged_workers
+        )
+        self.backend_facts = BackendFactFinder(
+            context, parts.inspections, parts.default_result_backend
+        )
+        self.server_facts = ServerFactFinder(context, parts.brokers)
+        broker = BrokerFactFinder(
+            context,
+            self.cluster_facts,
+            queues,
+            outcomes,
+            limits,
+            self.backend_facts,
+            self.server_facts,
+            StackFactFinder(context, reporting.running_tasks),
+            HistoryFactFinder(context, reporting.events, reporting.logs),
+            EventFactFinder(context, telemetry, parts.starts_with_events),
+            statuses,
+            reports,
+            reporting.unmanaged_workers,
+            telemetry,
+            parts.machine,
+            parts.inspections,
+            parts.alerts,
+            parts.cancelled,
+            cluster.contacts,
+        )
+        self.diagnoses = Diagnoses(
+            context,
+            controller.applications,
+            controller.earlier_workers,
+            broker,
+            self.cluster_facts,
+            limits,
+            ProgressFactFinder(context, telemetry, reporting.queue_monitor),
+            SubjectFinder(context, reporting.running_tasks, reports, reporting.unmanaged_workers),
+            task_area.limits,
+            task_area.schedule_runs,
+            reporting.unmanaged_workers,
+            reporting.vitals,
+            reporting.queue_monitor,
+        )
+        self.alerting = Alerting(context, parts.alert_targets)
+        self.mutes = Mutes(context, parts.mutes)
+
+    def remote_targets(self) -> list[object]:
+        return [
+            self.alerting,
+            self.diagnoses,
+            self.cluster_facts,
+            self.backend_facts,
+            self.server_facts,
+        ]

@@ -1,0 +1,107 @@
+"""Builds the use cases that plan, scale, watch and adopt workers, and apply a fleet file."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from cyme.features.adoption.twins import Twins
+from cyme.features.adoption.use_cases import Adoptions
+from cyme.features.applying.declarations import Declarations
+from cyme.features.applying.use_cases import AppliedFile
+from cyme.features.planning.facts import OtherApps
+from cyme.features.planning.use_cases import Plans
+from cyme.features.scaling.duty import Scaler
+from cyme.features.scaling.expiry import Expiry
+from cyme.features.scaling.facts import ScalingFacts
+from cyme.features.scaling.marks import Marks
+from cyme.features.scaling.steps import ScalingSteps
+from cyme.features.scaling.use_cases import Scalings
+from cyme.features.watching.duty import Watching
+from cyme.features.watching.groups import StoredGroups
+from cyme.features.watching.use_cases import WatchedWorkers
+from cyme.features.workers.celery_versions import CeleryVersions
+from cyme.service.controller import ControllerArea
+from cyme.service.core import Core
+from cyme.service.parts import Parts
+from cyme.service.reporting import ReportingArea
+from cyme.service.shipping import ShippingArea
+from cyme.service.tasks import TaskArea
+
+
+class FleetArea:
+    def __init__(
+        self,
+        parts: Parts,
+        core: Core,
+        controller: ControllerArea,
+        reporting: ReportingArea,
+        task_area: TaskArea,
+        shipping: ShippingArea,
+    ) -> None:
+        context = core.context
+        applications = controller.applications
+        errors = reporting.account_reports
+        instances = controller.instances
+        unmanaged = reporting.unmanaged_workers
+        brokers = parts.brokers
+        others = OtherApps(context, applications, parts.identify_namespaces)
+        self.plans = Plans(
+            context,
+            controller.judge,
+            shipping.builder,
+            others,
+            parts.known_applications,
+            brokers,
+            parts.gateway,
+        )
+        self.scaling_marks = Marks(context)
+        self.scaling = Scalings(context, applications, self.scaling_marks)
+        expiry = Expiry(context, instances, self.scaling_marks)
+        self.scaling_steps = ScalingSteps(
+            context, controller.branches, instances, self.scaling_marks, brokers
+        )
+        new_facts = partial(
+            ScalingFacts, context, task_area.limits, controller.statuses, errors, unmanaged
+        )
+        self.scaler = Scaler(
+            context,
+            applications,
+            self.scaling,
+            expiry,
+            self.scaling_steps,
+            parts.load_probe_of,
+            new_facts,
+        )
+        self.groups = StoredGroups(context, reporting.running_workers)
+        self.watching = Watching(
+            context,
+            controller.apps,
+            controller.queues,
+            unmanaged,
+            brokers,
+            core.telemetry.watched_apps,
+            self.groups,
+            task_area.queue_pauses,
+            task_area.mirroring.catch_up,
+            parts.watched_app,
+            parts.watched_parameters,
+        )
+        self.celery_versions = CeleryVersions(context, unmanaged)
+        self.watched_workers = WatchedWorkers(context, unmanaged, brokers)
+        self.twins = Twins(context, applications, parts.machine, parts.surveys)
+        self.adoptions = Adoptions(
+            context,
+            controller.apps,
+            instances,
+            controller.queues,
+            controller.statuses,
+            self.twins,
+            unmanaged,
+            parts.foreign_workers,
+            parts.adoption_file,
+        )
+        self.declarations = Declarations(context)
+        self.applied_file = AppliedFile(context, self.declarations)
+
+    def remote_targets(self) -> list[object]:
+        return [self.celery_versions, self.adoptions, self.plans, self.scaler, self.scaling_steps]

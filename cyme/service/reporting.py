@@ -1,0 +1,80 @@
+"""Builds the use cases that report on tasks, workers, queues, events and logs."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from cyme.features.audit.file import AUDIT_FILE, AuditFile
+from cyme.features.audit.use_cases import Audit
+from cyme.features.events.use_cases import Events
+from cyme.features.logs.use_cases import Logs
+from cyme.features.performance.use_cases import PerformanceReports
+from cyme.features.running_tasks.use_cases import RunningTasks
+from cyme.features.tasks.accounts import AccountReports
+from cyme.features.tasks.missing_periods import MissingPeriods
+from cyme.features.tasks.use_cases import TaskReports
+from cyme.features.vitals.use_cases import Vitals
+from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
+from cyme.features.workers.use_cases import Workers
+from cyme.service.controller import ControllerArea
+from cyme.service.core import Core
+from cyme.service.parts import Parts
+
+
+class ReportingArea:
+    def __init__(self, parts: Parts, core: Core, controller: ControllerArea) -> None:
+        context = core.context
+        telemetry = core.telemetry
+        statuses = controller.statuses
+        supervisor = parts.supervisor
+        self.events = Events(context, core.feed)
+        self.audit = Audit(context, AuditFile(Path(parts.records.branch_dir, AUDIT_FILE)))
+        self.logs = Logs(context, parts.log_files)
+        self.task_reports = TaskReports(context, core.feed, telemetry)
+        self.missing_periods = MissingPeriods(context, telemetry)
+        self.account_reports = AccountReports(context, self.task_reports, telemetry)
+        self.performance = PerformanceReports(context, telemetry)
+        self.unmanaged_workers = UnmanagedWorkers(context, telemetry, parts.surveys)
+        self.running_workers = Workers(context, statuses, self.unmanaged_workers)
+        self.running_tasks = RunningTasks(
+            context,
+            statuses,
+            self.task_reports,
+            telemetry,
+            supervisor,
+            parts.inspections,
+            parts.read_stacks,
+            self.unmanaged_workers,
+        )
+        self.queue_monitor = parts.new_queue_monitor(
+            brokers_and_queues=core.find.brokers_and_queues,
+            leads=core.leads,
+            state_of=statuses.state_of,
+            ledgers=telemetry.collecting.ledgers,
+            watched=self.unmanaged_workers.watched_on,
+            is_backed_off=self.unmanaged_workers.is_backed_off,
+        )
+        self.vitals = Vitals(
+            context,
+            controller.applications,
+            controller.branches,
+            statuses,
+            telemetry,
+            supervisor,
+            self.queue_monitor,
+            parts.alerts,
+        )
+
+    def remote_targets(self) -> list[object]:
+        return [
+            self.account_reports,
+            self.events,
+            self.logs,
+            self.missing_periods,
+            self.performance,
+            self.running_tasks,
+            self.task_reports,
+            self.unmanaged_workers,
+            self.vitals,
+            self.audit,
+        ]

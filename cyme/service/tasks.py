@@ -1,0 +1,159 @@
+"""Builds the use cases that send, limit, cancel, retry and schedule tasks."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from cyme.features.cancelling.run import CancelRun
+from cyme.features.cancelling.use_cases import TaskCancelling
+from cyme.features.limits.pause_reach import PauseReach
+from cyme.features.limits.per_worker import TaskLimits
+from cyme.features.limits.use_cases import AppLimits
+from cyme.features.mirroring.duty import Mirroring
+from cyme.features.retrying.arguments import KeptArguments
+from cyme.features.retrying.by_id import RetriesById
+from cyme.features.retrying.facts import RetryFacts
+from cyme.features.retrying.use_cases import TaskRetries
+from cyme.features.schedules.application_runs import ApplicationRuns
+from cyme.features.schedules.beat import BeatSchedules
+from cyme.features.schedules.runs import ScheduleRuns
+from cyme.features.schedules.use_cases import Schedules
+from cyme.features.sending.by_name import TaskSending
+from cyme.features.sending.use_cases import Tasks
+from cyme.features.waiting.use_cases import QueueTasks
+from cyme.features.watching.pauses import QueuePauses
+from cyme.features.watching.stored_pauses import StoredPauses
+from cyme.features.workflows.chords import Chords
+from cyme.features.workflows.facts import WorkflowFacts
+from cyme.features.workflows.listing import WorkflowLists
+from cyme.features.workflows.use_cases import Workflows
+from cyme.monitoring.local_workers import LocalWorkers
+from cyme.monitoring.lost_task_finder import LostTasks
+from cyme.service.controller import ControllerArea
+from cyme.service.core import Core
+from cyme.service.parts import Parts
+from cyme.service.reporting import ReportingArea
+
+
+class TaskArea:
+    def __init__(
+        self, parts: Parts, core: Core, controller: ControllerArea, reporting: ReportingArea
+    ) -> None:
+        context = core.context
+        applications = controller.applications
+        reports = reporting.task_reports
+        telemetry = core.telemetry
+        gateway = parts.gateway
+        cancelled = parts.cancelled
+        unmanaged = reporting.unmanaged_workers
+        self.tasks = Tasks(context, applications, reports, telemetry, gateway)
+        self.task_sending = TaskSending(context, applications, telemetry, gateway, unmanaged)
+        pauses = StoredPauses(context)
+        self.mirroring = Mirroring(context, unmanaged, cancelled, parts.open_rules, pauses)
+        self.queue_pauses = QueuePauses(
+            context, controller.queues, pauses, unmanaged, parts.brokers, self.mirroring.merge
+        )
+        self.limits = AppLimits(context, parts.limit_reader, unmanaged, self.mirroring.merge)
+        self.pause_reach = PauseReach(context, controller.statuses, parts.surveys)
+        self.task_limits = TaskLimits(context, applications, parts.brokers, unmanaged)
+        new_run = partial(
+            CancelRun,
+            context,
+            self.limits,
+            controller.statuses,
+            reports,
+            reporting.unmanaged_workers,
+            telemetry,
+            cancelled,
+            parts.surveys,
+            parts.browser,
+            parts.limit_reader,
+        )
+        self.task_cancelling = TaskCancelling(
+            context,
+            applications,
+            reports,
+            parts.brokers,
+            parts.surveys,
+            cancelled,
+            new_run,
+            self.mirroring.store,
+        )
+        self.queue_tasks = QueueTasks(
+            context,
+            applications,
+            self.limits,
+            controller.statuses,
+            unmanaged,
+            telemetry,
+            reporting.queue_monitor,
+            cancelled,
+            parts.inspections,
+            parts.browser,
+            parts.limit_reader,
+        )
+        retry_facts = RetryFacts(context, reports, telemetry, cancelled, unmanaged)
+        self.workflow_facts = WorkflowFacts(context, reports, telemetry)
+        self.chords = Chords(context, self.workflow_facts, applications, gateway)
+        self.task_retries = TaskRetries(context, self.chords, retry_facts, telemetry, gateway)
+        self.workflow_lists = WorkflowLists(
+            context, self.workflow_facts, reports, telemetry, reporting.missing_periods
+        )
+        self.workflows = Workflows(
+            context,
+            self.workflow_facts,
+            self.task_retries,
+            self.chords,
+            cancelled,
+            reporting.missing_periods,
+        )
+        self.retries_by_id = RetriesById(
+            context, self.task_retries, retry_facts, self.workflows, reports, cancelled
+        )
+        self.kept_arguments = KeptArguments(
+            context, self.task_retries, retry_facts, reports, telemetry
+        )
+        self.application_runs = ApplicationRuns(context, applications, gateway, parts.machine)
+        self.schedules = Schedules(
+            context,
+            self.application_runs,
+            applications,
+            controller.judge,
+            telemetry,
+            gateway,
+            parts.on_run_by_hand,
+        )
+        self.schedule_runs = ScheduleRuns(context, reporting.running_tasks, reports, telemetry)
+        self.beat_schedules = BeatSchedules(context, applications, self.schedules, gateway)
+        self.lost_tasks = LostTasks(
+            collecting=core.telemetry.collecting,
+            records=parts.records,
+            members=parts.members,
+            peers=parts.peers,
+            clock=parts.clock,
+            workers=LocalWorkers(parts.supervisor.task_holders, parts.supervisor.uptimes),
+            late_tasks=self.tasks.late,
+            find=core.telemetry.find,
+        )
+
+    def remote_targets(self) -> list[object]:
+        return [
+            self.lost_tasks,
+            self.lost_tasks.workers,
+            self.schedules,
+            self.application_runs,
+            self.beat_schedules,
+            self.workflows,
+            self.workflow_lists,
+            self.workflow_facts,
+            self.chords,
+            self.task_retries,
+            self.kept_arguments,
+            self.task_cancelling,
+            self.queue_tasks,
+            self.limits,
+            self.pause_reach,
+            self.task_limits,
+            self.tasks,
+            self.task_sending,
+        ]
