@@ -14,8 +14,8 @@ from typing import Final
 
 from cyme.application.code_monitor import Moments, moments
 from cyme.application.known import LoadedApplications
-from cyme.application.launch import source_of
 from cyme.application.released import wanted_spec
+from cyme.application.sources import source_of
 from cyme.errors import WorkerStartFailed
 from cyme.events.log import Journal
 from cyme.greenlets.periodic_task import PeriodicTask

@@ -15,7 +15,6 @@ from cyme.application.code_digest import code_digest, package_digests
 from cyme.application.first_targets import FirstTargets, Noted
 from cyme.application.last_good import LastGood, LastGoodCode, User, with_code
 from cyme.application.last_good_file import Failure, LastGoodFile
-from cyme.application.launch import explicit_spec, source_of
 from cyme.application.locations import deployed_targets, has_own_code, with_targets
 from cyme.application.released import (
     as_deployed,
@@ -25,6 +24,8 @@ from cyme.application.released import (
     revision_of,
     wanted_spec,
 )
+from cyme.application.sources import source_of
+from cyme.application.specs import explicit_spec
 from cyme.errors import WorkerStartFailed
 from cyme.interpreter import homes
 from cyme.models.application import Application, ApplicationSource

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from hashlib import sha256
 
-from cyme.application.launch import explicit_spec
 from cyme.application.locations import deployed_spec
+from cyme.application.specs import explicit_spec
 from cyme.interpreter import homes
 from cyme.models import releases
 from cyme.models.application import Application, FindApplication

@@ -12,13 +12,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
 
-from cyme.application.launch import (
+from cyme.application.launch import usual_settings
+from cyme.application.specs import (
     broker_of,
     effective_spec,
     explicit_spec,
     result_backend_of,
     settings_in,
-    usual_settings,
 )
 from cyme.errors import InvalidRequest
 from cyme.models.application import Application

@@ -12,9 +12,9 @@ from cyme.application.autoreload import Autoreload
 from cyme.application.code_monitor import CodeMonitor
 from cyme.application.known import KnownApplications
 from cyme.application.last_good_file import LastGoodFile
-from cyme.application.launch import WorkerDefaults
 from cyme.application.loader import ApplicationLoader
 from cyme.application.logins import LoginMonitor
+from cyme.application.specs import WorkerDefaults
 from cyme.branch import logs
 from cyme.branch.access import AnySurveys
 from cyme.branch.base import Base

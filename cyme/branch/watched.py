@@ -8,8 +8,8 @@ import sys
 from functools import partial
 from pathlib import Path
 
-from cyme.application.launch import source_of
 from cyme.application.loader import ApplicationLoader
+from cyme.application.sources import source_of
 from cyme.branch.default_broker import LAST_RESORT, DefaultBroker
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S, ShutdownStack
 from cyme.errors import InvalidRequest, SettingsError, WorkerStartFailed

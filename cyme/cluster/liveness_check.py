@@ -14,8 +14,9 @@ import gevent
 from gevent.lock import Semaphore
 
 from cyme.application.known import LoadedApplications, SpecInUse
-from cyme.application.launch import WorkerDefaults, broker_of, explicit_spec, source_of
 from cyme.application.released import wanted_spec
+from cyme.application.sources import source_of
+from cyme.application.specs import WorkerDefaults, broker_of, explicit_spec
 from cyme.brokers.interfaces import Control
 from cyme.brokers.monitor import Brokers
 from cyme.cluster.protocol.ownership_policy import Verdict

@@ -15,9 +15,11 @@ import gevent
 
 from cyme.application.known import KnownApplications
 from cyme.application.last_good import LastGood
-from cyme.application.launch import BROKER_VARIABLE, explicit_spec, result_backend_of, source_of
+from cyme.application.launch_variables import BROKER_VARIABLE
 from cyme.application.released import as_deployed, wanted_spec
 from cyme.application.settings import SettingInUse, doubts, left_to_do, settings_in_use
+from cyme.application.sources import source_of
+from cyme.application.specs import explicit_spec, result_backend_of
 from cyme.brokers.interfaces import Inspections
 from cyme.brokers.urls import absolute_url, settled
 from cyme.controller.use_cases import UseCases

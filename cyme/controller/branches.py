@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 from typing import Final
 
-from cyme.application.launch import effective_spec
+from cyme.application.specs import effective_spec
 from cyme.brokers.keys import broker_key
 from cyme.brokers.monitor import BROKERS_MAX
 from cyme.controller.embedded import only_on

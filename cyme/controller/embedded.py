@@ -12,8 +12,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from operator import attrgetter
 
-from cyme.application.launch import broker_of, explicit_spec
 from cyme.application.released import running_app
+from cyme.application.specs import broker_of, explicit_spec
 from cyme.errors import Conflict
 from cyme.models.application import FindApplication
 from cyme.models.names import is_stand_in

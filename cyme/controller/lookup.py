@@ -7,8 +7,8 @@ from functools import partial
 from typing import NamedTuple
 
 from cyme.application.derived import Derived
-from cyme.application.launch import broker_of, effective_spec, explicit_spec
 from cyme.application.released import running_app
+from cyme.application.specs import broker_of, effective_spec, explicit_spec
 from cyme.brokers.keys import Access, shares_queues
 from cyme.controller.proposals import queue_missing
 from cyme.errors import Conflict, NotFound, NotOwner, Remedy

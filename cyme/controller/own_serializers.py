@@ -12,7 +12,8 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from cyme.application.launch import broker_of, source_of
+from cyme.application.sources import source_of
+from cyme.application.specs import broker_of
 from cyme.brokers.connection.serializers import Decode, Serialized, by_stock_serializer
 from cyme.brokers.keys import broker_key
 from cyme.brokers.task_interfaces import TaskGateway

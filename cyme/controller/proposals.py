@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Generic, TypeVar, cast
 
-from cyme.application.launch import effective_spec, explicit_spec, settings_in
+from cyme.application.specs import effective_spec, explicit_spec, settings_in
 from cyme.errors import Conflict, Fault, InvalidRequest, NotFound, Remedy
 from cyme.models import bundles
 from cyme.models.access import Caller, Role, require

@@ -15,7 +15,8 @@ from typing import Any, Final
 from gevent.pool import Pool
 
 from cyme.application.known import KnownApplications
-from cyme.application.launch import OWN_APP, source_of
+from cyme.application.launch_options import OWN_APP
+from cyme.application.sources import source_of
 from cyme.brokers.connection.calls import unavailable
 from cyme.brokers.connection.connections import note_if_refused
 from cyme.brokers.keys import channel_name

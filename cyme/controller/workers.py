@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from cyme.application.launch import pool_of
+from cyme.application.specs import pool_of
 from cyme.brokers.interfaces import Control
 from cyme.brokers.monitor import Brokers
 from cyme.controller.instances import Instances

@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from functools import cache
 
-from cyme.application.launch import broker_of
+from cyme.application.specs import broker_of
 from cyme.brokers.keys import Access, broker_key
 from cyme.models.application import FindApplication, no_application
 from cyme.models.branches import BranchInfo

@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
 
-from cyme.application.launch import broker_of
+from cyme.application.specs import broker_of
 from cyme.brokers.keys import Access, broker_key, queues_at
 from cyme.models.application import FindApplication, no_application
 from cyme.models.records import App, AppName, Broker, Instance, Queue

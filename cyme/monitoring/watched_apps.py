@@ -15,7 +15,7 @@ from ast import literal_eval
 from dataclasses import replace
 from typing import Final
 
-from cyme.application.launch import broker_of
+from cyme.application.specs import broker_of
 from cyme.brokers.keys import NamespaceOf, shares_queues
 from cyme.errors import InvalidRequest
 from cyme.models.application import FindApplication

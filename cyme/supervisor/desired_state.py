@@ -7,19 +7,19 @@ from dataclasses import replace
 from math import inf
 
 from cyme.application.known import SpecInUse
-from cyme.application.launch import (
+from cyme.application.launch import launch_of
+from cyme.application.released import as_named, digest_with_code, wanted_spec
+from cyme.application.settings import soft_shutdown_s
+from cyme.application.sources import source_of
+from cyme.application.specs import (
     WorkerDefaults,
     consumed_queues,
     direct_queue_of,
     effective_spec,
     explicit_spec,
-    launch_of,
     pool_of,
     settings_in,
-    source_of,
 )
-from cyme.application.released import as_named, digest_with_code, wanted_spec
-from cyme.application.settings import soft_shutdown_s
 from cyme.errors import InvalidRequest
 from cyme.models.application import FindApplication
 from cyme.models.policies import value_of

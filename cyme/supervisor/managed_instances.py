@@ -28,7 +28,7 @@ from dataclasses import replace
 from gevent.event import Event as Signalled
 
 from cyme.application.known import SpecInUse
-from cyme.application.launch import WorkerDefaults, explicit_spec
+from cyme.application.specs import WorkerDefaults, explicit_spec
 from cyme.events.log import Journal
 from cyme.models.application import FindApplication
 from cyme.models.clock import Clock

@@ -17,7 +17,7 @@ from math import inf
 
 import gevent
 
-from cyme.application.launch import broker_of
+from cyme.application.specs import broker_of
 from cyme.brokers.monitor import Brokers
 from cyme.errors import CymeError
 from cyme.events.log import Journal

@@ -9,15 +9,10 @@ from pathlib import Path
 import pytest
 
 from cyme.application.environment import command_line
-from cyme.application.launch import (
-    WorkerDefaults,
-    consumed_queues,
-    effective_spec,
-    explicit_spec,
-    launch_of,
-    source_of,
-)
+from cyme.application.launch import launch_of
 from cyme.application.loader import ApplicationLoader
+from cyme.application.sources import source_of
+from cyme.application.specs import WorkerDefaults, consumed_queues, effective_spec, explicit_spec
 from cyme.errors import WorkerStartFailed
 from cyme.interpreter.programs import Interpreter
 from cyme.models.records import Broker

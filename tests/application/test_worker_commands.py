@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from cyme.application.launch import source_of
+from cyme.application.sources import source_of
 from cyme.errors import WorkerStartFailed
 from cyme.models.records import WorkerSpec
 from tests.application.test_loader import applications

@@ -6,8 +6,8 @@ from functools import partial
 import gevent
 import pytest
 
-from cyme.application.launch import WorkerDefaults
 from cyme.application.released import wanted_spec
+from cyme.application.specs import WorkerDefaults
 from cyme.brokers import monitor as brokers_module
 from cyme.brokers.monitor import Brokers
 from cyme.cluster import liveness_check as examiner_module

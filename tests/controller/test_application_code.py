@@ -4,7 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from cyme.application.launch import BROKER_VARIABLE
+from cyme.application.launch_variables import BROKER_VARIABLE
 from cyme.errors import NotSupported, WorkerStartFailed
 from cyme.models.application import Application
 from cyme.models.branches import BranchState

@@ -5,7 +5,8 @@ from unittest.mock import Mock
 import gevent
 import pytest
 
-from cyme.application.launch import BROKER_VARIABLE, OWN_APP
+from cyme.application.launch_options import OWN_APP
+from cyme.application.launch_variables import BROKER_VARIABLE
 from cyme.brokers.keys import channel_name
 from cyme.brokers.relay import BrokerLate
 from cyme.controller import relay

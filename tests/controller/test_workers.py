@@ -2,7 +2,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from cyme.application.launch import WorkerDefaults, launch_of
+from cyme.application.launch import launch_of
+from cyme.application.specs import WorkerDefaults
 from cyme.errors import Conflict, InvalidRequest, NotFound
 from tests.controller.town import put
 

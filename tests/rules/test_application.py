@@ -8,14 +8,14 @@ from typing import Any
 
 import pytest
 
-from cyme.application.launch import (
+from cyme.application.launch import launch_of
+from cyme.application.sources import source_of
+from cyme.application.specs import (
     WorkerDefaults,
     broker_of,
     consumed_queues,
     effective_spec,
     explicit_spec,
-    launch_of,
-    source_of,
 )
 from cyme.brokers.keys import broker_key
 from cyme.errors import AWAIT_LOAD, REPEAT, BrokerUnavailable, still_loading

@@ -3,14 +3,9 @@ from dataclasses import replace
 
 import pytest
 
-from cyme.application.launch import (
-    WorkerDefaults,
-    broker_of,
-    effective_spec,
-    launch_of,
-    may_have_events_off,
-    result_backend_of,
-)
+from cyme.application.launch import launch_of
+from cyme.application.launch_options import may_have_events_off
+from cyme.application.specs import WorkerDefaults, broker_of, effective_spec, result_backend_of
 from cyme.errors import InvalidRequest
 from cyme.models.application import Application
 from cyme.models.records import Broker, BrokerOptions, WorkerSpec

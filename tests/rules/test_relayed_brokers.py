@@ -4,8 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from cyme.application.launch import WorkerDefaults, broker_of, effective_spec, launch_of
+from cyme.application.launch import launch_of
 from cyme.application.settings import doubts
+from cyme.application.specs import WorkerDefaults, broker_of, effective_spec
 from cyme.brokers.keys import channel_name, shares_queues
 from cyme.errors import InvalidRequest
 from cyme.models.application import Application

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from cyme.application.launch import source_of
+from cyme.application.sources import source_of
 from cyme.models import releases
 from cyme.models.access import Role
 from cyme.models.records import Broker, ReleaseState, WorkerSpec

@@ -6,7 +6,7 @@ from dataclasses import replace
 import gevent
 
 from cyme.application.builds import Builds
-from cyme.application.launch import WorkerDefaults
+from cyme.application.specs import WorkerDefaults
 from cyme.brokers.monitor import Brokers
 from cyme.events.log import Journal
 from cyme.models.access import Caller, Role

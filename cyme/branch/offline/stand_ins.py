@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Any, NoReturn
 
 from cyme.application.first_targets import FirstTargets
-from cyme.application.launch import explicit_spec
+from cyme.application.specs import explicit_spec
 from cyme.errors import NotSupported, OwnerUnreachable, Unavailable
 from cyme.models.branches import BranchInfo, BranchState, ClusterView
 from cyme.models.clock import Clock

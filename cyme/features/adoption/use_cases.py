@@ -16,7 +16,7 @@ from typing import Final
 
 from gevent.lock import Semaphore
 
-from cyme.application.launch import explicit_spec
+from cyme.application.specs import explicit_spec
 from cyme.controller.apps import Apps
 from cyme.controller.instances import Instances
 from cyme.controller.queues import Queues

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from cyme.application.launch import broker_of
+from cyme.application.specs import broker_of
 from cyme.brokers.monitor import Brokers
 from cyme.features.alerts.rules.firing import AlertBook, Unseen
 from cyme.features.diagnosis.rules.catalogue import CATALOGUE

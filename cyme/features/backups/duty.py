@@ -24,8 +24,8 @@ import gevent
 from msgspec import structs
 
 from cyme.application.known import KnownApplications
-from cyme.application.launch import broker_of
 from cyme.application.released import running_app, wanted_spec
+from cyme.application.specs import broker_of
 from cyme.brokers.keys import broker_key
 from cyme.brokers.schedules.interfaces import Lease, LeaseRequest
 from cyme.brokers.surveys import WorkerSurveys

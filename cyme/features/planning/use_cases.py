@@ -10,8 +10,8 @@ import gevent
 from gevent.pool import Pool
 
 from cyme.application.known import KnownApplications
-from cyme.application.launch import broker_of
 from cyme.application.settings import SettingInUse, doubts, settings_in_use
+from cyme.application.specs import broker_of
 from cyme.brokers.monitor import Brokers
 from cyme.brokers.task_interfaces import TaskGateway
 from cyme.controller.proposals import Judge

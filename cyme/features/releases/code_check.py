@@ -8,13 +8,13 @@ from dataclasses import dataclass, field, replace
 
 from cyme.application.code_digest import code_digest, package_digests
 from cyme.application.known import KnownApplications
-from cyme.application.launch import broker_of
 from cyme.application.locations import (
     deployed_targets,
     has_own_code,
     named_directories,
 )
 from cyme.application.released import in_revision
+from cyme.application.specs import broker_of
 from cyme.brokers.keys import shares_queues
 from cyme.brokers.monitor import Brokers
 from cyme.controller.use_cases import UseCases

@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
-from cyme.application.launch import broker_of
+from cyme.application.specs import broker_of
 from cyme.brokers.monitor import Brokers
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, CymeError, NotSupported, Unavailable

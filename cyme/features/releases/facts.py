@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from math import inf
 from typing import NamedTuple
 
-from cyme.application.launch import pool_of
+from cyme.application.specs import pool_of
 from cyme.brokers.answers import active_tasks, tasks_begun
 from cyme.brokers.interfaces import Control
 from cyme.brokers.monitor import Brokers

@@ -13,10 +13,11 @@ from uuid import uuid4
 
 import gevent
 
-from cyme.application.launch import direct_queue_of, source_of
 from cyme.application.locations import (
     with_targets,
 )
+from cyme.application.sources import source_of
+from cyme.application.specs import direct_queue_of
 from cyme.brokers.monitor import Brokers
 from cyme.brokers.task_interfaces import TaskGateway
 from cyme.brokers.urls import settled

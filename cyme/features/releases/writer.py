@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from operator import attrgetter
 
-from cyme.application.launch import effective_spec, pool_of
+from cyme.application.specs import effective_spec, pool_of
 from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.use_cases import UseCases
 from cyme.errors import NotFound

@@ -8,7 +8,7 @@ from dataclasses import replace
 from math import inf
 from typing import Final
 
-from cyme.application.launch import effective_spec, explicit_spec
+from cyme.application.specs import effective_spec, explicit_spec
 from cyme.brokers.interfaces import LoadProbe
 from cyme.brokers.keys import shares_queues
 from cyme.controller.statuses import InstanceStatuses

@@ -14,7 +14,7 @@ from typing import Final
 
 import gevent
 
-from cyme.application.launch import broker_of
+from cyme.application.specs import broker_of
 from cyme.brokers.keys import Access, broker_key
 from cyme.brokers.schedules.interfaces import Lease
 from cyme.errors import NotSupported

@@ -10,7 +10,7 @@ from typing import Final
 
 import gevent
 
-from cyme.application.launch import RPC_BACKEND
+from cyme.application.launch_variables import RPC_BACKEND
 from cyme.brokers.task_interfaces import TaskGateway
 from cyme.controller.applications import Applications
 from cyme.controller.statuses import OWNER_REPLY_TIMEOUT_S

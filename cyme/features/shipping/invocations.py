@@ -9,8 +9,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from cyme.application.launch import broker_overrides, source_of
+from cyme.application.launch_variables import broker_overrides
 from cyme.application.locations import LOCATION_VARIABLE, location_of
+from cyme.application.sources import source_of
 from cyme.brokers.urls import settled
 from cyme.interpreter import homes
 from cyme.interpreter.programs import Interpreter, check_paths

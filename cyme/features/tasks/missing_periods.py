@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from cyme.application.launch import broker_of
+from cyme.application.specs import broker_of
 from cyme.brokers.keys import broker_key
 from cyme.controller.use_cases import UseCases
 from cyme.errors import NotSupported

@@ -12,7 +12,7 @@ from dataclasses import replace
 from itertools import count
 from typing import Any, cast
 
-from cyme.application.launch import HEARTBEAT_INTERVAL_S
+from cyme.application.launch_options import HEARTBEAT_INTERVAL_S
 from cyme.models.task_events import EXPIRED, TaskEvent, Usage, WorkerEvent, why_returned
 from cyme.models.task_events import TaskEventKind as Kind
 from cyme.testing.days import Day, ErrorKind, Fault, FaultKind, Job

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import celery
 
-from cyme.application.launch import _declarations
+from cyme.application.launch_variables import _declarations
 from cyme.branch.system_clock import SystemClock
 from cyme.brokers.tasks.gateway import CeleryTaskGateway
 from cyme.brokers.tasks.routes import direct_route

@@ -3,7 +3,8 @@
 import json
 from dataclasses import replace
 
-from cyme.application.launch import WorkerDefaults, effective_spec, launch_of
+from cyme.application.launch import launch_of
+from cyme.application.specs import WorkerDefaults, effective_spec
 from cyme.models.records import Broker, WorkerSpec
 from cyme.models.records.merging import has_extra_fields
 from cyme.models.releases import released

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from cyme.application.launch import result_backend_of
+from cyme.application.specs import result_backend_of
 from cyme.brokers.interfaces import Inspections
 from cyme.controller.use_cases import UseCases
 from cyme.errors import FailureKind

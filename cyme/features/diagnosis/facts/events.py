@@ -9,7 +9,7 @@ from typing import Final
 
 import gevent
 
-from cyme.application.launch import may_have_events_off
+from cyme.application.launch_options import may_have_events_off
 from cyme.controller.use_cases import UseCases
 from cyme.features.diagnosis.facts.question import Asked
 from cyme.features.diagnosis.rules.findings import LATELY_S
