@@ -18,17 +18,11 @@ from collections.abc import Mapping, Sequence
 from hashlib import sha256
 
 from cyme.application.launch_options import (
-    OWN_APP,
-    _features,
-    _pool,
+    worker_options,
 )
 from cyme.application.launch_variables import (
-    SETS_BACKEND,
-    _declarations,
-    _environment,
-    _local_channel,
-    _sets_backend,
-    _with_broker,
+    digested_variables,
+    worker_variables,
 )
 from cyme.application.specs import (
     WorkerDefaults,
@@ -95,15 +89,12 @@ def launch_of(
         **own,
         **worker_settings(broker),  # Celery ignores parts of a broker's URL
     }
-    env = _environment(spec, defaults)
+    env = digested_variables(spec, defaults)
     node = node_name(instance.name, defaults.branch)
     # No other worker can take a task of the direct queue, so it must not wait behind a backlog.
     consumed = [direct_queue_of(instance), *queues]
     named = [queue.name for queue in consumed if _is_named(queue, application)]
-    cancelled = defaults.cancelled_tasks
-    limits = defaults.limits
-    celery_app = spec.celery_app if spec.application_name else OWN_APP
-    covered = {
+    covered: dict[str, object] = {
         "node": node,
         "app": spec.celery_app,
         "python": spec.python,
@@ -117,30 +108,19 @@ def launch_of(
             *{**_DIGESTED, "control_exchange": broker.options.control_exchange, **own}.items()
         ],
         "env": env,
-        # A worker asks for messages in another way where one of its queues is of this type.
-        **({"quorum": True} if any(_is_quorum(queue, application) for queue in queues) else {}),
-        **({"local_channel": True} if broker.kind.needs_local_channel else {}),
     }
+    # A worker asks for messages in another way where one of its queues is of this type.
+    if any(_is_quorum(queue, application) for queue in queues):
+        covered["quorum"] = True
+    if broker.kind.needs_local_channel:
+        covered["local_channel"] = True
     return Launch(
         instance=instance.name,
         node=node,
         python=spec.python or defaults.python,
-        options=(
-            *([("-A", celery_app)] if celery_app else []),  # else a worker command chooses it
-            *([("-Q", ",".join(named))] if named else []),
-            *_pool(spec, application),
-            *_features(spec, dict(given), config, defaults, application).items(),
-        ),
+        options=worker_options(spec, named, dict(given), config, defaults, application),
         config=tuple(config.items()),
-        env={
-            **_with_broker(env, spec, application),
-            **(SETS_BACKEND if _sets_backend(spec) else {}),
-            **_declarations(consumed, named),
-            **(_local_channel(spec, broker, defaults) if broker.kind.needs_local_channel else {}),
-            **({} if defaults.failed_tasks else {"CYME_KEEP_FAILED_TASKS": "0"}),
-            **({} if cancelled is None else {"CYME_CANCELLED_TASKS": cancelled}),
-            **({} if limits is None else {"CYME_LIMITS": f"{limits}/{instance.app}.json"}),
-        },
+        env=worker_variables(env, instance, spec, consumed, named, defaults, application),
         workdir=spec.workdir,
         digest=sha256(json.dumps(covered, sort_keys=True).encode()).hexdigest(),
     )

@@ -28,6 +28,26 @@ _YIELDING = {
 HEARTBEAT_INTERVAL_S = 60
 
 
+def worker_options(
+    spec: WorkerSpec,
+    queue_names: Sequence[str],
+    given: Mapping[str, str | None],
+    config: Mapping[str, str],
+    defaults: WorkerDefaults,
+    application: Application | None,
+) -> tuple[tuple[str, str | None], ...]:
+    """Return all options of a worker. The user has set those that are ``given``."""
+    options: list[tuple[str, str | None]] = []
+    celery_app = spec.celery_app if spec.application_name else OWN_APP
+    if celery_app:  # else a worker command chooses it
+        options.append(("-A", celery_app))
+    if queue_names:
+        options.append(("-Q", ",".join(queue_names)))
+    options += _pool(spec, application)
+    options += _features(spec, given, config, defaults, application).items()
+    return tuple(options)
+
+
 def _pool(spec: WorkerSpec, application: Application | None) -> Sequence[tuple[str, str | None]]:
     pool = pool_of(spec)
     is_set = application is not None and (application.pool or "prefork") == pool.name

@@ -15,6 +15,7 @@ from cyme.errors import InvalidRequest
 from cyme.models.application import Application
 from cyme.models.records import (
     Broker,
+    Instance,
     Queue,
     WorkerSpec,
     env_map,
@@ -47,7 +48,8 @@ def _sets_backend(spec: WorkerSpec) -> bool:
     return spec.result_backend is not None or spec.application_name is None
 
 
-def _environment(spec: WorkerSpec, defaults: WorkerDefaults) -> dict[str, str]:
+def digested_variables(spec: WorkerSpec, defaults: WorkerDefaults) -> dict[str, str]:
+    """Return the variables that the digest covers. A change of one restarts the worker."""
     backend = result_backend_of(spec, defaults.default_broker, defaults.default_result_backend)
     results = spec.result_backend or backend or RPC_BACKEND
     ours = {
@@ -59,6 +61,32 @@ def _environment(spec: WorkerSpec, defaults: WorkerDefaults) -> dict[str, str]:
         COMMAND_VARIABLE: spec.worker_command or "",
     }
     return {**env_map(spec), **{name: value for name, value in ours.items() if value}}
+
+
+def worker_variables(
+    digested: Mapping[str, str],
+    instance: Instance,
+    spec: WorkerSpec,
+    queues: Sequence[Queue],
+    named: Sequence[str],
+    defaults: WorkerDefaults,
+    application: Application | None,
+) -> dict[str, str]:
+    """Return all variables of a worker. Its option ``-Q`` has the queues that are ``named``."""
+    broker = spec.broker or Broker("")
+    variables = dict(_with_broker(digested, spec, application))
+    if _sets_backend(spec):
+        variables.update(SETS_BACKEND)
+    variables.update(_declarations(queues, named))
+    if broker.kind.needs_local_channel:
+        variables.update(_local_channel(spec, broker, defaults))
+    if not defaults.failed_tasks:
+        variables["CYME_KEEP_FAILED_TASKS"] = "0"
+    if defaults.cancelled_tasks is not None:
+        variables["CYME_CANCELLED_TASKS"] = defaults.cancelled_tasks
+    if defaults.limits is not None:
+        variables["CYME_LIMITS"] = f"{defaults.limits}/{instance.app}.json"
+    return variables
 
 
 def _local_channel(spec: WorkerSpec, broker: Broker, defaults: WorkerDefaults) -> Mapping[str, str]:

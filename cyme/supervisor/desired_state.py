@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from math import inf
 
@@ -21,7 +21,7 @@ from cyme.application.specs import (
     settings_in,
 )
 from cyme.errors import InvalidRequest
-from cyme.models.application import FindApplication
+from cyme.models.application import Application, FindApplication
 from cyme.models.policies import value_of
 from cyme.models.records import App, Broker, Instance, Policy, Queue, Record, Release, WorkerSpec
 from cyme.models.releases import why_changed
@@ -54,9 +54,7 @@ def follow_record(
     application = find_application(as_it_runs, None)
     fallback = None if in_use == source else in_use
     spec = effective_spec(as_it_runs, None, default_broker, find_application)
-    paused = app.paused_queues if app is not None else ()
-    consumed = consumed_queues(record, records.queues_consumed(record), application)
-    queues = [queue for queue in consumed if queue.name not in paused]
+    queues = _unpaused_queues(record, app, records, application)
     direct = direct_queue_of(record)
     declared: dict[str, str] = {
         direct.name: "",
@@ -69,12 +67,9 @@ def follow_record(
     try:
         if source is None or application is not None:
             queues_allowed = [queue for queue in queues if queue.name in allowed]
-            launch = launch_of(record, spec, queues_allowed, defaults, application)
-            digest, named = launch.digest, as_named(spec, desired_spec, explicit_spec(record, app))
-            if named != spec:
-                digest = launch_of(record, named, queues_allowed, defaults, application).digest
-            digest = digest_with_code(digest, records.release(record.app), record.name)
-            launch = replace(launch, digest=digest, preload=bool(spec.preload))
+            named = as_named(spec, desired_spec, explicit_spec(record, app))
+            release = records.release(record.app)
+            launch = _launch(record, spec, named, queues_allowed, release, defaults, application)
         if spec.preload and fallback is None:
             guess = launch or _guess(record, replace(spec, broker=current.broker), defaults)
     except InvalidRequest as exc:
@@ -90,8 +85,6 @@ def follow_record(
         queue.name: queue if application is None else application.declared(queue)
         for queue in (direct, *queues)
     }
-    # Broadcasts arrive by a subscription, which has no rank.
-    ranked = (name for name, queue in managed.queues.items() if queue.exchange_type != "fanout")
     digest_before = managed.desired.digest
     managed.unscaled = DesiredState(
         runs=not why_not,
@@ -102,7 +95,7 @@ def follow_record(
         why_changed=why_changed(records.release(record.app), record.name),
         source=source if launch is None or fallback is not None else None,
         queues=declared,
-        order=tuple(ranked) if broker.ranks_queues else (),
+        order=_ranked(managed.queues) if broker.ranks_queues else (),
         limits=limits if pool.can_autoscale else None,
         answers_when_busy=pool.answers_when_busy,
         runs_greenlets=pool.runs_greenlets,
@@ -127,6 +120,37 @@ def follow_record(
     managed.source = source
     managed.application = application
     managed.launch = launch
+
+
+def _unpaused_queues(
+    record: Instance, app: App | None, records: RecordStore, application: Application | None
+) -> list[Queue]:
+    paused = app.paused_queues if app is not None else ()
+    consumed = consumed_queues(record, records.queues_consumed(record), application)
+    return [queue for queue in consumed if queue.name not in paused]
+
+
+def _ranked(queues: Mapping[str, Queue]) -> tuple[str, ...]:
+    # Broadcasts arrive by a subscription, which has no rank.
+    return tuple(name for name, queue in queues.items() if queue.exchange_type != "fanout")
+
+
+def _launch(
+    record: Instance,
+    spec: WorkerSpec,
+    named: WorkerSpec,
+    queues: Sequence[Queue],
+    release: Release | None,
+    defaults: WorkerDefaults,
+    application: Application | None,
+) -> Launch:
+    """Return the launch of ``spec``. Its digest covers ``named`` and the code of the release."""
+    launch = launch_of(record, spec, queues, defaults, application)
+    digest = launch.digest
+    if named != spec:
+        digest = launch_of(record, named, queues, defaults, application).digest
+    digest = digest_with_code(digest, release, record.name)
+    return replace(launch, digest=digest, preload=bool(spec.preload))
 
 
 def _guess(record: Instance, spec: WorkerSpec, defaults: WorkerDefaults) -> Launch:
