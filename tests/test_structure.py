@@ -181,3 +181,29 @@ def test_no_module_assigns_an_attribute_of_a_part_that_it_names():
         "ApiRequest",  # falcon builds it, and the middleware fills it in
         "BrokerUnavailable",  # its class methods complete a new error
     }
+
+
+def is_parallel_assignment(node):
+    """Return whether a node is like ``a, b = x, y``, and is not a swap."""
+    if not isinstance(node, ast.Assign) or not isinstance(node.value, ast.Tuple):
+        return False
+    values = set(map(ast.unparse, node.value.elts))
+    targets = (each for each in node.targets if isinstance(each, ast.Tuple))
+    return any(set(map(ast.unparse, each.elts)) != values for each in targets)
+
+
+def is_loop_over_one_value(node):
+    if not isinstance(node, ast.For | ast.comprehension):
+        return False
+    values = node.iter.elts if isinstance(node.iter, ast.List | ast.Tuple) else []
+    return len(values) == 1 and not isinstance(values[0], ast.Starred)
+
+
+def test_each_assignment_is_a_statement_of_its_own():
+    found = []
+    # Parsing is slow, so a pattern selects the modules that may have either form.
+    for module in modules_with(r", [\w.:\[\]\"]+ = .*(,|\(\n)|for .* in (\[|\((\n|.*,\)))"):
+        nodes = ast.walk(tree_of(module))
+        dense = [it for it in nodes if is_parallel_assignment(it) or is_loop_over_one_value(it)]
+        found += [f"{module}: {ast.unparse(each)}" for each in dense]
+    assert found == []

@@ -143,8 +143,13 @@ def tool_options(broker: Broker) -> str:
     if not host or broker.scheme not in {"redis", "rediss"}:
         return ""
     words = ["-h", host, "-p", str(broker.port)]
-    words += ["--tls"] * (broker.scheme == "rediss") + ["--askpass"] * bool(broker.password)
-    return join([*words, *(("--user", broker.userid) if broker.userid else ())])
+    if broker.scheme == "rediss":
+        words.append("--tls")
+    if broker.password:
+        words.append("--askpass")
+    if broker.userid:
+        words += ["--user", broker.userid]
+    return join(words)
 
 
 def _is_moved(broker: Broker, name: str) -> bool:

@@ -32,7 +32,7 @@ def lines_of(session: Session, uuid: str) -> Iterator[str]:
 
 def _columns(own: str) -> Sequence[Column[WorkflowRowInfo]]:
     return (
-        column("STEP", lambda it: _step(it) + " *" * (it.uuid == own)),
+        column("STEP", lambda it: f"{_step(it)} *" if it.uuid == own else _step(it)),
         state(lambda it: _WORDS.get(it.state, it.state)),
         number("WAITED", lambda it: _seconds(it, "wait"), figures.seconds),
         number("RAN", lambda it: _seconds(it, "run", "try"), figures.seconds),

@@ -100,7 +100,9 @@ def _pack(
     shipped = _with_parents({root / name for name in selection.files}) if include else set()
     for pattern, paths in matches.items():
         if shipped.isdisjoint(paths):
-            never = " that Cyme ships; files of variables and environments stay here" * bool(paths)
+            never = ""
+            if paths:
+                never = " that Cyme ships; files of variables and environments stay here"
             raise InvalidRequest(f"include: {pattern!r} matches no file in {source}{never}.")
     if not selection.files:
         raise InvalidRequest(f"{source} has no files to ship.")
@@ -166,7 +168,8 @@ class _Selection:
         self._root = root
         self._without = without
         self._unix = unix
-        self._included, self._toward_included = included, _with_parents(included)
+        self._included = included
+        self._toward_included = _with_parents(included)
         self._size = 0
 
     def not_ignored(self, checkout: Path) -> set[Path]:

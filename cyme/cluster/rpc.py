@@ -55,7 +55,8 @@ class RpcServer:
 
     def _serve(self, asked: Perform, reads: bool) -> None:
         try:
-            ok, value = True, encode(self._perform(asked))
+            value = encode(self._perform(asked))
+            ok = True
         except Exception as exc:  # noqa: BLE001 - the error is returned to the caller
             ok = False
             value = encode_error(exc)

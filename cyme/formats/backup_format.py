@@ -128,7 +128,9 @@ def read_backup(path: Path, take: Callable[[Member], None] = lambda _: None) -> 
         with _opened(path) as (file, archive):
             for header in archive:
                 content = archive.extractfile(header) if header.isfile() else None
-                if content is None or end or (header.name == FIRST) == bool(description):
+                # The description comes first, and only once.
+                is_misplaced = header.name == FIRST if description else header.name != FIRST
+                if content is None or end or is_misplaced:
                     raise tarfile.ReadError
                 _check_size(header, file)
                 if header.name == LAST:

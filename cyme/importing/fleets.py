@@ -79,7 +79,9 @@ def import_files(
             processes += processes_of(service, sources, given or {})
         except Unreadable as exc:
             missing = [each for each in service.notes if "are missing" in each]
-            service.notes = [f"It is left out: {exc.detail}.", *missing * ("lacks" in exc.detail)]
+            service.notes = [f"It is left out: {exc.detail}."]
+            if "lacks" in exc.detail:
+                service.notes += missing
         if sum(each.service.replicas for each in processes) > INSTANCES_MAX:
             raise Unreadable(f"the files have more than {INSTANCES_MAX} workers")
         notes.setdefault(service.origin, []).extend(service.notes)

@@ -130,6 +130,6 @@ def _service(path: Path, number: int, command: str, variables: Mapping[str, str]
         origin=f"{path}:{number}",
         name=f"line-{number}",
         commands=[["celery", *words]],
-        env={name: variables[name] for name in ("CELERY_APP",) if name in variables},
+        env={"CELERY_APP": variables["CELERY_APP"]} if "CELERY_APP" in variables else {},
         hides_queues=hides_queues,
     )

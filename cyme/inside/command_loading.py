@@ -73,7 +73,8 @@ class _Watch:
 
     def __init__(self, owned: list[str]) -> None:
         self.is_on = True
-        self._owned, self._pid = owned, os.getpid()
+        self._owned = owned
+        self._pid = os.getpid()
 
     def note(self, event: str, arguments: tuple[Any, ...]) -> None:
         if self.is_on and event in _STARTS:

@@ -47,7 +47,9 @@ def explained(error: Exception) -> str:
         if code in _BAD_KEYS:
             return f"it refuses the application's user ({code}); correct the AWS credentials"
         if code in _DENIED and action:
-            other_way = ", or name the queues in predefined_queues" * (action == "ListQueues")
+            other_way = ""
+            if action == "ListQueues":
+                other_way = ", or name the queues in predefined_queues"
             return f"it refuses the application's user; allow sqs:{action}{other_way}"
         cause = cause.__cause__
     return ""

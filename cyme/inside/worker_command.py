@@ -129,12 +129,14 @@ def _program(words: Sequence[str]) -> Callable[[], object]:
 
 
 def _run_module(name: str, arguments: Sequence[str]) -> None:
-    sys.argv[1:], sys.path[0] = arguments, str(Path.cwd())
+    sys.argv[1:] = arguments
+    sys.path[0] = str(Path.cwd())
     runpy.run_module(name, run_name="__main__", alter_sys=True)
 
 
 def _run_file(path: str, arguments: Sequence[str]) -> None:
-    sys.argv[1:], sys.path[0] = arguments, str(Path(path).resolve().parent)
+    sys.argv[1:] = arguments
+    sys.path[0] = str(Path(path).resolve().parent)
     runpy.run_path(path, run_name="__main__")
 
 

@@ -27,7 +27,8 @@ Pairs = tuple[tuple[str, str], ...]
 CONCURRENCY_MAX = max(pool.concurrency_max for pool in POOLS.values())
 
 #: The sections of the page's form, in their order.
-GROUPS = WORK, CONNECTIONS, CELERY, PLACE, CODE = ("Work", "Connections", "Celery", "Place", "Code")
+GROUPS = ("Work", "Connections", "Celery", "Place", "Code")
+WORK, CONNECTIONS, CELERY, PLACE, CODE = GROUPS
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

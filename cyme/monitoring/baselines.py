@@ -151,7 +151,9 @@ class Baseline:
         return missed >= MISSED_OUTLIERS
 
     def _end(self, usual: Tally) -> None:
-        self.usual, self.recent, self.deviates = usual, Tally(), False
+        self.usual = usual
+        self.recent = Tally()
+        self.deviates = False
 
     def _age(self, now: float) -> None:
         if self.deviates and now - self.since > DAY_S:

@@ -57,7 +57,8 @@ class EventLeaders:
             may_have_run = False
             try:
                 self._peers.check_answers(leader, timeout_s=ANSWER_PART * timeout_s)
-                may_have_run, left_s = True, self._deadlines.left_s(deadline)
+                left_s = self._deadlines.left_s(deadline)
+                may_have_run = True
                 return self._peers.ask(leader, call, if_too_old, timeout_s=left_s, **arguments)
             except NotSupported:
                 pass

@@ -83,12 +83,12 @@ class Namespaces(PeriodicTask):
         self._refresh()
         if self.clock.monotonic() >= self._ask_at:
             self._ask()
-        self._namespaces = {
-            key: min(used, key=self._rank)
-            for group in self._groups
-            for used in [group & self._brokers.keys()]
-            for key in used
-        }
+        namespaces = {}
+        for group in self._groups:
+            used = group & self._brokers.keys()
+            for key in used:
+                namespaces[key] = min(used, key=self._rank)
+        self._namespaces = namespaces
 
     def _refresh(self) -> None:
         apps = self.records.apps()

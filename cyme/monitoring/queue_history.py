@@ -143,7 +143,8 @@ class QueueHistory:
         last = self._looks[-1]
         if last.depth == 0:
             return 0.0, 0.0
-        before, exact = last.at, True  # the message arrived before this time
+        before = last.at  # the message arrived before this time
+        exact = True
         for look in reversed(self._looks):
             if look.came <= last.went:  # all messages that had arrived by this sample are gone
                 return max(0.0, now - before), max(0.0, now - look.at)

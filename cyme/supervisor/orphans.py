@@ -169,7 +169,8 @@ class OrphanWorkers(PeriodicTask):
         ending = answering & search.seen
         if ending:
             self._end(broker, [those[node] for node in ending if self._is_ours(broker, node)])
-        search.seen, search.asked = answering - ending, asked | dict.fromkeys(ending, now)
+        search.seen = answering - ending
+        search.asked = asked | dict.fromkeys(ending, now)
         if search.seen:
             search.due = now + CONFIRM_AFTER_S
         else:

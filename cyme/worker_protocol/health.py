@@ -24,7 +24,9 @@ FAULT_S = 60.0
 #: The code of a start or a stop may keep the worker from writing the file for this many seconds.
 BLOCKED_S = 3600.0
 
-ALIVE, READY = PROBES = ("alive", "ready")
+ALIVE = "alive"
+READY = "ready"
+PROBES = (ALIVE, READY)
 
 
 class Health:

@@ -167,7 +167,8 @@ class Broadcaster:
         except OSError:
             listener.release()
             return
-        listener.client, listener.channel = client, self._channel_of(listener)
+        listener.channel = self._channel_of(listener)
+        listener.client = client
         listener.channel.listeners.append(listener)
         self._listeners.add(listener)
         client.push(first)

@@ -35,7 +35,8 @@ def backend_fault(url: str, timeout_s: float) -> Failure | None:
     try:
         parts = urlsplit(url.removeprefix("db+").removeprefix("cache+"))
         scheme = parts.scheme.partition("+")[0]
-        host, port = parts.hostname, parts.port or _PORTS.get(scheme)
+        host = parts.hostname
+        port = parts.port or _PORTS.get(scheme)
     except ValueError:
         return None
     is_one_server = not (parts.scheme.endswith(("+socket", "+srv")) or {",", ";"} & set(url))

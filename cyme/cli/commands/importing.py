@@ -151,7 +151,8 @@ def _report_steps(session: Session, imported: Imported, file: str, env_file: str
     apps = imported.fleet.apps
     instances = [each for app in apps.values() for each in app.instances.values()]
     count = len(instances)
-    session.info(f"Imported: {count} worker{'s' * (count != 1)} of {', '.join(apps)}. Next:")
+    noun = "worker" if count == 1 else "workers"
+    session.info(f"Imported: {count} {noun} of {', '.join(apps)}. Next:")
     variables = ["--env-file", env_file] if env_file else []
     apply = shlex.join(["cyme", "apply", "-f", file, *variables, "--wait"])
     steps: list[tuple[str, Sequence[str]]] = [

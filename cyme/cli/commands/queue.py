@@ -108,7 +108,11 @@ def queue(
     if url is None:
         if "://" not in queue_name:
             raise BadUsage("The URL is missing. Use: cyme queue APP QUEUE URL.")
-        app_name, queue_name, url = session.need_app(), QUEUE(app_name), queue_name
+        # Without the app, each argument has arrived one place too early.
+        default_app = session.need_app()
+        url = queue_name
+        queue_name = QUEUE(app_name)
+        app_name = default_app
     body = _body(data)
     task = session.client.apps.of(session.need_app(app_name)).queue_url(
         queue_name,

@@ -103,7 +103,8 @@ def scale(
     **bounds: float | None,
 ) -> int:
     if count is None and app_name and app_name.isdecimal() and not session.has_app(app_name):
-        app_name, count = None, _COUNT(app_name)
+        count = _COUNT(app_name)
+        app_name = None
     app_name = session.need_app(app_name)
     changes = present(bounds)
     if for_s == 0:

@@ -48,7 +48,8 @@ def files_in(
             if depth and any(each.name in _OF_ENVIRONMENTS for each in entries):
                 continue
             for entry in entries:
-                name, is_hidden = entry.name, entry.name.startswith(".")
+                name = entry.name
+                is_hidden = entry.name.startswith(".")
                 if entry.is_dir(follow_symlinks=False):
                     if not is_hidden and name not in _FOREIGN and depth < depth_max:
                         unread.append((entry.path, depth + 1))

@@ -39,7 +39,8 @@ def check(options: Options) -> None:
             f"{logins.source} must be USER:PASSWORD, or several of these with commas. It may have "
             "been made from a variable that is not set."
         )
-    if bool(value_of(options, "certfile")) != bool(value_of(options, "keyfile")):
+    tls_files = [value_of(options, "certfile"), value_of(options, "keyfile")]
+    if any(tls_files) and not all(tls_files):
         raise BadUsage("TLS needs both --certfile and --keyfile.")
 
 

@@ -188,7 +188,8 @@ class Takeovers:
         """Restart the search for orphans, and drop the pauses of former orphans."""
         gone = self._view.owners_gone()
         if not gone:  # the usual case; skip the order, whose cost grows with the cluster
-            self._pauses, self._orphans = {}, iter(())
+            self._pauses = {}
+            self._orphans = iter(())
             return
         self._order.update(self._view, running_s)
         self._pauses = {

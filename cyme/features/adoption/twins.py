@@ -89,7 +89,8 @@ class Twins(UseCases):
         )
         if application.node and not worker.command.node and own_spec.worker_command:
             named = replace(worker, node=node_name_of(application.node, worker.hostname))
-            worker, workers = named, [named if each == worker else each for each in workers]
+            workers = [named if each == worker else each for each in workers]
+            worker = named
         broker = own_spec.broker or application.broker or self._default_broker
         spec = replace(own_spec, broker=replace(broker, options=application.broker_options))
         profile = self._profile(worker, workers, spec)

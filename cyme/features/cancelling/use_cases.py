@@ -369,7 +369,8 @@ class TaskCancelling(UseCases):
                 timeout_s=SHARE_TIMEOUT_S,
             ):
                 learnt += self._cancelled.add({uuid: at for at, uuid in page})
-                digest, after = "", page[-1]  # only the first page depends on the digests
+                digest = ""  # only the first page depends on the digests
+                after = page[-1]
         except CymeError as exc:
             logger.debug("cannot fetch the cancelled tasks from %s: %s", branch, exc.detail)
         if learnt:

@@ -204,7 +204,8 @@ class Diagnoses(UseCases):
         whole = [replace(each, queues=None) for each in asked]
         asking = gevent.spawn(self._ask, whole, DIAGNOSIS_TIMEOUT_S)
         try:
-            diagnosis, everything = self._ask(asked, DIAGNOSIS_TIMEOUT_S), asking.get()
+            diagnosis = self._ask(asked, DIAGNOSIS_TIMEOUT_S)
+            everything = asking.get()
         finally:
             asking.kill(block=False)
         known = {(each.cause, subjects_of(each)) for each in diagnosis.findings}

@@ -371,7 +371,8 @@ class TaskRetries(UseCases):
         caller: Caller,
         select: Callable[[RetryRun], None] | None,
     ) -> None:
-        state, reason = RetryState.STOPPED, ""  # if the greenlet is killed
+        state = RetryState.STOPPED  # if the greenlet is killed
+        reason = ""
         try:
             if select is not None:
                 select(run)
@@ -385,7 +386,8 @@ class TaskRetries(UseCases):
                 run.note_awaited(self._chords.reopen_for(run.details(), is_dry_run=retry.dry_run))
             run.run()
             in_doubt = rules.note_on_doubt(sorted(run.in_doubt - run.selected))
-            state, reason = RetryState.DONE, f"{reason} {in_doubt}".strip()
+            state = RetryState.DONE
+            reason = f"{reason} {in_doubt}".strip()
         except CymeError as exc:
             state = RetryState.FAILED
             reason = exc.detail

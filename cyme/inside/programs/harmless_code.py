@@ -81,7 +81,8 @@ class _Reader:
             makers = (vars(each).get("__init__") for each in function.__mro__)
             return all(self.is_harmless(each, function) for each in makers if each)
         if isinstance(function, types.MethodType):
-            function, owner = function.__func__, function.__self__
+            owner = function.__self__
+            function = function.__func__
         return self._has_harmless_source(function, owner)
 
     def _has_harmless_source(self, function: Any, owner: Any) -> bool:

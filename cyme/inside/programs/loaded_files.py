@@ -53,7 +53,8 @@ class LoadedFiles:
 
         A file that changed after loading began has 0, as it is not known which content was read.
         """
-        self._is_watching, installed = False, _installed()
+        installed = _installed()
+        self._is_watching = False
         roots = tuple(path + os.sep for path in installed)
         modules = [_attribute(module, "__file__") for module in list(sys.modules.values())]
         # A file that the application writes as it loads would be new each time.

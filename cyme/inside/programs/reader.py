@@ -294,7 +294,8 @@ def beat_periods_s(app: Any) -> dict[str, float]:
     periods_s: dict[str, float] = {}
     for entry in app.conf.beat_schedule.values():
         try:
-            task, times = str(entry["task"]), schedules.maybe_schedule(entry["schedule"], app=app)
+            task = str(entry["task"])
+            times = schedules.maybe_schedule(entry["schedule"], app=app)
         except (LookupError, TypeError):  # its beat will report that
             continue
         if type(times) is schedules.schedule:

@@ -77,7 +77,10 @@ class _Sharing:
             client = channel._create_client()  # noqa: SLF001 - it knows the application's options
             client.connection_pool = TakingTurns(client.connection_pool, threading.get_ident())
             channel._pool = None  # noqa: SLF001 - or its end would cut the commands of others
-            self._client, self._target, self._pid = client, channel.cyme_target, os.getpid()
+            pid = os.getpid()
+            self._client = client
+            self._target = channel.cyme_target
+            self._pid = pid
 
     def disconnect(self) -> None:
         if self._client is not None:

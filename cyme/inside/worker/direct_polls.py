@@ -30,7 +30,8 @@ class _Subscription:
     """The subscription on Redis. It begins and ends with that to the broadcast."""
 
     def __init__(self, mailbox: Any, node: str) -> None:
-        self._exchange, self._queue = mailbox.exchange.name, mailbox.get_queue(node).name
+        self._exchange = mailbox.exchange.name
+        self._queue = mailbox.get_queue(node).name
         self._key = node.rpartition("@")[2]
         self._channel: Any = None
 

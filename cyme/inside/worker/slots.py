@@ -218,7 +218,8 @@ class ProcessScaling:
         self._strategy_jobs: WeakSet[Any] = WeakSet()
         if self.worker.use_eventloop:  # otherwise a thread scales every second
             # Celery calls this when a task is ready to run.
-            self._submit, self.worker.process_task = self.worker.process_task, self._scale_for
+            self._submit = self.worker.process_task
+            self.worker.process_task = self._scale_for
             self.pool.on_strategy_job = self._scale_for_job
 
     @property
@@ -276,7 +277,8 @@ class Admission:
         self._held_back: deque[Any] = deque()
         self._timer_entry: Any = None
         # Celery calls this when its semaphore has room.
-        self._execute, worker._process_task = worker._process_task, self._admit  # noqa: SLF001
+        self._execute = worker._process_task  # noqa: SLF001
+        worker._process_task = self._admit  # noqa: SLF001
 
     def _admit(self, request: Any) -> None:
         is_in_limit = self._slots() == self.pool.num_processes

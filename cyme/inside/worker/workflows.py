@@ -26,7 +26,9 @@ class Step:
     """A task, or a group if it has no name. Its id is empty if Celery has not chosen one yet."""
 
     def __init__(self, uuid: object, name: object = "", size: int = 0) -> None:
-        self.uuid, self.name, self.size = str(uuid or ""), str(name), size
+        self.uuid = str(uuid or "")
+        self.name = str(name)
+        self.size = size
         self.after: Step | None = None
         self.inside: Step | None = None
         self.is_minor = False
@@ -117,8 +119,10 @@ class Outline:
 def outline_of(message: Any) -> Outline | None:
     """Return the outline of a task's message; None if it describes no workflow."""
     try:
-        rest, fields = workflow_of(message), fields_of(message)
-        chain, links = rest.get("chain"), rest.get("callbacks")
+        rest = workflow_of(message)
+        fields = fields_of(message)
+        chain = rest.get("chain")
+        links = rest.get("callbacks")
         group = fields.get("group") or fields.get("taskset")
         if fields["task"] == UNLOCK_TASK:
             return _of_unlock(message.payload)

@@ -162,7 +162,8 @@ class TaskHistory:
 
     def start(self) -> None:
         if self.writer is not None:
-            self._thread, self._reader = ThreadPool(1), ThreadPool(1)
+            self._thread = ThreadPool(1)
+            self._reader = ThreadPool(1)
             self._writing.start()
 
     def stop(self, timeout_s: float) -> None:
@@ -327,7 +328,8 @@ class TaskHistory:
         self._removed.clear()
         batch.attempts = list(self._attempts)  # readers find them here until they are written
         if not 0 <= now - self._queues_at < QUEUE_SAMPLE_PERIOD_S:
-            self._queues_at, batch.queues = now, [each for each in self.queues() if each.depth]
+            batch.queues = [each for each in self.queues() if each.depth]
+            self._queues_at = now
         if spans:
             self._spans_at = now
 

@@ -81,7 +81,8 @@ def write_original(writer: HistoryWriter, batch: Batch, branch: str, life: str) 
             elif not (batch.tasks or batch.spans or batch.runs or batch.attempts):
                 return
             volume = Volume(secrets.token_hex(8), branch, began_at, batch.now, Mark(0, life))
-        batch.after, batch.mark = volume.mark, Mark(volume.mark.serial + 1, life)
+        batch.after = volume.mark
+        batch.mark = Mark(volume.mark.serial + 1, life)
         volume = _advance(db, volume, batch)
 
     writer.write(batch.tasks, batch.now, batch.queues, batch.runs, label)

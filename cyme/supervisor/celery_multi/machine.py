@@ -32,7 +32,8 @@ class LocalMachine:
     def runs_beat(self, pid: int, uptime_s: float) -> bool:
         try:
             process = psutil.Process(pid)
-            age_s, command = time.time() - process.create_time(), " ".join(process.cmdline())
+            age_s = time.time() - process.create_time()
+            command = " ".join(process.cmdline())
         except (psutil.Error, ValueError):
             return False
         is_the_worker = "celery" in command and abs(age_s - uptime_s) < _START_S

@@ -55,7 +55,8 @@ class Player(Scene):
         super().__init__(day.setup, (*names, *(kind.name for kind in day.traffic.kinds)), clock)
         self._code: dict[str, Code] = {}
         self._consumed = frozenset(day.setup.queue_names)
-        self._day, self._jobs = day, day.traffic.jobs()
+        self._day = day
+        self._jobs = day.traffic.jobs()
         self._chance = stream(day.seed, "player")
         self._pids = count(10_000, 10)
         self._planted: dict[tuple[str, str], Planted] = {}

@@ -122,7 +122,8 @@ class Replay(Scene):
                     notify(entry.instance)
             case Polled():
                 self._depths = entry.depths or {}
-                if self.broker.up != (entry.depths is not None):
+                was_up = entry.depths is not None
+                if self.broker.up != was_up:
                     self._set_broker(is_up=not self.broker.up)
 
     def _replace_worker(self, entry: Started) -> None:

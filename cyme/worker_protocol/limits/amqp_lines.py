@@ -273,7 +273,9 @@ class AmqpLines(AmqpSession):
 
     def _sort_key(self, line: Line) -> tuple[int, bool]:
         """Sort by rank. The shared line stands for many values, so it gets every other turn."""
-        return line.rank, (line.key == SHARED) == self._was_shared
+        is_shared = line.key == SHARED
+        had_last_turn = is_shared if self._was_shared else not is_shared
+        return line.rank, had_last_turn
 
     def _take_first(self, limit: Limit, line: Line, called: Sequence[_Called]) -> _Called | Outcome:
         """Take the first message of a line, if its value has room."""

@@ -180,7 +180,8 @@ class RedisSession:
         # Kombu's own client adds the prefix to some commands only.
         self._client: Any = Redis(connection_pool=channel.pool)
         self._scripts: dict[str, Any] = {}
-        self._id, self._numbers = uuid4().hex, count()
+        self._id = uuid4().hex
+        self._numbers = count()
         # Whoever returns the tasks of a dead worker finds its session by that key, and ends it.
         self._name = f"cyme.limit.session.{Identity.of_this_process().key}.{self._id}"
         self._subscription = self._client.pubsub()

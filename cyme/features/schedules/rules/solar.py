@@ -79,7 +79,8 @@ def _during(sun: SunEvent, day: int) -> Sequence[float]:
     ephem = _ephem()
     method, height, of_center = EVENTS[sun.event]
     observer = ephem.Observer()
-    observer.lat, observer.lon = radians(sun.latitude), radians(sun.longitude)
+    observer.lat = radians(sun.latitude)
+    observer.lon = radians(sun.longitude)
     observer.horizon = radians(height)
     observer.pressure = 0.0
     find = getattr(observer, method)
@@ -105,11 +106,12 @@ def read_sun_event(text: str) -> SunEvent:
     """Parse an event and a location, such as ``sunset 48.2 16.4``."""
     words = re.split(r"[\s,]+", text.strip().lower())
     try:
-        event, latitude, longitude = words[0], *map(float, words[1:])
+        latitude, longitude = map(float, words[1:])
     except ValueError:
         raise _fault(
             f"{text!r} is not an event with latitude and longitude; write it like sunset 48.2 16.4"
         ) from None
+    event = words[0]
     if event not in EVENTS:
         raise _fault(f"{event!r} is not one of {', '.join(EVENTS)}{suggestion(event, EVENTS)}")
     if not (abs(latitude) <= _LATITUDE_MAX and abs(longitude) <= _LONGITUDE_MAX):

@@ -163,7 +163,8 @@ def _is_leftover(path: Path) -> bool:
         if path.name == "Pipfile.lock":
             return not (path.with_name("Pipfile").exists() and table_of(path).get("default"))
         if path.name in {"uv.lock", "poetry.lock", "pdm.lock"}:
-            project, entries = project_in(path.parent), table_of(path).get("package", ())
+            project = project_in(path.parent)
+            entries = table_of(path).get("package", ())
             tool = at(project, "tool", path.stem)
             if at(project, "project", "dependencies") or tool.get("workspace"):
                 return False

@@ -98,9 +98,13 @@ def python_marker(constraint: str) -> str:
 
 def with_extras(marker: str, extras: Collection[str]) -> str:
     """Return a marker in which each test of an extra is decided."""
-    return _EXTRA.sub(
-        lambda it: ALWAYS if (normal(it[2]) in extras) == (it[1] == "=") else NEVER, marker
-    )
+
+    def decided(test: re.Match[str]) -> str:
+        is_chosen = normal(test[2]) in extras
+        holds = is_chosen if test[1] == "=" else not is_chosen
+        return ALWAYS if holds else NEVER
+
+    return _EXTRA.sub(decided, marker)
 
 
 def applies(marker: object, python: str, extras: Collection[str] = ()) -> bool:

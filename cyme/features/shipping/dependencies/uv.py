@@ -259,7 +259,9 @@ def _has_moved(url: str | None, source: Table | list[Table], locked: Table) -> b
         return False
     if "index" in source:
         return "index" not in locked
-    if bool(url or source.keys() & _DIRECT) != bool(locked.keys() & _DIRECT):
+    is_direct = bool(url or source.keys() & _DIRECT)
+    was_direct = bool(locked.keys() & _DIRECT)
+    if is_direct != was_direct:
         return True
     path = urlsplit(source.get("url") or url or "").path
     if "url" in locked:

@@ -96,7 +96,8 @@ class _Stream:
 class Run:
     def __init__(self) -> None:
         self._news = Event()
-        self._stdout, self._stderr = _Stream(self._news.set), _Stream(self._news.set)
+        self._stdout = _Stream(self._news.set)
+        self._stderr = _Stream(self._news.set)
         self._program: Program | None = None
         self._signal: int | None = None  # one that came before the start
         self._exit_code: int | None = None

@@ -162,8 +162,12 @@ class _Pen:
         for step in steps_in((lane,)):
             if (task := step.task) is not None:
                 run_s += (task.ended_at or self.now) - (task.started_at or self.now)
-            is_running = step.state == "STARTED"
-            rank = max(rank, 3 * (step.uuid == self.focus), 2 * (step.state in FAILED), is_running)
+            if step.uuid == self.focus:
+                rank = 3
+            elif step.state in FAILED:
+                rank = max(rank, 2)
+            elif step.state == "STARTED":
+                rank = max(rank, 1)
         return rank, run_s
 
 

@@ -144,7 +144,8 @@ def _text(value: object) -> str:
 def shape_of(tasks: Iterable[WorkflowTask]) -> Shape:
     ordered = sorted(tasks, key=lambda task: task.began_at)
     steps = {task.uuid: Step(task.uuid, task.name, task=task) for task in ordered}
-    unlocks, read = {}, cache(plan_in)  # the members of a group have the same plan
+    unlocks = {}
+    read = cache(plan_in)  # the members of a group have the same plan
     for task in ordered:
         own = steps[task.uuid]
         if task.plan:

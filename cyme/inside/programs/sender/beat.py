@@ -136,7 +136,8 @@ def described(app: Any, name: str, read: Callable[[], Entry], *, declares: bool)
         message = written_down(
             app, call, {**plan, **timing}, declares=declares, further=beat_hooks()
         )
-        queue, priority = call.options.get("queue"), call.options.get("priority")
+        queue = call.options.get("queue")
+        priority = call.options.get("priority")
         return {
             "name": name,
             "task": call.task,

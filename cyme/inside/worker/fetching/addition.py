@@ -191,7 +191,8 @@ class Fetching:
         except (Refused, channel.ResponseError) as exc:
             self._warn(_MAY_LOSE, exc)
             return
-        self.fetcher, self._thread = fetcher, threading.get_ident()
+        self._thread = threading.get_ident()
+        self.fetcher = fetcher
         self._close_brpop()
 
     def stop(self) -> None:

@@ -215,7 +215,8 @@ class Messages:
 
 def record_of(message: Any) -> tuple[str, str, str]:
     """Return the list, the queue and the text of a delivered message."""
-    raw, channel = message._raw, message.channel  # noqa: SLF001 - as Kombu records it
+    raw = message._raw  # noqa: SLF001 - as Kombu records it
+    channel = message.channel
     priority = channel._get_message_priority(raw)  # noqa: SLF001
     return list_key(channel, raw.queue, priority), raw.queue, dumps(raw)
 

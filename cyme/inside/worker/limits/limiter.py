@@ -130,7 +130,8 @@ class Limiter(Gate):
             self._permits.start()
             self._permits.await_grants()
         self._alarm = self._alarm or new_alarm()
-        self._consumer, self._rounds = consumer, Rounds(consumer, self._run_round, self._alarm)
+        self._rounds = Rounds(consumer, self._run_round, self._alarm)
+        self._consumer = consumer
         self._extra_prefetch = 0
         self._rounds.start()
 

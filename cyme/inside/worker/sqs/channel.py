@@ -222,7 +222,8 @@ class _DirectQueue:
             return original(channel, queue, *args, **kw)
         if time.monotonic() < self._due_at:
             return channel.hub.call_later(READ_TIMEOUT_S, channel._loop1, queue)  # noqa: SLF001 - as after an answer
-        taken, usual_s = len(channel.qos._delivered), channel.wait_time_seconds  # noqa: SLF001
+        taken = len(channel.qos._delivered)  # noqa: SLF001
+        usual_s = channel.wait_time_seconds
         channel.wait_time_seconds = READ_TIMEOUT_S
         try:
             return original(channel, queue, *args, **kw)

@@ -225,7 +225,8 @@ class _Receiving:
             # messages that it has shown again since, and this worker must not run those too.
             with suppress(Exception):
                 seconds = {each["ReceiptHandle"]: extension_s for each in messages}
-                now, refused = time.monotonic(), change_visibility(channel, queue, url, seconds)
+                now = time.monotonic()
+                refused = change_visibility(channel, queue, url, seconds)
                 lost = {receipt for receipt, code in refused.items() if code != TRY_AGAIN}
                 messages = [each for each in messages if each["ReceiptHandle"] not in lost]
                 hidden_at = now
@@ -237,7 +238,10 @@ class _Receiving:
             handle = Handle(number, each["MessageId"], receipt, queue, url, until)
             with suppress(Exception):  # Kombu meets the same error
                 headers = channel._message_to_python(each, queue, url)["headers"]  # noqa: SLF001 - only decodes
-                handle.uuid, handle.name = str(headers["id"]), str(headers["task"])
+                uuid = str(headers["id"])
+                name = str(headers["task"])
+                handle.uuid = uuid  # only if the message has both
+                handle.name = name
             self._taken.add(Taken(handle, channel, extension_s, at, hidden_at, hidden_s))
         return messages
 
