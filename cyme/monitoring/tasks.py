@@ -27,7 +27,7 @@ from cyme.monitoring.accounts.run_counter import RunCounter
 from cyme.monitoring.accounts.storage import ERRORS_FILE, ErrorFile
 from cyme.monitoring.collected import Reported, TaskFollower
 from cyme.monitoring.collector import Collecting
-from cyme.monitoring.history.copying import HistoryCopies
+from cyme.monitoring.history.copying.duty import HistoryCopies
 from cyme.monitoring.history.history import TaskHistory
 from cyme.monitoring.history.writer import HistoryWriter
 from cyme.monitoring.missing_periods import Span, within

@@ -37,7 +37,7 @@ from cyme.formats.compressed import UnpacksTooLarge
 from cyme.models.access import Role
 from cyme.models.records import BranchId, Instance, Record
 from cyme.models.records.sync_items import key_of
-from cyme.monitoring.history.shelf import COPIES_DIR
+from cyme.monitoring.history.volume_store import COPIES_DIR
 from cyme.store.database.store import Database
 from cyme.store.files import flush, replace_file
 from cyme.version import __version__

@@ -17,7 +17,7 @@ from cyme.client.calls import Calls
 from cyme.features.shipping.directories import BundleDirectories
 from cyme.interpreter import homes
 from cyme.interpreter.programs import Interpreter
-from cyme.monitoring.history.shelf import ALL_COPIED_FILE, COPIES_DIR
+from cyme.monitoring.history.volume_store import ALL_COPIED_FILE, COPIES_DIR
 from cyme.supervisor.celery_multi.worker_files import given_secrets
 from cyme.text.masking import masked_text, secrets_of
 

@@ -17,8 +17,8 @@ from cyme.errors import NotFound
 from cyme.formats.backup_format import FILES, PIECE_BYTES, Member
 from cyme.greenlets.threads import in_thread
 from cyme.models.records import BranchId
-from cyme.monitoring.history.copying import VOLUME_PIECE_TIMEOUT_S
-from cyme.monitoring.history.shelf import TRANSFER_IDLE_S, copy_name
+from cyme.monitoring.history.copying.duty import VOLUME_PIECE_TIMEOUT_S
+from cyme.monitoring.history.volume_store import TRANSFER_IDLE_S, copy_name
 from cyme.monitoring.history.volumes import in_order
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.peers.remote import remote

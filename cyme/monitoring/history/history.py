@@ -48,8 +48,8 @@ from cyme.monitoring.history import (
 )
 from cyme.monitoring.history.bounds import SPANS_MAX
 from cyme.monitoring.history.rows import unlisted_minutes
-from cyme.monitoring.history.shelf import Shelf
 from cyme.monitoring.history.volume_file import Batch
+from cyme.monitoring.history.volume_store import Shelf
 from cyme.monitoring.history.writer import HistoryWriter
 from cyme.monitoring.missing_periods import IN_FLIGHT_S, Drops, Reason, Span
 from cyme.monitoring.performance.runs import Run, Series

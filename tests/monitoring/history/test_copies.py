@@ -6,8 +6,8 @@ import pytest
 from cyme.models.branches import BranchState
 from cyme.models.task_events import WorkerEvent
 from cyme.monitoring import handover
-from cyme.monitoring.history import copying
 from cyme.monitoring.history import history as keeping
+from cyme.monitoring.history.copying import duty as copying
 from cyme.monitoring.missing_periods import Reason
 from cyme.monitoring.performance.ranking import Criterion
 from cyme.monitoring.task_charts import ChartFilter

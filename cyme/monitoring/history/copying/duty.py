@@ -35,7 +35,7 @@ from cyme.models.clock import Clock
 from cyme.models.records import BranchId
 from cyme.monitoring.history import schema, volume_file, volumes
 from cyme.monitoring.history.history import TaskHistory
-from cyme.monitoring.history.shelf import Shelf
+from cyme.monitoring.history.volume_store import Shelf
 from cyme.monitoring.history.volumes import Volume
 from cyme.monitoring.missing_periods import Reason, Span
 from cyme.peers.peers import Peers
