@@ -187,7 +187,7 @@ def start_duties(
     service.audit.sleep_during(base.dormancy)
     run(base.dormancy.add(namespaces, DORMANT_PERIOD_S))
     after_workers.run(service.telemetry)
-    service.telemetry.copies.sleep_during(base.dormancy)
+    service.telemetry.copying.sleep_during(base.dormancy)
     run(service.lost_tasks)
     run(duties.restore_check)
     run(base.dormancy.add(_orphan_workers(base, service, duties.restore_check)))

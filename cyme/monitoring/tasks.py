@@ -27,8 +27,10 @@ from cyme.monitoring.accounts.run_counter import RunCounter
 from cyme.monitoring.accounts.storage import ERRORS_FILE, ErrorFile
 from cyme.monitoring.collected import Reported, TaskFollower
 from cyme.monitoring.collector import Collecting
-from cyme.monitoring.history.copying.duty import HistoryCopies
+from cyme.monitoring.history.copying.copies import HistoryCopies
+from cyme.monitoring.history.copying.duty import HistoryCopying
 from cyme.monitoring.history.history import TaskHistory
+from cyme.monitoring.history.queries import HistoryQueries
 from cyme.monitoring.history.writer import HistoryWriter
 from cyme.monitoring.missing_periods import Span, within
 from cyme.monitoring.performance.attached_runs import AttachedRuns
@@ -145,7 +147,9 @@ class TaskMonitor:
             listening=lambda: self.collecting.spans(),  # noqa: PLW0108 - it is built later
             answered=lambda: self.copies.answered(),  # noqa: PLW0108 - likewise
         )
-        self.copies: HistoryCopies = HistoryCopies(self.history, peers, clock)
+        self.queries = HistoryQueries(self.history)
+        self.copying = HistoryCopying(self.history, peers, clock)
+        self.copies: HistoryCopies = self.copying.copies
         self.accounts = Accounts()
         self.task_feed = TaskFeed(clock, self.locate, records.branch_id)
         self._followers: list[TaskFollower] = [self.task_feed.put]
@@ -173,7 +177,7 @@ class TaskMonitor:
         self._pulling = TaskPulling(self.collecting, self.task_feed, peers, feed)
         self._parts: list[Part] = [
             self.history,
-            self.copies,
+            self.copying,
             self.collecting,
             self._sent,
             self._pulling,
@@ -184,7 +188,7 @@ class TaskMonitor:
 
     def remote_targets(self) -> Sequence[object]:
         """Return the parts that other branches call."""
-        return self._sent, self._pulling, self.copies, self.collecting.handover
+        return self._sent, self._pulling, *self.copying.remote_targets(), self.collecting.handover
 
     def start(self) -> None:
         for part in self._parts:
@@ -303,7 +307,7 @@ class TaskMonitor:
         partial_tasks = nlargest(JOINED_MAX, filter(lacks_beginning, tasks), _position)
         joined = {task.uuid: self.sighting(task) for task in partial_tasks}
         with suppress(Unavailable):
-            for row in self.history.find(list(joined), timeout_s=timeout_s):
+            for row in self.queries.find(list(joined), timeout_s=timeout_s):
                 task = completed(joined[row.uuid], row)
                 # Only a lookup by id has these.
                 joined[row.uuid] = replace(task, plan=None, outer_group=None, tries=())
@@ -319,7 +323,7 @@ class TaskMonitor:
         for wanted in filters:
             tasks = chain(*(in_state.get(each, ()) for each in set(wanted.states or in_state)))
             latest.append(TaskCount(sum(map(matcher(wanted, self.locate), tasks))))
-        written = self.history.counts(filters, list(in_memory), timeout_s=timeout_s)
+        written = self.queries.counts(filters, list(in_memory), timeout_s=timeout_s)
         return [one + other for one, other in zip(latest, written, strict=True)]
 
     def tied(
@@ -333,7 +337,7 @@ class TaskMonitor:
         placed = ((_position(task), task) for task in latest)
         first = nsmallest(limit, (each for each in placed if each[0] > cursor), itemgetter(0))
         in_memory = [(position, self._in_workflow(task)) for position, task in first]
-        written = self.history.tied(ties, cursor, limit, timeout_s=timeout_s)
+        written = self.queries.tied(ties, cursor, limit, timeout_s=timeout_s)
         page = sorted([*written, *in_memory], key=itemgetter(0))[:limit]
         return [task for _, task in page], page[-1][0] if len(page) == limit else None
 
@@ -341,7 +345,7 @@ class TaskMonitor:
         """Return the newest matching task of each key of a workflow, up to the filter's limit."""
         in_memory = self._newer_than_written().values()
         roots = {task.root for task in in_memory}
-        written = self.history.leads(wanted, only_open=only_open, timeout_s=timeout_s)
+        written = self.queries.leads(wanted, only_open=only_open, timeout_s=timeout_s)
         newest = {each.key: each.position for each in written.leads}
         for task in filter(matcher(wanted, self.locate), in_memory):
             if key := key_of(task) or (task.uuid if task.uuid in roots else None):
@@ -359,7 +363,7 @@ class TaskMonitor:
         latest = {task.state: task for task in in_memory}
         return [
             *(Tally(state, counts[state], it.at, it.exception) for state, it in latest.items()),
-            *self.history.tally(ties, [task.uuid for task in in_memory], timeout_s=timeout_s),
+            *self.queries.tally(ties, [task.uuid for task in in_memory], timeout_s=timeout_s),
         ]
 
     def _in_workflow(self, task: SeenTask) -> WorkflowTask:
@@ -381,7 +385,7 @@ class TaskMonitor:
         sightings: list[TaskSighting] = []
         deadline = self._clock.monotonic() + timeout_s
         while True:
-            written = self.history.search(wanted, limit, timeout_s=timeout_s)
+            written = self.queries.search(wanted, limit, timeout_s=timeout_s)
             sightings += [task for task in written if task.uuid not in outdated_ids]
             timeout_s = deadline - self._clock.monotonic()
             if len(written) < limit or len(sightings) >= limit or timeout_s <= 0:
@@ -396,7 +400,7 @@ class TaskMonitor:
             Unavailable: None is in memory, and the history did not answer in time.
         """
         try:
-            sightings = {task.uuid: task for task in self.history.find(uuids, timeout_s=timeout_s)}
+            sightings = {task.uuid: task for task in self.queries.find(uuids, timeout_s=timeout_s)}
         except Unavailable:
             if not any(map(self.seen, uuids)):
                 raise

@@ -238,7 +238,7 @@ def test_the_token_reads_the_metrics_of_its_app(client):
 
 
 def test_the_token_gets_the_period_of_its_app(branch, client):
-    period = branch.service.telemetry.history.period = Mock(return_value=together([]))
+    period = branch.service.telemetry.queries.period = Mock(return_value=together([]))
     for headers in (CI, ADMIN):
         ok(client.get("/cluster/period/?since=600", headers=headers))
     assert [each.args[1:] for each in period.call_args_list] == [(("shop",),), ()]

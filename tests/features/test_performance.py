@@ -138,7 +138,7 @@ def test_a_release_is_marked_in_its_span_and_compared_only_once_it_has_runs(shop
 
 def test_a_branch_sends_about_as_many_of_the_first_names_as_fit(house, monkeypatch):
     rows = [("shop", f"job{number:02}", Totals()) for number in range(100)]
-    house.service.telemetry.history.totals_by_name = lambda *_, **__: rows
+    house.service.telemetry.queries.totals_by_name = lambda *_, **__: rows
     monkeypatch.setattr(performance, "BYTES_MAX", len(msgspec.msgpack.encode(rows[:30])))
     packed = house.viewer.performance.name_totals_here(Selection(since=0))
     assert packed in {msgspec.msgpack.encode(rows[:count]) for count in (29, 30)}

@@ -11,6 +11,7 @@ from cyme.models.application import Application
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.models.tasks import ChordRefusal, KeptChord, KeptDetails
 from cyme.monitoring.history import history as keeping
+from cyme.monitoring.history import queries
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
 from cyme.testing import WALL_S
@@ -69,7 +70,7 @@ def test_any_id_leads_to_the_whole_workflow_on_disk_and_in_memory(town, monkeypa
         assert (shown.progress.total, shown.progress.failed, shown.is_whole) == (14, 2, True)
     monkeypatch.setattr(use_cases, "SELECTED_MAX", 5)
     assert not other.service.workflows.show("G", members=3).is_whole
-    monkeypatch.setattr(keeping.search, "tied", Mock(side_effect=sqlite3.OperationalError))
+    monkeypatch.setattr(queries.search, "tied", Mock(side_effect=sqlite3.OperationalError))
     assert not other.service.workflows.relatives(TaskSighting(uuid="unwritten")).is_whole
     with pytest.raises(NotFound, match="a branch that did not answer"):
         other.service.workflows.show("unknown", members=3)
@@ -102,9 +103,9 @@ def listed(house, state=None, **wanted):
 
 
 def test_a_page_is_full_behind_many_plain_tasks_and_takes_few_reads(town, monkeypatch):
-    monkeypatch.setattr(keeping.workflows, "WINDOW_ROWS", 100)
-    monkeypatch.setattr(keeping.workflows, "SCAN_S", 0.0)  # as on a busy machine
-    monkeypatch.setattr(keeping.search, "tied", reads := Mock(wraps=keeping.search.tied))
+    monkeypatch.setattr(queries.workflows, "WINDOW_ROWS", 100)
+    monkeypatch.setattr(queries.workflows, "SCAN_S", 0.0)  # as on a busy machine
+    monkeypatch.setattr(queries.search, "tied", reads := Mock(wraps=queries.search.tied))
     leader, other = collector(town)
     for number in range(400):
         run(leader, f"t{number}", at=WALL_S + number, group=f"G{number // 2}" * (number < 80))
@@ -119,8 +120,8 @@ def test_a_page_is_full_behind_many_plain_tasks_and_takes_few_reads(town, monkey
 @pytest.mark.parametrize("is_written", [False, True])
 def test_workflows_are_listed_by_state_page_by_page(town, monkeypatch, is_written, tasks_max):
     monkeypatch.setattr(facts, "TASKS_MAX", tasks_max)
-    monkeypatch.setattr(keeping.workflows, "WINDOW_ROWS", 3)
-    monkeypatch.setattr(keeping.workflows, "SCAN_S", 0.0)
+    monkeypatch.setattr(queries.workflows, "WINDOW_ROWS", 3)
+    monkeypatch.setattr(queries.workflows, "SCAN_S", 0.0)
     monkeypatch.setattr(listing, "ARRANGED_MAX", 5)
     leader, other = collector(town)
     chord(leader, 3)

@@ -17,7 +17,7 @@ from cyme.errors import NotFound
 from cyme.formats.backup_format import FILES, PIECE_BYTES, Member
 from cyme.greenlets.threads import in_thread
 from cyme.models.records import BranchId
-from cyme.monitoring.history.copying.duty import VOLUME_PIECE_TIMEOUT_S
+from cyme.monitoring.history.copying.sender import VOLUME_PIECE_TIMEOUT_S
 from cyme.monitoring.history.volume_store import TRANSFER_IDLE_S, copy_name
 from cyme.monitoring.history.volumes import in_order
 from cyme.monitoring.tasks import TaskMonitor
@@ -43,9 +43,8 @@ class VolumeReader(UseCases):
 
     def members(self, warnings: list[str]) -> Iterator[Member]:
         """Yield each volume once, and add a warning for each branch whose part may be missing."""
-        copies = self._telemetry.copies
-        inventories = copies.inventories(self._peers.present())
-        for branch in copies.needed():
+        inventories = self._telemetry.copying.inventories.exchange_with(self._peers.present())
+        for branch in self._telemetry.copies.needed():
             info = self._peers.info(branch)
             if branch not in inventories or not (info and info.hands_events_over):
                 why = "runs an earlier Cyme" if branch in inventories else "does not answer"
@@ -71,7 +70,7 @@ class VolumeReader(UseCases):
         while len(self._snapshots) >= SNAPSHOTS_MAX:  # those of interrupted backups
             self.close_volume_here(next(iter(self._snapshots)))
         self._telemetry.history.write(whole=True)
-        file = self._telemetry.copies.snapshot(key)
+        file = self._telemetry.copying.disk.snapshot(key)
         handle = secrets.token_hex(8)
         used = Signalled()
         self._snapshots[handle] = file, used

@@ -217,14 +217,14 @@ class PerformanceReports(UseCases):
 
     @remote(writes=False)
     def name_totals_here(self, wanted: Selection, *, timeout_s: float) -> bytes:
-        rows = self._telemetry.history.totals_by_name(wanted, NAMES_MAX, timeout_s=timeout_s)
+        rows = self._telemetry.queries.totals_by_name(wanted, NAMES_MAX, timeout_s=timeout_s)
         while len(packed := msgspec.msgpack.encode(rows)) > BYTES_MAX:
             rows = rows[: len(rows) * BYTES_MAX // len(packed) - 1]
         return packed
 
     @remote(writes=False)
     def name_steps_here(self, wanted: Selection, step_s: int, *, timeout_s: float) -> bytes:
-        steps = self._telemetry.history.summaries(wanted, max(1, step_s), timeout_s=timeout_s)
+        steps = self._telemetry.queries.summaries(wanted, max(1, step_s), timeout_s=timeout_s)
         return msgspec.msgpack.encode(steps)
 
 

@@ -113,7 +113,7 @@ class MissingPeriods(UseCases):
         if history.writer is None:
             return msgspec.msgpack.encode(_Coverage(self._telemetry.drops(0.0), 0.0))
         lasting = [each._replace(until=each.until + AHEAD_S) for each in history.listening()]
-        spans, _ = history.spans(timeout_s=timeout_s)
+        spans, _ = self._telemetry.queries.spans(timeout_s=timeout_s)
         every = [*spans, *lasting, *self._telemetry.delays()]
         return msgspec.msgpack.encode(_Coverage(every, history.writer.kept_s))
 

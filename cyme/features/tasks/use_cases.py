@@ -204,7 +204,7 @@ class TaskReports(UseCases):
     @remote(writes=False)
     def later_tasks_here(self, times: Mapping[str, float], *, timeout_s: float) -> FoundTasks:
         """Return the rows that this branch has of tasks after given times, as they count."""
-        rows = self._telemetry.history.rows(list(times), timeout_s=timeout_s)
+        rows = self._telemetry.queries.rows(list(times), timeout_s=timeout_s)
         later = [it for it in rows if first_position(it.at) > first_position(times[it.uuid])]
         return found_tasks(later, is_whole=True)
 
@@ -392,7 +392,7 @@ class TaskReports(UseCases):
     def task_attempts_here(
         self, uuid: str, *, timeout_s: float
     ) -> tuple[tuple[Attempt, ...], bool]:
-        records, is_whole = self._telemetry.history.attempts(uuid, timeout_s=timeout_s)
+        records, is_whole = self._telemetry.queries.attempts(uuid, timeout_s=timeout_s)
         return tuple(records), is_whole
 
     def without_news(self, since: Mapping[str, float]) -> set[str]:
@@ -406,7 +406,7 @@ class TaskReports(UseCases):
     def tasks_without_news_here(
         self, since: Mapping[str, float], *, timeout_s: float
     ) -> tuple[str, ...]:
-        return tuple(self._telemetry.history.without_news(since, timeout_s=timeout_s))
+        return tuple(self._telemetry.queries.without_news(since, timeout_s=timeout_s))
 
     def usual_s(self, names: Collection[str]) -> Mapping[str, float]:
         """Return the usual runtime of tasks with some names, in seconds.
@@ -438,7 +438,7 @@ class TaskReports(UseCases):
 
     @remote(writes=False)
     def task_series_here(self, wanted: ChartFilter, *, timeout_s: float) -> tuple[ChartPoint, ...]:
-        return self._telemetry.history.chart(wanted, timeout_s=timeout_s)
+        return self._telemetry.queries.chart(wanted, timeout_s=timeout_s)
 
     def names(self, wanted: ChartFilter) -> tuple[NameFigures, ...]:
         """Return the cluster's task statistics for the last hours, by task name."""
@@ -447,7 +447,7 @@ class TaskReports(UseCases):
 
     @remote(writes=False)
     def task_names_here(self, wanted: ChartFilter, *, timeout_s: float) -> tuple[NameFigures, ...]:
-        return self._telemetry.history.names(wanted, timeout_s=timeout_s)
+        return self._telemetry.queries.names(wanted, timeout_s=timeout_s)
 
     def period(
         self, minutes: Minutes, app: str | None = None
@@ -463,11 +463,11 @@ class TaskReports(UseCases):
 
     @remote(writes=False)
     def period_here(self, minutes: Minutes, *, timeout_s: float) -> PeriodFigures:
-        return self._telemetry.history.period(minutes, timeout_s=timeout_s)
+        return self._telemetry.queries.period(minutes, timeout_s=timeout_s)
 
     @remote(writes=False)
     def period_of_app_here(self, minutes: Minutes, app: str, *, timeout_s: float) -> PeriodFigures:
-        return self._telemetry.history.period(minutes, (app,), timeout_s=timeout_s)
+        return self._telemetry.queries.period(minutes, (app,), timeout_s=timeout_s)
 
     def restarts(self, hours: int, apps: tuple[str, ...] | None) -> tuple[Event, ...]:
         """Return the worker restarts of the last hours that are still in the journals."""

@@ -1,4 +1,4 @@
-"""The branch's interface to the task history, which is written and read in native threads.
+"""Buffers what the task history will get, and owns the threads that write and read its files.
 
 Laws:
 
@@ -14,12 +14,9 @@ import logging
 import sqlite3
 import time
 from collections import deque
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import KW_ONLY, dataclass, replace
 from functools import cached_property
-from heapq import nlargest, nsmallest
-from itertools import chain
-from operator import attrgetter, itemgetter
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -35,34 +32,18 @@ from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.models.clock import Clock
 from cyme.models.latest import Latest
 from cyme.models.task_events import SENT, SUCCEEDED, TaskEvent
-from cyme.models.tasks import TaskState
 from cyme.monitoring.attempts.attempt import Attempt
 from cyme.monitoring.history import (
-    attempts,
-    charts,
-    performance,
     schema,
-    search,
-    volume_file,
-    workflows,
 )
-from cyme.monitoring.history.bounds import SPANS_MAX
 from cyme.monitoring.history.rows import unlisted_minutes
 from cyme.monitoring.history.volume_file import Batch
-from cyme.monitoring.history.volume_store import Shelf
+from cyme.monitoring.history.volume_store import VolumeStore
 from cyme.monitoring.history.writer import HistoryWriter
 from cyme.monitoring.missing_periods import IN_FLIGHT_S, Drops, Reason, Span
-from cyme.monitoring.performance.runs import Run, Series
-from cyme.monitoring.performance.spans import Selection
-from cyme.monitoring.performance.summaries import Summary, Totals
-from cyme.monitoring.periods import Minutes, PeriodFigures, together
-from cyme.monitoring.positions import position_of
+from cyme.monitoring.performance.runs import Run
 from cyme.monitoring.recent_tasks import SeenTask
-from cyme.monitoring.task_charts import ChartFilter, ChartPoint, NameFigures, added_up, by_name
-from cyme.monitoring.task_filter import TaskCount, TaskFilter
-from cyme.monitoring.task_lists import lacks_beginning, latest_by_id
 from cyme.monitoring.vitals import QueueVitals, TaskSighting
-from cyme.monitoring.workflows import Leads, Tally, Ties, WorkflowTask
 
 logger = logging.getLogger(__name__)
 
@@ -92,8 +73,6 @@ LISTENING_PERIOD_S: Final = 20.0
 #: Maximum number of ended spans that wait to be written.
 UNWRITTEN_SPANS_MAX: Final = 1_000
 
-#: A reader gets at most this many records of a task that are not written yet.
-UNWRITTEN_ATTEMPTS_SHOWN: Final = 50
 
 T = TypeVar("T")
 
@@ -108,7 +87,7 @@ class _Unwritten(Struct, frozen=True, gc=False):
 
 @dataclass(eq=False, repr=False)
 class TaskHistory:
-    """Records the outcome of each task, and searches the records.
+    """Records the outcome of each task. ``HistoryQueries`` searches the records.
 
     Attributes:
         sighting: Converts a task to a ``TaskSighting`` with its instance and its app.
@@ -132,7 +111,7 @@ class TaskHistory:
         self._spans_at = float("-inf")
         self.drops = Drops()
         self._removed: deque[str] = deque(maxlen=UNWRITTEN_MAX)
-        self._is_written = BoundedSemaphore()
+        self._write_lock = BoundedSemaphore()
         self._queues_at = float("-inf")
         self._unwritten: dict[str, _Unwritten] = {}
         self._attempts: list[Attempt] = []
@@ -144,7 +123,7 @@ class TaskHistory:
         self._thread: ThreadPool | None = None
         # Searches use a single thread too, because each thread keeps the memory that it allocates.
         self._reader: ThreadPool | None = None
-        self._is_read = BoundedSemaphore()
+        self._read_lock = BoundedSemaphore()
         self._log = RateLimitedLog(logger, self.clock)
         # Write at once, because a file of an earlier version is searchable only after its upgrade.
         self._writing = PeriodicTask(
@@ -155,8 +134,8 @@ class TaskHistory:
         )
 
     @cached_property
-    def shelf(self) -> Shelf | None:
-        return None if self.writer is None else Shelf(self.writer, self.branch)
+    def store(self) -> VolumeStore | None:
+        return None if self.writer is None else VolumeStore(self.writer, self.branch)
 
     # --- lifecycle ------------------------------------------------------------------------------
 
@@ -168,14 +147,14 @@ class TaskHistory:
 
     def stop(self, timeout_s: float) -> None:
         """Write the waiting tasks within ``timeout_s`` seconds, and close the file."""
-        if self.shelf is None or self._thread is None:
+        if self.store is None or self._thread is None:
             return
         reader = self._reader
         self._reader = None
         self._writing.stop(timeout_s)
         with gevent.Timeout(timeout_s, False):
             self.write(whole=True)
-            self._thread.apply(self.shelf.close)
+            self._thread.apply(self.store.close)
             self._thread.kill()
             if reader is not None:
                 reader.kill()
@@ -187,7 +166,7 @@ class TaskHistory:
         self._writing.stop(WRITE_PERIOD_S)
 
     def in_writer(self, work: Callable[[], T]) -> T:
-        """Do work on the shelf in its thread."""
+        """Do work on the store in its thread."""
         if self._thread is None:
             raise Unavailable("The branch is starting or stopping.")
         done: T | Exception = self._thread.apply(wrap_errors(Exception, work))
@@ -209,12 +188,15 @@ class TaskHistory:
                 return
             task.is_unlisted = False  # it runs again
         before = self._unwritten.get(task.uuid)
+        queued_in = self._round
+        traceback = ""
+        if before is not None:
+            queued_in = before.round
+            traceback = before.traceback
+        if event is not None and event.traceback:
+            traceback = event.traceback
         # Always create a new entry, because the previous one may be in the middle of a write.
-        self._unwritten[task.uuid] = _Unwritten(
-            task,
-            self._round if before is None else before.round,
-            (event and event.traceback) or (before.traceback if before is not None else ""),
-        )
+        self._unwritten[task.uuid] = _Unwritten(task, queued_in, traceback)
         if len(self._unwritten) > self._room:
             self._drop_some()
 
@@ -237,8 +219,9 @@ class TaskHistory:
         return bool(self._unlisted)
 
     def _drop_some(self) -> None:
-        tasks = sorted(self.unwritten(), key=lambda task: task.kind is not SUCCEEDED)
-        dropped = tasks[: len(tasks) - self._room + self._room // 10]
+        successes_first = sorted(self.unwritten(), key=lambda task: task.kind is not SUCCEEDED)
+        excess = len(successes_first) - self._room
+        dropped = successes_first[: excess + self._room // 10]
         self.remove([task.uuid for task in dropped])  # an earlier row would stay unfinished
         times = [task.heard_at or self.clock.wall() for task in dropped]
         self.note_loss(Span(min(times) - IN_FLIGHT_S, max(times), Reason.DROPPED.value))
@@ -277,7 +260,7 @@ class TaskHistory:
 
     def write(self, *, whole: bool = False) -> None:
         """Write the finished tasks, and the unfinished ones that have waited for a while."""
-        with self._is_written:
+        with self._write_lock:
             self._round += 1
             ready = [
                 each
@@ -286,7 +269,7 @@ class TaskHistory:
             ]
             batches = [ready[at : at + BATCH_MAX] for at in range(0, len(ready), BATCH_MAX)]
             ended = dict(self._spans)
-            spans = self._unwritten_spans()
+            spans = self.unwritten_spans()
             if not batches and self._has_other_work(is_listening=bool(spans)):
                 batches = [[]]
             for batch in batches:
@@ -302,23 +285,20 @@ class TaskHistory:
                 if self._spans.get(key) is span:
                     del self._spans[key]
 
-    def _unwritten_spans(self) -> list[Span]:
-        return [*self._spans.values(), *self.listening()]
-
     def _has_other_work(self, *, is_listening: bool) -> bool:
         now = self.clock.wall()
         return (
             bool(self._runs or self._spans or self._removed or self._attempts)
-            or not 0 <= now - self._queues_at < QUEUE_SAMPLE_PERIOD_S
-            or (is_listening and not 0 <= now - self._spans_at < LISTENING_PERIOD_S)
+            or _has_passed(QUEUE_SAMPLE_PERIOD_S, self._queues_at, now)
+            or (is_listening and _has_passed(LISTENING_PERIOD_S, self._spans_at, now))
             or (self.writer is not None and self.writer.is_behind)
         )
 
     def _write(self, tasks: Sequence[_Unwritten], spans: Sequence[Span]) -> bool:
         """Write a batch, and return whether that succeeded."""
-        shelf = self.shelf
+        store = self.store
         now = self.clock.wall()
-        assert shelf is not None
+        assert store is not None
         tasks = [each for each in tasks if each.task.uuid in self._unwritten]  # not removed since
         runs = self._runs
         self._runs = []
@@ -327,7 +307,7 @@ class TaskHistory:
         batch = Batch(now=now, runs=runs, spans=spans, handed_over=list(self._removed))
         self._removed.clear()
         batch.attempts = list(self._attempts)  # readers find them here until they are written
-        if not 0 <= now - self._queues_at < QUEUE_SAMPLE_PERIOD_S:
+        if _has_passed(QUEUE_SAMPLE_PERIOD_S, self._queues_at, now):
             batch.queues = [each for each in self.queues() if each.depth]
             self._queues_at = now
         if spans:
@@ -336,7 +316,7 @@ class TaskHistory:
         def write() -> None:
             batch.tasks = list(map(self._row, tasks))
             batch.minutes = unlisted_minutes(unlisted)
-            shelf.write(batch)
+            store.write(batch)
 
         try:
             self.in_writer(write)
@@ -370,153 +350,28 @@ class TaskHistory:
         """Return the tasks that have had an event since they were last written."""
         return [each.task for each in self._unwritten.values()]
 
-    def search(self, wanted: TaskFilter, limit: int, *, timeout_s: float) -> list[TaskSighting]:
-        """Return the matching written tasks, the newest first; none if the file is unreadable."""
-        parts, _ = self._read(search.search, wanted, limit, timeout_s=timeout_s)
-        if len(parts) == 1:
-            return parts[0]
-        return nlargest(limit, chain(*parts), lambda task: position_of(task.at, task.uuid))
+    def unwritten_rows(self, uuids: Iterable[str]) -> list[TaskSighting]:
+        """Return the rows that wait to be written for some tasks."""
+        return [self._row(self._unwritten[uuid]) for uuid in uuids if uuid in self._unwritten]
 
-    def tied(
-        self, ties: Ties, cursor: int, limit: int, *, timeout_s: float
-    ) -> list[tuple[int, WorkflowTask]]:
-        """Return the written tasks of some ties after a position, with their positions.
+    def unwritten_attempts(self, uuid: str) -> list[Attempt]:
+        """Return the records of a task's attempts that wait to be written, the latest first."""
+        return [each for each in reversed(self._attempts) if each.uuid == uuid]
 
-        Raises:
-            Unavailable: A file did not answer in time. A workflow must not look whole then.
-        """
-        parts = self._read_whole(search.tied, ties, cursor, limit, timeout_s=timeout_s)
-        return nsmallest(limit, chain(*parts), itemgetter(0))
+    def unwritten_spans(self) -> list[Span]:
+        return [*self._spans.values(), *self.listening()]
 
-    def leads(self, wanted: TaskFilter, *, only_open: bool, timeout_s: float) -> Leads:
-        """Return the written tasks that lead to workflows. Raises like ``tied``."""
-        parts = self._read_whole(workflows.leads, wanted, only_open, timeout_s=timeout_s)
-        newest = {it.key: it for it in sorted(chain(*(each.leads for each in parts)))}
-        cursor = max((each.cursor for each in parts if each.cursor), default=None)
-        return Leads(leads=tuple(sorted(newest.values(), reverse=True)), cursor=cursor)
-
-    def tally(self, ties: Ties, left_out: Sequence[str], *, timeout_s: float) -> list[Tally]:
-        """Count the written tasks of some ties, except those with the ids in ``left_out``."""
-        parts, _ = self._read(workflows.tally, ties, left_out, timeout_s=timeout_s)
-        return list(chain(*parts))
-
-    def counts(
-        self, filters: Sequence[TaskFilter], left_out: Sequence[str], *, timeout_s: float
-    ) -> list[TaskCount]:
-        """Count the written tasks of each filter, except those with the ids in ``left_out``."""
-        parts, is_whole = self._read(search.counts, filters, left_out, timeout_s=timeout_s)
-        return [
-            sum((part[at] for part in parts), TaskCount(0, is_whole)) for at in range(len(filters))
-        ]
-
-    def find(self, uuids: Sequence[str], *, timeout_s: float) -> list[TaskSighting]:
-        """Return the full records of tasks, including those that are not written yet."""
-        return list(latest_by_id(self.rows(uuids, timeout_s=timeout_s)).values())
-
-    def rows(self, uuids: Sequence[str], *, timeout_s: float) -> list[TaskSighting]:
-        """Return the records of tasks as they are. Several volumes may have one of a task.
-
-        Raises:
-            Unavailable: None is found, and a file did not answer in time.
-        """
-        waiting = [self._row(self._unwritten[uuid]) for uuid in uuids if uuid in self._unwritten]
-        whole = {task.uuid for task in waiting if not lacks_beginning(task)}
-        rest = [uuid for uuid in uuids if uuid not in whole]
-        if not rest:
-            return waiting
-        parts, is_whole = self._read(search.find, rest, timeout_s=timeout_s)
-        rows = list(chain(*parts, waiting))
-        if not (rows or is_whole):
-            self._raise_if_slow()
-        return rows
-
-    def attempts(self, uuid: str, *, timeout_s: float) -> tuple[list[Attempt], bool]:
-        """Return the records of a task's attempts, and whether all files could be read."""
-        waiting = [each for each in reversed(self._attempts) if each.uuid == uuid]
-        parts, is_whole = self._read(attempts.find, uuid, timeout_s=timeout_s)
-        return [*waiting[:UNWRITTEN_ATTEMPTS_SHOWN], *chain(*parts)], is_whole and self.is_well
-
-    def without_news(self, since: Mapping[str, float], *, timeout_s: float) -> list[str]:
-        """Return the tasks that certainly had no end and no other event here after given times.
-
-        A task is left out if the history may have forgotten such an event, or cannot be read.
-        """
-        if self.writer is None or not self.is_well:
-            return []
-        # Collect these before reading the files, because a task may be written meanwhile.
-        waiting = [self._row(self._unwritten[uuid]) for uuid in since if uuid in self._unwritten]
-        parts, is_whole = self._read(search.find_with_oldest, [*since], timeout_s=timeout_s / 2)
-        spans, has_spans = self.spans(timeout_s=timeout_s / 2)
-        if not (is_whole and has_spans):
-            return []
-        complete_since = max(
-            self.writer.complete_since(self.clock.wall(), parts[0][1] if parts else 0.0),
-            max((each.until for each in spans if each.reason), default=0.0),
-        )
-        with_news = {
-            task.uuid
-            for task in chain(*(written for written, _ in parts), waiting)
-            if TaskState(task.state).is_final or task.at > since[task.uuid]
-        }
-        return [
-            uuid for uuid, at in since.items() if at >= complete_since and uuid not in with_news
-        ]
-
-    def spans(self, *, timeout_s: float) -> tuple[list[Span], bool]:
-        """Return when the volumes listened and what they lost, and whether all could be read."""
-        unwritten = self._unwritten_spans()
-        parts, is_whole = self._read(volume_file.spans, timeout_s=timeout_s)
-        latest = {(it.since, it.reason, it.broker): it for it in chain(*parts, unwritten)}
-        return nlargest(SPANS_MAX, latest.values(), attrgetter("until")), is_whole
-
-    def chart(self, wanted: ChartFilter, *, timeout_s: float) -> tuple[ChartPoint, ...]:
-        parts, _ = self._read(charts.chart, wanted, self.clock.wall(), timeout_s=timeout_s)
-        return added_up(chain(*parts))
-
-    def names(self, wanted: ChartFilter, *, timeout_s: float) -> tuple[NameFigures, ...]:
-        parts, _ = self._read(charts.names, wanted, self.clock.wall(), timeout_s=timeout_s)
-        return by_name(chain(*parts))
-
-    def period(
-        self, minutes: Minutes, apps: tuple[str, ...] | None = None, *, timeout_s: float
-    ) -> PeriodFigures:
-        return together(self._read(charts.period, minutes, apps, timeout_s=timeout_s)[0])
-
-    def totals_by_name(
-        self, wanted: Selection, limit: int, *, timeout_s: float
-    ) -> list[tuple[str, str, Totals]]:
-        """Return the totals of each app and name. Raises ``Unavailable`` like ``tied``."""
-        parts = self._read_whole(performance.totals_by_name, wanted, limit, timeout_s=timeout_s)
-        return parts[0] if len(parts) == 1 else performance.added_by_name(parts, limit)
-
-    def summaries(
-        self, wanted: Selection, step_s: int, *, timeout_s: float
-    ) -> list[tuple[Series, int, Summary]]:
-        """Return the summaries of each series and step. Raises ``Unavailable`` like ``tied``."""
-        parts = self._read_whole(performance.summaries, wanted, step_s, timeout_s=timeout_s)
-        return list(chain(*parts))
-
-    def _read_whole(self, read: Callable[..., T], *arguments: object, timeout_s: float) -> list[T]:
-        """Read like ``_read``. A history that is usable but slow raises ``Unavailable``."""
-        parts, is_whole = self._read(read, *arguments, timeout_s=timeout_s)
-        if not is_whole:
-            self._raise_if_slow()
-        return parts
-
-    def _raise_if_slow(self) -> None:
-        """Raise after a read that was not whole, unless the branch works without its file."""
-        if self.is_well:
-            raise Unavailable("The task history did not answer in time. Try again.")
-
-    def _read(
+    def read_volumes(
         self, read: Callable[..., T], *arguments: object, timeout_s: float
     ) -> tuple[list[T], bool]:
         """Return the result of each volume, the own first, and whether all have given one."""
         paths = self._paths()
         reader = self._reader
         deadline = self.clock.monotonic() + timeout_s
-        if not paths or reader is None or not self._is_read.acquire(timeout=timeout_s):
-            return [], not paths
+        if not paths:
+            return [], True
+        if reader is None or not self._read_lock.acquire(timeout=timeout_s):
+            return [], False
         parts: list[T] = []
         try:
             for path in paths:
@@ -526,14 +381,19 @@ class TaskHistory:
                     parts.append(part)
                     continue
                 self._log.warn("cannot search the task history", str(part))
-                if self.shelf is not None and schema.is_damaged(part):
-                    self.shelf.note_damaged(path)
+                if self.store is not None and schema.is_damaged(part):
+                    self.store.note_damaged(path)
         finally:
-            self._is_read.release()
+            self._read_lock.release()
         return parts, len(parts) == len(paths)
 
     def _paths(self) -> list[Path]:
-        if self.writer is None or self.shelf is None:
+        if self.writer is None or self.store is None:
             return []
-        paths = (self.writer.path, *map(self.shelf.path_of, self.answered()))
+        paths = (self.writer.path, *map(self.store.path_of, self.answered()))
         return [each for each in paths if each.exists()]
+
+
+def _has_passed(period_s: float, since: float, now: float) -> bool:
+    """Return whether a period is over. It also is if the clock was set back."""
+    return now < since or now - since >= period_s

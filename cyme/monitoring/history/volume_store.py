@@ -54,7 +54,7 @@ def copy_name(volume: str) -> str:
     return f"{COPIES_DIR}/{volume}.sqlite"
 
 
-class Shelf:
+class VolumeStore:
     """Methods raise ``sqlite3.Error``, ``OSError`` or ``ValueError``."""
 
     def __init__(self, writer: HistoryWriter, branch: str) -> None:

@@ -48,6 +48,10 @@ class Volume(NamedTuple):
     mark: Mark
     depth: int = 0
 
+    @property
+    def is_copy(self) -> bool:
+        return self.depth > 0
+
 
 #: Returns whether two branches run on one machine.
 ShareMachine = Callable[[BranchId, BranchId], bool]
@@ -58,7 +62,7 @@ def in_order(copies: Mapping[BranchId, Volume]) -> list[BranchId]:
 
     def rank(branch: BranchId) -> tuple[bool, int, int, str]:
         volume = copies[branch]
-        return volume.depth > 0, -volume.mark.serial, volume.depth, branch
+        return volume.is_copy, -volume.mark.serial, volume.depth, branch
 
     return sorted(copies, key=rank)
 
@@ -75,6 +79,11 @@ def is_spare(
     branch: BranchId, copies: Mapping[BranchId, Volume], share_machine: ShareMachine
 ) -> bool:
     """Return whether a branch may remove its copy."""
+    if not copies[branch].is_copy:
+        return False
     order = in_order(copies)
-    second = second_keepers(order[0], order, share_machine)[:1]
-    return copies[branch].depth > 0 and branch not in (*order[:2], *second)
+    if branch in order[:2]:
+        return False
+    # If the first two share a machine, the first keeps a later one up to date.
+    second = second_keepers(order[0], order, share_machine)[0]
+    return branch != second

@@ -142,14 +142,14 @@ def test_a_search_through_much_that_is_out_of_date_ends_in_time(town, monkeypatc
         BROKER, *(task_event("received", f"u{each}", 20) for each in range(9))
     )
     telemetry, asked = listening.service.telemetry, []
-    search = telemetry.history.search
+    search = telemetry.queries.search
 
     def search_slowly(wanted, limit, *, timeout_s):
         asked.append(timeout_s)
         listening.clock.advance(1.0)
         return search(wanted, limit, timeout_s=timeout_s)
 
-    monkeypatch.setattr(telemetry.history, "search", search_slowly)
+    monkeypatch.setattr(telemetry.queries, "search", search_slowly)
     assert telemetry.search(TaskFilter(states=("SUCCESS",)), 1, timeout_s=3.0) == []
     assert asked == [3.0, 2.0, 1.0]
 

@@ -7,7 +7,7 @@ from cyme.models.branches import BranchState
 from cyme.models.task_events import WorkerEvent
 from cyme.monitoring import handover
 from cyme.monitoring.history import history as keeping
-from cyme.monitoring.history.copying import duty as copying
+from cyme.monitoring.history.copying import duty, sender
 from cyme.monitoring.missing_periods import Reason
 from cyme.monitoring.performance.ranking import Criterion
 from cyme.monitoring.task_charts import ChartFilter
@@ -41,7 +41,7 @@ class Keepers(Town):
     def add(self):
         house = self.unused.pop(0)
         house.service.telemetry.history.start()
-        house.service.telemetry.copies.start()
+        house.service.telemetry.copying.start()
         self.revive(house)
 
     def revive(self, house):
@@ -58,7 +58,7 @@ class Keepers(Town):
         for step in ("exchange", "copy_own", "copy_others", "exchange"):
             for house in self.running:
                 house.service.telemetry.history.write()
-                getattr(house.service.telemetry.copies, step)()
+                getattr(house.service.telemetry.copying, step)()
 
     def wait(self, seconds):
         for house in self:
@@ -96,18 +96,18 @@ class Keepers(Town):
         return [(round(it.since - WALL_S), round(it.until - WALL_S), it.reason) for it in periods]
 
     def keepers(self, volume):
-        return [each for each in self.running if volume.id in shelf_of(each).volumes()]
+        return [each for each in self.running if volume.id in store_of(each).volumes()]
 
 
-def shelf_of(house):
-    return house.service.telemetry.history.shelf
+def store_of(house):
+    return house.service.telemetry.history.store
 
 
 @pytest.fixture
 def open_town(tmp_path, monkeypatch):
     monkeypatch.setattr(keeping, "WRITE_PERIOD_S", 600.0)
-    monkeypatch.setattr(copying, "COPY_PERIOD_S", 600.0)
-    monkeypatch.setattr(copying, "PIECE_BYTES", 50_000)
+    monkeypatch.setattr(duty, "COPY_PERIOD_S", 600.0)
+    monkeypatch.setattr(sender, "PIECE_BYTES", 50_000)
     towns = []
 
     def open_it(size=3, **limits):
@@ -152,10 +152,10 @@ def test_a_writer_that_returns_counts_once_and_the_third_copy_goes(open_town):
     town.lose(first)
     town.settle()
     town.revive(first)
-    assert len(town.keepers(shelf_of(first).own)) == 3
+    assert len(town.keepers(store_of(first).own)) == 3
     assert town.counts() == {3}
     town.settle()
-    assert len(town.keepers(shelf_of(first).own)) == 2
+    assert len(town.keepers(store_of(first).own)) == 2
 
 
 def test_the_last_seconds_of_a_machine_that_did_not_lead_are_named(open_town):
@@ -195,7 +195,7 @@ def test_the_time_of_a_volume_is_named_while_both_keepers_are_away(open_town):
     town.wait(100)
     town.run()
     town.settle()
-    keepers = town.keepers(shelf_of(town.leader).own)
+    keepers = town.keepers(store_of(town.leader).own)
     for each in keepers:
         town.lose(each)
     town.settle()
@@ -293,7 +293,7 @@ def test_copies_count_towards_the_size_and_the_oldest_tasks_go(open_town, tmp_pa
 
     def fits():
         town.settle()
-        shelf_of(town["b2"]).close()
+        store_of(town["b2"]).close()
         return sum(it.stat().st_size for it in (tmp_path / "b2").rglob("*.sqlite*")) <= bytes_max
 
     eventually(fits)
@@ -304,10 +304,10 @@ def test_copies_count_towards_the_size_and_the_oldest_tasks_go(open_town, tmp_pa
 
 def test_a_damaged_copy_is_sent_again(open_town):
     town = open_town()
-    volume = shelf_of(town.leader).own
+    volume = store_of(town.leader).own
     (keeper,) = set(town.keepers(volume)) - {town.leader}
-    shelf_of(keeper).close()
-    shelf_of(keeper).path_of(volume.id).write_bytes(b"x" * 5000)
+    store_of(keeper).close()
+    store_of(keeper).path_of(volume.id).write_bytes(b"x" * 5000)
     town.run(2)
     town.settle()
     town.lose(town.leader)
@@ -318,11 +318,11 @@ def test_a_damaged_copy_is_sent_again(open_town):
 def test_a_stop_marks_the_history_as_copied_only_if_it_is(open_town, is_heard):
     town = open_town()
     first = town.leader
-    telemetry, shelf = first.service.telemetry, shelf_of(first)
-    (keeper,) = set(town.keepers(shelf.own)) - {first}
+    telemetry, store = first.service.telemetry, store_of(first)
+    (keeper,) = set(town.keepers(store.own)) - {first}
     town.lose(keeper)
-    assert telemetry.copies.uncopied() == {shelf.own.id: True}
+    assert telemetry.copies.uncopied() == {store.own.id: True}
     town.run()
     town.cut.update(() if is_heard else town.houses)
     telemetry.stop(5.0)
-    assert (shelf.directory / "all-copied").exists() == is_heard
+    assert (store.directory / "all-copied").exists() == is_heard

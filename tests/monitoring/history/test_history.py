@@ -8,6 +8,7 @@ from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.monitoring.history import history as keeping
 from cyme.monitoring.history import search
 from cyme.monitoring.history.history import TaskHistory
+from cyme.monitoring.history.queries import HistoryQueries
 from cyme.monitoring.performance.runs import Run, Series
 from cyme.monitoring.recent_tasks import RecentTasks
 from cyme.monitoring.task_charts import ChartFilter
@@ -37,13 +38,14 @@ class Recorder:
             sighting=lambda task: task.sighting(),
             queues=lambda: QUEUES,
         )
+        self.queries = HistoryQueries(self.history)
 
     def hear(self, kind, uuid="u1", after_s=0.0, **more):
         event = TaskEvent(TaskEventKind(kind), uuid, "w1@b1", WALL_S + after_s, **more)
         self.history.note(self.recents.take(event), event)
 
     def listed(self):
-        found = self.history.search(TaskFilter(), 100, timeout_s=5.0)
+        found = self.queries.search(TaskFilter(), 100, timeout_s=5.0)
         return {task.uuid: task.state for task in found}
 
     def unwritten(self):
@@ -78,12 +80,12 @@ def test_a_task_is_written_when_it_is_over_and_known_before(recorder):
     recorder.history.write()
     assert (recorder.listed(), recorder.unwritten()) == ({}, {"u1"})
     recorder.hear("failed", after_s=1, exception="E()", traceback="  in f")
-    assert recorder.history.find(["u1"], timeout_s=5.0)[0].traceback == "  in f"
+    assert recorder.queries.find(["u1"], timeout_s=5.0)[0].traceback == "  in f"
     recorder.history.write()
     assert (recorder.listed(), recorder.unwritten()) == ({"u1": "FAILURE"}, set())
     recorder.hear("sent", queue="q")  # its sender tells late
     recorder.history.write()
-    (written,) = recorder.history.find(["u1"], timeout_s=5.0)
+    (written,) = recorder.queries.find(["u1"], timeout_s=5.0)
     assert (written.traceback, written.queue) == ("  in f", "q")
 
 
@@ -91,17 +93,17 @@ def test_a_task_that_succeeds_has_no_traceback_of_an_earlier_try(recorder):
     recorder.hear("retried", name="add", exception="E()", traceback="  in f")
     recorder.hear("succeeded", after_s=1)
     recorder.history.write()
-    assert recorder.history.find(["u1"], timeout_s=5.0)[0].traceback is None
+    assert recorder.queries.find(["u1"], timeout_s=5.0)[0].traceback is None
 
 
 @pytest.mark.parametrize("kind", TaskEventKind)
 def test_a_long_task_is_written_before_its_end(recorder, kind):
     recorder.hear(kind, name="add")
-    known = recorder.history.find(["u1"], timeout_s=5.0)
+    known = recorder.queries.find(["u1"], timeout_s=5.0)
     for _ in range(keeping.ROUNDS_OPEN + 2):
         recorder.history.write()
     assert recorder.unwritten() == set()
-    assert recorder.history.find(["u1"], timeout_s=5.0) == known
+    assert recorder.queries.find(["u1"], timeout_s=5.0) == known
 
 
 def test_what_waits_is_written_at_the_end(recorder, tmp_path):
@@ -152,17 +154,17 @@ def test_a_chart_shows_tasks_and_queues_by_minute(recorder):
     recorder.hear("failed", "u2", after_s=2)
     recorder.clock.advance(60.0)
     recorder.history.write()
-    ended, latest = recorder.history.chart(ChartFilter(), timeout_s=5.0)[-2:]
+    ended, latest = recorder.queries.chart(ChartFilter(), timeout_s=5.0)[-2:]
     assert (ended.ended, ended.failed, ended.runs, ended.run_s, ended.wait_s_max) == (
         *(2, 1, 1, 0.5),
         1.5,
     )
     assert (latest.at, latest.depth, latest.oldest_s) == (ended.at + 60, 7, 3.0)
-    (alone,) = recorder.history.chart(ChartFilter(names=("add",), queues=("x",)), timeout_s=5.0)[
+    (alone,) = recorder.queries.chart(ChartFilter(names=("add",), queues=("x",)), timeout_s=5.0)[
         -1:
     ]
     assert (alone.ended, alone.depth) == (0, 0)
-    names = recorder.history.names(ChartFilter(), timeout_s=5.0)
+    names = recorder.queries.names(ChartFilter(), timeout_s=5.0)
     assert [(each.name, each.ended, each.failed, each.run_s) for each in names] == [
         ("", 1, 1, 0.0),
         ("add", 1, 0, 0.5),
@@ -172,7 +174,7 @@ def test_a_chart_shows_tasks_and_queues_by_minute(recorder):
 def test_without_a_file_nothing_is_kept():
     history = TaskHistory(None, clock=FakeClock(), sighting=lambda task: task.sighting())
     history.start()
-    assert history.search(TaskFilter(), 10, timeout_s=1.0) == []
-    assert history.find(["u1"], timeout_s=1.0) == []
+    assert HistoryQueries(history).search(TaskFilter(), 10, timeout_s=1.0) == []
+    assert HistoryQueries(history).find(["u1"], timeout_s=1.0) == []
     assert not history.is_well
     history.stop(1.0)

@@ -77,7 +77,7 @@ def test_successes_of_one_message_count_each_under_their_own_name(town, sink):
     assert followed == [(each.uuid, each) for each in events]
     telemetry = town.leader.service.telemetry
     assert {each.name: each.succeeded for each in telemetry.accounts} == {"add": 3, "mul": 2}
-    totals = telemetry.history.totals_by_name(Selection(since=0), 9, timeout_s=30.0)
+    totals = telemetry.queries.totals_by_name(Selection(since=0), 9, timeout_s=30.0)
     assert {name: its.run_s.total for _, name, its in totals} == {"add": 8.0, "mul": 7.0}
 
 

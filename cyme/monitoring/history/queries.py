@@ -1,0 +1,195 @@
+"""Answers questions from the task history of this branch.
+
+Each method runs one query on each volume for which the branch answers, and combines the results.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from heapq import nlargest, nsmallest
+from itertools import chain
+from operator import attrgetter, itemgetter
+from typing import Final, TypeVar
+
+from cyme.errors import Unavailable
+from cyme.models.tasks import TaskState
+from cyme.monitoring.attempts.attempt import Attempt
+from cyme.monitoring.history import (
+    attempts,
+    charts,
+    performance,
+    search,
+    volume_file,
+    workflows,
+)
+from cyme.monitoring.history.bounds import SPANS_MAX
+from cyme.monitoring.history.history import TaskHistory
+from cyme.monitoring.missing_periods import Span
+from cyme.monitoring.performance.runs import Series
+from cyme.monitoring.performance.spans import Selection
+from cyme.monitoring.performance.summaries import Summary, Totals
+from cyme.monitoring.periods import Minutes, PeriodFigures, together
+from cyme.monitoring.positions import position_of
+from cyme.monitoring.task_charts import ChartFilter, ChartPoint, NameFigures, added_up, by_name
+from cyme.monitoring.task_filter import TaskCount, TaskFilter
+from cyme.monitoring.task_lists import lacks_beginning, latest_by_id
+from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.workflows import Leads, Tally, Ties, WorkflowTask
+
+#: A reader gets at most this many records of a task that are not written yet.
+UNWRITTEN_ATTEMPTS_SHOWN: Final = 50
+
+T = TypeVar("T")
+
+
+class HistoryQueries:
+    def __init__(self, history: TaskHistory) -> None:
+        self._history = history
+        self._read = history.read_volumes
+
+    def search(self, wanted: TaskFilter, limit: int, *, timeout_s: float) -> list[TaskSighting]:
+        """Return the matching written tasks, the newest first; none if the file is unreadable."""
+        parts, _ = self._read(search.search, wanted, limit, timeout_s=timeout_s)
+        if len(parts) == 1:
+            return parts[0]
+        return nlargest(limit, chain(*parts), lambda task: position_of(task.at, task.uuid))
+
+    def tied(
+        self, ties: Ties, cursor: int, limit: int, *, timeout_s: float
+    ) -> list[tuple[int, WorkflowTask]]:
+        """Return the written tasks of some ties after a position, with their positions.
+
+        Raises:
+            Unavailable: A file did not answer in time. A workflow must not look whole then.
+        """
+        parts = self._read_whole(search.tied, ties, cursor, limit, timeout_s=timeout_s)
+        return nsmallest(limit, chain(*parts), itemgetter(0))
+
+    def leads(self, wanted: TaskFilter, *, only_open: bool, timeout_s: float) -> Leads:
+        """Return the written tasks that lead to workflows. Raises like ``tied``."""
+        parts = self._read_whole(workflows.leads, wanted, only_open, timeout_s=timeout_s)
+        oldest_first = sorted(chain.from_iterable(part.leads for part in parts))
+        newest = {lead.key: lead for lead in oldest_first}
+        cursor = max((each.cursor for each in parts if each.cursor), default=None)
+        return Leads(leads=tuple(sorted(newest.values(), reverse=True)), cursor=cursor)
+
+    def tally(self, ties: Ties, left_out: Sequence[str], *, timeout_s: float) -> list[Tally]:
+        """Count the written tasks of some ties, except those with the ids in ``left_out``."""
+        parts, _ = self._read(workflows.tally, ties, left_out, timeout_s=timeout_s)
+        return list(chain(*parts))
+
+    def counts(
+        self, filters: Sequence[TaskFilter], left_out: Sequence[str], *, timeout_s: float
+    ) -> list[TaskCount]:
+        """Count the written tasks of each filter, except those with the ids in ``left_out``."""
+        parts, is_whole = self._read(search.counts, filters, left_out, timeout_s=timeout_s)
+        totals = [TaskCount(0, is_whole)] * len(filters)
+        for part in parts:
+            totals = [total + count for total, count in zip(totals, part, strict=True)]
+        return totals
+
+    def find(self, uuids: Sequence[str], *, timeout_s: float) -> list[TaskSighting]:
+        """Return the full records of tasks, including those that are not written yet."""
+        return list(latest_by_id(self.rows(uuids, timeout_s=timeout_s)).values())
+
+    def rows(self, uuids: Sequence[str], *, timeout_s: float) -> list[TaskSighting]:
+        """Return the records of tasks as they are. Several volumes may have one of a task.
+
+        Raises:
+            Unavailable: None is found, and a file did not answer in time.
+        """
+        waiting = self._history.unwritten_rows(uuids)
+        whole = {task.uuid for task in waiting if not lacks_beginning(task)}
+        rest = [uuid for uuid in uuids if uuid not in whole]
+        if not rest:
+            return waiting
+        parts, is_whole = self._read(search.find, rest, timeout_s=timeout_s)
+        rows = list(chain(*parts, waiting))
+        if not (rows or is_whole):
+            self._raise_if_slow()
+        return rows
+
+    def attempts(self, uuid: str, *, timeout_s: float) -> tuple[list[Attempt], bool]:
+        """Return the records of a task's attempts, and whether all files could be read."""
+        waiting = self._history.unwritten_attempts(uuid)[:UNWRITTEN_ATTEMPTS_SHOWN]
+        parts, is_whole = self._read(attempts.find, uuid, timeout_s=timeout_s)
+        return [*waiting, *chain(*parts)], is_whole and self._history.is_well
+
+    def without_news(self, since: Mapping[str, float], *, timeout_s: float) -> list[str]:
+        """Return the tasks that certainly had no end and no other event here after given times.
+
+        A task is left out if the history may have forgotten such an event, or cannot be read.
+        """
+        writer = self._history.writer
+        if writer is None or not self._history.is_well:
+            return []
+        # Collect these before reading the files, because a task may be written meanwhile.
+        waiting = self._history.unwritten_rows(since)
+        parts, is_whole = self._read(search.find_with_oldest, [*since], timeout_s=timeout_s / 2)
+        spans, has_spans = self.spans(timeout_s=timeout_s / 2)
+        if not (is_whole and has_spans):
+            return []
+        oldest_at = 0.0
+        if parts:
+            _, oldest_at = parts[0]  # of the branch's own volume
+        kept_since = writer.complete_since(self._history.clock.wall(), oldest_at)
+        last_loss_at = max((each.until for each in spans if each.reason), default=0.0)
+        complete_since = max(kept_since, last_loss_at)
+        known = list(waiting)
+        for written, _ in parts:
+            known += written
+        with_news = {
+            task.uuid
+            for task in known
+            if TaskState(task.state).is_final or task.at > since[task.uuid]
+        }
+        return [
+            uuid for uuid, at in since.items() if at >= complete_since and uuid not in with_news
+        ]
+
+    def spans(self, *, timeout_s: float) -> tuple[list[Span], bool]:
+        """Return when the volumes listened and what they lost, and whether all could be read."""
+        unwritten = self._history.unwritten_spans()
+        parts, is_whole = self._read(volume_file.spans, timeout_s=timeout_s)
+        latest = {(it.since, it.reason, it.broker): it for it in chain(*parts, unwritten)}
+        return nlargest(SPANS_MAX, latest.values(), attrgetter("until")), is_whole
+
+    def chart(self, wanted: ChartFilter, *, timeout_s: float) -> tuple[ChartPoint, ...]:
+        parts, _ = self._read(charts.chart, wanted, self._history.clock.wall(), timeout_s=timeout_s)
+        return added_up(chain(*parts))
+
+    def names(self, wanted: ChartFilter, *, timeout_s: float) -> tuple[NameFigures, ...]:
+        parts, _ = self._read(charts.names, wanted, self._history.clock.wall(), timeout_s=timeout_s)
+        return by_name(chain(*parts))
+
+    def period(
+        self, minutes: Minutes, apps: tuple[str, ...] | None = None, *, timeout_s: float
+    ) -> PeriodFigures:
+        parts, _ = self._read(charts.period, minutes, apps, timeout_s=timeout_s)
+        return together(parts)
+
+    def totals_by_name(
+        self, wanted: Selection, limit: int, *, timeout_s: float
+    ) -> list[tuple[str, str, Totals]]:
+        """Return the totals of each app and name. Raises ``Unavailable`` like ``tied``."""
+        parts = self._read_whole(performance.totals_by_name, wanted, limit, timeout_s=timeout_s)
+        return parts[0] if len(parts) == 1 else performance.added_by_name(parts, limit)
+
+    def summaries(
+        self, wanted: Selection, step_s: int, *, timeout_s: float
+    ) -> list[tuple[Series, int, Summary]]:
+        """Return the summaries of each series and step. Raises ``Unavailable`` like ``tied``."""
+        parts = self._read_whole(performance.summaries, wanted, step_s, timeout_s=timeout_s)
+        return list(chain(*parts))
+
+    def _read_whole(self, read: Callable[..., T], *arguments: object, timeout_s: float) -> list[T]:
+        """Read like ``_read``. A history that is usable but slow raises ``Unavailable``."""
+        parts, is_whole = self._read(read, *arguments, timeout_s=timeout_s)
+        if not is_whole:
+            self._raise_if_slow()
+        return parts
+
+    def _raise_if_slow(self) -> None:
+        """Raise after a read that was not whole, unless the branch works without its file."""
+        if self._history.is_well:
+            raise Unavailable("The task history did not answer in time. Try again.")
