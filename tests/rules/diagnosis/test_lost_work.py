@@ -232,3 +232,10 @@ def test_a_name_keeps_its_latest_revoked_tasks_and_no_expired_ones():
     uuids = [broker.add_event("revoked") for _ in range(20)]
     broker.add_event("revoked", exception=EXPIRED)
     assert [each.uuid for each in broker.mail.revoked] == uuids[-REVOKED_MAX:]
+
+
+def test_a_finding_about_something_else_hides_no_lost_work():
+    elsewhere = (unrun("NotRegistered('export')", "export"),)
+    found = unsent(30).why(not_run=elsewhere)
+    assert [each.cause for each in found.findings] == [Cause.TASK_NOT_REGISTERED]
+    assert any(each.startswith("whether it is meant that receipt") for each in found.unknown)

@@ -172,7 +172,11 @@ def _summed_up(facts: Facts, made: Sequence[Statement]) -> Diagnosis:
     findings = tuple(each for each in made if isinstance(each, Finding))
     doubts = [each.text for each in made if isinstance(each, Doubt)]
     questions = [each for each in made if isinstance(each, Question)]
-    asked = () if findings else (each.text for each in questions)  # a finding usually answers them
+    notes = [each for each in made if isinstance(each, Note)]
+    if findings:  # they usually answer the questions, and they take the place of the notes
+        asked = [f"whether it is meant that {each.text}" for each in notes if each.may_be_loss]
+    else:
+        asked = [each.text for each in questions]
     idle = (each for each in facts.workers if each.instance in facts.instances and not each.runs)
     states = (f"{each.instance} is {each.state}." for each in idle)
     return Diagnosis(
@@ -187,7 +191,7 @@ def _summed_up(facts: Facts, made: Sequence[Statement]) -> Diagnosis:
         ),
         state=" ".join((*states, *additions.additions_disabled(facts))),
         is_whole=not doubts,
-        notes=tuple(each.text for each in made if isinstance(each, Note)),
+        notes=tuple(each.text for each in notes),
         basis=sum((each.counts for each in questions), _basis(facts)),
     )
 

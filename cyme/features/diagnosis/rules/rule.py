@@ -28,9 +28,13 @@ class Question:
 
 @dataclass(frozen=True, slots=True)
 class Note:
-    """A clause about something that needs no action now. It takes the place of "All is well"."""
+    """A clause about something that needs no action now. It takes the place of "All is well".
+
+    Beside a finding, only a note that ``may_be_loss`` of work is shown.
+    """
 
     text: str
+    may_be_loss: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -48,13 +48,13 @@ def judged(facts: Facts, lost: LostWork) -> Iterator[Fallback]:
     clause = finding.reason.removesuffix(".")
     statement: Finding | Note
     if rollout := _rollout_of(facts, lost):
-        statement = Note(f"{clause} (since release {rollout.title})")
+        statement = Note(f"{clause} (since release {rollout.title})", may_be_loss=True)
         lifetime_s = HOUR_S
     elif lost.is_proven:
         statement = finding
         lifetime_s = min(max(HOUR_S, lost.baseline_s), DAY_S)
     else:
-        statement = Note(clause)
+        statement = Note(clause, may_be_loss=True)
         lifetime_s = LATELY_S
     if facts.age(lost.since) < lifetime_s:
         yield Fallback(statement, lambda it: _explains(it, finding))
