@@ -6,17 +6,12 @@ second, because each look can be a false alarm.
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from typing import Any
 from unittest.mock import patch
 
 from cyme.features.diagnosis.rules.findings import Diagnosis
 from cyme.features.diagnosis.use_cases import Diagnoses
-from cyme.features.releases.attached.facts import AttachedFacts
-from cyme.features.releases.trial_tasks import TrialTasks
-from cyme.models.records import Release
 
 _COARSE: dict[str, object] = {
     "cyme.features.releases.duty.DRIVE_PERIOD_S": 1.0,
@@ -35,17 +30,12 @@ _COARSE: dict[str, object] = {
     "cyme.testing.playing.branch.AT_A_TIME": "25%",
 }
 
-#: A release reads its lists of tasks this often, in seconds. They show hangs and the pace.
-LISTS_S = 12.0
-
 
 @contextmanager
 def coarse() -> Iterator[None]:
     with ExitStack() as stack:
         for name, value in _COARSE.items():
             stack.enter_context(patch(name, value))
-        for owner, name in (TrialTasks, "_compare"), (AttachedFacts, "_of_new"):
-            stack.enter_context(patch.object(owner, name, _seldom(vars(owner)[name])))
         yield
 
 
@@ -54,15 +44,3 @@ def without_diagnosis() -> Iterator[None]:
     """Give releases no findings, so that only their tasks and their workers decide."""
     with patch.object(Diagnoses, "of_app", lambda *_: Diagnosis()):
         yield
-
-
-def _seldom(compare: Callable[..., Any]) -> Callable[..., Any]:
-    kept: dict[int, tuple[float, Any]] = {}
-
-    def compare_if_due(tasks: object, release: Release, *others: object) -> Any:
-        now = time.monotonic()
-        if release.number not in kept or now >= kept[release.number][0]:
-            kept[release.number] = now + LISTS_S, compare(tasks, release, *others)
-        return kept[release.number][1]
-
-    return compare_if_due

@@ -24,7 +24,7 @@ from cyme.models.records.tombstones import is_old
 from cyme.models.task_events import ARGUMENTS_CHARS_MAX, SENT, SentTask
 from cyme.monitoring.accounts.record import Accounts
 from cyme.monitoring.accounts.run_counter import RunCounter
-from cyme.monitoring.accounts.storage import ERRORS_FILE, ErrorFile
+from cyme.monitoring.accounts.storage import ERRORS_FILE, AccountFile
 from cyme.monitoring.collected import Reported, TaskFollower
 from cyme.monitoring.collector import Collecting
 from cyme.monitoring.history.copying.copies import HistoryCopies
@@ -184,7 +184,7 @@ class TaskMonitor:
         ]
         if history is not None:
             path = history.path.with_name(ERRORS_FILE)
-            self._parts.insert(0, ErrorFile(self.accounts, path, clock, kept_s=history.kept_s))
+            self._parts.insert(0, AccountFile(self.accounts, path, clock, kept_s=history.kept_s))
 
     def remote_targets(self) -> Sequence[object]:
         """Return the parts that other branches call."""

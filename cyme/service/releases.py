@@ -77,7 +77,7 @@ class ReleaseArea:
         attached = AttachedFacts(
             context,
             watched,
-            trial_tasks,
+            reporting.account_reports,
             reports,
             reporting.missing_periods,
             brokers,

@@ -16,7 +16,7 @@ from cyme.controller.use_cases import UseCases
 from cyme.errors import DeadlineExceeded
 from cyme.features.releases.groups import enabled
 from cyme.features.releases.rules.fleet import GateRun
-from cyme.features.releases.rules.task_comparison import TaskRun
+from cyme.features.releases.rules.hangs import TaskRun
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.models import releases
 from cyme.models.clock import Clock

@@ -1,15 +1,16 @@
-"""Gathers the tasks that the driver of a release compares: those of the new and of the old code.
+"""Gathers the work that the driver of a release compares: that of the new and of the old code.
 
-``task_lists`` reads their events, and ``sightings`` interprets them. Where events leave a question,
-this module asks the workers. The errors of both sides come from the error record.
+All runs that have ended come from the accounts. Where their events leave a question, this module
+asks the workers.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Container, Sequence
+from collections.abc import Collection, Container, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from functools import partial
 from math import inf
 
 from cyme.brokers.answers import active_tasks, tasks_begun
@@ -18,26 +19,15 @@ from cyme.brokers.monitor import Brokers
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError
 from cyme.features.releases.facts import ReleaseFacts
+from cyme.features.releases.rejected_code import RejectedCode
 from cyme.features.releases.rules import errors, pace
 from cyme.features.releases.rules.dropped_events import despite
 from cyme.features.releases.rules.fleet import Fleet
-from cyme.features.releases.rules.task_comparison import (
-    COMPARED_MAX,
-    SLOW_S,
-    Comparison,
-    TaskRun,
-    compare,
-)
-from cyme.features.releases.sightings import (
-    HELD,
-    RECONNECT_S,
-    RejectedCode,
-    RetriedTasks,
-    by_worker,
-    distinct,
-    run_of,
-)
-from cyme.features.releases.task_lists import EARLIER_S, WORKERS_MAX, TaskLists
+from cyme.features.releases.rules.hangs import TaskRun
+from cyme.features.releases.rules.rollout import WATCHED_MAX
+from cyme.features.releases.rules.task_comparison import Comparison, TrialWork, compare
+from cyme.features.releases.rules.task_sides import EARLIER_S, sides_of
+from cyme.features.releases.running import RUNNING_MAX, RUNNING_TIMEOUT_S, run_of, running_tasks
 from cyme.features.tasks.accounts import AccountReports
 from cyme.features.tasks.missing_periods import MissingPeriods
 from cyme.features.tasks.use_cases import TaskReports
@@ -66,8 +56,14 @@ COMPARE_S = 1.0
 QUIET_TASKS = 6
 QUIET_WATCH_S = 60.0
 
-#: One comparison reads the lists of at most this many retried tasks.
-NAMES_MAX = 5
+#: Beside the workers on trial, a comparison reads the counts of so many new and old ones each.
+SAMPLED_WORKERS = 10
+
+#: It reads the accounts in detail from this many seconds before the release.
+DETAILED_S = max(BURST_S.values())
+
+#: Runs do not count until a broker has been back for this long, in seconds.
+RECONNECT_S = 5.0
 
 #: A worker that does not answer is at work if it has reported a task within this many seconds.
 AT_WORK_S = 5.0
@@ -89,8 +85,6 @@ class _Memory:
     """What the driver remembers of a release between two steps. Times are monotonic seconds."""
 
     release: tuple[str, float]  # its name and its start
-    lists: TaskLists
-    retried: RetriedTasks = field(default_factory=RetriedTasks)
     known_to_end: set[str] = field(default_factory=set)  # tasks that a new worker has ended
     #: By instance, the names of which its new worker has ended a task, by its own count.
     counted: dict[str, set[str]] = field(default_factory=dict)
@@ -99,15 +93,6 @@ class _Memory:
     comparison: Comparison = field(default_factory=Comparison)
     compared_step: Release | None = None
     compared_at: float = 0.0
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class _Runs:
-    """The three sides of a comparison."""
-
-    new: list[TaskRun]
-    beside: list[TaskRun]  # of the earlier code, during the release
-    earlier: list[TaskRun]  # of the earlier code, before the release
 
 
 class TrialTasks(UseCases):
@@ -143,7 +128,6 @@ class TrialTasks(UseCases):
             comparison = self._confirmed(fleet, comparison, memory)
             # The next comparison uses the counts. By then the events of those tasks have come.
             self._count(release, fleet, comparison, memory)
-            comparison = replace(comparison, errors=self._errors(release, fleet))
             drops = self._missing_periods.recent_drops(release.app, since=release.created_at)
             memory.drops = within([*memory.drops, *drops], release.created_at, inf)
             memory.comparison = despite(comparison, memory.drops, self._clock.wall())
@@ -151,46 +135,32 @@ class TrialTasks(UseCases):
             memory.compared_at = self._clock.monotonic()
         return memory.comparison
 
-    def _errors(self, release: Release, fleet: Fleet) -> errors.ErrorVerdict:
-        outages = (each.broker_back_s for each in fleet.reports.values())
-        back_s = min((each for each in outages if each is not None), default=inf)
-        records = self.error_records(release.app, release.created_at)
-        if records is None:
-            return errors.UNKNOWN
-        now = self._clock.wall()
-        sides = Sides(
-            release=release.number,
-            rejected=worker_releases.rejected(self._records.releases_of(release.app)),
-            since=now - back_s + RECONNECT_S,
-            expects_success=release.kind is ReleaseKind.DEPLOY,
-            title=release.title,
-        )
-        return errors.judged([each for each in records if each.name != release.gate], sides, now)
-
-    def error_records(self, app: str, began_at: float) -> list[Account] | None:
-        """Return the errors of an app as a trial needs them; None if no branch has answered."""
-        return self._account_reports.of_app(app, since=began_at - max(BURST_S.values()))
-
     def _memory_of(self, release: Release) -> _Memory:
         identity = release.name, release.created_at
         memory = self._memories.get(release.app)
         if memory is None or memory.release != identity:
-            memory = _Memory(release=identity, lists=TaskLists(self._task_reports, self._clock))
+            memory = _Memory(release=identity)
             self._memories[release.app] = memory
         return memory
 
     def at_work(self, release: Release, instances: Collection[str]) -> set[str]:
         """Return those of some instances whose workers have just begun or ended a task."""
         since = self._clock.wall() - AT_WORK_S
-        just_now = TaskFilter(instances=tuple(sorted(instances)), since=since, limit=COMPARED_MAX)
-        seen = TaskLists(self._task_reports, self._clock).matching(release, just_now)
-        return {each.instance for each in seen if each.instance and each.state != TaskState.LOST}
+        just_now = TaskFilter(
+            apps=(release.app,),
+            instances=tuple(sorted(instances)),
+            states=(TaskState.STARTED, TaskState.SUCCESS, TaskState.FAILURE, TaskState.RETRY),
+            since=since,
+            limit=RUNNING_MAX,
+        )
+        seen = self._task_reports.recent(just_now, timeout_s=RUNNING_TIMEOUT_S) if instances else []
+        return {each.instance for each in seen if each.instance}
 
     def _count(self, release: Release, fleet: Fleet, tasks: Comparison, memory: _Memory) -> None:
         """Ask the workers on trial which tasks they have ended, where events show no end.
 
         Celery sends no event for a task that raises ``Ignore``, as ``self.replace`` does. The
-        replacement also takes over the id, so the lists have the task under another name.
+        replacement also takes over the id, so its end counts under another name.
         """
         is_trial = release.kind is ReleaseKind.DEPLOY and release.state is ReleaseState.FIRST
         if not is_trial:
@@ -252,52 +222,103 @@ class TrialTasks(UseCases):
         return tasks.confirmed(hangs)
 
     def _compare(self, release: Release, fleet: Fleet, memory: _Memory) -> Comparison:
-        new, old = _sides(release, fleet)
-        runs = self._gather(release, fleet, new, old, memory)
+        new, old = _instances(release, fleet)
+        accounts = self._accounts(release, fleet, new, old)
+        if accounts is None:
+            return Comparison(errors=errors.UNKNOWN)
         now = self._clock.wall()
-        comparison = compare(
-            runs.new,
-            runs.beside,
-            runs.earlier,
-            known_to_end=memory.known_to_end,
-            counted=memory.counted,
-            polled_s={name: each.lasted_s for name, each in memory.retried.polls.items()},
+        sides = self._sides(release, fleet)
+        verdict = errors.judged(accounts, sides, now)
+        work = TrialWork(
+            tasks=[sides_of(each, sides) for each in accounts],
+            now=now,
             watch_s=release.watch_s,
+            running=self._running_on_new(release, fleet, new, sides),
+            known_to_end=memory.known_to_end | verdict.succeeded,
+            counted=memory.counted,
+        )
+        if release.state is ReleaseState.FIRST and not any(each.has_ended for each in work.tasks):
+            work = replace(work, running=self._active(release, fleet) or work.running)
+        if work.slow_tasks():
+            work = replace(work, beside=self._running_on_old(release, fleet, old))
+        comparison = replace(compare(work), errors=verdict)
+        return self._with_pace(comparison, release, fleet, work)
+
+    def _accounts(
+        self, release: Release, fleet: Fleet, new: set[str], old: set[str]
+    ) -> list[Account] | None:
+        on_trial = releases.on_trial(release)
+        groups = {fleet.groups.get(name) for name in on_trial[-WATCHED_MAX:]}
+        neighbours_first = sorted(
+            old, key=lambda name: (fleet.groups.get(name) not in groups, name)
+        )
+        workers = [*on_trial, *neighbours_first[:SAMPLED_WORKERS], *sorted(new)[:SAMPLED_WORKERS]]
+        accounts = self._account_reports.with_workers(
+            release.app,
+            since=release.created_at - DETAILED_S,
+            workers=tuple(dict.fromkeys(workers)),
+            release_of=partial(self._release_of, release, _successors(fleet, new)),
+        )
+        return accounts and [each for each in accounts if each.name != release.gate]
+
+    def _release_of(self, release: Release, since: Mapping[str, float], task: TaskSighting) -> int:
+        instance = task.instance or ""
+        began_at = task.started_at or task.at
+        if began_at >= since.get(instance, inf):
+            return release.number
+        stored = self._records.releases_of(release.app)
+        earlier = [each for each in stored if each.number < release.number]
+        return worker_releases.release_at(began_at, instance, earlier)
+
+    def _sides(self, release: Release, fleet: Fleet) -> Sides:
+        outages = (each.broker_back_s for each in fleet.reports.values())
+        back_s = min((each for each in outages if each is not None), default=inf)
+        return Sides(
+            release=release.number,
+            rejected=worker_releases.rejected(self._records.releases_of(release.app)),
+            since=self._clock.wall() - back_s + RECONNECT_S,
+            expects_success=release.kind is ReleaseKind.DEPLOY,
+            title=release.title,
         )
 
-        up_s = {each.instance: each.up_s for each in _workers_on_trial(release, fleet)}
-        of_old = [each for each in runs.beside if each.instance in old]
-        lagging = pace.lagging(runs.new, of_old, runs.earlier, up_s, now - release.created_at)
-        at_work = {each.instance for each in runs.new}.union(memory.counted)
-        idle = sorted(lagging - at_work)
-        starved = (self._starved(fleet, name, of_old, up_s[name]) for name in idle)
-        return replace(comparison, lagging=lagging, starved=next(filter(None, starved), ""))
+    def _running(self, release: Release, instances: Collection[str]) -> list[TaskSighting]:
+        since = release.created_at - EARLIER_S
+        wanted = TaskFilter(apps=(release.app,), instances=tuple(sorted(instances)), since=since)
+        tasks = running_tasks(self._task_reports, wanted, self._clock.wall())
+        return [each for each in tasks if each.name != release.gate]
 
-    def _gather(
-        self, release: Release, fleet: Fleet, new: set[str], old: set[str], memory: _Memory
-    ) -> _Runs:
-        of_new, of_old, retried = _read_lists(release, new, old, memory)
-        of_new = memory.retried.added_to(of_new)
-        of_new, of_replaced = by_worker(fleet, of_new, self._clock.wall())
-        runs = self._runs(release, of_new)
-        if release.state is ReleaseState.FIRST and not any(each.has_ended for each in runs):
-            runs = self._active(release, fleet) or runs
-        if slow := slow_names(runs, memory.known_to_end):
-            of_old = self._without_ended(fleet, of_old)
+    def _running_on_new(
+        self, release: Release, fleet: Fleet, new: set[str], sides: Sides
+    ) -> list[TaskRun]:
+        since = _successors(fleet, new)
+        return [
+            run_of(task, task.instance, self._clock.wall(), since=sides.since)
+            for task in self._running(release, since)
+            if task.instance and task.at >= since[task.instance]
+        ]
 
-        rejected = RejectedCode(release, self._records.releases_of(release.app))
-        beside = self._runs(release, rejected.without(distinct([*of_old, *of_replaced])))
+    def _running_on_old(self, release: Release, fleet: Fleet, old: set[str]) -> list[TaskRun]:
+        tasks = self._without_ended(fleet, self._running(release, old))
         now = self._clock.wall()
-        for report in fleet.reports.values():
-            for each in report.finishing:
-                if not rejected.ran(each.instance, now - each.runtime_s):
-                    beside.append(each)
-        earlier = rejected.without(memory.lists.earlier(release, [*retried, *slow[:NAMES_MAX]]))
-        return _Runs(new=runs, beside=beside, earlier=self._runs(release, earlier))
+        runs = [run_of(task, task.instance or "", now) for task in tasks]
+        runs += [run for report in fleet.reports.values() for run in report.finishing]
+        rejected = RejectedCode(release, self._records.releases_of(release.app))
+        return [run for run in runs if not rejected.ran(run.instance, now - run.runtime_s)]
 
-    def _starved(self, fleet: Fleet, name: str, others: Sequence[TaskRun], up_s: float) -> str:
+    def _with_pace(
+        self, tasks: Comparison, release: Release, fleet: Fleet, work: TrialWork
+    ) -> Comparison:
+        _, old = _instances(release, fleet)
+        up_s = {each.instance: each.up_s for each in _workers_on_trial(release, fleet)}
+        lagging = pace.lagging(work.tasks, up_s, old, began_at=release.created_at, now=work.now)
+        for name in sorted(lagging):
+            busy = pace.at_work(work.tasks, old, since=work.now - up_s[name] / 2)
+            if tasks.of(name).is_idle and (starved := self._starved(fleet, name, busy)):
+                return replace(tasks, lagging=lagging, starved=starved)
+        return replace(tasks, lagging=lagging)
+
+    def _starved(self, fleet: Fleet, name: str, busy: set[str]) -> str:
         """Return where the tasks of an idle worker are, if it has left them on another broker."""
-        busy = {each.instance for each in others if each.age_s < up_s / 2}
         instances = {str(each.name): each for each in fleet.instances}
         own = self._find.broker_of(instances[name])
         of_its_group = [each for each in busy if fleet.groups.get(each) == fleet.groups.get(name)]
@@ -328,7 +349,7 @@ class TrialTasks(UseCases):
         They would make hung tasks look normal. The workers are asked directly, so a worker whose
         branch is gone answers too.
         """
-        busy = {task.instance for task in tasks if task.state == TaskState.STARTED}
+        busy = {task.instance for task in tasks}
         running: dict[str | None, set[str]] = {}
         for broker, names in self._nodes(fleet, busy).items():
             with suppress(CymeError):
@@ -339,20 +360,14 @@ class TrialTasks(UseCases):
                     running[names[node]] = {each.uuid for each in active}
 
         def only_seems_to_run(task: TaskSighting) -> bool:
-            if task.state != TaskState.STARTED:
-                return False
             if task.instance not in running:
                 return False  # its worker did not answer, so the event stands
             return task.uuid not in running[task.instance]
 
         return [task for task in tasks if not only_seems_to_run(task)]
 
-    def _runs(self, release: Release, tasks: Sequence[TaskSighting]) -> list[TaskRun]:
-        now = self._clock.wall()
-        return [run_of(task, now) for task in tasks if task.name != release.gate]
 
-
-def _sides(release: Release, fleet: Fleet) -> tuple[set[str], set[str]]:
+def _instances(release: Release, fleet: Fleet) -> tuple[set[str], set[str]]:
     """Return the instances that run the release, and those that run the earlier code."""
     new = {
         str(each.name)
@@ -364,32 +379,21 @@ def _sides(release: Release, fleet: Fleet) -> tuple[set[str], set[str]]:
     return new, {str(each.name) for each in fleet.instances} - new - tried
 
 
-def _read_lists(
-    release: Release, new: set[str], old: set[str], memory: _Memory
-) -> tuple[list[TaskSighting], list[TaskSighting], list[str]]:
-    """Return the tasks of the new and of the old instances, and the names that retry most."""
-    lists = memory.lists
-    of_new = lists.of_new(release, new)
-    of_old = lists.lately(release, old)
-    retries = Counter(task.name for task in of_new if task.state in (TaskState.RETRY, *HELD))
-    retried = [name for name, _ in retries.most_common(NAMES_MAX)]
-    for name in retried:
-        of_new += lists.since_start(release, new, name)
-        of_old += lists.since_start(release, old, name)
-    listed = {task.name for task in of_new if task.state != TaskState.STARTED}
-    for name in sorted(memory.known_to_end - listed)[:NAMES_MAX]:
-        of_new += lists.since_start(release, new, name)  # frequent tasks may have hidden its end
-    return of_new, of_old, retried
+def _successors(fleet: Fleet, new: set[str]) -> dict[str, float]:
+    """Return from when the tasks of each instance are those of its new worker.
 
-
-def slow_names(runs: Sequence[TaskRun], known_to_end: set[str]) -> list[str]:
-    """Return the names of which a task runs long, and none has ended."""
-    ending = {each.name for each in runs if each.has_ended} | known_to_end
-    return sorted({each.name for each in runs if each.runtime_s >= SLOW_S} - ending)
+    The replaced worker may report its last task while its successor loads.
+    """
+    return {
+        each.instance: each.started_at + each.start_took_s / 2
+        for report in fleet.reports.values()
+        for each in report.workers
+        if each.instance in new and each.started_at is not None
+    }
 
 
 def _workers_on_trial(release: Release, fleet: Fleet) -> list[WorkerProgress]:
     """Return the progress of the workers that joined the trial last."""
-    names = releases.on_trial(release)[-WORKERS_MAX:]
+    names = releases.on_trial(release)[-WATCHED_MAX:]
     workers = (each for report in fleet.reports.values() for each in report.workers)
     return [each for each in workers if each.instance in names]

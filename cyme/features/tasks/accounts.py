@@ -1,8 +1,8 @@
-"""Gathers the error records of the branches that read, or have read, task events."""
+"""Gathers the accounts of tasks from the branches that read, or have read, task events."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from itertools import chain
 from math import inf
@@ -12,12 +12,18 @@ from cyme.controller.use_cases import UseCases
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.greenlets.gather import for_all
 from cyme.models.records import BranchId
+from cyme.models.tasks import TaskState
 from cyme.monitoring.accounts.endings import ENDED_STATES, ending_of_row
+from cyme.monitoring.accounts.parents import Origin
 from cyme.monitoring.accounts.record import Account, Accounts
-from cyme.monitoring.accounts.storage import decoded, encoded
+from cyme.monitoring.accounts.storage import decoded, decoded_parts, encoded
+from cyme.monitoring.accounts.work import Work
+from cyme.monitoring.accounts.worker_counts import Interval
+from cyme.monitoring.performance.runs import Series
 from cyme.monitoring.performance.worker_releases import release_at
 from cyme.monitoring.task_filter import LIMIT_MAX, TaskFilter
 from cyme.monitoring.tasks import TaskMonitor
+from cyme.monitoring.vitals import TaskSighting
 from cyme.peers.remote import remote
 
 #: The timeout for all branches to answer, in seconds.
@@ -26,6 +32,9 @@ RECORD_TIMEOUT_S: Final = 1.5
 #: An answer has at most this size. From half of it on, it has only the totals of further names.
 ANSWER_BYTES_MAX: Final = 700 * 1024
 
+#: So many counts of workers fit into that size.
+ANSWER_COUNTS_MAX: Final = 1_200
+
 
 class AccountReports(UseCases):
     _task_reports: TaskReports
@@ -33,12 +42,47 @@ class AccountReports(UseCases):
 
     def of_app(self, app: str, *, since: float) -> list[Account] | None:
         """Return the records of an app, in detail from some time on; None without any answer."""
-        sources = sorted(self._telemetry.collecting.sources() & {*self._members.ids()})
-        answers = self._ask(sources or [self._peers.here], app, since)
+        answers = self._ask(self._sources(), app, since)
         record = Accounts()
         for each in answers:
             record.adopt(each)
         return list(record) if answers else None
+
+    def with_workers(
+        self,
+        app: str,
+        *,
+        since: float,
+        workers: tuple[str, ...] = (),
+        release_of: Callable[[TaskSighting], int] | None = None,
+    ) -> list[Account] | None:
+        """Return the same with the counts of some workers, or of all.
+
+        If not all fit into an answer, the first ``workers`` have precedence. An earlier Cyme has
+        only the rows of its tasks, whose releases ``release_of`` tells.
+        """
+        accounts = self.of_app(app, since=since)
+        if accounts is None:
+            return None
+        answers = self._peers.ask_all(
+            self._sources(),
+            self.worker_counts_here,
+            partial(self._counts_of_old_branch, release_of=release_of),
+            app=app,
+            workers=workers,
+            timeout_s=RECORD_TIMEOUT_S,
+        )
+        by_name = {each.name: each for each in accounts}
+        for answer in answers.values():
+            for part in decoded_parts(answer):
+                account = by_name.setdefault(part.name, Account(app, part.name))
+                account.adopt_workers(part)
+                account.periods[:0] = part.periods
+        return list(by_name.values()) if answers else None
+
+    def _sources(self) -> list[BranchId]:
+        sources = self._telemetry.collecting.sources() & {*self._members.ids()}
+        return sorted(sources) or [self._peers.here]
 
     def totals(self, apps: Iterable[str]) -> list[Account]:
         """Return the records of some apps without their details."""
@@ -67,6 +111,42 @@ class AccountReports(UseCases):
     def error_record_here(self, app: str, since: float) -> bytes:
         return encoded(_excerpts([it for it in self._telemetry.accounts if it.app == app], since))
 
+    @remote(writes=False)
+    def worker_counts_here(self, app: str, workers: tuple[str, ...]) -> bytes:
+        ranks = {worker: rank for rank, worker in enumerate(workers)}
+        found = [
+            (account.name, counts)
+            for account in self._telemetry.accounts
+            if account.app == app
+            for counts in account.workers.values()
+            if counts.worker in ranks or not workers
+        ]
+        found.sort(key=lambda each: (ranks.get(each[1].worker, 0), -each[1].last_at))
+        return encoded(
+            Account(app, name, workers={(counts.worker, counts.release): counts})
+            for name, counts in found[:ANSWER_COUNTS_MAX]
+        )
+
+    def _counts_of_old_branch(
+        self,
+        branch: BranchId,
+        *,
+        app: str,
+        workers: tuple[str, ...],
+        timeout_s: float,
+        release_of: Callable[[TaskSighting], int] | None,
+    ) -> bytes:
+        """Count the latest tasks of an earlier Cyme, which keeps no workers and no durations."""
+        if release_of is None:
+            return encoded([])
+        latest = TaskFilter(apps=(app,), instances=workers, states=ENDED_STATES, limit=LIMIT_MAX)
+        call = self._task_reports.recent_tasks_here
+        tasks = self._peers.ask(branch, call, wanted=latest, timeout_s=timeout_s)
+        accounts = Accounts()
+        for task in sorted(tasks, key=lambda each: each.at):
+            _count_row(accounts, task, Series(app, task.name, release_of(task)))
+        return encoded(accounts)
+
     def _of_old_branch(
         self, branch: BranchId, *, app: str, since: float, timeout_s: float
     ) -> bytes:
@@ -80,6 +160,20 @@ class AccountReports(UseCases):
             release = release_at(task.started_at or task.at, task.instance or "", releases)
             record.take(ending_of_row(task, release), task.at)
         return encoded(_excerpts(list(record), since))
+
+
+def _count_row(accounts: Accounts, task: TaskSighting, series: Series) -> None:
+    is_retried = task.state == TaskState.RETRY
+    work = Work(repeated=int(is_retried or task.retries > 0))
+    work.count_other_run(task.runtime_s or task.at - (task.started_at or task.at))
+    accounts.add_work(Origin(series, ""), work, task.at)
+    run = Interval(task.at, task.at)
+    if is_retried:
+        run.retried = 1
+    else:
+        run.ended = 1
+        run.failed = int(task.state != TaskState.SUCCESS)
+    accounts.of(series.app, series.name).count_for_worker(task.instance or "", series.release, run)
 
 
 def _excerpts(records: list[Account], since: float) -> Iterator[Account]:

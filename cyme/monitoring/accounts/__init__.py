@@ -31,6 +31,7 @@ module             job
 ``work_counter``   Reads the ``work`` of a run. ``parents`` finds the run that has sent it.
 ``endings``        Reads how a run has ended. ``kinds`` classifies its error.
 ``record``         Counts the runs of each task in ``periods``. ``storage`` saves the counts.
+``worker_counts``  Counts the same runs by worker, for the last minutes. ``polls`` follows retries.
 ``evidence``       The one test for a changed rate. Deploys, the diagnosis and the scaler share it.
 ``samples``        Chooses the runs of a release and of the earlier code, without ``outages``.
 ``precedents``     Finds the earlier error that a new kind may continue.

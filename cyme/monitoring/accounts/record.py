@@ -26,6 +26,7 @@ from cyme.monitoring.accounts.kinds import REJECTED, Nature, kind_id, nature_of,
 from cyme.monitoring.accounts.parents import Origin
 from cyme.monitoring.accounts.periods import PERIODS_MAX, Errors, Period, coarsened, joined
 from cyme.monitoring.accounts.work import Work
+from cyme.monitoring.accounts.worker_counts import Interval, WorkerCounts
 from cyme.monitoring.performance.runs import Series
 
 NAMES_MAX: Final = 1_000
@@ -37,6 +38,9 @@ KINDS_MAX: Final = 30
 QUEUES_MAX: Final = 50
 WORKERS_MAX: Final = 10
 BURSTS_MAX: Final = 10
+
+#: A name has the counts of at most this many pairs of a worker and a release.
+WORKER_COUNTS_MAX: Final = 1_000
 
 #: An excerpt has this many periods with runs from before its start, to show an ongoing outage.
 LEAD_PERIODS: Final = 10
@@ -135,6 +139,7 @@ class Account(Struct, array_like=True):
     kinds: dict[str, Kind] = field(default_factory=dict)
     streak: Streak | None = None
     queues: set[str] = field(default_factory=set)
+    workers: dict[tuple[str, int], WorkerCounts] = field(default_factory=dict)
 
     @property
     def last_at(self) -> float:
@@ -152,14 +157,29 @@ class Account(Struct, array_like=True):
         if len(self.queues) < QUEUES_MAX:
             self.queues.add(queue)
 
+    def count_for_worker(self, worker: str, release: int, runs: Interval) -> WorkerCounts:
+        counts = self.workers.pop((worker, release), None) or WorkerCounts(worker, release)
+        counts.add(runs)
+        self.workers[worker, release] = counts
+        if len(self.workers) > WORKER_COUNTS_MAX:
+            del self.workers[next(iter(self.workers))]
+        return counts
+
+    def adopt_workers(self, other: Account) -> None:
+        for key, counts in other.workers.items():
+            self.workers[key] = counts.merged(self.workers[key]) if key in self.workers else counts
+
+    def forget_workers(self, before: float) -> None:
+        self.workers = {key: each for key, each in self.workers.items() if each.last_at >= before}
+
     def excerpt(self, since: float) -> Account:
-        """Return the record with one period for each release before some time."""
+        """Return the record with one period for each release before some time, and no workers."""
         cut = sum(each.last_at < since for each in self.periods)
         if self.kinds:
             with_endings = [at for at in range(cut) if self.periods[at].has_endings]
             cut = min(with_endings[-LEAD_PERIODS:], default=cut)
         periods = [*joined(self.periods[:cut], lambda _: None), *self.periods[cut:]]
-        return structs.replace(self, periods=periods)
+        return structs.replace(self, periods=periods, workers={})
 
     def counters(self, now: float, release: int, group: str) -> tuple[Period, ...]:
         """Return the periods that count a run."""
@@ -411,7 +431,9 @@ def _merged(one: Account, other: Account) -> Account:
                 bursts_s=(*kind.bursts_s, *kinds[key].bursts_s)[-BURSTS_MAX:],
             )
     periods = coarsened(periods) if len(periods) > PERIODS_MAX else periods
-    return structs.replace(later, periods=periods, kinds=kinds)
+    merged = structs.replace(later, periods=periods, kinds=kinds, workers=dict(later.workers))
+    merged.adopt_workers(earlier)
+    return merged
 
 
 def _overlaps(period: Period, others: Iterable[Period]) -> bool:

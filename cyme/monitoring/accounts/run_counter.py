@@ -9,12 +9,13 @@ from functools import partial
 from typing import Final
 
 from cyme.models.latest import Latest
-from cyme.models.task_events import LOST, SUCCEEDED, TaskEventKind
+from cyme.models.task_events import LOST, RETRIED, SUCCEEDED, TaskEventKind, unregistered_name
 from cyme.monitoring.accounts.endings import ENDINGS, ending_of_event
 from cyme.monitoring.accounts.parents import Origin
-from cyme.monitoring.accounts.record import Accounts
+from cyme.monitoring.accounts.record import FINAL_ERRORS_MAX, Accounts
 from cyme.monitoring.accounts.work import Work
 from cyme.monitoring.accounts.work_counter import WorkCounter
+from cyme.monitoring.accounts.worker_counts import Interval
 from cyme.monitoring.collected import Reported
 from cyme.monitoring.heard_workers import WORKERS_MAX
 from cyme.monitoring.history.history import TaskHistory
@@ -34,15 +35,17 @@ _Process = tuple[str, int | None]
 @dataclass(eq=False, repr=False)
 class RunCounter:
     records: RecordStore
-    errors: Accounts
+    accounts: Accounts
     history: TaskHistory
     attached_runs: AttachedRuns
     locate: Callable[[str], WorkerLocation]
 
     def __post_init__(self) -> None:
-        self._work = WorkCounter(self.errors)
+        self._work = WorkCounter(self.accounts)
         #: A worker keeps the release of its first event, while the records go on to the next one.
         self._releases: Latest[_Process, tuple[str, int | None]] = Latest(WORKERS_MAX)
+        #: A task counts once for a worker, however often Celery reports its retry or its failure.
+        self._unsuccessful: Latest[tuple[str, str, int, bool], None] = Latest(FINAL_ERRORS_MAX)
 
     def take(self, reported: Reported, now: float, *, is_biased: bool) -> None:
         task, event = reported[0]
@@ -78,6 +81,8 @@ class RunCounter:
             origin = Origin(Series(app, first.name, release), group)
             self._count_endings(reported, origin, now)
             self._work.take(reported, origin, now)
+            if first_event.kind in ENDINGS:
+                self._count_for_worker(reported, origin, now)
         if first_event.kind in ENDS and first.name:
             series = Series(first.app or app, first.name, release)
             for task, event in reported:
@@ -88,15 +93,36 @@ class RunCounter:
         series, group = origin
         if first_event.kind is SUCCEEDED:
             uuids = [task.uuid for task, _ in reported]
-            self.errors.take_successes(series, first.queue, uuids, now, group)
+            self.accounts.take_successes(series, first.queue, uuids, now, group)
         elif first_event.kind in ENDINGS:
             for task, event in reported:
                 ending = ending_of_event(task, event, series.app, series.release, group)
-                self.errors.take(ending, now)
+                self.accounts.take(ending, now)
+
+    def _count_for_worker(self, reported: Reported, origin: Origin, now: float) -> None:
+        _, first_event = reported[0]
+        app, name, release = origin.series
+        account = self.accounts.of(app, name or unregistered_name(first_event.exception))
+        worker = self.locate(first_event.node).instance or origin.group
+        if first_event.kind is SUCCEEDED:
+            account.count_for_worker(worker, release, Interval(now, now, ended=len(reported)))
+            return
+        is_retried = first_event.kind is RETRIED
+        for task, _ in reported:
+            key = task.uuid, worker, release, is_retried
+            count = int(key not in self._unsuccessful)
+            self._unsuccessful[key] = None
+            if is_retried:
+                counts = account.count_for_worker(
+                    worker, release, Interval(now, now, retried=count)
+                )
+                counts.note_retry(task.uuid, now, task.retries)
+            else:
+                account.count_for_worker(worker, release, Interval(now, now, count, failed=count))
 
     def _count_ignored(self, name: str, node: str, app: str, release: int, now: float) -> None:
         origin = Origin(Series(app, name, release), self.attached_runs.group_of(node))
-        self.errors.add_work(origin, Work(ignored=1), now)
+        self.accounts.add_work(origin, Work(ignored=1), now)
 
     def _release_of(self, process: _Process, label: str) -> tuple[str, int | None]:
         """Return the app and the release of a worker; no release while that is not known."""

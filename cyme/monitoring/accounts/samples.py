@@ -61,8 +61,10 @@ class Sides:
         return [each for each in own if each.first_at >= self.since or not each.errors]
 
     def old(self, record: Account) -> list[Period]:
-        earlier = (each for each in record.periods if each.release < self.release)
-        return [each for each in earlier if each.release not in self.rejected]
+        return [each for each in record.periods if self.is_earlier(each.release)]
+
+    def is_earlier(self, release: int) -> bool:
+        return release < self.release and release not in self.rejected
 
     def baseline(self, record: Account) -> list[Period]:
         old = self.old(record)

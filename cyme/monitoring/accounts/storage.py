@@ -1,4 +1,4 @@
-"""Encodes the error record, and keeps it in a file so that it outlasts a restart."""
+"""Encodes the accounts, and keeps them in a file so that they outlast a restart."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.greenlets.threads import in_thread
 from cyme.models.clock import Clock
 from cyme.monitoring.accounts.record import Account, Accounts
+from cyme.monitoring.accounts.worker_counts import IDLE_WORKER_KEPT_S
 from cyme.store.files import replace_file
 
 logger = logging.getLogger(__name__)
@@ -40,17 +41,22 @@ def decoded(data: bytes) -> list[Account]:
     return records
 
 
+def decoded_parts(data: bytes) -> list[Account]:
+    """Return accounts that need not be whole, as with only the counts of a worker."""
+    return _decoder.decode(data)
+
+
 def _is_consistent(record: Account) -> bool:
     counted = {key for each in record.periods for key in each.errors}
     counted.update(record.streak.tasks if record.streak else ())
     return bool(record.periods) and counted <= record.kinds.keys()
 
 
-class ErrorFile(PeriodicTask):
+class AccountFile(PeriodicTask):
     """Loads a record at the start, and saves it while it changes. A branch works without it."""
 
     def __init__(self, record: Accounts, path: Path, clock: Clock, *, kept_s: float) -> None:
-        super().__init__(self.save, period_s=SAVE_PERIOD_S, what="saving the error record")
+        super().__init__(self.save, period_s=SAVE_PERIOD_S, what="saving the accounts of tasks")
         self._record = record
         self._path = path
         self._clock = clock
@@ -64,7 +70,7 @@ class ErrorFile(PeriodicTask):
         except FileNotFoundError:
             pass
         except (OSError, ValueError) as exc:
-            logger.warning("the error record %s cannot be used (%s)", self._path, exc)
+            logger.warning("the accounts of tasks in %s cannot be used (%s)", self._path, exc)
         self._saved_changes = self._record.changes
         super().start()
 
@@ -75,6 +81,8 @@ class ErrorFile(PeriodicTask):
 
     def save(self) -> None:
         self._record.forget(self._clock.wall() - self._kept_s)
+        for account in self._record:
+            account.forget_workers(self._clock.wall() - IDLE_WORKER_KEPT_S)
         changes = self._record.changes
         if changes == self._saved_changes:
             return
@@ -82,6 +90,6 @@ class ErrorFile(PeriodicTask):
         try:
             in_thread(lambda: replace_file(self._path, data))
         except OSError as exc:
-            self._log.warn("cannot save the error record", str(exc))
+            self._log.warn("cannot save the accounts of tasks", str(exc))
         else:
             self._saved_changes = changes

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from enum import StrEnum
 from itertools import zip_longest
-from math import floor, log2
+from math import exp2, floor, log2
 from typing import Final
 
 from msgspec import Struct, field
@@ -60,10 +60,12 @@ class Work(Struct, array_like=True, gc=False):
     Attributes:
         arrived: The tasks that reached a worker. A retry or a redelivery does not count again.
         held: Those of them that wait for a later ETA.
-        done: The successes. All further attributes are of these runs.
+        done: The successes. The attributes up to ``sent`` are of these runs.
         durations: Their histogram, by ``bucket_of``.
         weighed: Those whose memory was measured. ``grown`` of them have grown their process.
         sent: By the name of the sent task. A send counts when that task reaches a worker.
+        other_durations: The histogram of the runs that ``done`` lacks, such as failures.
+        repeated: The runs that were a retry, or have asked for one.
     """
 
     arrived: int = 0
@@ -77,6 +79,8 @@ class Work(Struct, array_like=True, gc=False):
     grown: int = 0
     kept_bytes: int = 0
     sent: dict[str, Sends] = field(default_factory=dict)
+    other_durations: dict[int, int] = field(default_factory=dict)
+    repeated: int = 0
 
     @property
     def discarded(self) -> int:
@@ -99,6 +103,10 @@ class Work(Struct, array_like=True, gc=False):
             self.grown += kept_bytes >= GROWTH_BYTES_MIN
             self.kept_bytes += kept_bytes
 
+    def count_other_run(self, run_s: float) -> None:
+        bucket = bucket_of(run_s)
+        self.other_durations[bucket] = self.other_durations.get(bucket, 0) + 1
+
     def count_sends(self, name: str, sends: Sends) -> None:
         if name in self.sent or len(self.sent) < SENT_NAMES_MAX:
             self.sent[name] = self.sent.get(name, Sends()) + sends
@@ -113,6 +121,9 @@ class Work(Struct, array_like=True, gc=False):
         self.weighed += other.weighed
         self.grown += other.grown
         self.kept_bytes += other.kept_bytes
+        self.repeated += other.repeated
+        for bucket, count in other.other_durations.items():
+            self.other_durations[bucket] = self.other_durations.get(bucket, 0) + count
         for bucket, count in other.durations.items():
             self.durations[bucket] = self.durations.get(bucket, 0) + count
         for name, sends in other.sent.items():
@@ -124,6 +135,10 @@ def total_work(parts: Iterable[Work]) -> Work:
     for each in parts:
         whole.add(each)
     return whole
+
+
+def longest_in(bucket: int) -> float:
+    return exp2((bucket + 1) / BUCKETS_PER_DOUBLING)
 
 
 def bucket_of(duration_s: float) -> int:

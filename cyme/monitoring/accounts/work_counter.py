@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from cyme.models.task_events import EXPIRED, SUCCEEDED, TaskEvent, TaskEventKind
+from cyme.models.task_events import EXPIRED, FAILED, RETRIED, SUCCEEDED, TaskEvent, TaskEventKind
 from cyme.monitoring.accounts.parents import Origin, Parents
 from cyme.monitoring.accounts.record import Accounts
 from cyme.monitoring.accounts.work import HELD_S, Discard, Work
@@ -28,11 +28,17 @@ class WorkCounter:
                 self._count_for_parent(task, now)
             if event.kind is SUCCEEDED:
                 self._count_success(work, event, origin)
+                work.repeated += task.retries > 0
+            elif event.kind in {FAILED, RETRIED}:
+                _, _, started_at = task.run_times
+                work.count_other_run(event.at - (started_at or event.at))
+                work.repeated += event.kind is RETRIED
             elif event.kind is TaskEventKind.REVOKED:
                 is_expired = event.exception == EXPIRED
                 work.count_discard(Discard.EXPIRED if is_expired else Discard.REVOKED)
+        has_tasks = work.arrived or work.done or work.other_durations
         # A plain worker does not name a task that it discards. Any other name was lost on its way.
-        if work.discarded or (origin.series.name and (work.arrived or work.done)):
+        if work.discarded or (origin.series.name and has_tasks):
             first, _ = reported[0]
             self._record.add_work(origin, work, now, queue=first.queue)
 

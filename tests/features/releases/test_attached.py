@@ -74,7 +74,7 @@ class Platform:
         label = profile.announcement.release
         self.deliver(WorkerEvent(node, now, online=True, period_s=STEP_S, release=label))
         (queue,) = profile.queues
-        about = {"name": "pay" if queue == "celery" else queue, "queue": queue}
+        about = {"name": "pay" if queue == "celery" else queue, "queue": queue, "runtime_s": 0.1}
         for uuid in (str(uuid4()) for _ in range(3)):
             for kind in filter(
                 None, (TaskEventKind.RECEIVED, TaskEventKind.STARTED, self.ends[node])

@@ -7,20 +7,25 @@ from unittest.mock import Mock
 import pytest
 
 from cyme.errors import BrokerUnavailable, DeadlineExceeded
+from cyme.features.releases import running
 from cyme.features.releases.attached import facts as module
 from cyme.features.releases.attached.facts import AttachedFacts
 from cyme.features.releases.rules.attached_trial import START_MARGIN_S
 from cyme.features.releases.rules.noticing import AttachedWorker
-from cyme.features.releases.rules.task_comparison import SLOW_S, Comparison
-from cyme.features.releases.sightings import RECONNECT_S
-from cyme.features.releases.task_lists import EARLIER_S
+from cyme.features.releases.rules.task_comparison import Comparison
+from cyme.features.releases.rules.task_sides import EARLIER_S
+from cyme.features.releases.trial_tasks import RECONNECT_S
 from cyme.models.records import ReleaseState
 from cyme.models.releases.groups import GroupRelease
 from cyme.models.running_workers import Announcement, WorkerProfile
+from cyme.monitoring.accounts.parents import Origin
+from cyme.monitoring.accounts.worker_counts import Interval
 from cyme.monitoring.heard_workers import HeardWorker
+from cyme.monitoring.performance.runs import Series
 from cyme.monitoring.roster import Life, WorkerPast
 from cyme.monitoring.vitals import TaskSighting
 from tests.features.shop import NOW
+from tests.rules.releases.sides import took
 
 BEGAN = NOW - 100
 TRIAL = GroupRelease(group="a", label="v2", number=2, began_at=BEGAN)
@@ -32,7 +37,7 @@ NEW = AttachedWorker(node="new@h", label="v2", began_at=BEGAN, group="a")
 class History(list):
     """The tasks that a branch has recorded, the latest first."""
 
-    def add(self, name, at, state="SUCCESS", worker="new@h", **more):
+    def add(self, name, at, state="STARTED", worker="new@h", **more):
         self.append(
             TaskSighting(uuid=str(len(self)), name=name, at=at, state=state, worker=worker, **more)
         )
@@ -41,7 +46,7 @@ class History(list):
         return [
             each
             for each in self
-            if wanted.since <= each.at <= (inf if wanted.until is None else wanted.until)
+            if wanted.since <= each.at < (inf if wanted.until is None else wanted.until)
             if each.state in wanted.states and each.name in (wanted.names or [each.name])
             if each.worker in (wanted.workers or [each.worker])
             if each.queue in (wanted.queues or [each.queue])
@@ -60,11 +65,11 @@ def brokers():
 
 @pytest.fixture
 def facts(shop, history, brokers):
-    it, trial_tasks = shop.service, Mock(**{"error_records.return_value": []})
+    it = shop.service
     return AttachedFacts(
         shop.context,
         it.unmanaged_workers,
-        trial_tasks,
+        it.account_reports,
         history,
         it.missing_periods,
         brokers,
@@ -86,11 +91,12 @@ def compare(monkeypatch):
 
 @pytest.fixture
 def compared(facts, release, compare):
-    """Returns the names of the runs of the new code, of the old code, and from before."""
+    """Returns the names of the tasks that run with the new code, and with the old code."""
 
     def names(*workers):
         facts.compared(TRIAL, release, workers or (OLD, NEW))
-        return [sorted(run.name for run in runs) for runs in compare.call_args.args]
+        (work,) = compare.call_args.args
+        return [sorted(run.name for run in runs) for runs in (work.running, work.beside)]
 
     return names
 
@@ -154,43 +160,29 @@ def test_the_broker_is_back_since_polls_and_events_both_work(
     assert facts.broker_back_s() == expected
 
 
-def test_each_task_counts_for_the_code_that_ran_it(history, compared):
-    history.add("new", NOW - SLOW_S, "STARTED")
+@pytest.fixture
+def pay(shop):
+    """The account of a task that was quick with the earlier code."""
+    accounts = shop.service.telemetry.accounts
+    accounts.add_work(Origin(Series("shop", "pay", 1), "a"), took(0.2, 9).work, BEGAN - 60)
+    return accounts.of("shop", "pay")
+
+
+def test_each_running_task_counts_for_the_code_that_runs_it(history, compared, pay):
+    history.add("pay", NOW - 30)
     history.add("other-group", NOW, worker="b@h")
-    history.add("at-the-start", BEGAN - START_MARGIN_S, release="v2")
-    history.add("too-early", BEGAN - START_MARGIN_S - 1, release="v2")
     history.add("same-node-name", NOW, release="v1")
     history.add("old", NOW, worker="old@h", release="v1")
-    history.add("rejected", NOW, worker="old@h", release="v0")
-    history.add("long", BEGAN - EARLIER_S, "STARTED", "old@h")
-    history.add("forgotten", BEGAN - 2 * EARLIER_S, "STARTED", "old@h")
-    history.add("before", BEGAN - EARLIER_S, "FAILURE", "gone@h")
-    history.add("ancient", BEGAN - EARLIER_S - 1, worker="gone@h")
-    for label in ("v1", "v3"):
-        assert compared(replace(OLD, label=label), NEW, replace(NEW, node="b@h", group="b")) == [
-            ["at-the-start", "new"],
-            ["long", "old"],
-            ["before"],
-        ]
+    history.add("rejected", NOW, worker="bad@h")
+    history.add("forgotten", BEGAN - 2 * EARLIER_S, worker="old@h")
+    others = replace(NEW, node="b@h", group="b"), replace(OLD, node="bad@h", label="v0")
+    assert compared(OLD, NEW, *others) == [["pay"], ["old"]]
 
 
-def test_a_step_without_slow_tasks_reads_one_list(history, compared, monkeypatch):
-    history.add("before", BEGAN - 60)
-    history.add("new", NOW)
-    compared()
-    monkeypatch.setattr(History, "recent", recent := Mock(wraps=history.recent))
-    assert (compared(), recent.call_count) == ([["new"], [], ["before"]], 1)
-
-
-def test_a_group_is_compared_with_its_own_earlier_tasks(facts, history, release, compare):
-    history.add("of-its-worker", BEGAN - 60, worker="old@h")
-    history.add("of-a-forgotten-worker", BEGAN - 60, worker="gone@h", queue="a")
-    history.add("of-a-wider-group", BEGAN - 60, worker="wide@h", queue="a")
-    history.add("of-another-queue", BEGAN - 60, worker="gone@h", queue="b")
-    wide = replace(OLD, node="wide@h", group="a+b")
-    facts.compared(replace(TRIAL, queues=("a",)), release, [OLD, wide, NEW])
-    earlier = sorted(run.name for run in compare.call_args.args[2])
-    assert earlier == ["of-a-forgotten-worker", "of-its-worker"]
+def test_the_old_workers_matter_only_beside_a_slow_task(history, compared, pay):
+    history.add("pay", NOW)
+    history.add("old", NOW, worker="old@h")
+    assert compared() == [["pay"], []]
 
 
 def test_among_several_apps_a_worker_counts_only_once_it_has_answered(shop, facts):
@@ -200,16 +192,12 @@ def test_among_several_apps_a_worker_counts_only_once_it_has_answered(shop, fact
     assert facts.workers(["shop", "blog"]) == {"shop": [], "blog": []}
 
 
-def test_many_recent_tasks_hide_neither_a_long_run_nor_its_usual_time(
-    history, compared, monkeypatch
-):
-    monkeypatch.setattr(module, "COMPARED_MAX", 1)
-    monkeypatch.setattr(module, "LIMIT_MAX", 1)
-    history.add("quick", NOW, "STARTED")
-    history.add("slow", NOW - SLOW_S, "STARTED")
-    for name in ("quick", "other", "slow"):
-        history.add(name, BEGAN - 60)
-    assert compared() == [["quick", "slow"], [], ["quick", "slow"]]
+def test_many_recent_tasks_hide_no_long_run(history, compared, monkeypatch):
+    monkeypatch.setattr(running, "RUNNING_MAX", 1)
+    history.add("quick", NOW)
+    history.add("other", NOW - 1)
+    history.add("slow", NOW - 30)
+    assert compared()[0] == ["quick", "slow"]
 
 
 def test_of_many_workers_the_latest_count(history, compared, monkeypatch):
@@ -222,33 +210,18 @@ def test_of_many_workers_the_latest_count(history, compared, monkeypatch):
 def test_a_task_runs_no_longer_than_its_process(history, compared):
     history.add("own", BEGAN - START_MARGIN_S, "STARTED")
     history.add("of-the-predecessor", BEGAN - START_MARGIN_S - 1, "STARTED")
-    history.add("failed", NOW, "FAILURE")
-    assert compared()[0] == ["failed", "own"]
-    assert compared(replace(NEW, ended_at=NOW))[0] == ["failed"]
+    assert compared()[0] == ["own"]
+    assert compared(replace(NEW, ended_at=NOW))[0] == []
 
 
-def test_neither_successes_nor_errors_from_before_an_outage_count(history, compared, brokers):
-    brokers.back_s.return_value = 50
-    connected_at = NOW - 50 + RECONNECT_S
-    for state in ("SUCCESS", "FAILURE", "STARTED"):
-        history.add(state, connected_at - 1, state)
-    history.add("after", connected_at + 1)
-    assert compared()[0] == ["STARTED", "after"]
-
-
-def test_a_trial_remembers_which_tasks_end_and_the_next_one_does_not(
-    facts, history, release, compare
+@pytest.mark.parametrize(("back_s", "ended"), [(None, 3), (50, 1)])
+def test_no_run_from_before_the_trial_or_an_outage_counts(
+    facts, release, brokers, pay, back_s, ended
 ):
-    for state in ("SUCCESS", "RETRY", "STARTED"):
-        history.add(state, NOW, state)
-    history.add("before", BEGAN - 60)
-    for name, known in (("2", {"SUCCESS"}), ("2", {"SUCCESS"}), ("3", set())):
-        tasks = facts.compared(replace(TRIAL, began_at=BEGAN + int(name)), release, [NEW])
-        assert (compare.call_args.kwargs["known_to_end"], tasks.has_baseline) == (
-            known,
-            bool(known),
-        )
-        history.clear()
+    brokers.back_s.return_value = back_s
+    for at, runs in ((BEGAN - 60, 4), (NOW - 51 + RECONNECT_S, 2), (NOW, 1)):
+        pay.count_for_worker("a", 2, Interval(at, at, ended=runs))
+    assert facts.compared(TRIAL, release, [NEW]).ended == ended
 
 
 @pytest.mark.parametrize(
@@ -273,4 +246,4 @@ def test_the_worker_that_runs_a_hung_task_is_asked(
     workers = [replace(NEW, node=node, is_solo=is_solo) for node in ("a@h", "z@h", "new@h")]
     assert bool(facts.compared(TRIAL, release, workers).hung) is is_hung
     assert control.stats.call_args.args == ("new@h",)
-    assert ("pay" in compare.call_args.kwargs["known_to_end"]) is is_known_to_end
+    assert ("pay" in compare.call_args.args[0].known_to_end) is is_known_to_end

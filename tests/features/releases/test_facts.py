@@ -8,7 +8,7 @@ import pytest
 from cyme.errors import DeadlineExceeded
 from cyme.features.releases.facts import LONG_WAIT_S, ReleaseFacts, WorkerHistory, awaits_gate
 from cyme.features.releases.rules.fleet import GateRun
-from cyme.features.releases.rules.task_comparison import TaskRun
+from cyme.features.releases.rules.hangs import TaskRun
 from cyme.models.records import ReleaseState
 from cyme.models.workers import EarlierWorker, FinishingTask, WorkerProgress
 from tests.features.shop import NOW

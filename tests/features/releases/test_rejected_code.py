@@ -2,7 +2,7 @@
 
 import pytest
 
-from cyme.features.releases.sightings import RejectedCode
+from cyme.features.releases.rejected_code import RejectedCode
 from cyme.models.records import ReleaseState
 from cyme.monitoring.performance.worker_releases import rejected
 from tests.rules.releases.samples import deploy

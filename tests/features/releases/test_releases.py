@@ -14,10 +14,14 @@ from cyme.models.branches import BranchState
 from cyme.models.records import ReleaseState
 from cyme.models.releases import CodeLocation, RolloutOptions
 from cyme.models.workers import WorkerProgress
+from cyme.monitoring.accounts.parents import Origin
+from cyme.monitoring.accounts.worker_counts import Interval
+from cyme.monitoring.performance.runs import Series
 from cyme.monitoring.task_filter import TaskCount
 from cyme.monitoring.vitals import TaskSighting
 from cyme.testing.brokers import FakeControl
 from tests.controller.town import Town
+from tests.rules.releases.sides import took
 from tests.waiting import eventually
 
 
@@ -211,6 +215,17 @@ def test_a_start_that_was_given_up_does_not_lengthen_the_time_limit(town):
     assert driven(house, 1).state is ReleaseState.REVERTING
 
 
+def account_of_charge(town):
+    """Return the event leader's account of a task that was quick with the earlier code."""
+    for house in town:
+        house.service.telemetry.collecting.judge()
+    (leader,) = (house for house in town if house.listeners.listening)
+    accounts = leader.service.telemetry.accounts
+    origin = Origin(Series("shop", "shop.charge", 0), "")
+    accounts.add_work(origin, took(0.1, 30).work, leader.clock.wall() - 9)
+    return accounts.of("shop", "shop.charge")
+
+
 def silent(*_, **__):
     raise DeadlineExceeded("It did not answer.")
 
@@ -227,21 +242,14 @@ def silent(*_, **__):
 def test_the_worker_decides_whether_tasks_hang(town, monkeypatch, stats, events, state):
     house, first = on_trial(town)
     name, now = house.records.release("shop").first, house.clock.wall()
-    lost_end = "shop.charge", next(each for each in ("w1", "w2") if each != name), now, None
-    tasks = {
-        "STARTED": [("shop.charge", name, now, None)] * events + [lost_end],
-        "SUCCESS": [("shop.charge", "w0", now - 9, 0.1)] * 30,
-    }
+    with_lost_end = next(each for each in ("w1", "w2") if each != name)
+    account_of_charge(town)
 
     def recent(wanted, **_):
-        is_earlier = wanted.instances is None
-        kind = "SUCCESS" if is_earlier else "STARTED"
         return [
-            TaskSighting(
-                uuid=str(n), name=task, instance=by, state=kind, at=at, started_at=at, runtime_s=s
-            )
-            for n, (task, by, at, s) in enumerate(tasks[kind])
-            if is_earlier or by in wanted.instances
+            TaskSighting(uuid=str(n), name="shop.charge", instance=by, state="STARTED", at=now)
+            for n, by in enumerate([name] * events + [with_lost_end])
+            if by in wanted.instances
         ]
 
     first.supervisor.progress = lambda each: WorkerProgress(
@@ -260,7 +268,7 @@ def test_the_worker_decides_whether_tasks_hang(town, monkeypatch, stats, events,
 
 
 @pytest.mark.parametrize(
-    ("begun", "is_listed", "words"),
+    ("begun", "is_counted", "words"),
     [
         (3, False, "answers and runs tasks; shop.charge ran and reported no outcome, as after"),
         (3, True, "ran 1 task, of which 0 failed"),
@@ -268,17 +276,13 @@ def test_the_worker_decides_whether_tasks_hang(town, monkeypatch, stats, events,
     ],
 )
 def test_the_worker_is_asked_for_tasks_that_end_without_an_event(
-    town, monkeypatch, begun, is_listed, words
+    town, monkeypatch, begun, is_counted, words
 ):
     house, first = on_trial(town, watch_s=120.0)
     name, now = house.records.release("shop").first, house.clock.wall()
     answers = {"stats": {"total": {"shop.charge": begun}}, "active": [{"name": "shop.charge"}] * 2}
-    ended = TaskSighting(uuid="1", name="shop.charge", instance=name, state="SUCCESS", at=now + 1)
-
-    def recent(wanted, **_):
-        return [ended] if is_listed and wanted.names else []
-
-    monkeypatch.setattr(house.service.task_reports, "recent", recent)
+    if is_counted:
+        account_of_charge(town).count_for_worker(name, 1, Interval(now, now, ended=1))
     monkeypatch.setattr(FakeControl, "ask", lambda _, to, what, *a, **k: {to[0]: answers[what]})
     first.supervisor.progress = lambda each: WorkerProgress(
         instance=each, is_current=True, up_s=60.0, started_at=now

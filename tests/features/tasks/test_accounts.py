@@ -6,7 +6,7 @@ from cyme.errors import NotSupported
 from cyme.features.tasks import accounts as errors
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.monitoring.accounts.record import Accounts
-from cyme.monitoring.accounts.storage import ErrorFile, decoded, encoded
+from cyme.monitoring.accounts.storage import AccountFile, decoded, encoded
 from cyme.testing.clock import FakeClock
 from tests.features.releases.test_releases import town  # noqa: F401
 from tests.rules.accounts.story import Story
@@ -14,7 +14,7 @@ from tests.rules.accounts.story import Story
 
 def loaded(path, record=None):
     record = record or Accounts()
-    file = ErrorFile(record, path, FakeClock(), kept_s=float("inf"))
+    file = AccountFile(record, path, FakeClock(), kept_s=float("inf"))
     file.start()
     return record, file
 

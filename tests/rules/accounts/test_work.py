@@ -8,7 +8,7 @@ import pytest
 from cyme.models.task_events import EXPIRED
 from cyme.monitoring.accounts.parents import Origin
 from cyme.monitoring.accounts.periods import PERIODS_MAX, Period
-from cyme.monitoring.accounts.work import SENT_NAMES_MAX, Sends, Work
+from cyme.monitoring.accounts.work import SENT_NAMES_MAX, Sends, Work, bucket_of
 from cyme.monitoring.accounts.work_changes import median_s
 from cyme.monitoring.performance.runs import Series
 from tests.rules.accounts.shop import Shop
@@ -54,7 +54,7 @@ def test_the_sends_of_a_failed_run_do_not_count():
     shop.report("received", "p", name="order")
     shop.report("failed", "p")
     shop.report("received", "e", name="apologise", parent="p")
-    assert shop.work("order") == Work(arrived=1)
+    assert shop.work("order") == Work(arrived=1, other_durations={bucket_of(0): 1})
 
 
 def test_a_task_that_is_discarded_at_once_has_arrived():

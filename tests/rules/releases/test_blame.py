@@ -8,11 +8,12 @@ from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding
 from cyme.features.releases.rules import pace
 from cyme.features.releases.rules.blame import Health, health, known_findings
 from cyme.features.releases.rules.rollout import next_step
-from cyme.features.releases.rules.task_comparison import Comparison, Tally, TaskRun, compare
+from cyme.features.releases.rules.task_comparison import Comparison, Tally
 from cyme.models.records import ReleaseState
 from cyme.models.releases import COMPARISON, EVERYONE, STRANDING, is_diagnosed
 from tests.rules.releases.samples import change, deploy
-from tests.rules.releases.test_rollout import BUSY, UP, first, fleet, ran, waits
+from tests.rules.releases.sides import NOW, compared, counts, every, running, task
+from tests.rules.releases.test_rollout import BUSY, UP, first, fleet, waits
 
 LAGS = replace(BUSY, lagging=frozenset({"w2"}))
 RETRIES = replace(BUSY, polling=frozenset({"mail"}))
@@ -174,44 +175,41 @@ def test_a_cut_off_worker_with_the_earlier_code_makes_a_success_partial():
     assert done.reason.startswith("only in part: w2 is cut off")
 
 
-def every(period_s, instance, from_s, to_s):
-    count = int((to_s - from_s) / period_s)
-    return [TaskRun(name="m", instance=instance, age_s=from_s + n * period_s) for n in range(count)]
-
-
 def test_the_verdict_says_where_its_figures_end():
-    assert "ran at least 200 tasks" in next_step(first(), fleet(tasks=ran(200))).reason
-    idle = compare([], [], every(1, "w2", 0, 60), watch_s=120.0)
+    idle = compared(task(old=[every(1, "w2", 0, 60)]))
     assert "cannot tell whether m is no longer sent" in next_step(first(), fleet(tasks=idle)).reason
 
 
 @pytest.mark.parametrize("usual_s", [0.4, 0.01])
 @pytest.mark.parametrize(("own", "old", "lags"), [(1, 1, False), (9, 1, True), (9, 9, False)])
 def test_a_worker_lags_if_it_alone_ends_fewer_tasks(usual_s, own, old, lags):
-    earlier = every(usual_s, "w1", 20, 60) + every(usual_s, "w2", 20, 60)
-    new, beside = every(own * usual_s, "w2", 0, 15), every(old * usual_s, "w1", 0, 20)
-    assert pace.lagging(new, beside, earlier, {"w2": 15.0}, 20.0) == ({"w2"} if lags else set())
+    earlier = [every(usual_s, name, 20, 60) for name in ("w1", "w2")]
+    beside = every(old * usual_s, "w1", 0, 20)
+    tasks = [task(new=[every(own * usual_s, "w2", 0, 15)], old=[*earlier, beside])]
+    found = pace.lagging(tasks, {"w2": 15.0}, {"w1"}, began_at=NOW - 20, now=NOW)
+    assert found == ({"w2"} if lags else set())
 
 
 @pytest.mark.parametrize(("ended", "lags"), [(1, False), (4, False), (5, True)])
 def test_a_few_tasks_just_before_a_release_are_no_pace(ended, lags):
     """Otherwise one long task on the new worker would roll back the deploy of a quiet app."""
     earlier = every(1, "w2", 120, 120 + ended)
-    assert pace.lagging([], [], earlier, {"w2": 115.0}, 120.0) == ({"w2"} if lags else set())
+    found = pace.lagging([task(old=[earlier])], {"w2": 115.0}, (), began_at=NOW - 120, now=NOW)
+    assert found == ({"w2"} if lags else set())
 
 
 @pytest.mark.parametrize(
-    ("new", "words"),
+    ("new", "runs", "words"),
     [
-        ([TaskRun(name="next", instance="w2")], "w2 ran 1 task, of which 0 failed"),
-        ([TaskRun(name="m", instance="w2", has_ended=False)], "w2 answers and runs tasks"),
-        ([], "w2 answers and runs tasks"),
+        ([task(name="next", new=[counts("w2", ended=1)])], [], "w2 ran 1 task, of which 0 failed"),
+        ([], running(1.0, worker="w2"), "w2 answers and runs tasks"),
+        ([], [], "w2 answers and runs tasks"),
     ],
     ids=["replaced here", "ignored", "replaced elsewhere"],
 )
-def test_a_task_that_only_its_worker_has_counted_is_not_missed(new, words):
+def test_a_task_that_only_its_worker_has_counted_is_not_missed(new, runs, words):
     counted = {"w2": {"m", *(each.name for each in new)}}
-    tasks = compare(new, [], every(1, "w2", 0, 60), counted=counted, watch_s=120.0)
+    tasks = compared(task(old=[every(1, "w2", 0, 60)]), *new, running=runs, counted=counted)
     assert next_step(first(), fleet(tasks=tasks)).reason == (
         f"{words}; m ran and reported no outcome, as after self.replace or Ignore"
     )
@@ -220,6 +218,6 @@ def test_a_task_that_only_its_worker_has_counted_is_not_missed(new, words):
 
 
 def test_a_task_that_waits_for_a_retry_has_reported_that():
-    new, earlier = [TaskRun(name="m", instance="w2", is_retried=True)], every(1, "w2", 0, 60)
-    tally = compare(new, [], earlier, counted={"w2": {"m"}}, watch_s=120.0).of("w2")
+    polls = task(new=[counts("w2", retried=1)], old=[every(1, "w2", 0, 60)])
+    tally = compared(polls, counted={"w2": {"m"}}).of("w2")
     assert (tally.unreported, tally.awaited) == ((), ("m",))

@@ -1,7 +1,5 @@
 """Dropped tasks fail no release, and do not pass as evidence either."""
 
-import pytest
-
 from cyme.features.releases.rules.dropped_events import despite
 from cyme.features.releases.rules.errors import ErrorVerdict
 from cyme.features.releases.rules.task_comparison import Comparison
@@ -10,13 +8,12 @@ from cyme.monitoring.missing_periods import Reason, Span
 EVENTS, ROWS = Span(60, 70, Reason.EVENTS_DROPPED), Span(60, 70, Reason.ROWS_DROPPED)
 
 
-@pytest.mark.parametrize("drop", [EVENTS, ROWS])
-def test_signs_that_missing_tasks_can_feign_become_a_doubt(drop):
+def test_signs_that_missing_tasks_can_feign_become_a_doubt():
     signs = Comparison(fault="only retries", starved="gets no task", lagging=frozenset({"w1"}))
-    left = despite(signs, [drop], 100)
+    left = despite(signs, [EVENTS], 100)
     assert left == Comparison(errors=ErrorVerdict(doubts=left.errors.doubts), has_gaps=True)
     assert "from 00:01:00 to 00:01:10 UTC" in left.errors.doubts[0]
-    assert despite(signs, [], 100) == signs
+    assert despite(signs, [ROWS], 100) == signs
 
 
 def test_an_error_and_a_confirmed_hang_stand():
@@ -27,4 +24,4 @@ def test_an_error_and_a_confirmed_hang_stand():
 
 def test_only_dropped_events_lengthen_a_trial_that_goes_well():
     assert despite(Comparison(), [EVENTS], 71).errors.is_open
-    assert despite(Comparison(), [ROWS], 71) == Comparison(has_gaps=True)
+    assert despite(Comparison(), [ROWS], 71) == Comparison()

@@ -155,8 +155,8 @@ def errors():
     ("changes", "has_fault", "unseen"),
     [
         ({}, True, ()),
-        ({"nodes": {"a"}}, False, ("pay",)),
-        ({"nodes": {"a"}, "failing": {"pay"}}, True, ()),
+        ({"nodes": {"a"}, "group": "a"}, False, ("pay",)),
+        ({"nodes": {"a"}}, True, ()),
         ({"since": 200.0}, False, ("pay",)),
         ({"names": {"mail"}}, True, ("mail",)),
     ],

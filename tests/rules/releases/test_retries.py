@@ -2,21 +2,19 @@
 
 import pytest
 
-from cyme.features.releases.rules.retries import Poll
 from cyme.features.releases.rules.rollout import next_step
-from cyme.features.releases.rules.task_comparison import TaskRun, compare
+from cyme.monitoring.accounts.polls import Poll
+from tests.rules.releases.sides import NOW, compared, counts, task, took
 from tests.rules.releases.test_rollout import first, fleet
 
 
 def test_a_retry_whose_next_try_is_not_due_fails_nothing():
-    new = [TaskRun(name="m", error="NotReady()", is_retried=True, age_s=39.0)] * 9
-    tasks = compare(new, [], [TaskRun(name="m")] * 99)
+    tasks = compared(task(took(0.2, 99), new=[counts("w2", 39.0, retried=9)]))
     assert (tasks.fault, tasks.polling) == ("", {"m"})
 
 
 def test_a_worker_whose_tasks_all_poll_has_received_tasks():
-    polls = [TaskRun(name="m", instance="w2", is_retried=True)] * 2
-    step = next_step(first(), fleet(tasks=compare(polls, [], [])))
+    step = next_step(first(), fleet(tasks=compared(task(new=[counts("w2", retried=2)]))))
     assert step.reason == "w2 answers, but has only retried its tasks so far (2)"
 
 
@@ -24,27 +22,31 @@ def test_a_worker_whose_tasks_all_poll_has_received_tasks():
     ("change", "is_endless"),
     [
         ({}, True),
-        ({"polled_s": 140.0}, False),
+        ({"polled_s": 140}, False),
         ({"earlier": []}, False),
-        ({"earlier": [TaskRun(name="m", runtime_s=60.0)] * 9}, False),
-        ({"earlier": [TaskRun(name="m", has_recovered=True)] * 9}, False),
-        ({"others": [TaskRun(name="m")]}, False),
+        ({"earlier": [took(60.0, 9)]}, False),
+        ({"earlier": [took(0.2, 9, repeated=1)]}, False),
+        ({"earlier": [took(0.2, 900, repeated=1)]}, True),
+        ({"earlier": [took(0.2, 900, repeated=1, ago_s=0)]}, False),
+        ({"ended": 1}, False),
     ],
-    ids=["endless", "early", "new task", "long work", "polled before", "some end"],
+    ids=["endless", "early", "new", "long", "polled before", "outlier", "polls beside", "some end"],
 )
 def test_a_quick_task_that_now_polls_without_end_fails_a_deploy(change, is_endless):
-    quick = [TaskRun(name="m", runtime_s=0.2)] * 9
-    case = {"polled_s": 185.0, "earlier": quick, "others": []} | change
-    new = [TaskRun(name="m", is_retried=True)] * 9 + case["others"]
-    tasks = compare(new, [], case["earlier"], polled_s={"m": case["polled_s"]})
-    assert tasks.fault.startswith("only retries m: none has succeeded after 185 s") is is_endless
+    case = {"polled_s": 185, "earlier": [took(0.2, 9)], "ended": 0} | change
+    new = counts("w2", retried=9, ended=case["ended"])
+    for retries, ago_s in enumerate(range(case["polled_s"], -1, -5)):
+        new.note_retry("t1", NOW - ago_s, retries)
+    fault = compared(task(*case["earlier"], new=[new])).fault
+    assert fault.startswith("only retries m: none has succeeded after 185 s") is is_endless
+    assert bool(fault) is is_endless
 
 
 def test_a_poll_lasts_while_one_task_is_retried_without_a_long_pause():
     def lasted_s(*tries, retries=10):
         poll = Poll()
-        for task, at in tries:
-            poll.note(task, at, retries)
+        for uuid, at in tries:
+            poll.note(uuid, at, retries)
         return poll.lasted_s
 
     assert lasted_s(("a", 0), ("b", 5), ("a", 15), ("a", 30), ("a", 15)) == 30

@@ -1,7 +1,7 @@
 """Writes the releases of attached workers, and the steps of the trials of their groups.
 
 The event leader of the watched broker does this, because only it knows the workers. After a restart
-it continues a trial from the records, the task history and the error record.
+it continues a trial from the records, the task history and the accounts.
 """
 
 from __future__ import annotations
@@ -203,7 +203,7 @@ class AttachedReleases(UseCases):
         if sum(each.is_on_trial for each in reached) > 1:
             return
         for passed in (it for it in reached if it.verdict is Verdict.GOOD and not it.doubts):
-            tasks = self._attached_facts.compared_by_account(passed, record, workers)
+            tasks = self._attached_facts.compared(passed, record, workers)
             scope = self._queue_use(app, workers).scope_of(passed, self._clock.wall())
             health = self._inquiries.health_of_group(as_release(passed, record), tasks, scope)
             doubts = tuple(tasks.errors.work.doubts(has_backlog=health.has_backlog))

@@ -7,7 +7,8 @@ from dataclasses import dataclass, field
 
 from cyme.features.releases.rules.blame import Health
 from cyme.features.releases.rules.changes import Changes
-from cyme.features.releases.rules.task_comparison import Comparison, TaskRun
+from cyme.features.releases.rules.hangs import TaskRun
+from cyme.features.releases.rules.task_comparison import Comparison
 from cyme.models.records import BranchId, Instance, Targets
 from cyme.models.workers import WorkerProgress
 

@@ -1,4 +1,4 @@
-"""Narrows the error record of an app to one group on trial.
+"""Narrows the accounts of an app to one group on trial.
 
 Laws:
 
@@ -17,14 +17,17 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from cyme.features.releases.rules.errors import ErrorVerdict, judged
+from cyme.features.releases.rules.task_sides import TaskSides
 from cyme.models.records import Release
-from cyme.models.releases.groups import GroupRelease, named_in
+from cyme.models.releases.groups import GroupRelease, group_title, named_in
 from cyme.monitoring.accounts.evidence import SUGGESTIVE, has_changed
 from cyme.monitoring.accounts.periods import Period
 from cyme.monitoring.accounts.precedents import count_of
 from cyme.monitoring.accounts.record import Account
 from cyme.monitoring.accounts.samples import Sides
 from cyme.monitoring.accounts.work import total_work
+from cyme.monitoring.accounts.worker_counts import WorkerCounts
+from cyme.monitoring.performance.runs import FIRST_CODE
 from cyme.monitoring.performance.worker_releases import rejected
 
 #: The two sides get these numbers, because a group may get the names of its app in any order.
@@ -42,7 +45,6 @@ class GroupRuns:
         new: The numbers of the records that have the name on trial.
         earlier: The numbers of the group's earlier code.
         nodes: The group's workers on trial, of which the first began at ``since``.
-        failing: The tasks that the lists of those workers show with an error.
         names: The tasks that the group is known to run, beside those of its ``queues``.
     """
 
@@ -52,7 +54,6 @@ class GroupRuns:
     since: float
     nodes: Collection[str]
     queues: Collection[str] = ()
-    failing: Collection[str] = ()
     names: Collection[str] = ()
 
 
@@ -78,6 +79,49 @@ def judged_in_group(
     own = {each.name for each in records if not each.queues.isdisjoint(runs.queues)}
     own.update(runs.names)
     return replace(verdict, unseen=tuple(name for name in verdict.unseen if name in own))
+
+
+def sides_in_group(accounts: Sequence[Account], runs: GroupRuns, since: float) -> list[TaskSides]:
+    """Return the sides of each task, with the group's title as the name of their one worker."""
+    earlier = {*runs.earlier, FIRST_CODE}  # the earlier workers may name no release
+    new = _counts(accounts, runs, runs.new, substitutes={""})
+    old = _counts(accounts, runs, earlier, substitutes=None)
+    return [
+        TaskSides(
+            name=account.name,
+            new=new.get(account.name, ()),
+            old=old.get(account.name, ()),
+            baseline=[each for each in account.periods if each.release in earlier],
+            since=max(since, runs.since),
+        )
+        for account in accounts
+    ]
+
+
+def _counts(
+    accounts: Sequence[Account],
+    runs: GroupRuns,
+    releases: Collection[int],
+    *,
+    substitutes: Collection[str] | None,
+) -> dict[str, list[WorkerCounts]]:
+    """Return a group's counts by task. If it has none, return those of the tasks of its queues.
+
+    Those may be of the groups in ``substitutes``, or with None of any group.
+    """
+    own: dict[str, list[WorkerCounts]] = {}
+    of_queues: dict[str, list[WorkerCounts]] = {}
+    for account in accounts:
+        is_of_queues = not runs.queues or not account.queues.isdisjoint(runs.queues)
+        for counts in account.workers.values():
+            if counts.release not in releases:
+                continue
+            titled = counts.renamed(group_title(runs.group))
+            if counts.worker == runs.group:
+                own.setdefault(account.name, []).append(titled)
+            elif is_of_queues and (substitutes is None or counts.worker in substitutes):
+                of_queues.setdefault(account.name, []).append(titled)
+    return own or of_queues
 
 
 def _narrowed(record: Account, runs: GroupRuns) -> Account:
@@ -165,5 +209,5 @@ def _raised(record: Account, runs: GroupRuns) -> Collection[str]:
         for node, at in kind.workers.items()
         if node in runs.nodes and at >= runs.since
     }
-    # A kind names only its last workers, and those may all be of another group.
-    return record.kinds.keys() if not raised and record.name in runs.failing else raised
+    # A kind names only its last workers. The runs without a group are all of such a trial.
+    return raised if runs.group else record.kinds.keys()

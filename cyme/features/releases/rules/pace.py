@@ -6,15 +6,16 @@ diagnosis finds is the fault of the release, or of a surge that any code would h
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from math import sqrt
 
-from cyme.features.releases.rules.task_comparison import TaskRun
+from cyme.features.releases.rules.task_sides import TaskSides, of_workers
+from cyme.monitoring.accounts.worker_counts import WorkerCounts
 
-#: A pace is that of the last seconds, or of the last tasks if those took less time.
-WINDOW_S = 120.0
-RUNS_MAX = 100
+#: A pace is that of the shortest of these windows, in seconds, that has so many runs.
+WINDOWS_S = (10.0, 30.0, 60.0, 120.0)
+RUNS_ENOUGH = 100
 
 #: Fewer tasks than this show no pace. They may be one burst of a quiet app.
 RUNS_MIN = 5
@@ -25,8 +26,6 @@ SPAN_MIN_S = 10.0
 #: A pace is lower if it is below this part of the earlier one, by so many standard deviations.
 PART = 0.9
 DEVIATIONS = 2.0
-
-_LEAST_S = 0.001
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,39 +43,48 @@ class Pace:
 
 
 def lagging(
-    new: Sequence[TaskRun],
-    beside: Sequence[TaskRun],
-    earlier: Sequence[TaskRun],
+    tasks: Sequence[TaskSides],
     up_s: Mapping[str, float],
-    age_s: float,
+    old: Collection[str],
+    *,
+    began_at: float,
+    now: float,
 ) -> frozenset[str]:
-    """Return the instances of ``up_s`` that lag, unless the old workers ``beside`` them lag too.
+    """Return the instances of ``up_s`` that lag, unless the ``old`` ones that work lag too.
 
     Args:
         up_s: For each worker on trial, how long it has run the release.
-        age_s: The age of the release. The ``earlier`` tasks are older.
+        began_at: The start of the release.
     """
+    of_new_code = [each for task in tasks for each in task.new]
+    of_old_code = [each for task in tasks for each in task.old]
 
-    def lags(runs: Sequence[TaskRun], instances: set[str], span_s: float) -> bool:
-        ages_s = [each.age_s for each in _ended(runs, instances)]
-        ages_at_release_s = [each.age_s - age_s for each in _ended(earlier, instances)]
-        return _pace(ages_s, min(span_s, WINDOW_S)).is_below(_usual(ages_at_release_s))
+    def lags(counts: Sequence[WorkerCounts], workers: Collection[str], span_s: float) -> bool:
+        usual = _usual(of_workers(of_old_code, workers), began_at)
+        return _pace(of_workers(counts, workers), now, span_s).is_below(usual)
 
-    if lags(beside, {each.instance for each in beside}, age_s):
+    if lags(of_old_code, at_work(tasks, old, since=began_at), now - began_at):
         return frozenset()
-    return frozenset(name for name, span_s in up_s.items() if lags(new, {name}, span_s))
+    return frozenset(name for name, span_s in up_s.items() if lags(of_new_code, {name}, span_s))
 
 
-def _ended(runs: Sequence[TaskRun], instances: set[str]) -> list[TaskRun]:
-    return [each for each in runs if each.has_ended and each.instance in instances]
+def at_work(tasks: Sequence[TaskSides], old: Collection[str], *, since: float) -> set[str]:
+    """Return those of some old workers that have ended a run since some time."""
+    counts = (each for task in tasks for each in of_workers(task.old, old))
+    return {each.worker for each in counts if each.last_at >= since}
 
 
-def _pace(ages_s: Sequence[float], span_s: float) -> Pace:
-    latest = sorted(each for each in ages_s if each <= span_s)[:RUNS_MAX]
-    is_cut_off = len(latest) == RUNS_MAX  # then the oldest of them begins the span
-    return Pace(len(latest), max(latest[-1], _LEAST_S) if is_cut_off else span_s)
+def _pace(counts: Sequence[WorkerCounts], until: float, longest_s: float) -> Pace:
+    for window_s in WINDOWS_S:
+        span_s = max(0.0, min(window_s, longest_s))
+        totals = [each.within(until - span_s, until) for each in counts]
+        runs = sum(each.ended + each.retried for each in totals)
+        if runs >= RUNS_ENOUGH:
+            break
+    return Pace(runs, span_s)
 
 
-def _usual(ages_s: Sequence[float]) -> Pace:
+def _usual(counts: Sequence[WorkerCounts], began_at: float) -> Pace:
     """Return the pace before the release. The tasks may have begun within the window."""
-    return _pace(ages_s, min(WINDOW_S, max([SPAN_MIN_S, *ages_s])))
+    ages_s = [began_at - each.first_at for each in counts]
+    return _pace(counts, began_at, max([SPAN_MIN_S, *ages_s]))

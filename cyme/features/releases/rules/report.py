@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Sequence
 
 from cyme.features.releases.rules.blame import Health
 from cyme.features.releases.rules.fleet import Fleet
-from cyme.features.releases.rules.task_comparison import COMPARED_MAX, Tally
+from cyme.features.releases.rules.task_comparison import Tally
 from cyme.models.names import is_stand_in
 from cyme.models.records import Release, ReleaseKind
 from cyme.models.releases import COMPARISON, not_undone
@@ -67,8 +67,7 @@ def _tasks_of(tasks: Tally, release: Release) -> str:
     if tasks.ended:
         noun = "task" if tasks.ended == 1 else "tasks"
         awaited = f", but no {named(tasks.awaited)}" if tasks.awaited else ""
-        count = f"at least {tasks.ended}" if tasks.ended >= COMPARED_MAX else tasks.ended
-        return f"ran {count} {noun}, of which {tasks.failed} failed{awaited}"
+        return f"ran {tasks.ended} {noun}, of which {tasks.failed} failed{awaited}"
     if tasks.retried:
         return f"answers, but has only retried its tasks so far ({tasks.retried})"
     if tasks.unreported:

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from math import inf
+
+from msgspec import Struct
 
 #: A task polls once it has had this many retries, and while it is seen this often, in seconds.
 #: Tasks that never end pile up, so their tries come later than their countdown asks.
@@ -11,8 +12,7 @@ POLL_RETRIES = 10
 POLLING_TASK_GAP_S = 60.0
 
 
-@dataclass(slots=True)
-class Poll:
+class Poll(Struct, array_like=True, gc=False):
     """Follows one task of a name for as long as it polls, and then the next.
 
     The time since the first retry of the name would not do: earlier tasks may have ended on an old
