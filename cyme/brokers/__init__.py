@@ -2,4 +2,14 @@
 
 Every method that waits has a deadline in seconds, and raises only errors of ``cyme.errors``. A
 method may switch greenlets but never blocks the process.
+
+A ``BrokerAccess`` has all adapters for one way to brokers (``branch.access``).
+``branch.broker_access`` builds one for direct brokers and one for relayed brokers, and chooses
+between them. Other code asks what a broker can do.
+
+The adapters of a relayed broker use a ``Relay`` in place of a connection (``relay``), so nothing
+above them differs. ``controller.relay`` finds the branch of a worker, which uses the *local
+channel* (``worker_protocol.local_channel``), or the branch whose interpreter serves the app. Such a
+``Broker`` carries the name of its app, because equal URLs may have different credentials. The
+branches agree on its lease themselves (``features.schedules.cluster_lease``).
 """

@@ -1,1 +1,18 @@
-"""Asks other branches, and chooses the branch in charge."""
+"""Asks other branches, and chooses the branch in charge.
+
+A call between branches is a method with the decorator ``@remote``. Its name and annotations define
+the wire format, with the class names of its values. A renamed class needs an entry in the table of
+``cluster.codec.calls``.
+
+=======================  ========================================================================
+to                       use
+=======================  ========================================================================
+ask one branch           ``Peers.ask``, which can run another call for a branch that is too old
+ask several              ``Peers.ask_all``, which names the branches that failed or are too old
+ask an instance's owner  ``Owners.ask``, which follows a change of owner once
+ask a broker's leader    ``EventLeaders.ask``; without an answer, the asking branch does the work
+count a majority         ``Peers.counted``, which leaves out the branches that are gone
+choose a branch          ``Peers.in_charge``, the first branch of ``Peers.ranking`` that answers
+work for each app        a ``Duty``
+=======================  ========================================================================
+"""

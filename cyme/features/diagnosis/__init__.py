@@ -1,1 +1,23 @@
-"""Finds out why tasks wait or fail, and proposes a remedy."""
+"""Finds out why tasks wait or fail, and proposes a remedy.
+
+Every problem is a ``Finding``, and an alert is a finding that lasts. The modules below are in
+``rules``.
+
+    the rules of a broker ──▶ open findings ─┐
+                                             ├─▶ AlertBook ──▶ catalogue ──▶ alerts, mutes
+    a branch's own observations ─────────────┘       │
+                                                     └─▶ lasting findings ──▶ the asked branch
+
+* ``observations`` makes a branch's own findings. A feature below ``diagnosis`` only describes its
+  fault in a clause, and ``branch.duties`` gives that its cause.
+* ``catalogue`` has the released names of each cause: the kinds of its alerts, and the cause that an
+  older branch reads.
+* ``cluster`` lists the rules with which the asked branch adds branches and instances to the
+  brokers' findings.
+* ``scope`` chooses the findings that a question about one subject shows.
+* ``compatibility`` reads the alerts of a branch of 0.4 or before as findings. No other code
+  converts in that direction.
+
+A task keeps the times of its worker's clock. Convert them with ``monitoring.worker_clocks`` before
+you subtract them from the branch's time.
+"""

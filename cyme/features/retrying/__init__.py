@@ -2,4 +2,7 @@
 
 A retry by id enters at ``by_id``, and a retry by filter at ``use_cases``. ``facts`` finds the tasks
 and their brokers, ``rules`` decides which are sent, and ``run`` sends them.
+
+``by_id`` first asks whether a chord waits only for that task, through the protocol
+``WaitingChords``, which ``workflows`` implements.
 """

@@ -19,6 +19,11 @@ messages are lines of JSON:
    the child ends. So a server that forks too late starts no second worker.
 4. In place of an identity, the branch may send ``{"sender": arguments}``. The child then runs
    ``cyme.inside.programs.sender`` on the file.
+
+The fork server forks twice, so the branch inherits the worker and learns how it ends. The child
+overwrites the command line and the marker that the kernel shows, and then looks like a cold worker.
+A server that must not fork does that itself. With a *head start*, a server begins with a guess of
+the launch while the reader runs. In its first seconds, a server also forks the sender.
 """
 
 #: The first argument of a fork server. Blanks follow it, to reserve room for a worker's title.
