@@ -25,6 +25,8 @@ RESERVED_APP_NAMES = frozenset({
 RESERVED_SCHEDULE_NAMES = frozenset({"take-over"})
 
 #: Every instance consumes from its own queue, named with this prefix and the instance's name.
+#: Cyme never deletes it, even if it is empty. RabbitMQ's test for that ignores the tasks of a
+#: stopping worker. And a sender does not declare a queue twice, so its next messages would be lost.
 DIRECT_QUEUE_PREFIX = "dq."
 
 #: The app that has the queues and tasks of the workers that a branch only watches.

@@ -20,6 +20,13 @@ LINES_BEFORE_EXAMPLE_MAX = 10
 README_LINES_MAX = 199
 README_FIRST_SCREEN_LINES = 24
 
+#: A version of Cyme in a sentence, as in "a branch of 0.4". A measured figure has a unit.
+VERSION_IN_PROSE = re.compile(
+    r"\b(?:Cyme|version|of|from|since|before|until|to|with)\s+0\.\d+\b"
+    r"(?!\.\d|\s+(?:%|s\b|ms\b|seconds|times|[KMG]i?B))",
+    re.IGNORECASE,
+)
+
 RELEASED_PAGES = (
     "alerts", "applications", "architecture", "brokers", "cli", "client", "cluster", "dev",
     "development", "diagnosis", "differences", "getting-started", "guide", "http-api", "index",
@@ -57,6 +64,13 @@ def test_every_released_page_still_leads_somewhere():
     assert not [name for name in redirects if (DOCS / f"{name}.rst").exists()]
     targets = [redirects.get(name, name) for name in RELEASED_PAGES]
     assert not [name for name in targets if not (DOCS / f"{name}.rst").exists()]
+
+
+def test_only_the_page_of_versions_tells_users_about_other_versions():
+    for_maintainers = {DOCS / "architecture.rst", DOCS / "development.rst"}
+    pages = set(DOCS.rglob("*.rst")) - for_maintainers
+    with_versions = [page for page in pages if VERSION_IN_PROSE.search(page.read_text())]
+    assert with_versions == [DOCS / "reference/versions.rst"]
 
 
 def test_the_reference_has_each_name_of_the_client():

@@ -5,6 +5,8 @@ Laws:
 * An instance is not taken over while its branch is present. Nor is it taken over while its worker
   answers on the broker, unless its branch was deleted; that worker is asked to stop once the
   instance runs elsewhere.
+* In a partition, a worker that does not answer may still run. It is replaced anyway, because a
+  duplicate worker is harmless to Celery, and a missing one is not.
 * An instance whose home is this branch is taken back instead (``migration``).
 * After its check, an instance is taken over only if its owner, its epoch and the owner's state are
   unchanged.
