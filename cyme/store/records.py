@@ -56,6 +56,7 @@ HELD_MAX: Mapping[type[Record], int] = {
 }
 
 #: A record's stamp may be this many seconds ahead of this branch's clock.
+#: A stamp far in the future would win over every later change.
 CLOCK_AHEAD_S_MAX = 24 * 3600.0
 #: The least time between two log lines about dropped records, in seconds.
 DROPPED_LOG_PERIOD_S = 60.0
