@@ -60,8 +60,14 @@ FROM attempts WHERE uuid = ?
 def write(db: sqlite3.Connection, attempts: Sequence[Attempt]) -> None:
     """Store records. Call it before the rows of their tasks are replaced."""
     retried = {each.uuid for each in attempts if each.is_operators_note}
-    attempts = [*(each for uuid in retried for each in _only_in_row(db, uuid)), *attempts]
-    texts = [(text, each.at) for each in attempts for text in (each.exception, each.traceback)]
+    earlier = []
+    for uuid in retried:
+        earlier += _only_in_row(db, uuid)
+    attempts = [*earlier, *attempts]
+    texts = []
+    for attempt in attempts:
+        texts.append((attempt.exception, attempt.at))
+        texts.append((attempt.traceback, attempt.at))
     rows.write_texts(db, texts)
     rows.execute(db, _INSERT, list(map(_row, attempts)))
     uuids = {(packed_id(each.uuid),) for each in attempts}

@@ -112,15 +112,17 @@ class Bounds:
         Args:
             room: The bytes of which the figures get their shares.
         """
-        if (excess := used_bytes(db) - target) <= 0:
+        excess = used_bytes(db) - target
+        if excess <= 0:
             return
         self._freed_since_measuring += excess
         if self._freed_since_measuring > MEASURING_SHARE * room:
             self._freed_since_measuring = 0
             _trim_figures(db, room)
         self._begin_sweep()
-        while self._sweep(db, PRUNED_MIN) and used_bytes(db) > target:
-            pass
+        while self._sweep(db, PRUNED_MIN):
+            if used_bytes(db) <= target:
+                break
         # Tasks differ a hundredfold in size, so the steps begin small and double.
         count = 1 + (used_bytes(db) - target) // LARGE_TASK_BYTES
         while (excess := used_bytes(db) - target) > 0:
@@ -129,6 +131,7 @@ class Bounds:
             count = min(2 * count, PRUNED_IN_UPKEEP)
 
     def _begin_sweep(self) -> None:
+        """Begin the sweep of each table. One that is under way keeps its place."""
         self._sweeping = dict.fromkeys(_SHARED, _FIRST_ID) | self._sweeping
 
     def _sweep(self, db: sqlite3.Connection, count: int) -> int:
@@ -182,12 +185,10 @@ def oldest_at(db: sqlite3.Connection) -> float | None:
 def clear_if_without_tasks(db: sqlite3.Connection) -> None:
     if db.execute("SELECT 1 FROM tasks LIMIT 1").fetchone() is None:
         words.remove_unused(db)
-        for table in (
-            *_SHARED,
-            "due_times",
-            "attempts",
-            *(table for each in _FIGURES for table in each.tables),
-        ):
+        tables = [*_SHARED, "due_times", "attempts"]
+        for figures in _FIGURES:
+            tables += figures.tables
+        for table in tables:
             db.execute(f"DELETE FROM {table}")
 
 
@@ -224,7 +225,8 @@ def _referred_up_to(db: sqlite3.Connection, table: str, last: int) -> list[int |
     for user, columns in _SHARED[table].items():
         lists = ", ".join(f"json_group_array(DISTINCT {each})" for each in columns)
         row = db.execute(f"SELECT {lists} FROM {user} WHERE position <= ?", (last,)).fetchone()
-        referred += [each for ids in row for each in json.loads(ids)]
+        for ids in row:
+            referred += json.loads(ids)
     return referred
 
 
@@ -249,7 +251,8 @@ def _remove_expired_figures(db: sqlite3.Connection, now: float, kept_s: float) -
 def _trim_figures(db: sqlite3.Connection, room: int) -> None:
     """Remove the oldest figures of each kind that exceeds its share."""
     for figures in _FIGURES:
-        if (time := _newest_beyond(db, figures, figures.share * room)) is not None:
+        time = _newest_beyond(db, figures, figures.share * room)
+        if time is not None:
             for table in figures.tables:
                 db.execute(f"DELETE FROM {table} WHERE {figures.time} <= ?", (time,))
 

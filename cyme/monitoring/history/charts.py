@@ -117,12 +117,10 @@ def _last_hours(wanted: ChartFilter, now: float) -> Minutes:
 def _points(
     db: sqlite3.Connection, wanted: ChartFilter, minutes: Minutes
 ) -> tuple[ChartPoint, ...]:
+    tasks = list(_rows(db, _TASKS, wanted, minutes))
     # A filter on task names does not apply to the depths of queues.
-    return added_up(
-        ChartPoint(**row)
-        for query, selection in ((_TASKS, wanted), (_DEPTHS, replace(wanted, names=None)))
-        for row in _rows(db, query, selection, minutes)
-    )
+    depths = list(_rows(db, _DEPTHS, replace(wanted, names=None), minutes))
+    return added_up(ChartPoint(**row) for row in tasks + depths)
 
 
 def _names(
@@ -136,8 +134,11 @@ def _rows(
 ) -> Iterator[dict[str, Any]]:
     given = {"app": wanted.apps, "queue": wanted.queues, "name": wanted.names}
     values: dict[str, object] = asdict(minutes)
-    values |= {name: json.dumps(each) for name, each in given.items() if each is not None}
-    fits = [f"{name} IN (SELECT value FROM json_each(:{name}))" for name in given if name in values]
+    fits = []
+    for column, choices in given.items():
+        if choices is not None:
+            values[column] = json.dumps(choices)
+            fits.append(f"{column} IN (SELECT value FROM json_each(:{column}))")
     cursor = db.execute(query.format(where=" AND ".join(fits) or "true"), values)
     columns = [column for column, *_ in cursor.description]
     return (dict(zip(columns, row, strict=True)) for row in cursor)

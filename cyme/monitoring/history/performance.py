@@ -16,6 +16,7 @@ import sqlite3
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cache
+from itertools import chain
 from pathlib import Path
 from typing import Any, Final
 
@@ -115,7 +116,7 @@ def _add(db: sqlite3.Connection, step: Step, parts: Sequence[Summary]) -> None:
     every = [*stored, *parts]
     totals, histograms, extremes = every[0] if len(every) == 1 else added_summaries(every)
     runs, failed, retried, *sums = totals
-    values = (value for each in sums for value in each)
+    values = chain.from_iterable(sums)
     db.execute(_INSERT_TOTALS, (*key, runs, failed, retried, *values))
     details = _encode((histograms, extremes))
     db.execute("INSERT OR REPLACE INTO details VALUES (?, ?, ?, ?, ?)", (*key, details))
@@ -147,7 +148,8 @@ def _count_earlier(db: sqlite3.Connection, now: float) -> bool:
     _add_runs(db, (earlier_run(each) for each in ended if each.name), now)
     db.execute("DELETE FROM uncounted")
     if len(rows) == EARLIER_MAX:
-        db.execute("INSERT INTO uncounted VALUES (?)", rows[-1][:1])
+        oldest_position = rows[-1][0]
+        db.execute("INSERT INTO uncounted VALUES (?)", (oldest_position,))
     return len(rows) == EARLIER_MAX
 
 
@@ -226,7 +228,8 @@ def _step(row: Sequence[Any]) -> Step:
 
 def _summary(row: Sequence[Any]) -> Summary:
     """Return the summary in a row of ``_SUMMARIES``."""
-    return Summary(_totals(row[5:]), *_decode(row[4]))
+    histograms, extremes = _decode(row[4])
+    return Summary(_totals(row[5:]), histograms, extremes)
 
 
 def _totals(values: Sequence[Any]) -> Totals:

@@ -47,6 +47,9 @@ _TASK_COLUMNS: Final = (
     *("outer_group", "plan", "tries", "returned", "cpu_us", "peak_kib", "kept_kib", "result"),
 )
 
+_POSITION: Final = _TASK_COLUMNS.index("position")
+_UUID: Final = _TASK_COLUMNS.index("uuid")
+
 _LABELS: Final = 'name, queue, worker, instance, app, state, "release"'
 _INSERT_LABELS: Final = f"INSERT OR IGNORE INTO labels ({_LABELS}) VALUES {{}}"
 
@@ -101,20 +104,32 @@ def write(db: sqlite3.Connection, tasks: Sequence[TaskSighting]) -> None:
     whole = [_with_known(db, task, has_open_row=task.uuid in begun) for task in tasks]
     labels = list(map(_labels_of, whole))
     ids = _label_ids(db, list(set(labels)))
-    texts = [
-        (text, task.at)
-        for task in whole
-        if task.exception or task.traceback or task.url
-        for text in (task.exception, task.traceback, task.url)
-    ]
-    write_texts(db, texts)
+    write_texts(db, _texts_of(whole))
     rows = [_row(task, ids[key]) for task, key in zip(whole, labels, strict=True)]
     uncounted = _place(db, rows)
     _insert(db, rows)
-    placed = zip(rows, whole, strict=True)
-    due = [(row[0], ms_before(task.at, task.due_at)) for row, task in placed if task.due_at]
-    execute(db, "INSERT OR REPLACE INTO due_times VALUES {}", due)
+    _write_due_times(db, rows, whole)
     db.execute(_COUNT, (json.dumps(uncounted),))
+
+
+def _texts_of(tasks: Sequence[TaskSighting]) -> list[tuple[str | None, float]]:
+    texts = []
+    for task in tasks:
+        if task.exception or task.traceback or task.url:
+            texts.append((task.exception, task.at))
+            texts.append((task.traceback, task.at))
+            texts.append((task.url, task.at))
+    return texts
+
+
+def _write_due_times(
+    db: sqlite3.Connection, rows: Sequence[list[Any]], tasks: Sequence[TaskSighting]
+) -> None:
+    due = []
+    for row, task in zip(rows, tasks, strict=True):
+        if task.due_at:
+            due.append((row[_POSITION], ms_before(task.at, task.due_at)))
+    execute(db, "INSERT OR REPLACE INTO due_times VALUES {}", due)
 
 
 def write_texts(db: sqlite3.Connection, texts: Iterable[tuple[str | None, float]]) -> None:
@@ -142,10 +157,14 @@ def unlisted_minutes(successes: Iterable[tuple[str, Run]]) -> list[Minute]:
     groups: defaultdict[Minute, list[Run]] = defaultdict(list)
     for queue, run in successes:
         groups[int(run.at // MINUTE_S), run.series.app, queue, run.series.name].append(run)
-    return [
-        (*key, len(runs), 0, 0, *_sums_ms(runs, "run_s"), *_sums_ms(runs, "wait_s"))
-        for key, runs in groups.items()
-    ]
+    minutes: list[Minute] = []
+    failed = 0
+    retried = 0
+    for key, runs in groups.items():
+        run_sums = _sums_ms(runs, "run_s")
+        wait_sums = _sums_ms(runs, "wait_s")
+        minutes.append((*key, len(runs), failed, retried, *run_sums, *wait_sums))
+    return minutes
 
 
 def _sums_ms(runs: Sequence[Run], measure: str) -> tuple[int, float, float]:
@@ -155,10 +174,11 @@ def _sums_ms(runs: Sequence[Run], measure: str) -> tuple[int, float, float]:
 
 def _insert(db: sqlite3.Connection, rows: Sequence[list[Any]]) -> None:
     """Insert tasks without the columns that none of them has, because each null takes time."""
-    columns = zip(_TASK_COLUMNS, zip(*rows, strict=True), strict=False)
+    transposed = zip(*rows, strict=True)
+    columns = zip(_TASK_COLUMNS, transposed, strict=False)  # there may be no rows
     used = {name: values for name, values in columns if values.count(None) < len(rows)}
-    statement = f"INSERT OR REPLACE INTO tasks ({', '.join(used)}) VALUES {{}}"
-    execute(db, statement, list(zip(*used.values(), strict=True)))
+    narrow_rows = list(zip(*used.values(), strict=True))
+    execute(db, f"INSERT OR REPLACE INTO tasks ({', '.join(used)}) VALUES {{}}", narrow_rows)
 
 
 def execute(db: sqlite3.Connection, statement: str, rows: Sequence[Sequence[object]]) -> list[Any]:
@@ -170,19 +190,28 @@ def execute(db: sqlite3.Connection, statement: str, rows: Sequence[Sequence[obje
     results = []
     for count in _ROWS_AT_ONCE:
         while len(rows) - done >= count:
-            marks = ",".join([f"({','.join('?' * len(rows[0]))})"] * count)
+            one_row = ",".join("?" * len(rows[0]))
+            placeholders = ",".join([f"({one_row})"] * count)
             values = [*chain.from_iterable(rows[done : done + count])]
-            results += db.execute(statement.format(marks), values).fetchall()
+            results += db.execute(statement.format(placeholders), values).fetchall()
             done += count
     return results
 
 
 def _label_ids(db: sqlite3.Connection, labels: Sequence[Any]) -> dict[object, int]:
     """Return the id of each set of labels, and store the new ones."""
-    numbered = [(number, *(it or "" for it in each)) for number, each in enumerate(labels)]
-    execute(db, _INSERT_LABELS, [each[1:] for each in numbered])
-    found = (json.loads(ids) for (ids,) in execute(db, _LABEL_IDS, numbered))
-    return {labels[number]: id_ for number, id_ in chain.from_iterable(found)}
+    stored = []
+    numbered = []
+    for number, values in enumerate(labels):
+        texts = [value or "" for value in values]
+        stored.append(texts)
+        numbered.append((number, *texts))
+    execute(db, _INSERT_LABELS, stored)
+    ids = {}
+    for (pairs,) in execute(db, _LABEL_IDS, numbered):
+        for number, id_ in json.loads(pairs):
+            ids[labels[number]] = id_
+    return ids
 
 
 def _place(db: sqlite3.Connection, rows: Sequence[list[Any]]) -> list[int]:
@@ -191,17 +220,18 @@ def _place(db: sqlite3.Connection, rows: Sequence[list[Any]]) -> list[int]:
     placed = set()
     counted = set()
     while rows:
-        wanted = json.dumps([row[0] for row in rows])
+        wanted = json.dumps([row[_POSITION] for row in rows])
         for position, uuid, has_ended in db.execute(_OWNERS, (wanted,)):
             owners[position] = uuid
             if has_ended:
                 counted.add(position)
         displaced = []
         for row in rows:
-            if owners.setdefault(row[0], row[1]) == row[1]:
-                placed.add(row[0])
+            owner = owners.setdefault(row[_POSITION], row[_UUID])
+            if owner == row[_UUID]:
+                placed.add(row[_POSITION])
             else:
-                row[0] += 1 << ID_BITS
+                row[_POSITION] += 1 << ID_BITS  # one millisecond
                 displaced.append(row)
         rows = displaced
     return sorted(placed - counted)
@@ -217,6 +247,7 @@ def catch_up(db: sqlite3.Connection) -> None:
 
 def _row(task: TaskSighting, labels: int) -> list[Any]:
     at = task.at
+    outer_group = None if task.outer_group == task.group else task.outer_group
     return [
         position_of(at, task.uuid),
         packed_id(task.uuid),
@@ -234,9 +265,7 @@ def _row(task: TaskSighting, labels: int) -> list[Any]:
         task.args,
         task.kwargs,
         packed_id(task.group) if task.group else None,
-        packed_id(task.outer_group)
-        if task.outer_group and task.outer_group != task.group
-        else None,
+        packed_id(outer_group) if outer_group else None,
         task.plan,
         json.dumps(task.tries) if task.tries else None,
         task.returned,
@@ -249,8 +278,11 @@ def _row(task: TaskSighting, labels: int) -> list[Any]:
 
 def _with_open_rows(db: sqlite3.Connection, uuids: Sequence[str]) -> set[str]:
     """Return the tasks whose rows are unfinished. A lookup of each task would be too slow."""
-    found = execute(db, _OPEN, list(enumerate(map(packed_id, uuids))))
-    return {uuids[number] for (numbers,) in found for number in json.loads(numbers)}
+    numbered = list(enumerate(map(packed_id, uuids)))
+    numbers = []
+    for (found,) in execute(db, _OPEN, numbered):
+        numbers += json.loads(found)
+    return {uuids[number] for number in numbers}
 
 
 def _with_known(db: sqlite3.Connection, task: TaskSighting, *, has_open_row: bool) -> TaskSighting:

@@ -260,9 +260,8 @@ def _prepare(db: sqlite3.Connection) -> None:
     if is_new:
         pragmas = f"PRAGMA application_id = {APPLICATION_ID}; PRAGMA user_version = {VERSION};"
         db.executescript(f"BEGIN; {_TABLES} {pragmas} COMMIT;")
-    kind, version = (
-        db.execute(f"PRAGMA {name}").fetchone()[0] for name in ("application_id", "user_version")
-    )
+    (kind,) = db.execute("PRAGMA application_id").fetchone()
+    (version,) = db.execute("PRAGMA user_version").fetchone()
     while kind == APPLICATION_ID and version in _STEPS:
         db.executescript(f"BEGIN; {_STEPS[version]} PRAGMA user_version = {version + 1}; COMMIT;")
         version += 1
@@ -385,9 +384,16 @@ def workflow_task(row: Sequence[Any]) -> WorkflowTask:
     plan, sent, received, started, retries, exception, tries = rest
     at = moment_at(position)
     return WorkflowTask(
-        *(id_text(uuid), name, state, at, app, instance),
-        *(id_text(root or ""), id_text(parent or "")),
-        *(id_text(group or ""), id_text(outer_group or "")),
+        id_text(uuid),
+        name,
+        state,
+        at,
+        app,
+        instance,
+        id_text(root or ""),
+        id_text(parent or ""),
+        id_text(group or ""),
+        id_text(outer_group or ""),
         plan=plan or "",
         sent_at=None if sent is None else at - sent / 1000,
         received_at=None if received is None else at - received / 1000,

@@ -134,21 +134,33 @@ def tied(
     path: Path, ties: Ties, cursor: int, limit: int, timeout_s: float
 ) -> list[tuple[int, WorkflowTask]]:
     """Return the tasks of some ties after a position, the oldest first. Raises like ``search``."""
-    ids = {"uuid": ties.uuids, "root": ties.roots}
-    ids |= dict.fromkeys(("in_group", "outer_group"), ties.groups)
+    selects, ids = selects_of(ties)
     # The + keeps SQLite from scanning all positions after the cursor.
-    positions = " UNION ".join(
-        f"SELECT position FROM tasks WHERE {column} IN ({','.join('?' * len(values))})"
-        f" AND +position > {cursor:d}"
-        for column, values in ids.items()
-    )
+    positions = " UNION ".join(f"{select} AND +position > {cursor:d}" for select in selects)
     with reading(path, timeout_s) as db:
         rows = db.execute(
             f"SELECT {schema.WORKFLOW_COLUMNS} {_FROM}"
             f" WHERE position IN ({positions} ORDER BY 1 LIMIT {limit:d}) ORDER BY position",
-            [packed_id(each) for values in ids.values() for each in values],
+            ids,
         )
         return [(row[0], schema.workflow_task(row)) for row in rows.fetchall()]
+
+
+def selects_of(ties: Ties) -> tuple[list[str], list[bytes | str]]:
+    """Return queries that together select the positions of some ties, and all their values."""
+    ids_by_column = {
+        "uuid": ties.uuids,
+        "root": ties.roots,
+        "in_group": ties.groups,
+        "outer_group": ties.groups,
+    }
+    selects = []
+    values: list[bytes | str] = []
+    for column, ids in ids_by_column.items():
+        placeholders = ",".join("?" * len(ids))
+        selects.append(f"SELECT position FROM tasks WHERE {column} IN ({placeholders})")
+        values.extend(map(packed_id, ids))
+    return selects, values
 
 
 def counts(
@@ -185,10 +197,30 @@ def reading(path: Path, timeout_s: float) -> Iterator[sqlite3.Connection]:
 
 
 def _glob(text: str) -> str:
+    """Return a pattern that finds a text, but no number inside a longer number."""
     before = "[^0-9]" if re.match("[0-9]", text[:1]) else ""
     after = "[^0-9]" if re.match("[0-9]", text[-1:]) else ""
     escaped = re.sub(r"[*?[]", r"[\g<0>]", text.lower())
     return f"*{before}{escaped}{after}*"
+
+
+def _values_of(wanted: TaskFilter) -> dict[str, object]:
+    """Return the values that the conditions name, apart from labels and times."""
+    text = wanted.text or ""
+    escaped = text.replace("\\", "\\\\").replace("%", "\\%").replace("_", "\\_")
+    # LIKE knows the cases of ASCII letters only, so any other letter becomes a wildcard.
+    loose = "".join(each if each.isascii() else "_" for each in escaped)
+    loose = loose.replace("'", "%'")
+    return {
+        "text": f"%{escaped}%",
+        "loose": f"%{loose}%",
+        "glob": _glob(text),
+        "due": 1000 * (wanted.due_after or 0),
+        "plain": wanted.text,
+        "uuid": packed_id(text),
+        "root": packed_id(wanted.root or ""),
+        "group": packed_id(wanted.group or ""),
+    }
 
 
 class _Search:
@@ -199,22 +231,14 @@ class _Search:
         self._wanted = wanted
         self._limit = limit
         self._from, self._until = bounds_of(wanted)
-        escaped = (wanted.text or "").replace("\\", "\\\\").replace("%", "\\%").replace("_", "\\_")
-        loose = "".join(each if each.isascii() else "_" for each in escaped).replace("'", "%'")
-        self._values: dict[str, object] = {
-            "text": f"%{escaped}%",
-            "loose": f"%{loose}%",
-            "glob": _glob(wanted.text or ""),
-            "due": 1000 * (wanted.due_after or 0),
-            "plain": wanted.text,
-            "uuid": packed_id(wanted.text or ""),
-            "root": packed_id(wanted.root or ""),
-            "group": packed_id(wanted.group or ""),
-        }
-        given = {field.removesuffix("s"): getattr(wanted, field) for field in _LABELS}
-        labels = {column: json.dumps(each) for column, each in given.items() if each is not None}
-        self._values |= labels
-        has_labels = [f"{column} IN (SELECT value FROM json_each(:{column}))" for column in labels]
+        self._values = _values_of(wanted)
+        has_labels = []
+        for field in _LABELS:
+            choices = getattr(wanted, field)
+            if choices is not None:
+                column = field.removesuffix("s")
+                self._values[column] = json.dumps(choices)
+                has_labels.append(f"{column} IN (SELECT value FROM json_each(:{column}))")
         self._has_labels = " AND ".join(has_labels) or "true"
         related = [each for field, each in _RELATED.items() if getattr(wanted, field) is not None]
         self._is_related = bool(related)
@@ -283,9 +307,11 @@ class _Search:
         until = min(self._until, source.last + 1)
         if first >= until:
             return
+        if self._query is None:  # no indexed task has the text
+            return
         if self._query:
             yield self._looked_up(source.table, self._query, first, until)
-        elif self._query is not None:
+        else:  # the index cannot narrow the search
             yield from self._scanned(words.HAS_TEXT, first, until)
 
     @cached_property

@@ -69,7 +69,7 @@ def write_original(writer: HistoryWriter, batch: Batch, branch: str, life: str) 
     """
     volume = None
 
-    def label(db: sqlite3.Connection) -> None:
+    def advance(db: sqlite3.Connection) -> None:
         nonlocal volume
         volume = label_in(db)
         if volume is None:
@@ -85,7 +85,7 @@ def write_original(writer: HistoryWriter, batch: Batch, branch: str, life: str) 
         batch.mark = Mark(volume.mark.serial + 1, life)
         volume = _advance(db, volume, batch)
 
-    writer.write(batch.tasks, batch.now, batch.queues, batch.runs, label)
+    writer.write(batch.tasks, batch.now, batch.queues, batch.runs, advance)
     return volume
 
 
@@ -93,13 +93,13 @@ def write_copy(writer: HistoryWriter, batch: Batch) -> Volume:
     """Apply a batch to a copy. Raises ``ValueError`` if the copy is in another state."""
     advanced: list[Volume] = []
 
-    def label(db: sqlite3.Connection) -> None:
+    def advance(db: sqlite3.Connection) -> None:
         volume = label_in(db)
         if volume is None or volume.mark != batch.after:
             raise ValueError("the batch does not follow the last one")
         advanced.append(_advance(db, volume, batch))
 
-    writer.write(batch.tasks, batch.now, batch.queues, batch.runs, label)
+    writer.write(batch.tasks, batch.now, batch.queues, batch.runs, advance)
     return advanced[0]
 
 

@@ -2,6 +2,9 @@
 
 The history's writing thread calls the methods, one at a time. It replaces ``own``, ``copies`` and
 the log instead of changing them, so greenlets may read those at any time.
+
+The *log* has the latest batches of the own volume, each with the mark that it follows. It is in
+memory, and spares a copy that is a little behind the transfer of the whole file.
 """
 
 from __future__ import annotations
@@ -72,7 +75,10 @@ class VolumeStore:
 
     def volumes(self) -> dict[str, Volume]:
         own = self.own
-        return {**self.copies, **({own.id: own} if own else {})}
+        volumes = dict(self.copies)
+        if own is not None:
+            volumes[own.id] = own
+        return volumes
 
     def path_of(self, volume: str) -> Path:
         is_own = self.own is not None and self.own.id == volume
@@ -107,10 +113,12 @@ class VolumeStore:
 
     def write(self, batch: Batch) -> None:
         own = volume_file.write_original(self._writer, batch, self._branch, self._life)
-        log = self._log if own and self.own and own.id == self.own.id else []
+        is_same_volume = own is not None and self.own is not None and own.id == self.own.id
+        log = self._log if is_same_volume else []
         if self._is_logging and own:
             log = [*log, (batch.after, batch.packed())]
-        self._log = log if sum(len(packed) for _, packed in log) <= LOG_BYTES_MAX else []
+        log_bytes = sum(len(packed) for _, packed in log)
+        self._log = log if log_bytes <= LOG_BYTES_MAX else []
         self.own = own
 
     def keep_log(self, is_wanted: bool) -> None:
@@ -226,10 +234,25 @@ class VolumeStore:
 
     def _make_room(self, deadline: float) -> None:
         writers = [each for each in (self._writer, *self._writers.values()) if each.path.exists()]
-        while (excess := sum(each.size() for each in writers) - self._writer.bytes_max) > 0:
-            ages = {each: at for each in writers if (at := each.oldest_at()) is not None}
-            if not ages:
+        bytes_max = self._writer.bytes_max
+        while True:
+            excess = sum(each.size() for each in writers) - bytes_max
+            if excess <= 0:
                 return
-            min(ages, key=ages.__getitem__).shrink(excess, self._writer.bytes_max // len(ages))
+            oldest_at = _oldest_times(writers)
+            if not oldest_at:
+                return
+            oldest = min(oldest_at, key=lambda writer: oldest_at[writer])
+            oldest.shrink(excess, bytes_max // len(oldest_at))
             if time.monotonic() > deadline:
                 return
+
+
+def _oldest_times(writers: list[HistoryWriter]) -> dict[HistoryWriter, float]:
+    """Return the time of the oldest data in each file that has any."""
+    times = {}
+    for writer in writers:
+        at = writer.oldest_at()
+        if at is not None:
+            times[writer] = at
+    return times

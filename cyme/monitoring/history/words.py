@@ -114,7 +114,10 @@ class WordWriter:
             return
         chars_max = max(PART_CHARS_MIN, bytes_max // PARTS)
         left = added + CAUGHT_UP_MAX
-        while left > 0 and (count := _index_some(db, chars_max, kept_s / PARTS)):
+        while left > 0:
+            count = _index_some(db, chars_max, kept_s / PARTS)
+            if not count:
+                break
             left -= count
         self.is_behind = left <= 0
 
@@ -132,14 +135,14 @@ def _index_some(db: sqlite3.Connection, chars_max: int, span_s: float) -> int:
         tasks = _newest_unindexed(db, 0, border)
     if not tasks:
         return 0
-    newest = tasks[0][0]
+    newest, _ = tasks[0]
     if part is None or part.chars >= chars_max or _span_with_s(part, newest) > span_s:
         part = _new_part(db, newest)
     taken = []
     chars = part.chars
-    for task in tasks:
-        taken.append(task)
-        chars += len(task[1])
+    for position, text in tasks:
+        taken.append((position, text))
+        chars += len(text)
         if chars >= chars_max:
             break
     _add(db, part, taken[::-1], chars)
@@ -167,6 +170,8 @@ def _new_part(db: sqlite3.Connection, position: int) -> Part:
 
 def _add(db: sqlite3.Connection, part: Part, tasks: Sequence[tuple[int, str]], chars: int) -> None:
     """Add tasks to a part. FTS5 is quick only if their positions rise."""
+    first, _ = tasks[0]
+    last, _ = tasks[-1]
     terms = {position: _TERM.findall(folded(text)) for position, text in tasks}
     entries = json.dumps({position: " ".join(each) for position, each in terms.items()})
     db.execute(
@@ -174,11 +179,12 @@ def _add(db: sqlite3.Connection, part: Part, tasks: Sequence[tuple[int, str]], c
         " SELECT CAST(key AS INTEGER), value FROM json_each(?)",
         (entries,),
     )
-    words = [each for each in set().union(*terms.values()) if not _is_number(each)]
+    distinct = set().union(*terms.values())
+    words = [each for each in distinct if not _is_number(each)]
     db.execute(
         "INSERT INTO vocabulary SELECT value, ? FROM json_each(?) WHERE true"
         " ON CONFLICT (word) DO UPDATE SET last = excluded.last WHERE last < excluded.last",
-        (tasks[-1][0], json.dumps(words)),
+        (last, json.dumps(words)),
     )
     db.execute(
         "UPDATE tasks SET is_indexed = 1 WHERE position IN (SELECT value FROM json_each(?))",
@@ -186,7 +192,7 @@ def _add(db: sqlite3.Connection, part: Part, tasks: Sequence[tuple[int, str]], c
     )
     db.execute(
         "UPDATE word_parts SET first = min(first, ?), last = max(last, ?), chars = ? WHERE id = ?",
-        (tasks[0][0], tasks[-1][0], chars, part.id),
+        (first, last, chars, part.id),
     )
 
 
@@ -215,15 +221,16 @@ def query_for(db: sqlite3.Connection, text: str) -> str | None:
     It is empty if the index cannot narrow the search, and None if none of them has the text.
     """
     text = folded(text)
-    terms = sorted(_TERM.finditer(text), key=lambda each: -len(each[0]))[:TERMS_MAX]
-    is_narrow = any(_is_number(each[0]) and len(each[0]) >= RARE_DIGITS for each in terms)
+    terms = sorted(_TERM.finditer(text), key=lambda each: -len(each.group()))[:TERMS_MAX]
+    is_narrow = any(_is_number(each.group()) and len(each.group()) >= RARE_DIGITS for each in terms)
     choices = []
     for term in terms:
+        # Only a word at an edge of the text can be a part of a longer one.
         is_at_edge = term.start() == 0 or term.end() == len(text)
-        if _is_number(term[0]) or not is_at_edge:
-            choices.append([term[0]])
+        if _is_number(term.group()) or not is_at_edge:
+            choices.append([term.group()])
         elif not is_narrow:
-            choices.append(_words_around(db, term[0]))
+            choices.append(_words_around(db, term.group()))
     if not all(choices):
         return None
     useful = (each for each in choices if len(each) <= LONGER_WORDS_MAX)

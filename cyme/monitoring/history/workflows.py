@@ -16,7 +16,7 @@ from typing import Final
 
 from cyme.models.tasks import TaskState
 from cyme.monitoring.history.schema import IS_TIED, id_text, packed_id
-from cyme.monitoring.history.search import conditions_of, reading
+from cyme.monitoring.history.search import conditions_of, reading, selects_of
 from cyme.monitoring.positions import moment_at
 from cyme.monitoring.task_filter import TaskFilter, bounds_of
 from cyme.monitoring.workflows import Lead, Leads, Tally, Ties
@@ -46,7 +46,8 @@ def leads(path: Path, wanted: TaskFilter, only_open: bool, timeout_s: float) -> 
     positions_by_key: dict[bytes | str, int] = {}
     with reading(path, timeout_s) as db:
         fits, values = conditions_of(db, wanted)
-        db.create_function("awaits_step", 1, lru_cache(WINDOW_ROWS)(partial(_awaits_step, db)))
+        awaits_step = lru_cache(WINDOW_ROWS)(partial(_awaits_step, db))
+        db.create_function("awaits_step", 1, awaits_step)
         matching = f"SELECT 1 {_FROM} WHERE {fits} AND {_IS_OPEN if only_open else 'true'}"
         # A task that has only sent others is not in the index, so they match in its place.
         query = f"""
@@ -57,12 +58,7 @@ def leads(path: Path, wanted: TaskFilter, only_open: bool, timeout_s: float) -> 
             ) GROUP BY 2 ORDER BY 1 DESC LIMIT {wanted.limit:d}
         """
         while until > first:
-            row = db.execute(
-                f"SELECT position FROM tasks INDEXED BY tied_tasks WHERE {IS_TIED}"
-                " AND position < ? ORDER BY 1 DESC LIMIT 1 OFFSET ?",
-                (until, WINDOW_ROWS - 1),
-            ).fetchone()
-            low = first if row is None else max(first, row[0])
+            low = _window_start(db, first, until)
             rows = db.execute(query, {**values, "low": low, "until": until}).fetchall()
             until = low
             for position, key in rows:
@@ -78,6 +74,16 @@ def leads(path: Path, wanted: TaskFilter, only_open: bool, timeout_s: float) -> 
     )
 
 
+def _window_start(db: sqlite3.Connection, first: int, until: int) -> int:
+    """Return the lowest position of the window that ends before ``until``."""
+    row = db.execute(
+        f"SELECT position FROM tasks INDEXED BY tied_tasks WHERE {IS_TIED}"
+        " AND position < ? ORDER BY 1 DESC LIMIT 1 OFFSET ?",
+        (until, WINDOW_ROWS - 1),
+    ).fetchone()
+    return first if row is None else max(first, int(row[0]))
+
+
 def _awaits_step(db: sqlite3.Connection, plan: str) -> bool:
     """Return whether the last task that a plan announces is missing from the history."""
     try:
@@ -90,12 +96,8 @@ def _awaits_step(db: sqlite3.Connection, plan: str) -> bool:
 
 def tally(path: Path, ties: Ties, left_out: Sequence[str], timeout_s: float) -> list[Tally]:
     """Count the tasks of some ties by their states. Raises ``sqlite3.Error`` like a search."""
-    ids = {"uuid": ties.uuids, "root": ties.roots}
-    ids |= dict.fromkeys(("in_group", "outer_group"), ties.groups)
-    tied = " UNION ALL ".join(
-        f"SELECT position FROM tasks WHERE {column} IN ({','.join('?' * len(values))})"
-        for column, values in ids.items()
-    )
+    selects, ids = selects_of(ties)
+    tied = " UNION ALL ".join(selects)
     with reading(path, timeout_s) as db:
         db.execute("CREATE TEMP TABLE left_out (id PRIMARY KEY)")
         db.executemany("INSERT INTO left_out VALUES (?)", [(packed_id(it),) for it in left_out])
@@ -103,6 +105,6 @@ def tally(path: Path, ties: Ties, left_out: Sequence[str], timeout_s: float) -> 
             "SELECT state, tasks, latest, (SELECT text FROM texts WHERE id = exception) FROM"
             f" (SELECT state, count(*) AS tasks, max(position) AS latest, exception {_FROM}"
             f" WHERE position IN ({tied}) AND uuid NOT IN left_out GROUP BY state)",
-            [packed_id(each) for values in ids.values() for each in values],
+            ids,
         ).fetchall()
     return [Tally(state, count, moment_at(at), text or "") for state, count, at, text in rows]

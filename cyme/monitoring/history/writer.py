@@ -119,14 +119,17 @@ class HistoryWriter:
         if self._db is not None and not self.path.exists():
             self.close()  # the file was removed, perhaps to free space
         is_first = self._db is None
-        db = self._db = self._db or schema.connect(self.path)
+        if self._db is None:
+            self._db = schema.connect(self.path)
+        db = self._db
         try:
             with db:
                 db.execute("BEGIN IMMEDIATE")
                 if is_first:
                     rows.catch_up(db)
                 yield db
-            if bounds.sizes(db)[0] > self.bytes_max:
+            size, _ = bounds.sizes(db)
+            if size > self.bytes_max:
                 bounds.free_pages(db)
         except sqlite3.Error as exc:
             if schema.is_damaged(exc):
