@@ -10,12 +10,11 @@ from cyme.errors import Forbidden, TooLarge
 from cyme.features.diagnosis.rules.cluster import ClusterFacts, refuses_tokens, with_cluster
 from cyme.features.diagnosis.rules.findings import Diagnosis
 from cyme.features.tokens import rules, separation
+from cyme.features.tokens.catch_up import CatchUp, Standing
 from cyme.features.tokens.rules import (
     REMEMBERED_S,
-    CatchUp,
     ClusterToken,
     Purpose,
-    Standing,
     State,
     TokenName,
     merged,

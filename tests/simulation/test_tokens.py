@@ -6,7 +6,7 @@ Every run of the simulator checks that. These have only the faults that take bra
 from dataclasses import replace
 from random import Random
 
-from cyme.features.tokens.rules import CatchUp
+from cyme.features.tokens.catch_up import CatchUp
 from cyme.testing.simulation import tokens
 from cyme.testing.simulation.run import events_of, simulate
 from tests.simulation.clusters import formed, with_seeds

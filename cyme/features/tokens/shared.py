@@ -21,14 +21,13 @@ from cyme.errors import (
     NotSupported,
     Unavailable,
 )
+from cyme.features.tokens.catch_up import CatchUp, Standing
 from cyme.features.tokens.outlived import OutlivedFile
 from cyme.features.tokens.pending import changes_in
 from cyme.features.tokens.rules import (
     USE_PERIOD_S,
-    CatchUp,
     ClusterToken,
     Purpose,
-    Standing,
     State,
     TokenName,
     hash_in,

@@ -15,7 +15,8 @@ from typing import TYPE_CHECKING
 
 from cyme.cluster.protocol.fence import STALL_S
 from cyme.cluster.protocol.node import TICK_S
-from cyme.features.tokens.rules import CatchUp, ClusterToken, Purpose, TokenName, merged
+from cyme.features.tokens.catch_up import CatchUp
+from cyme.features.tokens.rules import ClusterToken, Purpose, TokenName, merged
 from cyme.models.access import Role
 from cyme.models.branches import BranchInfo
 from cyme.models.member import Statement
