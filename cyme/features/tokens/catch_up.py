@@ -88,7 +88,8 @@ class CatchUp:
             self.outlived = others.difference(present, parted)
         self._known = set(others - self.outlived)
         self._present = present
-        if len(failed) >= len(present):
+        sees_majority = len(present) > len(failed)
+        if not sees_majority:
             self.lost |= {each: boots[each] for each in failed}
         self.lost = {each: boot for each, boot in self.lost.items() if boots.get(each) == boot}
         self._returned = present & self.lost.keys()
@@ -108,13 +109,18 @@ class CatchUp:
         is_vouched = any(each.has_caught_up for each in self._answers.values())
         # A new branch that has met nobody knows nothing, and must not vouch for the first it meets.
         is_new = is_empty and not self._answers
-        if is_whole and (is_vouched or not (is_new or self._missing())):
+        if not is_whole or is_new:
+            return
+        if is_vouched or not self._missing():
             self.is_behind = False
             self.outlived -= self._present
 
     def awaited(self) -> list[BranchId]:
         """Return the branches that keep this one from having caught up."""
-        return sorted(self._returned | (self._missing() if self.is_behind else set()))
+        awaited = set(self._returned)
+        if self.is_behind:
+            awaited |= self._missing()
+        return sorted(awaited)
 
     def unreadable(self) -> list[BranchId]:
         return sorted(branch for branch, each in self._answers.items() if not each.is_whole)
@@ -124,9 +130,19 @@ class CatchUp:
         return Standing(has_caught_up=self.has_caught_up, is_whole=is_whole, known=known_branches)
 
     def _missing(self) -> set[BranchId]:
-        needed = set(self._known)
-        answers = self._answers
-        while more := {it for id_ in needed & answers.keys() for it in answers[id_].known} - needed:
-            needed |= more
-        needed |= self._present
-        return needed - {self._here, *(id_ for id_, it in self._answers.items() if it.is_whole)}
+        """Return the branches whose lists this one needs, and did not get in the last round."""
+        needed = self._known_through_others() | self._present
+        received = {branch for branch, standing in self._answers.items() if standing.is_whole}
+        return needed - received - {self._here}
+
+    def _known_through_others(self) -> set[BranchId]:
+        """Return the branches that this one knows, those that they know, and so on."""
+        known = set(self._known)
+        unvisited = list(known)
+        while unvisited:
+            standing = self._answers.get(unvisited.pop())
+            if standing is not None:
+                further = set(standing.known) - known
+                known |= further
+                unvisited += further
+        return known

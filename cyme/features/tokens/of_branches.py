@@ -13,7 +13,7 @@ from typing import Final
 from cyme.controller.branches import Branches
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, Forbidden, NotFound, Remedy
-from cyme.features.tokens.rules import ENDED, TokenName
+from cyme.features.tokens.rules import ENDED, TokenName, valid_in
 from cyme.features.tokens.shared import SharedTokens
 from cyme.greenlets.threads import in_thread
 from cyme.models.access import Caller, Role, TokenInfo, require
@@ -49,14 +49,13 @@ class BranchTokens(UseCases):
         check_manages_tokens(caller)
         id_ = self._branches.get(branch).id
         check_not_in_use(name, caller, force=force or id_ != self._branches.branch_id)
-        self._end(
-            id_,
-            name,
-            caller,
-            lambda: self._peers.ask(
+
+        def end_own() -> None:
+            self._peers.ask(
                 id_, self.revoke_token_here, name=name, caller=caller, timeout_s=timeout_s
-            ),
-        )
+            )
+
+        self._end(id_, name, caller, end_own)
         self._shared.share()
 
     @remote(writes=True)
@@ -73,21 +72,24 @@ class BranchTokens(UseCases):
         return self._token_store.authenticate(secret) == Caller(role, name)
 
     def _with_listed(self, branch: BranchId, *own: TokenInfo) -> tuple[TokenInfo, ...]:
-        valid = (it for name in self._shared.names() for it in name.valid(self._clock.wall()))
-        listed = (
-            TokenInfo(it.name, it.role, it.created_at) for it in valid if branch in it.listed_at
-        )
-        by_name = {each.name: each for each in (*listed, *own)}
+        by_name = {}
+        for token in valid_in(self._shared.names(), self._clock.wall()):
+            if branch in token.listed_at:
+                by_name[token.name] = TokenInfo(token.name, token.role, token.created_at)
+        for info in own:
+            by_name[info.name] = info
         return tuple(by_name[name] for name in sorted(by_name))
 
     def _end(
         self, branch: BranchId, name: str, caller: Caller, end_own: Callable[[], None]
     ) -> None:
+        """End the tokens of a name that a branch lists, and then its own token of that name."""
         with self._shared.writing:
             named = self._shared.named(name)
             now = self._clock.wall()
             valid = named.valid(now)
-            if ending := [each for each in valid if branch in each.listed_at]:
+            ending = [each for each in valid if branch in each.listed_at]
+            if ending:
                 change = TokenName(name, tuple(replace(each, became=ENDED) for each in ending))
                 if ending == valid and len(named.tokens) > ENDED_MAX:
                     change = named.revoked(self._peers.here, now)
@@ -98,7 +100,8 @@ class BranchTokens(UseCases):
         except NotFound:
             # A program that has copied a token to each branch also revokes it on each.
             places = (it.listed_at for it in named.tokens if not named.is_revoked(it))
-            if not ending and not any(branch in each and len(each) > 1 for each in places):
+            was_copied_here = any(branch in each and len(each) > 1 for each in places)
+            if not ending and not was_copied_here:
                 raise
 
     def _record(self, name: str, caller: Caller) -> None:

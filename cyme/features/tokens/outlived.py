@@ -33,7 +33,8 @@ class OutlivedFile:
         return self.stored
 
     def keep(self, outlived: frozenset[BranchId]) -> None:
-        if (path := self._path) is not None and outlived != self.stored:
+        path = self._path
+        if path is not None and outlived != self.stored:
             in_thread(lambda: self._write(path, outlived))
 
     def _write(self, path: Path, outlived: frozenset[BranchId]) -> None:

@@ -20,6 +20,7 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from hashlib import sha256
+from itertools import chain
 from typing import Final
 
 from cyme.errors import TooLarge
@@ -107,10 +108,12 @@ class ClusterToken:
 
     def is_about_to_expire(self, now: float) -> bool:
         """Return whether somebody relies on it, and it ends soon. Machines join only rarely."""
+        if not self.used_at:
+            return False
         end = _end(self.expires_at)
-        is_in_use = self.used_at and (self.purpose is Purpose.JOIN or now < self.used_at + IN_USE_S)
+        is_in_use = self.purpose is Purpose.JOIN or now < self.used_at + IN_USE_S
         is_lasting = end > self.created_at + _OCCASION_S[self.purpose]
-        return bool(is_in_use) and is_lasting and end <= now + WARNING_S
+        return is_in_use and is_lasting and end <= now + WARNING_S
 
 
 def hash_in(digest: str) -> str:
@@ -163,16 +166,23 @@ class TokenName:
 
     def revoked(self, branch: BranchId, now: float, own: TokenInfo | None = None) -> TokenName:
         """Return the change that revokes the name. ``own`` is the branch's token of that name."""
-        earlier = [each.at for each in self.revocations] + ([own.created_at] if own else [])
-        at = max([now, *(each + _TICK_S for each in earlier)])
+        earlier = [each.at for each in self.revocations]
+        if own is not None:
+            earlier.append(own.created_at)
+        at = now
+        if earlier:
+            at = max(now, max(earlier) + _TICK_S)
         # Without a token in the list it is meant for copies, and those never expire.
         until = now if self.tokens and own is None else None
         return TokenName(self.name, revocations=(Revocation(branch, at, until),))
 
     def as_maker(self, now: float) -> tuple[str, ...]:
         """Return the makers of a token that this name makes."""
-        earlier = (maker for each in self.valid(now) for maker in each.makers)
-        return tuple(dict.fromkeys((self.name, *earlier)))[:MAKERS_MAX]
+        makers = [self.name]
+        for token in self.valid(now):
+            makers += token.makers
+        distinct = tuple(dict.fromkeys(makers))
+        return distinct[:MAKERS_MAX]
 
     def ends_own(
         self,
@@ -189,7 +199,8 @@ class TokenName:
         all that no token lists as its copy. The first administrator's token has the same name on
         all branches, but is never a copy.
         """
-        if originals := {each for each in self.tokens if (branch, own.created_at) in each.copies}:
+        originals = {each for each in self.tokens if (branch, own.created_at) in each.copies}
+        if originals:
             return originals.isdisjoint(self.valid(now))
         is_older = any(own.created_at <= each.at + slack_s for each in self.revocations)
         return is_older and not only_known and self.name != FIRST_ADMIN
@@ -201,6 +212,13 @@ def state_of(token: ClusterToken, now: float, *, is_revoked: bool) -> State:
     if token.became:
         return State.USED
     return State.EXPIRED if now >= _end(token.expires_at) else State.VALID
+
+
+def valid_in(names: Iterable[TokenName], now: float) -> list[ClusterToken]:
+    tokens = []
+    for name in names:
+        tokens += name.valid(now)
+    return tokens
 
 
 def redeemed(invitation: ClusterToken, digest: str, now: float) -> TokenName:
@@ -218,11 +236,13 @@ def redeemed(invitation: ClusterToken, digest: str, now: float) -> TokenName:
 
 def made_by(maker: str, names: Collection[TokenName], now: float) -> list[str]:
     """Return the names of the valid tokens that a name has made, also through other tokens."""
-    tokens = [each for name in names for each in name.valid(now)]
-    line = {maker}
-    while more := {it.name for it in tokens if not line.isdisjoint(it.makers)} - line:
-        line |= more
-    return sorted(line - {maker})
+    tokens = valid_in(names, now)
+    found = {maker}
+    while True:
+        made = {token.name for token in tokens if found.intersection(token.makers)}
+        if made <= found:
+            return sorted(found - {maker})
+        found |= made
 
 
 def without_details(names: Iterable[TokenName]) -> tuple[TokenName, ...]:
@@ -236,19 +256,28 @@ def without_details(names: Iterable[TokenName]) -> tuple[TokenName, ...]:
 
 def entries(names: Iterable[TokenName]) -> int:
     """Count tokens and revocations. An unused invitation keeps room for the token it becomes."""
-    return sum(
-        len(name.revocations)
-        + sum(2 if it.purpose is Purpose.LOGIN and not it.became else 1 for it in name.tokens)
-        for name in names
-    )
+    count = 0
+    for name in names:
+        count += len(name.revocations)
+        for token in name.tokens:
+            is_unused_invitation = token.purpose is Purpose.LOGIN and not token.became
+            count += 2 if is_unused_invitation else 1
+    return count
+
+
+def _detail_chars(names: Iterable[TokenName]) -> int:
+    chars = 0
+    for name in names:
+        for token in name.tokens:
+            details = (token.app or "", *token.makers, *token.listed_at)
+            chars += sum(map(len, details))
+    return chars
 
 
 def check_room(names: Collection[TokenName], name: TokenName) -> None:
     """Raise ``TooLarge`` unless the list has room for one more entry of a name."""
-    tokens = (each for it in names for each in it.tokens)
-    added = (text for it in tokens for text in (it.app or "", *it.makers, *it.listed_at))
-    is_full = entries(names) >= ENTRIES_MAX + (REUSED_MAX if name.revocations else 0)
-    if is_full or sum(map(len, added)) > DETAIL_CHARS_MAX:
+    entries_max = ENTRIES_MAX + REUSED_MAX if name.revocations else ENTRIES_MAX
+    if entries(names) >= entries_max or _detail_chars(names) > DETAIL_CHARS_MAX:
         raise TooLarge(
             f"The cluster's list of up to {ENTRIES_MAX} tokens and revocations is full. Expired "
             "tokens make room after a week. A revoked name keeps its place, and can be used again."
@@ -258,7 +287,7 @@ def check_room(names: Collection[TokenName], name: TokenName) -> None:
 def merged(*lists: Iterable[TokenName], now: float) -> tuple[TokenName, ...]:
     """Return all that the lists know. Their order and repetition do not matter."""
     versions: dict[str, list[TokenName]] = {}
-    for each in (each for names in lists for each in names):
+    for each in chain(*lists):
         versions.setdefault(each.name, []).append(each)
     names = [_joined(versions[name]) for name in sorted(versions)]
     if entries(names) > CROWDED:
@@ -267,22 +296,41 @@ def merged(*lists: Iterable[TokenName], now: float) -> tuple[TokenName, ...]:
 
 
 def _joined(versions: Sequence[TokenName]) -> TokenName:
-    tokens: dict[str, ClusterToken] = {}
-    for each in (each for version in versions for each in version.tokens):
-        if (first_seen := tokens.setdefault(each.digest, each)) != each:
-            tokens[each.digest] = _both(first_seen, each)
-    first_uses: dict[str, ClusterToken] = {}
-    for each in sorted(tokens.values(), key=lambda it: (it.created_at, it.digest)):
-        if each.invitation and first_uses.setdefault(each.invitation, each) is not each:
-            tokens[each.digest] = replace(each, became=ENDED)
-    every = [each for version in versions for each in version.revocations]
-    latest = {each.branch: each for each in sorted(every, key=lambda it: (it.branch, it.at))}
-    name = TokenName(
-        versions[0].name, tuple(tokens[each] for each in sorted(tokens)), tuple(latest.values())
-    )
-    ends = [each.expires_at for each in name.tokens if name.is_revoked(each)]
-    until = max([*ends, *(each.until for each in every)], key=_end, default=None)
-    return replace(name, revocations=tuple(replace(each, until=until) for each in latest.values()))
+    """Merge what several lists know of one name."""
+    tokens: list[ClusterToken] = []
+    revocations: list[Revocation] = []
+    for version in versions:
+        tokens += version.tokens
+        revocations += version.revocations
+    name = TokenName(versions[0].name, _joined_tokens(tokens), _latest_of_each_branch(revocations))
+    # Each revocation must stay until the last revoked token has expired.
+    ends = [token.expires_at for token in name.tokens if name.is_revoked(token)]
+    ends += [revocation.until for revocation in revocations]
+    until = max(ends, key=_end, default=None)
+    extended = tuple(replace(revocation, until=until) for revocation in name.revocations)
+    return replace(name, revocations=extended)
+
+
+def _joined_tokens(tokens: Iterable[ClusterToken]) -> tuple[ClusterToken, ...]:
+    """Return each token once. Of those that came from one invitation, all but the first end."""
+    by_digest: dict[str, ClusterToken] = {}
+    for token in tokens:
+        known = by_digest.setdefault(token.digest, token)
+        if known != token:
+            by_digest[token.digest] = _both(known, token)
+    used_invitations = set()
+    for token in sorted(by_digest.values(), key=lambda it: (it.created_at, it.digest)):
+        if token.invitation in used_invitations:
+            by_digest[token.digest] = replace(token, became=ENDED)
+        elif token.invitation:
+            used_invitations.add(token.invitation)
+    return tuple(by_digest[digest] for digest in sorted(by_digest))
+
+
+def _latest_of_each_branch(revocations: Iterable[Revocation]) -> tuple[Revocation, ...]:
+    latest_last = sorted(revocations, key=lambda it: (it.branch, it.at))
+    by_branch = {each.branch: each for each in latest_last}
+    return tuple(by_branch.values())
 
 
 def _both(one: ClusterToken, other: ClusterToken) -> ClusterToken:
@@ -299,6 +347,7 @@ def _both(one: ClusterToken, other: ClusterToken) -> ClusterToken:
 
 
 def _thinned(name: TokenName, long_ago: float) -> TokenName:
+    """Return a name without what a crowded list may forget."""
     tokens = tuple(
         each
         for each in name.tokens

@@ -21,7 +21,8 @@ _URLS = frozenset({"broker", "result_backend"})
 
 
 def is_separated(spec: WorkerSpec) -> bool:
-    is_other_user = spec.user[0].lstrip("0") not in {"", "root"}
+    uid, _ = spec.user
+    is_other_user = uid.lstrip("0") not in {"", "root"}
     return is_other_user and (_is_shipped(spec) or spec.application_name is None)
 
 

@@ -8,6 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import cached_property, partial
+from itertools import chain
 from pathlib import Path
 from typing import Final
 
@@ -33,6 +34,7 @@ from cyme.features.tokens.rules import (
     hash_in,
     merged,
     state_of,
+    valid_in,
     without_details,
 )
 from cyme.greenlets.gather import Results
@@ -141,7 +143,8 @@ class SharedTokens:
         """Return a token that was just made. A crowded list forgets it if it is revoked."""
         if not self.has(digest):
             raise Conflict("The name of the token was revoked meanwhile. Create it again.")
-        return self._by_digest[digest][0]
+        token, _ = self._by_digest[digest]
+        return token
 
     def check(self, digest: str, purpose: Purpose) -> ClusterToken:
         """Return a valid token; raise ``NotAuthenticated``, or ``Unavailable`` while behind."""
@@ -176,7 +179,8 @@ class SharedTokens:
             return
         self.check_whole()
         self._observe()
-        if not (awaited := catch_up.awaited()):
+        awaited = catch_up.awaited()
+        if not awaited:
             return
         absent = [each for each in awaited if self._peers.is_absent(each)]
         remedy = f"That takes a moment, so {REPEAT}."
@@ -212,17 +216,15 @@ class SharedTokens:
     def expiries(self, app: str | None = None) -> list[str]:
         """Return a clause for each token in use that expires soon, or for those of one app."""
         now = self._clock.wall()
-        valid = (
-            self._used.get(hash_in(it.digest), it)
-            for name in self.names()
-            for it in name.valid(now)
-        )
-        return [
-            f"the {_NOUNS[it.purpose]} {it.name}, which is in use, expires in "
-            f"{duration((it.expires_at or now) - now)}"
-            for it in sorted(valid, key=lambda it: it.expires_at or now)
-            if it.is_about_to_expire(now) and app in {None, it.app}
-        ]
+        valid = valid_in(self.names(), now)
+        with_latest_uses = [self._used.get(hash_in(token.digest), token) for token in valid]
+        clauses = []
+        for token in sorted(with_latest_uses, key=lambda it: it.expires_at or now):
+            if token.is_about_to_expire(now) and app in {None, token.app}:
+                noun = _NOUNS[token.purpose]
+                left = duration((token.expires_at or now) - now)
+                clauses.append(f"the {noun} {token.name}, which is in use, expires in {left}")
+        return clauses
 
     def note_parted(self, branches: Collection[str]) -> None:
         """Note the branches that run behind a partition. This one does not outlive them."""
@@ -249,7 +251,7 @@ class SharedTokens:
             changes = changes_in(texts)
             self.take(changes)
             with suppress(CymeError):  # they stay pending until the list is on the disk
-                self._list.merge(())
+                self._list.merge(())  # raises unless the file can be written
                 in_thread(partial(self._own.drop_pending, texts))
             return [it for it in changes if before.get(it.name) != self._names.get(it.name)]
 
@@ -307,10 +309,11 @@ class SharedTokens:
         standings = dict.fromkeys(answers.failed_with(NotSupported), Standing())  # they know none
         # An unreadable file stays as it is until a list can replace it, also across restarts.
         if self._is_whole() or any(each.standing.has_caught_up for each in answers.values()):
-            lists.update({branch: each.names for branch, each in answers.items()})
-            standings |= {branch: each.standing for branch, each in answers.items()}
+            for branch, answer in answers.items():
+                lists[branch] = answer.names
+                standings[branch] = answer.standing
             if answers:
-                self.take(name for names in lists.values() for name in names)
+                self.take(chain.from_iterable(lists.values()))
             for branch, each in answers.items():
                 if not each.has_details and each.names == without_details(self._list.items):
                     lists[branch] = self._list.items  # it has all that it can keep
@@ -336,13 +339,14 @@ class SharedTokens:
     def _index(self) -> None:
         before = self._names
         self._names = {each.name: each for each in self._list.items}
-        self._by_digest = {
-            hash_in(token.digest): (token, name.is_revoked(token))
-            for name in self._names.values()
-            for token in name.tokens
-        }
+        by_digest = {}
         for name in self._names.values():
-            earlier_ids = {each.id for each in before.get(name.name, TokenName("")).revocations}
+            for token in name.tokens:
+                by_digest[hash_in(token.digest)] = (token, name.is_revoked(token))
+        self._by_digest = by_digest
+        for name in self._names.values():
+            earlier = before.get(name.name, TokenName(name.name))
+            earlier_ids = {each.id for each in earlier.revocations}
             if any(each.id not in earlier_ids for each in name.revocations):
                 # The last life may have ended between storing a revocation and applying it.
                 self._unswept[name.name] = _SLACK_S if self._is_indexed else 0.0
@@ -353,15 +357,8 @@ class SharedTokens:
         if not self._unswept:
             return
         with self.writing:
-            here = self._peers.here
-            now = self._clock.wall()
             try:
-                self.doomed = {
-                    each.name
-                    for each in in_thread(self._own.list)
-                    if (slack_s := self._unswept.get(each.name)) is not None
-                    and self.named(each.name).ends_own(here, each, now, slack_s=slack_s)
-                }
+                self.doomed = self._revoked_own_names()
                 for name in self.doomed:
                     with suppress(NotFound):
                         in_thread(partial(self._own.revoke, name))
@@ -370,3 +367,15 @@ class SharedTokens:
             else:
                 self.doomed = set()
                 self._unswept = {}
+
+    def _revoked_own_names(self) -> set[str]:
+        here = self._peers.here
+        now = self._clock.wall()
+        names = set()
+        for own in in_thread(self._own.list):
+            slack_s = self._unswept.get(own.name)
+            if slack_s is None:
+                continue
+            if self.named(own.name).ends_own(here, own, now, slack_s=slack_s):
+                names.add(own.name)
+        return names

@@ -63,7 +63,8 @@ class ClusterTokens(UseCases):
         if self._shared.has(digest):  # this comes first, because the branch may have a copy
             token = self._shared.check(digest, Purpose.ACCESS)
             return Caller(token.role, token.name, app=token.app)
-        if (caller := own(secret)) is not None:
+        caller = own(secret)
+        if caller is not None:
             return None if caller.name in self._shared.doomed else caller
         if self._shared.is_in_use():
             self._shared.check_caught_up()
@@ -91,19 +92,25 @@ class ClusterTokens(UseCases):
         answers = self._peers.ask_all(
             self._peers.present(), self._own.tokens_here, caller=caller, timeout_s=SHARE_TIMEOUT_S
         )
-        shared = {
-            (it.name, *place)
-            for name in self._shared.names()
-            for it in name.tokens
-            for place in (*it.copies, *((branch, it.created_at) for branch in it.listed_at))
-        }
-        own = [
-            (branch, it)
-            for branch in sorted(answers)
-            for it in answers[branch]
-            if (it.name, branch, it.created_at) not in shared
-        ]
+        shared = self._reported_as_own()
+        own = []
+        for branch in sorted(answers):
+            unshared = [
+                it for it in answers[branch] if (it.name, branch, it.created_at) not in shared
+            ]
+            own += [(branch, info) for info in unshared]
         return own, sorted(set(self._members.ids()) - answers.keys())
+
+    def _reported_as_own(self) -> set[tuple[str, BranchId, float]]:
+        """Return the tokens of the list that branches report too: name, branch and creation."""
+        reported = set()
+        for name in self._shared.names():
+            for token in name.tokens:
+                for branch, created_at in token.copies:
+                    reported.add((token.name, branch, created_at))
+                for branch in token.listed_at:
+                    reported.add((token.name, branch, token.created_at))
+        return reported
 
     def made_by(self, name: str) -> list[str]:
         """Return the names of the valid tokens that a name has made, also through others."""
@@ -196,19 +203,28 @@ class ClusterTokens(UseCases):
 
     def _add(self, token: ClusterToken, caller: Caller) -> None:
         name = token.name
-        places = set(token.listed_at)
         with self._shared.writing:
             self._check_room(name)
-            taken = [each.listed_at for each in self._shared.named(name).valid(token.created_at)]
-            if self._shared.own_named(name):
-                taken.append((self._peers.here,))
-            if any(not (places and each and places.isdisjoint(each)) for each in taken):
+            if self._is_name_taken(token):
                 raise Conflict(
                     f"There is a token named {name!r} already; choose another name, or revoke it "
                     f"first: cyme token revoke {name}"
                 )
             self._shared.change(self._shared.named(name).issued(token))
         self._record_creation(token, caller)
+
+    def _is_name_taken(self, token: ClusterToken) -> bool:
+        """Tokens may share a name only if branches list each of them, and no branch lists two."""
+        valid = self._shared.named(token.name).valid(token.created_at)
+        places_of_others = [each.listed_at for each in valid]
+        if self._shared.own_named(token.name):
+            places_of_others.append((self._peers.here,))
+        for places in places_of_others:
+            if not places or not token.listed_at:
+                return True
+            if set(places).intersection(token.listed_at):
+                return True
+        return False
 
     def _record_creation(self, token: ClusterToken, caller: Caller) -> None:
         name = token.name
@@ -237,12 +253,7 @@ class ClusterTokens(UseCases):
         """
         invitation = self.check(secret, Purpose.LOGIN)
         made = new_secret(invitation.role)
-        decider = invitation.issuer
-        if self._peers.is_absent(decider):
-            self._shared.share()  # the issuer may have reported a use to only one branch
-            current = {self._peers.here, *self._shared.others()}.difference(self._shared.lacking())
-            ranked = self._peers.ranking(invitation.digest, lambda it: it.id in current)
-            decider = next(iter(ranked), self._peers.here)
+        decider = self._decider_of(invitation)
         digest = for_app(digest_of(made), invitation.app)
         name = self._peers.ask(
             decider,
@@ -257,6 +268,15 @@ class ClusterTokens(UseCases):
         ]
         self._shared.take([name, *again])
         return self._offered(made)
+
+    def _decider_of(self, invitation: ClusterToken) -> BranchId:
+        if not self._peers.is_absent(invitation.issuer):
+            return invitation.issuer
+        self._shared.share()  # the issuer may have reported a use to only one branch
+        everyone = {self._peers.here, *self._shared.others()}
+        up_to_date = everyone.difference(self._shared.lacking())
+        ranked = self._peers.ranking(invitation.digest, lambda it: it.id in up_to_date)
+        return next(iter(ranked), self._peers.here)
 
     @remote(writes=True)
     def redeem_invitation_here(self, invitation: str, digest: str) -> TokenName:
@@ -279,7 +299,7 @@ class ClusterTokens(UseCases):
         check_not_in_use(name, caller, force=force)
         token_name = self._shared.named(name)
         own = self._shared.own_named(name)
-        is_known = own is not None or not all(map(token_name.is_revoked, token_name.tokens))
+        is_known = own is not None or _has_unrevoked(token_name)
 
         def store() -> None:
             with self._shared.writing:
@@ -301,11 +321,10 @@ class ClusterTokens(UseCases):
         if not is_known:
             self._shared.share()
             token_name = self._shared.named(name)
-            if not answers and not silent and all(map(token_name.is_revoked, token_name.tokens)):
+            if not answers and not silent and not _has_unrevoked(token_name):
                 raise NotFound.of("token", name, "To list the names: cyme token list")
             store()
-        too_old = self._shared.share()
-        return sorted(silent | set(self._shared.lacking()).difference(too_old))
+        return sorted(silent | self._share_revocations())
 
     def revoke_with_made(
         self, name: str, *, force: bool = False, caller: Caller
@@ -326,33 +345,38 @@ class ClusterTokens(UseCases):
             now = self._clock.wall()
             if caller.name in made:
                 made = sorted(set(made) - {caller.name, *self.made_by(caller.name)})
-            self._shared.change(
-                *(self._shared.named(it).revoked(self._peers.here, now) for it in made)
-            )
+            revocations = [self._shared.named(it).revoked(self._peers.here, now) for it in made]
+            self._shared.change(*revocations)
         for each in made:
             self._record_revocation(each, caller)
+        return made, sorted(self._share_revocations().union(unconfirmed))
+
+    def _share_revocations(self) -> set[BranchId]:
+        """Exchange the list, and return the branches that could keep it but still lack it."""
         too_old = self._shared.share()
-        return made, sorted(set(self._shared.lacking()).difference(too_old).union(unconfirmed))
+        return set(self._shared.lacking()).difference(too_old)
 
     def lacking(self, secret: str) -> list[BranchId]:
         """Return the branches that do not have a new token yet, without those that are gone."""
-        copies = self._shared.token(digest_of(secret)).copies
-        lacking = {each.id for each in self._peers.counted()}.intersection(self._shared.lacking())
-        return sorted(lacking.difference(branch for branch, _ in copies))
+        token = self._shared.token(digest_of(secret))
+        with_copy = {branch for branch, _ in token.copies}
+        counted = {each.id for each in self._peers.counted()}
+        without_list = counted.intersection(self._shared.lacking())
+        return sorted(without_list - with_copy)
 
     def step(self) -> None:
         """Exchange the list, and remove the copies of tokens that have ended."""
         self._take_pending()
-        branches = {self._peers.here, *self._shared.share()}
-        lives = {each.id: (each.id, each.boot) for each in self._peers.infos()}
-        now = self._clock.wall()
+        too_old = self._shared.share()
+        may_have_copies = {self._peers.here, *too_old}
+        lives = [(each.id, each.boot) for each in self._peers.infos() if each.id in may_have_copies]
+        self._searched = {life: self._searched.get(life) for life in lives}
         names = self._shared.names()
-        copied = [(name, each) for name in names for each in name.tokens if each.copies]
-        endings = (names, [name.state(each, now) for name, each in copied])
-        self._searched = {
-            lives[it]: self._searched.get(lives[it]) for it in branches & lives.keys()
-        }
-        due = [life for life, searched in self._searched.items() if names and searched != endings]
+        if not names:
+            return
+        # A copy ends when the list changes, or when its original expires.
+        endings = (names, _states_of_copied(names, self._clock.wall()))
+        due = [life for life, searched in self._searched.items() if searched != endings]
         for life in for_all(due, lambda life: self._end_copies(life[0]), timeout_s=SHARE_TIMEOUT_S):
             self._searched[life] = endings
 
@@ -388,8 +412,9 @@ class ClusterTokens(UseCases):
         too_old = self._shared.share()
         # A copy would be good for all apps.
         if too_old and token.purpose is Purpose.ACCESS and token.app is None:
-            copies = tuple(sorted(for_all(too_old, copy, timeout_s=SHARE_TIMEOUT_S).items()))
-            self._shared.take([TokenName(token.name, (replace(token, copies=copies),))])
+            created_at = for_all(too_old, copy, timeout_s=SHARE_TIMEOUT_S)
+            copied = replace(token, copies=tuple(sorted(created_at.items())))
+            self._shared.take([TokenName(token.name, (copied,))])
             self._shared.share()
         return TokenMade(
             name=token.name,
@@ -401,3 +426,14 @@ class ClusterTokens(UseCases):
 
     def _check_room(self, name: str) -> None:
         check_room(self._shared.names(), self._shared.named(name))
+
+
+def _states_of_copied(names: tuple[TokenName, ...], now: float) -> list[State]:
+    states = []
+    for name in names:
+        states += [name.state(token, now) for token in name.tokens if token.copies]
+    return states
+
+
+def _has_unrevoked(name: TokenName) -> bool:
+    return any(not name.is_revoked(token) for token in name.tokens)
