@@ -10,7 +10,7 @@ import pytest
 
 from cyme.errors import BrokerRefused, BrokerUnavailable
 from cyme.features.cancelling.file import CANCELLED_RETENTION_S
-from cyme.features.mirroring import duty
+from cyme.features.mirroring import duty, merging
 from cyme.features.mirroring.entries import fitting
 from cyme.models.limits import TaskLimit
 from cyme.models.names import WATCHED_APP as APP
@@ -286,7 +286,7 @@ def test_a_loss_that_the_version_hides_is_repaired_at_the_next_comparison(store,
     branch.service.mirroring.step()
     quiet_s = duty.QUIET_MIRROR_PERIOD_S
     for passed_s, expected in (
-        (duty.COMPARE_PERIOD_S - quiet_s, set()),
+        (merging.COMPARE_PERIOD_S - quiet_s, set()),
         (quiet_s, ids),
         (9999, ids),
     ):
@@ -300,7 +300,10 @@ def test_only_ids_with_a_believable_time_are_taken_over_and_a_later_one_renews(s
     [own] = cancel(branch := new_branch(), 1)
     now = branch.clock.wall()
     valid = {own: now + 0.5, "recent": now - CANCELLED_RETENTION_S + 60}
-    invalid = {"old": now - CANCELLED_RETENTION_S - 1, "ahead": now + duty.CANCEL_AHEAD_S_MAX + 1}
+    invalid = {
+        "old": now - CANCELLED_RETENTION_S - 1,
+        "ahead": now + merging.CANCEL_AHEAD_S_MAX + 1,
+    }
     ids = {name: round(at * 1000) for name, at in (valid | invalid).items()}
     store.replace(CANCELLED_DOCUMENT, (), packed(ids))
     branch.service.mirroring.step()

@@ -13,35 +13,20 @@ from __future__ import annotations
 import logging
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
-from math import inf
-from typing import Any, Final
-
-from gevent.lock import BoundedSemaphore
+from itertools import chain
+from typing import Final
 
 from cyme.brokers.surveys import OpenRules
 from cyme.controller.use_cases import UseCases
 from cyme.errors import BrokerRefused, CymeError, NotSupported
-from cyme.features.cancelling.file import CANCELLED_RETENTION_S, CancelledTasks
+from cyme.features.cancelling.file import CancelledTasks
 from cyme.features.limits.rules import KIND
-from cyme.features.mirroring.entries import (
-    declaration_of,
-    entries_of,
-    entry_of_pause,
-    fitting,
-    milliseconds,
-    pause_of,
-    task_limit_of,
-)
+from cyme.features.mirroring.merging import MIRROR_TIMEOUT_S, DocumentMerger, Mirror
 from cyme.features.watching.stored_pauses import StoredPauses
 from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
 from cyme.greenlets.gather import for_all
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.rate_limited_log import RateLimitedLog
-from cyme.greenlets.threads import in_thread
-from cyme.models.access import Caller, Role
-from cyme.models.limits import TaskLimit
-from cyme.models.policies import content_of, policy_name, value_of
 from cyme.models.records import App, Broker, Policy, Record
 from cyme.runtime.timers import timer_s
 from cyme.store.pauses import QUEUE_PAUSE
@@ -51,48 +36,18 @@ from cyme.worker_protocol.stored_rules.documents import (
     CANCELLED_DOCUMENT,
     DEFAULT_APP,
     limits_document,
-    merged_ids,
-    merged_limits,
-    merged_pauses,
-    packed,
     pauses_document,
-    unpacked,
 )
 from cyme.worker_protocol.stored_rules.store import RuleStore
 
 logger = logging.getLogger(__name__)
 
-#: The pause between two rounds, and the time for one broker, in seconds.
+#: The pause between two rounds, in seconds.
 MIRROR_PERIOD_S: Final = timer_s(5.0)
-MIRROR_TIMEOUT_S: Final = 10.0
 #: While its rules and its workers are the same, a branch connects only this often, in seconds.
 QUIET_MIRROR_PERIOD_S: Final = timer_s(60.0)
-#: The branch reads a document this often although nothing seems to have changed, in seconds.
-COMPARE_PERIOD_S: Final = 300.0
 #: The pause between equal warnings, in seconds.
 LOG_PERIOD_S: Final = 600.0
-#: An id from further in the future would push out all later cancels. In seconds.
-CANCEL_AHEAD_S_MAX: Final = 24 * 3600.0
-
-_CALLER: Final = Caller(Role.ADMIN, "the broker's copy")
-
-
-@dataclass(slots=True)
-class _Mirror:
-    """What a branch knows about the documents at one broker."""
-
-    has_attached: bool | None = None  # None until the broker has answered
-    #: For each document: its version and the branch's rules at the last merge, and the time.
-    merged: dict[str, tuple[object, float]] = field(default_factory=dict)
-    #: What the last complete merge began with, and its time.
-    inputs: object = None
-    merged_at: float = -inf
-    left_out: int = 0  # cancelled ids that have no room
-    lock: BoundedSemaphore = field(default_factory=BoundedSemaphore)
-
-    def is_current(self, document: str, state: object, now: float) -> bool:
-        known, at = self.merged.get(document, (None, -inf))
-        return state == known and now - at < COMPARE_PERIOD_S
 
 
 class Mirroring(UseCases):
@@ -103,7 +58,8 @@ class Mirroring(UseCases):
 
     def __post_init__(self) -> None:
         super().__post_init__()
-        self._mirrors: dict[Broker, _Mirror] = {}
+        self._merger = DocumentMerger(self._context, self._workers, self._cancelled, self._pauses)
+        self._mirrors: dict[Broker, Mirror] = {}
         self._changed: set[str] = set()  # apps with a changed rule that is not stored yet
         self._log = RateLimitedLog(logger, self._clock, period_s=LOG_PERIOD_S)
         self._rounds = PeriodicTask(
@@ -119,11 +75,13 @@ class Mirroring(UseCases):
 
     def step(self) -> None:
         """Merge at each broker that this branch leads and that may need it."""
-        apps = {it: on for it, on in self._apps_by_broker().items() if self._leaders.is_here(it)}
-        self._mirrors = {each: self._mirrors.get(each) or _Mirror() for each in apps}
-        self._changed &= {name for names in apps.values() for name in names}
+        all_apps = self._apps_by_broker()
+        apps = {broker: all_apps[broker] for broker in all_apps if self._leaders.is_here(broker)}
+        self._mirrors = {broker: self._mirrors.get(broker) or Mirror() for broker in apps}
+        self._changed &= set(chain.from_iterable(apps.values()))
         due = [broker for broker, names in apps.items() if self._is_due(broker, names)]
-        for warning in for_all(due, self.store, timeout_s=2 * MIRROR_TIMEOUT_S).values():
+        warnings = for_all(due, self.store, timeout_s=2 * MIRROR_TIMEOUT_S)
+        for warning in warnings.values():
             if warning:
                 self._log.warn("cannot store all rules", warning)
 
@@ -147,41 +105,47 @@ class Mirroring(UseCases):
         """
         if not _can_store(broker):
             return 0
-        mirror = self._mirrors.setdefault(broker, _Mirror())
+        mirror = self._mirrors.setdefault(broker, Mirror())
         announced = self._announced(broker)
         apps = self._apps_by_broker().get(broker, [])
         changed = self._changed.intersection(apps)
         self._changed -= changed
-        if (inputs := self._inputs(broker, apps)) != mirror.inputs:
+        inputs = self._inputs(broker, apps)
+        if inputs != mirror.inputs:
             mirror.merged.clear()  # a version may come again after a loss
-        mirror.inputs = None
+        mirror.inputs = None  # a merge that fails stays due
         try:
             with self._open_rules(broker, timeout_s) as store, mirror.lock:
                 mirror.has_attached = bool(
                     mirror.has_attached or announced or store.exists(CANCELLED_DOCUMENT)
                 )
                 for app in apps:
-                    takes_over = app in announced or self._workers.is_watched_app(app)
-                    if app in announced or self._is_stored(store, mirror, app):
-                        self._merge_limits(store, mirror, app, takes_over=takes_over)
-                    if self._has_pauses(app) or (takes_over and store.exists(pauses_document(app))):
-                        self._merge_pauses(store, mirror, app, takes_over=takes_over)
+                    self._merge_app(store, mirror, app, is_announced=app in announced)
                 if mirror.has_attached:
-                    self._merge_ids(store, mirror, takes_over=self._workers.is_watched(broker))
+                    self._merger.merge_ids(
+                        store, mirror, takes_over=self._workers.is_watched(broker)
+                    )
             mirror.inputs = inputs
             mirror.merged_at = self._clock.monotonic()
         except CymeError as exc:
             if isinstance(exc, BrokerRefused | NotSupported):
-                mirror.has_attached = bool(mirror.has_attached)
+                mirror.has_attached = bool(mirror.has_attached)  # a refusal is an answer too
             else:
                 self._changed |= changed
             if mirror.has_attached or announced:
                 raise
         return mirror.left_out
 
+    def _merge_app(self, store: RuleStore, mirror: Mirror, app: str, *, is_announced: bool) -> None:
+        takes_over = is_announced or self._workers.is_watched_app(app)
+        if is_announced or self._may_have_limits(store, mirror, app):
+            self._merger.merge_limits(store, mirror, app, takes_over=takes_over)
+        if self._has_pauses(app) or (takes_over and store.exists(pauses_document(app))):
+            self._merger.merge_pauses(store, mirror, app, takes_over=takes_over)
+
     def has_asked(self, broker: Broker) -> bool:
         """Return whether a broker has said if it has a copy, or can have none."""
-        mirror = self._mirrors.get(broker, _Mirror())
+        mirror = self._mirrors.get(broker, Mirror())
         return mirror.has_attached is not None or not _can_store(broker)
 
     def catch_up(self, broker: Broker) -> bool:
@@ -225,136 +189,27 @@ class Mirroring(UseCases):
         if mirror.has_attached or self._announced(broker):
             is_old = self._clock.monotonic() - mirror.merged_at >= QUIET_MIRROR_PERIOD_S
             return is_old or mirror.inputs != self._inputs(broker, apps)
-        return mirror.has_attached is None and any(
+        if mirror.has_attached is not None:
+            return False  # the broker has answered that it has no attached workers
+        return any(
             self._workers.is_watched_app(app)
             or self._records.policies_of(app, KIND)
             or self._has_pauses(app)
             for app in apps
         )
 
-    def _is_stored(self, store: RuleStore, mirror: _Mirror, app: str) -> bool:
+    def _may_have_limits(self, store: RuleStore, mirror: Mirror, app: str) -> bool:
         """Return whether the branch or the broker may have limits of an app."""
-        return bool(self._records.policies_of(app, KIND)) or (
-            self._workers.is_watched_app(app)
-            and (mirror.has_attached or store.exists(limits_document(app)))
-        )
-
-    # --- limits ----------------------------------------------------------------------------------
-
-    def _merge_limits(
-        self, store: RuleStore, mirror: _Mirror, app: str, *, takes_over: bool
-    ) -> None:
-        document = limits_document(app)
-        own = entries_of(self._records.policies_of(app, KIND))
-        takes_over &= self._can_write()
-        state = (store.version(document), own, takes_over)
-        now = self._clock.monotonic()
-        if mirror.is_current(document, state, now):
-            return
-        snapshots = store.read(document)
-        stored = merged_limits(unpacked(snapshots))
-        # A stored entry of the same change may have fields of a later Cyme.
-        news = {k: it for k, it in own.items() if not it.items() <= stored.get(k, {}).items()}
-        merged = merged_limits([stored, news])
-        if merged != stored:
-            store.replace(document, snapshots, packed(merged))
-        for task, entry in merged.items() if takes_over else ():
-            if entry != own.get(task):
-                self._take_over(app, task, entry)
-        mirror.merged[document] = state, now
-
-    def _take_over(self, app: str, task: str, entry: Mapping[str, Any]) -> None:
-        """Record a stored limit with the time of its change, so that it is no new change."""
-        limit = task_limit_of(task, entry)
-        name = policy_name(KIND, task)
-        declaration = declaration_of(entry)
-        deadline = self._deadlines.after(MIRROR_TIMEOUT_S)
-        with self._writes.holding(KIND, app, task, deadline):
-            before = self._records.policy(app, name)
-            if limit is None or not (before or limit.has_effect or declaration.declared):
-                return
-            own = entries_of([before]).get(task) if before else None
-            if own and (own["at"] > entry["at"] or own.items() <= entry.items()):
-                return
-            policy = self._writes.policy_with(self._find.app(app), name, limit)
-            policy = replace(policy, content=content_of(declaration, policy))
-            self._writes.commit([replace(policy, updated_at=entry["at"] / 1000)], deadline)
-        earlier = (before and value_of(before, TaskLimit)) or TaskLimit(task=task)
-        if earlier.without_numbers() != limit.without_numbers():
-            kind = "limit.paused" if limit.has_pause else "limit.resumed"
-            action = f"{task} {limit.pause_text or 'resumed'}"
-            self._writes.record(kind, _CALLER, action, app=app, task=task)
-        if str(earlier) == str(limit):
-            return  # its numbers are the same
-        kind = "limit.changed" if before else "limit.created"
-        action = f"{task} limited to {limit}"
-        if limit.is_removed:
-            kind = "limit.deleted"
-            action = f"the limit of {task} deleted"
-        self._writes.record(kind, _CALLER, action, app=app, task=task)
-
-    # --- pauses ----------------------------------------------------------------------------------
+        if self._records.policies_of(app, KIND):
+            return True
+        if not self._workers.is_watched_app(app):
+            return False
+        return mirror.has_attached or store.exists(limits_document(app))
 
     def _has_pauses(self, name: str) -> bool:
         app = self._records.app(name)
         return bool(app and app.paused_queues) or bool(self._records.policies_of(name, QUEUE_PAUSE))
 
-    def _merge_pauses(
-        self, store: RuleStore, mirror: _Mirror, app: str, *, takes_over: bool
-    ) -> None:
-        document = pauses_document(app)
-        own = {queue: entry_of_pause(it) for queue, it in self._pauses.current(app).items()}
-        takes_over &= self._can_write()
-        state = store.version(document), own, takes_over
-        now = self._clock.monotonic()
-        if mirror.is_current(document, state, now):
-            return
-        snapshots = store.read(document)
-        stored = merged_pauses(unpacked(snapshots))
-        # A stored entry of the same change may have fields of a later Cyme.
-        news = {k: it for k, it in own.items() if not it.items() <= stored.get(k, {}).items()}
-        merged = merged_pauses([stored, news])
-        if merged != stored:
-            store.replace(document, snapshots, packed(merged))
-        for queue, entry in merged.items() if takes_over else ():
-            pause = pause_of(queue, entry)
-            if pause is not None and entry_of_pause(pause) != own.get(queue):
-                self._pauses.take_over(app, pause, caller=_CALLER)
-                self._workers.expire(self._workers.watched_broker)  # its workers may lack the queue
-        mirror.merged[document] = state, now
-
-    # --- cancelled ids ---------------------------------------------------------------------------
-
-    def _merge_ids(self, store: RuleStore, mirror: _Mirror, *, takes_over: bool) -> None:
-        version = store.version(CANCELLED_DOCUMENT)
-        moments = self._cancelled.moments
-        state = (version, moments)
-        now = self._clock.monotonic()
-        if mirror.is_current(CANCELLED_DOCUMENT, state, now):
-            return
-        snapshots = store.read(CANCELLED_DOCUMENT)
-        wall = self._clock.wall()
-        valid = range(*map(milliseconds, (wall - CANCELLED_RETENTION_S, wall + CANCEL_AHEAD_S_MAX)))
-        own = {each: milliseconds(at) for each, at in moments.items()}
-        stored = in_thread(lambda: _within(valid, merged_ids(unpacked(snapshots))))
-        kept = merged = in_thread(lambda: merged_ids([stored, _within(valid, own)]))
-        if merged != stored:
-            room_bytes = store.room_bytes(max(map(len, snapshots.values()), default=0))
-            kept, snapshot = in_thread(lambda: fitting(merged, room_bytes))
-            if kept.items() <= stored.items():
-                kept = stored
-            else:
-                store.replace(CANCELLED_DOCUMENT, snapshots, snapshot)
-        news = {each: at / 1000 for each, at in merged.items() if at > own.get(each, 0)}
-        if takes_over and news:
-            self._cancelled.add(news, renews=True)
-        mirror.left_out = len(merged.keys() - kept.keys())
-        mirror.merged[CANCELLED_DOCUMENT] = state, now
-
 
 def _can_store(broker: Broker) -> bool:
     return broker.kind.has_limits and broker.kind.has_remote_control
-
-
-def _within(times: range, ids: Mapping[str, int]) -> dict[str, int]:
-    return {each: at for each, at in ids.items() if at in times}

@@ -26,6 +26,11 @@ def milliseconds(moment: float) -> int:
     return round(moment * 1000)
 
 
+def is_part_of(part: Mapping[str, Any], whole: Mapping[str, Any]) -> bool:
+    """Return whether ``whole`` has each key of ``part``, with the same value."""
+    return part.items() <= whole.items()
+
+
 def entries_of(policies: Iterable[Policy]) -> dict[str, dict[str, Any]]:
     """Return the entry of each limit by its task, also of a removed one."""
     entries = {}
@@ -38,7 +43,10 @@ def entries_of(policies: Iterable[Policy]) -> dict[str, dict[str, Any]]:
 
 
 def _fields_of(app: str, limit: TaskLimit) -> dict[str, Any]:
-    return limit.fields_beside_pause(app) | ({"is_paused": True} if limit.is_paused else {})
+    fields = dict(limit.fields_beside_pause(app))
+    if limit.is_paused:
+        fields["is_paused"] = True
+    return fields
 
 
 def _declared(policy: Policy) -> dict[str, str]:
@@ -60,14 +68,16 @@ def task_limit_of(task: str, entry: Mapping[str, Any]) -> TaskLimit | None:
     fields = {name: entry.get(name) for name in ("at_once", "rate", "per", "total")}
     limit = TaskLimit(task=task)
     try:
-        limit = changed_limit(limit, fields) if any(fields.values()) else limit
+        if any(fields.values()):
+            limit = changed_limit(limit, fields)
         for only in entry.get("paused_for", ()):
             limit = with_pause(limit, only)
         if entry.get("is_paused") is True:
             limit = with_pause(limit, None)
     except InvalidRequest:
         return None
-    return limit if _fields_of(entry.get("app", ""), limit).items() <= entry.items() else None
+    as_written_here = _fields_of(entry.get("app", ""), limit)
+    return limit if is_part_of(as_written_here, entry) else None
 
 
 def entry_of_pause(pause: QueuePause) -> dict[str, Any]:
@@ -89,6 +99,9 @@ def fitting(ids: dict[str, int], room_bytes: int) -> tuple[dict[str, int], bytes
     """Return the latest ids that fit into a snapshot of some size, and that snapshot."""
     # The order changes the compressed size, and another result would cause another write.
     ids = dict(sorted(ids.items(), key=lambda each: (-each[1], each[0])))
-    while len(snapshot := packed(ids)) > room_bytes and ids:
-        ids = merged_ids([ids], int(_FILLED_PART * len(ids) * room_bytes / len(snapshot)))
+    snapshot = packed(ids)
+    while ids and len(snapshot) > room_bytes:
+        count = int(_FILLED_PART * len(ids) * room_bytes / len(snapshot))
+        ids = merged_ids([ids], count)
+        snapshot = packed(ids)
     return ids, snapshot

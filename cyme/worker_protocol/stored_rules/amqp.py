@@ -149,7 +149,10 @@ def _take_all(channel: Any, name: str, deadline: float) -> list[Any] | None:
     channel.auto_decode = False
     channel.basic_qos(0, SNAPSHOTS_MAX, a_global=False)  # a server may have a lower default
     channel.basic_consume(name, callback=messages.append)
-    while time.monotonic() < deadline and (queue := _declare(channel, name)).consumer_count == 1:
+    while time.monotonic() < deadline:
+        queue = _declare(channel, name)
+        if queue.consumer_count != 1:
+            return None
         if not queue.message_count:
             _declare(channel, name)  # an answer may overtake the deliveries, and the next cannot
             return list(messages)

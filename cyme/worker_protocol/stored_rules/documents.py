@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import zlib
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
 from cyme.worker_protocol.limits.definitions import Limit
@@ -38,7 +38,8 @@ def pauses_document(app: str) -> str:
 
 
 def packed(entries: Mapping[str, Any]) -> bytes:
-    return zlib.compress(json.dumps({"entries": entries}, separators=(",", ":")).encode(), 1)
+    text = json.dumps({"entries": entries}, separators=(",", ":"))
+    return zlib.compress(text.encode(), 1)
 
 
 def unpacked(snapshots: Mapping[str, bytes]) -> Iterator[Mapping[str, Any]]:
@@ -61,31 +62,52 @@ def merged_ids(parts: Iterable[Mapping[str, Any]], most: int = STORED_IDS_MAX) -
             if _is_number(at) and at > ids.get(task_id, 0) and _is_name(task_id):
                 ids[task_id] = at
         if len(ids) > most:
-            ids = dict(sorted(ids.items(), key=lambda each: (-each[1], each[0]))[:most])
+            latest_first = sorted(ids.items(), key=lambda each: (-each[1], each[0]))
+            ids = dict(latest_first[:most])
     return ids
 
 
 def merged_limits(parts: Iterable[Mapping[str, Any]]) -> dict[str, dict[str, Any]]:
     """Return the last change of each task's limit. Beyond the bound, removed limits go first."""
-    valid = [each for part in parts for each in part.items() if _is_limit(*each)]
-    valid.sort(key=lambda each: (each[1]["at"], json.dumps(each, sort_keys=True)))
-    by_need = sorted(
-        dict(valid).items(),
-        key=lambda each: (limit_of("", *each).is_removed, -each[1]["at"], each[0]),
-    )
-    return dict(by_need[:STORED_LIMITS_MAX])
+    latest = _latest_entries(parts, _is_limit, ("at",))
+
+    def rank(task: str) -> tuple[bool, int, str]:
+        entry = latest[task]
+        return limit_of("", task, entry).is_removed, -entry["at"], task
+
+    kept = sorted(latest, key=rank)[:STORED_LIMITS_MAX]
+    return {task: latest[task] for task in kept}
 
 
 def merged_pauses(parts: Iterable[Mapping[str, Any]]) -> dict[str, dict[str, Any]]:
     """Return the last pause or resume of each queue. Beyond the bound, resumes go first."""
-    valid = [each for part in parts for each in part.items() if _is_pause(*each)]
-    valid.sort(
-        key=lambda each: (each[1]["at"], each[1]["revision"], json.dumps(each, sort_keys=True))
-    )
-    by_need = sorted(
-        dict(valid).items(), key=lambda each: (not each[1]["is_paused"], -each[1]["at"], each[0])
-    )
-    return dict(by_need[:STORED_PAUSES_MAX])
+    latest = _latest_entries(parts, _is_pause, ("at", "revision"))
+
+    def rank(queue: str) -> tuple[bool, int, str]:
+        entry = latest[queue]
+        return not entry["is_paused"], -entry["at"], queue
+
+    kept = sorted(latest, key=rank)[:STORED_PAUSES_MAX]
+    return {queue: latest[queue] for queue in kept}
+
+
+def _latest_entries(
+    parts: Iterable[Mapping[str, Any]],
+    is_valid: Callable[[str, object], bool],
+    ordered_by: tuple[str, ...],
+) -> dict[str, dict[str, Any]]:
+    """Return the latest valid entry of each name, by the fields ``ordered_by``."""
+
+    def order(item: tuple[str, Any]) -> tuple[list[int], str]:
+        _, entry = item
+        # The text breaks a tie, so that all writers choose the same entry.
+        return [entry[field] for field in ordered_by], json.dumps(item, sort_keys=True)
+
+    valid = []
+    for part in parts:
+        valid += [(name, entry) for name, entry in part.items() if is_valid(name, entry)]
+    latest_last = sorted(valid, key=order)
+    return dict(latest_last)
 
 
 def limit_of(app: str, task: str, entry: Mapping[str, Any]) -> Limit:
