@@ -90,7 +90,8 @@ class ComposeFiles:
         """Return the variables of a project: the outer ones over those of its files or ``.env``."""
         default = directory / ".env"
         read = EnvFiles(outer, outer_wins=True, as_compose=True)
-        for file in files or [default] * default.is_file():
+        defaults = [default] if not files and default.is_file() else []
+        for file in files or defaults:
             imported_variables(file, self._sources, read)
         return {**read.values, **outer}
 
