@@ -137,7 +137,8 @@ def _spelled(values: Mapping[str, Any]) -> str:
         if name in _PARAMETERS:
             words.append(f"{name}={value}")
         elif isinstance(value, bool):
-            words += [flag_of(name)] * value
+            if value:
+                words.append(flag_of(name))
         else:
             for each in (value or [""]) if isinstance(value, tuple) else [value]:
                 words += [flag_of(name), f"{each:g}" if isinstance(each, float) else each]
