@@ -1,4 +1,4 @@
-"""Decides which tokens of the cluster are valid, and when a branch knows enough to accept them.
+"""Decides which tokens of the cluster are valid, and merges the lists of branches.
 
 Laws of the list:
 
@@ -11,36 +11,20 @@ Laws of the list:
 * The other fields that Cyme 0.4 drops grant nothing. They only grow, so a merge restores them.
 * Only a crowded list forgets: revoked tokens, whose revocation stays, and names whose tokens all
   expired more than a week ago. The revocation of a token that never expires stays for ever.
-
-Laws of catching up:
-
-* A branch is *behind* after its start and after a pause, and accepts no token of the cluster then.
-* It has caught up when it has merged the list of a branch that has caught up. Otherwise it needs
-  in one round the lists of the present branches, of those that it knows, of those that they know,
-  and so on. So branches that are behind do not vouch for each other while one is missing.
-* A branch has *outlived* those that were absent when it last was not behind. It keeps them on its
-  disk, and does not count them as known. Nor does it count a deleted one. That is safe: an outlived
-  branch waits for this one, unless a third vouches for it, which then knows it. So the chain of
-  known branches always leads to the last one that accepted tokens.
-* A branch that was cut off may have outlived a running one by mistake. It then accepts after a
-  restart what it accepted before, until the two meet.
-* An unreadable file may have had a revocation, so its branch counts as missing.
-* The failure of others puts no branch behind. But a branch that saw no majority may itself have
-  been cut off. When a failed branch returns without a restart, it needs that branch's list first.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from hashlib import sha256
+from itertools import chain
 from typing import Final
 
 from cyme.errors import TooLarge
 from cyme.models.access import FIRST_ADMIN, Role, TokenInfo
-from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.records import BranchId
 
 #: The most tokens and revocations, which must fit into one message, and where forgetting begins.
@@ -124,10 +108,12 @@ class ClusterToken:
 
     def is_about_to_expire(self, now: float) -> bool:
         """Return whether somebody relies on it, and it ends soon. Machines join only rarely."""
+        if not self.used_at:
+            return False
         end = _end(self.expires_at)
-        is_in_use = self.used_at and (self.purpose is Purpose.JOIN or now < self.used_at + IN_USE_S)
+        is_in_use = self.purpose is Purpose.JOIN or now < self.used_at + IN_USE_S
         is_lasting = end > self.created_at + _OCCASION_S[self.purpose]
-        return bool(is_in_use) and is_lasting and end <= now + WARNING_S
+        return is_in_use and is_lasting and end <= now + WARNING_S
 
 
 def hash_in(digest: str) -> str:
@@ -180,16 +166,23 @@ class TokenName:
 
     def revoked(self, branch: BranchId, now: float, own: TokenInfo | None = None) -> TokenName:
         """Return the change that revokes the name. ``own`` is the branch's token of that name."""
-        earlier = [each.at for each in self.revocations] + ([own.created_at] if own else [])
-        at = max([now, *(each + _TICK_S for each in earlier)])
+        earlier = [each.at for each in self.revocations]
+        if own is not None:
+            earlier.append(own.created_at)
+        at = now
+        if earlier:
+            at = max(now, max(earlier) + _TICK_S)
         # Without a token in the list it is meant for copies, and those never expire.
         until = now if self.tokens and own is None else None
         return TokenName(self.name, revocations=(Revocation(branch, at, until),))
 
     def as_maker(self, now: float) -> tuple[str, ...]:
         """Return the makers of a token that this name makes."""
-        earlier = (maker for each in self.valid(now) for maker in each.makers)
-        return tuple(dict.fromkeys((self.name, *earlier)))[:MAKERS_MAX]
+        makers = [self.name]
+        for token in self.valid(now):
+            makers += token.makers
+        distinct = tuple(dict.fromkeys(makers))
+        return distinct[:MAKERS_MAX]
 
     def ends_own(
         self,
@@ -206,7 +199,8 @@ class TokenName:
         all that no token lists as its copy. The first administrator's token has the same name on
         all branches, but is never a copy.
         """
-        if originals := {each for each in self.tokens if (branch, own.created_at) in each.copies}:
+        originals = {each for each in self.tokens if (branch, own.created_at) in each.copies}
+        if originals:
             return originals.isdisjoint(self.valid(now))
         is_older = any(own.created_at <= each.at + slack_s for each in self.revocations)
         return is_older and not only_known and self.name != FIRST_ADMIN
@@ -218,6 +212,13 @@ def state_of(token: ClusterToken, now: float, *, is_revoked: bool) -> State:
     if token.became:
         return State.USED
     return State.EXPIRED if now >= _end(token.expires_at) else State.VALID
+
+
+def valid_in(names: Iterable[TokenName], now: float) -> list[ClusterToken]:
+    tokens = []
+    for name in names:
+        tokens += name.valid(now)
+    return tokens
 
 
 def redeemed(invitation: ClusterToken, digest: str, now: float) -> TokenName:
@@ -235,11 +236,13 @@ def redeemed(invitation: ClusterToken, digest: str, now: float) -> TokenName:
 
 def made_by(maker: str, names: Collection[TokenName], now: float) -> list[str]:
     """Return the names of the valid tokens that a name has made, also through other tokens."""
-    tokens = [each for name in names for each in name.valid(now)]
-    line = {maker}
-    while more := {it.name for it in tokens if not line.isdisjoint(it.makers)} - line:
-        line |= more
-    return sorted(line - {maker})
+    tokens = valid_in(names, now)
+    found = {maker}
+    while True:
+        made = {token.name for token in tokens if found.intersection(token.makers)}
+        if made <= found:
+            return sorted(found - {maker})
+        found |= made
 
 
 def without_details(names: Iterable[TokenName]) -> tuple[TokenName, ...]:
@@ -253,19 +256,28 @@ def without_details(names: Iterable[TokenName]) -> tuple[TokenName, ...]:
 
 def entries(names: Iterable[TokenName]) -> int:
     """Count tokens and revocations. An unused invitation keeps room for the token it becomes."""
-    return sum(
-        len(name.revocations)
-        + sum(2 if it.purpose is Purpose.LOGIN and not it.became else 1 for it in name.tokens)
-        for name in names
-    )
+    count = 0
+    for name in names:
+        count += len(name.revocations)
+        for token in name.tokens:
+            is_unused_invitation = token.purpose is Purpose.LOGIN and not token.became
+            count += 2 if is_unused_invitation else 1
+    return count
+
+
+def _detail_chars(names: Iterable[TokenName]) -> int:
+    chars = 0
+    for name in names:
+        for token in name.tokens:
+            details = (token.app or "", *token.makers, *token.listed_at)
+            chars += sum(map(len, details))
+    return chars
 
 
 def check_room(names: Collection[TokenName], name: TokenName) -> None:
     """Raise ``TooLarge`` unless the list has room for one more entry of a name."""
-    tokens = (each for it in names for each in it.tokens)
-    added = (text for it in tokens for text in (it.app or "", *it.makers, *it.listed_at))
-    is_full = entries(names) >= ENTRIES_MAX + (REUSED_MAX if name.revocations else 0)
-    if is_full or sum(map(len, added)) > DETAIL_CHARS_MAX:
+    entries_max = ENTRIES_MAX + REUSED_MAX if name.revocations else ENTRIES_MAX
+    if entries(names) >= entries_max or _detail_chars(names) > DETAIL_CHARS_MAX:
         raise TooLarge(
             f"The cluster's list of up to {ENTRIES_MAX} tokens and revocations is full. Expired "
             "tokens make room after a week. A revoked name keeps its place, and can be used again."
@@ -275,7 +287,7 @@ def check_room(names: Collection[TokenName], name: TokenName) -> None:
 def merged(*lists: Iterable[TokenName], now: float) -> tuple[TokenName, ...]:
     """Return all that the lists know. Their order and repetition do not matter."""
     versions: dict[str, list[TokenName]] = {}
-    for each in (each for names in lists for each in names):
+    for each in chain(*lists):
         versions.setdefault(each.name, []).append(each)
     names = [_joined(versions[name]) for name in sorted(versions)]
     if entries(names) > CROWDED:
@@ -284,22 +296,41 @@ def merged(*lists: Iterable[TokenName], now: float) -> tuple[TokenName, ...]:
 
 
 def _joined(versions: Sequence[TokenName]) -> TokenName:
-    tokens: dict[str, ClusterToken] = {}
-    for each in (each for version in versions for each in version.tokens):
-        if (first_seen := tokens.setdefault(each.digest, each)) != each:
-            tokens[each.digest] = _both(first_seen, each)
-    first_uses: dict[str, ClusterToken] = {}
-    for each in sorted(tokens.values(), key=lambda it: (it.created_at, it.digest)):
-        if each.invitation and first_uses.setdefault(each.invitation, each) is not each:
-            tokens[each.digest] = replace(each, became=ENDED)
-    every = [each for version in versions for each in version.revocations]
-    latest = {each.branch: each for each in sorted(every, key=lambda it: (it.branch, it.at))}
-    name = TokenName(
-        versions[0].name, tuple(tokens[each] for each in sorted(tokens)), tuple(latest.values())
-    )
-    ends = [each.expires_at for each in name.tokens if name.is_revoked(each)]
-    until = max([*ends, *(each.until for each in every)], key=_end, default=None)
-    return replace(name, revocations=tuple(replace(each, until=until) for each in latest.values()))
+    """Merge what several lists know of one name."""
+    tokens: list[ClusterToken] = []
+    revocations: list[Revocation] = []
+    for version in versions:
+        tokens += version.tokens
+        revocations += version.revocations
+    name = TokenName(versions[0].name, _joined_tokens(tokens), _latest_of_each_branch(revocations))
+    # Each revocation must stay until the last revoked token has expired.
+    ends = [token.expires_at for token in name.tokens if name.is_revoked(token)]
+    ends += [revocation.until for revocation in revocations]
+    until = max(ends, key=_end, default=None)
+    extended = tuple(replace(revocation, until=until) for revocation in name.revocations)
+    return replace(name, revocations=extended)
+
+
+def _joined_tokens(tokens: Iterable[ClusterToken]) -> tuple[ClusterToken, ...]:
+    """Return each token once. Of those that came from one invitation, all but the first end."""
+    by_digest: dict[str, ClusterToken] = {}
+    for token in tokens:
+        known = by_digest.setdefault(token.digest, token)
+        if known != token:
+            by_digest[token.digest] = _both(known, token)
+    used_invitations = set()
+    for token in sorted(by_digest.values(), key=lambda it: (it.created_at, it.digest)):
+        if token.invitation in used_invitations:
+            by_digest[token.digest] = replace(token, became=ENDED)
+        elif token.invitation:
+            used_invitations.add(token.invitation)
+    return tuple(by_digest[digest] for digest in sorted(by_digest))
+
+
+def _latest_of_each_branch(revocations: Iterable[Revocation]) -> tuple[Revocation, ...]:
+    latest_last = sorted(revocations, key=lambda it: (it.branch, it.at))
+    by_branch = {each.branch: each for each in latest_last}
+    return tuple(by_branch.values())
 
 
 def _both(one: ClusterToken, other: ClusterToken) -> ClusterToken:
@@ -316,6 +347,7 @@ def _both(one: ClusterToken, other: ClusterToken) -> ClusterToken:
 
 
 def _thinned(name: TokenName, long_ago: float) -> TokenName:
+    """Return a name without what a crowded list may forget."""
     tokens = tuple(
         each
         for each in name.tokens
@@ -327,109 +359,3 @@ def _thinned(name: TokenName, long_ago: float) -> TokenName:
 
 def _end(moment: float | None) -> float:
     return math.inf if moment is None else moment
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Standing:
-    """How far another branch can rely on a branch's list.
-
-    Attributes:
-        is_whole: False if its file is unreadable.
-        known: While it is behind, the branches whose lists it needs.
-    """
-
-    has_caught_up: bool = False
-    is_whole: bool = True
-    known: tuple[BranchId, ...] = ()
-
-
-class CatchUp:
-    """Follows the laws of catching up for the branch ``here``.
-
-    Attributes:
-        returned_at: Identifies the branch's latest start or pause.
-        lost: The boot of each branch that had failed while this one saw no majority.
-        outlived: The branches that it does not wait for. Its next life begins with them.
-    """
-
-    def __init__(self, here: BranchId, outlived: Iterable[BranchId] = ()) -> None:
-        self.outlived = frozenset(outlived)
-        self.returned_at: float | None = None
-        self.lost: dict[BranchId, int] = {}
-        self.is_behind = True
-        self._here = here
-        self._answers: Mapping[BranchId, Standing] = {}
-        self._known: set[BranchId] = set()
-        self._present: set[BranchId] = set()
-        self._returned: set[BranchId] = set()
-
-    @property
-    def has_caught_up(self) -> bool:
-        return not self.is_behind and not self._returned
-
-    def observe(
-        self,
-        returned_at: float,
-        infos: Sequence[BranchInfo],
-        remembered: Collection[BranchId],
-        parted: Collection[str] = (),
-    ) -> None:
-        """Note the members, and the branches of the last life that have not appeared.
-
-        The ``parted`` branches seem to have failed, but are known to run.
-        """
-        if returned_at != self.returned_at:
-            self.returned_at = returned_at
-            self.is_behind = True
-            self._answers = {}
-        boots = {each.id: each.boot for each in infos}
-        present = {each.id for each in infos if not each.is_absent}
-        failed = {each.id for each in infos if each.state is BranchState.FAILED}
-        others = frozenset({*boots, *remembered} - {self._here})
-        # Two branches that leave together must not both count as the last one.
-        if not self.is_behind and self._here in present:
-            self.outlived = others.difference(present, parted)
-        self._known = set(others - self.outlived)
-        self._present = present
-        if len(failed) >= len(present):
-            self.lost |= {each: boots[each] for each in failed}
-        self.lost = {each: boot for each, boot in self.lost.items() if boots.get(each) == boot}
-        self._returned = present & self.lost.keys()
-
-    def note(self, returned_at: float | None, answers: Mapping[BranchId, Standing]) -> None:
-        """Note the branches whose lists one round has merged; ``returned_at`` is of its start.
-
-        Earlier rounds do not count, because their branches may have revoked a token since.
-        """
-        if returned_at == self.returned_at:
-            self._answers = answers
-            self.lost = {each: boot for each, boot in self.lost.items() if each not in answers}
-            self._returned -= answers.keys()
-
-    def decide(self, *, is_whole: bool, is_empty: bool) -> None:
-        """End being behind if the laws allow it."""
-        is_vouched = any(each.has_caught_up for each in self._answers.values())
-        # A new branch that has met nobody knows nothing, and must not vouch for the first it meets.
-        is_new = is_empty and not self._answers
-        if is_whole and (is_vouched or not (is_new or self._missing())):
-            self.is_behind = False
-            self.outlived -= self._present
-
-    def awaited(self) -> list[BranchId]:
-        """Return the branches that keep this one from having caught up."""
-        return sorted(self._returned | (self._missing() if self.is_behind else set()))
-
-    def unreadable(self) -> list[BranchId]:
-        return sorted(branch for branch, each in self._answers.items() if not each.is_whole)
-
-    def standing(self, *, is_whole: bool) -> Standing:
-        known_branches = () if self.has_caught_up else tuple(sorted(self._known))
-        return Standing(has_caught_up=self.has_caught_up, is_whole=is_whole, known=known_branches)
-
-    def _missing(self) -> set[BranchId]:
-        needed = set(self._known)
-        answers = self._answers
-        while more := {it for id_ in needed & answers.keys() for it in answers[id_].known} - needed:
-            needed |= more
-        needed |= self._present
-        return needed - {self._here, *(id_ for id_, it in self._answers.items() if it.is_whole)}

@@ -26,7 +26,7 @@ mark
 sighting
     A task as its events have shown it so far (``TaskSighting``). A row stores the latest one.
 position
-    The key of a row. It consists of the time of the task's last event and some bits of its id.
+    The key of a row. It consists of the time of the task's last event and a hash of its id.
 labels
     The values that many tasks share, such as the name, the queue and the state.
 figures

@@ -174,11 +174,9 @@ def _sums_ms(runs: Sequence[Run], measure: str) -> tuple[int, float, float]:
 
 def _insert(db: sqlite3.Connection, rows: Sequence[list[Any]]) -> None:
     """Insert tasks without the columns that none of them has, because each null takes time."""
-    columns = zip(*rows, strict=True)
-    used = {}
-    for name, values in zip(_TASK_COLUMNS, columns, strict=False):  # there may be no rows
-        if values.count(None) < len(rows):
-            used[name] = values
+    transposed = zip(*rows, strict=True)
+    columns = zip(_TASK_COLUMNS, transposed, strict=False)  # there may be no rows
+    used = {name: values for name, values in columns if values.count(None) < len(rows)}
     narrow_rows = list(zip(*used.values(), strict=True))
     execute(db, f"INSERT OR REPLACE INTO tasks ({', '.join(used)}) VALUES {{}}", narrow_rows)
 
