@@ -14,7 +14,7 @@ from cyme.monitoring.performance.runs import FIRST_CODE
 
 #: At most this many runs wait, for at most this many seconds. Then only their label counts.
 UNNUMBERED_MAX: Final = 10_000
-UNNUMBERED_S: Final = 15.0
+UNNUMBERED_S: Final = 20.0
 
 
 class UnnumberedRun(NamedTuple):

@@ -125,7 +125,7 @@ def heard(ago_s, **more):
         ({"heard": heard(30), "processes": (Life(5, NOW - 31),)}, {}),
         ({"profile": None, "heard": heard(30)}, {"is_solo": True}),
         ({"profile": None, "heard": heard(30, release="")}, None),
-        ({"profile": None, "heard": heard(START_MARGIN_S)}, None),
+        ({"profile": None, "heard": heard(module.FIRST_ANSWER_S)}, None),
         ({"profile": None, "heard": heard(1)}, None),
         (
             {"profile": None, "heard": heard(0), "misses": 1, "missed_at": NOW},

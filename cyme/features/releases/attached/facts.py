@@ -48,6 +48,9 @@ from cyme.store.groups import stored_groups
 #: A search names at most this many workers, the latest.
 NODES_MAX = 200
 
+#: A new worker has this many seconds to name its group. Its runs wait for that (``UNNUMBERED_S``).
+FIRST_ANSWER_S = 10.0
+
 
 @dataclass(slots=True)
 class _Memory:
@@ -253,7 +256,7 @@ def _worker(past: WorkerPast, app: str, now: float) -> AttachedWorker | None:
     profile = past.profile or WorkerProfile()
     label = past.release
     # Only an answer names its app. A worker that crashes or blocks at once never gives one.
-    has_had_time = now - past.began_at > START_MARGIN_S or past.deaths
+    has_had_time = now - past.began_at > FIRST_ANSWER_S or past.deaths
     if past.profile is None and not (label and has_had_time):
         return None
     # The events of a worker that is older than this branch do not show its start.
