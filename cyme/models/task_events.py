@@ -162,6 +162,7 @@ class TaskEvent(Struct, frozen=True, gc=False):
     clock: int = 0  # the logical clock of its worker, which orders all events of that worker
     result: str = ""  # what it returned, like ``args``
     is_expected: bool = False  # of a failure: whether its task has the exception in ``throws``
+    kept_alone_bytes: int | None = None  # as in ``Usage``, if no other task shared its process
 
     def masked(self, mask: ArgumentMask) -> TaskEvent:
         return structs.replace(

@@ -114,3 +114,28 @@ def test_a_job_with_another_tracer_is_not_measured(worker):
     worker.pool.apply_async(tuple, accept_callback=accept, callback=results.append)
     worker.pool.finish()
     assert results == [()]
+
+
+@pytest.mark.parametrize("pool", ["gevent", "thread"])
+def test_in_a_shared_process_only_a_warm_run_without_others_has_kept_memory(
+    worker, monkeypatch, pool
+):
+    leaked = []
+
+    @worker.app.task(name="render", shared=False)
+    def render():
+        leaked.append(2 * MIB)
+
+    monkeypatch.setattr(task_usage.system, "resident_kib", lambda: sum(leaked))
+    worker.pool_cls = type("TaskPool", (Pool,), {"__module__": f"celery.concurrency.{pool}"})
+    worker.start(task_usage.install)
+    for together in ("a", "b", "c", "d", "ef", "g"):
+        for uuid in together:
+            worker.receive(uuid, name="render")
+        worker.work()
+    kept = {
+        it["uuid"]: it["cyme_kept"]
+        for it in worker.events.of("task-succeeded")
+        if "cyme_kept" in it
+    }
+    assert kept == {"d": 2 * MIB, "g": 2 * MIB}

@@ -117,6 +117,7 @@ class RawEvent(msgspec.Struct, gc=False):
     cyme_plan: str = ""
     cyme_outer_group: str = ""
     cyme_usage: tuple[int | None, ...] = ()
+    cyme_kept: int | None = None
     worker: Any = None
     reason: Any = None
     deaths: Any = None
@@ -325,6 +326,7 @@ def _event(
         clock=raw.clock,
         result=_text(raw.result, text)[:RESULT_CHARS_MAX] if has_result else "",
         is_expected=raw.cyme_expected,
+        kept_alone_bytes=raw.cyme_kept and _usage(None, kept_kib=raw.cyme_kept).kept_bytes,
     )
     return event if raw.name is None else _named(event, raw, text, shows_arguments)
 

@@ -322,7 +322,8 @@ class Releases(UseCases):
         names = what_changed(app.spec, target.after.spec)
         self._applications.learn_serializers(app.name, None, names, caller.role)
         with self._writes.holding_app(app.name, deadline, alone=True):
-            app, history = self._find.app(app.name), self.history(app.name)
+            app = self._find.app(app.name)
+            history = self.history(app.name)
             history.check(target)
             if not history.can_restore(target):
                 return target

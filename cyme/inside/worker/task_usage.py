@@ -9,6 +9,8 @@ threads          The processor time of the task's thread. All threads share the 
 any other        None. Greenlets share their thread, and a spawned process lacks this module.
 ===============  ================================================================================
 
+Where tasks share the memory, ``LoneRuns`` measures some of them.
+
 The kernel keeps one peak for a process. The addition resets that peak before a task, and never
 after it. So ``worker_max_memory_per_child`` still sees the peak of the task that has just ended.
 
@@ -26,9 +28,10 @@ from typing import TYPE_CHECKING, Any
 
 from celery.app.trace import fast_trace_task, trace_task_ret
 from celery.worker.request import Request
+from celery.worker.state import active_requests
 
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.kept_memory import KeptMemory
+from cyme.inside.worker.kept_memory import KeptMemory, LoneRuns
 from cyme.worker_protocol import system
 
 if TYPE_CHECKING:
@@ -44,12 +47,17 @@ SLACK_KIB = 1024
 WARM_UP_RUNS = 3
 
 _ENDS = ("task-succeeded", "task-failed", "task-retried")
+_SHARING_POOLS = {f"celery.concurrency.{each}" for each in ("thread", "gevent", "eventlet")}
 
 
 def install(hooks: Hooks) -> None:
     if measures := _measures_of(hooks):
         hooks.extend_pool(_Measuring, measures=measures, kept_memory=KeptMemory())
         hooks.on_event(_ENDS, _add_usage)
+    if any(each.__module__ in _SHARING_POOLS for each in hooks.pool_class.__mro__):
+        lone_runs = LoneRuns(active_requests, WARM_UP_RUNS)
+        hooks.on_event(("task-started",), lone_runs.on_start)
+        hooks.on_event(("task-succeeded",), lone_runs.on_success)
 
 
 def _measures_of(hooks: Hooks) -> dict[object, Measure]:

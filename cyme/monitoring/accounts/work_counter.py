@@ -43,7 +43,10 @@ class WorkCounter:
             self._record.add_work(origin, work, now, queue=first.queue)
 
     def _count_success(self, work: Work, event: TaskEvent, origin: Origin) -> None:
-        work.count_success(event.runtime_s, event.usage.kept_bytes if event.usage else None)
+        kept_bytes = event.kept_alone_bytes
+        if kept_bytes is None and event.usage:
+            kept_bytes = event.usage.kept_bytes
+        work.count_success(event.runtime_s, kept_bytes)
         if origin.series.name:
             for name, sends in self._parents.note_success(event.uuid, origin).items():
                 work.count_sends(name, sends)

@@ -6,12 +6,12 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from itertools import islice
-from typing import Self
+from typing import NoReturn, Self
 
 import gevent
 
 from cyme.brokers.interfaces import BrokerView, QueueStatus
-from cyme.errors import BrokerUnavailable, DeadlineExceeded
+from cyme.errors import BrokerUnavailable, DeadlineExceeded, NotSupported
 from cyme.models.application import Application, ApplicationSource, Declaration
 from cyme.models.inspection import (
     TASKS_MAX,
@@ -148,6 +148,9 @@ class SceneBroker(FakeInspections):
     def poll(self, queues: Sequence[str], *, timeout_s: float) -> Mapping[str, QueueStatus]:
         self.answering((), timeout_s)
         return {name: self._status(name) for name in queues}
+
+    def waiting(self, queue: str, *, count: int, timeout_s: float) -> NoReturn:
+        raise NotSupported("A scene only counts its waiting messages.")
 
     def _status(self, queue: str) -> QueueStatus:
         scene = self._scene

@@ -290,3 +290,9 @@ def test_a_failure_is_expected_only_if_its_worker_reports_that():
     failure = {"type": "task-failed", "uuid": "u1"}
     assert not events_of(failure)[0].is_expected
     assert events_of(failure | {"cyme_expected": True})[0].is_expected
+
+
+@pytest.mark.parametrize(("kib", "read"), [(2, 2048), (0, 0), (None, None), (2**60, None)])
+def test_the_memory_that_a_lone_run_has_kept_is_not_part_of_its_usage(kib, read):
+    (event,) = events_of({"type": "task-succeeded", "uuid": "u1", "cyme_kept": kib})
+    assert (event.kept_alone_bytes, event.usage) == (read, None)

@@ -113,3 +113,10 @@ def test_an_excerpt_without_errors_has_the_earlier_work_in_one_period():
 def test_a_period_of_an_earlier_cyme_has_no_work():
     period = msgspec.convert([3, 1.0, 2.0, 40, {}], Period)
     assert (period.succeeded, period.work) == (40, Work())
+
+
+def test_the_memory_of_a_run_that_had_its_process_to_itself_counts():
+    shop = Shop()
+    shop.report("succeeded", "t1", name="order", kept_alone_bytes=2**20)
+    shop.report("succeeded", "t2", name="order")
+    assert (shop.work("order").weighed, shop.work("order").kept_bytes) == (1, 2**20)
