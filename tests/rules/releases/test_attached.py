@@ -145,7 +145,7 @@ def test_runs_wait_for_the_number_of_their_release_within_bounds():
     for _ in range(UNNUMBERED_MAX + 1):
         runs.put_off(run)
     assert entered == [2, 0]
-    runs.learn({}, {"shop": {"v1": 1}}, 15.0)
+    runs.learn({}, {"shop": {"v1": 1}}, 20.0)
     assert entered.count(0) == UNNUMBERED_MAX + 1
 
 
@@ -163,8 +163,8 @@ def test_a_run_waits_until_its_worker_has_named_its_app():
 def test_the_run_of_a_worker_that_has_left_counts_for_its_label_in_the_end():
     runs, entered = AttachedRuns(), []
     runs.put_off(UnnumberedRun("gone", "shop", "v2", 0.0, lambda *given: entered.append(given)))
-    runs.learn({}, {"shop": {"v2": 2}}, 15.0)
-    assert entered == [("shop", 2, 15.0)]
+    runs.learn({}, {"shop": {"v2": 2}}, 20.0)
+    assert entered == [("shop", 2, 20.0)]
 
 
 def test_only_an_earlier_branch_cuts_a_trial_short():
