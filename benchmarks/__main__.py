@@ -16,6 +16,7 @@ import msgspec
 from rich.console import Console
 
 from benchmarks.day.command import day
+from benchmarks.deploys.changes.command import changes
 from benchmarks.deploys.command import deploys
 from benchmarks.questions import QUESTIONS
 from benchmarks.replay.command import replay
@@ -24,7 +25,7 @@ from benchmarks.run import BenchmarkFailed, Run
 from benchmarks.verdicts.command import verdicts
 
 NAMED = {question.__name__: (question, bars) for question, bars in QUESTIONS.items()}
-ALONE = {command.name: command for command in (day, verdicts, deploys, replay)}
+ALONE = {command.name: command for command in (day, verdicts, deploys, changes, replay)}
 
 
 class Commands(click.Group):
@@ -62,7 +63,7 @@ def run(names: tuple[str, ...], *, quick: bool, path: Path | None, broker: str) 
     """Answer the questions NAMES, or all of them.
 
     Give a broker that is used for nothing else: queues of the workers are left on it.
-    The questions 'day', 'verdicts', 'deploys' and 'replay' run alone: see 'run day --help'.
+    'day', 'verdicts', 'deploys', 'changes' and 'replay' run alone: see 'run day --help'.
     """
     console = Console()
     report = Report(made_with(broker, quick=quick))

@@ -25,7 +25,7 @@ from cyme.testing.playing.replay import Recording
 OVERTIME_S = 3600.0
 
 _ABOVE_ZERO = click.FloatRange(0, min_open=True)
-_DIRECTORY = click.Path(file_okay=False, resolve_path=True, path_type=Path)
+DIRECTORY = click.Path(file_okay=False, resolve_path=True, path_type=Path)
 _FILE = click.Path(dir_okay=False, resolve_path=True, path_type=Path)
 
 
@@ -36,8 +36,8 @@ _FILE = click.Path(dir_okay=False, resolve_path=True, path_type=Path)
 @click.option("--broken", type=click.IntRange(0), default=10, help="Deploys with a defect.")
 @click.option("--workers", type=click.IntRange(1), default=3)
 @click.option("--rate", type=_ABOVE_ZERO, default=3, help="The usual tasks in a second.")
-@click.option("--checkout", type=_DIRECTORY, default=ROOT, help="Another Cyme, with its .venv.")
-@click.option("--keep", type=_DIRECTORY, help="Keep the ledgers and logs in this directory.")
+@click.option("--checkout", type=DIRECTORY, default=ROOT, help="Another Cyme, with its .venv.")
+@click.option("--keep", type=DIRECTORY, help="Keep the ledgers and logs in this directory.")
 @click.option("--record", type=_FILE, help="Write the events and facts there.")
 @click.option("--replay", type=_FILE, help="Only compare a recording with its simulation.")
 def deploys(
@@ -63,7 +63,7 @@ def deploys(
         run = Run(directory=Path(directory), checkout=checkout)
         site = Site(run, day, Recorder(record))
         examiner = Examiner(site, click.echo)
-        stack.callback(_keep, run.directory, keep)
+        stack.callback(keep_files, run.directory, keep)
         stack.callback(run.end)
         stack.callback(site.stop)
         stack.callback(_summarise, examiner)
@@ -90,7 +90,7 @@ def _summarise(examiner: Examiner) -> None:
     click.echo(f"wrong verdicts: {wrong}; false alarms: {examiner.false_alarms}")
 
 
-def _keep(directory: Path, place: Path | None) -> None:
+def keep_files(directory: Path, place: Path | None) -> None:
     def sockets(folder: str, names: list[str]) -> list[str]:
         return [each for each in names if Path(folder, each).is_socket()]
 
