@@ -1,4 +1,4 @@
-"""Draws the releases of a seed, with the kinds and the ranges of ``benchmarks.verdicts.edits``."""
+"""Draws the releases of a seed, with the kinds of ``benchmarks.verdicts.edits``."""
 
 from __future__ import annotations
 
@@ -16,6 +16,8 @@ SLOTS = 4
 POOLS = {"prefork": 2, "threads": 1, "gevent": 1}
 #: Whether the workers are attached, and whether the broker is RabbitMQ.
 SETUPS = (False, False), (True, True), (False, True), (True, False)
+#: A trial has about ten orders, so it would miss these changes if the error were rare.
+ABOUT_ERRORS = Edit.RENAME_ERROR, Edit.MOVE_ERROR, Edit.SPLIT, Edit.ADD_RETRIES
 
 _WORK = "time.sleep(usual_s(number))"
 _RECEIPT = "send(receipt, number)"
@@ -55,6 +57,7 @@ def _plans(seed: int, kinds: Sequence[Edit | Harm], count: int) -> Iterator[Plan
     drawn = sorted(islice(cycle(shuffled), count), key=shuffled.index)
     for kind, (is_attached, is_amqp) in zip(drawn, cycle(SETUPS)):
         orders_per_s = chance.log_uniform(0.2, 2)
+        declined_shares = (0.2, 0.3) if kind in ABOUT_ERRORS else (0.02, 0.2)
         yield Plan(
             seed=chance.getrandbits(32),
             kind=kind,
@@ -65,7 +68,7 @@ def _plans(seed: int, kinds: Sequence[Edit | Harm], count: int) -> Iterator[Plan
             acks_late=chance.happens(0.5),
             orders_per_s=orders_per_s,
             median_s=min(0.5, 0.02 * WORKERS * SLOTS / orders_per_s),
-            declined_share=chance.log_uniform(0.02, 0.2),
+            declined_share=chance.log_uniform(*declined_shares),
             bounced_share=chance.log_uniform(0.001, 0.1),
             refused_share=chance.uniform(0.05, 0.5),
         )
