@@ -162,6 +162,7 @@ def test_the_end_of_the_last_worker_is_explained():
     (found,) = watch.wait(30).why(5).findings
     assert (found.cause, found.command) == (Cause.NO_CONSUMER, "")
     assert "Start a worker with -Q orders" in found.advice
+    assert watch.why(5).is_whole, "the finding has answered the doubt"
     assert "c@a is shutting down, and waits for mail" in found.evidence[0].text
     (found,) = watch.start("c@b").wait(10).end("c@b", is_killed=True).wait(40).why().findings
     assert found.reason.startswith("c@b has ended without a shutdown")

@@ -12,6 +12,7 @@ Laws:
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from typing import Final, NamedTuple
 
 from cyme.features.diagnosis.rules.case import cases_of, names
@@ -27,7 +28,7 @@ from cyme.features.diagnosis.rules.findings import (
 from cyme.features.diagnosis.rules.holding import LONGER_THAN_ALL
 from cyme.features.diagnosis.rules.inputs import UNREPORTED, Facts, WorkerFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
-from cyme.features.diagnosis.rules.rule import Doubt, Note, RuledOut, Statement
+from cyme.features.diagnosis.rules.rule import Doubt, Fallback, Note, RuledOut, Statement
 from cyme.features.diagnosis.rules.slots import UNKNOWN_S
 from cyme.monitoring.missing_periods import Reason
 from cyme.monitoring.reconciliation import OPEN_S, Shortfall
@@ -53,7 +54,7 @@ _OWN_DROPS: Final[dict[str, str]] = {
 }
 
 
-def silences(facts: Facts) -> Iterator[Doubt]:
+def silences(facts: Facts) -> Iterator[Doubt | Fallback]:
     """Yield what is not known because workers do not answer."""
     cases = cases_of(facts)
     concerned = {each.instance for case in cases for each in case.workers} | {*facts.instances}
@@ -70,9 +71,15 @@ def silences(facts: Facts) -> Iterator[Doubt]:
     elif facts.watched_apps.isdisjoint(each.app for each in facts.workers):
         yield Doubt(f"whether any worker consumes from {queues} (none has answered)")
     elif waiting := [it.queue.name for it in unserved if it.workers and it.queue.depth]:
-        yield Doubt(
-            f"whether a worker will take the tasks of {listed(waiting)} (its last one has ended)"
-        )
+        for queue in waiting:
+            doubt = Doubt(
+                f"whether a worker will take the tasks of {queue} (its last one has ended)"
+            )
+            yield Fallback(doubt, partial(_names_missing_consumer, queue))
+
+
+def _names_missing_consumer(queue: str, finding: Finding) -> bool:
+    return finding.cause is Cause.NO_CONSUMER and finding.queue == queue
 
 
 def _is_mute(facts: Facts, worker: WorkerFacts) -> bool:
