@@ -128,7 +128,7 @@ class QueueReply(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ListedQueueReply(QueueReply, frozen=True, kw_only=True):
-    """A queue declaration with its app, for lists that span several apps."""
+    """The declaration of a queue. Only a list that spans several apps has ``app``."""
 
     app: str
 
@@ -145,8 +145,9 @@ class Purged(msgspec.Struct, frozen=True):
 
 
 class ConsumersCancelled(Ok, frozen=True):
-    """Success. ``warning`` names instances that now consume from their application's queues.
+    """The reply to a stop, a restart, a pause or a deletion.
 
+    ``warning`` names instances that now consume from their application's queues.
     ``ended_policies`` has the groups whose scaling policies were deleted with a queue.
     """
 

@@ -36,7 +36,7 @@ class Figures(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class TasksReply(msgspec.Struct, frozen=True):
-    """The number of tasks that a worker runs, and the runtime of the oldest."""
+    """The number of tasks that a worker finishes before it ends, and the runtime of the oldest."""
 
     running: int
     longest_s: float

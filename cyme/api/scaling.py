@@ -111,7 +111,10 @@ class GroupBoundsReply(BoundsReply, frozen=True, kw_only=True):
 
 
 class GroupScalingReply(GroupBoundsReply, frozen=True, kw_only=True):
-    """The policy of the workers that consume from exactly some queues; see the app's policy."""
+    """A scaling policy. If its bounds are temporary, ``standing`` applies after ``until``.
+
+    Only the policy of a group has ``queues``. Its workers consume from exactly those.
+    """
 
     app: str
     queues: Sequence[str]

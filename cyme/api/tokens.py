@@ -77,7 +77,10 @@ class ClusterTokenReply(TokenReply, frozen=True):
 
 
 class AnyTokenReply(ClusterTokenReply, frozen=True):
-    """A token. ``branch`` is the only branch that accepts it; null if all do."""
+    """A token. ``branch`` is the only branch that accepts it; null if all do.
+
+    A branch's own list has only ``name``, ``role`` and ``created_at``.
+    """
 
     branch: str | None
 

@@ -75,6 +75,7 @@ WorkerReply: Any = msgspec.defstruct(
     frozen=True,
     kw_only=True,
     module=__name__,
+    namespace={"__doc__": "The parameters that apps and instances share."},
 )
 
 

@@ -10,7 +10,7 @@ from typing import BinaryIO
 
 from cyme.client.calls import Calls
 from cyme.client.errors import BadReply
-from cyme.client.replies.cluster import BackupInfo
+from cyme.client.replies.backups import BackupInfo
 from cyme.formats.backup_format import BadBackup, read_backup
 from cyme.runtime.windows import IS_WINDOWS
 

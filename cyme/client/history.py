@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from cyme.client.calls import Calls
-from cyme.client.replies.cluster import AuditInfo, BackupInfo, MissingPeriodInfo
+from cyme.client.replies.backups import BackupInfo
+from cyme.client.replies.cluster import AuditInfo, MissingPeriodInfo
 
 if TYPE_CHECKING:
     from datetime import datetime

@@ -123,7 +123,7 @@ class ReleaseMarkReply(Struct, frozen=True, kw_only=True):
 
 
 class BarReply(Struct, frozen=True, kw_only=True):
-    """The runs whose value is at least ``low``, and below ``high``."""
+    """A bar of a histogram: the runs whose value is at least ``low``, and below ``high``."""
 
     low: float
     high: float
