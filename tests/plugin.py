@@ -11,6 +11,7 @@ import signal
 import subprocess
 import zlib
 from collections import Counter
+from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
 
@@ -137,10 +138,16 @@ def pytest_make_collect_report(collector):
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection():
+    with garbage_collector_paused():
+        return (yield)
+
+
+@contextmanager
+def garbage_collector_paused():
     """Spare the garbage collector the modules and the tests, which stay until the end."""
     gc.disable()
     try:
-        return (yield)
+        yield
     finally:
         gc.freeze()
         gc.set_threshold(ALLOCATIONS_PER_COLLECTION)
