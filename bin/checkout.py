@@ -101,7 +101,7 @@ def _made(extra: str) -> Path:
     print(f"Making the environment in {VENV} (once; about a minute) ...", flush=True)
     if not python.exists() or stamp.get("interpreter") != wanted["interpreter"]:
         _create(VENV)
-    _install(python, wanted["extras"].replace(" ", ","), "--constraint", LOCK)
+    _install_checkout(python, wanted["extras"].replace(" ", ","), "--constraint", LOCK)
     STAMP.write_text(json.dumps(wanted))
     return python
 
@@ -111,7 +111,7 @@ def newest_environment() -> Path:
     print(f"Making the environment in {NEWEST_VENV} (about a minute) ...", flush=True)
     python = NEWEST_VENV / "bin" / "python"
     _create(NEWEST_VENV)
-    _install(python, "test", "--upgrade")
+    _install_checkout(python, "test", "--upgrade")
     return python
 
 
@@ -119,9 +119,13 @@ def _create(venv: Path) -> None:
     _run([sys.executable, "-m", "venv", "--clear", str(venv)], hint="apt install python3-venv")
 
 
-def _install(python: Path, extras: str, *options: str) -> None:
+def _install_checkout(python: Path, extras: str, *options: str) -> None:
     """Install this checkout, with options that uv and pip both know."""
-    what = [*options, "--editable", f"{ROOT}[{extras}]" if extras else str(ROOT)]
+    install(python, *options, "--editable", f"{ROOT}[{extras}]" if extras else str(ROOT))
+
+
+def install(python: Path, *what: str) -> None:
+    """Install packages with uv, or else with pip."""
     # pip compiles by default. Without bytecode, many processes would compile Celery at once.
     with_uv = ["uv", "pip", "install", "-q", "--compile-bytecode", "--python", str(python), *what]
     if shutil.which("uv") is None or not _ran(with_uv):

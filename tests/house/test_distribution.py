@@ -1,14 +1,16 @@
 """What is shipped: licence, metadata, the wheel and the source distribution."""
 
 import re
+import runpy
 import shutil
-import subprocess
 import sys
 import tarfile
 import tomllib
 import zipfile
 from email import message_from_string
+from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -32,17 +34,29 @@ def not_shipped(directory, names):
 
 
 @pytest.fixture(scope="module")
-def distributions(tmp_path_factory):
-    """Build the source distribution, and the wheel from it, from a clean copy."""
-    base = tmp_path_factory.mktemp("distributions")
-    shutil.copytree(ROOT, base / "source", ignore=not_shipped)
-    subprocess.run(
-        [sys.executable, "-m", "build", "--no-isolation", "--outdir", base / "dist"],
-        cwd=base / "source",
-        check=True,
-        capture_output=True,
-    )
-    return base / "dist"
+def release():
+    """Return the functions of bin/release."""
+    with pytest.MonkeyPatch.context() as monkeypatch:
+        monkeypatch.syspath_prepend(ROOT / "bin")
+        return SimpleNamespace(**runpy.run_path(str(ROOT / "bin/release")))
+
+
+@pytest.fixture(scope="module")
+def checkout(release, tmp_path_factory):
+    """Return a repository with the present files in one commit, and one uncommitted module."""
+    path = tmp_path_factory.mktemp("checkout")
+    shutil.copytree(ROOT, path, ignore=not_shipped, dirs_exist_ok=True)
+    git = partial(release.run, "git", "-c", "user.name=n", "-c", "user.email=n@test", cwd=path)
+    git("init")
+    git("add", ".")
+    git("commit", "-m", "m")
+    (path / "cyme/uncommitted.py").touch()
+    return path
+
+
+@pytest.fixture(scope="module")
+def distributions(release, checkout, tmp_path_factory):
+    return release.build(sys.executable, checkout, "HEAD", tmp_path_factory.mktemp("build"))
 
 
 def test_the_licence_is_bsd_with_its_holder():
@@ -53,15 +67,23 @@ def test_the_licence_is_bsd_with_its_holder():
     assert project["license"] == "BSD-3-Clause"
 
 
-def test_the_changes_tell_of_this_version():
-    assert f"\n{cyme.__version__}\n=" in (ROOT / "CHANGES.rst").read_text()
+def test_the_changes_begin_with_this_version(release):
+    assert release.newest_version((ROOT / "CHANGES.rst").read_text()) == cyme.__version__
+
+
+def test_a_release_refuses_a_wheel_whose_version_is_not_that_of_the_changes(release, tmp_path):
+    (tmp_path / "cyme-1.2.1-py3-none-any.whl").touch()
+    (tmp_path / "cyme_worker-1.2.10-py3-none-any.whl").touch()
+    assert release.wheel_of("cyme", "1.2.1", tmp_path).name == "cyme-1.2.1-py3-none-any.whl"
+    with pytest.raises(SystemExit, match=r"begins with 1\.2\.1, but"):
+        release.wheel_of("cyme_worker", "1.2.1", tmp_path)
 
 
 @pytest.mark.rare
 @pytest.mark.processes
 @pytest.mark.timeout(300)
 def test_the_wheel_holds_the_package_and_nothing_else(distributions):
-    (wheel,) = distributions.glob("*.whl")
+    (wheel,) = distributions.glob("cyme-*.whl")
     with zipfile.ZipFile(wheel) as archive:
         names = archive.namelist()
         metadata = message_from_string(_only(archive, names, "/METADATA"))
@@ -117,19 +139,12 @@ def _only(archive, names, suffix):
 @pytest.mark.rare
 @pytest.mark.processes
 @pytest.mark.timeout(300)
-def test_a_wheel_knows_the_commit_of_its_checkout(tmp_path):
-    source = tmp_path / "source"
-    shutil.copytree(ROOT, source, ignore=not_shipped)
-
-    def run(*words):
-        return subprocess.run(words, cwd=source, check=True, capture_output=True, text=True).stdout
-
-    run("git", "init")
-    run("git", "-c", "user.name=n", "-c", "user.email=n@test", "commit", "--allow-empty", "-m", "m")
-    run(sys.executable, "-m", "build", "--no-isolation", "--outdir", tmp_path / "dist")
-    (wheel,) = (tmp_path / "dist").glob("*.whl")
-    shutil.unpack_archive(wheel, source / "site", "zip")
-    assert commit(source / "site/cyme") == run("git", "rev-parse", "HEAD")[:8]
+def test_a_wheel_knows_its_commit_and_has_nothing_uncommitted(release, checkout, distributions):
+    (wheel,) = distributions.glob("cyme-*.whl")
+    shutil.unpack_archive(wheel, checkout / "site", "zip")
+    head = release.run("git", "rev-parse", "HEAD", cwd=checkout)
+    assert commit(checkout / "site/cyme") == head[:8]
+    assert not (checkout / "site/cyme/uncommitted.py").exists()
 
 
 def test_no_text_installs_the_other_program_that_pypi_calls_cyme():
