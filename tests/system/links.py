@@ -1,8 +1,9 @@
 """Servers behind wires that can be cut for one process and not for others."""
 
+import os
 import socket
 from collections import defaultdict
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import gevent
@@ -11,6 +12,18 @@ from gevent.pool import Group
 
 CHUNK_BYTES = 65536
 CONNECT_TIMEOUT_S = 5.0
+
+
+def two_ports():
+    """Return the first of two free ports in a row; the system gives such to no connection."""
+    # A port stays free until its branch starts, so each test process begins at another one.
+    for port in range(20_000 + 2 * (os.getpid() % 4_000), 30_000, 2):
+        with suppress(OSError), ExitStack() as stack:
+            for each in (port, port + 1):
+                for address in ("127.0.0.1", "127.0.0.2"):
+                    stack.enter_context(socket.create_server((address, each)))
+            return port
+    raise AssertionError("no two ports in a row are free")
 
 
 def _open():

@@ -42,6 +42,7 @@ def readme_lines():
 
 
 @pytest.mark.each_commit
+@pytest.mark.feature("joining")
 def test_the_readme_makes_a_cluster_that_outlasts_its_first_machine(office, record_property):
     lines = readme_lines()
     computers = {name: office.computer(name) for name in dict(lines)}

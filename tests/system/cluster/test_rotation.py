@@ -248,6 +248,7 @@ def test_a_load_balancer_leads_to_the_cluster_after_all_known_machines_are_gone(
     balancer.output("curl", "-fsS", *trusting, "https://balancer.test/cluster/authority/")
 
 
+@pytest.mark.feature("rotation")
 def test_branches_of_one_machine_change_their_shared_secret(start_branch, room):
     first, second = start_branch(), start_branch(name="branch2")
     (file,) = room.rglob("*.secret")

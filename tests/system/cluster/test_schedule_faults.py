@@ -2,7 +2,6 @@
 
 import json
 import random
-import socket
 import subprocess
 import sys
 import time
@@ -18,7 +17,7 @@ import redis
 from tests.own_servers import answers, free_port, rabbitmq_server, redis_server
 from tests.system.branches import Branch, clean_environment
 from tests.system.clusters import know_each_other, launch_all, show
-from tests.system.links import Links
+from tests.system.links import Links, two_ports
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.rare, pytest.mark.slow, pytest.mark.timeout(7200)]
@@ -154,17 +153,6 @@ class Site:
 
     def rows(self):
         return [json.loads(line) for line in self.runs.read_text().splitlines()]
-
-
-def two_ports():
-    """Return the first of two free ports in a row; the system gives such to no connection."""
-    for port in range(20_000, 30_000, 2):
-        with suppress(OSError), ExitStack() as stack:
-            for each in (port, port + 1):
-                for address in ("127.0.0.1", "127.0.0.2"):
-                    stack.enter_context(socket.create_server((address, each)))
-            return port
-    raise AssertionError("no two ports in a row are free")
 
 
 @contextmanager

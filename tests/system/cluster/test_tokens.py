@@ -26,6 +26,7 @@ def admin(branch):
 
 
 @pytest.mark.long
+@pytest.mark.feature("tokens")
 def test_no_branch_that_was_away_accepts_a_revoked_token(start_branch):
     first, second = start_branch(), start_branch(name="branch2")
     know_each_other([first, second])

@@ -60,6 +60,7 @@ def causes(branch):
 
 
 @pytest.mark.long
+@pytest.mark.feature("applying", "schedules")
 def test_a_rolling_update_of_the_watch_sends_each_run_once(watch, room, empty_broker_url):
     old = watch("old", empty_broker_url)  # it must not create the queue without its priorities
     with attached_worker(empty_broker_url, room, "-Q", "ticks", code=CODE) as worker:

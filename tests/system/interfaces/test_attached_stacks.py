@@ -12,6 +12,7 @@ from tests.waiting import eventually
 
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize("pool", ["prefork", rare("threads"), rare("gevent")])
+@pytest.mark.feature("running_tasks")
 def test_the_stack_is_shown_and_the_task_goes_on(start_branch, room, redis_url, pool):
     with attached_worker(redis_url, room, "-P", pool) as worker:
         branch = start_branch("--watch", "--broker", redis_url)

@@ -57,6 +57,7 @@ def secret(room):
 
 
 @pytest.mark.long
+@pytest.mark.feature("alerts", "logs")
 def test_a_log_is_followed_wherever_its_worker_runs_and_trouble_is_reported(
     start_branch, target, secret
 ):

@@ -41,6 +41,7 @@ def metrics(branch):
     return {family.name: list(family.samples) for family in families}
 
 
+@pytest.mark.feature("vitals")
 def test_tasks_are_done_wait_and_are_removed(start_branch, target):
     branch = start_branch()
     branch.put("/shop/")

@@ -6,6 +6,7 @@ from urllib.parse import quote
 import pytest
 from celery import Celery, chain
 
+from cyme.client import Client
 from tests import servers
 from tests.launches import APP_DIRECTORY
 from tests.own_servers import free_port
@@ -108,6 +109,7 @@ def test_a_task_in_a_greenlet_shows_where_it_waits(shop):
     assert "nap" in [frame["function"] for frame in greenlet["frames"]]
 
 
+@pytest.mark.feature("diagnosis")
 def test_nobody_consumes_from_the_queue(shop):
     shop.branch.put("/shop/queues/lonely/")
     shop.send("lonely", "nap", 1, times=3)
@@ -218,6 +220,20 @@ def test_the_instance_is_stopped(shop):
     shop.add("stopped", is_enabled=False)
     shop.send("stopped", "nap", 1, times=3)
     assert shop.comes_to("stopped", "instance-not-running")["command"] == "cyme start stopped"
+
+
+@pytest.mark.feature("mutes")
+def test_a_muted_finding_is_listed_apart_until_its_mute_ends(shop):
+    shop.add("resting", is_enabled=False)
+    shop.send("resting", "nap", 1)
+    shop.comes_to("resting", "instance-not-running")
+    with Client(shop.branch.url) as client:
+        mute = client.mutes.add("instance-not-running", "resting")
+        diagnosis = shop.why("resting")
+        assert diagnosis["findings"] == []
+        assert [each["cause"] for each in diagnosis["muted"]] == ["instance-not-running"]
+        client.mutes.delete(mute.id)
+    shop.comes_to("resting", "instance-not-running")
 
 
 @pytest.mark.rare

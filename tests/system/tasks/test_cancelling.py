@@ -28,6 +28,7 @@ def release(post, label="first"):
 
 @pytest.mark.parametrize("broker", BROKERS)
 @pytest.mark.long
+@pytest.mark.feature("cancelling")
 def test_waiting_tasks_are_cancelled_and_later_ones_run(open_post, broker):
     post = open_post(broker)
     for number in range(5):

@@ -13,6 +13,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
 
 @pytest.mark.parametrize("broker", BROKERS)
 @pytest.mark.long
+@pytest.mark.feature("limits", "waiting")
 def test_waiting_tasks_are_shown_explained_cancelled_and_released(open_post, broker):
     post = open_post(broker, max_concurrency=3)
 
@@ -30,6 +31,12 @@ def test_waiting_tasks_are_shown_explained_cancelled_and_released(open_post, bro
     post.send("stamp", "free")
     eventually(lambda: figures() == (1, 5, 0) and post.runs("stamp"), 30)
     eventually(lambda: post.branch.member(f"/cluster/tasks/{first}/", "state") == "PENDING", 10)
+
+    def stages():
+        counts = post.branch.member(f"/post/queues/{post.queue}/contents/", "counts")
+        return counts["running"], counts["limited"], counts["queued"]
+
+    eventually(lambda: stages() == (1, 5, 0), 30)
 
     explained = "5 tasks of post.sort wait with 1 value of label for the limit of 1 at once per"
     for subject in ("", "post", "post.sort", post.queue, first):

@@ -166,6 +166,7 @@ def test_a_pool_reports_only_what_it_can_attribute_to_a_failed_task(shop, pool, 
 
 
 @pytest.mark.long
+@pytest.mark.feature("performance")
 def test_a_temporary_block_is_no_kept_memory(shop):
     shop.start("w1", min_concurrency=2, max_concurrency=2)
     for _ in range(16):

@@ -17,6 +17,7 @@ def post(request, open_post):
     return open_post(request.param)
 
 
+@pytest.mark.feature("retrying")
 def test_failures_run_again_by_cause_by_group_and_without_events(post, monkeypatch):
     monkeypatch.setattr("cyme.cli.commands.tasks.PROGRESS_S", 0.0)
 

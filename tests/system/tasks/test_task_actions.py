@@ -111,6 +111,7 @@ def store(request, start_branch, room):
 
 
 @pytest.mark.long
+@pytest.mark.feature("sending")
 def test_tasks_are_sent_run_again_and_cancelled(store):
     total = store.send("store.add", 1, 2)
     done = store.branch.ask("GET", f"/store/query/{total}/wait/?timeout=20")

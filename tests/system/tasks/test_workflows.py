@@ -173,6 +173,7 @@ def post(request, start_branch, room):
 
 @pytest.mark.parametrize("post", KINDS, indirect=True)
 @pytest.mark.long
+@pytest.mark.feature("workflows")
 def test_each_kind_of_workflow_ends_as_if_it_had_not_failed(post):
     sound = {name: Run(post, f"sound-{name}", it, broken=()) for name, it in WORKFLOWS.items()}
     broken = {name: Run(post, name, build) for name, build in WORKFLOWS.items()}

@@ -23,6 +23,7 @@ def old(room, redis_url):
 @pytest.mark.redis
 @pytest.mark.timeout(300)
 @pytest.mark.long
+@pytest.mark.feature("adoption")
 def test_an_adoption_survives_a_broken_twin_and_the_death_of_its_branch(
     old, start_branch, room, redis_url
 ):

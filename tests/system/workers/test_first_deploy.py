@@ -29,6 +29,7 @@ def connect(**_):
 
 
 @pytest.mark.long
+@pytest.mark.feature("planning")
 def test_a_first_deploy_leaves_a_working_app_or_none(start_branch, tmp_path):
     branch, project = start_branch(), tmp_path / "project"
     project.mkdir()

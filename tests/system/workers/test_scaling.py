@@ -29,6 +29,7 @@ def hold(name):
 
 
 @pytest.mark.long
+@pytest.mark.feature("scaling")
 def test_an_app_grows_from_zero_and_shrinks_without_ending_a_task(tmp_path, redis_url):
     prefix = os.urandom(4).hex()
     (tmp_path / "shop.py").write_text(SHOP.format(url=redis_url, prefix=prefix))

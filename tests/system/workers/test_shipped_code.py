@@ -22,6 +22,7 @@ def check():
 
 
 @pytest.mark.long
+@pytest.mark.feature("shipping")
 def test_shipped_code_has_a_gate_and_a_way_back(start_branch, redis_url, tmp_path):
     out, branch = tmp_path / "out", start_branch()
 

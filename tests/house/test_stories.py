@@ -1,0 +1,43 @@
+"""Each feature has a story in tests/system that CI runs for every commit."""
+
+from importlib import import_module
+
+from tests.house.checkout import ROOT
+
+#: With one of these markers, CI may leave a story out or accept its failure.
+OPTIONAL = {"in_turn", "seldom", "soak", "skip", "xfail"}
+
+
+def marks_of(owner):
+    marks = getattr(owner, "pytestmark", [])
+    return marks if isinstance(marks, list) else [marks]
+
+
+def stories():
+    """Yield the marks of each test in the files that name a feature."""
+    for path in (ROOT / "tests/system").rglob("test_*.py"):
+        if "mark.feature(" in path.read_text():
+            module = import_module(".".join(path.relative_to(ROOT).with_suffix("").parts))
+            tests = (each for name, each in vars(module).items() if name.startswith("test_"))
+            yield from ([*marks_of(module), *marks_of(each)] for each in tests)
+
+
+def allow_each_commit(marks):
+    names = {each.name for each in marks}
+    return not names & OPTIONAL and ("rare" not in names or "each_commit" in names)
+
+
+def runs_for_each_commit(marks):
+    """Return whether CI always runs a story, with at least one case of each parameter."""
+    for cases in (each.args[1] for each in marks if each.name == "parametrize"):
+        if not any(allow_each_commit([*marks, *getattr(each, "marks", ())]) for each in cases):
+            return False
+    return allow_each_commit(marks)
+
+
+def test_each_feature_has_a_story_that_runs_for_each_commit():
+    features = {each.parent.name for each in ROOT.glob("cyme/features/*/__init__.py")}
+    named = set()
+    for marks in filter(runs_for_each_commit, stories()):
+        named.update(name for each in marks if each.name == "feature" for name in each.args)
+    assert named == features
