@@ -85,7 +85,7 @@ def write_original(writer: HistoryWriter, batch: Batch, branch: str, life: str) 
         batch.mark = Mark(volume.mark.serial + 1, life)
         volume = _advance(db, volume, batch)
 
-    writer.write(batch.tasks, batch.now, batch.queues, batch.runs, first=advance)
+    writer.write(batch.tasks, batch.now, batch.queues, batch.runs, advance)
     return volume
 
 
@@ -99,7 +99,7 @@ def write_copy(writer: HistoryWriter, batch: Batch) -> Volume:
             raise ValueError("the batch does not follow the last one")
         advanced.append(_advance(db, volume, batch))
 
-    writer.write(batch.tasks, batch.now, batch.queues, batch.runs, first=advance)
+    writer.write(batch.tasks, batch.now, batch.queues, batch.runs, advance)
     return advanced[0]
 
 
