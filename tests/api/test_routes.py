@@ -92,9 +92,10 @@ def test_a_body_that_is_too_long_is_refused_unread(client):
 
 
 def every_error(error):
-    """Return the errors that a branch can meet; the client has errors of its own."""
+    """Return the errors that a branch can meet; the client and the command have their own."""
+    elsewhere = ("cyme.cli.", "cyme.client.", "cyme.importing.")
     deeper = [each for sub in error.__subclasses__() for each in every_error(sub)]
-    return [each for each in (error, *deeper) if not each.__module__.startswith("cyme.client")]
+    return [each for each in (error, *deeper) if not each.__module__.startswith(elsewhere)]
 
 
 @pytest.mark.parametrize("error", every_error(errors.CymeError), ids=lambda error: error.__name__)
