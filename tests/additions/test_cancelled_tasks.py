@@ -1,13 +1,14 @@
 """A cancelled task is either begun or discarded, and no other task is touched."""
 
 from types import SimpleNamespace
-from unittest.mock import Mock
+from unittest.mock import create_autospec
 
 import pytest
 from celery.worker import state
 
 from cyme.inside.worker import cancelled_tasks, held_tasks
 from cyme.worker_protocol.commands import FROM_BRANCH, HELD_COMMAND, OUTCOME_COMMAND
+from tests.doubles import stub
 
 
 @pytest.fixture
@@ -177,19 +178,23 @@ def test_only_a_small_cancel_stores_its_results_at_once(worker, monkeypatch, ids
 
 
 def test_a_running_task_is_ended_only_on_request(worker, monkeypatch):
-    monkeypatch.setattr(cancelled_tasks.Terminations, "begin", begin := Mock())
+    monkeypatch.setattr(
+        cancelled_tasks.Terminations,
+        "begin",
+        begin := create_autospec(cancelled_tasks.Terminations.begin),
+    )
     for uuid in "ab":
         worker.receive(uuid)
     worker.begin()
     cancel(worker, "a")
     worker.ask("revoke", task_id=["b"], terminate=True, **{FROM_BRANCH: True})
-    assert [each.id for call in begin.call_args_list for each in call.args[1]] == ["b"]
+    assert [each.id for call in begin.call_args_list for each in call.args[2]] == ["b"]
 
 
 def test_a_task_is_discarded_once_although_its_result_cannot_be_stored(worker, caplog):
     worker.receive("t1")
     (request,) = worker.waiting
-    request.revoked = Mock(side_effect=ConnectionError)
+    stub(request, "revoked", side_effect=ConnectionError)
     cancel(worker, "t1")
     assert worker.points.gates[0].admit(request) is False
     assert (worker.unacknowledged(), caplog.text.count("without a result")) == ([], 1)

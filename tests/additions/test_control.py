@@ -1,13 +1,12 @@
 """A worker's answers to a branch have no arguments of tasks, and others stay as Celery's."""
 
-from unittest.mock import Mock
-
 import pytest
 from celery.worker.pidbox import Pidbox
 from kombu.asynchronous.timer import Timer
 
 from cyme.inside.worker import control
 from cyme.worker_protocol.commands import ANSWER_IN, BRIEF, UNLISTED_KEY
+from tests.doubles import stub
 
 
 @pytest.fixture
@@ -45,7 +44,7 @@ def test_events_are_sent_in_a_format_that_a_branch_reads(worker, chosen, used):
 
 
 def options_of_reply(node, command, arguments=None, **message):
-    node.mailbox._publish_reply = publish = Mock()
+    publish = stub(node.mailbox, "_publish_reply")
     node.dispatch(command, arguments, reply_to={"exchange": "e", "routing_key": "k"}, **message)
     return publish.call_args.kwargs
 

@@ -4,10 +4,12 @@ from unittest.mock import Mock
 
 import pytest
 from celery.concurrency import solo
+from celery.worker.request import Request
 
 from cyme.inside.worker.gate import Gate
 from cyme.inside.worker.hooks import Hooks
 from tests.additions.worker import Job, Pool
+from tests.doubles import double
 
 
 class Greenlets(Pool):
@@ -26,7 +28,7 @@ class Greenlets(Pool):
 
 def start(worker, *admits):
     """Start with an open gate and one that answers so, and return the first."""
-    gates = Mock(wraps=Gate()), Mock(**{"admit.side_effect": admits})
+    gates = Mock(spec_set=Gate, wraps=Gate()), double(Gate, **{"admit.side_effect": admits})
     worker.start(lambda hooks: [hooks.before_start(each) for each in gates])
     for number in range(len(admits)):
         worker.receive(f"t{number}")
@@ -78,14 +80,14 @@ def test_a_long_line_of_refused_tasks_does_not_exhaust_the_stack(worker):
 
 def test_the_job_of_a_tasks_own_strategy_passes_no_gate(worker):
     gate, jobs = start(worker), []
-    worker.pool.apply_async(print, accept_callback=Mock(), callback=None)
+    worker.pool.apply_async(print, accept_callback=double(Request).on_accepted, callback=None)
     worker.pool.on_strategy_job = jobs.append
-    job = worker.pool.apply_async(print, accept_callback=Mock(), callback=None)
+    job = worker.pool.apply_async(print, accept_callback=double(Request).on_accepted, callback=None)
     assert (jobs, calls_of(gate)) == ([job], [])
 
 
 def test_a_plain_gate_lets_a_task_wait_in_the_pool():
-    assert not Gate().needs_free_process(Mock())
+    assert not Gate().needs_free_process(double(Request))
 
 
 @pytest.mark.parametrize(

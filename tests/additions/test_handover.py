@@ -1,23 +1,31 @@
 """A stopping worker gives back each task that it has not begun, and no other."""
 
 import json
+import threading
+import weakref
 from pathlib import Path
 from queue import Empty
 from types import SimpleNamespace
-from unittest.mock import MagicMock, Mock, call
+from unittest.mock import create_autospec
 
 import amqp
 import pytest
+from billiard.pool import ApplyResult
+from celery.platforms import Pidfile
 from celery.worker import state
+from celery.worker.state import Persistent
+from kombu import Message
+from kombu.transport import redis as kombu_redis
 
 from cyme.inside.other_user import MARKER
 from cyme.inside.worker import finishing, handover, rabbitmq, taken_messages
+from tests.doubles import double, recorder, stub
 
 
 @pytest.fixture
 def busy(worker, monkeypatch):
     """One task runs, and another waits for a slot."""
-    monkeypatch.setattr(finishing, "threading", Mock())
+    monkeypatch.setattr(finishing, "threading", double(threading))
     worker.app.tasks["pay"].acks_late = True
     worker.start()
     worker.receive("runs")
@@ -34,7 +42,7 @@ def test_a_waiting_task_goes_back_to_its_queue(busy):
 
 
 def test_a_task_on_its_way_to_a_process_stays(busy):
-    discard = Mock()
+    discard = double(ApplyResult).discard
     jobs = {to: SimpleNamespace(_write_to=to, discard=discard) for to in ("process", None)}
     busy.pool._pool = SimpleNamespace(_cache=jobs)
     busy.waiting[0]._apply_result = lambda: jobs["process"]
@@ -45,27 +53,31 @@ def test_a_task_on_its_way_to_a_process_stays(busy):
 
 def test_the_pid_file_goes_after_the_state_and_the_list_of_tasks(busy, tmp_path, monkeypatch):
     monkeypatch.setenv(MARKER, str(tmp_path))
-    busy.pidlock = busy._persistence = files = Mock()
+    steps = []
+    busy._persistence = double(Persistent, save=lambda: steps.append("save"))
+    busy.pidlock = double(Pidfile, release=lambda: steps.append("release"))
     handover.Handover(busy).stop(busy)
-    assert (files.method_calls, busy.pidlock) == ([call.save(), call.release()], None)
+    assert (steps, busy.pidlock) == (["save", "release"], None)
     (report,) = tmp_path.glob("finishing-*.json")
     assert [each["uuid"] for each in json.loads(report.read_text())["tasks"]] == ["runs"]
 
 
 def test_a_worker_without_a_branch_keeps_its_pid_file(busy):
-    busy.pidlock = lock = Mock()
+    busy.pidlock = lock = double(Pidfile)
     handover.Handover(busy).stop(busy)
     lock.release.assert_not_called()
 
 
-def test_a_worn_message_is_acknowledged_only_after_rabbitmq_has_its_copy(monkeypatch):
+def test_a_worn_message_is_acknowledged_only_after_rabbitmq_has_its_copy(worker, monkeypatch):
     monkeypatch.setattr(rabbitmq, "is_worn", lambda message: message.delivery_tag != "fresh")
     monkeypatch.setattr(rabbitmq, "copy_of", lambda _, message: message.delivery_tag)
-    app, channel = MagicMock(), Mock(amqp.Channel, connection=True)
-    publish = app.connection_for_read().__enter__().channel().basic_publish_confirm
+    channel = double(amqp.Channel, connection=True)
+    publish = worker.pretend_transport("amqp").channel().basic_publish_confirm
     publish.side_effect = [None, OSError]
-    messages = [Mock(channel=channel, delivery_tag=tag) for tag in ("fresh", "copied", "refused")]
-    rabbitmq.give_back(app, [(each, "orders") for each in messages])
+    messages = [
+        double(Message, channel=channel, delivery_tag=tag) for tag in ("fresh", "copied", "refused")
+    ]
+    rabbitmq.give_back(worker.app, [(each, "orders") for each in messages])
     assert publish.call_args_list[0].args == ("copied", "", "orders")
     assert [each.ack.called for each in messages] == [False, True, False]
     returned = [each.args[2] for each in channel.send_method.call_args_list]
@@ -99,14 +111,17 @@ def test_a_task_with_a_countdown_goes_back_once(busy):
 
 
 def test_the_open_read_from_redis_ends_before_the_tasks_go_back(busy):
-    busy.channel._in_poll = busy.channel._brpop_read = read = Mock(side_effect=Empty)
+    read = double(kombu_redis.Channel)._brpop_read
+    read.side_effect = Empty
+    busy.channel._in_poll = True
+    busy.channel._brpop_read = read
     handover.Handover(busy).close(busy)
     assert (read.call_count, busy.queued()) == (1, ["waits"])
 
 
 def test_a_failed_handover_does_not_break_off_the_stop(busy, caplog):
-    busy.consumer.task_consumer.cancel = Mock(side_effect=ConnectionError)
-    busy._persistence = Mock(**{"save.side_effect": OSError})
+    stub(busy.consumer.task_consumer, "cancel", side_effect=ConnectionError)
+    busy._persistence = double(Persistent, **{"save.side_effect": OSError})
     handover.Handover(busy).close(busy)
     handover.Handover(busy).stop(busy)
     assert [each.exc_info[0] for each in caplog.records] == [ConnectionError, OSError]
@@ -130,14 +145,15 @@ def listed(busy, tmp_path, monkeypatch, clock, threads):
 
 
 def test_the_list_of_last_tasks_follows_the_pool(busy, listed):
-    busy.waiting[0]._apply_result = Mock()
+    job = double(ApplyResult)
+    busy.waiting[0]._apply_result = weakref.ref(job)
     assert listed() == [["runs", "waits"]]
     busy.pool.finish()
     assert listed() == [["waits"]]
 
 
 def test_a_full_disk_leaves_no_outdated_list(busy, listed, monkeypatch):
-    monkeypatch.setattr(Path, "replace", Mock(side_effect=OSError))
+    monkeypatch.setattr(Path, "replace", create_autospec(Path.replace, side_effect=OSError))
     assert listed() == [["runs"]]
     busy.pool.finish()
     assert listed() == []
@@ -145,6 +161,8 @@ def test_a_full_disk_leaves_no_outdated_list(busy, listed, monkeypatch):
 
 @pytest.mark.parametrize(("error", "tries"), [(RuntimeError, 2), (KeyError, 1)])
 def test_the_report_goes_on_until_a_lasting_error(listed, monkeypatch, error, tries):
-    monkeypatch.setattr(finishing, "sorted", sort := Mock(side_effect=error), raising=False)
+    monkeypatch.setattr(
+        finishing, "sorted", sort := recorder(sorted, side_effect=error), raising=False
+    )
     listed()
     assert sort.call_count == tries

@@ -1,20 +1,20 @@
 """A worker tells its branch which tasks have left memory in which process."""
 
 import json
-from unittest.mock import Mock
 
 import pytest
 
 from cyme.inside.other_user import MARKER
 from cyme.inside.worker import kept_memory
 from cyme.inside.worker.kept_memory import STEP_KIB, KeptMemory
+from tests.doubles import double
 
 
 @pytest.fixture
 def living(tmp_path, monkeypatch):
     processes = dict.fromkeys((7, 8), "alive")
     monkeypatch.setenv(MARKER, str(tmp_path))
-    monkeypatch.setattr(kept_memory, "system", Mock(process=processes.get))
+    monkeypatch.setattr(kept_memory, "system", double(kept_memory.system, process=processes.get))
     return processes
 
 

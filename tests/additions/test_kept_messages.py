@@ -2,7 +2,7 @@
 
 import base64
 import json
-from unittest.mock import Mock
+from unittest.mock import create_autospec
 
 import kombu.transport.redis
 import pytest
@@ -14,6 +14,7 @@ from cyme.inside.worker.outbox.sender import Trouble
 from cyme.worker_protocol import local_channel
 from cyme.worker_protocol.failed_tasks import ROUTE_HEADER
 from cyme.worker_protocol.workflows import UNLOCK_TASK
+from tests.doubles import stub
 
 ADDITIONS = failed_tasks.install, refused_messages.install
 
@@ -80,12 +81,12 @@ def test_a_task_that_is_sent_again_sees_its_first_route(worker, kept):
 
 
 def test_redis_gets_the_message_as_kombu_stores_it(worker, monkeypatch):
-    monkeypatch.setattr(failed_tasks.Sender, "put", put := Mock())
+    monkeypatch.setattr(failed_tasks.Sender, "put", put := create_autospec(failed_tasks.Sender.put))
     worker.app.conf.broker_read_url = "redis://127.0.0.1:1"
     worker.start(*ADDITIONS)
     for uuid, more in (("fits", -200), ("too large", 0)):
         run(worker, uuid, "fail", kwargs={"text": "x" * (failed_tasks.MESSAGE_BYTES_MAX + more)})
-    uuid, name, _, data, _ = put.call_args.args[0].content
+    uuid, name, _, data, _ = put.call_args.args[1].content
     assert (uuid, name, json.loads(data)["exchange_type"]) == ("fits", "pay", "direct")
     assert base64.b64decode(json.loads(data)["message"]["body"]).startswith(b'[["fail"]')
 
@@ -165,7 +166,9 @@ def test_the_task_that_polls_a_chord_is_kept_when_the_chord_fails(
         if has_failed:
             task.backend.chord_error_from_stack(CALLBACK)
 
-    monkeypatch.setattr(Backend, "chord_error_from_stack", Mock())
+    monkeypatch.setattr(
+        Backend, "chord_error_from_stack", create_autospec(Backend.chord_error_from_stack)
+    )
     monkeypatch.setattr(type(worker.app.tasks[UNLOCK_TASK]), "run", unlock)
     worker.start(*ADDITIONS)
     run(worker, "t1", "g", CALLBACK, name=UNLOCK_TASK, kwargs={"result": [[["a", None], None]]})
@@ -219,6 +222,6 @@ def test_the_event_of_a_refused_task_has_what_its_headers_tell(worker):
 
 def test_a_refusal_that_cannot_be_reported_does_not_end_the_worker(worker, caplog):
     worker.start(refused_messages.install)
-    worker.events.send = Mock(side_effect=TypeError)
+    stub(worker.events, "send", side_effect=TypeError)
     worker.receive_raw([], headers=PAY)
     assert (worker.unacknowledged(), "could not be reported" in caplog.text) == ([], True)

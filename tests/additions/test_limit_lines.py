@@ -1,17 +1,25 @@
 """Which messages a worker parks, and which waiting tasks it calls first."""
 
+import random
 from contextlib import nullcontext
-from unittest.mock import Mock
 
 import pytest
-from kombu import Queue
+from kombu import Message, Queue
 
 from cyme.inside.worker.limits import lines as module
 from cyme.inside.worker.limits.lines import BATCH, ROOM_POLL_S, ROUND_S, SURVEY_S, Lines
-from cyme.inside.worker.limits.permits import NoSession
+from cyme.inside.worker.limits.permits import NoSession, Permits
 from cyme.inside.worker.limits.turns import BACK_S, TURN_S
 from cyme.worker_protocol.limits.definitions import Limit
-from cyme.worker_protocol.limits.session import UNDER_WAY_S_MAX, Call, NotParked, Outcome, Waiter
+from cyme.worker_protocol.limits.session import (
+    UNDER_WAY_S_MAX,
+    Call,
+    NotParked,
+    Outcome,
+    Session,
+    Waiter,
+)
+from tests.doubles import double, recorder, stub
 
 PAY, MAIL = Limit("shop", "pay", at_once=1), Limit("shop", "mail", at_once=1)
 CHANNEL = object()
@@ -23,7 +31,7 @@ def by_name(*limits):
 
 
 def waiter(queue="high", key="anna", *, channel=CHANNEL, is_first=False):
-    return Waiter(PAY, Queue(queue), key, Mock(channel=channel), is_first)
+    return Waiter(PAY, Queue(queue), key, double(Message, channel=channel), is_first)
 
 
 def fate(waiter):
@@ -32,7 +40,7 @@ def fate(waiter):
 
 @pytest.fixture
 def session():
-    session = Mock()
+    session = double(Session)
     session.store.side_effect = lambda waiters: [True] * len(waiters)
     session.survey.return_value = []
     session.must_yield = lambda _waiter, is_full: is_full
@@ -41,13 +49,13 @@ def session():
 
 @pytest.fixture
 def permits(session):
-    return Mock(session=lambda: nullcontext(session), may_grant=True)
+    return double(Permits, session=lambda: nullcontext(session), may_grant=True)
 
 
 @pytest.fixture
 def lines(permits, clock, monkeypatch):
     monkeypatch.setattr(module, "time", clock)
-    monkeypatch.setattr(module, "random", Mock(uniform=max))
+    monkeypatch.setattr(module, "random", double(random, uniform=max))
     return Lines(permits)
 
 
@@ -67,7 +75,7 @@ def call(lines, session):
     """Call tasks; return the queues that the broker is asked about, each with its share."""
 
     def call(outcome, *, called=0, most=5, limit=PAY, in_order=False):
-        session.call = Mock(return_value=(called, outcome))
+        stub(session, "call", return_value=(called, outcome))
         lines.call(by_name(limit), QUEUES, most, in_order=in_order)
         return [each.args[1:3] for each in session.call.call_args_list]
 
@@ -94,7 +102,7 @@ def test_only_a_stored_message_is_acknowledged(lines, session):
 def test_messages_stay_until_there_is_a_session(lines, permits, clock, monkeypatch):
     waiters, began = [waiter(), waiter()], clock.now
     with monkeypatch.context() as patch:
-        patch.setattr(permits, "session", Mock(side_effect=NoSession))
+        patch.setattr(permits, "session", recorder(permits.session, side_effect=NoSession))
         for each in waiters:
             park(lines, each)
             clock.sleep(1)

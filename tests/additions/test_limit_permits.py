@@ -1,14 +1,16 @@
 """The permits at the broker match a worker's running tasks, also across sessions."""
 
+import threading
 from types import SimpleNamespace
-from unittest.mock import Mock
 
 import pytest
+from celery.worker.request import Request
 
 from cyme.inside.worker.limits import permits as module
 from cyme.inside.worker.limits.permits import NEW_SESSION_DELAY_S, REUSE_S, NoSession, Permits
 from cyme.worker_protocol.limits.definitions import Limit, Limits
 from cyme.worker_protocol.limits.session import NotParked
+from tests.doubles import double, recorder, stub
 
 PAY, MAIL = Limit("shop", "pay", at_once=2), Limit("shop", "mail", at_once=2)
 
@@ -17,7 +19,10 @@ class Session:
     """Its handles are the tasks' names with their keys."""
 
     def __init__(self):
-        self.held, self.reused, self.is_full, self.keep_alive = [], [], False, Mock()
+        self.held = []
+        self.reused = []
+        self.is_full = False
+        self.keep_alive = double(module.Session).keep_alive
 
     def acquire(self, limit, key, spare=None):
         if spare is not None:
@@ -36,13 +41,14 @@ class Session:
 @pytest.fixture
 def broker(monkeypatch):
     """Its ``session`` is the latest one."""
-    broker = Mock(session=None)
+    broker = SimpleNamespace(session=None)
 
     def session_on(_connection, _open_another):
         broker.session = Session()
         return broker.session
 
     for name in ("new_connection", "connect", "drop"):
+        setattr(broker, name, recorder(getattr(module, name)))
         monkeypatch.setattr(module, name, getattr(broker, name))
     monkeypatch.setattr(module, "session_on", session_on)
     return broker
@@ -57,7 +63,7 @@ def limits():
 
 @pytest.fixture
 def thread(monkeypatch):
-    monkeypatch.setattr(module, "threading", Mock(RLock=module.threading.RLock))
+    monkeypatch.setattr(module, "threading", double(threading, RLock=module.threading.RLock))
     return module.threading.Thread
 
 
@@ -75,7 +81,7 @@ def check(thread, clock, monkeypatch):
 
     def run():
         with monkeypatch.context() as patch:
-            patch.setattr(clock, "sleep", Mock(side_effect=SystemExit))
+            patch.setattr(clock, "sleep", recorder(clock.sleep, side_effect=SystemExit))
             with pytest.raises(SystemExit):
                 thread.call_args.kwargs["target"]()
 
@@ -90,7 +96,7 @@ def permits(unconnected, check, clock):
 
 
 def request_of(name):
-    return Mock(task=SimpleNamespace(name=name, run=None), kwargs={"user": "anna"})
+    return double(Request, task=SimpleNamespace(name=name, run=None), kwargs={"user": "anna"})
 
 
 def begin(permits, limit=PAY, key="all"):
@@ -167,7 +173,7 @@ def test_a_check_keeps_only_the_permits_of_running_tasks(permits, broker, check)
     begin(permits)
     permits.running.discard(begin(permits, key="ended"))
     leave_spares(permits, MAIL, "anna")
-    broker.session.register = Mock()
+    stub(broker.session, "register")
     check()
     assert (broker.session.held, broker.session.register.called) == (["pay all"], False)
 
@@ -222,7 +228,7 @@ def test_a_refusal_gives_back_the_spares_that_may_be_in_the_way(permits, broker)
 def test_a_missing_permission_is_reported_while_it_lasts(
     permits, broker, check, clock, error, reported
 ):
-    broker.session.acquire = Mock(side_effect=error)
+    stub(broker.session, "acquire", side_effect=error)
     assert begin(permits) is None
     check()
     assert [each[: len(reported)] for each in permits._refusals.values()] == [reported] * bool(

@@ -3,12 +3,12 @@
 import os
 from contextlib import suppress
 from types import SimpleNamespace
-from unittest.mock import Mock
 
 import pytest
 
 from cyme.inside.worker.limits.rounds import Rounds, new_alarm
 from cyme.inside.worker.limits.turns import BACK_S, FOUND_S, Turns
+from tests.doubles import recorder
 
 
 class Loop:
@@ -16,7 +16,8 @@ class Loop:
 
     def __init__(self, *, has_hub):
         self.now, self.timers, self.readers = 0, [], {}
-        self.alarm, self.round = new_alarm(), Mock(return_value=5)
+        self.alarm = new_alarm()
+        self.round = recorder(lambda: None, return_value=5)
         consumer = SimpleNamespace(hub=self if has_hub else None, timer=self)
         self.rounds = Rounds(consumer, self.round, self.alarm)
 

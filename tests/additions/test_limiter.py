@@ -1,16 +1,20 @@
 """A limited task starts only with a permit, and waits without being lost or overtaken."""
 
+import random
 from types import SimpleNamespace
-from unittest.mock import Mock
+from unittest.mock import ANY, create_autospec
 
 import pytest
 from celery.worker import state
-from kombu import Exchange, Queue
+from celery.worker.autoscale import Autoscaler
+from celery.worker.request import Request
+from kombu import Connection, Exchange, Message, Queue
 
 from cyme.inside.worker.limits import departure, limiter, lines, permits, turns
 from cyme.inside.worker.slots import FullPrefetch
 from cyme.worker_protocol.limits.definitions import Limit, Limits, Line
-from cyme.worker_protocol.limits.session import Call, NotParked, Outcome
+from cyme.worker_protocol.limits.session import Call, NotParked, Outcome, Session
+from tests.doubles import double, recorder, stub
 
 ONE = Limit("shop", "pay", at_once=1)
 
@@ -26,7 +30,9 @@ class Broker:
 
     def __init__(self, channel):
         self.channel, self.permits, self.line, self.called = channel, {}, [], set()
-        self.others, self.is_full, self.keep_alive = [], False, Mock()
+        self.others = []
+        self.is_full = False
+        self.keep_alive = double(Session).keep_alive
         self.served, self.is_served_by_others, self.has_alarm = set(), False, False
 
     def acquire(self, limit, key, spare=None):
@@ -146,12 +152,12 @@ def shop(worker, clock, monkeypatch):
     for module in (limiter, lines, permits):
         monkeypatch.setattr(module, "time", clock)
     for name in ("new_connection", "connect", "drop"):
-        monkeypatch.setattr(permits, name, Mock())
+        monkeypatch.setattr(permits, name, recorder(getattr(permits, name)))
     monkeypatch.setattr(permits, "session_on", new_session)
-    monkeypatch.setattr(permits.Permits, "start", Mock())
-    monkeypatch.setattr(lines, "random", Mock(uniform=max))
+    monkeypatch.setattr(permits.Permits, "start", create_autospec(permits.Permits.start))
+    monkeypatch.setattr(lines, "random", double(random, uniform=max))
     monkeypatch.setattr(limiter, "session_class", lambda _: shop.broker)
-    monkeypatch.setattr(limiter, "new_alarm", Mock())
+    monkeypatch.setattr(limiter, "new_alarm", recorder(limiter.new_alarm))
     monkeypatch.setattr(limiter, "BROKER_KINDS", ["memory"])
     worker.cyme_rules = SimpleNamespace(limits=shop.limits)
     worker.timer.call_after = shop.call_after
@@ -254,8 +260,8 @@ def test_a_message_that_the_broker_may_still_store_does_not_start(shop, worker):
 @pytest.fixture
 def leave(shop, gate, monkeypatch):
     """Stop a worker that runs one task while two wait, and return the tasks left in the line."""
-    monkeypatch.setattr(departure, "pause", Mock())
-    monkeypatch.setattr(departure, "open_session", lambda _: (shop.broker, Mock()))
+    monkeypatch.setattr(departure, "pause", recorder(departure.pause))
+    monkeypatch.setattr(departure, "open_session", lambda _: (shop.broker, double(Connection)))
     shop.receive("abc")
     assert shop.broker.served == {(ONE.name, "celery")}
 
@@ -366,20 +372,22 @@ def gate(shop, worker):
 def test_only_a_limit_delays_the_first_connect_and_keeps_tasks_out_of_a_full_pool(
     shop, worker, monkeypatch, limits, applies
 ):
-    monkeypatch.setattr(permits.Permits, "await_grants", waits := Mock())
-    monkeypatch.setattr(limiter, "new_alarm", pipes := Mock())
+    monkeypatch.setattr(
+        permits.Permits, "await_grants", waits := create_autospec(permits.Permits.await_grants)
+    )
+    monkeypatch.setattr(limiter, "new_alarm", pipes := recorder(limiter.new_alarm))
     shop.limits.replace(limits)
     gate = limiter.Limiter(worker.app, shop.limits, {})
-    assert gate.on_message(worker.consumer, Mock()) is False
+    assert gate.on_message(worker.consumer, double(Message)) is False
     for _ in range(2):
         gate.start(worker.consumer)
         gate.stop()
         assert (waits.call_count, pipes.call_count) == (applies, 1)
-    assert gate.needs_free_process(Mock(task=worker.app.tasks["pay"])) == applies
+    assert gate.needs_free_process(double(Request, task=worker.app.tasks["pay"])) == applies
 
 
 def test_a_called_message_with_too_few_deliveries_passes_its_queue_again(shop, worker):
-    shop.broker.lacks_deliveries = Mock(side_effect=[True, False])
+    stub(shop.broker, "lacks_deliveries", side_effect=[True, False])
     worker.receive("a")
     assert (len(worker.waiting), shop.broker.lacks_deliveries.call_count) == (1, 2)
 
@@ -387,7 +395,7 @@ def test_a_called_message_with_too_few_deliveries_passes_its_queue_again(shop, w
 @pytest.mark.parametrize("task", ["pay", ["no name"]])
 def test_an_unreadable_message_is_left_to_celery(shop, worker, gate, task):
     shop.receive("ab")
-    message = Mock(headers={"id": "c", "task": task}, payload=None, delivery_info={})
+    message = double(Message, headers={"id": "c", "task": task}, payload=None, delivery_info={})
     assert gate.on_message(worker.consumer, message) is False
 
 
@@ -412,17 +420,17 @@ def test_a_new_task_of_a_removed_limit_does_not_wait(shop):
 def test_tasks_are_called_in_the_applications_order_of_queues(
     shop, worker, monkeypatch, strategy, queues, in_order
 ):
-    monkeypatch.setattr(lines.Lines, "call", call := Mock())
+    monkeypatch.setattr(lines.Lines, "call", call := create_autospec(lines.Lines.call))
     worker.channel.queue_order_strategy = strategy
     worker.consumer.task_consumer.queues = [Queue("b"), Queue("a")]
     shop.wait(0.25)
-    call.assert_called_once_with({ONE.name: ONE}, list(queues), 2, in_order=in_order)
+    call.assert_called_once_with(ANY, {ONE.name: ONE}, list(queues), 2, in_order=in_order)
 
 
 def test_a_full_pool_calls_one_task_for_each_that_ends(shop, worker, gate):
     shop.receive("ab")
-    worker.autoscaler = Mock(max_concurrency=0)
-    shop.broker.call = call = Mock(return_value=(0, Outcome.MORE))
+    worker.autoscaler = double(Autoscaler, max_concurrency=0)
+    call = stub(shop.broker, "call", return_value=(0, Outcome.MORE))
     shop.wait(0.25)
     gate.on_slot_free()
     gate.on_slot_free()
@@ -446,7 +454,7 @@ def test_the_rounds_are_most_frequent_while_a_task_waits(shop, clock):
 def test_the_broker_learns_of_each_change_of_the_prefetch_count_at_once(shop, worker):
     consumer = worker.consumer
     consumer.__class__ = type("Consumer", (type(consumer), FullPrefetch), {})
-    consumer.apply_prefetch = consumer.qos.apply
+    consumer.apply_prefetch = consumer.qos.update
     shop.broker.is_full = True
     shop.receive("ab")
     shop.wait(limiter.STUCK_S + 1)
@@ -454,9 +462,9 @@ def test_the_broker_learns_of_each_change_of_the_prefetch_count_at_once(shop, wo
     shop.wait(1)
     assert [(name, *args) for name, args, _ in consumer.qos.method_calls] == [
         ("increment_eventually", 1),
-        ("apply",),
+        ("update",),
         ("decrement_eventually", 1),
-        ("apply",),
+        ("update",),
     ]
 
 

@@ -1,16 +1,18 @@
 """A queue that RabbitMQ refuses costs the worker no other queue."""
 
 import json
-from unittest.mock import MagicMock
+from unittest.mock import create_autospec
 
 import pytest
 from amqp.exceptions import AccessRefused, PreconditionFailed
 from kombu import Queue
 from kombu.common import Broadcast
+from kombu.transport import redis as kombu_redis
 
 from cyme.inside.worker import queues
 from cyme.inside.worker.aliases import AliasedQueues
 from cyme.inside.worker.rabbitmq import GlobalQos
+from tests.doubles import double
 
 
 @pytest.mark.parametrize(
@@ -23,9 +25,8 @@ from cyme.inside.worker.rabbitmq import GlobalQos
     ],
 )
 def test_each_queue_is_tried_first(worker, monkeypatch, error, is_declared):
-    worker.app.connection_for_read = connect = MagicMock()
-    connect().__enter__().transport.driver_type = "amqp"
-    monkeypatch.setattr(Queue, "declare", MagicMock(side_effect=[error, None]))
+    worker.pretend_transport("amqp")
+    monkeypatch.setattr(Queue, "declare", create_autospec(Queue.declare, side_effect=[error, None]))
     monkeypatch.setattr(GlobalQos, "is_refused", False)
     monkeypatch.setattr(queues, "choose_qos", lambda _: True)
     monkeypatch.setattr(queues, "is_quorum", lambda _, name, __: name == "odd")
@@ -47,7 +48,8 @@ def test_a_queue_is_added_and_cancelled_by_its_alias_as_by_its_name(worker, name
     worker.app.conf.task_queues = [Queue("celery"), Queue("mail"), broadcast]
     worker.app.amqp.queues.select(["celery"])
     worker.start(queues.install)
-    worker.channel._in_listen = worker.channel._subscribe = subscribe = MagicMock()  # as on Redis
+    worker.channel._in_listen = True  # as on Redis
+    worker.channel._subscribe = subscribe = double(kombu_redis.Channel)._subscribe
     tasks = worker.consumer.task_consumer
     worker.consumer.add_task_queue(name)
     assert [it.name for it in tasks.queues] == ["celery", broadcast.name if name == "all" else name]
@@ -60,9 +62,12 @@ def test_a_queue_is_added_and_cancelled_by_its_alias_as_by_its_name(worker, name
 
 @pytest.mark.parametrize(("name", "passed"), [("all", "bcast.1"), ("unknown", "unknown")])
 def test_an_older_celery_gets_the_name_of_a_queue_to_cancel(worker, name, passed):
+    cancelled = []
+
     class Consumer:
-        app, cancel_task_queue = worker.app, MagicMock()
+        app = worker.app
+        cancel_task_queue = cancelled.append
 
     worker.app.conf.task_queues = [Queue("bcast.1", alias="all")]
     type("Extended", (AliasedQueues, Consumer), {})().cancel_task_queue(name)
-    Consumer.cancel_task_queue.assert_called_once_with(passed)
+    assert cancelled == [passed]

@@ -1,13 +1,13 @@
 """Workers pass revoked ids on to each other, and forget those of expired tasks at their end."""
 
-from unittest.mock import Mock
-
 import pytest
 from celery.worker import state
 from celery.worker.consumer import Mingle
+from celery.worker.control import Panel
 
 from cyme.inside.worker import revokes
 from cyme.worker_protocol.commands import ANSWER_IN
+from tests.doubles import recorder, stub
 
 
 @pytest.fixture
@@ -45,16 +45,17 @@ def test_a_new_worker_keeps_the_answers_before_an_unreadable_one(worker):
     ("is_of_cyme", "more", "answers"), [(True, [], False), (True, ["t9"], True), (False, [], True)]
 )
 def test_a_worker_with_the_same_ids_does_not_answer(worker, is_of_cyme, more, answers):
-    node = worker.app.control.mailbox.Node("w1@box", handlers={"hello": (hello := Mock())})
+    hello = recorder(Panel.data["hello"])
+    node = worker.app.control.mailbox.Node("w1@box", handlers={"hello": hello})
     own = {revokes.EXPIRED: []} if is_of_cyme else {}
-    node.dispatch("hello", {"revoked": [*state.revoked, *more], **own})
+    node.dispatch("hello", {"from_node": "w2@box", "revoked": [*state.revoked, *more], **own})
     assert hello.called is answers
 
 
 def test_a_new_worker_names_its_format_and_reconnects_if_its_hello_is_cut_off(worker):
     worker.app.control.mailbox.serializer = "pickle"
     worker.consumer.connection_errors = (ConnectionError,)
-    worker.app.control.broadcast = broadcast = Mock(side_effect=ConnectionError)
+    broadcast = stub(worker.app.control, "broadcast", side_effect=ConnectionError)
     with pytest.raises(ConnectionError):
         Mingle.send_hello(None, worker.consumer)
     assert broadcast.call_args.args[1][ANSWER_IN] == "pickle"

@@ -1,17 +1,27 @@
 """The prefetch count and the pool follow the upper limit."""
 
+import weakref
 from collections import deque
-from unittest.mock import Mock, call
+from unittest.mock import call
 
 import pytest
+from billiard.pool import ApplyResult
+from billiard.process import BaseProcess
+from celery.concurrency.gevent import TaskPool
 from celery.worker import state
 from celery.worker.autoscale import Autoscaler
-from kombu import Queue
+from kombu import Connection, Queue
+from kombu import Consumer as TaskConsumer
+from kombu.asynchronous import Hub
+from kombu.asynchronous.timer import Timer
 from kombu.common import QoS
+from kombu.transport import pyamqp
 
 from cyme.inside.worker import slots
+from cyme.inside.worker.gate import Gate
 from cyme.worker_protocol.commands import REQUESTED_LIMITS_KEY
 from tests.additions.worker import Pool
+from tests.doubles import double, stub
 
 
 class Processes(Pool):
@@ -27,7 +37,8 @@ def worker(worker):
     """It has two slots, and prefetches four tasks for each."""
     worker.autoscaler_cls, worker.pool_cls = worker.app.conf.worker_autoscaler, Processes
     worker.use_eventloop, worker.max_concurrency, worker.soon = True, 2, deque()
-    worker.hub = Mock(call_soon=worker.soon.append)
+    worker.hub = double(Hub, call_soon=worker.soon.append)
+    worker.hub.call_later.return_value = double(Timer.Entry)
     worker._process_task = lambda request: request.execute_using_pool(worker.pool)
     worker.process_task = lambda it: worker._process_task(it)  # noqa: PLW0108 - it is replaced
     return worker
@@ -35,7 +46,7 @@ def worker(worker):
 
 def start(worker):
     worker.start(slots.install)
-    worker.consumer.qos = QoS(Mock(), 8)
+    worker.consumer.qos = QoS(double(TaskConsumer).qos, 8)
     return worker.autoscaler_cls(worker.pool, 2, 1, worker=worker)
 
 
@@ -65,7 +76,7 @@ def test_the_pool_grows_for_each_ready_task(worker):
         worker.receive(uuid)
     scaler.update(max=9)
     assert worker.pool.limit == 5
-    worker.pool.on_strategy_job(Mock(ready=lambda: False))
+    worker.pool.on_strategy_job(double(ApplyResult, ready=lambda: False))
     assert worker.pool.limit == 6
 
 
@@ -83,7 +94,7 @@ def test_a_lowered_limit_keeps_tasks_out_of_a_busy_pool(worker):
 @pytest.mark.parametrize(("needs_process", "in_pool"), [(True, 2), (False, 3)])
 def test_a_gate_can_ask_for_a_free_process(worker, needs_process, in_pool):
     start(worker)
-    worker.points.gates.append(Mock(needs_free_process=lambda _: needs_process))
+    worker.points.gates.append(double(Gate, needs_free_process=lambda _: needs_process))
     assert submit(worker, "abc") == in_pool
 
 
@@ -91,7 +102,7 @@ def test_a_gate_can_ask_for_a_free_process(worker, needs_process, in_pool):
 def test_the_count_rises_again_when_a_task_from_before_a_reconnect_ends(worker):
     start(worker)
     submit(worker, "a")
-    worker.consumer.connection = Mock()
+    worker.consumer.connection = double(Connection)
     worker.consumer.on_connection_error_after_connected(ConnectionError())
     slots.PrefetchCheck(worker.consumer).start(worker.consumer)
     for count in (4, 8):
@@ -104,15 +115,17 @@ def test_the_count_rises_again_when_a_task_from_before_a_reconnect_ends(worker):
 def test_a_new_count_renews_the_consumers_of_quorum_queues(worker, kind, renewed):
     scaler, consumer = start(worker), worker.consumer
     orders = Queue("orders", queue_arguments={"x-queue-type": kind})
-    consumer.task_consumer = Mock(queues=[orders, Queue("broadcasts", auto_delete=True)])
-    consumer.connection = Mock(**{"transport.driver_type": "amqp"})
+    consumer.task_consumer = double(
+        TaskConsumer, queues=[orders, Queue("broadcasts", auto_delete=True)]
+    )
+    consumer.connection = double(Connection, transport=double(pyamqp.Transport, driver_type="amqp"))
     scaler.update(max=3)
     consumer.perform_pending_operations()
     assert consumer.task_consumer.cancel_by_queue.mock_calls == renewed
 
 
 def test_a_pool_of_greenlets_always_has_its_full_size(worker):
-    sizes = Mock()
+    sizes = double(TaskPool)
     worker.pool_cls = type("Green", (Pool,), {"is_green": True})
     scaler = start(worker)
     worker.pool.grow, worker.pool.shrink = sizes.grow, sizes.shrink
@@ -164,7 +177,7 @@ def test_a_running_task_that_a_reconnect_has_unreserved_still_needs_its_process(
 def test_a_pool_of_one_size_shrinks_to_that(worker):
     scaler = start(worker)
     scaler.update(max=1)
-    scaler.scale_down = Mock()
+    stub(scaler, "scale_down")
     scaler.maybe_scale()
     scaler.scale_down.assert_called_once_with(1)
 
@@ -178,11 +191,17 @@ def test_a_shrinking_pool_spares_the_process_of_a_task_that_it_has_forgotten(wor
     submit(worker, "ab")
     forgotten, tracked = worker.waiting
     forgotten.worker_pid, tracked.worker_pid = 1, 2
-    forgotten._apply_result, tracked._apply_result = Mock(), Mock()
+    jobs = [double(ApplyResult), double(ApplyResult)]
+    forgotten._apply_result = weakref.ref(jobs[0])
+    tracked._apply_result = weakref.ref(jobs[1])
     worker.pool._pool = processes = Billiard()
     processes._cache = {1: tracked._apply_result()}
     worker.consumer.on_close()
-    assert [processes._worker_active(Mock(pid=pid)) for pid in (1, 2, 3)] == [True, False, True]
+    assert [processes._worker_active(double(BaseProcess, pid=pid)) for pid in (1, 2, 3)] == [
+        True,
+        False,
+        True,
+    ]
 
 
 @pytest.mark.filterwarnings("ignore::celery.exceptions.CPendingDeprecationWarning")
@@ -192,7 +211,7 @@ def test_a_full_worker_still_prefetches_after_a_reconnect(worker, is_reduced, co
     start(worker)
     submit(worker, "ab")
     consumer, step = worker.consumer, worker.step("consumer")
-    consumer.connection = Mock()
+    consumer.connection = double(Connection)
     consumer.on_connection_error_after_connected(ConnectionError())
     assert (consumer.initial_prefetch_count, consumer.max_prefetch_count) == (count, 8)
     assert consumer._maximum_prefetch_restored, "Celery must not raise the count too"

@@ -1,7 +1,8 @@
 """A worker reports where a running task is."""
 
+import faulthandler
+import gc
 import os
-from unittest.mock import Mock
 
 import greenlet
 import pytest
@@ -10,6 +11,7 @@ from celery import signals
 from cyme.inside.other_user import MARKER
 from cyme.inside.worker import stacks
 from cyme.worker_protocol.commands import STACK_COMMAND
+from tests.doubles import double, recorder
 
 DUMP = b"""Stack (most recent call first):
   File "/shop/gr\\xf6\\xdfe.py", line 12 in charge
@@ -28,7 +30,7 @@ def test_a_task_that_waits_in_its_greenlet_is_found(worker, monkeypatch, has_bra
     monkeypatch.setattr(worker.pool_cls, "uses_semaphore", has_branch)
     task = greenlet.greenlet(wait.apply)
     monkeypatch.setattr(
-        stacks, "gc", Mock(get_objects=lambda: ["other", greenlet.greenlet(), task])
+        stacks, "gc", double(gc, get_objects=lambda: ["other", greenlet.greenlet(), task])
     )
     worker.start(stacks.install)
     task.switch(task_id="t2")
@@ -39,7 +41,7 @@ def test_a_task_that_waits_in_its_greenlet_is_found(worker, monkeypatch, has_bra
 
 
 def test_a_process_of_an_attached_worker_dumps_its_own_stack(worker, monkeypatch, clock):
-    monkeypatch.setattr(stacks, "faulthandler", Mock())
+    monkeypatch.setattr(stacks, "faulthandler", double(faulthandler))
     monkeypatch.setattr(stacks, "time", clock)
     monkeypatch.setattr(stacks, "DUMP_PAUSE_S", 0)
     worker.start(stacks.install)
@@ -52,7 +54,9 @@ def test_a_process_of_an_attached_worker_dumps_its_own_stack(worker, monkeypatch
     worker.begin()
     request.worker_pid = 77
     os.write(pipe, b'  File "late.py", line 1 in earlier\n')
-    monkeypatch.setattr(os, "kill", kill := Mock(side_effect=lambda *_: os.write(pipe, DUMP)))
+    monkeypatch.setattr(
+        os, "kill", kill := recorder(os.kill, side_effect=lambda *_: os.write(pipe, DUMP))
+    )
     assert [worker.ask(STACK_COMMAND, task_id=each) for each in ("t1", "t2", "t3")] == [
         [],
         [("charge", "/shop/größe.py", 12), ("pay", "/shop/tasks.py", 3)],

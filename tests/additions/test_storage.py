@@ -2,17 +2,19 @@
 
 import json
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import create_autospec
 
 import pytest
-from redis import ResponseError
+from redis import Redis, ResponseError
 
 from cyme.inside.worker.outbox.backlog import new_item
 from cyme.inside.worker.spool import Spool
 from cyme.inside.worker.storage import amqp_copies, redis_copies, unread_events
 from cyme.worker_protocol import local_channel
 from cyme.worker_protocol.failed_tasks import AGE_S_MAX, EARLIER_QUEUES
+from cyme.worker_protocol.storage.budget import Memory
 from cyme.worker_protocol.storage.store import Copy, Storage, digest
+from tests.doubles import double
 
 MIB = 1024 * 1024
 
@@ -41,7 +43,7 @@ def test_a_copy_keeps_the_queues_of_an_earlier_one(earlier_tag, others):
 
     copy, earlier = Copy("t1", "pay", 0, entry("orders", "same")), entry("audit", earlier_tag)
     route = redis_copies.RedisCopies(None)
-    storage = route._storage = Mock(Storage, **{"keep.side_effect": [[(copy, earlier)], []]})
+    storage = route._storage = double(Storage, **{"keep.side_effect": [[(copy, earlier)], []]})
     assert route.send([new_item("pay", "t1", copy, 1)]) == []
     ((merged,),) = storage.keep.call_args.args
     assert (json.loads(merged.entry)["other_queues"], merged.replaces) == (others, digest(earlier))
@@ -71,9 +73,11 @@ def test_a_spool_drops_its_oldest_files(tmp_path, monkeypatch, files_max, bytes_
 def test_only_a_branch_that_fills_redis_loses_its_subscription(
     clock, monkeypatch, name, unread, growth, idle_s, is_closed
 ):
-    memory = Mock(used_bytes=9 * MIB, client_bytes=0, budget_bytes=lambda _: 0)
-    client = Mock(client_list=lambda _: [{"id": 7, "name": name, "omem": unread, "idle": idle_s}])
-    storage = Mock(Storage, client=client, memory=lambda: memory)
+    memory = double(Memory, used_bytes=9 * MIB, client_bytes=0, budget_bytes=lambda _: 0)
+    client = double(
+        Redis, client_list=lambda _: [{"id": 7, "name": name, "omem": unread, "idle": idle_s}]
+    )
+    storage = double(Storage, client=client, memory=lambda: memory)
     monkeypatch.setattr(unread_events, "storage_on", lambda _: storage)
     monkeypatch.setattr(unread_events, "time", clock)
     events = unread_events.UnreadEvents()
@@ -87,10 +91,13 @@ def test_only_a_branch_that_fills_redis_loses_its_subscription(
 @pytest.fixture
 def redis(clock, monkeypatch):
     """A server on which a branch has not read its events for long."""
-    server = Mock(used_bytes=MIB, client_bytes=None, budget_bytes=lambda _: 0)
-    server.memory.return_value = server
-    server.client_list.return_value = [{"id": 7, "name": "cyme-b-events", "omem": 1, "idle": 9}]
-    server.client = server
+    server = double(Storage, client=double(Redis))
+    server.memory.return_value = double(
+        Memory, used_bytes=MIB, client_bytes=None, budget_bytes=lambda _: 0
+    )
+    server.client.client_list.return_value = [
+        {"id": 7, "name": "cyme-b-events", "omem": 1, "idle": 9}
+    ]
     monkeypatch.setattr(unread_events, "storage_on", lambda _: server)
     monkeypatch.setattr(unread_events, "time", clock)
     return server
@@ -108,12 +115,13 @@ def test_redis_is_checked_only_after_many_events(redis, clock):
 
 
 def test_growth_while_all_branches_read_is_not_held_against_them(redis, clock):
-    events, behind = unread_events.UnreadEvents(), redis.client_list()
+    events, behind = unread_events.UnreadEvents(), redis.client.client_list()
     for used_mib, clients, closed in ((1, [], 0), (5, [], 0), (6, behind, 0), (7, behind, 1)):
-        redis.used_bytes, redis.client_list.return_value = used_mib * MIB, clients
+        redis.memory.return_value.used_bytes = used_mib * MIB
+        redis.client.client_list.return_value = clients
         events.on_sent(unread_events.CHECK_EVENTS, None)
         clock.sleep(9)
-        assert redis.client_kill_filter.call_count == closed
+        assert redis.client.client_kill_filter.call_count == closed
 
 
 @pytest.mark.parametrize(("client_bytes", "lists"), [(0, 0), (MIB, 0), (2 * MIB, 1)])
@@ -121,17 +129,20 @@ def test_clients_are_listed_only_with_a_reason_and_until_that_is_refused(
     redis, clock, client_bytes, lists
 ):
     events = unread_events.UnreadEvents()
-    redis.client_bytes, redis.client_list.side_effect = client_bytes, ResponseError
+    redis.memory.return_value.client_bytes = client_bytes
+    redis.client.client_list.side_effect = ResponseError
     for _ in range(2):
         events.on_sent(unread_events.CHECK_EVENTS, None)
         clock.sleep(9)
-    assert redis.client_list.call_count == lists
+    assert redis.client.client_list.call_count == lists
 
 
 @pytest.mark.parametrize("failing", ["write_bytes", "rename"])
 def test_a_failed_write_leaves_nothing_in_a_spool(tmp_path, monkeypatch, failing):
     monkeypatch.setenv(local_channel.VARIABLE, str(tmp_path))
-    monkeypatch.setattr(Path, failing, Mock(side_effect=OSError("disk full")))
+    monkeypatch.setattr(
+        Path, failing, create_autospec(getattr(Path, failing), side_effect=OSError("disk full"))
+    )
     with pytest.raises(OSError, match="disk full"):
         Spool("", files_max=9, bytes_max=9).add(b"t1")
     assert list(tmp_path.iterdir()) == []
@@ -142,7 +153,7 @@ def test_a_large_spool_is_measured_at_the_start_and_then_seldom(
     monkeypatch, tmp_path, files_max, bytes_max
 ):
     monkeypatch.setenv(local_channel.VARIABLE, str(tmp_path))
-    monkeypatch.setattr(Path, "iterdir", measure := Mock(return_value=[]))
+    monkeypatch.setattr(Path, "iterdir", measure := create_autospec(Path.iterdir, return_value=[]))
     spool = Spool("", files_max=files_max, bytes_max=bytes_max)
     for count in (1, 1, 1, 2):
         spool.add(b"t1")

@@ -1,19 +1,21 @@
 """An attached worker follows the rules at its broker, and keeps them when the broker loses them."""
 
 from collections import defaultdict
-from unittest.mock import Mock
 
 import pytest
 
 from cyme.inside.worker import stored_rules
 from cyme.inside.worker.hooks import Points
 from cyme.worker_protocol.additions import APP_VARIABLE, RULES_ADDITION
+from cyme.worker_protocol.limits.definitions import Limits
 from cyme.worker_protocol.stored_rules.documents import (
     CANCELLED_DOCUMENT,
     limits_document,
     packed,
     unpacked,
 )
+from cyme.worker_protocol.stored_rules.store import RuleStore
+from tests.doubles import double, recorder, stub
 
 LIMITS = limits_document("shop")
 LIMIT = {"pay": {"at": 17, "at_once": 2}}
@@ -24,7 +26,8 @@ class Store:
 
     def __init__(self):
         self.documents, self.changes, self.reads = defaultdict(dict), [], 0
-        self.subscribe, self.notify = Mock(), Mock()
+        self.subscribe = double(RuleStore).subscribe
+        self.notify = double(RuleStore).notify
 
     def version(self, document):
         return str(self.documents[document])
@@ -54,7 +57,7 @@ def store(monkeypatch, clock):
     store.replace(LIMITS, (), packed(LIMIT))
     store.replace(CANCELLED_DOCUMENT, (), packed({"t1": 17}))
     for name in ("new_connection", "connect", "drop"):
-        monkeypatch.setattr(stored_rules, name, Mock())
+        monkeypatch.setattr(stored_rules, name, recorder(getattr(stored_rules, name)))
     monkeypatch.setattr(stored_rules, "store_on", lambda _: store)
     monkeypatch.setattr(stored_rules, "time", clock)
     monkeypatch.setattr(stored_rules, "CHECK_PAUSE_S_MAX", 0)
@@ -65,7 +68,7 @@ def store(monkeypatch, clock):
 def rules(store):
     rules = stored_rules.StoredRules(None, "shop", Points())
     rules._thread = "the test takes its place"
-    rules.limits = Mock()
+    rules.limits = double(Limits)
     return rules
 
 
@@ -81,7 +84,7 @@ def test_a_broker_that_has_lost_its_data_gets_the_limits_back(rules, store):
 
 def test_an_unchanged_document_is_read_seldom_and_never_written(rules, store, clock):
     store.changes = [lambda: clock.sleep(0.6 * stored_rules.REREAD_PERIOD_S)] * 3
-    store.replace = Mock()
+    stub(store, "replace")
     rules._follow()
     assert (store.reads, store.replace.called) == (6, False)
 
@@ -114,7 +117,7 @@ def test_a_missing_permission_is_reported_until_a_read_succeeds(rules, store):
 
 
 def test_a_new_worker_does_not_wait_for_rules_whose_node_is_down(rules, store, clock):
-    store.version = Mock(side_effect=FileNotFoundError)
+    stub(store, "version", side_effect=FileNotFoundError)
     rules._follow()
     began = clock.now
     rules.await_current()
@@ -139,7 +142,7 @@ def test_a_worker_connects_with_the_rules_of_its_app_and_one_thread(
     worker.pretend_transport("redis")
     worker.start(stored_rules.install)
     rules = stored_rules.rules_of(worker)
-    rules.limits = Mock()
+    rules.limits = double(Limits)
 
     def run_thread():
         store.subscribe.side_effect = [ConnectionError, None, SystemExit]
@@ -158,7 +161,7 @@ def test_a_relayed_broker_stores_no_rules(worker):
 
 
 def test_a_version_that_another_reader_hides_is_asked_for_again_at_once(rules, store):
-    store.version = Mock(side_effect=[None, "1", "1", None, None, None, "1", "1", "1"])
+    stub(store, "version", side_effect=[None, "1", "1", None, None, None, "1", "1", "1"])
     rules._follow()
     assert (store.version.call_count, store.reads) == (9, 4)
 

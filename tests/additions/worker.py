@@ -1,19 +1,27 @@
 """Celery's real consumer and requests on a broker in memory. The test takes each step."""
 
+import socket
 import threading
 from contextlib import suppress
 from functools import partial
 from types import SimpleNamespace
-from unittest.mock import MagicMock, Mock, patch
+from unittest.mock import patch
 
+import amqp
 import celery
 from celery.concurrency.base import BasePool
 from celery.exceptions import Reject
 from celery.utils.imports import symbol_by_name
 from celery.worker import state
 from celery.worker.control import Panel
+from kombu import Connection
+from kombu.asynchronous.semaphore import LaxBoundedSemaphore
+from kombu.asynchronous.timer import Timer
+from kombu.common import QoS
+from kombu.transport import pyamqp
 
 from cyme.inside.worker.hooks import Hooks, Points
+from tests.doubles import double, stub
 
 
 class _Interrupted(BaseException):
@@ -60,7 +68,7 @@ class Threads:
 
     def Thread(self, target, args=(), *, daemon, name=None):  # noqa: N802 - as in threading
         assert daemon, "the thread would keep a stopped worker alive"
-        return Mock(start=lambda: self.start_new_thread(target, args))
+        return double(threading.Thread, start=lambda: self.start_new_thread(target, args))
 
     def start_new_thread(self, target, args):
         self.started.append(partial(target, *args))
@@ -68,6 +76,14 @@ class Threads:
     def native(self, module, name):
         """Take the place of ``native_threads.native``."""
         return getattr(self if name == "start_new_thread" else module, name)
+
+
+def timer_double():
+    """Return a timer that never fires."""
+    timer = double(Timer)
+    timer.call_after.return_value = double(Timer.Entry)
+    timer.call_repeatedly.return_value = double(Timer.Entry)
+    return timer
 
 
 class Job(SimpleNamespace):
@@ -134,8 +150,10 @@ class Worker:
         self.connection = self.app.connection_for_read()
         self.channel = self.connection.default_channel
         self.consumer_cls, self.pool_cls = self.app.conf.worker_consumer, Pool
-        self.events, self.semaphore = Events(self.connection), Mock()
-        self.points, self.timer = Points(), Mock()
+        self.events = Events(self.connection)
+        self.semaphore = double(LaxBoundedSemaphore)
+        self.points = Points()
+        self.timer = timer_double()
         self.waiting, self.ran = [], []
 
         @self.app.task(name="pay", bind=True, shared=False, lazy=False)
@@ -167,7 +185,7 @@ class Worker:
             controller=self,
         )
         consumer.connection, consumer.event_dispatcher = self.connection, self.events
-        consumer.qos = Mock()
+        consumer.qos = double(QoS)
         consumer.update_strategies()
         consumer.task_consumer = self.app.amqp.TaskConsumer(
             self.channel, on_message=consumer.create_task_handler()
@@ -183,11 +201,16 @@ class Worker:
 
     def pretend_transport(self, driver_type, channel_class=None):
         """Make each new connection the same double of another broker, and return that."""
-        connection = MagicMock(transport_options={}, alt=[])
-        connection.__enter__.return_value = connection
+        connection = double(Connection, transport_options={}, alt=[])
+        connection.connection_errors = connection.channel_errors = ()
+        connection.channel.return_value = double(pyamqp.Channel)
+        connection.connection = double(
+            amqp.Connection, channel=connection.channel, sock=double(socket.socket)
+        )
+        connection.connect.return_value = connection.connection
         connection.transport = SimpleNamespace(driver_type=driver_type, Channel=channel_class)
         connection.get_transport_cls.return_value = connection.transport
-        self.app.connection_for_read = Mock(return_value=connection)
+        stub(self.app, "connection_for_read", return_value=connection)
         return connection
 
     def receive(self, uuid, *args, name="pay", **options):

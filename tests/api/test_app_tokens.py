@@ -1,7 +1,6 @@
 """The token of one app: every route is tried with it, beside an app that it must never see."""
 
 import re
-from unittest.mock import Mock
 
 import pytest
 
@@ -16,6 +15,7 @@ from tests.api.branch import ADMIN, OPERATOR, TOKENS, client_of
 from tests.api.routing import quick_app
 from tests.api.streams import serving
 from tests.api.test_roles import NAMES, PUBLIC, served
+from tests.doubles import stub
 
 CALLERS = TOKENS | {"cyme_a_ci": Caller(Role.ADMIN, "ci", app="shop")}
 CI = {"Authorization": "Bearer cyme_a_ci"}
@@ -144,7 +144,7 @@ def test_no_route_reaches_an_instance_or_a_task_of_another_app(branch, client):
 
 
 def test_a_slow_history_opens_no_result_of_another_app(branch, client):
-    branch.service.telemetry.find = Mock(side_effect=Unavailable("The history is slow."))
+    stub(branch.service.telemetry, "find", side_effect=Unavailable("The history is slow."))
     for question in ("state", "result", "wait"):
         reply = client.get(f"/shop/query/payroll-task/{question}/", headers=CI)
         assert (reply.status_code, reply.headers["Retry-After"]) == (503, "2")
@@ -238,7 +238,7 @@ def test_the_token_reads_the_metrics_of_its_app(client):
 
 
 def test_the_token_gets_the_period_of_its_app(branch, client):
-    period = branch.service.telemetry.queries.period = Mock(return_value=together([]))
+    period = stub(branch.service.telemetry.queries, "period", return_value=together([]))
     for headers in (CI, ADMIN):
         ok(client.get("/cluster/period/?since=600", headers=headers))
     assert [each.args[1:] for each in period.call_args_list] == [(("shop",),), ()]

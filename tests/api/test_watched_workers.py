@@ -1,7 +1,6 @@
 """The details and the remote control of a watched worker, and the tasks sent to it."""
 
 from dataclasses import replace
-from unittest.mock import Mock
 
 import pytest
 
@@ -11,6 +10,7 @@ from cyme.models.running_workers import Announcement, WorkerProfile
 from cyme.service.service import Service
 from tests.api.branch import OPERATOR, VIEWER, client_of
 from tests.api.routing import quick_app
+from tests.doubles import recorder
 
 NODE = "celery@box"
 ONE = f"/cluster/unmanaged-workers/{NODE}/"
@@ -106,7 +106,11 @@ def test_a_worker_is_not_blamed_while_its_application_loads(watching, monkeypatc
         return watching.service.unmanaged_workers.list()[0].problems
 
     with monkeypatch.context() as patch:
-        patch.setattr(watching.surveys, "enable_events", Mock(side_effect=still_loading("It")))
+        patch.setattr(
+            watching.surveys,
+            "enable_events",
+            recorder(watching.surveys.enable_events, side_effect=still_loading("It")),
+        )
         assert listed() == ("Cyme has not asked it, because its application is still loading.",)
         assert "still loading" in watching.client.get("/cluster/why/").json["unknown"][0]
     assert listed() == ()

@@ -2,12 +2,12 @@
 
 import json
 import os
-from unittest.mock import Mock
 
 import pytest
 
 from cyme.errors import OwnerUnreachable, Unavailable
 from cyme.formats.backup_format import Member, read_backup
+from tests.doubles import stub
 
 
 @pytest.fixture(autouse=True)
@@ -32,7 +32,7 @@ def test_an_empty_answer_names_the_time_that_it_lacks(branch, cli, command):
 def test_an_answer_names_a_branch_that_was_too_slow(branch, cli):
     cli("create app shop")
     branch.clock.advance(600)
-    branch.service.telemetry.queries.search = Mock(side_effect=Unavailable("It is busy."))
+    stub(branch.service.telemetry.queries, "search", side_effect=Unavailable("It is busy."))
     assert cli("get tasks").err.count("The branch branch1 did not answer in time") == 1
     assert json.loads(cli("get failures -o json").out)["missing_branches"] == ["branch1"]
     headers = branch.client.get("/cluster/tasks/").headers

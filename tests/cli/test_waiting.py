@@ -21,6 +21,7 @@ from cyme.models.application import Application, Declaration
 from cyme.models.releases import Verdict
 from cyme.models.tasks import TaskOutcome, TaskState
 from tests.cli.conftest import put_in_state, shown
+from tests.doubles import recorder
 
 
 @pytest.fixture(autouse=True)
@@ -75,7 +76,7 @@ def test_a_change_of_an_app_is_given_time_to_be_seen(cli, branch, monkeypatch):
     branch.supervisor.runs("w1")
     slept = []
     # Celery's greenlets of earlier tests would spin for ever on a replaced ``time.sleep``.
-    monkeypatch.setattr("cyme.cli.commands.wait.time", Mock(wraps=time, sleep=slept.append))
+    monkeypatch.setattr("cyme.cli.commands.wait.time", Mock(time, wraps=time, sleep=slept.append))
     cli("wait app shop")
     cli("set app shop pool=threads")
     cli("wait app shop")
@@ -330,7 +331,11 @@ def judgement(verdict, *, has_workers=True):
 
 def test_the_wait_for_a_release_shows_the_progress_of_each_group(cli, branch, monkeypatch):
     answers = [judgement("absent"), judgement("pending"), judgement("pending"), judgement("good")]
-    monkeypatch.setattr(branch.service.verdicts, "wait", wait := Mock(side_effect=answers))
+    monkeypatch.setattr(
+        branch.service.verdicts,
+        "wait",
+        wait := recorder(branch.service.verdicts.wait, side_effect=answers),
+    )
     monkeypatch.setattr("cyme.cli.releases.EXPLAIN_AFTER_S", 0.0)
     lines = cli("wait release v2 -a shop --group mail").err.splitlines()
     assert lines[0] == "group celery: good: it ran"

@@ -2,7 +2,6 @@
 
 import logging
 from dataclasses import replace
-from unittest.mock import Mock
 
 import gevent
 import pytest
@@ -12,6 +11,7 @@ from cyme.cluster.clock_differences import AGE_S_MAX
 from cyme.cluster.codec import wire
 from cyme.cluster.codec.calls import decode_error, encode
 from cyme.cluster.driver import HEARTBEATS_MISSING_AFTER_S, TICK_AGE_S_MAX, WRITES_MAX, Driver
+from cyme.cluster.interfaces import Links
 from cyme.cluster.protocol.fence import STALL_S
 from cyme.cluster.protocol.messages import Answer, Call, Gossip, Heartbeat
 from cyme.cluster.protocol.node import NodeSettings
@@ -23,9 +23,10 @@ from cyme.events.log import Journal
 from cyme.greenlets.dormancy import Dormancy
 from cyme.greenlets.rate_limit import RateLimit
 from cyme.models.branches import BranchVitals
-from cyme.peers.remote import CALLS
+from cyme.peers.remote import CALLS, RemoteCall
 from cyme.store.records import RecordStore
 from cyme.testing import FakeClock, MemoryStore
+from tests.doubles import double
 from tests.rules.cluster import known
 from tests.rules.cluster.nodes import beat, gossip_item, hello, profile, sender, statement
 from tests.waiting import eventually
@@ -33,10 +34,15 @@ from tests.waiting import eventually
 TAG = wire.cluster_tag("test")
 
 
+class RecordingLinks(Links):
+    answers: list
+    gossip_items: list
+
+
 @pytest.fixture
 def links():
     """Return sockets that nobody is at the other end of; answers and gossip are kept."""
-    links = Mock(answers=[], gossip_items=[])
+    links = double(RecordingLinks, answers=[], gossip_items=[])
 
     def publish(frames):
         message = wire.unpack(frames, cluster=TAG, published=True)
@@ -114,7 +120,7 @@ def _call(number, method):
 @pytest.mark.parametrize(("method", "other"), [("read", "write"), ("write", "read")])
 def test_a_call_that_is_one_too_many_is_answered_at_once(method, other, driver, links, monkeypatch):
     for name in ("read", "write"):
-        described = Mock(writes=name == "write", arguments={}, required=())
+        described = double(RemoteCall, writes=name == "write", arguments={}, required=())
         monkeypatch.setitem(CALLS, name, described)
     go_on = Event()
     driver.serve(lambda method, given, *, timeout_s: go_on.wait(10.0))

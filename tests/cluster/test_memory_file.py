@@ -2,7 +2,7 @@ import json
 import resource
 import stat
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import create_autospec
 
 import pytest
 
@@ -48,7 +48,9 @@ def test_the_file_is_for_its_owner_alone(tmp_path):
 def test_a_file_that_cannot_be_written_is_reported_and_nothing_is_lost(tmp_path, monkeypatch):
     memory = ClusterMemory(tmp_path)
     memory.begin_life()
-    monkeypatch.setattr(Path, "replace", Mock(side_effect=PermissionError(13, "no")))
+    monkeypatch.setattr(
+        Path, "replace", create_autospec(Path.replace, side_effect=PermissionError(13, "no"))
+    )
     with pytest.raises(StorageUnavailable, match=MEMORY_FILE):
         memory.keep_drained(True)
     assert not ClusterMemory(tmp_path).read().drained

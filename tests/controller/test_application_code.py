@@ -1,7 +1,5 @@
 """Which code of an application is in use, and which branch loads or runs it."""
 
-from unittest.mock import Mock
-
 import pytest
 
 from cyme.application.launch_variables import BROKER_VARIABLE
@@ -11,6 +9,7 @@ from cyme.models.branches import BranchState
 from cyme.models.records import Broker, WorkerSpec
 from tests.controller.house import BROKER, RESULTS
 from tests.controller.town import put
+from tests.doubles import spy
 
 OLD, NEW = Application(tasks=("old",)), Application(tasks=("new",))
 
@@ -60,7 +59,7 @@ def test_new_code_is_loaded_before_a_task_is_sent(town, branch):
 def test_a_sender_tries_broken_code_once_and_for_half_of_its_time(town):
     name_new_code(town)
     applications = town["b2"].service.applications
-    load = applications.load_here = Mock(wraps=applications.load_here)
+    load = spy(applications, "load_here")
     assert [known(town["b2"]) for _ in range(2)] == [OLD, OLD]
     assert [each.args[1] for each in load.mock_calls] == [2.5]
 
@@ -95,8 +94,12 @@ def test_the_own_application_of_an_instance_is_learned_even_from_an_earlier_cyme
     put(town, "w2", celery_app="new")
     here, owner = town["b1"], town["b2"]
     app, instance = here.records.app("shop"), here.records.instance("w2")
+
+    def refuse(**_):
+        raise NotSupported("Too old.")
+
     if is_old:
-        owner.service.applications.last_good_here = Mock(side_effect=NotSupported("Too old."))
+        owner.service.applications.last_good_here = refuse
     owner.code.there["new"] = NEW
     owner.known.load_for(instance.spec.over(app.spec))
     here.service.applications.learn()
@@ -119,7 +122,9 @@ def test_the_application_runs_here_unless_only_an_owner_has_its_paths(town):
     house.peers.ask = lambda branch, *_, **__: branch
 
     def runs_at():
-        return house.admin.applications.at(house.records.app("shop"), Mock())
+        return house.admin.applications.at(
+            house.records.app("shop"), house.service.applications.load_here
+        )
 
     assert runs_at() == "b1"
     house.machine.missing = {"/srv/shop"}

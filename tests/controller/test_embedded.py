@@ -1,7 +1,6 @@
 """An app on an embedded broker stays on one machine."""
 
 from pathlib import Path
-from unittest.mock import Mock
 
 import pytest
 
@@ -12,6 +11,7 @@ from cyme.models.branches import BranchInfo
 from cyme.models.records import BranchId, Broker
 from tests.controller.house import House
 from tests.controller.town import create
+from tests.doubles import stub
 
 HOSTS = {"b1": "m1", "b2": "m2", "b3": "m2"}
 
@@ -124,7 +124,7 @@ def test_a_task_is_sent_from_the_machine_of_the_workers(house):
     with pytest.raises(Conflict, match=r"branch 'b2'.*Send this request to that branch"):
         rules.check_reached(app)
     house.peers.ask = lambda branch, *_, **__: branch
-    assert house.admin.applications.at(app, Mock()) == "b2"
+    assert house.admin.applications.at(app, house.service.applications.load_here) == "b2"
 
 
 def test_a_new_instance_goes_where_the_last_one_has_left_its_tasks(house):
@@ -194,8 +194,8 @@ def test_a_bound_app_without_any_able_branch_is_refused_for_that_reason(house):
 
 
 def test_a_slow_application_leaves_half_of_the_time_to_the_write(house):
-    load = Mock(side_effect=lambda _app, timeout_s: house.clock.advance(timeout_s))
-    house.service.applications.insist_on = load
+    load = stub(house.service.applications, "insist_on")
+    load.side_effect = lambda _app, timeout_s: house.clock.advance(timeout_s)
     house.admin.instances.put("shop", "w1", {}, branch="b1", timeout_s=5.0)
     assert [each.args[1] for each in load.mock_calls] == [2.5, 1.25]
 

@@ -1,10 +1,10 @@
 """A branch asks for an instance's application only if that differs from the one of its app."""
 
 from contextlib import closing
-from unittest.mock import Mock
 
 from cyme.models.application import Application
 from tests.controller.town import Town, put
+from tests.doubles import recorder
 
 SHOP, MAIL = Application(broker_url="redis://shop/"), Application(broker_url="redis://mail/")
 
@@ -19,7 +19,7 @@ def test_only_an_instance_with_its_own_code_costs_an_idle_branch_time(monkeypatc
         for source in owner.known.wanted_here():
             owner.known.load(source)
         town.gossip()
-        is_due = Mock(wraps=other.known.is_due)
+        is_due = recorder(other.known.is_due, wraps=other.known.is_due)
         monkeypatch.setattr(other.known, "is_due", is_due)
 
         other.service.applications.learn()

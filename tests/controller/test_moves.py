@@ -1,5 +1,4 @@
 from dataclasses import replace
-from unittest.mock import Mock
 
 import gevent
 import pytest
@@ -19,6 +18,7 @@ from cyme.models.branches import BranchState
 from cyme.models.records import BranchId, Broker
 from cyme.models.status import InstanceState
 from tests.controller.town import TIMEOUT_S, create
+from tests.doubles import stub
 from tests.waiting import eventually
 
 
@@ -249,7 +249,7 @@ def test_an_instance_that_moved_meanwhile_is_asked_for_where_it_is(town):
 
 
 def test_a_move_waits_half_of_its_time_for_a_worker_that_has_not_started_yet(town):
-    wait = town["b2"].supervisor.wait_for = Mock()
+    wait = stub(town["b2"].supervisor, "wait_for")
     town["b2"].operator.moves.take_here(town["b1"].records.instance("w1"), context=())
     settled = set(InstanceState) - {InstanceState.PENDING, InstanceState.STARTING}
     wait.assert_called_once_with("w1", settled, TIMEOUT_S / 2)

@@ -1,7 +1,6 @@
 """An application that accepts only its own serializer writes and reads Cyme's messages."""
 
 from dataclasses import replace
-from unittest.mock import Mock
 
 import pytest
 from gevent.event import Event
@@ -19,6 +18,7 @@ from cyme.errors import (
 from cyme.models.application import Application
 from cyme.models.records import Broker, BrokerOptions
 from tests.controller.house import House
+from tests.doubles import recorder
 
 OPTIONS = BrokerOptions(serializer="sealed", accepts=("sealed",))
 SHOP = Broker("redis://cache/2", OPTIONS)
@@ -37,8 +37,9 @@ def load(house, name, broker, **more):
 def house():
     """Its interpreters answer with their name, their application and what they were given."""
     house = House(watched_app="shop")
-    house.interpreter = Mock(
-        side_effect=lambda code, it, **_: (code.app, code.source.celery_app, it)
+    house.interpreter = recorder(
+        house.tasks.serialize_by_application,
+        side_effect=lambda code, it, **_: (code.app, code.source.celery_app, it),
     )
     house.tasks.serialize_by_application = house.tasks.decode_by_application = house.interpreter
     house.declare(app="a-plain-app")

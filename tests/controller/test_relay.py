@@ -1,20 +1,19 @@
 """The workers and the broker of a relayed app are reached through the right branch."""
 
-from unittest.mock import Mock
-
 import gevent
 import pytest
 
 from cyme.application.launch_options import OWN_APP
 from cyme.application.launch_variables import BROKER_VARIABLE
 from cyme.brokers.keys import channel_name
-from cyme.brokers.relay import BrokerLate
+from cyme.brokers.relay import BrokerClients, BrokerLate, LocalChannels
 from cyme.controller import relay
 from cyme.controller.relay import CHECK_PERIOD_S, BrokerRelay
 from cyme.errors import BrokerUnavailable, DeadlineExceeded, WorkerStartFailed
 from cyme.models.application import Application
 from cyme.models.records import Broker
 from tests.controller.town import TIMEOUT_S, put
+from tests.doubles import double, spy, stub
 
 
 @pytest.fixture
@@ -24,10 +23,10 @@ def town(three):
     put(three)
     three.gossip()
     for name, house in three.houses.items():
-        house.interpreter = Mock(return_value={"answer": name})
-        house.channels = Mock(**{"ask.return_value": {f"w1@{name}": ["pong"]}})
+        clients = double(BrokerClients)
+        house.interpreter = stub(clients, "at_broker", return_value={"answer": name})
+        house.channels = double(LocalChannels, **{"ask.return_value": {f"w1@{name}": ["pong"]}})
         parts = house.records, house.service.find, house.peers, house.clock, house.known
-        clients = Mock(at_broker=house.interpreter)
         house.relay = BrokerRelay(*parts, clients, house.channels, house.machine)
         house.peers.serve(house.relay)
     yield three
@@ -111,7 +110,7 @@ def test_a_broker_is_checked_once_a_period_until_it_is_back(town, broker):
 
 
 def test_the_branch_of_a_worker_has_more_time_than_the_worker(town, broker):
-    forward = town["b1"].members.forward = Mock(wraps=town["b1"].members.forward)
+    forward = spy(town["b1"].members, "forward")
     town["b1"].relay.ask_workers(broker, None, [("ping", {})], 5.0)
     assert forward.call_args.kwargs == {"timeout_s": 5.0 + relay.DETOUR_S}
 

@@ -1,7 +1,6 @@
 """A list that each branch keeps in a file, and exchanges with the others."""
 
 import errno
-from unittest.mock import Mock
 
 import pytest
 
@@ -12,6 +11,7 @@ from cyme.greenlets.gather import for_all
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.peers.peers import Peers
 from cyme.testing import FakeMembers
+from tests.doubles import recorder
 
 
 def union(ours, theirs):
@@ -55,7 +55,7 @@ def path(tmp_path):
 
 @pytest.fixture
 def disk(monkeypatch):
-    write = Mock(wraps=lambda path, text: path.write_text(text))
+    write = recorder(shared_list.replace_file, wraps=lambda path, text: path.write_text(text))
     monkeypatch.setattr(shared_list, "replace_file", write)
     monkeypatch.setattr(shared_list, "in_thread", lambda work: work())
     return write

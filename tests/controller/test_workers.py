@@ -1,11 +1,11 @@
-from unittest.mock import Mock
-
 import pytest
 
 from cyme.application.launch import launch_of
 from cyme.application.specs import WorkerDefaults
+from cyme.brokers.interfaces import Control
 from cyme.errors import Conflict, InvalidRequest, NotFound
 from tests.controller.town import put
+from tests.doubles import double, stub
 
 
 @pytest.mark.parametrize(
@@ -43,7 +43,7 @@ def test_statistics_come_from_the_running_worker(house):
 
 def test_only_a_running_worker_is_asked_for_its_tasks(house):
     house.put("w1")
-    control = Mock()
+    control = double(Control)
     house.controls.control = lambda _broker: control
     assert house.service.workers.running_tasks("w1", "shop") is None
     house.supervisor.runs("w1")
@@ -68,6 +68,6 @@ def test_the_stop_of_a_deleted_instance_is_limited_while_its_worker_is_there(tow
             operator.workers.limit_stop(name, app, within_s=3.0)
     operator.workers.limit_stop("w1", "shop", within_s=3.0)
     assert owner.supervisor.limited == [("w1", 3.0)]
-    owner.supervisor.limit_stop = Mock(return_value=False)
+    stub(owner.supervisor, "limit_stop", return_value=False)
     operator.workers.limit_stop("w1", within_s=1.0)
     assert owner.last_event().reason == "its tasks were given 3 s to finish if it stops by otto"

@@ -1,10 +1,10 @@
 """One branch with the app ``shop``, whose worker w1 consumes from orders and not from mail."""
 
 from dataclasses import replace
-from unittest.mock import Mock
 
 import pytest
 
+from cyme.brokers.surveys import LimitReader
 from cyme.features.diagnosis.facts import queues
 from cyme.features.diagnosis.facts.subjects import SubjectFinder
 from cyme.models.branches import BranchInfo
@@ -17,6 +17,7 @@ from cyme.monitoring.roster import WorkerPast
 from cyme.monitoring.vitals import QueueVitals
 from cyme.testing.clock import WALL_S
 from tests.controller.house import BROKER, House
+from tests.doubles import double
 
 NOW = WALL_S
 RABBIT = Broker("amqp://shop:hush@127.0.0.1/shop")
@@ -26,7 +27,7 @@ IDLE = WorkerAnswer(queues=("orders", "dq.w1"), slots=1)
 class Shop(House):
     def __init__(self, monkeypatch):
         self._monkeypatch = monkeypatch
-        super().__init__(BranchInfo(id="b1", instances_max=9), limit_reader=Mock())
+        super().__init__(BranchInfo(id="b1", instances_max=9), limit_reader=double(LimitReader))
         self.declare("orders", "mail")
         self.put(queues=("orders",))
         self.supervisor.runs("w1", 7)
@@ -113,10 +114,3 @@ def past(node, *names, **more):
 def stranger(node, *names, **more):
     usual = {"broker": BROKER.masked_url, "state": Presence.RUNNING, "seen_at": NOW}
     return RunningWorker(node=node, queues=names, **usual | more)
-
-
-def named(name, **more):
-    """Return a mock with an attribute ``name``."""
-    thing = Mock(**more)
-    thing.name = name
-    return thing

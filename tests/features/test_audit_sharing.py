@@ -1,7 +1,7 @@
 """The audit record travels along a ring of branches, and says what it may lack."""
 
 from itertools import count
-from unittest.mock import Mock
+from unittest.mock import create_autospec
 
 import pytest
 
@@ -13,6 +13,7 @@ from cyme.models.branches import BranchState
 from cyme.monitoring.missing_periods import Reason, Span
 from cyme.testing import WALL_S
 from tests.controller.town import Town
+from tests.doubles import recorder
 
 _numbers = count(1000)
 
@@ -20,7 +21,7 @@ _numbers = count(1000)
 @pytest.fixture
 def town(tmp_path, monkeypatch):
     """Four branches that write and share only when the test says so."""
-    monkeypatch.setattr(use_cases, "PeriodicTask", Mock())
+    monkeypatch.setattr(use_cases, "PeriodicTask", recorder(use_cases.PeriodicTask))
     town = Town(4)
     for name, house in town.houses.items():
         house.file = AuditFile(tmp_path / name)
@@ -80,7 +81,11 @@ def test_an_idle_branch_checks_the_next_ones_now_and_then(town):
 
 def test_an_entry_outlasts_a_full_disk(town, monkeypatch):
     with monkeypatch.context() as patch:
-        patch.setattr(AuditFile, "add", Mock(side_effect=StorageUnavailable("It is full.")))
+        patch.setattr(
+            AuditFile,
+            "add",
+            create_autospec(AuditFile.add, side_effect=StorageUnavailable("It is full.")),
+        )
         entry = write(town["b1"])
     assert town["b2"].audit.page(AuditFilter()).entries == [entry]
 

@@ -1,18 +1,24 @@
 """A backup is whole, or says what it lacks, or is refused by its readers."""
 
 from dataclasses import replace
-from unittest.mock import Mock
+from types import SimpleNamespace
 
 import pytest
 
 from cyme.errors import Conflict, Forbidden, NotSupported, Unavailable
 from cyme.features.audit.rules import gap
-from cyme.features.audit.use_cases import packed_entries
+from cyme.features.audit.use_cases import Audit, packed_entries
 from cyme.features.backups.use_cases import ARCHIVES_DIR, Backups
+from cyme.features.backups.volumes import VolumeReader
+from cyme.features.joining.use_cases import Joining
+from cyme.features.shipping.blobs import Blobs
 from cyme.features.shipping.programs import BuildFailed
+from cyme.features.shipping.transfer import Transfers
 from cyme.formats.backup_format import BadBackup, Member, read_backup
 from cyme.models.records import ReleaseState
+from cyme.models.records.__init__ import Release
 from tests.controller.house import ADMIN
+from tests.doubles import double
 
 CURRENT, EARLIER, LOCK = "b" * 32, "a" * 32, "c" * 32
 ENTRIES = [gap(1.0, 2.0, "x")]
@@ -20,7 +26,13 @@ ENTRIES = [gap(1.0, 2.0, "x")]
 
 @pytest.fixture
 def parts(tmp_path):
-    parts = Mock()
+    parts = SimpleNamespace(
+        audit=double(Audit),
+        volumes=double(VolumeReader),
+        joining=double(Joining),
+        blobs=double(Blobs),
+        transfers=double(Transfers),
+    )
     parts.own = lambda records: [Member.of(f"records/{each.name}", b"") for each in records]
     parts.audit.pages.return_value = [ENTRIES]
     parts.volumes.members.return_value = [Member.of("files/history", b"tasks")]
@@ -52,8 +64,12 @@ def deploy(house, bundle):
         before, spec=replace(before.spec, bundle=bundle)
     )
     house.records.apply([after])
-    return Mock(
-        before=before, after=after, app_created_at=before.created_at, state=ReleaseState.FAILED
+    return double(
+        Release,
+        before=before,
+        after=after,
+        app_created_at=before.created_at,
+        state=ReleaseState.FAILED,
     )
 
 

@@ -2,7 +2,6 @@
 
 import time
 from dataclasses import replace
-from unittest.mock import Mock
 
 import gevent
 import pytest
@@ -13,6 +12,7 @@ from cyme.features.logs import use_cases as logs
 from cyme.features.logs.use_cases import LogReading
 from cyme.models.worker_log import PIECE_BYTES_MAX
 from tests.controller.town import put
+from tests.doubles import double, spy, stub
 
 
 class Reader:
@@ -253,13 +253,13 @@ def test_the_owner_masks_the_secrets_that_only_it_still_knows(town):
 
 
 def test_an_earlier_cyme_has_no_log_of_a_task(town):
-    town["b2"].members.answer = Mock(side_effect=NotSupported("It is too old."))
+    stub(town["b2"].members, "answer", side_effect=NotSupported("It is too old."))
     assert town["b2"].service.logs.of_task("w1", "u7") == ()
 
 
 @pytest.mark.parametrize("follow", [False, True])
 def test_an_unfinished_line_is_withheld_only_from_a_follower(town, follow):
-    begin = town["b1"].logs.begin = Mock(wraps=town["b1"].logs.begin)
+    begin = spy(town["b1"].logs, "begin")
     read(town["b2"], follow=follow)
     assert begin.call_args.kwargs["whole"] is not follow
 
@@ -270,7 +270,7 @@ def test_an_unfinished_line_is_withheld_only_from_a_follower(town, follow):
 @pytest.fixture
 def sleep(monkeypatch):
     """Replaces the pauses of those who wait for a log."""
-    monkeypatch.setattr(logs, "gevent", Mock())
+    monkeypatch.setattr(logs, "gevent", double(gevent))
     return logs.gevent.sleep
 
 
@@ -310,5 +310,5 @@ def test_lines_that_were_rotated_away_are_reported(town):
     files.write("w1", "1 a")
     cursor = chunk(town).cursor
     piece = files.read("w1", cursor.position, whole=False)
-    files.read = Mock(return_value=replace(piece, lost=True))
+    stub(files, "read", return_value=replace(piece, lost=True))
     assert b"lines of w1 were rotated away" in chunk(town, cursor).text

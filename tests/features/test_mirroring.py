@@ -3,7 +3,6 @@
 from contextlib import nullcontext
 from itertools import count
 from random import Random
-from unittest.mock import Mock
 from uuid import uuid4
 
 import pytest
@@ -30,6 +29,7 @@ from cyme.worker_protocol.stored_rules.documents import (
     unpacked,
 )
 from tests.controller.house import BROKER, OPERATOR, House
+from tests.doubles import double, recorder
 from tests.features.limits.test_limits import Reader
 
 CALL = {"caller": OPERATOR, "timeout_s": 5.0}
@@ -254,7 +254,8 @@ def test_the_limits_of_an_unwatched_app_are_taken_over_once_a_worker_names_it(st
 def test_a_changed_limit_is_stored_after_an_outage_but_not_after_a_refusal(
     store, new_branch, monkeypatch, error, is_repeated
 ):
-    monkeypatch.setattr(duty, "PeriodicTask", Mock(return_value=(rounds := Mock())))
+    rounds = double(duty.PeriodicTask)
+    monkeypatch.setattr(duty, "PeriodicTask", recorder(duty.PeriodicTask, return_value=rounds))
     store.documents.clear()
     branch = new_branch(watched_app=None)
     mirroring = branch.service.mirroring

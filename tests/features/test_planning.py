@@ -1,7 +1,6 @@
 """The plan of a deploy names shared queues and faults, and no secret."""
 
 from dataclasses import replace
-from unittest.mock import Mock
 
 import pytest
 from gevent.event import AsyncResult
@@ -18,9 +17,10 @@ from cyme.features.planning import use_cases
 from cyme.features.planning.rules import SharedQueues
 from cyme.models.application import Application, Declaration
 from cyme.models.bundles import Build, StepState
+from cyme.models.prepared_tasks import BeatEntry, BeatSchedule
 from cyme.models.records import Broker
 from tests.controller.house import BROKER
-from tests.features.shop import named
+from tests.doubles import spy, stub
 
 ORDERS = Declaration(name="orders", exchange="orders", exchange_type="direct", routing_key="orders")
 SHOP = {"celery_app": "shop", "env": {"API_KEY": "hush-hush-hush"}}
@@ -32,12 +32,12 @@ def house(house):
     house.code.there["shop"] = Application(
         queues=(ORDERS,), consumed=("orders",), beat_entries=entries, load_took_s=100
     )
-    house.members.answer = Mock(side_effect=BrokerUnavailable("It is away."))
+    stub(house.members, "answer", side_effect=BrokerUnavailable("It is away."))
     return house
 
 
 def test_a_plan_changes_nothing(house):
-    house.tasks.beat_schedule = beat = Mock(wraps=house.tasks.beat_schedule)
+    beat = spy(house.tasks, "beat_schedule")
     plan = house.admin.plans.make("shop", SHOP)
     assert (plan.state, plan.branch, plan.queues) == (StepState.DONE, "b1", ("orders",))
     assert (plan.shared, plan.separate_broker, plan.periodic_tasks) == ((), None, ())
@@ -83,7 +83,7 @@ def test_an_app_that_does_not_load_is_named_as_not_compared(house):
 def test_a_failed_step_is_named_without_secrets(house):
     house.controls.down.add(BROKER.url)
     assert house.admin.plans.make("shop", SHOP).failed_step == "broker"
-    house.code.check = Mock(side_effect=WorkerStartFailed("KeyError: hush-hush-hush"))
+    stub(house.code, "check", side_effect=WorkerStartFailed("KeyError: hush-hush-hush"))
     plan = house.admin.plans.make("shop", SHOP)
     assert (plan.failed_step, plan.detail) == ("load", "KeyError: ********")
 
@@ -92,7 +92,7 @@ def test_a_failed_step_is_named_without_secrets(house):
 def test_periodic_tasks_that_cannot_be_read_are_taken_from_the_settings(house, is_refused):
     why = "hush-hush-hush is wrong"
     answer = replace(house.tasks.beat, refusal=why) if is_refused else Conflict(why)
-    house.tasks.beat_schedule = Mock(side_effect=[answer])
+    stub(house.tasks, "beat_schedule", side_effect=[answer])
     plan = house.admin.plans.make("shop", SHOP)
     assert (plan.periodic_tasks, plan.periodic_origin) == (("nightly",), "application")
     assert plan.needs_beat is is_refused
@@ -123,7 +123,7 @@ def test_a_load_that_hangs_fails_the_plan(house):
 @pytest.mark.parametrize(("state", "step"), [(StepState.FAILED, "build"), (StepState.DONE, "load")])
 def test_a_bundle_is_built_before_it_is_loaded(house, state, step):
     house.service.builder.build_ahead = lambda _app: Build("b1", state)
-    house.known.check_for = Mock(side_effect=WorkerStartFailed("No."))
+    stub(house.known, "check_for", side_effect=WorkerStartFailed("No."))
     assert house.admin.plans.make("shop", {**SHOP, "bundle": "a" * 16}).failed_step == step
 
 
@@ -149,8 +149,8 @@ def test_a_local_broker_gets_a_warning_in_a_cluster_of_machines(house, host, has
 
 def test_periodic_tasks_are_read_from_the_new_code_or_are_unknown(house):
     house.code.there["shop"] = Application(beat_entries=())
-    beat = Mock(refusal="", source="database", entries=[named("hourly", why="")])
-    house.tasks.beat_schedule = read = Mock(side_effect=[beat, Conflict("No table.")])
+    beat = BeatSchedule(source="database", version="1", entries=(BeatEntry(name="hourly"),))
+    read = stub(house.tasks, "beat_schedule", side_effect=[beat, Conflict("No table.")])
     plans = [house.admin.plans.make("shop", SHOP, start_timeout_s=50) for _ in range(2)]
     assert [each.periodic_tasks for each in plans] == [("hourly",), None]
     assert read.call_args.kwargs == {"is_new": True, "is_dry_run": True, "timeout_s": 100}

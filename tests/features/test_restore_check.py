@@ -1,10 +1,10 @@
 """A restored branch uses a broker only when it has looked for the earlier cluster there."""
 
 from contextlib import closing
-from unittest.mock import Mock
 
 import pytest
 
+from cyme.brokers.schedules.interfaces import Lease
 from cyme.errors import BrokerUnavailable
 from cyme.features.backups import duty
 from cyme.features.backups.check_file import CheckState, read_state, write_state
@@ -12,6 +12,7 @@ from cyme.models.application import Application
 from cyme.models.records import Broker
 from cyme.models.running_workers import WorkerProfile
 from tests.controller.town import Town, put
+from tests.doubles import double, recorder
 
 BROKER, QUIET_S = Broker("redis://mq:6379/0"), 35.0
 RIVAL = {"w1@m2": WorkerProfile(queues=("dq.w1",))}
@@ -36,7 +37,7 @@ def check(town, tmp_path):
         machine=house.machine,
         peers=house.peers,
         surveys=house.surveys,
-        lease_of=Mock(),
+        lease_of=recorder(lambda _broker: None, return_value=double(Lease)),
         connected_branches=lambda _: {"m2"},
         clock=house.clock,
         default_broker=Broker("redis://default:6379/0"),
@@ -76,7 +77,11 @@ def test_the_user_ends_the_wait(check):
 
 def test_workers_get_time_to_reconnect_to_a_broker_that_was_down(check, monkeypatch):
     with monkeypatch.context() as patch:
-        patch.setattr(check.surveys, "nodes", Mock(side_effect=BrokerUnavailable("It is down.")))
+        patch.setattr(
+            check.surveys,
+            "nodes",
+            recorder(check.surveys.nodes, side_effect=BrokerUnavailable("It is down.")),
+        )
         check.check()
     assert read_state(check.path).obstacle == "It is down."
     check.check()
@@ -104,7 +109,7 @@ def test_only_a_lease_that_is_never_shared_is_evidence(town, check, monkeypatch,
     monkeypatch.setattr(duty, "LEASE_POLL_S", 0.0)
     town["b1"].declare("q")
     town["b1"].admin.schedules.put("shop", "tick", {"task": "t", "every_s": 5.0, "queue": "q"})
-    lease = check.lease_of()
+    lease = check.lease_of.return_value
 
     def take(_request):
         check.clock.advance(1)

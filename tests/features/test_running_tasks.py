@@ -1,7 +1,5 @@
 """What workers run now, and where a task is in its code, asked at any branch."""
 
-from unittest.mock import Mock
-
 import pytest
 
 from cyme.errors import Conflict, NotFound
@@ -12,6 +10,7 @@ from cyme.models.inspection import HeldTask, WorkerAnswer
 from cyme.models.stacks import StackFrame, Thread
 from cyme.monitoring.vitals import TaskSighting
 from tests.controller.town import put
+from tests.doubles import spy, stub
 from tests.features.workers.fleet import ATTACHED, NODE
 
 PIDS = (70, 71, 72)
@@ -114,7 +113,7 @@ def test_a_task_is_timed_by_the_clock_of_its_worker(unwatched):
     ledger.clocks.behind_s = lambda _node: 20.0
     house.reports("started", node="w1@b1", name="mail")
     house.clock.advance(50.0)
-    inspect = house.inspections.inspect = Mock(wraps=house.inspections.inspect)
+    inspect = spy(house.inspections, "inspect")
     (worker,) = house.service.running_tasks.running_here(("w1",), timeout_s=0.5)
     assert [(each.uuid, each.runs_s) for each in worker.tasks] == [("a", 30.0)]
     assert 0.25 < inspect.call_args.kwargs["timeout_s"] < 0.5, (
@@ -163,7 +162,7 @@ def test_an_attached_worker_reports_a_stack_or_the_error_names_the_obstacle(watc
     inspections.answers[NODE] = WorkerAnswer(tasks=(*others, task))
     with pytest.raises(Conflict, match="has reported no stack"):
         read("m")
-    inspections.stack = Mock(return_value=TASK.frames)
+    stub(inspections, "stack", return_value=TASK.frames)
     assert read("m", timeout_s=5.0) == TaskStack(
         uuid="m", name="mail", instance=NODE, pid=pid or 0, threads=(TASK,)
     )

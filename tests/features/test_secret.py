@@ -1,10 +1,11 @@
 """Who gets the cluster's secret, when a machine joins and when the secret changes."""
 
+import socket
 from dataclasses import replace
 from functools import partial
 from io import BytesIO
-from unittest.mock import MagicMock, Mock
 
+import gevent
 import pytest
 
 from cyme.cluster.keyring import Keyring
@@ -24,6 +25,7 @@ from cyme.features.rotation import use_cases as rotation
 from cyme.features.rotation.use_cases import SIGNS_AWAITED_S
 from cyme.models.access import Role
 from cyme.models.branches import BranchState
+from tests.doubles import double, spy, stub
 
 FIRST = b"the first secret of this cluster, which is long"
 
@@ -44,10 +46,8 @@ def connect(address, _timeout_s):
     """The applicant has the port 1, another machine has the port 2, and the others are closed."""
     if address[1] > 2:
         raise ConnectionRefusedError
-    connection = MagicMock()
-    connection.__enter__().makefile.return_value = BytesIO(
-        b"nonce" if address[1] == 1 else b"other"
-    )
+    connection = double(socket.socket)
+    connection.makefile.return_value = BytesIO(b"nonce" if address[1] == 1 else b"other")
     return connection
 
 
@@ -61,7 +61,7 @@ def town(three, tmp_path, monkeypatch):
         house.keyring.load()
         house.service.rotation._given = house.keyring
         house.service.joining._credentials = partial(credentials_of, house.keyring)
-        house.service.joining._address = Mock(current=None)
+        house.service.joining._address = double(ClusterAddress, current=None)
         three.change(name, url=f"https://{name}:8443", port=8443)
 
     def follow_and_answer(branch, *call):
@@ -166,7 +166,7 @@ def test_a_failed_branch_is_shut_out_only_late_and_by_name(town, house):
     ],
 )
 def test_the_secret_stays_unless_all_have_stored_the_new_one(town, house, fault, error, words):
-    town["b3"].keyring.store = Mock(side_effect=fault("It has failed."))
+    stub(town["b3"].keyring, "store", side_effect=fault("It has failed."))
     with pytest.raises(error, match=words):
         house.admin.rotation.rotate(())
     assert with_first_secret(town) == ["b1", "b2", "b3"]
@@ -206,13 +206,14 @@ def test_an_expired_join_token_is_not_listed(house):
 
 
 def test_a_branch_has_time_to_report_a_port_that_never_answers(house, applicant):
-    token, house.peers.ask_all = invite(house), Mock(wraps=house.peers.ask_all)
+    token = invite(house)
+    spy(house.peers, "ask_all")
     house.service.joining.examine(token, applicant)
     assert house.peers.ask_all.call_args.kwargs["timeout_s"] > joining.CALL_BACK_S
 
 
 def test_a_branch_of_an_earlier_version_prevents_a_rotation(house):
-    house.members.answer = Mock(side_effect=NotSupported("There is no such call."))
+    stub(house.members, "answer", side_effect=NotSupported("There is no such call."))
     with pytest.raises(Conflict, match="earlier runs on b2 and b3"):
         house.admin.rotation.rotate(())
 
@@ -231,7 +232,7 @@ def test_a_rotation_under_way_blocks_another_and_is_no_finding(town, house):
 def test_an_offer_names_the_endpoint_of_its_proposer_first(town):
     for name in ("b1", "b2"):
         town.change(name, address=f"tcp://{name}:1")
-    town["b3"].keyring.store = Mock(side_effect=OwnerUnreachable("It has failed."))
+    stub(town["b3"].keyring, "store", side_effect=OwnerUnreachable("It has failed."))
     with pytest.raises(Unavailable):
         town["b2"].admin.rotation.rotate(())
     assert [each.endpoints for each in town["b1"].keyring.offers] == [("tcp://b2:1", "tcp://b1:1")]
@@ -248,7 +249,7 @@ def test_a_rotation_that_another_overtakes_waits_for_that_one(town, house, monke
         house.keyring.follow(house.keyring.offers[-1])
 
     house.keyring.decide = overtaken
-    monkeypatch.setattr(rotation, "gevent", MagicMock(sleep=follow))
+    monkeypatch.setattr(rotation, "gevent", double(gevent, sleep=follow))
     assert (house.admin.rotation.rotate(()).unconfirmed, with_first_secret(town)) == ([], [])
     assert "secret.rotated" not in house.kinds()
 
@@ -256,7 +257,7 @@ def test_a_rotation_that_another_overtakes_waits_for_that_one(town, house, monke
 def test_a_new_branch_asks_each_other_one_for_the_earlier_authorities_until_it_answers(town, house):
     house.service.rotation.learn_chain()
     assert town.asked == []
-    house.service.rotation._given = Mock(lacks_chain=True)
+    house.service.rotation._given = double(Keyring, lacks_chain=True)
     for town.cut, asked in (({"b3"}, ["b2", "b3"]), (set(), ["b3"]), (set(), [])):
         town.asked.clear()
         house.service.rotation.learn_chain()

@@ -1,7 +1,6 @@
 """How everything does, gathered from all branches."""
 
 from dataclasses import replace
-from unittest.mock import Mock
 
 import gevent
 import pytest
@@ -17,6 +16,7 @@ from cyme.models.tasks import WaitingTask
 from cyme.monitoring.vitals import InstanceVitals, QueueVitals
 from tests.controller.house import BROKER
 from tests.controller.town import create
+from tests.doubles import stub
 
 ROW = QueueVitals(app="shop", name="mails", broker=BROKER.masked_url, depth=3)
 
@@ -236,7 +236,7 @@ def test_the_leader_purges_at_the_named_broker_with_the_options_of_its_applicati
     house.code.there["shop"] = Application(broker_url=own.url, broker_options=own.options)
     house.admin.apps.put("shop", {"celery_app": "shop"})
     house.declare("mails")
-    purge = house.queue_monitor.purge = Mock(return_value=0)
+    purge = stub(house.queue_monitor, "purge", return_value=0)
 
     def purged_at(url, app="shop"):
         house.operator.vitals.purge_queue_here(Broker(url), app, "mails", 9)

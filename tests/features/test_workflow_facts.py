@@ -1,12 +1,13 @@
 """Which ties lead from one task of a workflow to the others."""
 
-from unittest.mock import Mock
-
 import pytest
 
 from cyme.features.workflows import facts
+from cyme.monitoring.history.copying.copies import HistoryCopies
 from cyme.monitoring.positions import position_of
+from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.workflows import Ties, WorkflowTask
+from tests.doubles import double
 from tests.rules.workflows.tasks import plan, task
 
 GROUP = [task(f"m{number}", at=10.0 + number, group="G") for number in range(7)]
@@ -20,7 +21,11 @@ def knowing(house, *tasks):
         page = later[:limit]
         return page, position_of(page[-1].at, page[-1].uuid) if later[limit:] else None
 
-    telemetry = Mock(tied=tied, copies=Mock(needed=lambda: ["b1", "b2"], has_several_volumes=bool))
+    telemetry = double(
+        TaskMonitor,
+        tied=tied,
+        copies=double(HistoryCopies, needed=lambda: ["b1", "b2"], has_several_volumes=bool),
+    )
     house.peers.serve(made := facts.WorkflowFacts(house.service.context, None, telemetry))
     return made
 

@@ -1,7 +1,6 @@
 """A workflow is gathered from all branches, and a refused continue sends nothing."""
 
 import sqlite3
-from unittest.mock import Mock
 
 import pytest
 
@@ -18,6 +17,7 @@ from cyme.testing import WALL_S
 from cyme.testing.tasks import FakeFailedTasks
 from tests.controller.house import BROKER, OPERATOR
 from tests.controller.town import running_application
+from tests.doubles import recorder
 from tests.monitoring.collecting import collector
 from tests.monitoring.history.tasks import writer
 from tests.rules.workflows.tasks import IN_CHORD, plan
@@ -70,7 +70,9 @@ def test_any_id_leads_to_the_whole_workflow_on_disk_and_in_memory(town, monkeypa
         assert (shown.progress.total, shown.progress.failed, shown.is_whole) == (14, 2, True)
     monkeypatch.setattr(use_cases, "SELECTED_MAX", 5)
     assert not other.service.workflows.show("G", members=3).is_whole
-    monkeypatch.setattr(queries.search, "tied", Mock(side_effect=sqlite3.OperationalError))
+    monkeypatch.setattr(
+        queries.search, "tied", recorder(queries.search.tied, side_effect=sqlite3.OperationalError)
+    )
     assert not other.service.workflows.relatives(TaskSighting(uuid="unwritten")).is_whole
     with pytest.raises(NotFound, match="a branch that did not answer"):
         other.service.workflows.show("unknown", members=3)
@@ -105,7 +107,11 @@ def listed(house, state=None, **wanted):
 def test_a_page_is_full_behind_many_plain_tasks_and_takes_few_reads(town, monkeypatch):
     monkeypatch.setattr(queries.workflows, "WINDOW_ROWS", 100)
     monkeypatch.setattr(queries.workflows, "SCAN_S", 0.0)  # as on a busy machine
-    monkeypatch.setattr(queries.search, "tied", reads := Mock(wraps=queries.search.tied))
+    monkeypatch.setattr(
+        queries.search,
+        "tied",
+        reads := recorder(queries.search.tied, side_effect=queries.search.tied),
+    )
     leader, other = collector(town)
     for number in range(400):
         run(leader, f"t{number}", at=WALL_S + number, group=f"G{number // 2}" * (number < 80))

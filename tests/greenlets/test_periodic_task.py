@@ -1,13 +1,14 @@
 """What is done again and again goes on until it is stopped, whatever fails."""
 
 from types import SimpleNamespace
-from unittest.mock import Mock
 
 import gevent
 import pytest
+from gevent.event import Event
 
 from cyme.greenlets import periodic_task
 from cyme.greenlets.periodic_task import PeriodicTask
+from tests.doubles import double
 from tests.waiting import eventually
 
 
@@ -49,8 +50,8 @@ def test_it_is_done_when_it_is_woken_and_at_once_where_it_is_due():
 )
 def test_a_long_period_ends_at_a_whole_second(monkeypatch, now, period_s, pause_s):
     monkeypatch.setattr(periodic_task, "time", SimpleNamespace(time=lambda: now))
-    task = PeriodicTask(Mock(), period_s=period_s, what="")
-    task._wake = Mock(wait=Mock(return_value=False))
+    task = PeriodicTask(lambda: None, period_s=period_s, what="")
+    task._wake = double(Event, **{"wait.return_value": False})
 
     task._wait()
 

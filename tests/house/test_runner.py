@@ -6,11 +6,12 @@ import sys
 from dataclasses import replace
 from importlib.machinery import SourceFileLoader
 from importlib.util import module_from_spec, spec_from_loader
-from unittest.mock import Mock, call
+from unittest.mock import call
 
 import pytest
 
 from tests import plugin
+from tests.doubles import double, recorder
 from tests.house.checkout import ROOT
 from tests.plugin import TURNS, has_turn
 
@@ -220,10 +221,14 @@ def test_the_tests_that_take_turns_are_split_among_the_commits():
 @pytest.mark.parametrize(("marker", "runs"), [("in_turn", 5), ("seldom", 1)])
 def test_a_test_that_takes_turns_runs_for_some_of_thirty_commits(monkeypatch, marker, runs):
     marks = {marker: getattr(pytest.mark, marker)}
-    item = Mock(nodeid="test_it", path=plugin.TESTS / "test_it.py", fixturenames=())
+    item = double(
+        pytest.Function, nodeid="test_it", path=plugin.TESTS / "test_it.py", fixturenames=()
+    )
     item.iter_markers, item.get_closest_marker = marks.values, marks.get
     for commit in range(30):
-        monkeypatch.setattr(plugin, "commit_number", Mock(return_value=commit))
+        monkeypatch.setattr(
+            plugin, "commit_number", recorder(plugin.commit_number, return_value=commit)
+        )
         plugin.pytest_itemcollected(item)
     assert item.add_marker.call_args_list.count(call("rare")) == runs
     assert item.add_marker.call_args_list.count(call("soak")) == 30 - runs
@@ -242,9 +247,16 @@ def test_a_test_that_takes_turns_runs_for_some_of_thirty_commits(monkeypatch, ma
 def test_only_rare_stories_wait_for_their_turn(monkeypatch, folder, markers, turns, runs):
     monkeypatch.setenv("CYME_TESTS_STORY_TURNS", turns)
     marks = {name: getattr(pytest.mark, name) for name in markers}
-    item = Mock(nodeid="test_it", path=plugin.TESTS / folder / "test_it.py", fixturenames=())
+    item = double(
+        pytest.Function,
+        nodeid="test_it",
+        path=plugin.TESTS / folder / "test_it.py",
+        fixturenames=(),
+    )
     item.iter_markers, item.get_closest_marker = marks.values, marks.get
     for commit in range(3):
-        monkeypatch.setattr(plugin, "commit_number", Mock(return_value=commit))
+        monkeypatch.setattr(
+            plugin, "commit_number", recorder(plugin.commit_number, return_value=commit)
+        )
         plugin.pytest_itemcollected(item)
     assert 3 - item.add_marker.call_args_list.count(call("soak")) == runs

@@ -1,16 +1,17 @@
 """Workers keep the messages of tasks that fail for good, and of no others."""
 
 from types import SimpleNamespace
-from unittest.mock import Mock
 
 import celery
 import pytest
 from celery.worker import request as worker_request
+from kombu import Message
 
 from cyme.brokers.tasks.failed_tasks import failed_tasks as reading
 from cyme.inside.worker import failed_tasks
 from cyme.models.records import Broker
 from tests.brokers.tasks.ground import Worker, queue, running, unique
+from tests.doubles import double
 from tests.inside.installing import install
 from tests.system.marks import rare
 from tests.waiting import eventually
@@ -129,7 +130,9 @@ def test_a_fault_is_logged_once_and_harms_nobody(caplog, monkeypatch):
     keeper = failed_tasks.FailedTaskKeeper(SimpleNamespace(app=app))
     tried = []
     monkeypatch.setattr(keeper, "_keep", lambda task_id, *_: tried.append(task_id) or 1 / 0)
-    requests = [SimpleNamespace(id=number, message=Mock(payload=())) for number in range(3)]
+    requests = [
+        SimpleNamespace(id=number, message=double(Message, payload=())) for number in range(3)
+    ]
     keeper.keep(requests[0])
     keeper.keep(requests[1])
     keeper.keep(requests[2])

@@ -4,16 +4,17 @@ import os
 import subprocess
 import sys
 from pathlib import Path
-from unittest.mock import Mock
 
 import celery
 from celery import Celery
 from celery.signals import worker_init
+from celery.worker import WorkController
 from celery.worker.request import Request
 from kombu.pidbox import Node
 
 import cyme.tasks
 from cyme.inside.worker.additions import MARKER
+from tests.doubles import double
 
 COMMAND = Path(cyme.tasks.__file__).parent / "bin" / "celery"
 
@@ -61,7 +62,7 @@ def run(**_):
 def test_a_worker_that_no_branch_started_is_left_as_it_is(monkeypatch):
     monkeypatch.delenv(MARKER, raising=False)
     app, before = Celery(set_as_current=False), dict(vars(Request))
-    worker_init.send(sender=Mock(app=app))
+    worker_init.send(sender=double(WorkController, app=app))
     assert not any(app.steps.values())
     assert vars(Request) == before
     assert app.control.mailbox.node_cls is Node

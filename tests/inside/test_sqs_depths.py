@@ -2,11 +2,12 @@
 
 from math import inf
 from types import SimpleNamespace
-from unittest.mock import Mock
 
 import pytest
+from kombu.transport import SQS
 
 from cyme.inside.programs.sender import broker
+from tests.doubles import double
 
 
 @pytest.mark.parametrize(
@@ -19,9 +20,9 @@ def test_requests_in_the_second_minute(monkeypatch, depth_at, requests):
         asked.append(now)
         return {"Attributes": {"ApproximateNumberOfMessages": str(depth_at(now))}}
 
-    channel = Mock(canonical_queue_name=str, _queue_cache={"q": "url"})
-    channel.connection.driver_type = "sqs"
-    channel.sqs().get_queue_attributes = attributes
+    channel = double(SQS.Channel, canonical_queue_name=str, _queue_cache={"q": "url"})
+    channel.connection = double(SQS.Transport, driver_type="sqs")
+    channel.sqs.return_value = SimpleNamespace(get_queue_attributes=attributes)
     monkeypatch.setattr(broker, "_channel", lambda *_: channel)
     monkeypatch.setattr(broker, "_readings", {})
     monkeypatch.setattr(broker, "time", SimpleNamespace(monotonic=lambda: now))

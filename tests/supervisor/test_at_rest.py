@@ -1,18 +1,17 @@
 """A worker at rest costs little, and the supervisor still notices what happens to it."""
 
-from unittest.mock import Mock
-
 import pytest
 
 from cyme.models.status import InstanceState
 from cyme.models.workers import ProcessState
+from tests.doubles import recorder
 from tests.supervisor.world import running
 
 M = 1024**2
 
 
 def spied(world, monkeypatch, name):
-    spy = Mock(wraps=getattr(world.workers, name))
+    spy = recorder(getattr(world.workers, name), wraps=getattr(world.workers, name))
     monkeypatch.setattr(world.workers, name, spy)
     return spy
 

@@ -1,16 +1,17 @@
 """A branch that starts without its cluster pings the workers that may have replaced its own."""
 
-from unittest.mock import Mock
-
+from cyme.brokers.monitor import Brokers
 from cyme.models.records import Broker
 from cyme.supervisor.substitutes import MISSES_MAX, Substitutes
+from tests.doubles import double
 
 BROKER = Broker("redis://mq:6379/0")
 
 
 def test_an_instance_waits_until_its_substitute_has_ended():
-    running, brokers = {"w1@b3"}, Mock()
-    brokers.control().ask = lambda nodes, *_, **__: dict.fromkeys(running.intersection(nodes))
+    running = {"w1@b3"}
+    brokers = double(Brokers)
+    brokers.control(BROKER).ask = lambda nodes, *_, **__: dict.fromkeys(running.intersection(nodes))
     substitutes = Substitutes(brokers, lambda: ["b2", "b3"])
     for name in ("w1", "w2"):
         substitutes.look_for(name, BROKER)
@@ -23,6 +24,6 @@ def test_an_instance_waits_until_its_substitute_has_ended():
 
 
 def test_a_whole_cluster_sends_no_ping():
-    brokers = Mock()
+    brokers = double(Brokers)
     Substitutes(brokers, list).look_for("w1", BROKER)
     assert not brokers.control.called

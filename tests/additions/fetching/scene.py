@@ -1,22 +1,46 @@
 """A worker with the reliable fetch, and doubles of its channel and its links."""
 
 import json
+from contextlib import nullcontext
 from math import inf
 from types import SimpleNamespace
-from unittest.mock import MagicMock, Mock
 
+from billiard.pool import ApplyResult
+from celery import Task
+from celery.concurrency.base import BasePool
+from celery.worker import WorkController
+from celery.worker.consumer import Consumer
+from celery.worker.request import Request
+from kombu import Consumer as TaskConsumer
+from kombu.transport import redis as kombu_redis
 from kombu.transport import virtual
+from kombu.utils.eventio import _poll
 from kombu.utils.scheduling import round_robin_cycle
-from redis import ResponseError
+from redis import ConnectionPool, Redis, ResponseError
 
 from cyme.inside.worker.deliveries import _Delivered
 from cyme.inside.worker.fetching import addition, messages
+from cyme.inside.worker.fetching.link import Link
 from cyme.inside.worker.fetching.starts import Starts
 from cyme.worker_protocol.sessions import scripts
 from cyme.worker_protocol.sessions.store import Keys, SessionStore
+from tests.doubles import double, recorder
 
 KEYS = Keys(*Keys._fields)
 TEXT = '{"id": "t1"}'
+
+
+def request_with(message, *, acks_late=True):
+    task = double(Task, acks_late=acks_late)
+    job = double(ApplyResult)
+    return double(
+        Request,
+        message=message,
+        task=task,
+        acknowledged=False,
+        _already_cancelled=False,
+        _apply_result=lambda: job,
+    )
 
 
 class Scene:
@@ -29,13 +53,17 @@ class Scene:
 
     def __init__(self, app):
         self.sent, self.delivered, self.links = [], [], []
-        self.store = MagicMock(SessionStore, extension_period_s=600, refusal=None)
+        self.store = double(SessionStore, extension_period_s=600, refusal=None)
         self.store.keys_of.return_value = KEYS
         self.store.renew.return_value = True, None
-        self.channel = channel = MagicMock(
+        self.store.unrecorded.return_value = []
+        self.channel = channel = double(
+            kombu_redis.Channel,
             ResponseError=ResponseError,
             global_keyprefix="",
             priority_steps=[0],
+            active_fanout_queues=set(),
+            async_pool=double(ConnectionPool),
             visibility_timeout=3600,
             queue_order_strategy="round_robin",
             _q_for_pri=lambda queue, _: queue,
@@ -44,12 +72,19 @@ class Scene:
         channel._queue_cycle = round_robin_cycle(["celery", "mail"])
         channel.qos = virtual.QoS(channel, 8)
         channel.qos._on_collect.cancel()
-        channel.connection._deliver = self.deliver
-        self.consumer = Mock(app=app, restart_count=0, connection_errors=(ConnectionError,))
-        self.consumer.task_consumer.channel = channel
-        self.consumer.controller.max_concurrency = 2
-        self.consumer.pool.uses_semaphore = False
-        self.kombu = Mock()  # the methods that the addition replaces
+        poller = double(kombu_redis.MultiChannelPoller, poller=double(_poll), _chan_to_sock={})
+        channel.connection = double(kombu_redis.Transport, cycle=poller, _deliver=self.deliver)
+        channel.conn_or_acquire.return_value = nullcontext(double(Redis))
+        channel._get_pool.return_value = double(ConnectionPool, connection_kwargs={})
+        self.consumer = double(
+            Consumer, app=app, restart_count=0, connection_errors=(ConnectionError,)
+        )
+        self.consumer.task_consumer = double(TaskConsumer, channel=channel, queues=[])
+        self.consumer.controller = double(WorkController)
+        self.consumer.controller.max_concurrency = 2  # a boot step adds it
+        self.consumer.pool = double(BasePool, uses_semaphore=False)
+        self.kombu = recorder(kombu_redis.QoS)  # the methods that the addition replaces
+        self.kombu.brpop = recorder(kombu_redis.MultiChannelPoller._register_BRPOP)
 
     def start(self, *, can_block=False):
         self.messages = messages.Messages("w1@box")
@@ -67,7 +102,7 @@ class Scene:
             name, *rest = (words[1], *words[3 + len(KEYS) :]) if words[0] == "EVAL" else words
             self.sent.append((name, rest, on_reply))
 
-        self.links.append(Mock(send=send, post=send, on_push=on_push, silent_since=inf))
+        self.links.append(double(Link, send=send, post=send, _on_push=on_push, silent_since=inf))
         self.links[-1].is_readable.return_value = False
         return self.links[-1]
 
@@ -103,7 +138,7 @@ class Scene:
 
     def admit(self, tag):
         (message,) = (each for each in self.delivered if each.delivery_tag == tag)
-        return self.gate.admit(Mock(message=message, acknowledged=False, _already_cancelled=False))
+        return self.gate.admit(request_with(message))
 
     def acknowledge(self, tag):
         self.fetching.acknowledge(self.kombu.ack, self.channel.qos, tag)

@@ -43,7 +43,7 @@ def test_a_full_worker_takes_nothing(scene):
 def test_a_notification_leads_to_a_take(scene, keys):
     scene.answer(scripts.TAKE, [[], [1, 2]])
     scene.fetching.fetcher.ask()
-    scene.links[0].on_push(Push(["invalidate", keys]))
+    scene.links[0]._on_push(Push(["invalidate", keys]))
     scene.take()
     assert scene.delivered[0]._raw.queue == "mail"
 
@@ -87,7 +87,7 @@ def test_a_reconnect_keeps_the_running_task_and_returns_the_others(scene):
     runs, waits = scene.take(), scene.take()
     (session,) = scene.store.renew.call_args.args
     assert scene.admit(runs)
-    scene.fetching.restore_unacked(scene.kombu.restore, scene.channel.qos)
+    scene.fetching.restore_unacked(scene.kombu.restore_unacked, scene.channel.qos)
     assert not scene.channel.qos._delivered, "Kombu would return the running task too"
     scene.connect()
     scene.store.close_own.assert_called_once_with(session, {runs})
@@ -132,7 +132,7 @@ def test_no_task_starts_in_a_closed_session(scene, clock, sign, is_open):
         scene.store.renew.return_value = is_open, None
         scene.messages.keep(scene.store)
     elif sign == "notification":
-        scene.links[0].on_push(Push(["invalidate", [KEYS.closed]]))
+        scene.links[0]._on_push(Push(["invalidate", [KEYS.closed]]))
         scene.answer("EXISTS", int(not is_open))
     elif sign == "start":
         assert scene.admit(first)

@@ -3,14 +3,22 @@
 import socket
 from hashlib import sha1
 from math import inf
-from unittest.mock import Mock
 
 import pytest
+from redis import Connection as RedisConnection
+from redis import ConnectionPool
 
-from cyme.inside.worker.fetching.link import Link
+from cyme.inside.worker.fetching import link as link_module
+from cyme.inside.worker.fetching.link import Link, ignore
 from cyme.inside.worker.fetching.replies import Push, Refused
+from tests.doubles import double, recorder
 
 HELLO = b"%2\r\n+proto\r\n:3\r\n+id\r\n:7\r\n"
+
+
+def pool_with(sock):
+    connection = double(RedisConnection, _sock=sock)
+    return double(ConnectionPool, connection_class=lambda: connection, connection_kwargs={})
 
 
 @pytest.fixture
@@ -19,8 +27,7 @@ def ends():
     (near, far), pushes = socket.socketpair(), []
     far.settimeout(5)
     with near, far:
-        pool = Mock(connection_class=Mock, connection_kwargs={"_sock": near})
-        yield Link(pool, pushes.append), far, pushes
+        yield Link(pool_with(near), pushes.append), far, pushes
 
 
 def test_a_script_that_redis_has_forgotten_is_sent_again(ends):
@@ -98,8 +105,8 @@ def test_a_link_is_silent_since_its_oldest_open_command_or_its_last_reply(
 
 
 def test_a_timeout_is_a_lost_connection_and_nothing_follows_half_a_command():
-    sock = Mock(**{"recv.side_effect": [HELLO, TimeoutError]})
-    link = Link(Mock(connection_class=Mock, connection_kwargs={"_sock": sock}))
+    sock = double(socket.socket, **{"recv.side_effect": [HELLO, TimeoutError]})
+    link = Link(pool_with(sock))
     link.open()
     sock.sendall.side_effect = TimeoutError
     link.post(["PING"], print)
@@ -113,8 +120,14 @@ def test_a_timeout_is_a_lost_connection_and_nothing_follows_half_a_command():
 def test_the_wait_for_a_reply_has_its_length_also_under_eventlet(
     opened, monkeypatch, has_poll, is_readable
 ):
-    link, select = opened[0], Mock(["poll", "POLLIN"] if has_poll else ["select"])
-    monkeypatch.setattr("cyme.inside.worker.fetching.link.select", select)
+    link = opened[0]
+    select = double(link_module.select)
+    if has_poll:
+        select.poll.return_value = double(type(link_module.select.poll()))
+        del select.select
+    else:
+        del select.poll, select.POLLIN
+    monkeypatch.setattr(link_module, "select", select)
     wait, found = select.poll().poll if has_poll else select.select, [link.fd] * is_readable
     wait.return_value = found if has_poll else (found, [], [])
     assert link.is_readable(2) is is_readable
@@ -123,7 +136,7 @@ def test_the_wait_for_a_reply_has_its_length_also_under_eventlet(
 
 def test_a_drain_gives_up_on_a_silent_redis(opened):
     link, redis = opened
-    link.post(["PING"], on_reply := Mock())
+    link.post(["PING"], on_reply := recorder(ignore))
     link.is_readable = lambda _: False
     redis.sendall(b"+too late\r\n")
     link.drain(2)

@@ -3,27 +3,46 @@
 import os
 from math import inf
 from types import SimpleNamespace
-from unittest.mock import MagicMock, Mock, call
+from unittest.mock import call
 
 import pytest
+from billiard.pool import ApplyResult
+from billiard.process import BaseProcess
+from celery.app.utils import Settings
+from celery.concurrency.asynpool import AsynPool
+from celery.worker.consumer import Consumer
+from kombu.asynchronous import Hub
+from kombu.transport import redis as kombu_redis
+from kombu.utils.eventio import _poll
 from kombu.utils.scheduling import cycle_by_name
+from redis import ConnectionPool
 
 from cyme.inside.worker.fetching import keeper, loop, waiting
+from cyme.inside.worker.fetching.link import Link
 from cyme.inside.worker.fetching.lists import Lists
+from cyme.inside.worker.fetching.messages import Messages
 from cyme.inside.worker.running_jobs import flush_unsent_jobs
 from cyme.worker_protocol.sessions.returns import SILENT
+from cyme.worker_protocol.sessions.store import Observer, SessionStore
+from tests.additions.worker import timer_double
+from tests.doubles import double, recorder
 
 
 @pytest.fixture(params=["event loop", "greenlets"])
 def joined(request, clock, monkeypatch):
     """A started loop, and the descriptors that the consumer polls."""
     monkeypatch.setattr(loop, "time", clock)
-    polled, hub, poller, timer = {}, None, None, Mock()
+    polled = {}
+    hub = poller = None
+    timer = timer_double()
     if request.param == "event loop":
-        hub = Mock(add_reader=polled.__setitem__, remove=polled.pop, on_tick=set())
+        hub = double(Hub, add_reader=polled.__setitem__, remove=polled.pop, on_tick=set())
     else:
-        poller = Mock(register=polled.__setitem__, unregister=polled.pop)
-    started = loop.Loop(Mock(hub=hub, timer=timer), Mock(poller=poller))
+        poller = double(_poll, register=polled.__setitem__, unregister=polled.pop)
+    started = loop.Loop(
+        double(Consumer, hub=hub, timer=timer),
+        double(kombu_redis.MultiChannelPoller, poller=poller),
+    )
     started.start(print)
     (fd,) = polled
     yield SimpleNamespace(loop=started, polled=polled, hub=hub, timer=timer, fd=fd)
@@ -70,11 +89,14 @@ def test_only_an_earlier_time_sets_another_timer(joined, clock):
 
 @pytest.fixture
 def lines(monkeypatch, clock, threads):
-    links, readers = [Mock(fd=fd) for fd in range(3)], {}
-    monkeypatch.setattr(waiting, "Link", Mock(side_effect=links))
+    links = [double(Link, fd=fd) for fd in range(3)]
+    readers = {}
+    monkeypatch.setattr(waiting, "Link", recorder(waiting.Link, side_effect=links))
     monkeypatch.setattr(waiting, "time", clock)
     monkeypatch.setattr(waiting, "threading", threads)
-    made = waiting.WaitingLinks(None, Mock(add=readers.__setitem__, remove=readers.pop))
+    made = waiting.WaitingLinks(
+        None, double(loop.Loop, add=readers.__setitem__, remove=readers.pop)
+    )
     made.links, made.readers = links, readers
     return made
 
@@ -130,10 +152,13 @@ def test_a_link_that_opens_after_the_end_is_closed_too(lines):
 
 
 def lists_of(queues, strategy="round_robin", priority=None):
-    channel = Mock(global_keyprefix="", priority_steps=[0, 3, 6], _q_for_pri="{}{}".format)
+    channel = double(
+        kombu_redis.Channel, global_keyprefix="", priority_steps=[0, 3, 6], _q_for_pri="{}{}".format
+    )
     channel.active_queues = channel._active_queues = queues
     channel._queue_cycle = cycle_by_name(strategy)(list(queues))
-    lists = Lists(channel, Mock(task_default_priority=priority, task_default_queue="main"))
+    settings = Settings({"task_default_priority": priority, "task_default_queue": "main"})
+    lists = Lists(channel, settings)
     assert [lists.follow(), lists.follow()] == [True, False]
     return lists
 
@@ -168,28 +193,35 @@ def test_one_keeper_closes_silent_sessions_and_soon_repeats_a_failed_round(
 ):
     monkeypatch.setattr(keeper, "time", clock)
     monkeypatch.setattr(keeper, "native", threads.native)
-    monkeypatch.setattr(keeper, "Observer", lambda: Mock(silent=list))
-    monkeypatch.setattr(keeper, "SessionStore", lambda channel, _: channel.store)
-    renewing = keeper.Keeper(Mock(**{"keep.side_effect": [ConnectionError, ["dead"], []]}))
-    for channel in (MagicMock(), MagicMock()):
+    monkeypatch.setattr(keeper, "Observer", lambda: double(Observer, silent=list))
+    stores = [double(SessionStore), double(SessionStore)]
+    monkeypatch.setattr(keeper, "SessionStore", recorder(SessionStore, side_effect=stores))
+    renewing = keeper.Keeper(
+        double(Messages, **{"keep.side_effect": [ConnectionError, ["dead"], []]})
+    )
+    for _ in stores:
+        channel = double(kombu_redis.Channel)
+        channel._get_pool.return_value = double(ConnectionPool, connection_kwargs={})
         renewing.follow(channel)
         (thread,) = threads.started
     usual_s = keeper.KEEPER_ROUND_PERIOD_S
     assert clock.pauses_of(thread, 3) == [usual_s, keeper.RETRY_S, usual_s]
-    channel.store.close_dead.assert_called_once_with("dead", SILENT)
+    stores[-1].close_dead.assert_called_once_with("dead", SILENT)
     assert channel._get_pool().disconnect.call_count == 3
 
 
 def test_an_older_pool_keeps_its_running_jobs_at_a_reconnect():
     def job(fd, *, is_alive=True, is_ready=False):
-        return Mock(_write_to=Mock(inqW_fd=fd, is_alive=lambda: is_alive), ready=lambda: is_ready)
+        process = double(BaseProcess, is_alive=lambda: is_alive)
+        process.inqW_fd = fd  # Celery's pool adds it
+        return double(ApplyResult, _write_to=process, ready=lambda: is_ready)
 
     jobs = {
         "runs": job(1),
         "ended": job(2, is_ready=True),
         "died": job(3, is_alive=False),
-        "unsent": Mock(_write_to=None),
+        "unsent": double(ApplyResult, _write_to=None),
     }
-    pool = Mock(_cache=jobs, _busy_workers=set())
+    pool = double(AsynPool, _cache=jobs, _busy_workers=set())
     flush_unsent_jobs(lambda _: jobs.clear(), pool)
     assert (list(jobs), pool._busy_workers) == (["runs"], {1})

@@ -1,14 +1,17 @@
 """The requests that a worker sends to Redis, and what it concludes from their answers."""
 
-from unittest.mock import Mock, call
+from unittest.mock import call, create_autospec
 
 import pytest
 from celery.worker import state
+from celery.worker.request import Request
+from kombu import Queue
 
 from cyme.inside.worker.fetching import fetcher, rules
 from cyme.inside.worker.fetching.replies import Push, Refused
 from cyme.worker_protocol.sessions import scripts
 from tests.additions.fetching.scene import KEYS, TEXT
+from tests.doubles import double, recorder, stub
 
 ALL_EMPTY = [[], [1, 2]]
 
@@ -21,7 +24,7 @@ def idle(scene):
 
 def reserve(count):
     """Return tasks that use slots for as long as the caller keeps them."""
-    state.reserved_requests.update(requests := [Mock() for _ in range(count)])
+    state.reserved_requests.update(requests := [double(Request) for _ in range(count)])
     return requests
 
 
@@ -32,7 +35,7 @@ def read_main_link(scene):
 
 
 def test_a_take_names_each_list_with_its_rank_and_its_queue(scene):
-    scene.links[0].send = send = Mock()
+    send = stub(scene.links[0], "send")
     scene.fetching.fetcher.ask()
     assert send.mock_calls[0].args[0] == [
         *("EVAL", scripts.TAKE, len(KEYS) + 2, *KEYS, "celery", "mail"),
@@ -65,13 +68,16 @@ def test_only_a_worker_that_prefetches_takes_a_backlog_in_batches(
 def test_the_rules_learn_the_room_and_the_free_slots(
     scene, monkeypatch, is_solo, limit, reserved, free_slots
 ):
-    monkeypatch.setattr(rules.Planner, "decide", decide := Mock(return_value=[]))
-    scene.consumer.controller = Mock(max_concurrency=limit, concurrency=7)
+    monkeypatch.setattr(
+        rules.Planner, "decide", decide := create_autospec(rules.Planner.decide, return_value=[])
+    )
+    scene.consumer.controller.max_concurrency = limit
+    scene.consumer.controller.concurrency = 7
     scene.consumer.pool.is_green = False
     scene.start(can_block=is_solo)
     _tasks = reserve(reserved)
     scene.asked()
-    assert decide.call_args.args[0] == rules.Capacity(8, free_slots, 1)
+    assert decide.call_args.args[1] == rules.Capacity(8, free_slots, 1)
 
 
 @pytest.mark.parametrize(("restarts", "takes"), [(0, True), (1, False)])
@@ -157,8 +163,7 @@ def test_a_wait_that_fills_the_worker_ends_the_turn(scene):
 @pytest.mark.parametrize("reply", [1, 0, Refused("NOPERM")])
 def test_a_worker_pops_only_after_a_probe_has_found_a_plain_one(scene, clock, monkeypatch, reply):
     monkeypatch.setattr(rules.Planner, "decide", lambda *_: [rules.Probe()])
-    scene.consumer.task_consumer.queues = [queue := Mock(routing_key="post")]
-    queue.name = "mail"
+    scene.consumer.task_consumer.queues = [Queue("mail", routing_key="post")]
     assert scene.answer(scripts.PROBE, reply)[-2:] == ["mail", "post"]
     assert (scene.fetching.fetcher.pops_until > clock.now) is (reply == 1)
 
@@ -188,7 +193,7 @@ def test_a_link_that_owes_an_answer_gets_no_look(scene, clock):
 @pytest.mark.parametrize("kind", ["attribute", "tracking-redir-broken"])
 def test_another_kind_of_push_is_ignored(scene, kind):
     idle(scene)
-    scene.links[0].on_push(Push([kind, None]))
+    scene.links[0]._on_push(Push([kind, None]))
     assert scene.asked() == {}
 
 
@@ -208,7 +213,7 @@ def test_any_other_closed_link_makes_the_worker_reconnect(scene, monkeypatch, ca
     if case == "takes":
         scene.asked()
     elif case == "refused":
-        monkeypatch.setattr(fetcher, "Link", Mock(side_effect=Refused("NOPERM")))
+        monkeypatch.setattr(fetcher, "Link", recorder(fetcher.Link, side_effect=Refused("NOPERM")))
     scene.links[-2].receive.side_effect = ConnectionError
     with pytest.raises(ConnectionError):
         read_main_link(scene)

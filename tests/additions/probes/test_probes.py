@@ -1,13 +1,20 @@
 """The liveness of a worker fails only if a restart would help, and every excuse has an end."""
 
+import atexit
 from datetime import UTC, datetime
-from unittest.mock import Mock
 
 import pytest
 from amqp.exceptions import AMQPNotImplementedError
+from billiard.pool import ApplyResult
 from celery.concurrency import prefork
 from celery.signals import worker_process_init
+from celery.worker import WorkController
+from celery.worker.autoscale import Autoscaler
+from celery.worker.request import Request
+from kombu import Connection
+from kombu import Consumer as TaskConsumer
 from kombu.common import QoS
+from kombu.transport import pyamqp
 from kombu.utils.limits import TokenBucket
 
 from cyme.inside.worker.probes import addition, health_file, task_counts
@@ -15,6 +22,7 @@ from cyme.inside.worker.probes.evidence import TRANSITION_S
 from cyme.inside.worker.probes.server import reply_to
 from cyme.worker_protocol import health
 from tests.additions.worker import Pool
+from tests.doubles import double, recorder
 
 #: A fault fails the liveness after this many seconds.
 FOUND_S = health.FAULT_S + 3 * addition.BROKER_CHECK_PERIOD_S
@@ -33,7 +41,7 @@ class Probed:
         self.worker.pool_cls = type("Pool", (Pool,), {"uses_semaphore": not is_pool_here})
         self.worker.start(addition.install)
         self.consumer = self.worker.consumer
-        self.consumer.qos = QoS(Mock(), self.consumer.initial_prefetch_count)
+        self.consumer.qos = QoS(double(TaskConsumer).qos, self.consumer.initial_prefetch_count)
         self.monitor = self.consumer.monitor
         self.worker.step("worker").start(self.worker)
         self.keep_reporting, self._keep_checking = self._threads.started
@@ -60,10 +68,12 @@ class Probed:
             self.worker.receive(f"later{number}", eta=eta, **options)
 
     def pretend_rabbitmq(self, *, has_global_qos):
-        transport = Mock(
-            driver_type="amqp", qos_semantics_matches_spec=lambda _: not has_global_qos
+        transport = double(
+            pyamqp.Transport,
+            driver_type="amqp",
+            qos_semantics_matches_spec=lambda _: not has_global_qos,
         )
-        self.consumer.connection = Mock(transport=transport)
+        self.consumer.connection = double(Connection, transport=transport)
 
 
 def hang():
@@ -72,14 +82,14 @@ def hang():
 
 @pytest.fixture
 def has_waiting(monkeypatch):
-    monkeypatch.setattr(addition, "has_waiting", Mock(return_value=True))
+    monkeypatch.setattr(addition, "has_waiting", recorder(addition.has_waiting, return_value=True))
     return addition.has_waiting
 
 
 @pytest.fixture
 def unstarted(worker, clock, threads, has_waiting, tmp_path, monkeypatch):
     monkeypatch.setattr(health, "health_directory", lambda: str(tmp_path))
-    monkeypatch.setattr(health_file, "atexit", Mock())
+    monkeypatch.setattr(health_file, "atexit", double(atexit))
     monkeypatch.setattr(addition, "threading", threads)
     for module in (addition, health_file, task_counts):
         monkeypatch.setattr(module, "time", clock)
@@ -122,7 +132,7 @@ def test_a_fault_needs_a_minute_of_the_brokers_answers(
 )
 def test_a_consumer_that_the_broker_refuses_is_no_fault(probed, monkeypatch, error, expected):
     celerys = type(probed.consumer).__mro__[-2]
-    monkeypatch.setattr(celerys, "on_connection_error_after_connected", Mock(), raising=False)
+    monkeypatch.setattr(celerys, "on_connection_error_after_connected", lambda _self, _error: None)
     probed.consumer.channel_errors = ()
 
     def fail():
@@ -160,7 +170,7 @@ def test_a_worker_with_empty_queues_seldom_asks_its_broker(probed, has_waiting):
 
 
 def test_a_worker_without_slots_is_paused(probed):
-    probed.worker.autoscaler = Mock(max_concurrency=0)
+    probed.worker.autoscaler = double(Autoscaler, max_concurrency=0)
     probed.worker.receive("t1")
     assert probed.health_after(HOUR_S) is health.CONSUMING
 
@@ -243,7 +253,7 @@ def test_a_batch_excuses_a_full_worker_until_it_is_due(unstarted, batch, count, 
 
 def test_a_batch_that_runs_in_a_process_is_a_task(unstarted, batch):
     probed = unstarted.start()
-    job = Mock(spec=["accepted", "ready"], accepted=lambda: True, ready=lambda: False)
+    job = double(ApplyResult, accepted=lambda: True, ready=lambda: False)
     probed.worker.pool.on_apply = lambda *_, **__: job
     probed.worker.pool.apply_async(print)
     assert probed.health_after(HOUR_S) is health.CONSUMING
@@ -255,7 +265,7 @@ def test_a_batch_may_block_the_loop(unstarted, batch):
     probed = unstarted.start(is_pool_here=True)
     probed.turn()
     results = []
-    callbacks = {"accept_callback": Mock(), "callback": results.append}
+    callbacks = {"accept_callback": double(Request).on_accepted, "callback": results.append}
     probed.worker.pool.apply_async(probed.health_after, (HOUR_S, hang), **callbacks)
     probed.worker.pool.finish()
     assert (results, probed.health_after(FOUND_S)) == ([health.CONSUMING], health.STALLED)
@@ -356,7 +366,7 @@ def test_a_report_expires(probed, reported, age_s, expected):
 def test_only_a_faulty_worker_without_a_task_is_ended_in_its_stop(
     probed, monkeypatch, is_stuck, runs_task, is_ended
 ):
-    monkeypatch.setattr(addition, "os", os := Mock(spec=["write", "_exit"]))
+    monkeypatch.setattr(addition, "os", os := double(addition.os))
     probed.worker.receive("t1")
     probed.worker.begin()
     if not runs_task:
@@ -367,7 +377,7 @@ def test_only_a_faulty_worker_without_a_task_is_ended_in_its_stop(
 
 
 def test_a_worker_is_not_ready_during_its_soft_shutdown(unstarted):
-    unstarted.worker.wait_for_soft_shutdown = wait = Mock()
+    unstarted.worker.wait_for_soft_shutdown = wait = double(WorkController).wait_for_soft_shutdown
     probed = unstarted.start()
     probed.worker.wait_for_soft_shutdown()
     assert (wait.call_count, probed.monitor._report()) == (1, health.STOPPING)

@@ -1,16 +1,21 @@
 """The probes' server answers each whole request, and no client can keep it from that."""
 
+import os
+import select
 import signal
 import socket
+import subprocess
 import sys
 from pathlib import Path
-from unittest.mock import MagicMock, Mock, call
+from unittest.mock import call
 
 import pytest
 
 import cyme
 from cyme.inside.worker.probes import server, serving
+from cyme.inside.worker.probes.health_file import HealthFile
 from cyme.worker_protocol import health
+from tests.doubles import double, recorder
 
 REQUEST = b"GET /ready HTTP/1.1\r\n\r\n"
 
@@ -53,11 +58,11 @@ class Poll(list):
 
 @pytest.fixture
 def serve(monkeypatch, clock):
-    monkeypatch.setattr(server, "select", Mock(poll=Poll))
+    monkeypatch.setattr(server, "select", double(select, poll=Poll))
     monkeypatch.setattr(server, "time", clock)
 
     def serve(*clients):
-        is_wanted = Mock(side_effect=[True] * 9 + [False])
+        is_wanted = recorder(lambda: True, side_effect=[True] * 9 + [False])
         server.Server(Socket(*clients), lambda: health.CONSUMING).serve(is_wanted)
 
     return serve
@@ -103,13 +108,16 @@ def test_without_a_free_descriptor_the_server_pauses_and_goes_on(serve, clock):
 def test_the_process_ignores_signals_and_ends_with_its_worker(
     monkeypatch, parent, closed_pipes, goes_on
 ):
-    monkeypatch.setattr(server, "os", Mock(getppid=Mock(side_effect=[700, parent])))
-    monkeypatch.setattr(server, "select", Mock(**{"select.return_value": (closed_pipes, [], [])}))
-    for name in ("socket", "Server"):
-        monkeypatch.setattr(server, name, Mock())
-    monkeypatch.setattr(server, "signal", Mock(SIGTERM=signal.SIGTERM, SIG_IGN=signal.SIG_IGN))
+    getppid = recorder(os.getppid, side_effect=[700, parent])
+    monkeypatch.setattr(server, "os", double(os, getppid=getppid))
+    monkeypatch.setattr(
+        server, "select", double(select, **{"select.return_value": (closed_pipes, [], [])})
+    )
+    monkeypatch.setattr(server, "socket", double(socket))
+    monkeypatch.setattr(server, "Server", recorder(server.Server))
+    monkeypatch.setattr(server, "signal", double(signal))
     server.main("file", "5")
-    (is_wanted,) = server.Server().serve.call_args.args
+    (is_wanted,) = server.Server.return_value.serve.call_args.args
     assert is_wanted() is goes_on
     assert all(each.args[-1] == 0 for each in server.select.select.mock_calls), "it must not wait"
     server.signal.signal.assert_any_call(signal.SIGTERM, signal.SIG_IGN)
@@ -121,16 +129,17 @@ def test_the_process_ignores_signals_and_ends_with_its_worker(
 @pytest.fixture
 def listen(monkeypatch, threads):
     """The function that would open the port."""
-    monkeypatch.setattr(socket, "create_server", listen := MagicMock())
-    monkeypatch.setattr(serving.os, "register_at_fork", Mock())
-    monkeypatch.setattr(serving, "subprocess", Mock())
+    monkeypatch.setattr(socket, "create_server", listen := recorder(socket.create_server))
+    listen.return_value = double(socket.socket)
+    monkeypatch.setattr(serving.os, "register_at_fork", recorder(serving.os.register_at_fork))
+    monkeypatch.setattr(serving, "subprocess", double(subprocess))
     monkeypatch.setattr(serving, "threading", threads)
     return listen
 
 
 def start(monkeypatch, address, *, needs_process=False):
     monkeypatch.setenv(serving.ADDRESS_VARIABLE, address)
-    serving.Serving(Mock(path="/run/health"), needs_process=needs_process).start()
+    serving.Serving(double(HealthFile, path="/run/health"), needs_process=needs_process).start()
 
 
 @pytest.mark.parametrize(
@@ -167,7 +176,7 @@ def test_a_worker_starts_without_a_usable_address(
 
 
 def test_where_tasks_can_block_all_threads_a_process_gets_the_port(listen, threads, monkeypatch):
-    listen().fileno.return_value = 5
+    listen.return_value.fileno.return_value = 5
     start(monkeypatch, "localhost:81", needs_process=True)
     (command,), options = serving.subprocess.Popen.call_args
     root = str(Path(cyme.__file__).parent.parent)

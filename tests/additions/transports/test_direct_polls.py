@@ -1,11 +1,14 @@
 """A worker names a route for polls only while that route reaches it."""
 
-from unittest.mock import Mock, call
+from unittest.mock import call
 
 import pytest
+from redis import Connection as RedisConnection
+from redis.client import PubSub
 
 from cyme.inside.worker import direct_polls
 from cyme.worker_protocol.commands import ROUTE_KEY
+from tests.doubles import double
 
 COMMANDS = "w1@box.celery.pidbox"
 TOPIC = "celery.pidbox/box"
@@ -19,7 +22,7 @@ class Channel:
 
     def __init__(self, queue=COMMANDS, *, fanout_patterns=True):
         self.active_fanout_queues, self.fanout_patterns = {queue}, fanout_patterns
-        self.subclient = Mock()
+        self.subclient = double(PubSub, connection=double(RedisConnection))
         self._subscribe()
 
     def _subscribe(self):
@@ -64,7 +67,10 @@ def test_without_patterns_there_is_no_route(node):
 
 
 def test_a_forbidden_topic_costs_only_the_route(node):
-    channel, refuse = Channel(), Mock(side_effect=PermissionError)
+    def refuse():
+        raise PermissionError
+
+    channel = Channel()
     assert channel._receive_one(lambda: "command") == "command"
     assert (channel._receive_one(refuse), poll(node)) == (None, [])
     with pytest.raises(PermissionError):

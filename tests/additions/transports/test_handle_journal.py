@@ -2,12 +2,12 @@
 
 import os
 import stat
-from unittest.mock import Mock
 
 import pytest
 
 from cyme.inside.worker.sqs import handle_journal
 from cyme.worker_protocol.handles import Handle
+from tests.doubles import double, recorder
 
 
 @pytest.fixture
@@ -17,7 +17,7 @@ def folder(tmp_path):
 
 @pytest.fixture
 def journal(folder, monkeypatch):
-    monkeypatch.setattr(os, "fsync", Mock())
+    monkeypatch.setattr(os, "fsync", recorder(os.fsync))
     journal = handle_journal.HandleJournal(folder, "w1@box")
     journal.open()
     return journal
@@ -57,7 +57,9 @@ def test_it_is_written_anew_only_when_most_lines_are_outdated(journal, folder, m
 
 
 def test_a_full_disk_leaks_no_descriptor(journal, monkeypatch):
-    system = Mock(wraps=os, O_WRONLY=os.O_WRONLY, O_CREAT=os.O_CREAT, O_TRUNC=os.O_TRUNC)
+    system = double(os)
+    system.open.side_effect = os.open
+    system.close.side_effect = os.close
     system.write.side_effect = OSError
     monkeypatch.setattr(handle_journal, "os", system)
     for number in range(2):

@@ -2,20 +2,23 @@
 
 import json
 import os
+import queue
 import signal
 import socket
 import stat
 from functools import partial
-from unittest.mock import Mock
 
 import pytest
 from celery.concurrency import solo
 from celery.events.dispatcher import EventDispatcher
 from celery.worker.control import Panel
+from kombu import Producer
+from kombu.asynchronous import Hub
 
 from cyme.inside.worker import local_channel
 from cyme.worker_protocol.local_channel import DROPPED, EVENTS, RUN_COMMAND, VARIABLE
 from cyme.worker_protocol.sockets import socket_address, socket_name
+from tests.doubles import double, recorder
 
 PONG = ["w1@box", [{"ok": "pong"}]]
 
@@ -34,7 +37,7 @@ def step(worker):
     """The boot step that listens, in a worker with an event loop."""
     worker.start()
     worker.install(local_channel.install)
-    worker.consumer.hub = Mock(call_soon=lambda call: call())
+    worker.consumer.hub = double(Hub, call_soon=lambda call: call())
     step = worker.step("consumer")
     step.start(worker.consumer)
     yield step
@@ -97,7 +100,7 @@ def test_a_worker_is_silent_while_a_read_from_its_broker_hangs(worker, ask, cloc
             answers.append(ask("ping"))
 
     answers = []
-    worker.channel.queues["slow"] = Mock(get=hang)
+    worker.channel.queues["slow"] = double(queue.Queue, get=hang)
     worker.channel._get("slow")
     assert [*answers, ask("ping")] == [PONG, None, None, PONG]
 
@@ -144,8 +147,8 @@ def test_an_answer_leaves_out_what_json_cannot_carry(ask):
 
 
 def test_a_shutdown_reaches_the_main_thread_as_a_signal(ask, monkeypatch):
-    monkeypatch.setattr(os, "kill", kill := Mock())
-    Panel.data["shutdown"] = Mock(side_effect=SystemExit)
+    monkeypatch.setattr(os, "kill", kill := recorder(os.kill))
+    Panel.data["shutdown"] = recorder(Panel.data["shutdown"], side_effect=SystemExit)
     assert ask("shutdown") == ["w1@box", [None]]
     kill.assert_called_once_with(os.getpid(), signal.SIGTERM)
 
@@ -163,7 +166,7 @@ def test_a_task_runs_without_the_broker_in_its_own_serializer(worker, ask):
 
 def publish(worker, uuid):
     """Send an event, and return whether the broker has got it too."""
-    producer = Mock()
+    producer = double(Producer)
     worker.app.events.Dispatcher(worker.connection).publish("task-sent", {"uuid": uuid}, producer)
     return producer.publish.called
 

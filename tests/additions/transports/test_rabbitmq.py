@@ -3,7 +3,7 @@
 import json
 import socket
 from types import SimpleNamespace
-from unittest.mock import Mock, call
+from unittest.mock import call
 
 import amqp
 import pytest
@@ -15,11 +15,15 @@ from amqp.exceptions import (
     RecoverableConnectionError,
     ResourceLocked,
 )
-from kombu import Queue
+from amqp.protocol import queue_declare_ok_t
+from kombu import Consumer as TaskConsumer
+from kombu import Message, Queue
+from kombu.common import QoS
 from kombu.exceptions import OperationalError
 
 from cyme.inside.worker import control, queues, rabbitmq, read_ahead
 from cyme.inside.worker.rabbitmq import GlobalQos
+from tests.doubles import double, recorder
 
 NO_PAUSE = call(max_retries=1, interval_start=0, interval_step=0)
 
@@ -28,14 +32,20 @@ class Consumer:
     """Celery's consumer."""
 
     restart_count = 0
-    on_connection_error_after_connected = Mock()
 
     def __init__(self, app):
-        self.app, self.added, self.qos = app, [], Mock(value=8)
-        self.task_consumer = Mock(queues=[], channel=None, consuming_from=self.added.__contains__)
+        self.app = app
+        self.added = []
+        self.qos = double(QoS, value=8)
+        self.task_consumer = double(
+            TaskConsumer, queues=[], channel=None, consuming_from=self.added.__contains__
+        )
 
     def connect(self):
         return self.app.connection_for_read()
+
+    def on_connection_error_after_connected(self, error):
+        """Celery logs the error."""
 
     def add_task_queue(self, queue):
         self.added.append(queue)
@@ -50,8 +60,9 @@ def broker(worker, monkeypatch):
     type(connection).qos_semantics_matches_spec = property(
         lambda _: connection.transport.qos_semantics_matches_spec(None)
     )
+    queue = double(Queue)
     for name in ("declare", "queue_declare", "queue_bind"):
-        monkeypatch.setattr(Queue, name, getattr(connection, name))
+        monkeypatch.setattr(Queue, name, getattr(queue, name))
     monkeypatch.setattr(GlobalQos, "is_refused", False)
     monkeypatch.setattr(queues, "is_quorum", lambda _, name, __: name == "safe")
     return connection
@@ -107,7 +118,7 @@ def test_a_worker_learns_from_a_refused_consumer(worker, broker, error, is_globa
 
 def test_the_queues_are_tried_once_at_the_start_and_again_at_each_reconnect(worker, broker):
     consumer = connected(worker)
-    assert broker.declare.call_count == 1
+    assert Queue.declare.call_count == 1
     consumer.restart_count = 1
     consumer.connect()
     assert broker.ensure_connection.mock_calls == [NO_PAUSE] * 2
@@ -117,22 +128,22 @@ def test_the_queues_are_tried_once_at_the_start_and_again_at_each_reconnect(work
 def test_a_broker_that_was_away_at_the_start_is_asked_at_the_first_connect(worker, broker, error):
     broker.ensure_connection.side_effect = [error, None]
     connected(worker)
-    broker.declare.assert_called_once()
+    Queue.declare.assert_called_once()
 
 
 def test_a_new_queue_is_bound_to_an_exchange_of_another_type(worker, broker):
-    broker.declare.side_effect = PreconditionFailed
+    Queue.declare.side_effect = PreconditionFailed
     broker.channel().queue_declare.side_effect = NotFound
     connected(worker, Queue("safe", queue_arguments={"x-max-length": 9}))
     broker.channel().queue_declare.assert_called_once_with("safe", passive=True)
-    assert (broker.queue_declare.call_count, broker.queue_bind.call_count) == (1, 1)
+    assert (Queue.queue_declare.call_count, Queue.queue_bind.call_count) == (1, 1)
     arguments = worker.app.amqp.queues["safe"].queue_arguments
     assert arguments == {"x-max-length": 9, "x-queue-type": "quorum"}
 
 
 def test_a_running_worker_adds_no_queue_that_the_broker_refuses(worker, broker):
     consumer = connected(worker, Queue("refused"), Queue("mail"))
-    broker.declare.side_effect = [AccessRefused, None]
+    Queue.declare.side_effect = [AccessRefused, None]
     for name in ("refused", "mail", "mail", "undeclared"):
         consumer.add_task_queue(name)
     assert (consumer.added, consumer.qos_global) == (["mail", "mail", "undeclared"], True)
@@ -163,7 +174,7 @@ def test_other_brokers_get_the_declared_queues_untried(
     broker.transport.driver_type = "redis"
     monkeypatch.setenv(queues.QUEUES_VARIABLE, variable)
     worker.app.amqp.queues.select(["a"])
-    assert (connected(worker).qos_global, broker.declare.called) == (None, False)
+    assert (connected(worker).qos_global, Queue.declare.called) == (None, False)
     assert list(worker.app.amqp.queues.consume_from) == list(names)
 
 
@@ -174,9 +185,9 @@ def test_a_declaration_keeps_the_type_of_its_exchange():
 
 def test_worn_messages_go_back_as_they_are_if_no_second_connection_opens(worker, broker, caplog):
     broker.ensure_connection.side_effect = OperationalError
-    channel = Mock(amqp.Channel, connection=broker.connection)
-    worn = Mock(channel=channel, headers={"x-delivery-count": 1})
-    cut_off = Mock(channel=Mock(amqp.Channel, connection=None))
+    channel = double(amqp.Channel, connection=broker.connection)
+    worn = double(Message, channel=channel, headers={"x-delivery-count": 1})
+    cut_off = double(Message, channel=double(amqp.Channel, connection=None))
     rabbitmq.give_back(worker.app, [(worn, "orders"), (cut_off, "orders")])
     assert (channel.send_method.call_count, cut_off.requeue.call_count) == (1, 1)
     assert broker.ensure_connection.mock_calls == [NO_PAUSE]
@@ -185,15 +196,19 @@ def test_worn_messages_go_back_as_they_are_if_no_second_connection_opens(worker,
 
 @pytest.mark.parametrize(
     ("found", "is_spare"),
-    [(Mock(consumer_count=0), False), (Mock(consumer_count=1), True), (ResourceLocked, True)],
+    [
+        (queue_declare_ok_t("pidbox", 0, consumer_count=0), False),
+        (queue_declare_ok_t("pidbox", 0, consumer_count=1), True),
+        (ResourceLocked, True),
+    ],
 )
 def test_commands_come_by_a_spare_queue_while_another_connection_has_the_usual_one(
     worker, broker, found, is_spare
 ):
-    broker.queue_declare.side_effect = [found]
+    Queue.queue_declare.side_effect = [found]
     worker.install(control.install)
     node = worker.app.control.mailbox.Node("w1@box")
-    (queue,) = node.Consumer(Mock(amqp.Channel)).queues
+    (queue,) = node.Consumer(double(amqp.Channel)).queues
     assert (queue.name != "w1@box.celery.pidbox", node.hostname) == (is_spare, "w1@box")
 
 
@@ -204,7 +219,9 @@ FRAME = b"\3\0\2\0\0\0\4body\xce"
 
 class Socket:
     def __init__(self):
-        self.recv, self.gettimeout = Mock(return_value=FRAME * 2 + FRAME[:3]), lambda: None
+        self.recv = double(socket.socket).recv
+        self.recv.return_value = FRAME * 2 + FRAME[:3]
+        self.gettimeout = lambda: None
 
 
 @pytest.fixture
@@ -212,8 +229,9 @@ def reading(worker, monkeypatch):
     """The consumer's connection, on which two frames and a part of the third have arrived."""
     monkeypatch.setattr(read_ahead, "socket", SimpleNamespace(**vars(socket) | {"socket": Socket}))
     monkeypatch.setattr(amqp.Connection, "drain_events", lambda *_: "py-amqp reads")
-    worker.consumer = Mock()
-    connection = worker.consumer.task_consumer.channel.connection
+    connection = double(amqp.Connection, on_inbound_frame=recorder(lambda _frame: None))
+    worker.consumer = Consumer(worker.app)
+    worker.consumer.task_consumer.channel = double(amqp.Channel, connection=connection)
     connection.transport = SimpleNamespace(sock=Socket(), _read_buffer=b"")
     worker.install(read_ahead.install)
     return connection
@@ -236,7 +254,8 @@ def test_an_unusual_read_is_left_to_py_amqp(worker, reading, case):
     elif case == "timeout":
         sock.gettimeout = lambda: 5
     elif case in {"other connection", "no consumer"}:
-        worker.consumer.task_consumer = None if case == "no consumer" else Mock()
+        other = double(TaskConsumer, channel=double(amqp.Channel))
+        worker.consumer.task_consumer = None if case == "no consumer" else other
     elif case in {"closed", "failed"}:
         sock.recv.side_effect = [b"" if case == "closed" else OSError]
     assert amqp.Connection.drain_events(reading, int(case == "waits")) == "py-amqp reads"

@@ -1,20 +1,28 @@
 """The short commands of a worker take turns on one connection to Redis."""
 
 import os
+import threading
 from types import SimpleNamespace
-from unittest.mock import Mock, call
+from unittest.mock import call, create_autospec
 
 import pytest
+from celery.worker.consumer import Consumer as CeleryConsumer
 from celery.worker.pidbox import gPidbox
+from kombu import Connection
 from kombu.exceptions import OperationalError
+from kombu.transport import redis as kombu_redis
+from redis import Connection as RedisConnection
+from redis import ConnectionPool
 
 from cyme.inside.worker import connections, green_control
 from cyme.inside.worker.connections import TakingTurns
 from cyme.inside.worker.redis_pools import POOL_CONNECT_TIMEOUT_S, private_pool
+from tests.doubles import double, recorder
 
 
 def connection_to(password="a", **options):
-    return Mock(
+    return double(
+        Connection,
         as_uri=lambda include_password: f"redis://:{password * include_password}@box",
         transport_options=options,
     )
@@ -27,8 +35,12 @@ class Channel:
 
     def __init__(self, connection):
         self.connection = SimpleNamespace(client=connection)
-        self.async_pool, self._pool = Mock(), connection.pool
-        connection.ping(self)
+        self.async_pool = double(ConnectionPool)
+        self._pool = self.first_pool = double(ConnectionPool)
+        self.ping()
+
+    def ping(self):
+        """Kombu tries the connection."""
 
     def _create_client(self):
         return SimpleNamespace(connection_pool=self._pool)
@@ -38,10 +50,11 @@ class Channel:
 
 
 class Consumer:
-    on_connection_error_after_connected = Mock()
-
     def __init__(self):
         self.pid, self.connection = os.getpid(), connection_to()
+
+    def on_connection_error_after_connected(self, error):
+        """Celery logs the error."""
 
     def connect(self):
         self.connection.default_channel = Channel(self.connection)
@@ -68,7 +81,7 @@ def test_another_broker_is_left_alone(worker, driver_type):
 def test_the_channels_of_a_worker_share_the_pool_of_its_consumer(consumer):
     tasks, events = consumer.connection.default_channel, Channel(connection_to())
     assert events.conn_or_acquire() is tasks.conn_or_acquire()
-    assert events.conn_or_acquire().connection_pool.reset is consumer.connection.pool.reset
+    assert events.conn_or_acquire().connection_pool.reset is tasks.first_pool.reset
     assert events.conn_or_acquire("a pipeline") == "a pipeline"
     assert [each.async_pool.disconnect.called for each in (tasks, events)] == [False, True]
 
@@ -80,7 +93,7 @@ def test_a_channel_with_another_login_or_other_options_shares_nothing(consumer, 
 
 @pytest.mark.parametrize("distance", [-1, 1])
 def test_a_process_of_the_pool_shares_nothing(consumer, monkeypatch, distance):
-    monkeypatch.setattr(connections, "os", Mock(getpid=lambda: consumer.pid + distance))
+    monkeypatch.setattr(connections, "os", double(os, getpid=lambda: consumer.pid + distance))
     inherited, new = consumer.connection.default_channel, Channel(connection_to())
     assert (inherited.conn_or_acquire(), new.conn_or_acquire()) == (None, None)
     new.async_pool.disconnect.assert_not_called()
@@ -97,25 +110,31 @@ def test_a_reconnect_closes_the_shared_connection_and_keeps_its_client(consumer)
     client = first.default_channel.conn_or_acquire()
     consumer.on_connection_error_after_connected(ConnectionError())
     assert consumer.connect().default_channel.conn_or_acquire() is client
-    assert first.pool.disconnect.call_count == 2
+    assert first.default_channel.first_pool.disconnect.call_count == 2
 
 
-def test_a_channel_that_fails_to_open_lets_go_of_its_connection(consumer):
-    connection = Mock(**{"ping.side_effect": ConnectionError})
+def test_a_channel_that_fails_to_open_lets_go_of_its_connection(consumer, monkeypatch):
+    ping = create_autospec(Channel.ping, side_effect=ConnectionError)
+    monkeypatch.setattr(Channel, "ping", ping)
     with pytest.raises(ConnectionError):
-        Channel(connection)
-    assert connection.ping.call_args.args[0].connection is None
+        Channel(connection_to())
+    assert ping.call_args.args[0].connection is None
 
 
 # --- turns ---------------------------------------------------------------------------------------
 
 
+class Steps:
+    turn: type(threading.RLock())
+    pool: ConnectionPool
+
+
 @pytest.fixture
 def steps(monkeypatch):
     """Records the calls of the lock ``turn`` and of the ``pool``, by the thread 7."""
-    steps = Mock()
+    steps = double(Steps)
     monkeypatch.setattr(
-        connections, "threading", Mock(RLock=lambda: steps.turn, get_ident=lambda: 7)
+        connections, "threading", double(threading, RLock=lambda: steps.turn, get_ident=lambda: 7)
     )
     return steps
 
@@ -174,10 +193,11 @@ def test_a_caller_waits_for_as_long_as_others_get_their_turns(steps):
 )
 def test_a_private_pool_sends_no_pings_and_may_have_its_own_timeouts(timeout_s, timeouts):
     names = ["health_check_interval", "socket_timeout", "socket_connect_timeout"]
-    channel = Mock(_get_pool=lambda: Mock(connection_kwargs=dict.fromkeys(names, 1)))
+    pool = double(ConnectionPool, connection_kwargs=dict.fromkeys(names, 1))
+    channel = double(kombu_redis.Channel, _get_pool=lambda: pool)
     options = private_pool(channel, timeout_s).connection_kwargs
     assert [options[name] for name in names] == [0, *timeouts]
-    options["redis_connect_func"](connection := Mock())
+    options["redis_connect_func"](connection := double(RedisConnection))
     assert (connection.lib_name, connection.method_calls) == (None, [call.on_connect()])
 
 
@@ -186,7 +206,9 @@ def test_a_private_pool_sends_no_pings_and_may_have_its_own_timeouts(timeout_s, 
 )
 def test_a_private_pool_gets_no_option_that_its_connections_lack(monkeypatch, version, added):
     monkeypatch.setattr("redis.VERSION", version)
-    channel = Mock(_get_pool=lambda: Mock(connection_kwargs={}))
+    channel = double(
+        kombu_redis.Channel, _get_pool=lambda: double(ConnectionPool, connection_kwargs={})
+    )
     assert list(private_pool(channel, 60).connection_kwargs) == added
 
 
@@ -197,12 +219,15 @@ def test_a_private_pool_gets_no_option_that_its_connections_lack(monkeypatch, ve
 def test_a_pool_of_greenlets_subscribes_again_when_redis_is_back(
     worker, monkeypatch, stops_in_pause, stops_in_connect, subscriptions
 ):
-    monkeypatch.setattr(gPidbox, "loop", listen := Mock(side_effect=[ConnectionError, None]))
+    monkeypatch.setattr(
+        gPidbox, "loop", listen := recorder(gPidbox.loop, side_effect=[ConnectionError, None])
+    )
     connect = worker.pretend_transport("redis").ensure_connection
     connect.side_effect = [OperationalError, None]
     worker.install(green_control.install)
-    stop = Mock(wait=Mock(side_effect=[False, stops_in_pause]), is_set=lambda: stops_in_connect)
-    consumer = Mock(app=worker.app, connection_errors=(ConnectionError,))
-    gPidbox.loop(Mock(_node_shutdown=stop), consumer)
+    stop = double(threading.Event, is_set=lambda: stops_in_connect)
+    stop.wait.side_effect = [False, stops_in_pause]
+    consumer = double(CeleryConsumer, app=worker.app, connection_errors=(ConnectionError,))
+    gPidbox.loop(double(gPidbox, _node_shutdown=stop), consumer)
     assert listen.call_count == subscriptions
     connect.assert_called_with(max_retries=0, interval_start=0)

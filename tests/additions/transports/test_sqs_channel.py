@@ -1,15 +1,25 @@
 """The additions for SQS as they are installed, on doubles of Kombu's classes."""
 
+import time
 from queue import Empty
 from types import SimpleNamespace
-from unittest.mock import MagicMock, Mock, call
+from unittest.mock import call
 
 import pytest
+from celery.worker.consumer import Consumer
+from kombu import Consumer as TaskConsumer
+from kombu import Message
+from kombu.asynchronous import Hub
+from kombu.asynchronous.aws.connection import AsyncHTTPResponse
+from kombu.asynchronous.aws.sqs.connection import AsyncSQSConnection
+from kombu.asynchronous.http.curl import CurlClient
+from kombu.transport import SQS
 
 from cyme.inside.worker.sqs import channel as sqs
 from cyme.inside.worker.sqs import handle_journal, visibility
 from cyme.worker_protocol.handles import HIDDEN_S_MAX, HIDES_KEY, Journal
 from cyme.worker_protocol.local_channel import HANDLES, REJECTED, VARIABLE
+from tests.doubles import double, recorder
 
 METHODS = (
     *("queue_declare", "basic_consume", "_create_queue", "_restore", "_loop1"),
@@ -24,7 +34,14 @@ class AccessDenied(Exception):
 @pytest.fixture
 def kombu():
     """Gets the calls that reach Kombu's own methods."""
-    return Mock()
+    kombu = recorder(SQS.Channel)
+    kombu.ack = recorder(SQS.QoS.ack)
+    kombu.reject = recorder(SQS.QoS.reject)
+    kombu._on_list_ready = recorder(AsyncSQSConnection._on_list_ready)
+    kombu.add_request = recorder(CurlClient.add_request)
+    # Only Kombu 5.5 has this method.
+    kombu.get_pool = lambda _client, _request: SimpleNamespace(connection_pool_kw={})
+    return kombu
 
 
 @pytest.fixture
@@ -46,32 +63,35 @@ def channel(worker, kombu, monkeypatch, clock, tmp_path):
     monkeypatch.setattr(sqs, "symbol_by_name", lambda _: channel_class.Client)
     for module in (sqs, visibility):
         monkeypatch.setattr(module, "time", clock)
-        monkeypatch.setattr(module, "get_transport_cls", lambda _: Mock(Channel=channel_class))
+        monkeypatch.setattr(
+            module, "get_transport_cls", lambda _: double(SQS.Transport, Channel=channel_class)
+        )
     channel = channel_class(
         closed=False,
         wait_time_seconds=10,
         visibility_timeout=1800,
-        hub=Mock(),
-        qos=Mock(_delivered={}),
-        _loop1=Mock(),
+        hub=double(Hub),
+        qos=double(SQS.QoS, _delivered={}),
+        _loop1=double(SQS.Channel)._loop1,
         _new_queue="url/{}".format,
         _message_to_python=lambda *_: {"headers": {"id": "t1", "task": "pay"}},
         _active_queues=["mail", "orders"],
         _noack_queues=[],
     )
-    worker.consumer = Mock(task_consumer=Mock(channel=channel))
+    worker.consumer = double(Consumer)
+    worker.consumer.task_consumer = double(TaskConsumer, channel=channel)
     return channel
 
 
 def test_a_forbidden_direct_queue_is_asked_for_only_once(worker, channel, kombu):
     worker.install(sqs.install)
-    channel.basic_consume("dq.w1")
+    channel.basic_consume("dq.w1", no_ack=False, callback=print, consumer_tag="1")
     kombu.queue_declare.side_effect = AccessDenied
     for _ in range(2):
         channel.queue_declare("dq.w1")
     with pytest.raises(AccessDenied):
         channel.queue_declare("celery")
-    channel.basic_consume("celery")
+    channel.basic_consume("celery", no_ack=False, callback=print, consumer_tag="2")
     assert (kombu.queue_declare.call_count, kombu.basic_consume.call_count) == (2, 2)
 
 
@@ -110,7 +130,8 @@ def test_a_message_that_cannot_be_returned_does_not_end_the_worker(
 ):
     monkeypatch.setattr("kombu.VERSION", (5, 6, 2))
     worker.install(sqs.install)
-    channel.sqs, channel.canonical_queue_name = Mock(side_effect=AccessDenied), str
+    channel.sqs = recorder(double(SQS.Channel).sqs, side_effect=AccessDenied)
+    channel.canonical_queue_name = str
     channel._on_messages_ready("url", "gone", {"Messages": [{"ReceiptHandle": "r"}]})
     assert (kombu.method_calls, "could not be returned" in caplog.text) == ([], True)
 
@@ -128,14 +149,22 @@ def test_an_outage_is_logged_once_when_it_counts_as_one(worker, channel, caplog,
 @pytest.mark.parametrize("status", [499, 500, 599])
 def test_a_server_error_is_no_throttling(worker, channel, kombu, status):
     worker.install(sqs.install)
-    response = Mock(status=status, read=str if status == 499 else None)
-    assert channel.Client()._on_list_ready("ReceiveMessage", response) is kombu._on_list_ready()
+    response = double(AsyncHTTPResponse, status=status, read=str if status == 499 else None)
+    assert (
+        channel.Client()._on_list_ready(None, [], "ReceiveMessage", response)
+        is kombu._on_list_ready.return_value
+    )
 
 
 def test_a_throttled_worker_polls_again_after_a_pause(worker, channel, kombu, clock, caplog):
     worker.install(sqs.install)
     for _ in range(2):
-        assert channel.Client()._on_list_ready("ReceiveMessage", Mock(status=429)) == {}
+        assert (
+            channel.Client()._on_list_ready(
+                None, [], "ReceiveMessage", double(AsyncHTTPResponse, status=429)
+            )
+            == {}
+        )
         clock.sleep(sqs.FAILED_POLL_PAUSE_S)
         channel._get_async("orders")
         clock.sleep(sqs.FAILURE_KEPT_S + 1)
@@ -161,10 +190,9 @@ def test_only_a_throttled_blocking_poll_counts_as_empty(
         channel._get_bulk("orders")
 
 
-def test_a_blocking_request_has_a_timeout(worker, channel, kombu, monkeypatch):
+def test_a_blocking_request_has_a_timeout(worker, channel, monkeypatch):
     monkeypatch.setattr("kombu.VERSION", (5, 5, 4))
     worker.install(sqs.install)
-    kombu.get_pool().connection_pool_kw = {}
     assert channel.Client().get_pool(None).connection_pool_kw == {"timeout": sqs.REQUEST_TIMEOUT_S}
 
 
@@ -183,8 +211,12 @@ def test_the_branch_learns_of_a_rejected_task_that_stays_at_sqs(
 ):
     (tmp_path / REJECTED).mkdir()
     worker.install(sqs.install)
-    message = Mock(headers={"task": "pay", "id": "a/b"}, delivery_info={"sqs_queue": "url"})
-    qos = channel.QoS(get={"tag": message}.get, channel=Mock(_redrive_policies=policies))
+    message = double(
+        Message, headers={"task": "pay", "id": "a/b"}, delivery_info={"sqs_queue": "url"}
+    )
+    qos = channel.QoS(
+        get={"tag": message}.get, channel=double(SQS.Channel, _redrive_policies=policies)
+    )
     if has_backoff != "older Kombu":
         qos.is_backoff_task = lambda _: has_backoff
     qos.reject("tag")
@@ -194,7 +226,13 @@ def test_the_branch_learns_of_a_rejected_task_that_stays_at_sqs(
 
 def test_a_requeued_message_returns_without_a_backoff(worker, channel, kombu):
     worker.install(sqs.install)
-    channel.QoS.reject(qos := MagicMock(), "tag", requeue=True)
+    qos = double(
+        SQS.QoS,
+        channel=double(SQS.Channel),
+        _delivered={"tag": double(Message)},
+        _quick_ack=set().add,
+    )
+    channel.QoS.reject(qos, "tag", requeue=True)
     assert (qos.channel._restore_at_beginning.called, kombu.reject.called) == (True, False)
 
 
@@ -204,12 +242,15 @@ def test_a_requeued_message_returns_without_a_backoff(worker, channel, kombu):
 @pytest.fixture
 def amazon(worker, channel, monkeypatch, clock, threads, tmp_path):
     """Gets the requests of a worker that keeps its messages hidden. A queue's timeout is 60 s."""
-    amazon = Mock(**{"read.return_value": {"VisibilityTimeout": 60}, "extend.return_value": {}})
+    amazon = SimpleNamespace(
+        read=recorder(visibility.numbers_of, return_value={"VisibilityTimeout": 60}),
+        extend=recorder(visibility.change_visibility, return_value={}),
+    )
     monkeypatch.setattr(visibility, "numbers_of", amazon.read)
     monkeypatch.setattr(visibility, "change_visibility", amazon.extend)
     monkeypatch.setattr(visibility, "native", threads.native)
-    monkeypatch.setattr(handle_journal, "time", Mock(time=clock.time, time_ns=lambda: 1))
-    monkeypatch.setattr(handle_journal.os, "fsync", Mock())
+    monkeypatch.setattr(handle_journal, "time", double(time, time=clock.time, time_ns=lambda: 1))
+    monkeypatch.setattr(handle_journal.os, "fsync", recorder(handle_journal.os.fsync))
     worker.install(visibility.install)
     (path,) = (tmp_path / HANDLES).glob("[!.]*")
     amazon.journal = lambda: Journal.from_bytes(path.read_bytes())
@@ -238,7 +279,7 @@ def test_the_journal_has_each_open_poll_and_each_task(worker, channel, amazon, c
     assert amazon.journal().polls == {"orders": clock.now + 10}
 
     (gate,) = worker.points.gates
-    request = SimpleNamespace(message=Mock(delivery_tag="r1"), id="t1", name="pay")
+    request = SimpleNamespace(message=double(Message, delivery_tag="r1"), id="t1", name="pay")
     assert gate.admit(request)
     gate.on_ended(request)
     assert amazon.journal().handles == [handle]
@@ -247,7 +288,7 @@ def test_the_journal_has_each_open_poll_and_each_task(worker, channel, amazon, c
 @pytest.mark.parametrize("case", ["of a task", "no consumer", "cancelled", "no_ack"])
 def test_messages_that_celery_will_not_settle_are_not_kept(worker, channel, kombu, amazon, case):
     if case in {"of a task", "no consumer"}:
-        worker.consumer.task_consumer = Mock() if case == "of a task" else None
+        worker.consumer.task_consumer = double(TaskConsumer) if case == "of a task" else None
     channel._noack_queues = ["mail"] * (case == "no_ack")
     receive(channel, "gone" if case == "cancelled" else "mail", "r1")
     assert (amazon.journal().handles, len(kombu._messages_to_python.call_args.args[1])) == ([], 1)

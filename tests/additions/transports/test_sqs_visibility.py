@@ -3,15 +3,20 @@
 import _thread
 import os
 from types import SimpleNamespace
-from unittest.mock import Mock
 
 import pytest
+from celery import Celery
+from celery.worker import WorkController
+from celery.worker.consumer import Consumer
+from kombu import Consumer as TaskConsumer
+from kombu.transport import SQS
 
 from cyme.inside.worker.native_threads import native
 from cyme.inside.worker.sqs import handle_journal, visibility
 from cyme.inside.worker.sqs.handle_journal import HandleJournal
 from cyme.inside.worker.sqs.visibility import Extender, Taken, TakenMessages
 from cyme.worker_protocol.handles import HIDDEN_S_MAX, Handle, Journal
+from tests.doubles import double, recorder
 
 TIMEOUT_S = 1800
 
@@ -21,11 +26,11 @@ class Ground:
 
     def __init__(self, folder):
         self.now, self.folder, self.batches, self.refused = 0.0, folder, [], {}
-        self.on_request = Mock()
+        self.on_request = lambda: None
         journal = HandleJournal(folder, "w1@here")
         journal.open()
         self.taken = TakenMessages(journal)
-        self.extender = Extender(Mock(), self.taken)
+        self.extender = Extender(double(Celery), self.taken)
         self.extender._channel = self.channel = SimpleNamespace(closed=False)
 
     def take(self, *numbers):
@@ -83,9 +88,11 @@ def test_no_extension_exceeds_twelve_hours(ground):
 @pytest.mark.parametrize(
     "give_up",
     [
-        lambda it: it.taken.on_ack(Mock(), None, "r1"),
-        lambda it: it.taken.on_reject(Mock(), None, "r1", requeue=False),
-        lambda it: it.taken.on_restore(Mock(), None, request_of("r1").message),
+        lambda it: it.taken.on_ack(recorder(SQS.QoS.ack), None, "r1"),
+        lambda it: it.taken.on_reject(recorder(SQS.QoS.reject), None, "r1", requeue=False),
+        lambda it: it.taken.on_restore(
+            recorder(SQS.Channel._restore), None, request_of("r1").message
+        ),
         lambda it: it.taken.on_ended(request_of("r1")),
         lambda it: setattr(it.channel, "closed", True),
     ],
@@ -102,9 +109,9 @@ def test_a_refused_handle_is_dropped_and_a_failed_request_is_repeated(ground):
     ground.take(1, 2)
     ground.refused = {"r1": "MessageNotInflight", "r2": visibility.TRY_AGAIN}
     ground.at(1000)
-    ground.on_request = Mock(side_effect=OSError("no route"))
+    ground.on_request = recorder(ground.on_request, side_effect=OSError("no route"))
     ground.at(1001)
-    ground.on_request = Mock()
+    ground.on_request = lambda: None
     assert ground.at(1002) == [{"r2": TIMEOUT_S}]
 
 
@@ -141,7 +148,11 @@ def test_the_journal_shows_which_task_runs_and_stays_short(ground):
 def test_a_journal_that_missed_a_change_is_empty_until_it_is_whole_again(ground, monkeypatch):
     ground.take(1, 2)
     with monkeypatch.context() as full:
-        full.setattr(handle_journal, "_write", Mock(side_effect=OSError(os.strerror(28))))
+        full.setattr(
+            handle_journal,
+            "_write",
+            recorder(handle_journal._write, side_effect=OSError(os.strerror(28))),
+        )
         ground.taken.drop("r1")
         ground.taken.journal.tend()
         assert ground.recorded() == []
@@ -158,9 +169,13 @@ def test_an_answer_that_lay_unread_loses_its_expired_messages(
 ):
     """The queue hides a message for 60 s, and SQS answers the poll within 20 s."""
     monkeypatch.setattr(visibility, "numbers_of", lambda *_: {"VisibilityTimeout": 60})
-    channel = Mock(wait_time_seconds=20, _active_queues=["q"], _noack_queues=[])
-    worker, kombu = Mock(**{"consumer.task_consumer.channel": channel}), Mock()
-    receiving = visibility._Receiving(worker, ground.taken, Mock())
+    channel = double(SQS.Channel, wait_time_seconds=20, _active_queues=["q"], _noack_queues=[])
+    consumer = double(Consumer)
+    consumer.task_consumer = double(TaskConsumer, channel=channel)
+    worker = double(WorkController)
+    worker.consumer = consumer
+    kombu = recorder(SQS.Channel._on_messages_ready)
+    receiving = visibility._Receiving(worker, ground.taken, lambda: None)
 
     def poll(queue):
         return receiving.on_poll(lambda *_: channel.wait_time_seconds, channel, queue)

@@ -4,7 +4,6 @@ import fcntl
 import json
 import time
 from math import inf
-from unittest.mock import Mock
 
 import pytest
 
@@ -15,6 +14,7 @@ from cyme.inside.programs.sender import broker as sender
 from cyme.models.records import Broker, BrokerOptions
 from cyme.worker_protocol.handles import Handle, Journal, boot_id, lock_of
 from cyme.worker_protocol.local_channel import DEATHS, EVENTS, FOLDERS, HANDLES
+from tests.doubles import recorder
 
 SQS = Broker("sqs://127.0.0.1:1", BrokerOptions(app="shop"))
 
@@ -69,7 +69,7 @@ class Ground:
 def ground(tmp_path, monkeypatch):
     made = Ground(tmp_path)
     monkeypatch.setattr(sender, "change_visibility", made.change_visibility)
-    monkeypatch.setattr(sender, "_channel", Mock())
+    monkeypatch.setattr(sender, "_channel", recorder(sender._channel))
     monkeypatch.setattr(sender, "_released", {})
     return made
 

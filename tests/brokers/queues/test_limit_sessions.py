@@ -1,7 +1,7 @@
 """Sessions park and call tasks on real brokers. The tests play the part of the worker."""
 
 from contextlib import ExitStack, nullcontext
-from unittest.mock import Mock, patch
+from unittest.mock import patch
 
 import pytest
 import redis
@@ -13,6 +13,7 @@ from cyme.worker_protocol.limits.definitions import Limit
 from cyme.worker_protocol.limits.session import NotParked, Outcome, Waiter, session_on
 from cyme.worker_protocol.sessions.store import SessionStore
 from tests.brokers.tasks.ground import unique
+from tests.doubles import stub
 from tests.own_servers import answers, free_port, redis_server
 from tests.redis_scripts import only_declared_keys
 from tests.waiting import eventually
@@ -182,7 +183,7 @@ def test_a_host_that_limits_consumers_keeps_a_rate_by_the_log(rabbitmq_url, stac
     monkeypatch.setattr(amqp.AmqpSession, "recent_starts_max", amqp.RECENT_STARTS_MAX)
     refused, worker = (Worker(rabbitmq_url, stack, starts=2, period_s=3600.0) for _ in range(2))
     error = NotAllowed("reached maximum (10) of consumers per channel")
-    refused.session._counters.queue_declare = Mock(side_effect=error)
+    stub(refused.session._counters, "queue_declare", side_effect=error)
     with pytest.raises(NotAllowed):
         refused.session.acquire(refused.limit, "all")
     granted = [worker.session.acquire(worker.limit, "all") is not None for _ in range(3)]
@@ -279,7 +280,7 @@ def test_on_redis_a_repeated_try_stores_a_task_once(redis_url, stack, first_try)
     records.record(tag, worker.queue.name, worker.queue.name, "{}")
     waiters, run = [Waiter(worker.limit, worker.queue, "all", message)], worker.session._run
     with (
-        patch.object(worker.session, "_run", side_effect=TimeoutError) as sent,
+        patch.object(worker.session, "_run", autospec=True, side_effect=TimeoutError) as sent,
         pytest.raises(TimeoutError),
     ):
         worker.session.store(waiters)

@@ -3,13 +3,13 @@
 import json
 import time
 from datetime import UTC, datetime, timedelta
-from unittest.mock import Mock
 
 import kombu
 import pytest
 import redis
 from celery import Celery
 
+from cyme.brokers.connection.latency import Latency
 from cyme.brokers.connection.redis_lists import MESSAGE_BYTES_MAX
 from cyme.brokers.interfaces import QueueStatus
 from cyme.brokers.queues import readers
@@ -18,6 +18,7 @@ from cyme.brokers.queues.readers import headers_and_properties, sent_at
 from cyme.errors import BrokerUnavailable, Conflict, NotSupported
 from cyme.models.records import Broker
 from tests.brokers.tasks.ground import Gateway, queue
+from tests.doubles import double
 from tests.launches import unique
 from tests.waiting import eventually
 
@@ -235,7 +236,9 @@ def test_a_lost_connection_is_opened_anew(proxy, url, probe_of):
 
 def test_queues_that_there_was_no_time_for_are_left_out(url, probe, monkeypatch):
     # A busy machine looks like a distant broker, whose poll gets time for all queues.
-    monkeypatch.setattr("cyme.brokers.queues.probe.latency_of", lambda _: Mock(round_trip_s=0.0))
+    monkeypatch.setattr(
+        "cyme.brokers.queues.probe.latency_of", lambda _: double(Latency, round_trip_s=0.0)
+    )
     names = [unique("q") for _ in range(300)]
     probe.poll(names[:1], timeout_s=T)
 

@@ -1,7 +1,7 @@
 """The plan of a first deploy, against a branch whose builds and loads are fakes."""
 
 from dataclasses import replace
-from unittest.mock import Mock
+from unittest.mock import create_autospec
 
 import pytest
 
@@ -18,6 +18,7 @@ from tests.api.routing import quick_app
 from tests.cli.conftest import served
 from tests.cli.dev.projects import write
 from tests.controller.house import House
+from tests.doubles import stub
 
 QUEUES = tuple(
     Declaration(name=it, exchange=it, exchange_type="direct", routing_key=it)
@@ -143,7 +144,9 @@ def test_a_later_deploy_names_the_commands_that_apply_the_procfile(cli, tmp_path
 
 
 def test_a_plan_without_an_answer_has_deployed_nothing(cli, house, monkeypatch):
-    monkeypatch.setattr(Releases, "plan", Mock(side_effect=Timeout("b1 did not answer.")))
+    monkeypatch.setattr(
+        Releases, "plan", create_autospec(Releases.plan, side_effect=Timeout("b1 did not answer."))
+    )
     assert "Nothing was deployed" in cli("deploy shop --from .", code=7).err
     assert house.writes == 0
 
@@ -322,7 +325,7 @@ def test_a_beat_that_cyme_cannot_replace_gets_no_such_advice(cli, house, tmp_pat
     ],
 )
 def test_an_application_that_reads_the_env_file_itself_gets_advice(cli, house, error, is_named):
-    house.code.check = Mock(side_effect=WorkerStartFailed(error))
+    stub(house.code, "check", side_effect=WorkerStartFailed(error))
     assert ("never ships" in cli("deploy shop --from .", code=1).err) is is_named
 
 
@@ -339,9 +342,13 @@ def test_the_file_of_the_dockerfile_yields_only_to_one_that_loads(
 ):
     usual = {**BUNDLE, "file": "requirements.txt", "unused_files": ["requirements/web.txt"]}
     other = {**BUNDLE, "file": "requirements/web.txt", "bundle": "1" * 16}
-    loaded = Mock(side_effect=[WorkerStartFailed("first"), None, None])
-    house.code.check = loaded if usual_loads else Mock(side_effect=WorkerStartFailed("all"))
-    monkeypatch.setattr(Releases, "make_bundle", Mock(side_effect=map(BundleInfo, [usual, other])))
+    outcomes = [WorkerStartFailed("first"), None, None] if usual_loads else WorkerStartFailed("all")
+    stub(house.code, "check", side_effect=outcomes)
+    monkeypatch.setattr(
+        Releases,
+        "make_bundle",
+        create_autospec(Releases.make_bundle, side_effect=map(BundleInfo, [usual, other])),
+    )
     (tmp_path / "Dockerfile").write_text("FROM python\nRUN pip install -r requirements/web.txt")
     plan = cli("deploy shop --from . --dry-run").err
     assert ("dependencies  requirements.txt" in plan) is usual_loads

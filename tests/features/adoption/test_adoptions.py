@@ -1,11 +1,11 @@
 """The old worker gets its signal once, and only after its twin has answered."""
 
 from dataclasses import replace
-from unittest.mock import Mock
 
 import pytest
 
 from cyme.errors import Conflict, Forbidden, InvalidRequest, NotFound, Overloaded
+from cyme.features.adoption.interfaces import ForeignWorkers
 from cyme.features.adoption.rules.process_managers import ProcessManager
 from cyme.features.adoption.rules.steps import TWIN_START_TIMEOUT_S, AdoptionState, ForeignWorker
 from cyme.features.adoption.twins import Wish
@@ -17,6 +17,7 @@ from cyme.models.running_workers import WorkerProfile
 from cyme.models.worker_options import BEAT, runs_beat
 from cyme.models.workers import Process
 from tests.controller.house import ADMIN, OPERATOR, House
+from tests.doubles import double, recorder
 
 OLD = ForeignWorker(
     process=Process(4711, 1.0, "boot"),
@@ -32,7 +33,8 @@ OTHER = replace(OLD, process=Process(4712, 2.0, "boot"))
 
 class Machine:
     def __init__(self):
-        self.workers, self.shut_down = [OLD], Mock()
+        self.workers = [OLD]
+        self.shut_down = double(ForeignWorkers).shut_down
 
     def find(self):
         return self.workers
@@ -102,7 +104,11 @@ def test_a_twin_that_never_answers_leaves_nothing_behind(house, machine, had_app
 
 
 def test_a_refused_twin_leaves_nothing_behind(house, monkeypatch):
-    monkeypatch.setattr(house.service.instances, "put", Mock(side_effect=Conflict("No room.")))
+    monkeypatch.setattr(
+        house.service.instances,
+        "put",
+        recorder(house.service.instances.put, side_effect=Conflict("No room.")),
+    )
     with pytest.raises(Conflict, match="No room"):
         adopt(house)
     assert (house.records.app("shop"), house.service.adoptions.list()) == (None, [])
@@ -260,7 +266,9 @@ def test_the_twin_runs_beat_only_while_nothing_else_does(house, machine, follows
 def test_a_command_that_may_have_lacked_the_old_workers_port_runs_again(
     house, machine, monkeypatch, command, order, restarts
 ):
-    monkeypatch.setattr(house.service.instances, "restart", restart := Mock())
+    monkeypatch.setattr(
+        house.service.instances, "restart", restart := recorder(house.service.instances.restart)
+    )
     steps = every_step(house, machine, OLD, worker_command=command, restart_order=order)
     assert [restart.call_count for _ in steps] == [0] * 3 + [restarts] * 3
 

@@ -1,11 +1,11 @@
 """Which findings a branch reports itself, and why it no longer sees one."""
 
 from dataclasses import replace
-from unittest.mock import Mock
 
 import pytest
 
 from cyme.brokers.interfaces import BrokerView
+from cyme.brokers.monitor import Brokers
 from cyme.features.alerts.facts import (
     ROLLBACK_S,
     SHALLOW_PART,
@@ -14,11 +14,12 @@ from cyme.features.alerts.facts import (
     OwnFindings,
     Thresholds,
 )
-from cyme.features.alerts.rules.firing import Unseen
+from cyme.features.alerts.rules.firing import AlertBook, Unseen
 from cyme.models.alerts import AlertKey, AlertKind
 from cyme.models.branches import BranchState
 from cyme.models.records import ReleaseState
 from tests.controller.house import BROKER
+from tests.doubles import double
 from tests.features.schedules.test_broker_schedules import schedule
 from tests.features.shop import NOW, row
 
@@ -35,7 +36,7 @@ def own(shop):
             peers=shop.peers,
             status_of=shop.supervisor.status,
             trouble_of=shop.supervisor.trouble,
-            brokers=Mock(views=lambda: views),
+            brokers=double(Brokers, views=lambda: views),
             queues=lambda: rows,
             leads=lambda broker: leads and broker == BROKER,
             clock=shop.clock,
@@ -47,7 +48,7 @@ def own(shop):
             has_checked=lambda _app: False,
         )
         return OwnFindings(
-            sources, Mock(is_open=lambda _: is_open, is_resumed=lambda _: is_resumed)
+            sources, double(AlertBook, is_open=lambda _: is_open, is_resumed=lambda _: is_resumed)
         )
 
     return snapshot

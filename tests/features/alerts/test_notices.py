@@ -1,20 +1,19 @@
 """Where the notice of an alert goes."""
 
-from unittest.mock import Mock
-
 import pytest
 
 from cyme.features.diagnosis.rules.findings import Cause
 from cyme.features.diagnosis.rules.observations import observed
 from cyme.models.branches import BranchState
 from cyme.models.status import InstanceState
+from tests.doubles import stub
 from tests.features.alerts.lookout import Lookout
 
 
 @pytest.fixture
 def lookout():
     lookout = Lookout()
-    lookout.targets.send = Mock()
+    stub(lookout.targets, "send")
     yield lookout
     lookout.house.stop()
 

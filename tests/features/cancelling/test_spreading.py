@@ -1,21 +1,22 @@
 """What a cancel asks of each broker, and how its ids reach the workers and the other branches."""
 
 from ast import literal_eval
-from unittest.mock import Mock
 
 import pytest
 
 from cyme.errors import Conflict, InvalidRequest, NotSupported, Unavailable
 from cyme.features.cancelling import use_cases
 from cyme.features.cancelling.report import Cancelled, remark
+from cyme.features.cancelling.run import CancelRun
 from cyme.features.cancelling.search import CancelRequest
-from cyme.features.tasks.use_cases import SELECTED_MAX
+from cyme.features.tasks.use_cases import SELECTED_MAX, TaskReports
 from cyme.models.records import Broker
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
 from cyme.testing import WALL_S
 from cyme.worker_protocol.commands import FROM_BRANCH
 from tests.controller.house import BROKER, OPERATOR, Acting
+from tests.doubles import double, recorder, stub
 
 OTHER = Broker("redis://127.0.0.1:7001/0")
 
@@ -28,7 +29,7 @@ class Search:
 
     def __call__(self, _plan, request, publish):
         self.requests.append(request)
-        return Mock(run=lambda _timeout_s: self.result or publish(self.found, []))
+        return double(CancelRun, run=lambda _timeout_s: self.result or publish(self.found, []))
 
 
 @pytest.fixture
@@ -41,8 +42,10 @@ def house(town):
     """It runs the worker ``w1``, and knows no events."""
     house = town["b1"]
     house.admin.instances.put("shop", "w1", {}, branch="b1")
-    house.reports = Mock(**{"sighting.return_value": None, "recent.return_value": []})
-    house.store_at = Mock(return_value="")
+    house.reports = double(
+        TaskReports, **{"sighting.return_value": None, "recent.return_value": []}
+    )
+    house.store_at = recorder(lambda _broker: None, return_value="")
     return house
 
 
@@ -69,7 +72,9 @@ def report(house, state, instance=None):
 def test_an_id_names_a_group_if_events_or_workers_know_a_member(
     house, cancelling, search, reported, held
 ):
-    house.reports.recent = lambda wanted: [Mock()] * min(reported, wanted.limit)
+    house.reports.recent = lambda wanted: (
+        [TaskSighting(uuid="t1", state="RECEIVED")] * min(reported, wanted.limit)
+    )
     search.result = Cancelled(count=held)
     cancelling.cancel("g")
     *checks, request = search.requests
@@ -175,7 +180,7 @@ def test_a_leader_refuses_a_broker_that_it_does_not_know(cancelling):
 
 def test_an_application_has_a_part_of_the_time_to_load_and_none_for_an_id(house, cancelling):
     app = house.admin.apps.put("broken", {"celery_app": "missing"}).record
-    house.service.applications.insist_on = load = Mock()
+    load = stub(house.service.applications, "insist_on")
     report(house, "PENDING")
     assert (cancelling.cancel("a").is_complete, load.called) == (True, False)
     assert not cancelling.cancel_all(TaskFilter()).is_complete
@@ -183,7 +188,8 @@ def test_an_application_has_a_part_of_the_time_to_load_and_none_for_an_id(house,
 
 
 def test_a_branch_of_the_first_release_is_not_asked_to_end_tasks(house, cancelling, search):
-    search.found, house.members.answer = ["a"], Mock(side_effect=[NotSupported("No."), ()])
+    search.found = ["a"]
+    stub(house.members, "answer", side_effect=[NotSupported("No."), ()])
     assert cancelling.cancel_all(TaskFilter(), terminate=True) == Cancelled()
     _, call, arguments = house.members.answer.call_args.args
     assert (call, arguments["terminate"]) == ("cancel_tasks_here", False)
@@ -210,7 +216,7 @@ def test_missed_cancels_are_fetched_in_pages_for_the_own_workers(
 
 
 def test_fetching_outlasts_a_full_disk_and_a_silent_branch(town, house, cancelling):
-    house.cancelled.expire = Mock(side_effect=Unavailable("The disk is full."))
+    stub(house.cancelled, "expire", side_effect=Unavailable("The disk is full."))
     town.cut.add("b2")
     cancelling.learn()
     assert town.asked[-1] == ("b2", "cancelled_tasks_here")

@@ -2,7 +2,6 @@
 
 from dataclasses import replace
 from math import inf
-from unittest.mock import Mock
 
 import pytest
 
@@ -20,6 +19,7 @@ from cyme.features.diagnosis.rules.inputs import (
     TroubledTask,
     WorkerFacts,
 )
+from cyme.models.alerts import Alert
 from cyme.models.application import Application
 from cyme.models.inspection import DeliveredTask, Failure, HeldTask, Inspection
 from cyme.models.limits import LimitUsage
@@ -29,6 +29,7 @@ from cyme.models.status import InstanceState
 from cyme.monitoring.missing_periods import Reason, Span
 from cyme.worker_protocol.additions import KEEPING_ADDITIONS
 from tests.controller.house import BROKER, RESULTS
+from tests.doubles import double, stub
 from tests.features.shop import IDLE, NOW, RABBIT, past, stranger
 from tests.rules.diagnosis.builders import supervised
 
@@ -63,13 +64,10 @@ def test_the_most_distant_broker_sets_the_extra_time(shop, finder):
 def test_each_source_gets_what_is_left_of_the_time(shop, finder, monkeypatch):
     monkeypatch.setattr(broker, "time", shop.clock)
     shop.inspections.inspect = lambda *_, **__: shop.clock.advance(10) or Inspection()
-    limits, stacks, histories = Mock(return_value=()), Mock(return_value={}), Mock(return_value=[])
-    replace(
-        finder,
-        _limit_facts=Mock(with_trends=limits),
-        _stack_facts=Mock(stacks=stacks),
-        _history_facts=Mock(workers=histories),
-    ).gather(shop.question(), timeout_s=100.0)
+    limits = stub(finder._limit_facts, "with_trends", return_value=())
+    stacks = stub(finder._stack_facts, "stacks", return_value={})
+    histories = stub(finder._history_facts, "workers", return_value=[])
+    finder.gather(shop.question(), timeout_s=100.0)
     whole_s = 100 * broker.GATHER_PART
     assert limits.call_args.args[-1] == whole_s
     assert stacks.call_args.args[-1] == histories.call_args.kwargs["timeout_s"] == whole_s - 10
@@ -78,9 +76,9 @@ def test_each_source_gets_what_is_left_of_the_time(shop, finder, monkeypatch):
 @pytest.mark.parametrize("kind", FailureKind)
 def test_a_broker_is_away_since_its_alert_and_others_try_to_reach_it(shop, gather, kind):
     shop.inspections.failure = Failure("No.", kind)
-    shop.service.contacts.witnesses = Mock(return_value=("b2",))
+    stub(shop.service.contacts, "witnesses", return_value=("b2",))
     ages_s = {"amqp://other": 5, "w1": 7, BROKER.masked_url: 40}
-    shop.alerts = [Mock(subject=name, since=NOW - age_s) for name, age_s in ages_s.items()]
+    shop.alerts = [double(Alert, subject=name, since=NOW - age_s) for name, age_s in ages_s.items()]
     facts = gather()
     assert (facts.failure, facts.failure_s) == ("No.", 40)
     assert facts.witnesses == (("b2",) if kind.is_unreached else ())
@@ -126,7 +124,7 @@ def test_a_worker_keeps_messages_as_it_answers_or_else_as_it_is_set_up(shop, gat
 def test_silent_and_unasked_workers_are_gaps(shop, gather, monkeypatch, is_loading, why):
     monkeypatch.setattr(broker, "WORKERS_MAX", 2)
     inspection = Inspection(workers={"w1@b1": IDLE}, is_loading=is_loading)
-    shop.inspections.inspect = Mock(return_value=inspection)
+    stub(shop.inspections, "inspect", return_value=inspection)
     assert gather().gaps == ()
     add_workers(shop, "w2")
     assert gather().gaps == (f"the state of w2 ({why})",)
@@ -193,7 +191,7 @@ def test_a_cancelled_task_is_not_stranded(shop, finder):
         )
         for uuid in ("t1", "t2")
     )
-    shop.inspections.inspect = Mock(return_value=Inspection(unacknowledged=delivered))
+    stub(shop.inspections, "inspect", return_value=Inspection(unacknowledged=delivered))
     facts = replace(finder, _cancelled={"t1"}).gather(shop.question(), timeout_s=60.0)
     assert ids(facts.stranded) == ["t2"]
 
@@ -307,7 +305,7 @@ def test_the_result_backend_of_an_application_is_checked_once_that_is_loaded(sho
 @pytest.mark.parametrize(("reason", "faults"), [("Refused.", ["Refused."]), ("", [])])
 def test_an_earlier_branch_reports_its_result_backend_in_words(shop, reason, faults):
     shop.members.change("b2")
-    shop.members.answer = Mock(side_effect=[NotSupported("Too old."), reason])
+    stub(shop.members, "answer", side_effect=[NotSupported("Too old."), reason])
     finder = BackendFactFinder(shop.context, shop.inspections, RESULTS)
     assert [each.fault for each in finder.faults([shop.give_away("w1")])] == faults
 

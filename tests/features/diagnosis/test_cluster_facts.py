@@ -1,7 +1,7 @@
 """What a diagnosis learns of branches and instances without a broker."""
 
 from dataclasses import replace
-from unittest.mock import ANY, Mock
+from unittest.mock import ANY
 
 import pytest
 
@@ -11,21 +11,24 @@ from cyme.features.diagnosis.facts.cluster import LOADS_OF_START, ClusterFactFin
 from cyme.features.diagnosis.rules.findings import Cause, Finding
 from cyme.features.diagnosis.rules.inputs import WorkerFacts
 from cyme.features.diagnosis.rules.observations import observed
+from cyme.features.vitals.use_cases import Vitals
 from cyme.models.application import Application
 from cyme.models.branches import BranchState
 from cyme.models.records import ReleaseState
 from cyme.models.status import InstanceState, InstanceStatus
+from cyme.monitoring.vitals import ClusterVitals, InstanceVitals
+from tests.doubles import double, recorder
 from tests.features.shop import NOW
 
 
 @pytest.fixture
 def vitals():
-    return Mock(alerts=(), missing=())
+    return double(ClusterVitals, alerts=(), missing=())
 
 
 @pytest.fixture
 def not_joined():
-    return Mock(return_value="")
+    return recorder(lambda: None, return_value="")
 
 
 @pytest.fixture
@@ -35,7 +38,7 @@ def finder(shop, vitals, not_joined):
         shop.context,
         service.statuses,
         service.running_workers,
-        Mock(cluster=lambda: vitals),
+        double(Vitals, cluster=lambda: vitals),
         service.feed,
         shop.shared_tokens,
         not_joined,
@@ -48,7 +51,10 @@ def test_the_memory_of_a_worker_is_its_least_in_each_minute_with_the_same_pool(
     shop, finder, vitals
 ):
     def floors(used, processes=2):
-        vitals.instances = {"w1": Mock(proportional_bytes=used, processes=processes), "w2": None}
+        vitals.instances = {
+            "w1": double(InstanceVitals, proportional_bytes=used, processes=processes),
+            "w2": None,
+        }
         return finder.recent_memory(shop.records.instances())["w1"].floors
 
     assert [floors(used) for used in (50, 30, 40)] == [(50,), (30,), (30,)]

@@ -1,6 +1,6 @@
 """Why something is stuck: any branch is asked, and who listens to the broker finds out."""
 
-from unittest.mock import Mock
+from unittest.mock import create_autospec
 from uuid import uuid4
 
 import pytest
@@ -19,6 +19,7 @@ from cyme.models.status import InstanceState, InstanceStatus
 from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
 from tests.controller.house import BROKER, RESULTS
 from tests.controller.town import put
+from tests.doubles import recorder
 from tests.features.schedules.test_broker_schedules import schedule
 
 TASK = str(uuid4())
@@ -380,7 +381,11 @@ def test_facts_that_come_too_late_close_no_finding(town, monkeypatch):
     runs(town)
     diagnoses = town["b1"].service.diagnoses
     assert diagnoses.why("lonely").is_whole
-    monkeypatch.setattr(BrokerFactFinder, "gather", Mock(side_effect=DeadlineExceeded("Late.")))
+    monkeypatch.setattr(
+        BrokerFactFinder,
+        "gather",
+        create_autospec(BrokerFactFinder.gather, side_effect=DeadlineExceeded("Late.")),
+    )
     found = diagnoses.why("lonely")
     assert (cause(found), found.is_whole) == (Cause.NO_CONSUMER, False)
     assert not diagnoses.why("orders").stuck
@@ -427,7 +432,9 @@ def test_an_undeclared_queue_of_no_app_is_listed_under_one_app_of_its_broker(tow
     town["b1"].admin.instances.put("another", "w2", {"queues": ("other",)})
     town.gossip()
     (leader,) = (house for house in town if _leads(town, house.records.branch_id))
-    monkeypatch.setattr(leader.queue_monitor, "watch_also", watch_also := Mock())
+    monkeypatch.setattr(
+        leader.queue_monitor, "watch_also", watch_also := recorder(leader.queue_monitor.watch_also)
+    )
     leader.queue_monitor.depths["undeclared"] = 2
     (found,) = leader.service.diagnoses.why("undeclared").findings
     assert found.app == ""
@@ -439,7 +446,9 @@ def test_a_queue_that_only_a_finding_names_is_listed_at_once_and_only_once(town,
     town.gossip()
     (leader,) = (house for house in town if _leads(town, house.records.branch_id))
     runs(town)
-    monkeypatch.setattr(leader.queue_monitor, "watch_also", watch_also := Mock())
+    monkeypatch.setattr(
+        leader.queue_monitor, "watch_also", watch_also := recorder(leader.queue_monitor.watch_also)
+    )
     leader.queue_monitor.depths["undeclared"] = 2
     before = leader.service.vitals.cluster()
     leader.service.diagnoses.why()

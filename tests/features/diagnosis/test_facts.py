@@ -1,18 +1,21 @@
 """What a broker, a worker or a limit reports reaches the rule that needs it."""
 
 from dataclasses import replace
-from unittest.mock import Mock
 
 import pytest
 
+from cyme.brokers.surveys import LimitReader
 from cyme.errors import BrokerRefused, BrokerUnavailable
 from cyme.features.diagnosis.facts import queues, stacks
 from cyme.features.diagnosis.rules.findings import Cause
+from cyme.features.vitals.use_cases import Vitals
 from cyme.models.branches import BranchInfo
 from cyme.models.inspection import HeldTask, Inspection, RedisInfo, WorkerAnswer
 from cyme.models.limits import LimitUsage
 from cyme.models.task_events import TaskEvent, TaskEventKind
+from cyme.monitoring.vitals import InstanceVitals
 from tests.controller.house import BROKER, House
+from tests.doubles import double, stub
 
 MIB = 1024**2
 IDLE = WorkerAnswer(queues=("orders", "dq.w1"), slots=1)
@@ -22,7 +25,7 @@ IDLE = WorkerAnswer(queues=("orders", "dq.w1"), slots=1)
 def house(monkeypatch):
     """One branch, whose worker w1 consumes from the queue orders."""
     monkeypatch.setattr(queues, "BETWEEN_READINGS_S", 0.0)
-    house = House(BranchInfo(id="b1", instances_max=9), limit_reader=Mock())
+    house = House(BranchInfo(id="b1", instances_max=9), limit_reader=double(LimitReader))
     house.declare("orders", "mail")
     house.put(queues=("orders",))
     house.supervisor.runs("w1", 7)
@@ -38,7 +41,7 @@ def findings(house, subject=""):
 
 def report(house, **figures):
     inspection = Inspection(workers=house.inspections.answers, redis=RedisInfo(**figures))
-    house.inspections.inspect = Mock(return_value=inspection)
+    stub(house.inspections, "inspect", return_value=inspection)
 
 
 @pytest.mark.parametrize(("used_part", "is_found_at_once"), [(0.95, True), (0.5, False)])
@@ -63,8 +66,8 @@ def test_a_restart_without_data_counts_the_tasks_of_all_queues(house):
 
 
 def test_the_memory_of_a_worker_reaches_its_rule(house, monkeypatch):
-    worker = Mock(processes=2, keeper="render keeps it")
-    vitals = Mock(**{"cluster.return_value.instances": {"w1": worker}})
+    worker = double(InstanceVitals, processes=2, keeper="render keeps it")
+    vitals = double(Vitals, **{"cluster.return_value.instances": {"w1": worker}})
     monkeypatch.setattr(house.service.areas.diagnosis.cluster_facts, "_vitals", vitals)
     for minute in range(1, 6):
         house.clock.advance(60)

@@ -1,6 +1,5 @@
 """How the answers of the brokers' leaders become the answer to a question."""
 
-from unittest.mock import Mock
 from uuid import uuid4
 
 import pytest
@@ -10,13 +9,15 @@ from cyme.features.diagnosis import use_cases
 from cyme.features.diagnosis.duty import IDLE_PERIOD_S, DiagnosisMonitor
 from cyme.features.diagnosis.rules.findings import LATELY_S, Cause, Diagnosis, Finding
 from cyme.features.diagnosis.rules.observations import observed
-from cyme.features.diagnosis.use_cases import DIAGNOSIS_TIMEOUT_S
+from cyme.features.diagnosis.use_cases import DIAGNOSIS_TIMEOUT_S, Diagnoses
 from cyme.features.schedules.rules.timetable import key_of
+from cyme.features.schedules.runs import PastRun
 from cyme.models.application import Application
-from cyme.models.inspection import HeldTask
 from cyme.models.limits import LimitUsage
 from cyme.models.records import Broker
+from cyme.models.workers import EarlierWorker, FinishingTask
 from cyme.monitoring.vitals import TaskSighting
+from tests.doubles import double, recorder, spy, stub
 from tests.features.schedules.test_broker_schedules import schedule
 from tests.features.shop import NOW, RABBIT, row
 
@@ -29,11 +30,12 @@ def diagnoses(shop):
 @pytest.fixture
 def leader(shop, diagnoses):
     """Stands in for the branch that diagnoses a broker."""
-    leader, ask = Mock(return_value=Diagnosis()), shop.context.leaders.ask
+    leader = recorder(diagnoses.diagnosis_here, return_value=Diagnosis())
+    ask = shop.context.leaders.ask
 
     def route(broker, call, *args, **given):
         is_diagnosis = call == diagnoses.diagnosis_here
-        return leader(**given) if is_diagnosis else ask(broker, call, *args, **given)
+        return leader(*args, **given) if is_diagnosis else ask(broker, call, *args, **given)
 
     shop.set_leaders(ask=route)
     return leader
@@ -81,7 +83,8 @@ def test_a_distant_broker_gets_more_time_for_everything(shop, diagnoses, leader)
     shop.service.parts.limit_reader.usage.return_value = []
     facts, limits = diagnoses._broker_facts, shop.service.limits
     facts.allowance_s = lambda _questions: 20.0
-    facts.gather, limits.usages = Mock(wraps=facts.gather), Mock(wraps=limits.usages)
+    spy(facts, "gather")
+    spy(limits, "usages")
     diagnoses.why()
     assert limits.usages.call_args.args[-1] == DIAGNOSIS_TIMEOUT_S + 20
     diagnoses.diagnose_led(is_thorough=True)
@@ -162,7 +165,7 @@ def test_each_enabled_schedule_gets_its_gravest_finding(shop, diagnoses):
 )
 def test_a_schedule_says_whether_its_last_run_is_done(shop, diagnoses, state, start):
     shop.records.apply([schedule()])
-    run = Mock(due=NOW - 9, task=TaskSighting(uuid="t1", state=state))
+    run = PastRun(uuid="t1", due=NOW - 9, task=TaskSighting(uuid="t1", state=state))
     shop.service.schedule_runs.last = lambda _, count: {("shop", "s"): [run] * count}
     assert diagnoses.why("s").state.startswith(start)
 
@@ -186,8 +189,9 @@ def test_a_task_that_has_ended_keeps_only_the_findings_that_name_it(shop, diagno
     ],
 )
 def test_a_task_may_still_run_on_a_replaced_worker(shop, diagnoses, kinds, node, held, is_there):
-    earlier = Mock(instance="w1", pid=5, tasks=[HeldTask(uuid=each, name="pay") for each in held])
-    shop.service.earlier_workers.list = Mock(return_value=[earlier])
+    tasks = tuple(FinishingTask(uuid=each, name="pay") for each in held)
+    earlier = EarlierWorker(instance="w1", app="shop", branch="b1", pid=5, since=NOW, tasks=tasks)
+    stub(shop.service.earlier_workers, "list", return_value=[earlier])
     shop.hear("t1", kinds, node)
     assert ("an earlier worker of w1, process 5" in diagnoses.why("t1").state) is is_there
 
@@ -232,7 +236,7 @@ def test_a_busy_cluster_is_diagnosed_each_time_but_seldom_thoroughly(shop, work)
         shop.queue_monitor.queue_vitals = (row("orders", 1),)
     else:
         shop.hear("t1", "received started")
-    diagnoses = Mock(open_findings=list)
+    diagnoses = double(Diagnoses, open_findings=list)
     monitor = DiagnosisMonitor(
         diagnoses, shop.queue_monitor, shop.service.telemetry.collecting, shop.clock
     )
@@ -254,7 +258,8 @@ def test_a_queue_and_its_schedule_show_only_the_troubles_of_their_own_workers(sh
 
 def test_an_undeclared_queue_is_listed_beside_other_findings_and_is_news_once(shop, diagnoses):
     shop.queue_monitor.depths = {"mail": 3, "outbox": 2}
-    shop.queue_monitor.watch_also, shop.service.vitals.expire = watch, expire = Mock(), Mock()
+    watch = stub(shop.queue_monitor, "watch_also")
+    expire = stub(shop.service.vitals, "expire")
     for subject in ("outbox", "mail"):
         diagnoses.why(subject)
     assert list(watch.call_args.args[0].values()) == [{"outbox": ("shop",)}]

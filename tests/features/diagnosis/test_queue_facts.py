@@ -3,7 +3,6 @@
 import json
 from dataclasses import replace
 from types import SimpleNamespace
-from unittest.mock import Mock
 
 import pytest
 
@@ -14,6 +13,7 @@ from cyme.features.diagnosis.rules.inputs import QueueFacts
 from cyme.models.application import Application, Declaration
 from cyme.models.inspection import StrayQueue, StraySearch
 from cyme.models.records import Broker, ReleaseState
+from tests.doubles import stub
 from tests.features.shop import NOW, RABBIT, row
 
 
@@ -39,7 +39,7 @@ def server(shop, monkeypatch):
     monkeypatch.setattr(queues, "gevent", SimpleNamespace(sleep=shop.clock.advance))
     server = Server(shop.clock)
     shop.queue_monitor.look = server.look
-    shop.inspections.strays = Mock(return_value=[])
+    stub(shop.inspections, "strays", return_value=[])
     return server
 
 
@@ -93,7 +93,7 @@ def test_of_many_stale_queues_the_deepest_are_read(shop, server, finder, monkeyp
 
 def test_a_failed_reading_leaves_the_polled_figures_or_gives_its_reason(shop, finder):
     shop.queue_monitor.queue_vitals = (row("orders", 3, age_s=9.0),)
-    shop.queue_monitor.look = Mock(side_effect=NotSupported("No."))
+    stub(shop.queue_monitor, "look", side_effect=NotSupported("No."))
     assert finder.first_look(shop.question(), ()) == [
         QueueFacts(name="orders", app="shop", depth=3, age_s=9.0)
     ]

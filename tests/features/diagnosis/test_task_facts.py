@@ -1,7 +1,6 @@
 """What a diagnosis learns of the names of tasks, their senders, limits and progress."""
 
 from dataclasses import replace
-from unittest.mock import Mock
 from uuid import NAMESPACE_DNS, uuid4, uuid5
 
 import pytest
@@ -28,11 +27,14 @@ from cyme.models.limits import LimitUsage
 from cyme.models.records import ReleaseState, Revision
 from cyme.models.running_workers import Presence
 from cyme.models.task_events import Follower, TaskEventKind
-from cyme.monitoring.periods import Minutes
+from cyme.models.tasks import WaitingTask
+from cyme.monitoring.periods import Minutes, PeriodFigures
 from cyme.monitoring.recent_tasks import SeenTask
+from cyme.monitoring.task_charts import NameFigures
 from tests.controller.house import BROKER
+from tests.doubles import double, stub
 from tests.features.schedules.test_broker_schedules import schedule
-from tests.features.shop import IDLE, NOW, RABBIT, named, stranger
+from tests.features.shop import IDLE, NOW, RABBIT, stranger
 from tests.rules.diagnosis.builders import supervised
 
 
@@ -127,8 +129,12 @@ def test_a_refused_task_concerns_its_queue_and_shows_no_secret_of_its_worker(sho
 
 
 def test_new_baselines_get_the_day_before_them_once(shop, outcomes):
-    figures = [named(f"of-{app}", app=app, run_s=0) for app in ("shop", "blog", "")]
-    period = shop.service.task_reports.period = Mock(return_value=(Mock(names=figures), ()))
+    figures = [
+        double(NameFigures, name=f"of-{app}", app=app, run_s=0) for app in ("shop", "blog", "")
+    ]
+    period = stub(
+        shop.service.task_reports, "period", return_value=(PeriodFigures(names=tuple(figures)), ())
+    )
     outcomes.extend(shop.ledger.outcomes, ["shop"])  # no task has arrived yet
     shop.hear("t1", "received")
     for _ in range(2):
@@ -237,8 +243,8 @@ def test_an_attached_worker_may_serve_the_queue_behind_a_limit(shop, limits, usa
     shop.operator.queues.pause("shop", "mail")
     attached = [stranger("x@h", is_watched=True, state=Presence.SILENT)]
     workers = shop.service.unmanaged_workers
-    workers.known_here = Mock(return_value=attached * is_known_here)
-    workers.list = Mock(return_value=attached)
+    stub(workers, "known_here", return_value=attached * is_known_here)
+    stub(workers, "list", return_value=attached)
     [facts] = limits_of(limits)
     assert (facts.consumed, facts.paused) == ({"orders", "dq.w1", "x"}, {"mail"})
     assert workers.list.called is not is_known_here
@@ -285,18 +291,24 @@ THROTTLED = WorkerFacts(
 @pytest.mark.parametrize(
     ("worker", "depth", "broker", "reply", "expected"),
     [
-        (THROTTLED, 2, BROKER, [named("send"), named("")], {"send"}),
-        (THROTTLED, 2, BROKER, [named("")], None),
+        (
+            THROTTLED,
+            2,
+            BROKER,
+            [WaitingTask(uuid="t1", name="send"), WaitingTask(uuid="t1", name="")],
+            {"send"},
+        ),
+        (THROTTLED, 2, BROKER, [WaitingTask(uuid="t1", name="")], None),
         (THROTTLED, 2, BROKER, BrokerUnavailable("Away."), None),
-        (THROTTLED, 0, BROKER, [named("send")], None),
-        (THROTTLED, 2, RABBIT, [named("send")], None),
-        (replace(THROTTLED, answer=IDLE), 2, BROKER, [named("send")], None),
+        (THROTTLED, 0, BROKER, [WaitingTask(uuid="t1", name="send")], None),
+        (THROTTLED, 2, RABBIT, [WaitingTask(uuid="t1", name="send")], None),
+        (replace(THROTTLED, answer=IDLE), 2, BROKER, [WaitingTask(uuid="t1", name="send")], None),
     ],
 )
 def test_the_names_behind_a_rate_limit_are_read_where_that_is_possible(
     shop, progress, worker, depth, broker, reply, expected
 ):
-    shop.queue_monitor.waiting = Mock(side_effect=[reply])
+    stub(shop.queue_monitor, "waiting", side_effect=[reply])
     facts = progress(worker, asked=shop.question(broker=broker), orders=depth)
     assert facts.progress["orders"].next_names == expected
 
@@ -318,7 +330,7 @@ def test_only_the_question_about_everything_examines_the_steps_of_workflows(
 def test_a_slow_look_into_one_queue_leaves_only_the_next_ones_unread(shop, progress):
     def waiting(*_, timeout_s, **__):
         shop.clock.advance(timeout_s + 1)
-        return [named("send")]
+        return [WaitingTask(uuid="t1", name="send")]
 
     shop.queue_monitor.waiting = waiting
     both = ("orders", "mail")

@@ -1,10 +1,10 @@
 """Limits are created, changed and deleted, with a warning if they may not do what is meant."""
 
 from dataclasses import replace
-from unittest.mock import Mock
 
 import pytest
 
+from cyme.brokers.surveys import LimitReader
 from cyme.errors import BrokerRefused, BrokerUnavailable, NotFound, NotSupported, TooLarge
 from cyme.features.limits import use_cases
 from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
@@ -14,11 +14,12 @@ from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.records import Broker
 from cyme.models.running_workers import Announcement, WorkerProfile
 from tests.controller.house import House
+from tests.doubles import double
 
 
 @pytest.fixture
 def reader():
-    return Mock(**{"usage.return_value": [LimitUsage(task="pay")]})
+    return double(LimitReader, **{"usage.return_value": [LimitUsage(task="pay")]})
 
 
 @pytest.fixture
@@ -110,8 +111,8 @@ def test_a_limit_that_may_miss_its_task_has_a_warning(house, limits):
 
 def test_a_watched_worker_that_has_the_task_and_ignores_limits_is_named(house, reader):
     profiles = {"w1@box": WorkerProfile(registered=("pay",)), "w2@box": WorkerProfile()}
-    workers = Mock(spec=UnmanagedWorkers, watched_profiles=lambda _app=None: profiles)
-    warning = use_cases.AppLimits(house.service.context, reader, workers, Mock()).warning
+    workers = double(UnmanagedWorkers, watched_profiles=lambda _app=None: profiles)
+    warning = use_cases.AppLimits(house.service.context, reader, workers, lambda *_: None).warning
     assert warning("shop", "pay").startswith("w1@box ignores the limit")
 
 
@@ -123,9 +124,9 @@ def test_a_plain_worker_on_a_queue_of_the_app_is_named_too(house, reader):
         "elsewhere@box": WorkerProfile(registered=("pay",), queues=("mails",)),
         "other@box": WorkerProfile(registered=("pay",), queues=("orders",), announcement=billing),
     }
-    workers = Mock(spec=UnmanagedWorkers)
+    workers = double(UnmanagedWorkers)
     workers.watched_profiles.side_effect = lambda app=None: {} if app else profiles
-    warning = use_cases.AppLimits(house.service.context, reader, workers, Mock()).warning
+    warning = use_cases.AppLimits(house.service.context, reader, workers, lambda *_: None).warning
     assert warning("shop", "pay").startswith("plain@box ignores the limit")
 
 
@@ -134,7 +135,7 @@ def test_a_plain_worker_on_a_queue_of_the_app_is_named_too(house, reader):
 )
 def test_figures_serve_longer_if_they_were_costly(house, limits, reader, took_s, fresh_s):
     limits.put("shop", "pay", {"at_once": 1})
-    reader.usage.side_effect = lambda *_, **__: house.clock.advance(took_s) or [Mock()]
+    reader.usage.side_effect = lambda *_, **__: house.clock.advance(took_s) or [double(LimitUsage)]
     first = limits.usage("shop")
     house.clock.advance(fresh_s - 0.25)
     assert limits.usage("shop") == first

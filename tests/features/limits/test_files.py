@@ -1,18 +1,18 @@
 """The file from which workers read their limits follows the records."""
 
-from unittest.mock import Mock
-
 import pytest
 
+from cyme.brokers.surveys import LimitReader
 from cyme.features.limits import duty
 from cyme.worker_protocol.limits.definitions import LimitsFile
 from tests.controller.house import House
+from tests.doubles import double, recorder, stub
 from tests.waiting import eventually
 
 
 @pytest.fixture
 def house(tmp_path):
-    house = House(limit_reader=Mock())
+    house = House(limit_reader=double(LimitReader))
     house.declare(app="blog")
     house.declare(app="shop")
     house.admin.limits.put("shop", "pay", {"at_once": 1})
@@ -43,7 +43,11 @@ def test_a_removed_limit_stays_without_numbers_until_its_app_goes(house, tmp_pat
 def test_a_failed_write_is_repeated(house, tmp_path, monkeypatch):
     monkeypatch.setattr(duty, "RETRY_S", 0.01)
     with monkeypatch.context() as patch:
-        patch.setattr(duty, "replace_shared_file", full_disk := Mock(side_effect=OSError))
+        patch.setattr(
+            duty,
+            "replace_shared_file",
+            full_disk := recorder(duty.replace_shared_file, side_effect=OSError),
+        )
         house.admin.limits.put("shop", "pay", {"at_once": 2})
         eventually(lambda: full_disk.called)
     eventually(lambda: limits_in(tmp_path) == [2])
@@ -51,7 +55,7 @@ def test_a_failed_write_is_repeated(house, tmp_path, monkeypatch):
 
 def test_nothing_is_repeated_or_woken_without_a_change_of_a_limit(house, tmp_path):
     files = duty.LimitFiles(tmp_path / "new", house.records)
-    files.wake = Mock()
+    stub(files, "wake")
     files.start()
     files.stop(5.0)
     house.declare(app="tours")

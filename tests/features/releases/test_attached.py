@@ -1,7 +1,6 @@
 """From the answers and the events of attached workers to the verdict on their release."""
 
 from dataclasses import replace
-from unittest.mock import Mock
 from uuid import uuid4
 
 import gevent
@@ -17,6 +16,7 @@ from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
 from cyme.monitoring.heard_workers import DEPARTED_AFTER_S
 from cyme.store.group_releases import foremost_release
 from tests.controller.house import BROKER, House
+from tests.doubles import recorder
 
 STEP_S = 5.0
 
@@ -142,7 +142,11 @@ def test_only_workers_that_run_or_have_just_left_lengthen_the_pause(platform, mo
 
 def test_many_workers_are_judged_less_often(platform, monkeypatch):
     monkeypatch.setattr(duty, "JUDGE_PERIOD_S_EACH", STEP_S)
-    monkeypatch.setattr(duty, "next_step", rule := Mock(side_effect=lambda trial, *_, **__: trial))
+    monkeypatch.setattr(
+        duty,
+        "next_step",
+        rule := recorder(duty.next_step, side_effect=lambda trial, *_, **__: trial),
+    )
     platform.start("v2")
     platform.run(8 * STEP_S)
     assert rule.call_count == 4

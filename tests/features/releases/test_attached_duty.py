@@ -2,26 +2,32 @@
 
 from dataclasses import replace
 from math import inf
-from unittest.mock import Mock
 
+import gevent
 import pytest
 
 from cyme.features.releases.attached import duty, use_cases
 from cyme.features.releases.attached.duty import WORKERS_RECONNECT_S, AttachedReleases
+from cyme.features.releases.attached.facts import AttachedFacts
 from cyme.features.releases.attached.use_cases import VERDICT_POLL_S, Verdicts
 from cyme.features.releases.attached.writer import GroupReleaseWriter
 from cyme.features.releases.inquiries import Inquiries
 from cyme.features.releases.rules.noticing import REPLACED_S, AttachedWorker
 from cyme.features.releases.rules.verdicts import Judgement
+from cyme.features.releases.trial_tasks import TrialTasks
 from cyme.features.releases.writer import ReleaseWriter
+from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
 from cyme.models.records import ReleaseState
 from cyme.models.releases import Verdict
 from cyme.models.releases.groups import GroupRelease
+from cyme.monitoring.collector import Collecting
 from cyme.monitoring.heard_workers import HeardWorker
-from cyme.monitoring.performance.attached_runs import Announced
+from cyme.monitoring.performance.attached_runs import Announced, AttachedRuns
 from cyme.monitoring.task_stats import TaskLedger
+from cyme.monitoring.tasks import TaskMonitor
 from cyme.store.group_releases import group_release_name, stored_histories
 from tests.controller.house import BROKER
+from tests.doubles import double, recorder
 from tests.features.shop import NOW
 
 WORKER = AttachedWorker(node="w@h", label="v1", began_at=NOW, group="a")
@@ -39,7 +45,8 @@ def reach(shop, label, number, **more):
 @pytest.fixture
 def facts(shop):
     shop.admin.instances.delete("w1")
-    return Mock(
+    return double(
+        AttachedFacts,
         workers=lambda _apps: {"shop": [WORKER]},
         groups=lambda _app: {},
         **{"broker_back_s.return_value": inf},
@@ -48,7 +55,7 @@ def facts(shop):
 
 @pytest.fixture
 def watched():
-    return Mock(watched_broker=BROKER, watched_apps=lambda: ["shop"])
+    return double(UnmanagedWorkers, watched_broker=BROKER, watched_apps=lambda: ["shop"])
 
 
 @pytest.fixture
@@ -58,21 +65,22 @@ def writer(shop):
 
 @pytest.fixture
 def telemetry():
-    return Mock(**{"collecting.ledgers.return_value": {}})
+    collecting = double(Collecting, **{"ledgers.return_value": {}})
+    return double(TaskMonitor, collecting=collecting, attached_runs=double(AttachedRuns))
 
 
 @pytest.fixture
 def step(shop, facts, writer, watched, telemetry):
-    trial_tasks = Mock(default_watch_s=lambda _app: 60.0)
+    trial_tasks = double(TrialTasks, default_watch_s=lambda _app: 60.0)
     groups = GroupReleaseWriter(shop.context, writer)
     return AttachedReleases(
-        shop.context, facts, writer, groups, trial_tasks, Mock(spec=Inquiries), watched, telemetry
+        shop.context, facts, writer, groups, trial_tasks, double(Inquiries), watched, telemetry
     ).step
 
 
 @pytest.fixture
 def wait(shop, facts, writer, watched, monkeypatch):
-    monkeypatch.setattr(use_cases, "gevent", Mock(sleep=shop.clock.advance))
+    monkeypatch.setattr(use_cases, "gevent", double(gevent, sleep=shop.clock.advance))
     verdicts = Verdicts(shop.context, facts, writer, watched)
     return lambda label="v1", wait_s=0: verdicts.wait("shop", label, is_strict=True, wait_s=wait_s)
 
@@ -96,7 +104,7 @@ def test_steps_are_skipped_until_a_worker_may_name_a_release(
     shop.clock.advance(duty.NOTICE_PERIOD_S_MAX if news == "time" else 1.0)
     heard = HeardWorker("w@h", True, True, 0, NOW, release="v1" if news == "heartbeat" else "")
     telemetry.collecting.ledgers.return_value = {
-        "key": Mock(spec=TaskLedger, present_workers=lambda _now: [heard])
+        "key": double(TaskLedger, present_workers=lambda _now: [heard])
     }
     step()
     assert telemetry.attached_runs.learn.called is (news != "none")
@@ -144,7 +152,9 @@ def test_a_trial_counts_only_the_time_in_which_it_was_watched(
     now = shop.clock.wall()
     release = shop.release(label="v1", state=ReleaseState.FIRST, created_at=now - age_s)
     trial = reach(shop, "v1", 1, began_at=now - age_s)
-    monkeypatch.setattr(duty, "next_step", rule := Mock(return_value=replace(trial)))
+    monkeypatch.setattr(
+        duty, "next_step", rule := recorder(duty.next_step, return_value=replace(trial))
+    )
     facts.broker_back_s.return_value = back_s
     step()
     assert rule.call_args.kwargs == {"watched_s": 20, "now": now, "back_at": now - back_s}

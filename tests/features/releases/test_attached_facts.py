@@ -2,10 +2,10 @@
 
 from dataclasses import replace
 from math import inf
-from unittest.mock import Mock
 
 import pytest
 
+from cyme.brokers.monitor import Brokers
 from cyme.errors import BrokerUnavailable, DeadlineExceeded
 from cyme.features.releases import running
 from cyme.features.releases.attached import facts as module
@@ -24,6 +24,7 @@ from cyme.monitoring.heard_workers import HeardWorker
 from cyme.monitoring.performance.runs import Series
 from cyme.monitoring.roster import Life, WorkerPast
 from cyme.monitoring.vitals import TaskSighting
+from tests.doubles import double, recorder
 from tests.features.shop import NOW
 from tests.rules.releases.sides import took
 
@@ -60,7 +61,7 @@ def history():
 
 @pytest.fixture
 def brokers():
-    return Mock(**{"back_s.return_value": None})
+    return double(Brokers, **{"back_s.return_value": None})
 
 
 @pytest.fixture
@@ -85,7 +86,9 @@ def release(shop):
 
 @pytest.fixture
 def compare(monkeypatch):
-    monkeypatch.setattr(module, "compare", compare := Mock(return_value=Comparison()))
+    monkeypatch.setattr(
+        module, "compare", compare := recorder(module.compare, return_value=Comparison())
+    )
     return compare
 
 

@@ -1,21 +1,31 @@
 """When a release needs its driver, and how that deals with bundles and absent branches."""
 
 from dataclasses import replace
-from unittest.mock import Mock, call
+from types import SimpleNamespace
+from unittest.mock import call
 
 import pytest
 
+from cyme.brokers.monitor import Brokers
 from cyme.errors import BrokerUnavailable, Conflict, NotSupported, OwnerUnreachable, Unavailable
+from cyme.features.reachability.partitions import Partitions
 from cyme.features.releases import duty
 from cyme.features.releases.duty import CUT_OFF, UNKNOWN_AUTHOR, ReleaseDriver
+from cyme.features.releases.inquiries import Inquiries
+from cyme.features.releases.references import References
 from cyme.features.releases.rules.blame import Health
 from cyme.features.releases.rules.fleet import BranchReport, CodeCheck
 from cyme.features.releases.rules.task_comparison import Comparison
+from cyme.features.releases.stand_ins import StandIns
+from cyme.features.releases.trial_tasks import TrialTasks
 from cyme.features.releases.writer import ReleaseWriter
+from cyme.features.shipping.shipments import Shipments
 from cyme.models.branches import BranchState
 from cyme.models.bundles import Build, CommandRun, Shipment, StepState
 from cyme.models.records import ReleaseKind, ReleaseState, Revision, WorkerSpec
 from cyme.models.releases import EVERYONE
+from cyme.peers.duty import Duty
+from tests.doubles import double, recorder, stub
 from tests.features.shop import NOW
 
 SHIPPED = Revision(spec=WorkerSpec(bundle="a" * 16))
@@ -23,11 +33,19 @@ SHIPPED = Revision(spec=WorkerSpec(bundle="a" * 16))
 
 @pytest.fixture
 def parts():
-    parts = Mock()
-    parts.stand_ins.configure_mock(of=lambda _app: [], groups=lambda _app: {})
-    parts.inquiries.configure_mock(known_findings=lambda _: None, health=lambda *_: Health())
-    parts.tasks.configure_mock(compared=lambda *_: Comparison(), at_work=lambda _, silent: silent)
-    parts.shipments.configure_mock(explained=lambda step: step, next_step=lambda _, it: replace(it))
+    parts = SimpleNamespace(
+        stand_ins=double(StandIns, of=lambda _app: [], groups=lambda _app: {}),
+        inquiries=double(Inquiries, known_findings=lambda _: None, health=lambda *_: Health()),
+        tasks=double(
+            TrialTasks, compared=lambda *_: Comparison(), at_work=lambda _, silent: silent
+        ),
+        shipments=double(
+            Shipments, explained=lambda step: step, next_step=lambda _, it: replace(it)
+        ),
+        references=double(References),
+        partitions=double(Partitions),
+        brokers=double(Brokers),
+    )
     parts.references.review.return_value = (("a warning",), "")
     parts.partitions.must_yield.return_value = False
     return parts
@@ -38,7 +56,7 @@ def driver(shop, parts):
     """It drives the releases of the shop, whose worker runs on the branch b2."""
     shop.members.change("b2")
     shop.give_away("w1")
-    shop.members.answer = Mock(return_value=BranchReport())
+    stub(shop.members, "answer", return_value=BranchReport())
     writer = ReleaseWriter(shop.context, shop.service.statuses)
     return ReleaseDriver(
         shop.context,
@@ -69,7 +87,9 @@ def begin(shop):
 @pytest.fixture
 def rule(monkeypatch):
     """Stands in for the rules, and decides to wait."""
-    monkeypatch.setattr(duty, "next_step", rule := Mock(side_effect=lambda it, _: replace(it)))
+    monkeypatch.setattr(
+        duty, "next_step", rule := recorder(duty.next_step, side_effect=lambda it, _: replace(it))
+    )
     return rule
 
 
@@ -81,7 +101,7 @@ def driven(shop, driver):
 def test_an_open_release_is_watched_from_the_start_and_from_its_arrival(shop, driver, begin):
     begin("first")
     shop.admin.apps.put("blog", {})
-    driver.duty = Mock()
+    driver.duty = double(Duty)
     driver.start()
     begin("done", number=2)
     begin("checking", number=3)

@@ -1,22 +1,23 @@
 """What a branch reports of its own workers during a release."""
 
 from dataclasses import replace
-from unittest.mock import Mock
 
 import pytest
 
+from cyme.brokers.monitor import Brokers
 from cyme.errors import DeadlineExceeded
 from cyme.features.releases.facts import LONG_WAIT_S, ReleaseFacts, WorkerHistory, awaits_gate
 from cyme.features.releases.rules.fleet import GateRun
 from cyme.features.releases.rules.hangs import TaskRun
 from cyme.models.records import ReleaseState
 from cyme.models.workers import EarlierWorker, FinishingTask, WorkerProgress
+from tests.doubles import double
 from tests.features.shop import NOW
 
 
 @pytest.fixture
 def brokers():
-    return Mock()
+    return double(Brokers)
 
 
 @pytest.fixture

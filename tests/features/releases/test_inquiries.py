@@ -10,7 +10,6 @@ from cyme.features.diagnosis.rules.findings import Diagnosis
 from cyme.features.diagnosis.use_cases import Diagnoses
 from cyme.features.releases.inquiries import EXTRA_LOOKS_MAX, Inquiries
 from cyme.features.releases.rules.blame import GroupScope
-from cyme.monitoring.tasks import TaskMonitor
 from tests.features.shop import NOW
 from tests.rules.releases.test_group_queues import BUSY, LOSING
 from tests.rules.releases.test_rollout import first
@@ -32,8 +31,7 @@ def diagnoses(may_answer):
 
 @pytest.fixture
 def inquiries(shop, diagnoses):
-    collecting = Mock(spec=["ledgers"], ledgers=lambda: {"key": shop.ledger})
-    inquiries = Inquiries(shop.context, diagnoses, Mock(spec=TaskMonitor, collecting=collecting))
+    inquiries = Inquiries(shop.context, diagnoses, shop.service.telemetry)
     yield inquiries
     inquiries.stop(1.0)
 

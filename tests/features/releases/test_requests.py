@@ -1,7 +1,6 @@
 """What a request to deploy, roll back or restore starts, and what it is refused."""
 
 from dataclasses import replace
-from unittest.mock import Mock
 
 import pytest
 
@@ -12,6 +11,8 @@ from cyme.models.branches import BranchState
 from cyme.models.bundles import CommandRun, Shipment
 from cyme.models.records import ReleaseKind, ReleaseState, Revision, WorkerSpec
 from cyme.models.releases import STRANDING, RolloutOptions
+from cyme.peers.duty import Duty
+from tests.doubles import double, recorder, stub
 from tests.features.shop import RABBIT
 
 USUAL = RolloutOptions()
@@ -19,7 +20,7 @@ USUAL = RolloutOptions()
 
 @pytest.fixture
 def releases(shop):
-    shop.service.release_driver.duty = Mock(in_charge=lambda _app: "b1")
+    shop.service.release_driver.duty = double(Duty, in_charge=lambda _app: "b1")
     return shop.admin.releases
 
 
@@ -76,7 +77,7 @@ def test_a_dry_run_shows_the_release_and_writes_nothing(
     ],
 )
 def test_a_dry_run_reports_how_the_code_loads_on_other_branches(shop, releases, reply, words):
-    check = Mock(side_effect=[reply])
+    check = recorder(lambda _timeout_s: None, side_effect=[reply])
 
     def forward(_branch, call, _arguments, *, timeout_s):
         if call != "check_code_here":
@@ -113,7 +114,7 @@ def test_a_rollback_needs_a_release(releases):
 def test_a_completed_release_is_undone_by_a_new_one(shop, releases, history):
     with pytest.raises(Conflict, match="undo release 3, not release 2"):
         releases.roll_back("shop", number=2)
-    shop.service.applications.learn_serializers = learn = Mock()
+    learn = stub(shop.service.applications, "learn_serializers")
     for dry_run, place in ((True, "/v3"), (False, "/v2")):
         release = releases.roll_back("shop", dry_run=dry_run)
         assert (release.kind, release.undoes, workdir(shop)) == (ReleaseKind.ROLLBACK, 3, place)
@@ -140,7 +141,7 @@ def test_a_restore_undoes_all_later_releases(shop, releases, history):
 def test_a_driver_that_cannot_restore_is_explained(shop, releases):
     shop.members.change("b2")
     shop.service.release_driver.duty.in_charge = lambda _app: "b2"
-    shop.members.answer = Mock(side_effect=NotSupported("Too old."))
+    stub(shop.members, "answer", side_effect=NotSupported("Too old."))
     with pytest.raises(Conflict, match=r"needs Cyme 0\.5"):
         releases.restore("shop", 1)
 

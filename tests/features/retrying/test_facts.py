@@ -1,13 +1,13 @@
 """Which failed tasks a retry may take, and on which brokers it looks for them."""
 
 from dataclasses import replace
-from unittest.mock import Mock
 
 import pytest
 
 from cyme.brokers.task_interfaces import FailedTask
 from cyme.features.retrying.facts import RetryFacts, Selection
-from cyme.features.tasks.use_cases import SELECTED_MAX
+from cyme.features.tasks.use_cases import SELECTED_MAX, TaskReports
+from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
 from cyme.models.records import Broker
 from cyme.models.running_workers import Announcement, WorkerProfile
 from cyme.models.tasks import KeptDetails
@@ -15,6 +15,7 @@ from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
 from cyme.worker_protocol.workflows import UNLOCK_TASK
 from tests.controller.house import BROKER
+from tests.doubles import double
 
 EVERY = TaskFilter(limit=SELECTED_MAX)
 OTHER = Broker("redis://127.0.0.1:7001/0")
@@ -23,12 +24,12 @@ KEEPING = Announcement(additions=frozenset({"failed-tasks"}))
 
 @pytest.fixture
 def reports():
-    return Mock()
+    return double(TaskReports)
 
 
 @pytest.fixture
 def workers():
-    return Mock(is_watched_app=lambda app: app == "shop")
+    return double(UnmanagedWorkers, is_watched_app=lambda app: app == "shop")
 
 
 @pytest.fixture

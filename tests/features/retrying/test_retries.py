@@ -13,6 +13,7 @@ from cyme.models.records import Broker
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.testing.tasks import FakeFailedTasks
 from tests.controller.house import BROKER
+from tests.doubles import recorder
 
 
 @pytest.fixture
@@ -71,7 +72,7 @@ def test_the_token_of_an_app_sees_and_stops_only_its_retries(house, retries, mon
 
 
 def test_only_the_chosen_tasks_are_sent(retries, kept):
-    choose = Mock(return_value=["a"])
+    choose = recorder(lambda _kept: None, return_value=["a"])
     retry = retries.retry_chosen(BROKER, ["a", "b", "gone"], choose, rate=50.0)
     assert list(choose.call_args.args[0]) == ["a", "b"]
     assert (retry.state, retry.reason, kept.resent) == (RetryState.DONE, "", ["a"])
@@ -85,7 +86,7 @@ def test_a_choice_that_takes_too_long_sends_nothing(retries, kept, monkeypatch):
 
 
 def test_a_request_waits_for_half_of_its_time_and_not_for_a_long_retry(retries, monkeypatch):
-    monkeypatch.setattr(use_cases, "gevent", waits := Mock(wraps=gevent))
+    monkeypatch.setattr(use_cases, "gevent", waits := Mock(gevent, wraps=gevent))
     retries.ask_leaders(TaskFilter(), uuid="a", rate=50.0, timeout_s=7.0)
     retries.ask_leaders(TaskFilter(), rate=50.0)
     assert [each.kwargs for each in waits.joinall.call_args_list] == [{"timeout": 3.5}]

@@ -1,6 +1,6 @@
 """When the scaler looks at an app, and what it reports."""
 
-from unittest.mock import Mock, call
+from unittest.mock import call
 
 import gevent
 import pytest
@@ -10,13 +10,15 @@ from cyme.errors import BrokerUnavailable, DeadlineExceeded, NotSupported, Unava
 from cyme.features.scaling.duty import ASKED_S, BUSY_PERIOD_S, IDLE_PERIOD_S, ScalingStatus
 from cyme.models.records import ReleaseState
 from cyme.models.scaling import SCALING, Bounds, Scaling, WorkerLoad
+from cyme.peers.duty import Duty
+from tests.doubles import double, stub
 from tests.features.shop import NOW, RABBIT
 
 
 @pytest.fixture
 def scaler(shop):
     shop.load.workers["w1"] = WorkerLoad(queues=("orders",))
-    shop.load.close = Mock()
+    stub(shop.load, "close")
     return shop.service.scaler
 
 
@@ -25,7 +27,7 @@ def status(scaler, **question):
 
 
 def test_a_policy_wakes_the_scaler_at_once_and_a_mark_or_its_app_in_time(shop, scaler):
-    scaler.duty = Mock()
+    scaler.duty = double(Duty)
     scaler.start()
     shop.admin.apps.put("blog", {})
     shop.operator.scaling.put("shop", {"max": 3})
@@ -170,9 +172,9 @@ def test_an_earlier_branch_is_outdated_only_if_it_ignores_something(
     for action in actions:
         getattr(shop.operator.scaling, action)("shop")
     shop.members.change("b2")
-    scaler.duty = Mock(in_charge=lambda _app: "b2")
+    scaler.duty = double(Duty, in_charge=lambda _app: "b2")
     reply = ScalingStatus(branch="b2", as_of=NOW, is_blind=is_blind)
-    shop.members.answer = Mock(side_effect=[NotSupported("Too old."), reply])
+    stub(shop.members, "answer", side_effect=[NotSupported("Too old."), reply])
     assert status(scaler).is_outdated is is_outdated
     assert shop.members.forwarded[-1][2]["policy"] == policy
 

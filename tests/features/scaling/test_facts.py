@@ -1,7 +1,6 @@
 """What the scaler learns of the groups, workers and queues of an app."""
 
 from dataclasses import replace
-from unittest.mock import Mock
 
 import pytest
 
@@ -25,6 +24,9 @@ from cyme.models.records import ReleaseState
 from cyme.models.running_workers import Presence
 from cyme.models.scaling import CONCURRENCY_USUAL_MAX, Bounds, GroupBounds, WorkerLoad
 from cyme.monitoring.accounts.evidence import Count
+from cyme.monitoring.accounts.periods import Period
+from cyme.monitoring.accounts.record import Account
+from tests.doubles import double, stub
 from tests.features.schedules.test_broker_schedules import schedule
 from tests.features.shop import NOW, RABBIT, stranger
 
@@ -151,8 +153,10 @@ def test_the_narrowest_group_has_the_backlog_and_the_tasks_that_a_limit_admits(s
     shop.declare("spare")
     shop.operator.queues.pause("shop", "spare")
     shop.load.queues = {"orders": 7, "mail": 2}
-    shop.service.limits.usage = Mock(
-        return_value=[LimitUsage(task="pay", waiting={"orders": 9}, ready=3)]
+    stub(
+        shop.service.limits,
+        "usage",
+        return_value=[LimitUsage(task="pay", waiting={"orders": 9}, ready=3)],
     )
     assert {name: (it.depth, it.stays_awake) for name, it in look().items()} == {
         ORDERS: (10, True),
@@ -161,7 +165,7 @@ def test_the_narrowest_group_has_the_backlog_and_the_tasks_that_a_limit_admits(s
 
 
 def test_a_queue_that_the_broker_does_not_report_is_not_taken_for_empty(shop, look):
-    shop.load.depths = Mock(return_value={"dq.w1": 0})
+    stub(shop.load, "depths", return_value={"dq.w1": 0})
     with pytest.raises(BrokerUnavailable, match="'orders'"):
         look()
 
@@ -320,7 +324,7 @@ def test_a_worker_without_an_answer_stays_and_is_full_only_with_a_backlog(
 
 def test_a_worker_that_misses_the_next_survey_stays_while_it_answers(shop, look):
     surveys = [[unmanaged("a"), unmanaged("b", state=Presence.SILENT)], [unmanaged("c")]]
-    shop.service.unmanaged_workers.list = Mock(side_effect=surveys)
+    stub(shop.service.unmanaged_workers, "list", side_effect=surveys)
     shop.load.workers = {"a": WorkerLoad(), "c": WorkerLoad()}
     for passed_s, last in ((0, "b@h"), (SURVEY_PERIOD_S - 1, "b@h"), (1, "c@h")):
         shop.clock.advance(passed_s)
@@ -348,17 +352,17 @@ def test_a_broadcast_queue_stays_awake(shop, look):
     queue = Declaration(name="orders", options='{"queue_auto_delete": true}', **route)
     shop.has_application(Application(queues=(queue,)))
     assert look()[ORDERS].stays_awake
-    shop.service.limits.usage = Mock(side_effect=BrokerUnavailable("Away."))
+    stub(shop.service.limits, "usage", side_effect=BrokerUnavailable("Away."))
     assert look()[ORDERS].stays_awake
 
 
 def test_a_group_is_judged_by_the_recent_runs_that_may_be_its_own(shop, look):
     def record(queue, *ages_s):
-        periods = [Mock(first_at=NOW - each, runs=10, succeeded=3) for each in ages_s]
-        return Mock(queues={queue}, periods=periods)
+        periods = [double(Period, first_at=NOW - each, runs=10, succeeded=3) for each in ages_s]
+        return Account(app="shop", name="pay", queues={queue}, periods=periods)
 
     records = [record("orders", OUTCOMES_S + 1, OUTCOMES_S), record("mail", 9), record("", 5)]
-    shop.service.account_reports.of_app = Mock(return_value=records)
+    stub(shop.service.account_reports, "of_app", return_value=records)
     assert look()[ORDERS].outcomes == ()
     assert look(with_outcomes=["orders"])[ORDERS].outcomes == tuple(
         Outcome(shop.clock.monotonic() - age_s, Count(7, 10)) for age_s in (OUTCOMES_S, 5)

@@ -1,7 +1,6 @@
 """What a change of a scaling policy writes, answers and records."""
 
 from functools import partial
-from unittest.mock import Mock
 
 import pytest
 
@@ -10,6 +9,7 @@ from cyme.features.scaling import use_cases
 from cyme.models.branches import BranchState
 from cyme.models.records import Broker
 from cyme.models.scaling import Pause
+from tests.doubles import stub
 
 ORDERS, MAIL = ("orders",), ("mail",)
 LATER, LATER_TEXT = 4_102_444_800.0, "2100-01-01 00:00:00 UTC"
@@ -59,7 +59,7 @@ def test_a_new_limit_for_pools_lowers_the_raised_ones(shop, put, limit, raised):
 
 
 def test_no_policy_begins_beside_a_branch_that_cannot_use_the_broker(shop, put):
-    shop.context.find.broker_of = Mock(return_value=Broker("sqs://"))
+    stub(shop.context.find, "broker_of", return_value=Broker("sqs://"))
     shop.members.change("b2", version="0.2.0")
     with pytest.raises(Conflict, match=r"'b2' has Cyme 0\.2\.0"):
         put({"max": 3})

@@ -1,16 +1,18 @@
 """For which brokers a branch asks for the lease, and how often."""
 
 from dataclasses import replace
-from unittest.mock import Mock
+from unittest.mock import create_autospec
 
 import pytest
 
 from cyme.brokers.keys import broker_key
 from cyme.features.schedules import duty
+from cyme.features.schedules.broker_schedules import BrokerSchedules
 from cyme.features.schedules.rules.timetable import LATE_S_MAX
 from cyme.models.application import Application
 from cyme.models.branches import BranchState
 from cyme.models.records import WorkerSpec
+from tests.doubles import double, stub
 from tests.features.schedules.test_broker_schedules import schedule
 from tests.features.schedules.test_scheduler import NEW, OLD, Ground, app
 
@@ -21,7 +23,9 @@ def candidates(monkeypatch):
     made = []
 
     def candidate(broker, *_, pause_s, **__):
-        new = Mock(broker=broker, pause_s=pause_s, apps={}, is_held=False, host=None)
+        new = double(
+            BrokerSchedules, broker=broker, pause_s=pause_s, apps={}, is_held=False, host=None
+        )
         new.carry, new.blocked.return_value = new.apps.update, []
         made.append(new)
         return new
@@ -32,7 +36,7 @@ def candidates(monkeypatch):
 
 @pytest.fixture
 def ground(candidates, monkeypatch):
-    monkeypatch.setattr(duty.PeriodicTask, "start", Mock())
+    monkeypatch.setattr(duty.PeriodicTask, "start", create_autospec(duty.PeriodicTask.start))
     ground = Ground()
     ground.scheduler.start()
     yield ground
@@ -78,7 +82,7 @@ def test_only_a_new_broker_counts_as_a_move(ground, candidates):
 
 
 def test_a_new_schedule_goes_to_its_candidate_or_has_one_started(ground, candidates):
-    ground.scheduler.wake = wake = Mock()
+    wake = stub(ground.scheduler, "wake")
     judge(ground, app(OLD), schedule())
     judge(ground, second := schedule("second"))
     candidates[0].note.assert_called_once_with(second)

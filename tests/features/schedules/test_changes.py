@@ -1,7 +1,6 @@
 """A schedule is stored only with a message that can be sent, and no change overwrites another."""
 
 from dataclasses import replace
-from unittest.mock import Mock
 
 import pytest
 
@@ -11,6 +10,7 @@ from cyme.models.application import Application
 from cyme.models.branches import BranchInfo
 from cyme.models.prepared_tasks import Preparation, Sending
 from tests.controller.house import House
+from tests.doubles import spy, stub
 
 EACH_MINUTE = {"task": "report", "every_s": 60.0}
 
@@ -62,7 +62,7 @@ def test_the_message_is_made_again_only_if_its_content_changes(house, schedules,
     ],
 )
 def test_a_task_without_a_message_is_refused(house, schedules, prepared, error, words):
-    house.tasks.prepare_by_application = Mock(return_value=[prepared])
+    stub(house.tasks, "prepare_by_application", return_value=[prepared])
     with pytest.raises(error, match=words):
         schedules.put("shop", "new", EACH_MINUTE)
 
@@ -144,7 +144,7 @@ def test_the_application_sends_a_run_by_hand_if_its_broker_is_elsewhere(
 
 
 def test_a_pause_does_not_wait_for_the_application(house, schedules):
-    house.service.applications.insist_on = Mock(side_effect=Conflict("It does not load."))
+    stub(house.service.applications, "insist_on", side_effect=Conflict("It does not load."))
     schedules.put("shop", "s", {"is_enabled": False})
     with pytest.raises(Conflict, match="does not load"):
         schedules.put("shop", "s", {"every_s": 5.0})
@@ -154,7 +154,7 @@ def test_a_run_does_not_create_the_queue_of_a_watched_app():
     house = House(BranchInfo(id="b1", instances_max=9), watched_app="shop")
     house.declare("tasks", app="blog")
     house.put("w1", app="blog")
-    house.tasks.prepare = prepare = Mock(wraps=house.tasks.prepare)
+    prepare = spy(house.tasks, "prepare")
     for app in ("blog", "shop", "tours"):
         house.declare("tasks", app=app)
         house.operator.schedules.put(app, "s", {**EACH_MINUTE, "queue": "tasks"})

@@ -1,7 +1,6 @@
 """Who is asked for a task's outcome, for how long, and how events correct the answer."""
 
-from unittest.mock import Mock
-
+import gevent
 import pytest
 
 from cyme.errors import NotSupported, Unavailable
@@ -12,6 +11,7 @@ from cyme.models.tasks import PENDING, TaskOutcome, TaskState
 from cyme.monitoring.lost_tasks import WHY_LOST
 from cyme.monitoring.vitals import TaskSighting
 from cyme.testing import WALL_S
+from tests.doubles import double, stub
 
 DONE = TaskOutcome(state=TaskState.SUCCESS, result=3)
 FAILED = TaskOutcome(state=TaskState.FAILURE, result="no")
@@ -42,7 +42,7 @@ def house(town):
     ],
 )
 def test_events_correct_only_an_outdated_outcome(house, stored, seen, expected):
-    house.tasks.outcome = Mock(side_effect=stored)
+    stub(house.tasks, "outcome", side_effect=stored)
     house.service.task_reports.find = lambda uuid: TaskSighting(uuid=uuid, **seen)
     assert house.viewer.tasks.outcome("plain", "t") == expected
 
@@ -60,7 +60,8 @@ def test_without_a_shared_backend_the_sender_has_the_result(town, house, backend
     house.admin.apps.put("shop", {"result_backend": backend})
     uuid = task_id(sender, bytes(CHANCE_BYTES))
     town[asked].tasks.outcomes[uuid] = DONE
-    house.tasks.wait = town["b2"].tasks.wait = Mock(side_effect=AssertionError)
+    for each in (house, town["b2"]):
+        stub(each.tasks, "wait", side_effect=AssertionError)
     assert (house.viewer.tasks.outcome("shop", uuid), house.tasks.sources) == (DONE, [])
 
 
@@ -77,7 +78,7 @@ def test_a_wait_goes_in_parts_and_ends_in_time(house, monkeypatch, app, wait_s, 
 
     house.tasks.wait = house.tasks.application_outcome = wait
     monkeypatch.setattr(use_cases, "time", house.clock)
-    monkeypatch.setattr(use_cases, "gevent", Mock(sleep=house.clock.advance))
+    monkeypatch.setattr(use_cases, "gevent", double(gevent, sleep=house.clock.advance))
     assert house.viewer.tasks.wait(app, "t", wait_s=wait_s) == PENDING
     assert (waited, house.clock.monotonic() - began) == (parts_s, wait_s)
 

@@ -2,18 +2,22 @@
 
 import subprocess
 import sys
-from unittest.mock import MagicMock, Mock
 
 import msgspec
 import pytest
 from uv import find_uv_bin
 
+from cyme.application.known import KnownApplications
+from cyme.controller.use_cases import Context
 from cyme.features.shipping.duty import Builder
 from cyme.features.shipping.locks import Lock
 from cyme.features.shipping.programs import BuildFailed
+from cyme.features.shipping.transfer import Transfers
+from cyme.models.branches import BranchInfo
 from cyme.models.bundles import parts_of
 from cyme.models.records import WorkerSpec
 from tests import package_index
+from tests.doubles import double
 from tests.features.shipping import test_builds
 from tests.features.shipping.test_builds import PACKAGE, PROJECT, printed
 from tests.features.shipping.test_dependencies import write
@@ -76,7 +80,9 @@ def test_extras_and_groups_stay_until_they_are_cleared(site, kind, project):
     assert {"pypaper", "lint"} < installed(site.ship({}, extras=("Pdf",), groups=("dev",)))
     bundle = site.ship({}, extras=())
     assert installed(bundle) - {"shop"} == {"tool", "lint"}
-    builder = Builder(MagicMock(), site.blobs, Mock(), site.directories, Mock())
+    builder = Builder(
+        double(Context), site.blobs, double(Transfers), site.directories, double(KnownApplications)
+    )
     assert builder.with_advice("No module named 'paper'", bundle.name).endswith("Add --extra pdf.")
 
 
@@ -158,7 +164,9 @@ def test_a_build_command_runs_with_an_own_interpreter_and_never_on_an_earlier_br
     assert site.directories.is_ready(bundle.name)
     with pytest.raises(msgspec.ValidationError):  # as 0.4 reads it
         msgspec.json.decode(site.blobs.path(parts_of(bundle.name)[1]).read_bytes(), type=Lock)
-    site.peers = [Mock(id="old", version="0.4.0", is_absent=False, knows_build_options=False)]
+    site.peers = [
+        double(BranchInfo, id="old", version="0.4.0", is_absent=False, knows_build_options=False)
+    ]
     with pytest.raises(BuildFailed, match=r"old has Cyme 0\.4\.0, which lacks --build"):
         site.ship({})
 

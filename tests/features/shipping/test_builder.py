@@ -1,7 +1,7 @@
 """What a branch reports of a build, when it tries again, and what it keeps on its disk."""
 
 from dataclasses import replace
-from unittest.mock import Mock
+from types import SimpleNamespace
 
 import gevent
 import pytest
@@ -10,11 +10,16 @@ from msgspec import structs
 
 from cyme.errors import WorkerStartFailed
 from cyme.features.shipping import duty
+from cyme.features.shipping.blobs import Blobs
 from cyme.features.shipping.duty import RETRY_S_MIN, Builder
 from cyme.features.shipping.programs import BuildFailed
 from cyme.features.shipping.resolving import NO_LOCK
+from cyme.features.shipping.transfer import Transfers
+from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.models.application import ApplicationSource
 from cyme.models.bundles import Build, StepState
 from cyme.models.records import ReleaseState, Revision, WorkerSpec
+from tests.doubles import double, recorder, stub
 from tests.features.shipping import test_duty
 from tests.features.shop import NOW
 
@@ -27,14 +32,18 @@ LOCK = structs.replace(NO_LOCK, other_extras={"images": ["pillow"]})
 @pytest.fixture
 def parts(tmp_path):
     (tmp_path / DIGEST).write_bytes(LOCK.encoded())
-    return Mock(blobs=Mock(path=tmp_path.joinpath))
+    return SimpleNamespace(
+        blobs=double(Blobs, path=tmp_path.joinpath),
+        transfers=double(Transfers),
+        loop=double(PeriodicTask),
+    )
 
 
 @pytest.fixture
 def builder(shop, parts, disk, monkeypatch):
     monkeypatch.setattr(duty, "time", shop.clock)
     monkeypatch.setattr(duty, "QUICK_BUILD_WAIT_S", 60.0)
-    monkeypatch.setattr(duty, "PeriodicTask", Mock(return_value=parts.loop))
+    monkeypatch.setattr(duty, "PeriodicTask", recorder(duty.PeriodicTask, return_value=parts.loop))
     shop.records.apply([with_bundle(shop, RUNNING)])
     builder = Builder(shop.context, parts.blobs, parts.transfers, disk, shop.known)
     yield builder
@@ -134,10 +143,17 @@ def test_a_failed_build_is_reported_where_it_prevents_a_takeover(
 
 
 def test_an_application_that_failed_for_want_of_the_bundle_is_loaded_again(shop, builder):
-    failed = [Mock(workdir=f"/b1/bundles/{each}") for each in (EARLIER, RUNNING, NEXT)]
-    shop.known.wanted_here = lambda: [Mock(workdir=None), Mock(workdir=failed[1].workdir), *failed]
+    failed = [
+        double(ApplicationSource, workdir=f"/b1/bundles/{each}")
+        for each in (EARLIER, RUNNING, NEXT)
+    ]
+    shop.known.wanted_here = lambda: [
+        double(ApplicationSource, workdir=None),
+        double(ApplicationSource, workdir=failed[1].workdir),
+        *failed,
+    ]
     shop.known.has_failed = failed.__contains__
-    shop.known.load = Mock(side_effect=WorkerStartFailed("No."))
+    stub(shop.known, "load", side_effect=WorkerStartFailed("No."))
     builder.build_ahead(shop.records.app("shop"))
     shop.known.load.assert_called_once_with(failed[1])
 
@@ -180,7 +196,7 @@ def test_a_release_that_begins_during_the_clean_up_keeps_its_bundle(shop, builde
 
 def test_a_failed_removal_is_repeated_and_written_files_are_named(shop, builder, disk):
     disk.ready.update({RUNNING, EARLIER})
-    disk.remove = Mock(side_effect=[OSError("Busy."), "/written/a"])
+    stub(disk, "remove", side_effect=[OSError("Busy."), "/written/a"])
     for _ in range(2):
         builder.step()
     assert shop.last_event().reason.endswith("are now in /written/a")

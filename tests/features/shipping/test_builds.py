@@ -7,24 +7,28 @@ import shutil
 import subprocess
 import sys
 import threading
-from unittest.mock import Mock
+from unittest.mock import create_autospec
 
 import pytest
 from uv import find_uv_bin
 
 from cyme.client.packing import packed
+from cyme.controller.use_cases import Context
 from cyme.features.shipping.blobs import Blobs
 from cyme.features.shipping.directories import BundleDirectories
 from cyme.features.shipping.locks import Lock
 from cyme.features.shipping.programs import BuildFailed
 from cyme.features.shipping.resolving import Choices
 from cyme.features.shipping.tools import Tools
+from cyme.features.shipping.transfer import Transfers
 from cyme.features.shipping.use_cases import Bundles
 from cyme.interpreter.programs import Interpreter
 from cyme.models.bundles import StepState, parts_of
 from cyme.models.records import WorkerSpec
+from cyme.models.records.__init__ import App
 from tests import package_index
 from tests.controller.house import ADMIN
+from tests.doubles import double
 from tests.features.shipping.test_dependencies import write
 from tests.package_index import LOGIN, PASSWORD
 
@@ -54,10 +58,12 @@ class Site:
         }
         self.interpreter = Interpreter(top, self.machine)
         self.directories = BundleDirectories(top, self.interpreter)
-        self.blobs, self._app = Blobs(top), Mock(spec=["spec"])
-        self._app.spec = WorkerSpec()
-        context = Mock(**{"records.app.return_value": self._app, "peers.infos": lambda: self.peers})
-        self._bundles = Bundles(context, self.blobs, Mock(), self.directories)
+        self.blobs = Blobs(top)
+        self._app = double(App, spec=WorkerSpec())
+        context = double(
+            Context, **{"records.app.return_value": self._app, "peers.infos": lambda: self.peers}
+        )
+        self._bundles = Bundles(context, self.blobs, double(Transfers), self.directories)
 
     def ship(self, files, encoding="utf-8", **choices):
         """Change some files, and return the directory of the built bundle."""
@@ -110,7 +116,9 @@ class Site:
 
 @pytest.fixture
 def site(tmp_path, monkeypatch):
-    monkeypatch.setattr(Tools, "flush", Mock())  # it waits for the writes of all other tests
+    monkeypatch.setattr(
+        Tools, "flush", create_autospec(Tools.flush)
+    )  # it waits for the writes of all other tests
     for version in "12":
         package_index.add_module(tmp_path / "index", "tool", version)
     with package_index.server(tmp_path / "index", "127.0.0.1", 0) as server:

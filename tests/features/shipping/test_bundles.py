@@ -1,8 +1,9 @@
 """From an uploaded archive to a bundle, without the tools that resolve and build."""
 
 import errno
+from contextlib import nullcontext
 from dataclasses import replace
-from unittest.mock import MagicMock, Mock
+from types import SimpleNamespace
 
 import pytest
 from gevent.event import Event
@@ -11,14 +12,19 @@ from msgspec import structs
 from cyme.client.packing import packed
 from cyme.errors import InvalidRequest, Overloaded, StorageFull, TooLarge
 from cyme.features.shipping import use_cases
+from cyme.features.shipping.blobs import Blobs
+from cyme.features.shipping.directories import BundleDirectories
 from cyme.features.shipping.programs import BuildFailed
 from cyme.features.shipping.resolving import NO_LOCK, Choices
+from cyme.features.shipping.tools import Tools
+from cyme.features.shipping.transfer import Transfers
 from cyme.features.shipping.use_cases import RESOLUTIONS_MAX, Bundles, Resolution
 from cyme.formats.archives import ARCHIVE_BYTES_MAX
 from cyme.models.branches import BranchState
 from cyme.models.bundles import StepState
 from tests.cli.dev.projects import write
 from tests.controller.house import ADMIN
+from tests.doubles import double, recorder
 
 ARCHIVE, DIGEST = "a" * 16, "d" * 16
 LOCK = structs.replace(NO_LOCK, file="uv.lock", python="3.12.1", build="make")
@@ -27,10 +33,20 @@ PLAIN = Resolution(state=StepState.DONE, branch="b1", bundle=ARCHIVE)
 
 @pytest.fixture
 def parts(monkeypatch, tmp_path):
-    parts = Mock(blobs=Mock(path=tmp_path.joinpath, add=lambda _content: DIGEST))
+    parts = SimpleNamespace(
+        blobs=double(Blobs, path=tmp_path.joinpath, add=lambda _content: DIGEST),
+        transfers=double(Transfers),
+        resolver=recorder(use_cases.Resolver),
+        lock=double(use_cases.Resolver).lock,
+    )
     parts.lock.return_value = structs.replace(NO_LOCK)
-    parts.resolver.return_value = Mock(
-        lock=parts.lock, python_origin="", file_reason="", unused_files=(), warnings=()
+    parts.resolver.return_value = double(
+        use_cases.Resolver,
+        lock=parts.lock,
+        python_origin="",
+        file_reason="",
+        unused_files=(),
+        warnings=(),
     )
     monkeypatch.setattr(use_cases, "Resolver", parts.resolver)
     return parts
@@ -38,7 +54,9 @@ def parts(monkeypatch, tmp_path):
 
 @pytest.fixture
 def bundles(shop, parts):
-    bundles = Bundles(shop.context, parts.blobs, parts.transfers, MagicMock())
+    directories = double(BundleDirectories)
+    directories.of.return_value.tools.return_value = nullcontext(double(Tools))
+    bundles = Bundles(shop.context, parts.blobs, parts.transfers, directories)
     yield bundles
     bundles.stop(5.0)
 

@@ -1,13 +1,12 @@
 """A one-off command goes to one branch, and to no other if that fails."""
 
-from unittest.mock import Mock
-
 import pytest
 
 from cyme.errors import Conflict, Forbidden, NotFound, OwnerUnreachable
 from cyme.features.shipping.one_off.runner import CommandRequest
 from cyme.models.branches import BranchState
 from tests.controller.town import put
+from tests.doubles import stub
 
 MIGRATE = CommandRequest(command=("migrate",))
 
@@ -17,7 +16,7 @@ def house(three):
     """The branch b1. The app's only worker is on b2, and no other branch answers."""
     put(three)
     three.gossip()
-    three["b1"].members.answer = Mock(side_effect=OwnerUnreachable("It is silent."))
+    stub(three["b1"].members, "answer", side_effect=OwnerUnreachable("It is silent."))
     return three["b1"]
 
 

@@ -2,14 +2,19 @@
 
 from dataclasses import replace
 from types import SimpleNamespace
-from unittest.mock import MagicMock, Mock
 
 import pytest
 
 from cyme.application.builds import Builds
+from cyme.application.known import KnownApplications
+from cyme.controller.use_cases import Context
+from cyme.features.shipping.blobs import Blobs
+from cyme.features.shipping.directories import BundleDirectories
 from cyme.features.shipping.duty import Builder
+from cyme.features.shipping.transfer import Transfers
 from cyme.models.branches import BranchInfo
 from cyme.models.records import WorkerSpec
+from tests.doubles import double
 from tests.rules import records
 
 BUNDLE = "0123456789abcdef"
@@ -25,13 +30,20 @@ BUNDLE = "0123456789abcdef"
     ],
 )
 def test_a_failed_build_counts_where_an_instance_may_arrive(fault, owner, drained, is_reported):
-    context, builds = MagicMock(), Builds()
+    context = double(Context)
+    builds = Builds()
     context.peers.info.return_value = BranchInfo(id="b1", instances_max=9, drained=drained)
     context.records.apps.return_value = [replace(records.app(), spec=WorkerSpec(bundle=BUNDLE))]
     context.records.instances_of.return_value = [SimpleNamespace(owner=owner, spec=WorkerSpec())]
     builds.note_end(BUNDLE, fault)
-    directories = Mock(**{"of.return_value.home": None})
-    found = Builder(context, Mock(), Mock(), directories, Mock(builds=builds)).failed_builds()
+    directories = double(BundleDirectories, **{"of.return_value.home": None})
+    found = Builder(
+        context,
+        double(Blobs),
+        double(Transfers),
+        directories,
+        double(KnownApplications, builds=builds),
+    ).failed_builds()
     reason = "branch b1 cannot build the code, so no worker can start there: no compiler"
     expected = [(records.app().name, reason)] if is_reported else []
     assert list(found) == expected

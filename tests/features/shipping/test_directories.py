@@ -1,19 +1,26 @@
 """Old bundles go, but neither what a task has written nor what a process runs in."""
 
 import subprocess
-from unittest.mock import MagicMock, Mock
 
 import pytest
 
+from cyme.application.known import KnownApplications
+from cyme.controller.use_cases import Context
+from cyme.features.shipping.blobs import Blobs
 from cyme.features.shipping.directories import BundleDirectories
 from cyme.features.shipping.duty import Builder
+from cyme.features.shipping.locks import Lock
+from cyme.features.shipping.tools import Tools
+from cyme.features.shipping.transfer import Transfers
+from cyme.interpreter.programs import Interpreter
+from tests.doubles import double
 
 BUNDLE, OTHER = "a" * 16, "b" * 16
 
 
 @pytest.fixture
 def directories(tmp_path):
-    return BundleDirectories(tmp_path, Mock())
+    return BundleDirectories(tmp_path, double(Interpreter))
 
 
 def build(directories, bundle=BUNDLE):
@@ -22,7 +29,10 @@ def build(directories, bundle=BUNDLE):
     (unpacked / "shop/tasks.py").write_text("code")
     (unpacked / "db").write_text("shipped")
     directories.build(
-        bundle, Mock(), None, Mock(unpack=lambda _: unpacked, as_owner=lambda work: work())
+        bundle,
+        double(Lock),
+        None,
+        double(Tools, unpack=lambda _: unpacked, as_owner=lambda work: work()),
     )
     return directories.root / bundle
 
@@ -60,7 +70,12 @@ def test_a_removal_follows_no_link(directories, tmp_path):
 
 
 def test_a_bundle_that_no_record_names_stays_while_a_process_runs_in_it(directories):
-    builder = Builder(MagicMock(), Mock(), Mock(), directories, Mock())
+    context = double(Context)
+    context.records.apps.return_value = []
+    context.records.instances_owned.return_value = []
+    builder = Builder(
+        context, double(Blobs), double(Transfers), directories, double(KnownApplications)
+    )
     build(directories, OTHER)
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE, cwd=build(directories) / "shop"):
         builder.step()

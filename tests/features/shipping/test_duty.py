@@ -1,36 +1,48 @@
 """A branch builds the bundles that it may need, and removes only those that nothing uses."""
 
+from contextlib import nullcontext
 from dataclasses import replace
 from hashlib import sha256
-from unittest.mock import MagicMock, Mock
 
 import gevent
 import pytest
 
 from cyme.errors import Forbidden, InvalidRequest, NotFound
+from cyme.features.audit.use_cases import Audit
+from cyme.features.backups.volumes import VolumeReader
 from cyme.features.shipping import duty
 from cyme.features.shipping.blobs import Blobs
+from cyme.features.shipping.directories import BundleDirectories
 from cyme.features.shipping.programs import BuildFailed
 from cyme.features.shipping.resolving import Choices
+from cyme.features.shipping.tools import Tools
+from cyme.features.shipping.transfer import Transfers
 from cyme.formats.archives import DIGEST_DIGITS
 from cyme.formats.backup_format import FILES, Member, read_backup
 from cyme.models.branches import BranchInfo
 from cyme.models.bundles import StepState
 from tests.controller.house import House
+from tests.doubles import double
 
 CODE = b"the code of shop"
 BUNDLE = sha256(CODE).hexdigest()[:DIGEST_DIGITS]
 NEXT = "a" * DIGEST_DIGITS
 
 
+class Disk(BundleDirectories):
+    ready: set[str]
+
+
 @pytest.fixture
-def disk():
+def disk(tmp_path):
     """The directories of bundles; ``ready`` has their names."""
     ready = set()
-    disk = MagicMock(home="", ready=ready, is_ready=ready.__contains__, names=ready.copy)
+    disk = double(Disk, home="", ready=ready, is_ready=ready.__contains__, names=ready.copy)
     disk.of, disk.of_all_users, disk.remove = lambda _: disk, lambda: [disk], ready.remove
     disk.in_use.return_value, disk.written_in.return_value = set(), []
     disk.build.side_effect = lambda bundle, *_: ready.add(bundle)
+    disk.root = tmp_path
+    disk.tools.return_value = nullcontext(double(Tools))
     return disk
 
 
@@ -39,7 +51,9 @@ def house(disk, tmp_path, monkeypatch):
     house, blobs = House(BranchInfo(id="b1", instances_max=9)), Blobs(tmp_path / "archives")
     monkeypatch.setattr(duty, "time", house.clock)
     for part in (house.service.builder, house.service.bundles, house.service.backups):
-        part._blobs, part._transfers, part._directories = blobs, Mock(), disk
+        part._blobs = blobs
+        part._transfers = double(Transfers)
+    house.service.builder._directories = house.service.bundles._directories = disk
     house.admin.apps.put("shop", {"celery_app": "shop", "bundle": BUNDLE})
     yield house
     house.stop()
@@ -111,7 +125,8 @@ def test_only_a_whole_upload_of_an_admin_becomes_a_bundle(house):
 @pytest.mark.parametrize("has_code", [True, False])
 def test_a_backup_has_the_code_of_an_app_or_names_it_as_missing(house, tmp_path, has_code):
     backups, file, contents = house.service.backups, tmp_path / "backup", []
-    backups._own_members, backups._audit = lambda _: (), Mock(pages=tuple)
+    backups._own_members = lambda _: ()
+    backups._audit = double(Audit, pages=tuple)
     if has_code:
         upload(house, CODE)
     else:
@@ -125,8 +140,11 @@ def test_a_backup_has_the_code_of_an_app_or_names_it_as_missing(house, tmp_path,
 @pytest.mark.parametrize("with_history", [True, False])
 def test_a_backup_has_the_history_unless_it_is_left_out(house, tmp_path, with_history):
     backups, file, contents = house.service.backups, tmp_path / "backup", []
-    backups._own_members, backups._audit = lambda _: (), Mock(pages=tuple)
-    backups._volumes = Mock(members=lambda _: [Member(f"{FILES}volume", 5, iter([b"tasks"]))])
+    backups._own_members = lambda _: ()
+    backups._audit = double(Audit, pages=tuple)
+    backups._volumes = double(
+        VolumeReader, members=lambda _: [Member(f"{FILES}volume", 5, iter([b"tasks"]))]
+    )
     upload(house, CODE)
     file.write_bytes(b"".join(house.admin.backups.stream(with_history=with_history)))
     about = read_backup(file, lambda member: contents.append(b"".join(member.pieces)))

@@ -1,16 +1,20 @@
 """Branches fetch blobs from each other, over calls that a test can cut."""
 
 import os
+import random
+import time
+from functools import partial
 from itertools import count
-from unittest.mock import Mock
 
 import pytest
 
+from cyme.controller.use_cases import Context
 from cyme.errors import Overloaded, Unavailable
 from cyme.features.shipping import transfer
 from cyme.features.shipping.blobs import PIECE_BYTES, Blobs
 from cyme.features.shipping.programs import BuildFailed
 from cyme.features.shipping.transfer import READERS_MAX, Transfers
+from tests.doubles import double
 
 CONTENT = os.urandom(4 * PIECE_BYTES)
 DAMAGED = pytest.mark.parametrize(
@@ -32,11 +36,11 @@ class Reader:
     def add_source(self, name, content=CONTENT):
         (self.room / name).mkdir()
         (self.room / name / self.digest).write_bytes(content)
-        self.sources[name] = Transfers(Mock(), Blobs(self.room / name))
+        self.sources[name] = Transfers(double(Context), Blobs(self.room / name))
         return self.sources[name]
 
     def fetch(self, patience_s=5.0):
-        Transfers(Mock(peers=self), self.blobs).fetch(self.digest, patience_s=patience_s)
+        Transfers(double(Context, peers=self), self.blobs).fetch(self.digest, patience_s=patience_s)
         return self.blobs.path(self.digest).read_bytes()
 
     def serve(self, _use_cases):
@@ -59,8 +63,9 @@ class Reader:
 @pytest.fixture
 def reader(tmp_path, monkeypatch):
     monkeypatch.setattr(transfer, "TRANSFER_RETRY_PAUSE_S", 0.001)
-    monkeypatch.setattr(transfer, "random", Mock())  # the sources keep their order
-    monkeypatch.setattr(transfer, "time", Mock(monotonic=Mock(side_effect=count(step=0.01))))
+    monkeypatch.setattr(transfer, "random", double(random))  # the sources keep their order
+    monotonic = partial(next, count(step=0.01))
+    monkeypatch.setattr(transfer, "time", double(time, monotonic=monotonic))
     return Reader(tmp_path)
 
 

@@ -1,7 +1,5 @@
 """The periods that the task history lacks, from the spans that each branch has."""
 
-from unittest.mock import Mock
-
 import pytest
 
 from cyme.brokers.keys import broker_key
@@ -14,6 +12,7 @@ from cyme.peers.late_branches import late_branches
 from cyme.testing import WALL_S
 from tests.controller.house import BROKER
 from tests.controller.town import Town, put
+from tests.doubles import stub
 from tests.monitoring.collecting import collector, judged
 from tests.monitoring.history.tasks import writer
 
@@ -69,7 +68,7 @@ def test_a_listener_under_another_name_of_the_broker_leaves_no_gap(keeping):
 
 
 def test_a_gap_is_explained_by_a_branch_that_is_too_old_to_report(keeping):
-    keeping["b1"].members.answer = Mock(side_effect=NotSupported("It is too old."))
+    stub(keeping["b1"].members, "answer", side_effect=NotSupported("It is too old."))
     assert missing(keeping) == [(0, 500, "earlier-version")]
 
 

@@ -1,7 +1,6 @@
 """Counts and selections of tasks whose rows are spread over several branches."""
 
 import sqlite3
-from unittest.mock import Mock
 
 import pytest
 
@@ -12,6 +11,7 @@ from cyme.monitoring.periods import minutes_of
 from cyme.monitoring.task_filter import TaskCount, TaskFilter
 from cyme.testing import WALL_S
 from tests.controller.house import BROKER
+from tests.doubles import recorder, spy, stub
 from tests.features.tasks.test_task_search import hand_over, hear, pages, town  # noqa: F401 - a fixture
 from tests.monitoring.collecting import collector, gone, task_event
 
@@ -69,13 +69,13 @@ def test_a_failure_that_the_next_leader_saw_succeed_is_no_longer_listed(shop):
 
 def test_a_single_branch_searches_its_tasks_only_once(unwatched):
     unwatched.reports("failed", name="add")
-    look_up = unwatched.service.telemetry.find = Mock(return_value=[])
+    look_up = stub(unwatched.service.telemetry, "find", return_value=[])
     assert pages(unwatched, states=("FAILURE",)) == [["a"]]
     look_up.assert_not_called()
 
 
 def test_the_two_rounds_of_a_search_by_id_share_its_time(house):
-    ask = house.peers.ask_all = Mock(wraps=house.peers.ask_all)
+    ask = spy(house.peers, "ask_all")
     with pytest.raises(NotFound):
         house.service.task_reports.find("a", timeout_s=5.0)
     assert [each.kwargs["timeout_s"] for each in ask.mock_calls] == [2.5, 2.5]
@@ -98,20 +98,22 @@ def test_a_task_of_a_silent_branch_is_not_reported_as_unknown(shop, fault):
 def test_a_branch_that_was_slow_is_asked_once_more_for_a_task(shop):
     telemetry = hear(shop, 1).service.telemetry
     found = telemetry.find(["u1"], timeout_s=5.0)
-    telemetry.find = Mock(side_effect=[DeadlineExceeded("The request timed out."), found])
+    stub(telemetry, "find", side_effect=[DeadlineExceeded("The request timed out."), found])
     assert collector(shop)[1].service.task_reports.find("u1").state == "SUCCESS"
 
 
 def test_a_branch_that_is_too_old_for_a_search_by_id_is_not_waited_for(shop):
     leader, other = collector(shop)
-    leader.service.telemetry.find = Mock(side_effect=NotSupported("It lacks the call."))
+    stub(leader.service.telemetry, "find", side_effect=NotSupported("It lacks the call."))
     with pytest.raises(NotFound):
         other.service.task_reports.find("u1")
 
 
 def test_a_slow_history_hides_no_task_in_memory_and_denies_no_other(shop, monkeypatch):
     hear(shop, 1)
-    monkeypatch.setattr(search, "find", Mock(side_effect=sqlite3.OperationalError("interrupted")))
+    monkeypatch.setattr(
+        search, "find", recorder(search.find, side_effect=sqlite3.OperationalError("interrupted"))
+    )
     leader, other = collector(shop)
     assert other.service.task_reports.find("u1").state == "SUCCESS"
     leader.service.telemetry.collecting._collected.clear()

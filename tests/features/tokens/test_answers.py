@@ -1,6 +1,6 @@
 """What the caller and the event log learn when tokens are made, imported and revoked."""
 
-from unittest.mock import Mock
+import os
 
 import pytest
 
@@ -9,6 +9,7 @@ from cyme.features.tokens import use_cases
 from cyme.features.tokens.rules import LIFE_S_MAX, REMEMBERED_S, Purpose
 from cyme.models.access import Role
 from cyme.store.token_secrets import new_secret
+from tests.doubles import double
 from tests.features.tokens.test_tokens import issue, make_old, revoke, statuses, step
 
 
@@ -51,7 +52,7 @@ def test_a_token_for_an_impossible_app_is_refused(house):
 def test_the_warning_about_an_app_depends_on_the_user_of_the_branch(
     house, tokens, monkeypatch, uid, is_root
 ):
-    monkeypatch.setattr(use_cases, "os", Mock(geteuid=lambda: uid))
+    monkeypatch.setattr(use_cases, "os", double(os, geteuid=lambda: uid))
     house.declare()
     for app, spec in (("shop", house.records.app("shop").spec), ("later", None)):
         assert tokens.warning_about(app) == use_cases.warning_about(app, spec, (), is_root=is_root)

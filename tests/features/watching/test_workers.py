@@ -1,13 +1,15 @@
 """Questions and commands for one watched worker."""
 
-from unittest.mock import Mock
-
 import pytest
 
+from cyme.brokers.interfaces import Control
+from cyme.brokers.monitor import Brokers
 from cyme.errors import Conflict, DeadlineExceeded
 from cyme.features.watching.use_cases import WatchedWorkers
+from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
 from cyme.models.inspection import TASKS_MAX
 from tests.controller.house import OPERATOR
+from tests.doubles import double
 
 
 @pytest.fixture
@@ -17,13 +19,16 @@ def answers():
 
 @pytest.fixture
 def control(answers):
-    return Mock(ask=lambda _nodes, command, *_, **__: {"a@h": answers.get(command, "nonsense")})
+    return double(
+        Control,
+        ask=lambda _nodes, command, *_, **__: {"a@h": answers.get(command, "nonsense")},
+    )
 
 
 @pytest.fixture
 def workers(shop, control):
-    known = Mock(is_managed="w1@b1".__eq__)
-    return WatchedWorkers(shop.context, known, Mock(control=lambda _broker: control))
+    known = double(UnmanagedWorkers, is_managed="w1@b1".__eq__)
+    return WatchedWorkers(shop.context, known, double(Brokers, control=lambda _broker: control))
 
 
 def test_details_have_the_latest_revoked_ids_and_nothing_for_a_malformed_answer(workers, answers):

@@ -1,7 +1,6 @@
 """What a branch reports of the workers that it has not started."""
 
 from dataclasses import replace
-from unittest.mock import Mock
 
 import pytest
 
@@ -15,6 +14,7 @@ from cyme.models.records.tombstones import TOMBSTONE_S
 from cyme.models.running_workers import Announcement, Presence, RunningWorker
 from cyme.monitoring.heard_workers import DEPARTED_AFTER_S
 from tests.controller.house import BROKER
+from tests.doubles import stub
 from tests.features.workers.fleet import ATTACHED, NODE
 
 ELSEWHERE = Broker("redis://127.0.0.1:7001/0")
@@ -217,7 +217,7 @@ def test_the_worker_of_an_instance_is_managed_until_long_after_its_deletion(unwa
 def test_workers_that_cannot_be_asked_stay_in_the_list(watched, is_loading):
     watched.beats()
     error = still_loading("It serializes") if is_loading else BrokerUnavailable("It is down.")
-    watched.surveys.enable_events = Mock(side_effect=error)
+    stub(watched.surveys, "enable_events", side_effect=error)
     worker = watched.listed()[NODE]
     assert (worker.state, worker.is_unasked) == ("silent", is_loading)
     assert ("still loading" in "".join(watched.unmanaged.blind_spots())) is is_loading

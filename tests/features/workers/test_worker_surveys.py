@@ -1,7 +1,5 @@
 """When a branch surveys the workers that it has not started, and what it asks the broker."""
 
-from unittest.mock import Mock
-
 import gevent
 import pytest
 
@@ -17,6 +15,7 @@ from cyme.models.inspection import OwnCount
 from cyme.models.running_workers import MailboxName, RollCall
 from cyme.monitoring.reconciliation import CONFIRM_S
 from tests.controller.house import BROKER
+from tests.doubles import spy, stub
 from tests.features.workers.fleet import ATTACHED, NODE
 
 
@@ -56,13 +55,13 @@ def test_attached_workers_without_heartbeats_are_surveyed_often(watched):
 
 def test_a_clock_that_is_set_back_does_not_postpone_the_survey(watched):
     watched.surveys_after(0.0)
-    watched.clock.wall = Mock(return_value=watched.clock.wall() - 0.5)
+    stub(watched.clock, "wall", return_value=watched.clock.wall() - 0.5)
     assert watched.surveys_after(0.0)
 
 
 def test_the_pauses_and_timeouts_grow_with_a_large_fleet(unwatched, monkeypatch):
     monkeypatch.setattr(unmanaged_workers, "SMALL_FLEET_MAX", 4)
-    ping = unwatched.surveys.nodes = Mock(wraps=unwatched.surveys.nodes)
+    ping = spy(unwatched.surveys, "nodes")
     for number in range(9):
         unwatched.joins(f"celery@pod{number}")
     assert has_period(unwatched, 2.25 * SURVEY_PERIOD_S)
@@ -80,7 +79,7 @@ def test_a_small_fleet_is_surveyed_as_soon_as_a_worker_comes(unwatched, monkeypa
 
 
 def test_a_worker_has_more_time_for_its_first_answer(watched):
-    ping = watched.surveys.nodes = Mock(wraps=watched.surveys.nodes)
+    ping = spy(watched.surveys, "nodes")
     watched.joins()
     watched.listed()
     watched.listed()
@@ -113,7 +112,7 @@ def test_a_worker_that_has_stopped_answering_is_not_asked_by_name_for_ever(watch
     watched.joins()
     watched.listed()
     watched.surveys.workers.clear()
-    by_name = watched.surveys.profiles = Mock(return_value={})
+    by_name = stub(watched.surveys, "profiles", return_value={})
     for _ in range(MISSES_AFTER_ANSWER_MAX + 1):
         assert watched.surveys_after(SURVEY_PERIOD_S)
     assert by_name.call_count == MISSES_AFTER_ANSWER_MAX
@@ -137,7 +136,7 @@ def test_a_shared_name_is_a_blind_spot_unless_it_is_that_of_an_instance(watched)
     watched.put("w1")
     watched.joins()
     shared = frozenset({NODE, "w1@b1"})
-    watched.surveys.enable_events = Mock(return_value=RollCall(shared | {"single@pod"}, shared))
+    stub(watched.surveys, "enable_events", return_value=RollCall(shared | {"single@pod"}, shared))
     for _ in range(2):
         watched.surveys_after(SURVEY_PERIOD_S)
     (blind_spot,) = watched.unmanaged.blind_spots()
@@ -149,7 +148,7 @@ def test_a_known_worker_that_misses_the_ping_is_asked_by_name(request, kind):
     fleet = request.getfixturevalue(kind)
     fleet.joins()
     fleet.listed()
-    fleet.surveys.nodes = Mock(return_value=frozenset())
+    stub(fleet.surveys, "nodes", return_value=frozenset())
     assert fleet.listed()[NODE].state == "running"
 
 
@@ -163,7 +162,7 @@ def test_the_connections_of_silent_workers_are_counted_beside_the_known_ones(wat
     watched.put("w1")
     watched.answers("w1@b1")
     watched.answers()
-    surveys.connected = Mock(wraps=surveys.connected)
+    spy(surveys, "connected")
     assert list(watched.listed()) == ["a@pod", "c@pod", NODE]
     asked = [(each.args[1], each.kwargs["others"]) for each in surveys.connected.mock_calls]
     assert asked == [(["a@pod", "b@pod"], 2), (["c@pod"], 3)]
@@ -196,9 +195,9 @@ def test_a_worker_that_cannot_send_events_is_not_blamed_for_its_gap(
     watched, refusing, faults, named
 ):
     history = watched.service.telemetry.history
-    history.note_span = Mock(history.note_span)
+    stub(history, "note_span")
     call = RollCall(frozenset({NODE}), refusing=frozenset(refusing))
-    watched.surveys.enable_events = Mock(return_value=call)
+    stub(watched.surveys, "enable_events", return_value=call)
     for count, after_s in ((0, 0.0), (30, WATCH_SURVEY_PERIOD_S), (30, CONFIRM_S + 1)):
         watched.answers(own_count=OwnCount(count=count, pid=1, clock=count, uptime_s=999))
         watched.surveys_after(after_s)

@@ -2,15 +2,20 @@
 
 import time
 from types import SimpleNamespace
-from unittest.mock import Mock
+
+from kombu.transport import redis as kombu_redis
+from kombu.utils.eventio import _poll
 
 from cyme.inside.worker.fetching.loop import Loop
+from tests.doubles import double
 
 
 def test_a_timer_that_fires_early_is_set_again():
     timers = []
     timer = SimpleNamespace(call_after=lambda _seconds, call: timers.append(call))
-    loop, due_at = Loop(SimpleNamespace(hub=None, timer=timer), Mock()), time.monotonic() + 60
+    poller = double(kombu_redis.MultiChannelPoller, poller=double(_poll))
+    loop = Loop(SimpleNamespace(hub=None, timer=timer), poller)
+    due_at = time.monotonic() + 60
     loop.start(lambda: None)
     loop.wake_at(due_at)
     loop.wake_at(due_at)

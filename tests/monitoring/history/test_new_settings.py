@@ -1,7 +1,5 @@
 """A listener that is replaced for new settings loses no event unnamed, and takes none twice."""
 
-from unittest.mock import Mock
-
 import gevent
 import pytest
 
@@ -9,6 +7,7 @@ from cyme.models.records import Broker
 from cyme.monitoring import collector
 from cyme.monitoring.missing_periods import Reason
 from tests.controller.house import BROKER
+from tests.doubles import stub
 from tests.monitoring.collecting import task_event
 from tests.monitoring.history.test_copies import open_town  # noqa: F401 - a fixture
 from tests.waiting import eventually
@@ -27,7 +26,7 @@ def town(request, monkeypatch):
 
 def change_login(town):
     """Return the sink of the new listener, which has not connected yet."""
-    listener_of = town.leader.service.telemetry.collecting.listener_of = Mock()
+    listener_of = stub(town.leader.service.telemetry.collecting, "listener_of")
     town["b1"].admin.apps.put("shop", {"broker": NEW_LOGIN})
     town.gossip()
     eventually(lambda: listener_of.called)
