@@ -2,9 +2,9 @@
 
 import json
 import os
+import time
 from resource import RUSAGE_SELF, getpagesize
 from types import SimpleNamespace
-from unittest.mock import Mock
 
 import pytest
 from celery.concurrency import solo
@@ -12,6 +12,7 @@ from celery.concurrency import solo
 from cyme.inside.other_user import MARKER
 from cyme.inside.worker import fresh_memory, task_usage
 from tests.additions.worker import Pool
+from tests.doubles import double, recorder
 
 MIB = 1024
 
@@ -70,8 +71,8 @@ def usages_in(worker, pool, count=1):
 
 
 def test_a_task_in_a_thread_has_only_its_processor_time(worker, monkeypatch):
-    times_ns = Mock(side_effect=[2_000_000, 7_000_999])
-    monkeypatch.setattr(task_usage, "time", Mock(thread_time_ns=times_ns))
+    times_ns = recorder(time.thread_time_ns, side_effect=[2_000_000, 7_000_999])
+    monkeypatch.setattr(task_usage, "time", double(time, thread_time_ns=times_ns))
     assert usages_in(worker, "thread") == [(5000, None, None)]
 
 
@@ -87,9 +88,11 @@ def test_greenlets_and_spawned_processes_have_no_figures(worker, pool, start_met
 )
 def test_the_kept_memory_is_the_growth_in_resident_pages(worker, monkeypatch, after, kept_kib):
     count = task_usage.WARM_UP_RUNS + 2
-    reads = Mock(side_effect=[b"90 10 7 1", after] * count)
+    reads = recorder(os.pread, side_effect=[b"90 10 7 1", after] * count)
     usage = SimpleNamespace(ru_utime=0, ru_stime=0, ru_maxrss=0)
-    monkeypatch.setattr(os, "pread", lambda _file, _size, offset: reads() if offset == 0 else b"")
+    monkeypatch.setattr(
+        os, "pread", lambda file, size, offset: reads(file, size, offset) if offset == 0 else b""
+    )
     monkeypatch.setattr(task_usage, "getrusage", lambda _: usage)
     assert usages_in(worker, "prefork", count)[-1] == (0, kept_kib, kept_kib)
 

@@ -6,7 +6,6 @@ import pytest
 from gevent.event import AsyncResult
 
 from cyme.errors import (
-    BrokerUnavailable,
     Conflict,
     Forbidden,
     InvalidRequest,
@@ -32,7 +31,6 @@ def house(house):
     house.code.there["shop"] = Application(
         queues=(ORDERS,), consumed=("orders",), beat_entries=entries, load_took_s=100
     )
-    stub(house.members, "answer", side_effect=BrokerUnavailable("It is away."))
     return house
 
 

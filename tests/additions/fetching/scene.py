@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 from billiard.pool import ApplyResult
 from celery import Task
+from celery.concurrency.asynpool import AsynPool
 from celery.concurrency.base import BasePool
 from celery.worker import WorkController
 from celery.worker.consumer import Consumer
@@ -82,7 +83,7 @@ class Scene:
         self.consumer.task_consumer = double(TaskConsumer, channel=channel, queues=[])
         self.consumer.controller = double(WorkController)
         self.consumer.controller.max_concurrency = 2  # a boot step adds it
-        self.consumer.pool = double(BasePool, uses_semaphore=False)
+        self.consumer.pool = double(BasePool, uses_semaphore=False, _pool=double(AsynPool))
         self.kombu = recorder(kombu_redis.QoS)  # the methods that the addition replaces
         self.kombu.brpop = recorder(kombu_redis.MultiChannelPoller._register_BRPOP)
 

@@ -170,6 +170,7 @@ def test_an_answer_that_lay_unread_loses_its_expired_messages(
     """The queue hides a message for 60 s, and SQS answers the poll within 20 s."""
     monkeypatch.setattr(visibility, "numbers_of", lambda *_: {"VisibilityTimeout": 60})
     channel = double(SQS.Channel, wait_time_seconds=20, _active_queues=["q"], _noack_queues=[])
+    channel._message_to_python.return_value = {"headers": {"id": "t1", "task": "pay"}}
     consumer = double(Consumer)
     consumer.task_consumer = double(TaskConsumer, channel=channel)
     worker = double(WorkController)

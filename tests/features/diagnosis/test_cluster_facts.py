@@ -52,7 +52,7 @@ def test_the_memory_of_a_worker_is_its_least_in_each_minute_with_the_same_pool(
 ):
     def floors(used, processes=2):
         vitals.instances = {
-            "w1": double(InstanceVitals, proportional_bytes=used, processes=processes),
+            "w1": InstanceVitals(name="w1", proportional_bytes=used, processes=processes),
             "w2": None,
         }
         return finder.recent_memory(shop.records.instances())["w1"].floors

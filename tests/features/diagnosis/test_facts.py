@@ -66,12 +66,14 @@ def test_a_restart_without_data_counts_the_tasks_of_all_queues(house):
 
 
 def test_the_memory_of_a_worker_reaches_its_rule(house, monkeypatch):
-    worker = double(InstanceVitals, processes=2, keeper="render keeps it")
-    vitals = double(Vitals, **{"cluster.return_value.instances": {"w1": worker}})
+    instances = {}
+    vitals = double(Vitals, **{"cluster.return_value.instances": instances})
     monkeypatch.setattr(house.service.areas.diagnosis.cluster_facts, "_vitals", vitals)
     for minute in range(1, 6):
         house.clock.advance(60)
-        worker.proportional_bytes = minute * 200 * MIB
+        instances["w1"] = InstanceVitals(
+            name="w1", processes=2, keeper="render keeps it", proportional_bytes=minute * 200 * MIB
+        )
         for kind in (TaskEventKind.RECEIVED, TaskEventKind.STARTED, TaskEventKind.SUCCEEDED):
             event = TaskEvent(kind, f"t{minute}", "w1@b1", house.clock.wall(), name="render")
             house.listeners.deliver(BROKER, event)

@@ -32,7 +32,7 @@ from cyme.monitoring.periods import Minutes, PeriodFigures
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_charts import NameFigures
 from tests.controller.house import BROKER
-from tests.doubles import double, stub
+from tests.doubles import stub
 from tests.features.schedules.test_broker_schedules import schedule
 from tests.features.shop import IDLE, NOW, RABBIT, stranger
 from tests.rules.diagnosis.builders import supervised
@@ -129,9 +129,7 @@ def test_a_refused_task_concerns_its_queue_and_shows_no_secret_of_its_worker(sho
 
 
 def test_new_baselines_get_the_day_before_them_once(shop, outcomes):
-    figures = [
-        double(NameFigures, name=f"of-{app}", app=app, run_s=0) for app in ("shop", "blog", "")
-    ]
+    figures = [NameFigures(name=f"of-{app}", app=app, run_s=0) for app in ("shop", "blog", "")]
     period = stub(
         shop.service.task_reports, "period", return_value=(PeriodFigures(names=tuple(figures)), ())
     )

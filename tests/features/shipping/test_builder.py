@@ -144,12 +144,12 @@ def test_a_failed_build_is_reported_where_it_prevents_a_takeover(
 
 def test_an_application_that_failed_for_want_of_the_bundle_is_loaded_again(shop, builder):
     failed = [
-        double(ApplicationSource, workdir=f"/b1/bundles/{each}")
+        ApplicationSource(celery_app="shop", python="python", workdir=f"/b1/bundles/{each}")
         for each in (EARLIER, RUNNING, NEXT)
     ]
     shop.known.wanted_here = lambda: [
-        double(ApplicationSource, workdir=None),
-        double(ApplicationSource, workdir=failed[1].workdir),
+        replace(failed[1], workdir=None),
+        replace(failed[1], celery_app="loaded"),
         *failed,
     ]
     shop.known.has_failed = failed.__contains__
