@@ -11,6 +11,7 @@ from pathlib import Path
 
 import coverage
 import pytest
+from gevent.threadpool import ThreadPool
 
 #: Python's audit events for the start of a process.
 STARTS = {"os.fork", "os.forkpty", "os.posix_spawn", "os.system", "subprocess.Popen"}
@@ -28,7 +29,9 @@ def pytest_configure(config):
 
 class Recorder:
     def __init__(self, sources, output):
-        self._sources, self._output = sources, output
+        self._sources = {str(Path(each).resolve()): each for each in sources}
+        self._output = output
+        self._in_threads = set()
         self._coverage = coverage.Coverage(
             data_file=None, config_file=False, include=sources, concurrency="gevent"
         )
@@ -39,7 +42,8 @@ class Recorder:
     @pytest.hookimpl(wrapper=True)
     def pytest_runtestloop(self):
         sys.addaudithook(self._on_audit)
-        with self._coverage.collect():
+        with self._coverage.collect(), pytest.MonkeyPatch.context() as patch:
+            patch.setattr(ThreadPool, "spawn", self._tracing(ThreadPool.spawn))
             result = yield
         self._write()
         return result
@@ -61,10 +65,29 @@ class Recorder:
         if event in STARTS:
             self._left_out.add(self._test)
 
+    def _tracing(self, spawn):
+        """Trace the work of gevent's native threads, which coverage.py does not see."""
+
+        def traced(work, *arguments, **named):
+            sys.settrace(self._on_trace)
+            return work(*arguments, **named)
+
+        return lambda pool, *arguments, **named: spawn(pool, traced, *arguments, **named)
+
+    def _on_trace(self, frame, _event, _argument):
+        source = self._sources.get(frame.f_code.co_filename)
+        if source is None:
+            return None
+        self._in_threads.add((self._test, source, frame.f_lineno))
+        return self._on_trace
+
     def _write(self):
-        data, lines = self._coverage.get_data(), defaultdict(lambda: defaultdict(list))
-        for source in self._sources:
-            for line, tests in data.contexts_by_lineno(str(Path(source).resolve())).items():
+        data = self._coverage.get_data()
+        lines = defaultdict(lambda: defaultdict(list))
+        for test, source, line in self._in_threads.copy():
+            lines[test][source].append(line)
+        for file, source in self._sources.items():
+            for line, tests in data.contexts_by_lineno(file).items():
                 for test in tests:
                     lines[test][source].append(line)
         by_file = defaultdict(list)
