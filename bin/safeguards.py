@@ -41,6 +41,7 @@ SOURCES = (
     # retry, cancel and purge
     "cyme/controller/queues.py", "cyme/features/cancelling/*.py", "cyme/features/retrying/*.py",
     "cyme/inside/worker/cancelled_tasks.py", "cyme/inside/worker/failed_tasks.py",
+    "cyme/features/vitals/use_cases.py",
     # draining and stopping
     "cyme/controller/draining.py", "cyme/controller/last_queue.py",
     "cyme/inside/worker/handover.py", "cyme/inside/worker/termination.py",
