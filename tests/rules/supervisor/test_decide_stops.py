@@ -285,3 +285,10 @@ def test_what_failed_before_waits_as_it_would(failed, state):
     walk.memory = replace(walk.memory, record=replace(walk.memory.record, **failed))
     walk.see(sees(LET_GO), at=2)
     assert walk.state is state
+
+
+def test_an_idle_worker_keeps_the_time_between_quit_and_kill():
+    walk = stopping_for(UNWANTED, RunningTasks(0, 0.0))
+    assert walk.reason.endswith("it runs no tasks")
+    assert walk.see(sees(), at=HOUR) == (Signal("QUIT"),)
+    assert walk.see(sees(), at=HOUR + 1) == ()

@@ -1,0 +1,1 @@
+"""The promises about access, secrets and lost work. Each test fails without its check."""
