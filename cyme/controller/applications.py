@@ -178,6 +178,25 @@ class Applications(UseCases):
             timeout_s=APPLICATION_QUERY_TIMEOUT_S,
         )
 
+    def insist_on_all(self) -> None:
+        """Learn or load each unknown application, unless its code fails to load.
+
+        Raises:
+            DeadlineExceeded: One is still loading. The message names no app.
+        """
+        deadline = self._deadlines.after(QUEUE_S)
+        for app in filter(self._is_unknown, self._records.apps()):
+            source = self._known.source(wanted_spec(self._records, None, app))
+            if self._known.has_failed(source):
+                self._ask_others(app, None, self._records.instances_of(app.name))
+                continue
+            try:
+                with suppress(WorkerStartFailed):
+                    self.insist_on(app, self._deadlines.left_s(deadline))
+            except DeadlineExceeded as exc:
+                error = DeadlineExceeded("An application is still loading. Try again.")
+                raise error.suggesting(AWAIT_LOAD) from exc
+
     def _is_unknown(self, app: App) -> bool:
         return app.spec.application_name is not None and self._find_application(None, app) is None
 

@@ -122,6 +122,7 @@ def own_queue(it: Scoped) -> None:
     name = it.names["name"]
     find = it.service.find
     parts = it.service.parts
+    it.service.applications.insist_on_all()  # an application may name its broker and its queues
     ours = parts.namespace_of(broker_key(find.broker_of(find.app(it.app))))
     for app in parts.records.apps():
         if app.name != it.app and parts.namespace_of(broker_key(find.broker_of(app))) == ours:
