@@ -1,6 +1,7 @@
 """No request and no acknowledgement stays in the worker, whatever happens to its session."""
 
 import pytest
+from kombu.transport import virtual
 from redis import ResponseError
 
 from cyme.inside.worker.fetching import kombu_scripts
@@ -79,6 +80,7 @@ def test_a_worker_that_kombu_serves_also_reconnects_after_a_refusal(scene):
     ids=["restore", "bind"],
 )
 def test_only_a_forbidden_script_is_kept_from_kombu(scene, call):
+    scene.channel.state = virtual.BrokerState()
     errors = [ResponseError("NOPERM no permissions to run the 'evalsha' command")]
 
     def fail_once(*_):
