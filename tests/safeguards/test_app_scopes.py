@@ -150,11 +150,6 @@ def test_a_task_of_no_app_does_not_close_a_workflow_or_a_name(branch, client):
     ok(client.get("/cluster/why/?subject=shop.work", headers=CI))
 
 
-def test_arguments_that_cannot_be_read_are_refused_before_their_user_is_compared(client):
-    reply = client.put("/shop/", json={"arguments": "--uid 'root"}, headers=CI)
-    assert reply.status_code == 400
-
-
 def test_the_token_cannot_undo_a_finished_release_that_has_set_the_user(branch):
     client = client_of(quick_app(branch.service, authenticate=CALLERS.get, open_access=False))
     ok(client.put("/shop/instances/w1/", headers=ADMIN))

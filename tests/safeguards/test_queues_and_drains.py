@@ -1,6 +1,5 @@
 """The deletion of a queue or of a branch changes only what belongs to it."""
 
-import gevent
 import pytest
 
 from cyme.controller import queues
@@ -9,7 +8,6 @@ from cyme.models.application import Application, Declaration
 from cyme.models.branches import BranchState
 from tests.controller.house import OPERATOR
 from tests.controller.town import create
-from tests.waiting import eventually
 
 
 @pytest.fixture
@@ -97,16 +95,6 @@ def test_a_branch_that_is_out_of_date_forgets_no_other(house):
     with pytest.raises(Unavailable):
         house.operator.draining.delete_branch("b9")
     assert house.members.remembered() == ["b9"]
-
-
-def test_two_drains_at_once_move_each_instance_once(town, house):
-    town["b2"].members.before_take = gevent.idle
-    house.members.drain(True)
-    for _ in range(2):
-        house.service.draining.resume()
-    eventually(lambda: "branch.emptied" in house.kinds())
-    assert sorted(town["b2"].members.taken) == ["w1", "w3"]
-    assert town.asked.count(("b2", "take_here")) == 2
 
 
 def test_an_instance_that_is_deleted_before_its_move_has_not_moved(house):

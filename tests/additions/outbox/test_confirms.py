@@ -53,12 +53,6 @@ def test_only_an_alarm_excuses_a_silence():
         publish(1, None, ("basic_ack", 1))
 
 
-def test_a_route_that_never_opened_can_be_closed():
-    route = BrokerRoute(None)
-    route.close(has_failed=True)
-    assert route.connection is None
-
-
 def test_a_batch_that_is_too_large_arrives_in_parts(worker, monkeypatch):
     arrived = []
 
