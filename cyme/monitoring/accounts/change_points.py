@@ -31,7 +31,7 @@ from cyme.monitoring.accounts.evidence import (
 )
 from cyme.monitoring.accounts.kinds import BURST_S, Nature
 from cyme.monitoring.accounts.periods import FINE_PERIODS
-from cyme.monitoring.accounts.precedents import predecessors
+from cyme.monitoring.accounts.precedents import predecessors, since_arrival
 from cyme.monitoring.accounts.record import Account, Kind, Streak
 from cyme.monitoring.accounts.samples import Samples, Sides
 from cyme.monitoring.baselines import DAY_S
@@ -180,7 +180,7 @@ def _continues_another(record: Account, key: str) -> bool:
     earlier_keys = predecessors(record, key, old, new)
     if not earlier_keys:
         return False
-    failed_before = total(each.failed(earlier_keys) for each in old)
+    failed_before = total(each.failed(earlier_keys) for each in since_arrival(earlier_keys, old))
     # The latest runs count by themselves too, or a long quiet time would hide a later rise.
     spans = new, new[-FINE_PERIODS:]
     failed = (total(each.failed((key,)) for each in span) for span in spans)

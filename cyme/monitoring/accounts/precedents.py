@@ -18,6 +18,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
 from itertools import takewhile
+from math import inf
 
 from cyme.monitoring.accounts.evidence import (
     ERRORS_MIN,
@@ -41,6 +42,19 @@ def count_of(keys: Collection[str], periods: Iterable[Period]) -> Count:
 
 def kinds_in(periods: Iterable[Period]) -> set[str]:
     return {key for each in periods for key, errors in each.errors.items() if errors.tasks}
+
+
+def since_arrival(keys: Collection[str], baseline: Sequence[Period]) -> Sequence[Period]:
+    """Leave out the releases before the one that brought an error. They would dilute its rate."""
+    first = min((each.release for each in baseline if each.of(keys).tasks), default=inf)
+    before = [each for each in baseline if each.release < first]
+    since = [each for each in baseline if each.release >= first]
+    has_arrived = has_risen(count_of(keys, since), count_of(keys, before), SUGGESTIVE)
+    return since if has_arrived else baseline
+
+
+def usual_count(keys: Collection[str], old: Sequence[Period]) -> Count:
+    return count_of(keys, since_arrival(keys, old))
 
 
 def predecessors(
@@ -71,7 +85,7 @@ def has_replaced(record: Account, key: str, old: Sequence[Period], new: Sequence
     earlier_keys = predecessors(record, key, old, new)
     if not earlier_keys:
         return False
-    before = count_of(earlier_keys, old)
+    before = usual_count(earlier_keys, old)
     after = count_of((key,), new)
     is_related = all(_are_related(record.kinds[key], record.kinds[it]) for it in earlier_keys)
     threshold = SUGGESTIVE if is_related else STRONG
@@ -85,7 +99,7 @@ def seems_to_replace(
     earlier_keys = predecessors(record, key, old, new)
     if not any(_are_related(record.kinds[key], record.kinds[it]) for it in earlier_keys):
         return False
-    before = count_of(earlier_keys, old)
+    before = usual_count(earlier_keys, old)
     after = count_of((key,), new)
     return not (has_risen(after, before, EVEN) or has_risen(before, after, SUGGESTIVE))
 

@@ -174,7 +174,7 @@ class _Task:
         earlier_keys = self._earlier_keys(key) | replaced
         beside = [each.raised(earlier_keys) for each in self._old]
         other_tasks = [self._in_other_task(each, key) for each in self._others]
-        baseline = _since_arrival(earlier_keys, self._baseline)
+        baseline = precedents.since_arrival(earlier_keys, self._baseline)
         for measure, due_at in self._measures(key, is_known=is_known):
             new = [measure(each, (key,)) for each in self._new]
             unexplained = without_outages(new, beside, other_tasks)
@@ -215,7 +215,7 @@ class _Task:
         if not self._has_succeeded:
             return Count()
         predecessors = precedents.predecessors(self._record, key, self._baseline, self._new)
-        own = count_of(predecessors, self._baseline) if predecessors else Count()
+        own = precedents.usual_count(predecessors, self._baseline) if predecessors else Count()
         return max(own, self._precedent_elsewhere(key), key=lambda each: each.rate)
 
     def _precedent_elsewhere(self, key: str) -> Count:
@@ -265,12 +265,3 @@ class _Task:
 
 def _with_endings(periods: Iterable[Period]) -> list[Period]:
     return [each for each in periods if each.has_endings]
-
-
-def _since_arrival(keys: Collection[str], baseline: Sequence[Period]) -> Sequence[Period]:
-    """Leave out the releases before the one that brought an error. They would dilute its rate."""
-    first = min((each.release for each in baseline if each.of(keys).tasks), default=inf)
-    before = [each for each in baseline if each.release < first]
-    since = [each for each in baseline if each.release >= first]
-    has_arrived = has_risen(count_of(keys, since), count_of(keys, before), SUGGESTIVE)
-    return since if has_arrived else baseline

@@ -3,6 +3,7 @@
 import pytest
 
 from cyme.features.releases.rules.errors import judged
+from cyme.monitoring.accounts.change_points import fails_more
 from cyme.monitoring.accounts.samples import Sides
 from tests.rules.accounts.story import Story, healthy
 
@@ -103,3 +104,11 @@ def test_an_error_of_shared_code_is_no_doubt_in_a_task_with_a_short_past():
 def test_errors_without_a_place_are_not_the_same_in_two_tasks():
     story = healthy().old(USUAL * 30, name="mail", place="")
     assert story.new(USUAL * 10, place="").severity() == "FAULT"
+
+
+def test_an_error_that_was_renamed_and_then_moves_keeps_its_rate():
+    story = Story().old("....V" * 160, place="t.py:9 in pay")
+    story.old("....K" * 20, release=1, place="t.py:9 in pay")
+    story.new("....K" * 20, place="bank.py:3 in decline")
+    assert story.severity() == "USUAL"
+    assert not any(fails_more(story.pay, key, story.now) for key in story.pay.kinds)
