@@ -6,7 +6,7 @@ from cyme.monitoring.task_charts import ChartFilter, ChartPoint, NameFigures
 @pytest.fixture(autouse=True)
 def history(branch, monkeypatch):
     """A history that remembers what it was asked."""
-    history = branch.service.telemetry.history
+    history = branch.service.telemetry.queries
     asked = []
     point = ChartPoint(at=1_700_000_000, ended=3, failed=1, runs=2, run_s=1.23456, depth=7)
     rows = {"chart": (point,), "names": (NameFigures(app="foo", name="add", ended=2),)}
