@@ -47,6 +47,7 @@ MODULES = sorted({*(ROOT / "cyme").rglob("*.py")} - READERS)
 FOREIGN_FLAGS = {
     *("--build-arg", "--init", "--push", "--tag", "--target", "--time"),  # of docker
     *("--check", "--fix"),  # of the tools that check the page
+    *("--safeguards", "--seconds", "--ignore"),  # of bin/mutate and pytest
     *("--program", "--fork-server"),  # of cyme/tasks/bin/celery
     *("--releases", "--seeds"),  # of the simulator
     *("--all", "--versions", "--without-celery-suite"),  # of bin/test

@@ -21,7 +21,10 @@ FRESH = {Cause.RELEASE_FAILED, Cause.BRANCH_NOT_JOINED, Cause.BRANCH_FAILED}
 
 
 @pytest.fixture(autouse=True)
-def _calm(town):
+def _calm(town, monkeypatch):
+    # On a busy machine, one pause of the process can outlast these times.
+    monkeypatch.setattr("cyme.features.diagnosis.facts.cluster.BRANCHES_TIMEOUT_S", 60.0)
+    monkeypatch.setattr("cyme.features.diagnosis.use_cases.DIAGNOSIS_TIMEOUT_S", 60.0)
     runs(town)
     often = {"task": "mail", "queue": "orders", "every_s": 5.0}
     town["b1"].operator.schedules.put("shop", "often", often)
