@@ -162,6 +162,7 @@ class Player(Scene):
 
     def _begin(self, worker: Worker, message: Delivery) -> None:
         message.began_at = self.clock.wall()
+        worker.lone_run = "" if worker.active else message.uuid
         worker.active[message.uuid] = message
         worker.begun[message.name] += 1
         self._report(worker, Kind.STARTED, message)
@@ -196,7 +197,10 @@ class Player(Scene):
             self._name_destination(worker, each.queue)
             self._soon(HOP_S, self._publish, [each])
         usage = self._usage(worker, message)
-        self._report(worker, Kind.SUCCEEDED, message, runtime_s=run_s, usage=usage)
+        fields: dict[str, Any] = {"runtime_s": run_s, "usage": usage}
+        if usage.kept_bytes is None and worker.lone_run == message.uuid:
+            fields["kept_alone_bytes"] = code.of(message.name).kept_bytes
+        self._report(worker, Kind.SUCCEEDED, message, **fields)
         stage = message.stage
         stage.unfinished.discard(message.task.id)
         if stage.later and not stage.unfinished:

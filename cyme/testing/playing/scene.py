@@ -51,6 +51,7 @@ class Worker:
     stopped_at: float | None = None  # since when it takes no more tasks
     failures: int = 0  # of the workers before it with the same code
     active: dict[str, Message] = field(default_factory=dict)
+    lone_run: str = ""  # the id of its latest task, if no other was active at its start
     reserved: dict[str, Message] = field(default_factory=dict)
     scheduled: dict[str, Message] = field(default_factory=dict)
     begun: Counter[str] = field(default_factory=Counter)
