@@ -39,6 +39,7 @@ def test_lists_every_question():
         "day",
         "verdicts",
         "deploys",
+        "changes",
         "replay",
     ]
     assert all(line.endswith("?") for line in lines)
