@@ -51,6 +51,7 @@ def worker_options(
 def _pool(spec: WorkerSpec, application: Application | None) -> Sequence[tuple[str, str | None]]:
     pool = pool_of(spec)
     is_set = application is not None and (application.pool or "prefork") == pool.name
+    # Celery patches the standard library only if the command line names gevent or eventlet.
     options = [] if is_set and pool.name not in PATCHING_POOLS else [("-P", pool.option)]
     if pool.can_autoscale:
         return [*options, ("--autoscale", f"{spec.max_concurrency},{spec.min_concurrency}")]

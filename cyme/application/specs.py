@@ -139,7 +139,12 @@ def settings_in(extra_config: str) -> Sequence[tuple[str, str]]:
 
 
 def direct_queue_of(instance: Instance) -> Queue:
-    """Return the queue that an instance alone consumes from."""
+    """Return the queue that an instance alone consumes from.
+
+    Cyme never deletes it, because even an empty one could lose messages. RabbitMQ's test for an
+    empty queue ignores the tasks that a stopping worker still has. A sender that has used the queue
+    does not declare it again, so RabbitMQ would drop its next messages.
+    """
     return Queue(app=instance.app, name=QueueName(direct_queue(instance.name)), stamp=EPOCH_STAMP)
 
 

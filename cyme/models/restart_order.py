@@ -29,7 +29,8 @@ class RestartStrategy:
 
     order: RestartOrder
     reason: str
-    #: Whether the order is also kept when the instance moves to another branch.
+    #: Whether the order is also kept when the instance moves to another branch. Two branches may
+    #: share ports and locks.
     is_exclusive: bool = False
 
 
