@@ -251,7 +251,7 @@ class CancelRun(UseCases):
         doubtful: list[str] = []
         unread_in: list[str] = []  # the queue of each match whose message was not read
         for task in self._only_in_events(search):
-            match = self._match_by_events(task)
+            match = self._match_by_events(search, task)
             if match is None:
                 doubtful.append(task.uuid)
                 continue
@@ -274,12 +274,12 @@ class CancelRun(UseCases):
         latest = self._task_reports.sightings([each.uuid for each in unseen])
         return [each for each in latest.values() if each.state in UNDER_WAY]
 
-    def _match_by_events(self, seen: TaskSighting) -> Match | None:
+    def _match_by_events(self, search: CancelSearch, seen: TaskSighting) -> Match | None:
         """Return a match if a task may be where its events show it; None if it seems gone."""
         task = OpenTask(seen.uuid, seen.name, seen.queue or "", runs=False)
         if seen.state == TaskState.STARTED:
             return Match(task._replace(runs=True), seen.worker)
-        if seen.uuid in self._cancelled:
+        if search.was_cancelled(seen.uuid):
             return None
         if self._is_reserved(seen):
             has_answered = seen.worker in self._holdings

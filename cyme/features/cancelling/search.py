@@ -35,6 +35,7 @@ class CancelRequest:
     dry_run: bool = False
     is_confined: bool = False  # whether a task that may also be another app's is left alone
     selection: str = ""  # names the tasks that a dry run has counted
+    has_new_id: bool = False  # whether ``lasting_id`` was not cancelled before this request
 
     @property
     def lasting_id(self) -> str | None:
@@ -124,10 +125,17 @@ class CancelSearch:
             if each.uuid not in self._seen and self._is_in_time(each)
         ]
 
+    def was_cancelled(self, uuid: str) -> bool:
+        """Return whether an earlier request has cancelled an id."""
+        # A request runs on all brokers at once, and the quickest stores its id for all.
+        if self.request.has_new_id and uuid == self.request.lasting_id:
+            return False
+        return uuid in self.cancelled
+
     def _add(self, task: OpenTask, node: str, state: str) -> None:
         if task.uuid in self.by_events:
             self._seen.add(task.uuid)
-        is_cancelled = any(each in self.cancelled for each in (task.uuid, *task.groups))
+        is_cancelled = any(self.was_cancelled(each) for each in (task.uuid, *task.groups))
         if is_cancelled and not task.runs:
             self.still_waiting.add(task.uuid)
         elif self._is_chosen(task, node, state):

@@ -174,7 +174,8 @@ class TaskCancelling(UseCases):
         return self._cancel(CancelRequest(wanted=held, dry_run=True), caller, timeout_s).count > 0
 
     def _cancel(self, request: CancelRequest, caller: Caller, timeout_s: float) -> Cancelled:
-        request = replace(request, is_confined=caller.app is not None)
+        has_new_id = request.lasting_id is not None and request.lasting_id not in self._cancelled
+        request = replace(request, is_confined=caller.app is not None, has_new_id=has_new_id)
         unloaded = self._learn_queues(request, timeout_s)
         results, failures = self._ask_leaders(request, caller, timeout_s)
         parts = [*results.values(), *failures, unloaded]

@@ -6,6 +6,7 @@ import pytest
 
 from cyme.errors import BrokerUnavailable, NotFound, NotSupported
 from cyme.features.cancelling import file as cancelled_tasks
+from cyme.features.cancelling.run import CancelRun
 from cyme.models.access import Caller, Role
 from cyme.models.application import Application, application_of
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
@@ -68,6 +69,25 @@ def test_tasks_are_found_in_queues_and_at_workers_and_counted_once(town):
     assert cancel(town, apps=("shop",), text="mail") == replace(forecast, selection=None)
     assert cancelled(town) == set("abcd")
     assert cancel(town, apps=("shop",), text="mail").count == 0
+
+
+@pytest.mark.parametrize(("uuid", "count"), [("a", 1), ("g", 2)])
+def test_tasks_count_if_the_cancel_on_another_broker_has_stored_their_id_first(
+    town, monkeypatch, uuid, count
+):
+    leader = town["b2"]
+    leader.browser.tasks = list(mails("a", "b", groups=("g",)))
+    run = CancelRun.run
+
+    def run_second(self, timeout_s):
+        if not self._request.dry_run:
+            leader.cancelled.add({uuid: WALL_S})
+        return run(self, timeout_s)
+
+    monkeypatch.setattr(CancelRun, "run", run_second)
+    cancelling = town["b1"].operator.task_cancelling
+    assert cancelling.cancel(uuid).count == count
+    assert cancelling.cancel(uuid).count == 0
 
 
 def test_the_token_of_an_app_cancels_only_what_is_certainly_its_own(town):

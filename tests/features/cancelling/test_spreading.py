@@ -78,8 +78,8 @@ def test_an_id_names_a_group_if_events_or_workers_know_a_member(
     search.result = Cancelled(count=held)
     cancelling.cancel("g")
     *checks, request = search.requests
-    of_group = CancelRequest(wanted=TaskFilter(group="g", limit=SELECTED_MAX))
-    assert request == (of_group if reported or held else CancelRequest(uuid="g"))
+    of_group = CancelRequest(wanted=TaskFilter(group="g", limit=SELECTED_MAX), has_new_id=True)
+    assert request == (of_group if reported or held else CancelRequest(uuid="g", has_new_id=True))
     assert all(each.dry_run for each in checks)
 
 
@@ -107,7 +107,7 @@ def test_a_pool_of_threads_is_no_obstacle_unless_it_runs_the_task(
     house.put("w1", pool="threads")
     report(house, state, instance)
     cancelling.cancel("a", terminate=True)
-    assert search.requests == [CancelRequest(uuid="a", terminate=True)]
+    assert search.requests == [CancelRequest(uuid="a", terminate=True, has_new_id=True)]
 
 
 def test_a_filter_that_no_open_task_can_match_asks_no_broker(cancelling, search):
