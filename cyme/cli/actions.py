@@ -120,7 +120,8 @@ def delete(session: Session, kind: ResourceKind[Any], name: str, *, force: bool 
             raise
     if stop_timeout_s is not None:
         session.client.instances.stop(name, stop_timeout=stop_timeout_s)
-    _done(session, f"The {_called(kind, app, name)} is deleted.", _finishing(answer, "delete"))
+    finishing = _finishing(session, answer, "delete")
+    _done(session, f"The {_called(kind, app, name)} is deleted.", finishing)
     if left:
         session.warn(f"{left} Such tasks run when an app of that name has their limit again.")
     if kind is kinds.QUEUES:
@@ -212,23 +213,26 @@ def restart(session: Session, row: InstanceInfo) -> None:
 
 def _report_end(session: Session, name: str, answer: OkInfo, verb: str, what: str) -> None:
     """Report that the worker of an instance ends, with the branch's note about it."""
-    session.info(f"The instance {name} {what}.{_finishing(answer, verb)}")
+    session.info(f"The instance {name} {what}.{_finishing(session, answer, verb)}")
     if answer.note:
         session.warn(answer.note)
 
 
-def _finishing(answer: OkInfo, verb: str) -> str:
-    """Describe the tasks that a worker finishes and how to drop them; empty if it runs none."""
+def _finishing(session: Session, answer: OkInfo, verb: str) -> str:
+    """Describe what happens to the tasks of a worker that ends; empty if it runs none."""
     tasks = answer.tasks
     if not tasks:
         return ""
     count = tasks.running
-    longest_s = tasks.longest_s
     what = "1 task, which has" if count == 1 else f"{count} tasks, the longest has"
-    return (
-        f" Its worker finishes {what} run for {longest_s:.0f} s; 'cyme {verb}' with "
-        "--stop-timeout 0 drops them."
-    )
+    running = f"{what} run for {tasks.longest_s:.0f} s"
+    timeout_s = session.given.stop_timeout_s
+    if timeout_s == 0:
+        return f" Its worker drops {running}."
+    if timeout_s is not None:
+        return f" Its worker has {timeout_s:g} s to finish {running}."
+    them = "it" if count == 1 else "them"
+    return f" Its worker finishes {running}; 'cyme {verb}' with --stop-timeout 0 drops {them}."
 
 
 def move(session: Session, name: str, branch: str | None) -> InstanceInfo:

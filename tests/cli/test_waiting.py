@@ -13,7 +13,7 @@ from cyme.cli.exits import Exit
 from cyme.cli.waiting import is_running
 from cyme.client import Instances
 from cyme.client.errors import ConnectionFailed, NotFound
-from cyme.client.replies.workers import InstanceInfo
+from cyme.client.replies.workers import InstanceInfo, OkInfo
 from cyme.client.tasks import Task
 from cyme.errors import Conflict
 from cyme.features.releases.rules.verdicts import GroupVerdict, Judgement
@@ -266,6 +266,23 @@ def test_whoever_is_refused_a_restart_is_not_reported_to_be_restarting(cli, bran
     ran = cli("restart w1 w2 --at-a-time 1", code=Exit.CONFLICT)
     assert "stripe" in ran.err
     assert ran.err.splitlines()[-3:-1] == ["restarted: none", "not restarted: w1, w2"]
+
+
+@pytest.mark.parametrize("verb", ["stop", "restart"])
+@pytest.mark.parametrize(
+    ("option", "expected"),
+    [
+        ("", "finishes 1 task, which has run for 2 s; 'cyme {}' with --stop-timeout 0 drops it."),
+        ("--stop-timeout 0", "drops 1 task, which has run for 2 s."),
+        ("--stop-timeout 30", "has 30 s to finish 1 task, which has run for 2 s."),
+    ],
+)
+def test_the_end_of_a_worker_reports_what_happens_to_its_tasks(
+    cli, monkeypatch, verb, option, expected
+):
+    answer = OkInfo({"tasks": {"running": 1, "longest_s": 2.0}})
+    monkeypatch.setattr(Instances, verb, lambda *_, **__: answer)
+    assert f"Its worker {expected.format(verb)}" in cli(f"{verb} w1 {option}").err
 
 
 def test_a_branch_that_knows_no_stop_is_answered_in_older_words(cli, branch, monkeypatch):
