@@ -25,6 +25,7 @@ from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
 from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.models.access import Caller, Role
 from cyme.models.changes import spec_with
+from cyme.models.names import DIRECT_QUEUE_PREFIX
 from cyme.models.records import Broker
 from cyme.models.running_workers import RunningWorker
 from cyme.monitoring.watched_apps import WatchedApps
@@ -186,6 +187,8 @@ class Watching(UseCases):
 
     def _declare_queues(self, app: str, workers: Iterable[RunningWorker]) -> None:
         for name in sorted({name for each in workers for name in each.lasting_queues}):
+            if name.startswith(DIRECT_QUEUE_PREFIX):
+                continue  # it belongs to an instance of some branch
             if self._records.queue(app, name) is None:
                 try:
                     self._queues.put(app, name, caller=_CALLER, timeout_s=WRITE_TIMEOUT_S)

@@ -55,6 +55,13 @@ def groups_of(fleet, app=None):
     return {(each.app, each.group.name): len(each.workers) for each in reports}
 
 
+def test_the_direct_queue_of_a_branchs_worker_gets_no_warning(fleet, watching, caplog):
+    join(fleet, "w1@b9", "dq.w1", "mail")
+    step(fleet)
+    assert queues_of(fleet, "shop") == ["mail"]
+    assert "cannot watch" not in caplog.text
+
+
 def test_the_lasting_queues_with_valid_names_become_records(fleet, watching, tell_all):
     fleet.joins("a@h", queues=("mail", "own"), lasting_queues=("no name", "mail"))
     join(fleet, "b@h", "orders")
