@@ -87,6 +87,8 @@ def rabbitmq_server(directory, *settings):
         "PATH": os.environ["PATH"],
         "HOME": str(directory),
         "RABBITMQ_CTL_ERL_ARGS": os.environ.get("RABBITMQ_CTL_ERL_ARGS", ""),
+        # With idle threads that spin, a start can take minutes on a busy machine.
+        "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "+S 1 +sbwt none +sbwtdcpu none +sbwtdio none",
         "RABBITMQ_NODENAME": node,
         "RABBITMQ_DIST_PORT": str(free_port()),
         "RABBITMQ_MNESIA_BASE": str(directory / "mnesia"),
