@@ -57,7 +57,8 @@ def test_a_queue_without_a_worker_fails_a_deploy_and_an_ignored_task_does_not(
             eventually(lambda: len(branch.get("/cluster/tasks/?app=shop&state=SUCCESS")) > 20, 60)
             releases = Client(branch.url, token=branch.admin_token).apps.get("shop").releases
             good = releases.add(workdir=write("42", queue), watch=30).wait(90)
-            assert "charge ran and reported no outcome" in good.reason
+            (doubt,) = good.doubts
+            assert doubt.startswith("charge ends as ignored in 100 %")
             with pytest.raises(ReleaseFailed, match=f"No worker consumes from {queue}-typo"):
                 releases.add(workdir=write("43", f"{queue}-typo"), watch=30).wait(90)
             assert not branch.get("/cluster/tasks/?app=shop&state=LOST")
