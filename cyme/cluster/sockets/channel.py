@@ -10,11 +10,14 @@ Laws:
 * The reader yields at least every ``SLICE_S`` and every ``MESSAGES_MAX`` messages, because
   receiving a waiting message never switches greenlets. It yields with a timer, because ``sleep(0)``
   returns up to fifty times before gevent checks timers and descriptors.
+* ZeroMQ never reconnects to an address at which another protocol has answered, as the port check of
+  ``cyme-branch join`` does. So the owner of a connecting socket has to do that.
 """
 
 from __future__ import annotations
 
 import logging
+import sys
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -270,6 +273,34 @@ class SocketChannel:
     def _warn(self, line: str, *values: object) -> None:
         if self._warning.take(time.monotonic()):
             logger.warning(line, *values)
+
+
+class SocketMonitor(SocketChannel):
+    """Passes some events of another socket to ``on_event``, each with its endpoint."""
+
+    def __init__(
+        self, context: Context, watched: Socket, events: int, on_event: Callable[[int, str], None]
+    ) -> None:
+        self._watched = watched
+        self._on_event = on_event
+        address = f"inproc://cyme.monitor.{watched.underlying}"
+        watched.monitor(address, events)
+        socket = context.socket(zmq.PAIR)
+        socket.linger = 0
+        # No limit, because a full queue would block ZeroMQ and all its connections.
+        socket.rcvhwm = 0
+        socket.connect(address)
+        super().__init__(socket, self._decode, traffic=Traffic(), name="a monitor")
+
+    def close(self, linger_s: float = 0.0) -> None:
+        """Call this before closing the watched socket."""
+        self._watched.disable_monitor()
+        super().close(linger_s)
+
+    def _decode(self, frames: Sequence[bytes]) -> None:
+        event = int.from_bytes(frames[0][:2], sys.byteorder)
+        if event != zmq.EVENT_MONITOR_STOPPED:
+            self._on_event(event, frames[-1].decode(errors="replace"))
 
 
 class _Slice:

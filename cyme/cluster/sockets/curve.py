@@ -13,7 +13,6 @@ from __future__ import annotations
 import hashlib
 import hmac
 import logging
-import sys
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -26,6 +25,7 @@ from cyme.cluster.sockets.channel import (
     Context,
     Socket,
     SocketChannel,
+    SocketMonitor,
     Traffic,
     connect,
     new_socket,
@@ -111,7 +111,7 @@ class Admission(SocketChannel):
         self.send([identity, b"", _ZAP_VERSION, request, status, text, b"", b""])
 
 
-class Refusals(SocketChannel):
+class Refusals(SocketMonitor):
     """Counts the connections to a socket that were refused, and logs them.
 
     A peer with another secret is refused before the ZAP request, so this class reads ZeroMQ's
@@ -120,38 +120,23 @@ class Refusals(SocketChannel):
     """
 
     def __init__(self, context: Context, watched: Socket, traffic: Traffic) -> None:
-        self._watched = watched
         self._watched_traffic = traffic
         self._quiet_until = 0.0
-        account = f"inproc://cyme.refusals.{watched.underlying}"
-        watched.monitor(account, sum(_REFUSALS) + zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL)
-        socket = context.socket(zmq.PAIR)
-        socket.linger = 0
-        # No limit, because a full queue would block ZeroMQ and all its connections.
-        socket.rcvhwm = 0
-        socket.connect(account)
-        super().__init__(socket, self._refused, traffic=Traffic(), name="refusals")
-
-    def close(self, linger_s: float = 0.0) -> None:
-        """Stop counting. Call this before closing the watched socket."""
-        self._watched.disable_monitor()
-        super().close(linger_s)
+        events = sum(_REFUSALS) + zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL
+        super().__init__(context, watched, events, self._refused)
 
     def expect(self, until: float) -> None:
         """Log no refusal until a monotonic time."""
         self._quiet_until = until
 
-    def _refused(self, frames: Sequence[bytes]) -> None:
-        event = int.from_bytes(frames[0][:2], sys.byteorder)
-        if event == zmq.EVENT_MONITOR_STOPPED:
-            return
+    def _refused(self, event: int, endpoint: str) -> None:
         self._watched_traffic.denied += 1
         now = time.monotonic()
         if event in _REFUSALS and now > self._quiet_until and self._warning.take(now):
             logger.warning(
                 "refused a connection at %s without the key of this cluster (%d so far); if it is "
                 "a branch, check that it has the same cluster name and secret",
-                frames[-1].decode(errors="replace"),
+                endpoint,
                 self._watched_traffic.denied,
             )
 

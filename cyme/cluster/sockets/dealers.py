@@ -14,10 +14,13 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
+from math import inf
 
 import zmq
 
 from cyme.cluster.sockets.channel import (
+    CONNECT_TIMEOUT_S,
+    HANDSHAKE_S,
     Context,
     Socket,
     SocketChannel,
@@ -37,6 +40,9 @@ logger = logging.getLogger(__name__)
 DEALERS_MAX = 256
 #: A connection that was idle for this many seconds is closed.
 CONNECTION_IDLE_S_MAX = 60.0
+#: So is one that could not send for this long, because ZeroMQ may have given it up. The next
+#: message opens a new one. A monitor would know sooner, but needs two more sockets for each.
+BLOCKED_S_MAX = CONNECT_TIMEOUT_S + HANDSHAKE_S
 
 #: The limits of the messages that wait for one connection: seconds, number and bytes.
 QUEUED_MESSAGE_TTL_S = 3.0
@@ -67,6 +73,7 @@ class Dealer(SocketChannel):
             socket, self._took, traffic=traffic, name="a DEALER", on_change=self._send_waiting
         )
         self.used_at = time.monotonic()
+        self.blocked_since = inf
 
     def aim(self, target: str | None) -> None:
         """Connect to a numeric endpoint in place of the previous one; None changes nothing."""
@@ -76,6 +83,11 @@ class Dealer(SocketChannel):
             self._socket.disconnect(self._target)
         self._target = target
         connect(self._socket, target)
+
+    def send(self, frames: Sequence[bytes]) -> bool:
+        is_sent = super().send(frames)
+        self.blocked_since = inf if is_sent else min(self.blocked_since, time.monotonic())
+        return is_sent
 
     def send_soon(self, frames: Sequence[bytes]) -> None:
         """Send a message as soon as the connection is established."""
@@ -95,7 +107,7 @@ class Dealer(SocketChannel):
             self._traffic.dropped += 1
 
     def close(self, linger_s: float = 0.0) -> None:
-        self.expire(float("inf"))
+        self.expire(inf)
         super().close(linger_s)
 
     def _send_waiting(self) -> None:
@@ -135,10 +147,12 @@ class Dealers:
             dealer.send_soon(frames)
 
     def tend(self) -> None:
-        """Close idle connections and drop expired messages. Call this every second."""
+        """Close idle and blocked connections, and drop expired messages. Call this every second."""
         now = time.monotonic()
         for endpoint, dealer in list(self._dealers.items()):
-            if now > dealer.used_at + CONNECTION_IDLE_S_MAX:
+            is_idle = now > dealer.used_at + CONNECTION_IDLE_S_MAX
+            is_blocked = now > dealer.blocked_since + BLOCKED_S_MAX
+            if is_idle or is_blocked:
                 self._close(endpoint, 0.0)
             else:
                 dealer.expire(now)

@@ -17,6 +17,7 @@ from cyme.cluster.sockets.channel import (
     Context,
     Socket,
     SocketChannel,
+    SocketMonitor,
     Traffic,
     connect,
     is_sendable,
@@ -246,10 +247,13 @@ class SubListener(SocketChannel):
         self._addresses = addresses
         self._endpoints: frozenset[str] = frozenset()
         self._targets: set[str] = set()
+        self._abandoned: set[str] = set()  # the targets that ZeroMQ does not try again
         socket = new_socket(context, zmq.SUB)
         keys.secure_client(socket)
         socket.subscribe(b"")
         super().__init__(socket, take, traffic=traffic, name="SUB")
+        events = zmq.EVENT_DISCONNECTED | zmq.EVENT_CONNECT_RETRIED
+        self.monitor = SocketMonitor(context, socket, events, self._on_event)
 
     def listen(self, endpoints: Collection[str]) -> None:
         self._endpoints = frozenset(sorted(endpoints)[:ENDPOINTS_MAX])
@@ -258,12 +262,20 @@ class SubListener(SocketChannel):
     def aim(self) -> None:
         resolved = map(self._addresses.of, self._endpoints)
         wanted_targets = {target for target in resolved if target is not None}
-        for target in self._targets - wanted_targets:
+        kept_targets = wanted_targets - self._abandoned
+        self._abandoned.clear()
+        for target in self._targets - kept_targets:
             self._socket.disconnect(target)
             self._targets.remove(target)
         for target in wanted_targets - self._targets:
             connect(self._socket, target)
             self._targets.add(target)
+
+    def _on_event(self, event: int, target: str) -> None:
+        if event == zmq.EVENT_DISCONNECTED:
+            self._abandoned.add(target)
+        else:
+            self._abandoned.discard(target)
 
 
 class Bound:
@@ -307,8 +319,9 @@ class Bound:
         self.dealers = Dealers(
             self._context, keys, self._addresses, self._came_back, traffic=traffic
         )
+        self._monitors = [*self._refusals, self.listener.monitor]
         # PUB is not read.
-        self._read = [self._admission, *self._refusals, self._router, self.listener]
+        self._read = [self._admission, *self._monitors, self._router, self.listener]
 
     def start(self, inlet: Inlet) -> None:
         self._inlet = inlet
@@ -321,8 +334,8 @@ class Bound:
         deadline = time.monotonic() + timeout_s
         self.tending.stop(_END_S)
         self._addresses.stop()
-        for refusals in self._refusals:
-            refusals.close()
+        for monitor in self._monitors:
+            monitor.close()
         self.listener.close()
         self.dealers.close(timeout_s)
         for channel in (self._router, self.published):

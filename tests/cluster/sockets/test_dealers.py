@@ -74,6 +74,14 @@ def test_an_idle_connection_is_closed_and_a_used_one_is_not(branches, monkeypatc
     _pinged(caller, idle)
 
 
+def test_a_connection_stays_once_its_first_message_is_sent(branches, monkeypatch):
+    caller = branches()
+    _pinged(caller, branches())
+    monkeypatch.setattr(dealers, "BLOCKED_S_MAX", 0.0)
+    _dealers(caller).tend()
+    assert len(_dealers(caller)) == 1
+
+
 def test_nothing_that_was_sent_into_a_break_arrives_after_it(branches, monkeypatch):
     port = free_ports()
     caller, called = branches(), branches(port=port)
