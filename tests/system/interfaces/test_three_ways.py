@@ -323,7 +323,9 @@ def check_command(worker):
 
 
 def check_verdict(worker):
-    verdict = worker.branch.get(f"/{worker.app}/verdict?release=v1")
+    path = f"/{worker.app}/verdict?release=v1"
+    eventually(lambda: "has not begun its trial" not in worker.branch.get(path)["reason"], 60)
+    verdict = worker.branch.get(path)
     if verdict["number"] is None:
         raise Refused(verdict["reason"])
     assert verdict["verdict"] != "bad"
