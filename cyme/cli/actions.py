@@ -120,8 +120,8 @@ def delete(session: Session, kind: ResourceKind[Any], name: str, *, force: bool 
             raise
     if stop_timeout_s is not None:
         session.client.instances.stop(name, stop_timeout=stop_timeout_s)
-    finishing = _finishing(session, answer, "delete")
-    _done(session, f"The {_called(kind, app, name)} is deleted.", finishing)
+    note = _note_on_tasks(session, answer, "delete")
+    _done(session, f"The {_called(kind, app, name)} is deleted.", note)
     if left:
         session.warn(f"{left} Such tasks run when an app of that name has their limit again.")
     if kind is kinds.QUEUES:
@@ -213,12 +213,12 @@ def restart(session: Session, row: InstanceInfo) -> None:
 
 def _report_end(session: Session, name: str, answer: OkInfo, verb: str, what: str) -> None:
     """Report that the worker of an instance ends, with the branch's note about it."""
-    session.info(f"The instance {name} {what}.{_finishing(session, answer, verb)}")
+    session.info(f"The instance {name} {what}.{_note_on_tasks(session, answer, verb)}")
     if answer.note:
         session.warn(answer.note)
 
 
-def _finishing(session: Session, answer: OkInfo, verb: str) -> str:
+def _note_on_tasks(session: Session, answer: OkInfo, verb: str) -> str:
     """Describe what happens to the tasks of a worker that ends; empty if it runs none."""
     tasks = answer.tasks
     if not tasks:

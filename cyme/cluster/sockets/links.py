@@ -272,6 +272,7 @@ class SubListener(SocketChannel):
             self._targets.add(target)
 
     def _on_event(self, event: int, target: str) -> None:
+        # ZeroMQ has no event for giving up. A disconnect that no retry follows shows it.
         if event == zmq.EVENT_DISCONNECTED:
             self._abandoned.add(target)
         else:
