@@ -12,6 +12,8 @@ from gevent.pool import Group
 
 CHUNK_BYTES = 65536
 CONNECT_TIMEOUT_S = 5.0
+#: A read of the table of sockets can miss a line while other sockets close.
+TABLE_READS = 3
 
 
 def two_ports():
@@ -32,15 +34,24 @@ def _open():
     return wire
 
 
-def _inode_of(address):
-    """Return the inode of the socket that a connection on this machine comes from.
+def _inode_of(near):
+    """Return the inode of the socket that an accepted connection comes from; empty if it is gone.
 
-    The table has thousands of lines where tests connect a lot, so it is searched and not read.
+    Both addresses must match, because connections to different servers can share a local port.
+    The table has thousands of lines where tests connect a lot, so it is searched and not parsed.
     """
+    with suppress(OSError):
+        addresses = f": {_in_table(near.getpeername())} {_in_table(near.getsockname())} "
+        for _ in range(TABLE_READS):
+            _, found, rest = Path("/proc/net/tcp").read_text().partition(addresses)
+            if found:
+                return rest.split(maxsplit=7)[6]
+    return ""
+
+
+def _in_table(address):
     host, port = address
-    local = f" {socket.inet_aton(host)[::-1].hex().upper()}:{port:04X} "
-    _, found, rest = Path("/proc/net/tcp").read_text().partition(f":{local}")
-    return rest.split()[7] if found else ""
+    return f"{socket.inet_aton(host)[::-1].hex().upper()}:{port:04X}"
 
 
 class Links:
@@ -99,11 +110,11 @@ class Links:
 
     def _accept(self):
         while True:
-            near, address = self._listener.accept()
-            self._greenlets.spawn(self._serve, near, address)
+            near, _ = self._listener.accept()
+            self._greenlets.spawn(self._serve, near)
 
-    def _serve(self, near, address):
-        name = self._name_of(address)
+    def _serve(self, near):
+        name = self._name_of(near)
         if name in self._refused:
             near.close()
             return
@@ -117,9 +128,9 @@ class Links:
         self._greenlets.spawn(self._pass, near, far, self._there[name])
         self._greenlets.spawn(self._pass, far, near, self._back[name])
 
-    def _name_of(self, address):
+    def _name_of(self, near):
         """Return which process has a connection; an empty name for one that none is known by."""
-        socket_name = f"socket:[{_inode_of(address)}]"
+        socket_name = f"socket:[{_inode_of(near)}]"
         for name, pid in self._pids().items():
             for descriptor in Path(f"/proc/{pid}/fd").glob("*"):
                 with suppress(OSError):
