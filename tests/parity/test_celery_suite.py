@@ -96,7 +96,9 @@ def outcomes_of_shard(worker, broker, suite, only, shard, place):
     with tarfile.open(archive) as files:
         # Without the package itself, so that the installed one is used.
         wanted = [each for each in files if each.name.split("/")[1:2] == ["t"]]
-        files.extractall(place, wanted, filter="data")
+        # Python before 3.11.4, as in Debian 12, has no filters.
+        files.extraction_filter = getattr(tarfile, "data_filter", None)
+        files.extractall(place, wanted)
     (code,) = place.iterdir()
     for name in ("celery_suite_app.py", "celery_suite_plugin.py"):
         shutil.copy(Path(__file__).with_name(name), code)
