@@ -7,6 +7,7 @@ import sys
 from collections.abc import Iterator
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
+from statistics import median
 from tempfile import TemporaryDirectory
 from typing import Any, get_type_hints
 
@@ -16,7 +17,14 @@ from rich.console import Console
 from rich.table import Table
 
 from benchmarks.day.batch import play
-from benchmarks.day.comparison import Round, compare, missed_bars, summary, wrong_runs
+from benchmarks.day.comparison import (
+    Round,
+    compare,
+    missed_bars,
+    processor_ratio,
+    summary,
+    wrong_runs,
+)
 from benchmarks.day.programs import python_with, server_of
 from benchmarks.day.side import Outcome
 from benchmarks.report import made_with, number
@@ -141,6 +149,9 @@ def day(
         click.echo(verdict)
         if path is not None:
             path.write_bytes(msgspec.json.encode({"made_with": conditions, "days": verdicts}))
+    if played := [each for each in verdicts if not each.failure]:
+        click.echo(_cost(played, "workers"))
+        click.echo(_cost(played, "workers", "branch"))
     met = sum(not (each.missed or each.failure) for each in verdicts)
     click.echo(f"{met} of {len(days)} days met all bars.")
     sys.exit(0 if met == len(days) else 1)
@@ -198,6 +209,14 @@ def _description(day: Day) -> str:
         f"{each.kind} at {each.at_s:.0f} s for {each.duration_s:.0f} s" for each in day.faults
     )
     return f"seed {day.seed}: {setup}; {', '.join(parts)}"
+
+
+def _cost(verdicts: list[Verdict], *roles: str) -> str:
+    ratios = sorted(processor_ratio(each.rounds, *roles) for each in verdicts)
+    return (
+        f"Processor time of the {' and the '.join(roles)}: {median(ratios):.2f} times "
+        f"plain Celery's (median; from {ratios[0]:.2f} to {ratios[-1]:.2f})."
+    )
 
 
 def _table(rounds: list[Round]) -> Table:

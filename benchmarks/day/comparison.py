@@ -132,6 +132,13 @@ def summary(rounds: Sequence[Round], name: str) -> tuple[float, float, float]:
     return median(each.cyme[name] for each in rounds), median(plain), max(plain) - min(plain)
 
 
+def processor_ratio(rounds: Sequence[Round], *roles: str) -> float:
+    """Return the processor time of some roles under Cyme, as a multiple of the plain workers'."""
+    _, plain_s, _ = summary(rounds, "processor of the workers, s")
+    cyme_s = sum(summary(rounds, f"processor of the {role}, s")[0] for role in roles)
+    return cyme_s / plain_s
+
+
 def _undisturbed(ledger: Ledger, setup: Setup) -> set[str]:
     incidents = delaying(ledger, setup)
     return {

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from benchmarks.day.account import Account, Answer, Period
-from benchmarks.day.comparison import compare, missed_bars
+from benchmarks.day.comparison import Round, compare, missed_bars, processor_ratio
 from benchmarks.day.ledger import Incident, Ledger
 from benchmarks.day.side import Outcome
 from cyme.testing.days import (
@@ -246,3 +246,11 @@ def test_a_finding_needs_a_trouble_that_explains_it(cause, started_at, fault, se
 
 def test_a_missing_period_needs_a_trouble_too():
     assert told(side(run(2, 3)), periods=[(0, 30)]) == {"found without a trouble": ["events-lost"]}
+
+
+def test_the_cost_is_a_multiple_of_the_plain_workers():
+    cyme = {"processor of the workers, s": 3.0, "processor of the branch, s": 2.0}
+    plain = {"processor of the workers, s": 2.0, "processor of the branch, s": 0.0}
+    rounds = [Round(cyme=cyme, plain=plain, wrong={}, extra_work_s=0.0)]
+    assert processor_ratio(rounds, "workers") == 1.5
+    assert processor_ratio(rounds, "workers", "branch") == 2.5
