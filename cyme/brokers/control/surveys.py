@@ -69,7 +69,9 @@ BROKER_TIMEOUT_S = 3.0
 APPLICATION_TIMEOUT_S = 3.5
 
 _ENABLE_EVENTS = "enable_events"
-_PROFILE = ("active_queues", "registered", "stats", "active")
+#: A worker answers in this order, and has a profile once it has answered ``registered``. Without
+#: ``stats`` it would seem to be a plain worker, and its queues would go to the watch's own app.
+_PROFILE = ("active_queues", "stats", "registered", "active")
 
 
 class CelerySurveys:
@@ -164,7 +166,7 @@ class CelerySurveys:
     def profiles(
         self, broker: Broker, nodes: Sequence[str], *, timeout_s: float
     ) -> Mapping[str, WorkerProfile]:
-        queues, registered, stats, active = commands = questions(_PROFILE, nodes)
+        queues, stats, registered, active = commands = questions(_PROFILE, nodes)
         self._ask(broker, commands, timeout_s)
         return {
             node: _profile(
