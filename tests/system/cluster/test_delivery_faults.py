@@ -101,11 +101,22 @@ class Fault:
     seconds: float
     workers: set[int]  # their process groups
 
-    def excuses(self, worker, _started_at, ended_at):
-        """Return whether a run was on a worker that died with it, or counted as dead."""
-        is_deadly = self.kind not in {"partition", "pause"} or self.seconds > COUNTS_AS_DEAD_S
-        had_it = self.began_at < ended_at + ACKNOWLEDGED_S
-        return is_deadly and worker in self.workers and had_it
+    @property
+    def is_deadly(self):
+        return self.kind not in {"partition", "pause"} or self.seconds > COUNTS_AS_DEAD_S
+
+
+def is_excused(faults, worker, ended_at):
+    """Return whether a run was on a worker that died with it, or counted as dead."""
+    acknowledged_at = ended_at + ACKNOWLEDGED_S
+    for fault in faults:
+        if worker in fault.workers and fault.began_at < acknowledged_at:
+            if fault.is_deadly:
+                return True
+            # The worker cannot acknowledge during the fault, and the next may follow at once.
+            back_at = fault.began_at + fault.seconds
+            acknowledged_at = max(acknowledged_at, back_at + ACKNOWLEDGED_S)
+    return False
 
 
 class CymeHost:
@@ -266,7 +277,7 @@ class Run:
         }
 
     def _unexcused(self, runs):
-        return sum(not any(fault.excuses(*run) for fault in self.faults) for run in runs)
+        return sum(not is_excused(self.faults, worker, ended_at) for worker, _, ended_at in runs)
 
 
 def test_no_task_is_lost_or_stranded_and_only_a_death_repeats_one():
