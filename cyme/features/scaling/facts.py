@@ -45,6 +45,9 @@ SCHEDULED_S: Final = 60.0
 #: Unmanaged workers are surveyed this often, in seconds.
 SURVEY_PERIOD_S: Final = 15.0
 
+#: A survey finds a new unmanaged worker within this many seconds, also if it misses the first ones.
+FOUND_WITHIN_S: Final = 4 * SURVEY_PERIOD_S
+
 #: A worker is started this long before a scheduled run, in seconds.
 WAKE_AHEAD_S: Final = 30.0
 
@@ -75,6 +78,7 @@ class ScalingFacts(UseCases):
         self._scheduled_at = -inf
         self._unmanaged: Sequence[RunningWorker] = ()
         self._surveyed_at = -inf
+        self._backlog_at: Mapping[str, float] = {}  # the last one of each group without a worker
 
     def members(self, app: App) -> dict[Queues, list[Instance]]:
         """Return the instances by their queues on the app's broker, the oldest first."""
@@ -129,8 +133,23 @@ class ScalingFacts(UseCases):
         has_lost = any(it.node in silent for it in self._unmanaged if it.state is Presence.RUNNING)
         if question.is_advice and has_lost and surveyed_at == self._surveyed_at:
             self._surveyed_at = -inf
-            return self._measure(app, question, probe, with_outcomes)
-        return groups
+            groups = self._measure(app, question, probe, with_outcomes)
+        waking = self._waking(each for each in groups if question.advises(each.queues))
+        return [replace(it, stays_awake=True) if it.name in waking else it for it in groups]
+
+    def _waking(self, groups: Iterable[GroupLoad]) -> set[str]:
+        """Return the groups without a known worker whose backlog has just gone.
+
+        The worker that a platform has started for a backlog may take it before the next survey.
+        """
+        now = self._clock.monotonic()
+        empty = [each for each in groups if not each.workers]
+        earlier = self._backlog_at
+        self._backlog_at = {
+            it.name: now if it.depth else earlier.get(it.name, -inf) for it in empty
+        }
+        drained = (each.name for each in empty if not each.depth)
+        return {name for name in drained if now - self._backlog_at[name] < FOUND_WITHIN_S}
 
     def _measure(
         self, app: App, question: Question, probe: LoadProbe, with_outcomes: Collection[str]

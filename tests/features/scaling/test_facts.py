@@ -7,6 +7,7 @@ import pytest
 from cyme.errors import BrokerUnavailable
 from cyme.features.scaling.facts import (
     FAILING_AFTER_S,
+    FOUND_WITHIN_S,
     OUTCOMES_S,
     RESTARTS_MAX,
     SCHEDULED_S,
@@ -282,6 +283,21 @@ def depths(shop, facts):
 def test_a_group_that_is_scaled_to_zero_keeps_its_queues_and_its_slots(shop, depths):
     remember(shop, MAIL, slots=8)
     assert depths(watched("a", ORDERS, slots=2)) == {"orders": (0, 2), "mail": (9, 8)}
+
+
+def test_a_group_stays_awake_while_an_unknown_worker_may_have_its_backlog(shop, look):
+    def awake():
+        return [queues for queues, group in look(ADVISED).items() if group.stays_awake]
+
+    remember(shop, MAIL, slots=8)
+    remember(shop, ("reports",), slots=8)
+    shop.load.queues |= {"mail": 9, "orders": 9}
+    look(ADVISED)
+    shop.load.queues |= {"mail": 0, "orders": 0}
+    shop.clock.advance(FOUND_WITHIN_S - 1)
+    assert awake() == [MAIL]
+    shop.clock.advance(1)
+    assert awake() == []
 
 
 def test_a_queue_that_is_asked_for_has_its_own_group_until_a_worker_shows_another(depths):

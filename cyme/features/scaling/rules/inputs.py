@@ -83,7 +83,7 @@ class GroupLoad:
     workers: tuple[Worker, ...] = ()  # the oldest first
     depth: int = 0  # the messages at the broker that this group is responsible for
     new_slots: int = 1  # the ``slots_max`` of a worker that the scaler would add
-    #: Whether it needs a worker even without messages: for broadcasts, or for a run that is due.
+    #: Whether it needs a worker even without messages, as for broadcasts or for a run that is due.
     stays_awake: bool = False
     outcomes: tuple[Outcome, ...] = ()  # of its latest tasks
 
