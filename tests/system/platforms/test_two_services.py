@@ -198,7 +198,8 @@ class Scene:
     def flood_one_group(self):
         began = time.time()
         self.site.send("export", 2, times=60, queue=FLOODED.queue)
-        self._await_answers(5)
+        # The average run time rises slowly, so Cyme may need most of the bound of 30 seconds.
+        self._await_answers(7)
         wanted = self._wanted(FLOODED)
         self.expect(wanted > 1, f"{FLOODED.name} has a minute of work, and wants {wanted}")
         self._scale(FLOODED, min(wanted, 3))
