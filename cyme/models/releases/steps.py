@@ -152,7 +152,19 @@ def stepping(app: App, release: Release, step: Release, writer: Writer) -> list[
             app = _with_spec(app, spec, writer)
             records.append(app)
         step = replace(step, app_stamp=app.stamp)
+    elif step.state not in OPEN:
+        records += _in_place_of_missing_app(app, step, writer)
     return [*records, next_version(step, writer.stamp, writer.now)]
+
+
+def _in_place_of_missing_app(app: App, release: Release, writer: Writer) -> list[App]:
+    """Return the app with the settings of a release, if the record with them has not arrived.
+
+    That record may be lost with its branch. If it still arrives, it wins by its stamp.
+    """
+    spec = with_settings_of(app.spec, expected_revision(release).spec)
+    written = _with_spec(app, spec, writer)
+    return [written] if spec != app.spec and written.stamp < release.app_stamp else []
 
 
 def _with_spec(app: App, spec: WorkerSpec, writer: Writer) -> App:

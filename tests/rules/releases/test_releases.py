@@ -236,6 +236,21 @@ def test_a_step_outlasts_the_record_of_the_app_that_is_still_on_its_way():
     assert written.stamp > late.stamp
 
 
+def test_the_last_step_writes_the_settings_whose_record_is_missing():
+    missing, release = change(state=RUNNING)
+    written, _ = releases.stepping(APP, release, replace(release, state=DONE), WRITER)
+    assert written.spec == NEW
+    assert merged(APP, written) is written
+    assert merged(written, missing) is missing
+
+
+def test_the_last_step_leaves_a_later_change_of_the_app():
+    app, release = change(state=RUNNING)
+    later = replace(app, spec=OLD, stamp=Stamp(30, 0, "older"))
+    [done] = releases.stepping(later, release, replace(release, state=DONE), WRITER)
+    assert releases.is_overtaken(later, done)
+
+
 def test_the_limits_of_another_pool_wait_for_its_release():
     app, done = change(replace(NEW, max_concurrency=4), state=ReleaseState.DONE)
     overtaken = replace(app, spec=replace(NEW, pool="gevent", max_concurrency=1000))
