@@ -24,6 +24,18 @@ def test_small_clusters_keep_every_rule(seeds):
     assert_no_rule_is_broken(seeds)
 
 
+@pytest.mark.parametrize(
+    "seed",
+    [
+        pytest.param(8974, id="a release outlives the change of its app"),
+        pytest.param(9636, id="a branch and its clone end one release"),
+        pytest.param(9915, id="all machines with the records are replaced"),
+    ],
+)
+def test_a_rare_run_keeps_every_rule(seed):
+    assert_no_rule_is_broken([seed])
+
+
 @pytest.mark.soak
 @pytest.mark.parametrize("first", range(0, SOAKED_SEEDS, SOAKED_SEEDS_PER_TEST))
 def test_ten_thousand_small_clusters_keep_every_rule(first):

@@ -6,10 +6,11 @@ Each rule yields a description of each violation, and nothing if it is met.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from cyme.models.branches import BranchState
-from cyme.models.records import Instance, Record
+from cyme.models.records import App, Instance, Record
 from cyme.models.records.sync_items import key_of
 from cyme.testing.simulation.machines import Phase
 from cyme.testing.simulation.releases import releases_end_on_all_workers
@@ -134,7 +135,7 @@ def _instances(world: World) -> list[Instance]:
 
 
 def _could_be_taken(world: World, instance: Instance) -> bool:
-    if instance.pinned or world.policy.takeover_s is None:
+    if instance.pinned or world.policy.takeover_s is None or not world.is_known(instance):
         return False
     return any(life.machine.has_room for life in world.lives())
 
@@ -143,6 +144,9 @@ def _differences(one: SimulatedMachine, other: SimulatedMachine) -> Iterator[str
     for key in sorted(one.disk.records.keys() | other.disk.records.keys()):
         mine = one.disk.records.get(key)
         theirs = other.disk.records.get(key)
+        if isinstance(mine, App) and isinstance(theirs, App):
+            # A branch and its clone give one step of a release the same stamp, at different times.
+            theirs = replace(theirs, updated_at=mine.updated_at)
         if mine != theirs:
             yield f"{'/'.join(key)} is {mine} on {one.name} and {theirs} on {other.name}"
 

@@ -366,7 +366,7 @@ class Watch:
         for record in self.highest.values():
             if not isinstance(record, Instance):
                 continue
-            if self._is_taken_over(record):
+            if self._is_taken_over(record) or not world.is_known(record):
                 self._orphaned_since.pop(record.name, None)
                 continue
             since = max(self._orphaned_since.setdefault(record.name, now), world.calm_since)

@@ -11,7 +11,7 @@ from cyme.cluster.protocol.node import Node, NodeSettings
 from cyme.cluster.protocol.ownership_policy import OwnershipPolicy
 from cyme.models.branches import BranchState
 from cyme.models.member import Profile
-from cyme.models.records import BranchId, Record
+from cyme.models.records import BranchId, Instance, Record
 from cyme.testing.simulation.life import Life
 from cyme.testing.simulation.machines import (
     Disk,
@@ -114,6 +114,15 @@ class World:
 
     def lives(self) -> list[Life]:
         return [m.life for m in self.machines.values() if m.life is not None]
+
+    def is_known(self, instance: Instance) -> bool:
+        """Return whether running branches have the records of an instance and of its app.
+
+        All machines that had them may be replaced before a new one has received them.
+        """
+        disks = [life.machine.disk.records for life in self.lives()]
+        keys = (("instance", instance.name), ("app", instance.app))
+        return all(any(key in records for records in disks) for key in keys)
 
     def machine_of(self, branch: str) -> SimulatedMachine | None:
         machines = [m for m in self.machines.values() if m.branch == branch]
