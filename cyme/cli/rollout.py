@@ -109,4 +109,4 @@ class Rollout:
         if error is None:
             self.session.info(f"done: {change.title}")
         else:
-            self.session.warn(f"failed: {change.title}: {error.detail}")
+            self.session.warn(f"failed: {change.title}: {error_text(error)}")

@@ -27,6 +27,8 @@ def test_a_target_is_set_tested_listed_and_deleted(cli, branch, monkeypatch):
         assert cli("alert-target list").lines[1].split()[:3] == ["ops", chat.url, "teams"]
         cli("alert-target delete ops")
         assert "sent nowhere" in cli("alert-target list").err
+        unknown = cli("alert-target delete ops", code=Exit.NOT_FOUND)
+        assert "'cyme get alert-targets' lists the existing ones." in unknown.err
 
 
 def test_pagerduty_gets_the_key_of_the_url(cli, branch, monkeypatch):

@@ -9,7 +9,7 @@ import pytest
 from cyme.application.released import wanted_spec
 from cyme.cli import releases, waiting
 from cyme.cli.exits import Exit
-from cyme.errors import StorageFull
+from cyme.errors import Conflict, Remedy, StorageFull
 from tests.api.branch import ADMIN
 from tests.cli.conftest import put_in_state, shown
 from tests.waiting import eventually
@@ -84,6 +84,24 @@ def test_an_empty_file_deletes_nothing(cli, file, branch):
     file.write_text("[apps]")
     cli("apply -f fleet.toml --yes --prune all")
     assert shown(branch, "/") == []
+
+
+def test_a_fault_in_the_file_names_no_http_request(cli, file):
+    file.write_text('[apps.shop]\n[apps.shop.instances.w1]\nbranch = "nope"\n')
+    ran = cli("diff -f fleet.toml", code=Exit.USAGE)
+    assert "There is no branch named 'nope'. Name one of the existing branches." in ran.err
+
+
+def test_a_failed_change_has_its_remedy_as_a_command(cli, file, branch):
+    file.write_text("[apps.shop]\n")
+    remedy = Remedy("list", name="branches")
+
+    def refuse(_records):
+        raise Conflict(f"The branch has left. {remedy}.").suggesting(remedy)
+
+    branch.store.before_write = refuse
+    ran = cli("apply -f fleet.toml", code=Exit.CONFLICT)
+    assert "failed: create app shop: The branch has left. 'cyme get branches' lists" in ran.err
 
 
 def test_what_failed_half_way_is_reported(cli, file, branch):

@@ -52,6 +52,12 @@ from cyme.client.queues import Queues
 from cyme.client.schedules import Schedules
 from cyme.errors import worded
 
+#: The words of each remedy for the author of a fleet file.
+_REMEDIES = {
+    "list": "Name one of the existing {name}",
+    "declare-queue": "declare it in the file too",
+}
+
 #: For each kind, the function that reads the parameters from a representation.
 _PARAMETERS: Mapping[Kind, Callable[[Info], Parameters]] = {
     Kind.APP: app_parameters,
@@ -314,7 +320,7 @@ def refusals(client: Client, plan: Plan, *, file: str = "fleet.toml") -> tuple[F
 
 
 def _in_a_file(detail: str, refused: Mapping[str, Any]) -> str:
-    return worded(detail, remedies_in(refused), {"declare-queue": "declare it in the file too"})
+    return worded(detail, remedies_in(refused), _REMEDIES)
 
 
 def _tried(change: Change) -> dict[str, Any]:

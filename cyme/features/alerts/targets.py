@@ -12,7 +12,7 @@ from typing import Final
 import gevent
 
 from cyme.controller.shared_list import SHARE_TIMEOUT_S, SharedList
-from cyme.errors import Conflict, NotFound
+from cyme.errors import Conflict, NotFound, Remedy
 from cyme.features.alerts.formats import PAGERDUTY, body_of, format_of
 from cyme.features.alerts.rules.targets import (
     TARGETS_MAX,
@@ -216,7 +216,9 @@ class AlertTargets(PeriodicTask):
 
     def _named(self, name: str) -> _Route:
         if name not in self._routes:
-            raise NotFound.of("alert target", name, "GET /cluster/alert-targets/ lists them.")
+            words = "GET /cluster/alert-targets/ lists them"
+            remedy = Remedy("list", name="alert-targets", text=words)
+            raise NotFound.of("alert target", name, remedy)
         return self._routes[name]
 
     def _check_shared(self, name: str) -> None:
