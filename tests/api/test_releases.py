@@ -188,6 +188,18 @@ def test_failures_while_the_broker_was_down_do_not_count(shop, fail):
     assert shop.steps() == ["first"]
 
 
+def test_a_restart_of_the_broker_after_the_trial_hides_no_error(shop, fail):
+    begin(shop, watch=60)
+    shop.branch.clock.advance(60.0)
+    assert shop.steps(1) == ["running"]
+    fail("w1")
+    shop.branch.controls.revived_s = 1.0
+    assert shop.steps() == ["running"]
+    fail("w1")
+    shop.branch.controls.revived_s = 91.0
+    assert shop.steps() == ["reverting", "reverted"]
+
+
 def test_a_deploy_can_skip_the_comparison(shop, fail):
     begin(shop, skip_comparison=True)
     fail("w1")

@@ -229,6 +229,9 @@ class TrialTasks(UseCases):
         now = self._clock.wall()
         sides = self._sides(release, fleet)
         verdict = errors.judged(accounts, sides, now)
+        is_past_trial = release.state is ReleaseState.RUNNING  # an outage restarts a trial anyway
+        if is_past_trial and errors.is_open_after_outage(accounts, sides, now):
+            verdict = replace(verdict, is_open=True)
         work = TrialWork(
             tasks=[sides_of(each, sides) for each in accounts],
             now=now,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cyme.features.releases.rules.errors import judged
+from cyme.features.releases.rules.errors import is_open_after_outage, judged
 from cyme.features.releases.rules.task_comparison import Comparison, Tally
 from cyme.monitoring.accounts.kinds import LOST
 from cyme.monitoring.accounts.samples import Sides
@@ -33,6 +33,18 @@ def test_a_trial_does_not_wait_for_a_task_that_the_record_has_seen_succeed():
 
     assert awaited() == ("mail",)
     assert awaited(since=story.now) == ("mail", "pay")
+
+
+@pytest.mark.parametrize(
+    ("before", "runs_since", "is_open"),
+    [("..K", 0, True), ("..K", 29, True), ("..K", 30, False), ("..C", 0, False), ("..V", 0, False)],
+)
+def test_an_unusual_error_gets_runs_to_come_again_after_an_outage(before, runs_since, is_open):
+    story = Story().old("V.." * 100).new(before).wait(5)
+    assert not is_open_after_outage(list(story.record), Sides(release=2), story.now)
+    sides = Sides(release=2, since=story.now)
+    story.wait(5).new("." * runs_since)
+    assert is_open_after_outage(list(story.record), sides, story.now) == is_open
 
 
 def test_one_bad_input_is_a_doubt_which_more_runs_settle():

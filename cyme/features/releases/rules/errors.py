@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from math import inf
 
 from cyme.features.releases.rules import work
 from cyme.features.releases.rules.work import WorkVerdict
-from cyme.monitoring.accounts.comparison import Severity, compare
+from cyme.monitoring.accounts.comparison import SETTLING_RUNS, Severity, compare
+from cyme.monitoring.accounts.kinds import Nature
 from cyme.monitoring.accounts.record import Account
 from cyme.monitoring.accounts.samples import Sides
 
@@ -60,6 +62,21 @@ def judged(records: Sequence[Account], sides: Sides, now: float) -> ErrorVerdict
         unseen=tuple(it.name for it in latest_first if _is_unseen(it, sides)),
         work=work.judged(records, sides, now),
     )
+
+
+def is_open_after_outage(records: Sequence[Account], sides: Sides, now: float) -> bool:
+    """Return whether an error from before the broker's return has had too few runs to come again.
+
+    Such an error does not count, because the start of the outage is not known.
+    """
+    if sides.since == -inf:
+        return False
+    for severity, samples in compare(records, replace(sides, since=-inf), now):
+        is_suspect = severity >= Severity.UNCONFIRMED and samples.kind.nature is not Nature.OUTAGE
+        runs_since = sum(each.runs for each in samples.new if each.first_at >= sides.since)
+        if is_suspect and runs_since < SETTLING_RUNS:
+            return True
+    return False
 
 
 def _is_unseen(record: Account, sides: Sides) -> bool:
