@@ -393,10 +393,11 @@ class SeenTask(Struct, eq=False, gc=False):
         if self.started_at is not None and self.started_at < event.at:
             self._overtake(event)
         self._take_due_time(event, is_retry=retries > self.received_retries)
+        is_unparked = self.kind is TaskEventKind.PARKED and self.at <= event.at  # no new delivery
         if self._is_sent_anew(event):
             self.deliveries = self.starts = self.successes = 0
             self.earlier_receipt = None
-        elif self.received_at is not None:
+        elif self.received_at is not None and not is_unparked:
             is_beside = event.node != self.worker and event.queue in {"", self.queue}
             if not is_beside or event.at - self.received_at > BROADCAST_S:
                 self.earlier_receipt = self.worker, self.received_at

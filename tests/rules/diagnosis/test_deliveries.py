@@ -80,3 +80,13 @@ MEANT = {
 @pytest.mark.parametrize("name", MEANT)
 def test_a_second_success_may_be_no_fault(name):
     assert reason(MEANT[name](play(Broker(), RUN)).run(".")) == ""
+
+
+@pytest.mark.parametrize("has_reconnected", [False, True])
+def test_a_wait_for_a_limit_does_not_hide_the_worker_of_the_first_run(has_reconnected):
+    broker = play(Broker(), RUN)
+    play(broker, f"received parked {RUN}", on="w2", after_s=9)
+    if has_reconnected:
+        broker.ledger.take(WorkerEvent("w1@b1", broker.now, True, is_start=True), broker.now)
+    broker.run(".")
+    assert ("succeeded twice" in reason(broker)) != has_reconnected
