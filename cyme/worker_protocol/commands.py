@@ -42,5 +42,22 @@ DESTINATION_EVENT = "cyme-destination"
 #: The event for a task that has raised ``Ignore``, as ``self.replace`` does. Celery sends none.
 IGNORED_EVENT = "task-ignored"
 
+#: The event of a task that a worker has received and then moved to the line of a limit.
+PARKED_EVENT = "task-parked"
+
+#: The event with which the next worker reports that a task has returned from a dead worker.
+RETURNED_EVENT = "task-returned"
+
+#: The types that those events have at the broker. Celery's ``State`` makes a task's state of any
+#: type in the group ``task``, and no later start or revoke would replace that state.
+TYPES_AT_BROKER = {
+    IGNORED_EVENT: "cyme-ignored",
+    PARKED_EVENT: "cyme-parked",
+    RETURNED_EVENT: "cyme-returned",
+}
+
+#: In a message: its sender reads ``TYPES_AT_BROKER``, which a branch before 0.7 does not.
+READS_OWN_TYPES = "cyme_types"
+
 #: A terminated task has this long to clean up after TERM, in seconds.
 KILL_AFTER_S = 5.0

@@ -63,6 +63,14 @@ def test_each_queue_is_named_once_in_a_period(app, named, monkeypatch, has_sent_
     assert named()[3:] == ["a"]
 
 
+def test_celerys_receiver_takes_the_event(app, named):
+    install(app)
+    app.send_task("mail", queue="a")
+    named()
+    receiver = app.events.Receiver(app.connection_for_read())
+    assert [receiver.event_from_message(it)[0] for it in named.events] == ["cyme-destination"]
+
+
 def test_a_queue_for_each_customer_causes_no_flood(app, named):
     install(app)
     for number in range(100):

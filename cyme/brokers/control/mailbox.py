@@ -31,7 +31,7 @@ from cyme.brokers.connection.redis_channels import ListReader
 from cyme.brokers.connection.serializers import Decode, Serialized, read, written
 from cyme.models.records import Broker
 from cyme.text.decoding import storable
-from cyme.worker_protocol.commands import ALSO, ANSWER_IN, BRIEF
+from cyme.worker_protocol.commands import ALSO, ANSWER_IN, BRIEF, READS_OWN_TYPES
 
 logger = logging.getLogger(__name__)
 
@@ -294,6 +294,7 @@ class Mailbox:
             else {"exchange": "", "routing_key": self._replies.name},
             ANSWER_IN: "json",
             BRIEF: pending.is_brief,
+            READS_OWN_TYPES: True,
         }
         if pending.also is not None:
             body[ALSO] = [[each.command, dict(each.arguments)] for each in pending.also]

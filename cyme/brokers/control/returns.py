@@ -34,9 +34,10 @@ from cyme.greenlets.gather import for_all
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.threads import in_thread
 from cyme.models.records import Broker
+from cyme.worker_protocol.commands import RETURNED_EVENT
 from cyme.worker_protocol.handles import Handle, Journal, boot_id, line_of, lock_of
 from cyme.worker_protocol.local_channel import DEATHS, EVENTS, HANDLES
-from cyme.worker_protocol.sessions.returns import DEATHS_MAX, ENDED, REBOOTED, RETURNED_EVENT
+from cyme.worker_protocol.sessions.returns import DEATHS_MAX, ENDED, REBOOTED
 
 logger = logging.getLogger(__name__)
 

@@ -47,8 +47,12 @@ from cyme.models.task_events import (
     why_returned,
 )
 from cyme.text.decoding import storable
-from cyme.worker_protocol.commands import DESTINATION_EVENT, IGNORED_EVENT
-from cyme.worker_protocol.sessions.returns import RETURNED_EVENT
+from cyme.worker_protocol.commands import (
+    DESTINATION_EVENT,
+    IGNORED_EVENT,
+    RETURNED_EVENT,
+    TYPES_AT_BROKER,
+)
 
 T = TypeVar("T")
 
@@ -72,6 +76,7 @@ _ZERO_BYTE: Final = b"\\u0000"
 _IDS: Final = ("uuid", "root_id", "parent_id", "group_id")
 
 _KINDS: Final = {f"task-{kind}": kind for kind in TaskEventKind if kind not in CONCLUDED}
+_OWN_TYPES: Final = {at_broker: own for own, at_broker in TYPES_AT_BROKER.items()}
 _WORKER_EVENTS: Final = {"worker-online": True, "worker-heartbeat": True, "worker-offline": False}
 
 #: The exception that Celery reports for a failure that its main process detects.
@@ -300,6 +305,8 @@ def _read(decode: Callable[[Any], T], data: object) -> T:
 def _event(
     raw: RawEvent, now: float, text: Callable[[Any], Any], shows_arguments: Callable[[str], bool]
 ) -> TaskEvent | WorkerEvent | None:
+    if raw.type in _OWN_TYPES:
+        raw.type = _OWN_TYPES[raw.type]
     kind = _KINDS.get(raw.type)
     at = moment_of(raw.timestamp, now)
     node = raw.hostname[:NODE_CHARS_MAX]

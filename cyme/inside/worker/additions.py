@@ -108,7 +108,7 @@ ALL = (
         "destinations",
         ({"celery.app.amqp": "_create_task_sender send_task_message"},),
     ),
-    Addition("event-outbox", "outbox.addition"),
+    Addition("event-outbox", "outbox.addition", ({_REDIS: "conn_or_acquire"},)),
     Addition("event-batches", "outbox.batches"),
     Addition(
         "failed-tasks",

@@ -94,7 +94,7 @@ class ReportDestinations(bootsteps.StartStopStep):  # type: ignore[misc]
 
     def _report(self, consumer: Any) -> None:
         for name in self.pipe.read():
-            consumer.event_dispatcher.send(DESTINATION_EVENT, queue=name, blind=True)
+            consumer.event_dispatcher.send(DESTINATION_EVENT, queue=name)
 
 
 class _Destinations:

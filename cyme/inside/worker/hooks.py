@@ -49,6 +49,8 @@ class Points:
         self.refusals: dict[str, str] = {}
         #: The release of the worker's code; empty if it is unknown.
         self.release = ""
+        #: Whether the last command of a branch came from one before 0.7.
+        self.has_earlier_branch = False
 
 
 class Hooks:
@@ -140,9 +142,10 @@ class Hooks:
     def extend_autoscaler(self, mixin: type, **attributes: object) -> None:
         self._changes.append(partial(_extend, self.worker, "autoscaler_cls", mixin, **attributes))
 
-    def extend_control(self, mixin: type) -> None:
+    def extend_control(self, mixin: type, **attributes: object) -> None:
         """Extend the ``kombu.pidbox.Node`` that answers remote control."""
-        self._changes.append(partial(_extend, self.app.control.mailbox, "node_cls", mixin))
+        mailbox = self.app.control.mailbox
+        self._changes.append(partial(_extend, mailbox, "node_cls", mixin, **attributes))
 
     def after(self, change: Callable[[], object]) -> None:
         """Change the worker's settings or queues, once the addition is known to be whole."""

@@ -35,7 +35,7 @@ from kombu.utils.json import dumps
 from cyme.inside.worker.hooks import Hooks
 from cyme.inside.worker.spool import EventSpool
 from cyme.inside.worker.sqs import channel as sqs
-from cyme.worker_protocol.commands import ANSWER_IN
+from cyme.worker_protocol.commands import ANSWER_IN, READS_OWN_TYPES
 from cyme.worker_protocol.local_channel import CONTROL, FOLDERS, RUN_COMMAND, VARIABLE
 from cyme.worker_protocol.sockets import socket_address, socket_name
 
@@ -170,7 +170,7 @@ def _answer_next(listener: socket.socket, node: Any, is_connected: Callable[[], 
 
 def _answer(node: Any, command: str, arguments: dict[str, Any]) -> object:
     try:
-        return node.dispatch(command, arguments, **{ANSWER_IN: "json"})
+        return node.dispatch(command, arguments, **{ANSWER_IN: "json", READS_OWN_TYPES: True})
     except SystemExit:  # the command shutdown, which must reach the main thread
         os.kill(os.getpid(), signal.SIGTERM)
         return None

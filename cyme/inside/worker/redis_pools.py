@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
 from typing import Any
 
 from cyme.worker_protocol.storage.store import Storage
@@ -37,6 +39,19 @@ def storage_on(connection: Any) -> Storage:
     # Kombu's own client would add the prefix to some keys once more.
     with connection.default_channel.conn_or_acquire() as client:
         return Storage(Redis(connection_pool=client.connection_pool), connection.transport_options)
+
+
+@contextmanager
+def pipelined(channel: Any) -> Iterator[None]:
+    """Send the commands of a block in one round trip, on a channel that nobody else uses."""
+    usual = channel.conn_or_acquire
+    with usual() as client, client.pipeline(transaction=False) as pipeline:
+        channel.conn_or_acquire = lambda _client=None: nullcontext(pipeline)
+        try:
+            yield
+        finally:
+            channel.conn_or_acquire = usual
+        pipeline.execute()
 
 
 def _log_in(connection: Any) -> None:

@@ -7,9 +7,6 @@ from typing import Any, NamedTuple
 #: The property of a message with its ``Return``. Tasks see no properties, and retries copy none.
 RETURNED = "cyme_returned"
 
-#: The event with which the next worker reports a return.
-RETURNED_EVENT = "task-returned"
-
 #: The proofs of a worker's death.
 ENDED = "ended"
 REBOOTED = "rebooted"

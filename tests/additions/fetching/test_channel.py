@@ -18,8 +18,9 @@ from cyme.inside.worker.fetching import addition, fetcher
 from cyme.inside.worker.fetching.replies import Refused
 from cyme.inside.worker.fetching.starts import Starts
 from cyme.worker_protocol.additions import KEEPS_KEY
+from cyme.worker_protocol.commands import RETURNED_EVENT
 from cyme.worker_protocol.sessions import scripts
-from cyme.worker_protocol.sessions.returns import RETURNED, RETURNED_EVENT
+from cyme.worker_protocol.sessions.returns import RETURNED
 from tests.additions.fetching.scene import TEXT, request_with
 from tests.doubles import double, recorder, stub
 

@@ -61,7 +61,9 @@ def test_a_batch_that_is_too_large_arrives_in_parts(worker, monkeypatch):
             raise TooLarge
         arrived.append(events[0]["uuid"])
 
-    route = EventsToBroker(worker.app.events.Dispatcher(worker.connection), sends_lists=True)
+    route = EventsToBroker(
+        worker.app.events.Dispatcher(worker.connection), worker.points, sends_lists=True
+    )
     monkeypatch.setattr(route, "_publish", take)
     assert route.send([item_of({"type": "task-failed", "uuid": each}) for each in "abc"]) == []
     assert arrived == ["a", "b", "c"]

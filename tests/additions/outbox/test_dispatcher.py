@@ -1,18 +1,23 @@
 """The events that leave through the outbox are Celery's own, and only their timing differs."""
 
 import json
+from contextlib import nullcontext
 from threading import Lock
 
 import pytest
 from celery.events import EventDispatcher
 from celery.worker.consumer import Events
 from kombu import Queue
+from kombu.asynchronous import Hub
 
+from cyme.inside.worker import control
 from cyme.inside.worker.outbox import addition, batches, connection, event_routes
 from cyme.inside.worker.outbox.addition import BATCH_WAIT_S, BUSY_EVENTS, START_EVENT_WAIT_S
 from cyme.inside.worker.storage.unread_events import UnreadEvents
 from cyme.worker_protocol import local_channel
+from cyme.worker_protocol.commands import ANSWER_IN, READS_OWN_TYPES, TYPES_AT_BROKER
 from tests.additions.outbox.routes import run
+from tests.doubles import double
 
 
 class Scene:
@@ -24,9 +29,10 @@ class Scene:
         self._queue = Queue("monitor", exchange, "#")(worker.channel)
         self._queue.declare()
 
-    def start(self, *installs):
+    def start(self, *installs, has_event_loop=True):
         self.worker.install(*(installs or (addition.install, batches.install)))
         self.worker.start()
+        self.worker.consumer.hub = double(Hub) if has_event_loop else None
         self.worker.consumer.event_dispatcher = None
         self.connect()
 
@@ -50,6 +56,7 @@ def scene(worker, clock, monkeypatch):
     monkeypatch.setattr(worker.connection.get_transport_cls(), "driver_type", "redis")
     monkeypatch.setattr(UnreadEvents, "on_sent", lambda *_: None)
     monkeypatch.setattr(connection, "drop", lambda _: None)
+    monkeypatch.setattr(event_routes, "pipelined", nullcontext)
     return Scene(worker, clock)
 
 
@@ -81,6 +88,7 @@ def test_each_message_of_an_attached_worker_names_its_app_once(scene, monkeypatc
     monkeypatch.delenv("CYME_WORKER", raising=False)
     scene.worker.install(addition.install, batches.install)
     scene.worker.start()
+    scene.worker.consumer.hub = double(Hub)
     if marker:
         monkeypatch.setenv("CYME_WORKER", marker)
     scene.worker.consumer.event_dispatcher = None
@@ -120,11 +128,44 @@ def test_no_heartbeat_follows_a_shutdown_until_the_worker_is_online_again(scene)
         assert [key for key, _ in scene.received()] == [f"worker.{it}" for it in kinds[:sent]]
 
 
-def test_without_batches_a_pool_of_greenlets_has_the_keys_of_a_plain_one(scene):
-    scene.start(addition.install)
-    for _ in range(2 * BUSY_EVENTS):
+@pytest.mark.parametrize("count", [1, 2 * BUSY_EVENTS], ids=["quiet", "busy"])
+def test_a_pool_of_greenlets_has_the_keys_of_a_plain_one(scene, count):
+    scene.start(has_event_loop=False)
+    for _ in range(count):
         scene.send("task-started", uuid="t1")
-    assert [key for key, _ in scene.received()] == ["task.started"] * 2 * BUSY_EVENTS
+        scene.send("task-failed", uuid="t1")
+    keys = [key for key, _ in scene.received(BATCH_WAIT_S)]
+    assert keys == ["task.started", "task.failed"] * count
+
+
+@pytest.mark.parametrize("kind", TYPES_AT_BROKER)
+def test_an_event_of_cyme_changes_no_task_in_celerys_state(scene, worker, kind):
+    scene.start()
+    scene.send("task-received", uuid="t1", name="pay")
+    scene.send(kind, uuid="t1", worker="dead@box", timestamp=1.0)
+    scene.send("task-revoked", uuid="t1")
+    state = worker.app.events.State()
+    receiver = worker.app.events.Receiver(worker.connection)
+    [(_, events)] = scene.received()
+    for event in events:
+        state.event(receiver.event_from_message(event)[1])
+    task = state.tasks["t1"]
+    assert (len(events), task.state, task.worker.hostname) == (3, "REVOKED", "w1@box")
+
+
+def test_an_earlier_branch_gets_the_types_that_it_reads(scene, worker):
+    def type_after(**fields):
+        node = worker.app.control.mailbox.Node("w1@box", handlers={"ping": lambda _: None})
+        node.dispatch("ping", **fields)
+        scene.send("task-ignored", uuid="t1")
+        [(_, [event])] = scene.received()
+        return event["type"]
+
+    scene.start(control.install, addition.install)
+    assert type_after() == "cyme-ignored"
+    assert type_after(**{ANSWER_IN: "json"}) == "task-ignored"
+    assert type_after() == "task-ignored"
+    assert type_after(**{ANSWER_IN: "json", READS_OWN_TYPES: True}) == "cyme-ignored"
 
 
 @pytest.mark.parametrize("is_green", [False, True])

@@ -18,6 +18,7 @@ from cyme.models.task_events import (
     Usage,
     WorkerEvent,
 )
+from cyme.worker_protocol.commands import TYPES_AT_BROKER
 
 NOW = 1_800_000_000.0
 RECEIVED = {
@@ -245,6 +246,13 @@ def test_a_return_names_the_dead_worker(who):
     (event,) = events_of({**returned, **who})
     assert (event.kind, event.deaths) == (TaskEventKind.REQUEUED, 2)
     assert event.returned == "the worker w1@b1 ended"
+
+
+@pytest.mark.parametrize(("earlier", "at_broker"), TYPES_AT_BROKER.items())
+def test_an_event_of_cyme_reads_the_same_under_both_of_its_types(earlier, at_broker):
+    fields = {"uuid": "u1", "hostname": "w1@b1", "reason": "ended"}
+    (event,) = events_of({"type": at_broker, **fields})
+    assert [event] == events_of({"type": earlier, **fields})
 
 
 def packed(events):

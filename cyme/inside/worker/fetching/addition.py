@@ -37,7 +37,8 @@ from cyme.inside.worker.hooks import Hooks
 from cyme.inside.worker.running_jobs import keep_running_jobs
 from cyme.inside.worker.slots import in_pool
 from cyme.worker_protocol.additions import KEEPS_KEY
-from cyme.worker_protocol.sessions.returns import RETURNED_EVENT, return_of
+from cyme.worker_protocol.commands import RETURNED_EVENT
+from cyme.worker_protocol.sessions.returns import return_of
 from cyme.worker_protocol.sessions.store import SessionStore
 
 logger = logging.getLogger(__name__)

@@ -22,6 +22,7 @@ from cyme.inside.worker.limits.permits import NoSession, Permits, key_of_request
 from cyme.inside.worker.limits.rounds import Rounds, new_alarm
 from cyme.inside.worker.slots import FullPrefetch, in_pool
 from cyme.inside.worker.stored_rules import rules_of
+from cyme.worker_protocol.commands import PARKED_EVENT
 from cyme.worker_protocol.limits.definitions import (
     VARIABLE,
     Limit,
@@ -39,9 +40,6 @@ from cyme.worker_protocol.limits.session import (
 )
 
 logger = logging.getLogger(__name__)
-
-#: The event of a task that a worker has received and then moved to its line.
-PARKED_EVENT = "task-parked"
 
 #: The pause between two rounds if the app has no limit, and if no task waits, in seconds.
 UNLIMITED_S = 1.0

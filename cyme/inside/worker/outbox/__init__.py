@@ -16,6 +16,7 @@ a sender, so a queue of copies on a node that is down stops no event.
    backlog gives up the items that matter least, and counts them. ``stats`` has the counts
    (``cyme.worker_protocol.outbox``).
 4. **Nothing is lost in silence.** An item stays in its backlog until the broker has confirmed it.
+   For an event, RabbitMQ only confirms the routing, so no monitor's queue holds up the next one.
    After any error, the sender connects and declares again, and repeats the item. So an idle
    connection that a proxy has closed costs nothing. An item arrives twice if only its confirmation
    was lost.

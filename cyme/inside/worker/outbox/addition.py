@@ -2,7 +2,7 @@
 
 Laws:
 
-* an event has Celery's own fields, and events keep their order;
+* an event has the fields and the routing key that Celery gives it, and events keep their order;
 * a quiet worker sends each event at once;
 * a busy worker sends an event within ``BATCH_WAIT_S``, because a message costs more than a task;
 * only the latest heartbeat waits, so no monitor gets a series of old ones.
@@ -22,7 +22,7 @@ from celery.utils.time import utcoffset
 from celery.worker.consumer import Events
 
 from cyme.inside.worker.error_texts import error_text
-from cyme.inside.worker.hooks import Hooks
+from cyme.inside.worker.hooks import Hooks, Points
 from cyme.inside.worker.outbox.backlog import Backlog, Item
 from cyme.inside.worker.outbox.event_routes import EventsToBroker, EventsToFiles
 from cyme.inside.worker.outbox.events import EVENTS_BYTES_MAX, item_of, successes_first
@@ -49,15 +49,20 @@ def install(hooks: Hooks) -> None:
         driver = connection.get_transport_cls().driver_type
     # On any other broker, Cyme has not switched the events on.
     if driver in {"amqp", "redis"} or local_channel.VARIABLE in os.environ:
-        start = _Start(outbox_of(hooks), driver, can_tasks_block=hooks.can_tasks_block)
+        start = _Start(
+            outbox_of(hooks), hooks.points, driver, can_tasks_block=hooks.can_tasks_block
+        )
         hooks.wrap(Events, "start", start.on_connected)
 
 
 class _Start:
     """Takes the place of Celery's boot step, which opens a connection for a new dispatcher."""
 
-    def __init__(self, outbox: Outbox, driver: str, *, can_tasks_block: bool) -> None:
+    def __init__(
+        self, outbox: Outbox, points: Points, driver: str, *, can_tasks_block: bool
+    ) -> None:
         self._outbox = outbox
+        self._points = points
         self._driver = driver
         self._can_tasks_block = can_tasks_block
 
@@ -86,9 +91,8 @@ class _Start:
         return dispatcher
 
     def _routes(self, consumer: Any, dispatcher: Any) -> list[Route]:
-        # Without batches, the routing keys are those of a plain worker.
-        sends_lists = self._outbox.does_batch or bool(consumer.hub)
-        to_broker = EventsToBroker(dispatcher, sends_lists=sends_lists)
+        # Celery sends lists only from a worker with an event loop, and monitors rely on its keys.
+        to_broker = EventsToBroker(dispatcher, self._points, sends_lists=bool(consumer.hub))
         if local_channel.VARIABLE not in os.environ:
             return [to_broker]
         to_files = EventsToFiles(EventSpool().write)

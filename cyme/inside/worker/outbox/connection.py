@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import socket
 import time
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from functools import partial
 from typing import Any
 
+from amqp import spec
 from amqp.exceptions import AccessRefused, NotFound, PreconditionFailed
 
 from cyme.inside.private_connections import connect, drop
@@ -72,6 +74,18 @@ class BrokerRoute:
                 connection.release()
         drop(connection)
 
+    def await_answer(self, read: Callable[[], object]) -> None:
+        """Call a function that reads from RabbitMQ. Only an alarm excuses its timeouts."""
+        deadline = time.monotonic() + BLOCKED_TIMEOUT_S
+        while True:
+            try:
+                read()
+            except socket.timeout:  # noqa: UP041 - before Python 3.10 it is no TimeoutError
+                if not self.is_blocked or time.monotonic() > deadline:
+                    raise
+            else:
+                return
+
     def _new_connection(self) -> Any:
         options = {
             # Confirms are awaited here, where an alarm is known.
@@ -106,6 +120,31 @@ class BrokerRoute:
 
 class TooLarge(Exception):
     """RabbitMQ has refused a message for its size. It may have taken the ones before it."""
+
+
+class Routing:
+    """Waits until RabbitMQ has passed the messages of a route's channel on to their queues.
+
+    A confirm would also wait for each of those queues, and another monitor's may be on a node that
+    stands still. A channel does its commands in order, so the answer to a later one is enough.
+    """
+
+    def __init__(self, route: BrokerRoute) -> None:
+        self._route = route
+
+    @contextmanager
+    def awaited(self) -> Iterator[None]:
+        """Wait for the messages of a block. py-amqp raises if the broker refuses one."""
+        channel = self._route.channel
+        try:
+            yield
+            # The arguments are the size, the count and "global". They change nothing.
+            channel.send_method(spec.Basic.Qos, "lBb", (0, 0, False))
+            self._route.await_answer(
+                partial(channel.wait, spec.Basic.QosOk, timeout=OUTBOX_ANSWER_TIMEOUT_S)
+            )
+        except PreconditionFailed as exc:  # py-amqp has opened the channel again
+            raise TooLarge from exc
 
 
 class Confirms:
@@ -147,13 +186,9 @@ class Confirms:
         return [tag not in self._rejected for tag in range(first, self._count + 1)]
 
     def _wait(self) -> None:
-        deadline = time.monotonic() + BLOCKED_TIMEOUT_S
+        read = partial(self._route.connection.drain_events, timeout=OUTBOX_ANSWER_TIMEOUT_S)
         while self._unconfirmed:
-            try:
-                self._route.connection.drain_events(timeout=OUTBOX_ANSWER_TIMEOUT_S)
-            except socket.timeout:  # noqa: UP041 - before Python 3.10 it is no TimeoutError
-                if not self._route.is_blocked or time.monotonic() > deadline:
-                    raise
+            self._route.await_answer(read)
 
     def _on_ack(self, tag: int, multiple: bool) -> None:
         self._unconfirmed -= self._tags(tag, multiple)

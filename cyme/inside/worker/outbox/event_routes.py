@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from itertools import takewhile
 from typing import Any
 
@@ -12,11 +12,14 @@ from kombu import Producer, serialization
 from kombu.exceptions import EncodeError
 
 from cyme.inside.worker.announcement import attached_app
+from cyme.inside.worker.hooks import Points
 from cyme.inside.worker.outbox.backlog import Item, first_within
-from cyme.inside.worker.outbox.connection import BrokerRoute, Confirms, TooLarge
+from cyme.inside.worker.outbox.connection import BrokerRoute, Routing, TooLarge
 from cyme.inside.worker.outbox.events import event_of, is_of_task, with_short_texts
+from cyme.inside.worker.redis_pools import pipelined
 from cyme.inside.worker.storage.unread_events import UnreadEvents
 from cyme.worker_protocol.additions import APP_FIELD
+from cyme.worker_protocol.commands import TYPES_AT_BROKER
 
 #: The bound of a batch, unless it is one event. Monitors decode a message in one piece.
 EVENT_BATCH_BYTES = 128 * 1024
@@ -36,12 +39,13 @@ class EventsToBroker(BrokerRoute):
         sends_lists: Whether task events travel in lists, and not each with its own routing key.
     """
 
-    def __init__(self, dispatcher: Any, *, sends_lists: bool) -> None:
+    def __init__(self, dispatcher: Any, points: Points, *, sends_lists: bool) -> None:
         super().__init__(dispatcher.app)
         self._dispatcher = dispatcher
+        self._points = points
         self._sends_lists = sends_lists
         self._batch_bytes = EVENT_BATCH_BYTES
-        self._confirms: Confirms | None = None
+        self._routing: Routing | None = None
         self._unread = UnreadEvents()
         self._app_name = attached_app()
 
@@ -49,11 +53,10 @@ class EventsToBroker(BrokerRoute):
         super().open()
         with suppress(AccessRefused):  # the user may still be allowed to write to it
             self._dispatcher.exchange(self.channel).declare()
-        self._confirms = Confirms(self) if self.is_amqp else None
+        self._routing = Routing(self) if self.is_amqp else None
 
     def batch_of(self, items: Iterable[Item]) -> list[Item]:
-        batch = batch_of(items, self._batch_bytes)
-        return batch if self._sends_lists else batch[:1]
+        return batch_of(items, self._batch_bytes)
 
     def send(self, batch: list[Item]) -> list[Item]:
         events = [event_of(item) for item in batch]
@@ -93,27 +96,42 @@ class EventsToBroker(BrokerRoute):
         return unsendable
 
     def _publish(self, events: list[dict[str, Any]]) -> None:
-        kind = events[0]["type"]
-        is_list = self._sends_lists and is_of_task(kind)
-        dispatcher = self._dispatcher
-        if self._app_name:  # a watch that has just started needs it before the worker has answered
-            events[0][APP_FIELD] = self._app_name
+        messages = self._messages_of(events)
+        if self._routing is not None:
+            with self._routing.awaited():
+                self._write(messages)
+            return
+        with pipelined(self.channel) if len(messages) > 1 else nullcontext():
+            self._write(messages)
+        self._unread.on_sent(len(events), self.connection)
 
-        def publish(channel: Any) -> None:
-            Producer(channel, exchange=dispatcher.exchange, auto_declare=False).publish(
-                events if is_list else events[0],
-                routing_key=BATCH_KEY if is_list else kind.replace("-", "."),
-                serializer=dispatcher.serializer,
+    def _messages_of(self, events: list[dict[str, Any]]) -> list[tuple[str, object]]:
+        """Return the routing key and the body of each message."""
+        is_list = self._sends_lists and is_of_task(events[0]["type"])
+        if not self._points.has_earlier_branch:
+            events = [_with_type_at_broker(each) for each in events]
+        # A watch that has just started needs the app before the worker has answered.
+        if self._app_name:
+            for each in events[:1] if is_list else events:
+                each[APP_FIELD] = self._app_name
+        if is_list:
+            return [(BATCH_KEY, events)]
+        return [(each["type"].replace("-", "."), each) for each in events]
+
+    def _write(self, messages: list[tuple[str, object]]) -> None:
+        dispatcher = self._dispatcher
+        producer = Producer(self.channel, exchange=dispatcher.exchange, auto_declare=False)
+        # All bodies come first, so that no message is sent twice if the serializer refuses one.
+        encoded = [serialization.dumps(body, dispatcher.serializer) for _, body in messages]
+        for (key, _), (content_type, content_encoding, data) in zip(messages, encoded):  # noqa: B905 - Python 3.8
+            producer.publish(
+                data,
+                routing_key=key,
+                content_type=content_type,
+                content_encoding=content_encoding,
                 headers=dispatcher.headers,
                 delivery_mode=dispatcher.delivery_mode,
             )
-
-        if self._confirms is None:
-            publish(self.channel)
-            self._unread.on_sent(len(events), self.connection)
-        else:
-            # A full queue of one monitor rejects a message that all the others have received.
-            self._confirms.publish([publish])
 
 
 class EventsToFiles:
@@ -150,6 +168,11 @@ def batch_of(items: Iterable[Item], bytes_max: int = EVENT_BATCH_BYTES) -> list[
     """Return the first task events, or the first event if it is of another group."""
     batch = first_within(items, bytes_max)
     return list(takewhile(lambda item: is_of_task(item.kind), batch)) or batch[:1]
+
+
+def _with_type_at_broker(event: dict[str, Any]) -> dict[str, Any]:
+    own_type = TYPES_AT_BROKER.get(event["type"])
+    return event if own_type is None else {**event, "type": own_type}
 
 
 def _mended(value: object) -> object:
