@@ -1,3 +1,5 @@
+import _thread
+
 import pytest
 from celery import _state, signals
 from celery.worker import state
@@ -5,8 +7,9 @@ from celery.worker.control import Panel
 from celery.worker.request import Request
 from kombu.transport import memory, virtual
 
-from cyme.inside.worker import hooks
+from cyme.inside.worker import hooks, native_threads
 from tests.additions.worker import Clock, Threads, Worker
+from tests.doubles import double
 
 
 @pytest.fixture
@@ -25,9 +28,11 @@ def worker(monkeypatch):
 
     def wrap(owner, name, wrapper, original=hooks._wrap):
         monkeypatch.setattr(owner, name, getattr(owner, name))
-        original(owner, name, wrapper)
+        return original(owner, name, wrapper)
 
     monkeypatch.setattr(hooks, "_wrap", wrap)
+    # gevent has patched this process, and a usual worker has native threads.
+    monkeypatch.setattr(native_threads, "_thread", double(_thread, start_new_thread=print))
     monkeypatch.setattr(Request, "send_event", Request.send_event)
     monkeypatch.setattr(Panel, "data", dict(Panel.data))
     monkeypatch.setattr(Panel, "meta", dict(Panel.meta))

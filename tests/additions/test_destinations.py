@@ -45,7 +45,7 @@ def named(app, monkeypatch):
 
 
 def install(app, *, task_events=True):
-    hooks = Hooks(SimpleNamespace(app=app, task_events=task_events), Points())
+    hooks = Hooks(SimpleNamespace(app=app, task_events=task_events, consumer_cls=object), Points())
     destinations.install(hooks)
     hooks.apply()
 

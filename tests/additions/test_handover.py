@@ -35,7 +35,7 @@ def busy(worker, monkeypatch):
 
 
 def test_a_waiting_task_goes_back_to_its_queue(busy):
-    handover.Handover(busy).close(busy)
+    handover.give_back_waiting(busy)
     busy.read()
     assert (busy.queued(), busy.unacknowledged()) == (["waits"], ["runs"])
     assert busy.waiting[0].acknowledged, "Celery must not settle it again"
@@ -46,7 +46,7 @@ def test_a_task_on_its_way_to_a_process_stays(busy):
     jobs = {to: SimpleNamespace(_write_to=to, discard=discard) for to in ("process", None)}
     busy.pool._pool = SimpleNamespace(_cache=jobs)
     busy.waiting[0]._apply_result = lambda: jobs["process"]
-    handover.Handover(busy).close(busy)
+    handover.give_back_waiting(busy)
     assert busy.queued() == []
     assert [each.discard is discard for each in jobs.values()] == [False, True]
 
@@ -56,7 +56,7 @@ def test_the_pid_file_goes_after_the_state_and_the_list_of_tasks(busy, tmp_path,
     steps = []
     busy._persistence = double(Persistent, save=lambda: steps.append("save"))
     busy.pidlock = double(Pidfile, release=lambda: steps.append("release"))
-    handover.Handover(busy).stop(busy)
+    handover.release_files(busy.points.life, busy)
     assert (steps, busy.pidlock) == (["save", "release"], None)
     (report,) = tmp_path.glob("finishing-*.json")
     assert [each["uuid"] for each in json.loads(report.read_text())["tasks"]] == ["runs"]
@@ -64,7 +64,7 @@ def test_the_pid_file_goes_after_the_state_and_the_list_of_tasks(busy, tmp_path,
 
 def test_a_worker_without_a_branch_keeps_its_pid_file(busy):
     busy.pidlock = lock = double(Pidfile)
-    handover.Handover(busy).stop(busy)
+    handover.release_files(busy.points.life, busy)
     lock.release.assert_not_called()
 
 
@@ -106,7 +106,7 @@ def test_a_message_that_redis_has_not_recorded_returns_at_the_next_connect(worke
 def test_a_task_with_a_countdown_goes_back_once(busy):
     busy.receive("later", countdown=60)
     state.scheduled_requests.add(busy.waiting[0])  # its countdown has just ended
-    handover.Handover(busy).close(busy)
+    handover.give_back_waiting(busy)
     assert busy.queued() == ["waits", "later"]
 
 
@@ -115,15 +115,15 @@ def test_the_open_read_from_redis_ends_before_the_tasks_go_back(busy):
     read.side_effect = Empty
     busy.channel._in_poll = True
     busy.channel._brpop_read = read
-    handover.Handover(busy).close(busy)
+    handover.give_back_waiting(busy)
     assert (read.call_count, busy.queued()) == (1, ["waits"])
 
 
 def test_a_failed_handover_does_not_break_off_the_stop(busy, caplog):
     stub(busy.consumer.task_consumer, "cancel", side_effect=ConnectionError)
     busy._persistence = double(Persistent, **{"save.side_effect": OSError})
-    handover.Handover(busy).close(busy)
-    handover.Handover(busy).stop(busy)
+    handover.give_back_waiting(busy)
+    handover.release_files(busy.points.life, busy)
     assert [each.exc_info[0] for each in caplog.records] == [ConnectionError, OSError]
     assert not busy.waiting[0].acknowledged
 
@@ -134,7 +134,7 @@ def listed(busy, tmp_path, monkeypatch, clock, threads):
     monkeypatch.setenv(MARKER, str(tmp_path))
     monkeypatch.setattr(finishing, "threading", threads)
     monkeypatch.setattr(finishing, "time", clock)
-    handover.Handover(busy).stop(busy)
+    handover.release_files(busy.points.life, busy)
 
     def listed():
         clock.pauses_of(threads.started[0], 2)

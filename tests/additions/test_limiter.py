@@ -267,7 +267,7 @@ def leave(shop, gate, monkeypatch):
 
     def leave():
         gate.stop()
-        gate.begin_departure()
+        gate.begin_departure(None)
         gate.finish_departure()
         assert len(shop.broker.permits) == 1
         return shop.places()[1]
@@ -320,14 +320,12 @@ def test_a_task_that_another_worker_has_parked_is_found(shop, worker, idle_s, wi
     assert shop.places() == ("a", "")
 
 
-@pytest.mark.parametrize(("exit_code", "line"), [(0, "b"), (None, ""), (False, "")])
-def test_only_a_worker_that_ends_parks_its_last_messages(
-    shop, worker, monkeypatch, exit_code, line
-):
+@pytest.mark.parametrize(("is_stopping", "line"), [(True, "b"), (False, "")])
+def test_only_a_worker_that_ends_parks_its_last_messages(shop, worker, is_stopping, line):
     shop.receive("a")
     worker.receive("b")
     worker.begin()
-    monkeypatch.setattr(state, "should_stop", exit_code)
+    worker.points.life.is_stopping = is_stopping
     worker.points.gates[0].stop()
     shop.wait(1)
     assert (shop.places(), shop.timers) == (("a", line), [])
@@ -377,7 +375,7 @@ def test_only_a_limit_delays_the_first_connect_and_keeps_tasks_out_of_a_full_poo
     )
     monkeypatch.setattr(limiter, "new_alarm", pipes := recorder(limiter.new_alarm))
     shop.limits.replace(limits)
-    gate = limiter.Limiter(worker.app, shop.limits, {})
+    gate = limiter.Limiter(worker.app, shop.limits, worker.points.life, {})
     assert gate.on_message(worker.consumer, double(Message)) is False
     for _ in range(2):
         gate.start(worker.consumer)

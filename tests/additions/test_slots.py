@@ -104,7 +104,7 @@ def test_the_count_rises_again_when_a_task_from_before_a_reconnect_ends(worker):
     submit(worker, "a")
     worker.consumer.connection = double(Connection)
     worker.consumer.on_connection_error_after_connected(ConnectionError())
-    slots.PrefetchCheck(worker.consumer).start(worker.consumer)
+    slots.PrefetchCheck().start(worker.consumer)
     for count in (4, 8):
         worker.timer.call_repeatedly.call_args.args[1]()
         assert worker.consumer.initial_prefetch_count == count
@@ -210,14 +210,14 @@ def test_a_full_worker_still_prefetches_after_a_reconnect(worker, is_reduced, co
     worker.app.conf.worker_enable_prefetch_count_reduction = is_reduced
     start(worker)
     submit(worker, "ab")
-    consumer, step = worker.consumer, worker.step("consumer")
+    consumer, step = worker.consumer, worker.life_step("consumer")
     consumer.connection = double(Connection)
     consumer.on_connection_error_after_connected(ConnectionError())
     assert (consumer.initial_prefetch_count, consumer.max_prefetch_count) == (count, 8)
     assert consumer._maximum_prefetch_restored, "Celery must not raise the count too"
     step.start(consumer)
     step.stop(consumer)
-    assert worker.timer.cancel.called is is_reduced
+    assert worker.timer.call_repeatedly.return_value.cancel.called is is_reduced
 
 
 def test_a_worker_without_its_broker_takes_a_new_limit(worker):

@@ -21,7 +21,7 @@ def test_a_task_that_has_gone_back_to_its_queue_is_not_discarded_later(worker, m
         worker.receive(uuid)
     worker.ask("revoke", task_id=["a", "b"], **{FROM_BRANCH: True})
     _, discard_rest, arguments = worker.timer.call_after.call_args.args
-    handover.Handover(worker).close(worker)
+    handover.give_back_waiting(worker)
     discard_rest(*arguments)
     assert len(worker.events.of("task-revoked")) == 1
 
@@ -29,7 +29,7 @@ def test_a_task_that_has_gone_back_to_its_queue_is_not_discarded_later(worker, m
 def test_a_worker_that_never_reached_its_broker_stops_without_an_error(worker, caplog):
     worker.start()
     worker.consumer.task_consumer = None
-    handover.Handover(worker).close(worker)
+    handover.give_back_waiting(worker)
     assert caplog.records == []
 
 

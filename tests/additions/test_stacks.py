@@ -6,7 +6,6 @@ import os
 
 import greenlet
 import pytest
-from celery import signals
 
 from cyme.inside.other_user import MARKER
 from cyme.inside.worker import stacks
@@ -45,7 +44,7 @@ def test_a_process_of_an_attached_worker_dumps_its_own_stack(worker, monkeypatch
     monkeypatch.setattr(stacks, "time", clock)
     monkeypatch.setattr(stacks, "DUMP_PAUSE_S", 0)
     worker.start(stacks.install)
-    signals.worker_process_init.send(None)
+    worker.announce_in_fork()
     (signum, pipe), options = stacks.faulthandler.register.call_args
     assert (options, os.get_blocking(pipe)) == ({"all_threads": False, "chain": True}, False)
 

@@ -1,5 +1,6 @@
 """Celery's real consumer and requests on a broker in memory. The test takes each step."""
 
+import os
 import socket
 import threading
 from contextlib import suppress
@@ -9,6 +10,7 @@ from unittest.mock import patch
 
 import amqp
 import celery
+from celery import signals
 from celery.concurrency.base import BasePool
 from celery.exceptions import Reject
 from celery.utils.imports import symbol_by_name
@@ -20,6 +22,7 @@ from kombu.asynchronous.timer import Timer
 from kombu.common import QoS
 from kombu.transport import pyamqp
 
+from cyme.inside.worker import life
 from cyme.inside.worker.hooks import Hooks, Points
 from tests.doubles import double, stub
 
@@ -196,8 +199,20 @@ class Worker:
 
     def step(self, blueprint):
         """Return the one boot step that the additions have given the worker or its consumer."""
-        (step,) = self.app.steps[blueprint]
+        (step,) = (each for each in self.app.steps[blueprint] if not hasattr(each, "life"))
         return step(self)
+
+    def life_step(self, blueprint):
+        (step,) = (each for each in self.app.steps[blueprint] if hasattr(each, "life"))
+        return step(self)
+
+    def announce(self, happening, *arguments):
+        self.points.life.announce(happening, *arguments)
+
+    def announce_in_fork(self):
+        """Let a new process of the pool send Celery's signal."""
+        with patch.object(life, "os", double(os, getpid=lambda: os.getpid() + 1)):
+            signals.worker_process_init.send(None)
 
     def pretend_transport(self, driver_type, channel_class=None):
         """Make each new connection the same double of another broker, and return that."""
@@ -207,6 +222,7 @@ class Worker:
         connection.connection = double(
             amqp.Connection, channel=connection.channel, sock=double(socket.socket)
         )
+        connection.ensure_connection.return_value = connection
         connection.connect.return_value = connection.connection
         connection.transport = SimpleNamespace(driver_type=driver_type, Channel=channel_class)
         connection.get_transport_cls.return_value = connection.transport

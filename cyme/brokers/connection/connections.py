@@ -29,6 +29,7 @@ from cyme.brokers.urls import settled, with_absolute_paths
 from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.latest import Latest
 from cyme.models.records import Broker
+from cyme.worker_protocol.redis import with_sentinel_timeouts
 
 logger = logging.getLogger(__name__)
 
@@ -108,6 +109,7 @@ def connection_to(
             "client_name": name,
             **({} if acknowledges else {"ack_emulation": False}),
         }
+        options = with_sentinel_timeouts(options)
     try:
         connection = _Connection(
             broker.url,

@@ -5,6 +5,8 @@ Laws:
 * a task runs as it does under ``celery worker``, except as ``docs/differences.rst`` lists;
 * only ``hooks`` assigns to the classes and modules of Celery and Kombu;
 * an addition is installed whole or not at all, and the worker reports each that it lacks;
+* a part with a connection, a thread or a timer of its own follows the worker through ``life``;
+* a native thread takes no lock that a greenlet may hold (``native_threads``);
 * a worker imports all that it uses at its start, because an upgrade may replace the files.
 
 ``additions`` lists the additions (``docs/reference/workers.rst``) with the private names of Celery
@@ -12,7 +14,7 @@ that each needs. The worker looks for those names in Celery's compiled code firs
 each addition by itself. An addition's ``install`` only describes its changes to a ``Hooks`` object,
 which applies them if ``install`` returns. So an addition is whole or absent, and ``hooks`` alone
 changes Celery. A module that several additions import takes a name that only some of them need from
-``hooks.look_up``.
+``hooks.look_up``. ``mismatches`` withdraws an addition whose lack shows only when it is used.
 
 Events and the copies of failed tasks leave only through ``outbox``, whose package begins with the
 argument why no trouble at the broker can harm the worker.

@@ -1,7 +1,7 @@
 """The list of additions, with the names that each needs of Celery, and their installation.
 
-This module and ``hooks`` import no name of Celery. Each addition is imported by itself, so a name
-that a later Celery lacks costs only the additions that import it.
+This module and ``hooks`` import only Celery's boot steps. Each addition is imported by itself, so
+a name that a later Celery lacks costs only the additions that import it.
 
 Celery swallows an error in a handler of ``worker_init``, and has no log yet at that time. So the
 worker logs its missing additions later, and reports them in its answer to ``stats``.
@@ -20,7 +20,9 @@ from typing import Any, NamedTuple
 
 import celery
 
+from cyme.inside.worker.announcement import Additions, announce
 from cyme.inside.worker.hooks import Hooks, Points
+from cyme.inside.worker.mismatches import Withdrawals, WithdrawingConsumer
 from cyme.worker_protocol.additions import DISABLED, DISABLED_VARIABLE
 
 #: The variable that identifies the workers of a branch.
@@ -34,12 +36,14 @@ class Addition(NamedTuple):
         module: The module of this package that has its ``install(hooks)``.
         needs: The private and undocumented names that it uses, by the module that has them.
         on_sqs: Those that it uses only on SQS. Its ``install`` looks for them there.
+        parts: The further modules and packages that only this addition uses.
     """
 
     name: str
     module: str
     needs: tuple[Mapping[str, str], ...] = ()
     on_sqs: str = ""
+    parts: str = ""
 
 
 _REQUEST = "celery.worker.request"
@@ -58,14 +62,15 @@ _RUNNING_JOBS = {"celery.concurrency.asynpool": "_busy_workers _write_to _cache"
 
 #: In the order in which they see a message, and in which a task passes their gates.
 ALL = (
-    Addition("probes", "probes.addition", (_ON_MESSAGE, {_REDIS: "_q_for_pri"})),
-    Addition("control", "control", ({"kombu.pidbox": "_publish_reply"},)),
+    Addition("probes", "probes.addition", (_ON_MESSAGE, {_REDIS: "_q_for_pri"}), parts="probes"),
+    Addition("control", "control", ({"kombu.pidbox": "_publish_reply"},), parts="command_queue"),
     Addition(
         "local-channel",
         "local_channel",
         ({"celery.events.dispatcher": "_publish", "kombu.transport.virtual.base": "_get"},),
         on_sqs="_active_queues _create_queue _delivered _get_async _get_bulk _loop1 "
         "_on_list_ready _on_messages_ready _redrive_policies",
+        parts="sqs.channel",
     ),
     Addition(
         "direct-polls",
@@ -94,6 +99,7 @@ ALL = (
             {_CONSUMER: "apply_eta_task _limit_post_eta", _REQUEST: "_announce_revoked"},
             {"celery.concurrency.asynpool": "outbound_buffer"},
         ),
+        parts="held_tasks termination",
     ),
     Addition(
         "event-details",
@@ -108,7 +114,7 @@ ALL = (
         "destinations",
         ({"celery.app.amqp": "_create_task_sender send_task_message"},),
     ),
-    Addition("event-outbox", "outbox.addition", ({_REDIS: "conn_or_acquire"},)),
+    Addition("event-outbox", "outbox.addition", ({_REDIS: "conn_or_acquire"},), parts="outbox"),
     Addition("event-batches", "outbox.batches"),
     Addition(
         "failed-tasks",
@@ -161,22 +167,24 @@ ALL = (
         "limits.limiter",
         (
             *(_ON_MESSAGE, _ON_EVENT, _QUEUE_OF_MESSAGE, _RAW_MESSAGE, _JOBS),
-            {_STATE: "should_stop", "amqp.channel": "_basic_publish"},
+            {"amqp.channel": "_basic_publish"},
             {"kombu.connection": "_default_channel", _REDIS: "_pool _q_for_pri"},
             {"kombu.transport.virtual.base": "_deliver _get_message_priority"},
         ),
+        parts="limits",
     ),
     Addition(
         "reliable-fetch",
         "fetching.addition",
         (
             *(_RAW_MESSAGE, _JOBS, _RUNNING_JOBS, _ON_MESSAGE, _REQUESTS),
-            {_STATE: "should_stop should_terminate", _REDIS: "_sock"},
+            {_REDIS: "_sock", "celery.concurrency.asynpool": "outbound_buffer"},
             {_REDIS: "_register_BRPOP _queue_cycle _q_for_pri _get_pool _active_queues"},
             {_REDIS: "async_pool conn_or_acquire", _REQUEST: "_already_cancelled"},
             {_REDIS: "_chan_to_sock _fd_to_chan _on_connection_disconnect _delivered"},
             {"kombu.transport.virtual.base": "_deliver _get_message_priority"},
         ),
+        parts="fetching",
     ),
     # It comes after the reliable fetch, to see the failure of that addition's record too.
     Addition(
@@ -186,6 +194,7 @@ ALL = (
             {_REDIS: "_create_client _pool async_pool conn_or_acquire"},
             {"celery.worker.pidbox": "_node_shutdown"},
         ),
+        parts="green_control taken_messages",
     ),
     Addition(
         "sqs-visibility",
@@ -221,6 +230,7 @@ _READS_OF_STATE = {
     "rules": "maybe_shutdown",
     "scheduled-runs": "reserved_requests",
     "slots": _HELD,
+    "sqs-visibility": _HELD,
 }
 
 #: Earlier versions of Celery lack these names, and the additions work there without them.
@@ -252,15 +262,27 @@ def _install_all(sender: Any, additions: Sequence[Addition]) -> None:
     # All imports come first, so that no addition imports a function that another has replaced.
     reasons = {it.name: DISABLED if it.name in disabled else lack_of(it) for it in additions}
     points = Points()
-    missing = {}
+    report = Additions(disabled)
+    withdrawals = Withdrawals(_owners_of_modules(additions), report.leave_out)
     for addition in additions:
-        if reason := reasons[addition.name] or _install(addition, Hooks(sender, points)):
-            missing[addition.name] = reason
-    installed = [each.name for each in additions if each.name not in missing]
+        hooks = Hooks(sender, points)
+        if reason := reasons[addition.name] or _install(addition, hooks):
+            report.missing[addition.name] = reason
+        else:
+            report.installed.append(addition.name)
+            withdrawals.hooks[addition.name] = hooks
+    hooks = Hooks(sender, points)
+    hooks.extend_consumer(WithdrawingConsumer, cyme_withdrawals=withdrawals)
+    announce(hooks, report)
+    hooks.apply()
 
-    from cyme.inside.worker.announcement import announce  # noqa: PLC0415 - it needs boot steps
 
-    announce(Hooks(sender, points), installed, missing, disabled)
+def _owners_of_modules(additions: Sequence[Addition]) -> dict[str, str]:
+    return {
+        f"{__package__}.{module}": each.name
+        for each in additions
+        for module in (each.module, *each.parts.split())
+    }
 
 
 def lacks() -> dict[str, str]:

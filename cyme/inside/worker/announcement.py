@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 import os
-from collections.abc import Mapping
 from typing import Any
 
 from celery import __version__, bootsteps
@@ -28,42 +27,56 @@ def attached_app() -> str:
     return "" if "CYME_WORKER" in os.environ else os.environ.get(APP_VARIABLE, "")
 
 
-def announce(
-    hooks: Hooks, installed: list[str], missing: Mapping[str, str], disabled: list[str]
-) -> None:
-    hooks.add_step(
-        "worker",
-        Announcement,
-        installed=installed,
-        missing=missing,
-        disabled=disabled,
-        points=hooks.points,
-    )
-    hooks.apply()
+class Additions:
+    """What a worker has and lacks.
+
+    Attributes:
+        missing: The reason for each addition that it lacks.
+        disabled: The names that the user has switched off.
+    """
+
+    def __init__(self, disabled: list[str]) -> None:
+        self.installed: list[str] = []
+        self.missing: dict[str, str] = {}
+        self.disabled = disabled
+
+    def leave_out(self, name: str, reason: str) -> None:
+        """Note that a running worker has lost an addition."""
+        self.missing[name] = reason
+        self.log_missing(name)
+
+    def log_missing(self, name: str) -> None:
+        text = described(name, self.missing[name])
+        if name in self.disabled:
+            logger.info("Cyme: %s", text)
+        else:
+            logger.warning("Cyme: %s. The worker has Celery %s.", text, __version__)
+
+
+def announce(hooks: Hooks, additions: Additions) -> None:
+    hooks.add_step("worker", Announcement, additions=additions, points=hooks.points)
 
 
 class Announcement(bootsteps.StartStopStep):  # type: ignore[misc]
     """A step of the worker. Its ``info`` becomes part of the answer to ``stats``."""
 
-    installed: list[str]
-    missing: Mapping[str, str]
-    disabled: list[str]
+    additions: Additions
     points: Points
 
     def start(self, _worker: Any) -> None:
-        for name, reason in self.missing.items():
-            level = logging.INFO if name in self.disabled else logging.WARNING
-            logger.log(level, "Cyme: %s", described(name, reason))
+        for name in self.additions.missing:
+            self.additions.log_missing(name)
 
     def info(self, _worker: Any) -> dict[str, object]:
-        disabled = [name for name in self.missing if name in self.disabled]
-        missing = {**self.missing, **self.points.faults}
+        additions = self.additions
+        disabled = [name for name in additions.missing if name in additions.disabled]
+        missing = {**additions.missing, **self.points.faults}
         announcement = {
             "app": os.environ.get(APP_VARIABLE, ""),
             "group": os.environ.get(GROUP_VARIABLE, ""),
             "release": self.points.release,
             "celery": __version__,
-            "additions": [name for name in self.installed if name not in missing],
+            "additions": [name for name in additions.installed if name not in missing],
             "pauses_tasks": True,
         }
         return {

@@ -17,7 +17,6 @@ Laws:
 
 from __future__ import annotations
 
-import os
 import threading
 from contextlib import suppress
 from functools import partial
@@ -27,6 +26,7 @@ from celery import current_task
 
 from cyme.inside.worker import green_control, taken_messages
 from cyme.inside.worker.hooks import Hooks
+from cyme.inside.worker.life import Happening, Life
 
 #: Callers open other connections while one command keeps the shared one for this many seconds.
 SHARED_CONNECTION_WAIT_S = 2.0
@@ -36,9 +36,11 @@ def install(hooks: Hooks) -> None:
     with hooks.app.connection_for_read() as connection:  # it is not opened
         transport = connection.get_transport_cls()
     if transport.driver_type == "redis":
-        sharing = _Sharing(hooks.worker)
+        sharing = _Sharing(hooks.worker, hooks.life)
         hooks.wrap(transport.Channel, "__init__", sharing.open_channel)
-        hooks.extend_consumer(_Connecting, sharing=sharing)
+        # The consumer's last commands would hang on a dead connection.
+        hooks.on(Happening.CONNECTION_LOST, lambda _error: sharing.disconnect())
+        hooks.on(Happening.CONNECTED, sharing.follow)
         green_control.install(hooks)
         taken_messages.install(hooks, transport.Channel)
 
@@ -46,11 +48,11 @@ def install(hooks: Hooks) -> None:
 class _Sharing:
     """Has the shared client, which also serves tasks that end while the consumer reconnects."""
 
-    def __init__(self, worker: Any) -> None:
+    def __init__(self, worker: Any, life: Life) -> None:
         self._worker = worker
+        self._life = life
         self._client: Any = None
         self._target: object = None
-        self._pid = 0
 
     def open_channel(self, original: Any, channel: Any, *args: Any, **kwargs: Any) -> None:
         try:
@@ -60,7 +62,7 @@ class _Sharing:
             channel.connection = None
             raise
         consumer = getattr(self._worker, "consumer", None)
-        is_main = consumer is not None and consumer.pid == os.getpid()
+        is_main = consumer is not None and not self._life.is_forked
         connection = channel.connection.client
         # Kombu has sent one ping over the connection for blocking reads. The consumer will need it,
         # and before version 5.7 its event loop would stop reading if that connection closed.
@@ -71,41 +73,25 @@ class _Sharing:
         channel.cyme_target = connection.as_uri(include_password=True), connection.transport_options
         channel.conn_or_acquire = partial(self._conn_or_acquire, channel)
 
-    def follow(self, channel: Any) -> None:
+    def follow(self, connection: Any) -> None:
         """Share the pool of the consumer's channel, unless one for its server is shared already."""
+        self.disconnect()  # it may be dead without having been closed
+        channel = connection.default_channel
         if channel.cyme_target != self._target:
             client = channel._create_client()  # noqa: SLF001 - it knows the application's options
             client.connection_pool = TakingTurns(client.connection_pool, threading.get_ident())
             channel._pool = None  # noqa: SLF001 - or its end would cut the commands of others
-            pid = os.getpid()
             self._client = client
             self._target = channel.cyme_target
-            self._pid = pid
 
     def disconnect(self) -> None:
         if self._client is not None:
             self._client.connection_pool.disconnect()
 
     def _conn_or_acquire(self, channel: Any, client: Any = None) -> Any:
-        if channel.cyme_target == self._target and self._pid == os.getpid() and not current_task:
+        if channel.cyme_target == self._target and not self._life.is_forked and not current_task:
             client = client or self._client
         return type(channel).conn_or_acquire(channel, client)
-
-
-class _Connecting:
-    """A mixin for Celery's ``Consumer``."""
-
-    sharing: _Sharing
-
-    def on_connection_error_after_connected(self, exc: BaseException) -> None:
-        self.sharing.disconnect()  # the consumer's last commands would hang on a dead one
-        super().on_connection_error_after_connected(exc)  # type: ignore[misc]
-
-    def connect(self) -> Any:
-        self.sharing.disconnect()  # it may be dead without having been closed
-        connection = super().connect()  # type: ignore[misc]
-        self.sharing.follow(connection.default_channel)
-        return connection
 
 
 class TakingTurns:

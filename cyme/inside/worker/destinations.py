@@ -19,10 +19,9 @@ from functools import partial
 from math import inf
 from typing import Any
 
-from celery import bootsteps
-
 from cyme.inside.worker.error_texts import error_text
 from cyme.inside.worker.hooks import Hooks
+from cyme.inside.worker.life import Happening
 from cyme.inside.worker.native_threads import native
 from cyme.worker_protocol import local_channel
 from cyme.worker_protocol.commands import DESTINATION_EVENT
@@ -44,7 +43,9 @@ def install(hooks: Hooks) -> None:
     if local_channel.VARIABLE in os.environ or not worker.task_events:
         return  # a branch searches a relayed broker for no queues
     pipe = NamePipe()
-    hooks.add_step("consumer", ReportDestinations, pipe=pipe)
+    reports = Reports(pipe)
+    hooks.on(Happening.CONSUMING, reports.start)
+    hooks.on(Happening.CONSUMER_STOPPED, reports.stop)
     send = _Destinations(app, pipe).send
     # Celery builds its sender for the first task, from the settings of that moment.
     if "send_task_message" in vars(app.amqp):
@@ -74,27 +75,27 @@ class NamePipe:
         return list(dict.fromkeys(data.decode(errors="replace").splitlines()))
 
 
-class ReportDestinations(bootsteps.StartStopStep):  # type: ignore[misc]
-    """A step of the consumer, which sends an event for each name in the pipe."""
+class Reports:
+    """Sends an event for each name in the pipe."""
 
-    requires = ("celery.worker.consumer.events:Events",)
-    pipe: NamePipe
-    _timer_entry: Any = None
+    def __init__(self, pipe: NamePipe) -> None:
+        self._pipe = pipe
+        self._consumer: Any = None
+        self._timer_entry: Any = None
 
     def start(self, consumer: Any) -> None:
-        self._timer_entry = consumer.timer.call_repeatedly(
-            PIPE_READ_PERIOD_S, self._report, (consumer,)
-        )
+        self._consumer = consumer
+        self._timer_entry = consumer.timer.call_repeatedly(PIPE_READ_PERIOD_S, self._report)
 
-    def stop(self, consumer: Any) -> None:
+    def stop(self) -> None:
         if self._timer_entry is not None:
             self._timer_entry.cancel()
             self._timer_entry = None
-            self._report(consumer)
+            self._report()
 
-    def _report(self, consumer: Any) -> None:
-        for name in self.pipe.read():
-            consumer.event_dispatcher.send(DESTINATION_EVENT, queue=name)
+    def _report(self) -> None:
+        for name in self._pipe.read():
+            self._consumer.event_dispatcher.send(DESTINATION_EVENT, queue=name)
 
 
 class _Destinations:

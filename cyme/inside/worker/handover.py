@@ -19,71 +19,71 @@ import atexit
 import logging
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import partial
 from queue import Empty
 from typing import Any
 
-from celery import bootsteps
 from celery.worker import state
 
 from cyme.inside.other_user import has_branch
 from cyme.inside.worker.deliveries import queue_of
 from cyme.inside.worker.finishing import FinishingReport
 from cyme.inside.worker.hooks import Hooks
+from cyme.inside.worker.life import Happening, Life
 from cyme.inside.worker.rabbitmq import give_back
 
 logger = logging.getLogger(__name__)
 
 
 def install(hooks: Hooks) -> None:
-    hooks.add_step("worker", Handover)
+    hooks.on(Happening.STOPPING, give_back_waiting)
+    hooks.on(Happening.DRAINING, partial(release_files, hooks.life))
 
 
-class Handover(bootsteps.StartStopStep):  # type: ignore[misc]
-    """A worker step that stops after the consumer, and before the pool waits for its tasks."""
+def give_back_waiting(worker: Any) -> None:
+    """Give back the tasks that the worker has not begun."""
+    if getattr(worker.consumer, "task_consumer", None) is None:
+        return  # it has not reached its broker, so it has no tasks
+    _keep_sent_jobs(worker.pool)
+    try:
+        waiting = list(_waiting())
+        published = _subscriptions(worker.consumer.task_consumer.channel)
+        messages = []
+        for message in (each.message for each in waiting):
+            if message.delivery_info.get("exchange") in published:
+                message.ack()  # given back, it would stay in lists that no worker reads
+            else:
+                messages.append((message, queue_of(worker.consumer, message)))
+        # Otherwise the broker would deliver them to this worker again.
+        worker.consumer.task_consumer.cancel()
+        _end_poll(worker.consumer.task_consumer.channel)
+        for request in waiting:
+            request.acknowledged = True
+        # The request's own reject waits for an event loop that does not run any more.
+        give_back(worker.app, messages)
+    except Exception:  # they are given back as the connection closes, at the latest
+        logger.exception(
+            "The reserved tasks of this worker could not be returned to their queues yet"
+        )
 
-    requires = ("celery.worker.components:Pool",)
 
-    def close(self, worker: Any) -> None:
-        """Give back the tasks that the worker has not begun; called first as it stops."""
-        if getattr(worker.consumer, "task_consumer", None) is None:
-            return  # it has not reached its broker, so it has no tasks
-        _keep_sent_jobs(worker.pool)
-        try:
-            waiting = list(_waiting())
-            published = _subscriptions(worker.consumer.task_consumer.channel)
-            messages = []
-            for message in (each.message for each in waiting):
-                if message.delivery_info.get("exchange") in published:
-                    message.ack()  # given back, it would stay in lists that no worker reads
-                else:
-                    messages.append((message, queue_of(worker.consumer, message)))
-            # Otherwise the broker would deliver them to this worker again.
-            worker.consumer.task_consumer.cancel()
-            _end_poll(worker.consumer.task_consumer.channel)
-            for request in waiting:
-                request.acknowledged = True
-            # The request's own reject waits for an event loop that does not run any more.
-            give_back(worker.app, messages)
-        except Exception:  # they are given back as the connection closes, at the latest
-            logger.exception(
-                "The reserved tasks of this worker could not be returned to their queues yet"
-            )
-
-    def stop(self, worker: Any) -> None:
-        """Release the state file and the pid file, so that another worker can start."""
-        try:
-            FinishingReport().start()
-            persistence = getattr(worker, "_persistence", None)
-            if persistence is not None:
-                persistence.save()
-                atexit.unregister(persistence.save)
-            if worker.pidlock and has_branch():  # any other supervisor waits for that file
-                lock = worker.pidlock
-                worker.pidlock = None
-                atexit.unregister(lock.release)
-                lock.release()
-        except Exception:  # another worker starts when this one has ended
-            logger.exception("No other worker can start beside this one")
+def release_files(life: Life, worker: Any) -> None:
+    """Release the state file and the pid file, so that another worker can start."""
+    if life.is_cold:
+        return  # the worker is about to end
+    try:
+        FinishingReport().start()
+        persistence = getattr(worker, "_persistence", None)
+        if persistence is not None:
+            persistence.save()
+            atexit.unregister(persistence.save)
+        if worker.pidlock and has_branch():  # any other supervisor waits for that file
+            lock = worker.pidlock
+            worker.pidlock = None
+            atexit.unregister(lock.release)
+            lock.release()
+    except Exception:  # another worker starts when this one has ended
+        logger.exception("No other worker can start beside this one")
 
 
 def _keep_sent_jobs(pool: Any) -> None:

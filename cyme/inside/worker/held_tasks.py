@@ -8,11 +8,13 @@ from __future__ import annotations
 from typing import Any
 from weakref import WeakSet
 
-from celery import bootsteps, signals
+from celery import signals
 from celery.worker import state
 
 from cyme.inside.worker.deliveries import fields_of, groups_of, queue_of
 from cyme.inside.worker.hooks import Hooks
+from cyme.inside.worker.life import Happening
+from cyme.inside.worker.running_jobs import take_back, unsent_job
 from cyme.inside.worker.strategy_tasks import StrategyTasks
 from cyme.inside.worker.termination import can_terminate
 from cyme.worker_protocol.commands import HELD_COMMAND
@@ -35,7 +37,7 @@ class HeldRequests:
 
     def install(self, hooks: Hooks) -> None:
         """Follow the requests of the worker that is starting, and answer the command."""
-        hooks.add_step("consumer", _OnConnect, held=self)
+        hooks.on(Happening.CONSUMING, self.on_connected)
         hooks.connect(signals.task_received, self._on_received)
         hooks.add_command(HELD_COMMAND, lambda _panel: self._described())
 
@@ -94,33 +96,16 @@ class HeldRequests:
         return max(0, int(self.consumer.qos.value) - len(waiting))
 
 
-class _OnConnect(bootsteps.StartStopStep):  # type: ignore[misc]
-    requires = ("celery.worker.consumer.tasks:Tasks",)
-    held: HeldRequests
-
-    def start(self, consumer: Any) -> None:
-        self.held.on_connected(consumer)
-
-
 def has_begun(request: Any) -> bool:
-    return hasattr(request, "begun_at") and _unsent_job(request) is None
+    return hasattr(request, "begun_at") and unsent_job(request.pool, request) is None
 
 
 def take_from_pool(request: Any) -> bool:
     """Take back a request that no pool process has been sent yet; return whether it was one."""
-    job = _unsent_job(request)
-    if job is not None:
-        request.pool._pool.outbound_buffer.remove(job)  # noqa: SLF001 - as below
-        job.discard()
+    is_taken = hasattr(request, "begun_at") and take_back(request.pool, request)
+    if is_taken:
         del request.begun_at
-    return job is not None
-
-
-def _unsent_job(request: Any) -> Any:
-    """Return a request's job if prefork has it and waits for a free process, as after scaling."""
-    processes = getattr(getattr(request, "pool", None), "_pool", None)
-    job = request._apply_result and request._apply_result()  # noqa: SLF001 - Celery has no API for it
-    return job if job in getattr(processes, "outbound_buffer", ()) else None
+    return is_taken
 
 
 def _runs(request: Any) -> bool:

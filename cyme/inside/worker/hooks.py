@@ -11,18 +11,22 @@ before start        the pool is about to start a task (``gate``)
 event sent          a request sends an event, also in a worker that has events turned off;
                     ``task-received`` only if they are on
 task failed         a request has an exception, also for a retry
+happening           the worker starts, forks, connects or stops (``life``)
 ==================  ===============================================================================
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from copy import copy
 from functools import partial, reduce, wraps
 from importlib import import_module
 from typing import Any
 from weakref import ref
 
+from cyme.inside.worker import life_steps
 from cyme.inside.worker.gate import Gate, GatedPool
+from cyme.inside.worker.life import Happening, Life
 
 _RECEIVED = "task-received"
 _SOLO = "celery.concurrency.solo"
@@ -32,6 +36,8 @@ _REQUEST = "celery.worker.request:Request"
 _COMMANDS = "celery.worker.control:Panel.data"
 _INSPECT_COMMAND = "celery.worker.control:inspect_command"
 _TASK_RECEIVED = "celery.signals:task_received"
+_PROCESS_INIT = "celery.signals:worker_process_init"
+_SHUTTING_DOWN = "celery.signals:worker_shutting_down"
 _GET_POOL = "celery.concurrency:get_implementation"
 
 
@@ -39,6 +45,8 @@ class Points:
     """The subscribers of one worker's points, in the order of their additions."""
 
     def __init__(self) -> None:
+        self.life = Life()
+        self.is_life_observed = False
         self.messages: list[Callable[[Any, Any], bool]] = []
         self.gates: list[Gate] = []
         self.events: dict[str, list[Callable[[Any, dict[str, Any]], bool | None]]] = {}
@@ -66,7 +74,16 @@ class Hooks:
         self.worker = worker
         self.app = worker.app
         self.points = points
+        self.life = points.life
         self._changes: list[Callable[[], object]] = []
+        self._undos: list[Callable[[], object]] = []
+
+    @property
+    def shared(self) -> Hooks:
+        """These hooks, for changes that other additions rely on too. ``withdraw`` leaves those."""
+        shared = copy(self)
+        shared._undos = []  # noqa: SLF001 - of this class
+        return shared
 
     @property
     def pool_class(self) -> Any:
@@ -90,15 +107,37 @@ class Hooks:
         for change in self._changes:
             change()
 
+    def withdraw(self) -> None:
+        """Undo the changes, between two connections of the consumer.
+
+        Boot steps, settings and the classes of the pool stay. None of those uses the broker.
+        """
+        while self._undos:
+            self._undos.pop()()
+
+    def on_withdrawal(self, undo: Callable[[], object]) -> None:
+        """Call a function if the addition is withdrawn."""
+        self._undos.append(undo)
+
     # Points
+
+    def on(self, happening: Happening, subscriber: Callable[..., object]) -> None:
+        """Call a subscriber with the argument that the happening names."""
+        signals = look_up(_PROCESS_INIT), look_up(_SHUTTING_DOWN)
+        subscribers = self.life.subscribers[happening]
+        self._changes.append(partial(self._observe_life, *signals))
+        self._changes.append(partial(subscribers.append, subscriber))
+        self._undos.append(partial(subscribers.remove, subscriber))
 
     def on_message(self, subscriber: Callable[[Any, Any], bool]) -> None:
         """Call ``subscriber(consumer, message)``; True takes the message away from Celery."""
         self._changes.append(partial(self._subscribe_to_messages, subscriber))
+        self._undos.append(partial(self.points.messages.remove, subscriber))
 
     def before_start(self, gate: Gate) -> None:
         look_up(_GET_POOL)
         self._changes.append(partial(self._add_gate, look_up(_REQUEST), gate))
+        self._undos.append(partial(self.points.gates.remove, gate))
 
     def on_event(
         self, types: Iterable[str], subscriber: Callable[[Any, dict[str, Any]], bool | None]
@@ -108,21 +147,23 @@ class Hooks:
         signal = look_up(_TASK_RECEIVED) if _RECEIVED in types else None
         subscribe = partial(self._subscribe_to_events, look_up(_REQUEST), signal)
         self._changes.append(partial(subscribe, types, subscriber))
+        self._undos.append(partial(self._unsubscribe_from_events, types, subscriber))
 
     def on_failure(self, subscriber: Callable[[Any, Any], None]) -> None:
         """Call ``subscriber(request, exc_info)`` before Celery handles the exception."""
         look_up(f"{_REQUEST}.on_failure")
         self._changes.append(partial(self._subscribe_to_failures, look_up(_REQUEST), subscriber))
+        self._undos.append(partial(self.points.failures.remove, subscriber))
 
     # Celery's own ways to extend a worker
 
     def connect(self, signal: Any, receiver: Callable[..., object]) -> None:
         self._changes.append(partial(signal.connect, receiver, weak=False))
+        self._undos.append(partial(signal.disconnect, receiver))
 
     def add_step(self, blueprint: str, step: type, **attributes: object) -> None:
         """Add a boot step to ``worker`` or ``consumer``, with these attributes on its class."""
-        step = type(step)(step.__name__, (step,), {"__module__": step.__module__, **attributes})
-        self._changes.append(partial(self.app.steps[blueprint].add, step))
+        self._changes.append(partial(self.app.steps[blueprint].add, _step_with(step, attributes)))
 
     def add_command(self, name: str, answer: Callable[..., object]) -> None:
         self._changes.append(partial(look_up(_INSPECT_COMMAND)(name=name, visible=False), answer))
@@ -131,9 +172,10 @@ class Hooks:
         """Answer a command of Celery with ``wrapper(original, state, **arguments)``."""
         commands = look_up(_COMMANDS)
         self._changes.append(partial(commands.update, {name: partial(wrapper, commands[name])}))
+        self._undos.append(partial(commands.update, {name: commands[name]}))
 
     def extend_consumer(self, mixin: type, **attributes: object) -> None:
-        self._changes.append(partial(_extend, self.worker, "consumer_cls", mixin, **attributes))
+        self._add_undoable(partial(_extend, self.worker, "consumer_cls", mixin, **attributes))
 
     def extend_pool(self, mixin: type, **attributes: object) -> None:
         look_up(_GET_POOL)
@@ -145,7 +187,7 @@ class Hooks:
     def extend_control(self, mixin: type, **attributes: object) -> None:
         """Extend the ``kombu.pidbox.Node`` that answers remote control."""
         mailbox = self.app.control.mailbox
-        self._changes.append(partial(_extend, mailbox, "node_cls", mixin, **attributes))
+        self._add_undoable(partial(_extend, mailbox, "node_cls", mixin, **attributes))
 
     def after(self, change: Callable[[], object]) -> None:
         """Change the worker's settings or queues, once the addition is known to be whole."""
@@ -156,9 +198,27 @@ class Hooks:
     def wrap(self, owner: Any, name: str, wrapper: Callable[..., Any]) -> None:
         """Replace a function of a class or module with ``wrapper(original, *arguments)``."""
         getattr(owner, name)
-        self._changes.append(partial(_wrap, owner, name, wrapper))
+        self._add_undoable(partial(_wrap, owner, name, wrapper))
+
+    def _add_undoable(self, change: Callable[[], Callable[[], object]]) -> None:
+        """Add a change that returns the function which undoes it."""
+        self._changes.append(lambda: self._undos.append(change()))
 
     # A point is connected to Celery for its first subscriber, so an unused one costs nothing.
+
+    def _observe_life(self, process_init: Any, shutting_down: Any) -> None:
+        if self.points.is_life_observed:
+            return
+        self.points.is_life_observed = True
+        life = self.life
+        self.app.steps["worker"].add(_step_with(life_steps.WorkerLife, {"life": life}))
+        self.app.steps["consumer"].add(_step_with(life_steps.ConsumerLife, {"life": life}))
+        _extend(self.worker, "consumer_cls", life_steps.ObservedConsumer, cyme_life=life)
+        process_init.connect(partial(life_steps.on_process_init, life), weak=False)
+        shutting_down.connect(partial(life_steps.on_shutting_down, life), weak=False)
+        if hasattr(self.worker, "wait_for_soft_shutdown"):  # since Celery 5.5
+            wait = partial(life_steps.wait_for_soft_shutdown, life)
+            _wrap(self.worker, "wait_for_soft_shutdown", wait)
 
     def _subscribe_to_messages(self, subscriber: Any) -> None:
         if not self.points.messages:
@@ -188,6 +248,10 @@ class Hooks:
                 _extend(self.worker, "consumer_cls", _Announcing, receipts=receipts)
             self.points.events.setdefault(each, []).append(subscriber)
 
+    def _unsubscribe_from_events(self, types: Iterable[str], subscriber: Any) -> None:
+        for each in types:
+            self.points.events[each].remove(subscriber)
+
     def _subscribe_to_failures(self, request_class: type, subscriber: Any) -> None:
         if not self.points.failures:
             _wrap(request_class, "on_failure", partial(_on_failure, self.points))
@@ -208,21 +272,38 @@ def class_of(setting: Any) -> Any:
     return look_up(setting) if isinstance(setting, str) else setting
 
 
-def _extend(owner: Any, name: str, mixin: type, /, **attributes: object) -> None:
-    """Replace the class that an attribute names with a subclass, under the same name."""
+def _step_with(step: type, attributes: dict[str, object]) -> type:
+    return type(step)(step.__name__, (step,), {"__module__": step.__module__, **attributes})
+
+
+def _extend(owner: Any, name: str, mixin: type, /, **attributes: object) -> Callable[[], None]:
+    """Replace the class that an attribute names with a subclass, under the same name.
+
+    Returns:
+        A function that takes the mixin out again, also for the instances that exist.
+    """
     base = class_of(getattr(owner, name))
     namespace = {"__module__": base.__module__, **attributes}
-    setattr(owner, name, type(base)(base.__name__, (mixin, base), namespace))
+    extended = type(base)(base.__name__, (mixin, base), namespace)
+    setattr(owner, name, extended)
+    return partial(setattr, extended, "__bases__", (base,))
 
 
-def _wrap(owner: Any, name: str, wrapper: Callable[..., Any]) -> None:
+def _wrap(owner: Any, name: str, wrapper: Callable[..., Any]) -> Callable[[], None]:
+    """Return a function that ends the wrapper's effect. Others may have wrapped it by then."""
     original = getattr(owner, name)
+    call = partial(wrapper, original)
 
     @wraps(original)
     def wrapped(*args: Any, **kwargs: Any) -> Any:
-        return wrapper(original, *args, **kwargs)
+        return call(*args, **kwargs)
+
+    def unwrap() -> None:
+        nonlocal call
+        call = original
 
     setattr(owner, name, wrapped)
+    return unwrap
 
 
 class _Receiving:

@@ -25,7 +25,6 @@ from math import inf
 from pathlib import Path
 from typing import Any
 
-from celery import bootsteps
 from celery.events.dispatcher import EventDispatcher
 from celery.worker.pidbox import Pidbox
 from kombu import serialization
@@ -33,6 +32,7 @@ from kombu.message import Message
 from kombu.utils.json import dumps
 
 from cyme.inside.worker.hooks import Hooks
+from cyme.inside.worker.life import Happening
 from cyme.inside.worker.spool import EventSpool
 from cyme.inside.worker.sqs import channel as sqs
 from cyme.worker_protocol.commands import ANSWER_IN, READS_OWN_TYPES
@@ -61,7 +61,9 @@ def install(hooks: Hooks) -> None:
     hooks.wrap(EventDispatcher, "_publish", _Events(is_broadcast=driver == "redis").publish)
     hooks.after(partial(setattr, EventDispatcher, "DISABLED_TRANSPORTS", frozenset()))
     is_connected = sqs.install(hooks) if driver == "sqs" else _Reads(hooks, transport).are_prompt
-    hooks.add_step("consumer", LocalControl, is_connected=staticmethod(is_connected))
+    control = LocalControl(is_connected)
+    hooks.on(Happening.CONSUMING, control.start)
+    hooks.on(Happening.CONSUMER_STOPPED, control.stop)
     hooks.add_command(RUN_COMMAND, _run)
 
 
@@ -104,15 +106,17 @@ class _Events:
         return original(dispatcher, event, *args, **kwargs) if self._is_broadcast else None
 
 
-class LocalControl(bootsteps.StartStopStep):  # type: ignore[misc]
-    """A step that starts after each connect, and stops when the connection is lost."""
+class LocalControl:
+    """Answers the branch while the consumer has a connection.
 
-    requires = ("celery.worker.consumer.tasks:Tasks",)
+    Args:
+        is_connected: For a transport that does not report a lost connection to Celery.
+    """
 
-    #: For a transport that does not report a lost connection to Celery.
-    is_connected: Callable[[], bool]
-    _listener: socket.socket | None = None
-    _hub: Any = None
+    def __init__(self, is_connected: Callable[[], bool]) -> None:
+        self._is_connected = is_connected
+        self._listener: socket.socket | None = None
+        self._hub: Any = None
 
     def start(self, consumer: Any) -> None:
         directory = os.environ[VARIABLE]
@@ -122,7 +126,7 @@ class LocalControl(bootsteps.StartStopStep):  # type: ignore[misc]
         with socket_address(directory, name) as address:
             listener.bind(address)
         listener.listen()
-        answer = partial(_answer_next, listener, Pidbox(consumer).node, self.is_connected)
+        answer = partial(_answer_next, listener, Pidbox(consumer).node, self._is_connected)
         # A solo pool runs its tasks in the event loop.
         is_solo = type(consumer.pool).__module__ == "celery.concurrency.solo"
         is_blocked = consumer.connection.transport.driver_type == "sqs" and sqs.blocks_event_loop()
@@ -133,7 +137,7 @@ class LocalControl(bootsteps.StartStopStep):  # type: ignore[misc]
             listener.settimeout(0.0)
             self._hub.add_reader(listener, answer)
 
-    def stop(self, _consumer: Any) -> None:
+    def stop(self) -> None:
         listener = self._listener
         self._listener = None
         if listener is not None:
@@ -142,8 +146,6 @@ class LocalControl(bootsteps.StartStopStep):  # type: ignore[misc]
             with suppress(OSError):
                 listener.shutdown(socket.SHUT_RDWR)  # the pool's processes have inherited it
             listener.close()
-
-    shutdown = stop
 
 
 def _serve(listener: socket.socket, answer_next: Callable[[], bool]) -> None:

@@ -9,9 +9,8 @@ from __future__ import annotations
 import logging
 from typing import Any
 
-from celery import bootsteps
-
 from cyme.inside.worker.hooks import Hooks
+from cyme.inside.worker.life import Happening
 from cyme.inside.worker.limits.rounds import Rounds, new_alarm
 from cyme.inside.worker.stored_rules import RULES_POLL_S, StoredRules, rules_of
 from cyme.worker_protocol.commands import PAUSED_KEY
@@ -24,23 +23,11 @@ def install(hooks: Hooks) -> None:
     if rules is None:
         return
     paused = PausedQueues(rules)
-    hooks.add_step("consumer", ApplyPauses, paused=paused)
+    hooks.on(Happening.CONSUMING, paused.start)
+    hooks.on(Happening.CONSUMER_STOPPED, paused.stop)
     hooks.extend_consumer(_Pausing, cyme_paused=paused)
     hooks.wrap_command("active_queues", paused.list_with_active)
     hooks.after(lambda: rules.on_pauses.append(paused.wake))
-
-
-class ApplyPauses(bootsteps.StartStopStep):  # type: ignore[misc]
-    """A step of the consumer. It starts at each connect, before the first task is fetched."""
-
-    requires = ("celery.worker.consumer.tasks:Tasks",)
-    paused: PausedQueues
-
-    def start(self, consumer: Any) -> None:
-        self.paused.start(consumer)
-
-    def stop(self, _consumer: Any) -> None:
-        self.paused.stop()
 
 
 class _Pausing:

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 from typing import Any
 
+from cyme.worker_protocol.redis import sentinel_timeouts
 from cyme.worker_protocol.storage.store import Storage
 
 #: A pool with its own timeout waits this many seconds for a connection.
@@ -27,6 +28,9 @@ def private_pool(channel: Any, timeout_s: float | None = None) -> Any:
         changes.update(socket_timeout=timeout_s, socket_connect_timeout=POOL_CONNECT_TIMEOUT_S)
     options = pool.connection_kwargs  # a Unix socket lacks some
     options.update({name: value for name, value in changes.items() if name in options})
+    for sentinel in getattr(getattr(pool, "sentinel_manager", None), "sentinels", ()):
+        timeouts = sentinel_timeouts(getattr(channel, "sentinel_kwargs", None) or {})
+        sentinel.connection_pool.connection_kwargs.update(timeouts)
     if VERSION >= (5,):
         options.setdefault("redis_connect_func", _log_in)
     return pool

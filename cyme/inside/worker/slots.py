@@ -28,6 +28,7 @@ from celery.worker import state
 
 from cyme.inside.worker.gate import Gate
 from cyme.inside.worker.hooks import Hooks, class_of, look_up
+from cyme.inside.worker.life import Happening
 from cyme.worker_protocol.commands import REQUESTED_LIMITS_KEY
 
 #: How often the worker checks whether the tasks from before a reconnect have ended, in seconds.
@@ -42,7 +43,9 @@ def install(hooks: Hooks) -> None:
     is_green = hooks.pool_class.is_green
     if worker.prefetch_multiplier:  # 0 sets no limit
         hooks.extend_consumer(FullPrefetch)
-        hooks.add_step("consumer", PrefetchCheck)
+        check = PrefetchCheck()
+        hooks.on(Happening.CONSUMING, check.start)
+        hooks.on(Happening.CONSUMER_STOPPED, check.stop)
     is_own = class_of(worker.autoscaler_cls) is not look_up("celery.worker.autoscale:Autoscaler")
     if not is_green:
         hooks.extend_autoscaler(Admission, gates=hooks.points.gates, keeps_to_limit=not is_own)
@@ -184,10 +187,9 @@ class FullPrefetch:
         self.task_consumer.consume()
 
 
-class PrefetchCheck(bootsteps.StartStopStep):  # type: ignore[misc]
-    """A step of the consumer, which raises a lowered prefetch count. It starts at each connect."""
+class PrefetchCheck:
+    """Raises a prefetch count that a reconnect has lowered."""
 
-    requires = ("celery.worker.consumer.tasks:Tasks",)
     _timer_entry: Any = None
 
     def start(self, consumer: Any) -> None:
@@ -196,9 +198,9 @@ class PrefetchCheck(bootsteps.StartStopStep):  # type: ignore[misc]
                 PREFETCH_CHECK_PERIOD_S, consumer.adjust_prefetch
             )
 
-    def stop(self, consumer: Any) -> None:
+    def stop(self) -> None:
         if self._timer_entry is not None:
-            consumer.timer.cancel(self._timer_entry)
+            self._timer_entry.cancel()
             self._timer_entry = None
 
 

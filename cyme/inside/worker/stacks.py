@@ -19,11 +19,11 @@ from traceback import walk_stack
 from types import FrameType
 from typing import Any
 
-from celery import signals
 from celery.worker.state import active_requests
 
 from cyme.inside.other_user import has_branch
 from cyme.inside.worker.hooks import Hooks
+from cyme.inside.worker.life import Happening
 from cyme.worker_protocol.commands import STACK_COMMAND
 
 #: A process has this long to begin its dump, which has ended after this pause, in seconds.
@@ -44,7 +44,7 @@ def install(hooks: Hooks) -> None:
         hooks.add_command(STACK_COMMAND, stack_of)
     else:
         dumps = _Dumps()
-        hooks.connect(signals.worker_process_init, dumps.prepare_process)
+        hooks.on(Happening.FORKED, dumps.prepare_process)
         hooks.add_command(STACK_COMMAND, dumps.stack_of)
 
 
@@ -72,7 +72,7 @@ class _Dumps:
         self._reader, self._writer = os.pipe()
         os.set_blocking(self._writer, False)  # a full pipe must not stop a task
 
-    def prepare_process(self, **_: object) -> None:
+    def prepare_process(self) -> None:
         faulthandler.register(_DUMP_SIGNAL, self._writer, all_threads=False, chain=True)
 
     def stack_of(self, _state: Any, task_id: str) -> list[tuple[str, str, int]]:

@@ -22,6 +22,7 @@ from celery.worker import state
 from cyme.inside.private_connections import connect, drop, new_connection
 from cyme.inside.worker.error_texts import error_text
 from cyme.inside.worker.hooks import Hooks, Points
+from cyme.inside.worker.life import Happening
 from cyme.worker_protocol.additions import APP_VARIABLE, RULES_ADDITION, missing_permission
 from cyme.worker_protocol.limits.definitions import Limits
 from cyme.worker_protocol.limits.session import BROKER_KINDS
@@ -63,24 +64,13 @@ def install(hooks: Hooks) -> None:
         if connection.get_transport_cls().driver_type not in BROKER_KINDS:
             return
     rules = StoredRules(hooks.app, os.environ.get(APP_VARIABLE) or DEFAULT_APP, hooks.points)
-    hooks.extend_consumer(_AwaitingRules, rules=rules)
+    hooks.on(Happening.CONNECTED, lambda _connection: rules.await_current())
     hooks.after(lambda: vars(hooks.worker).update(cyme_rules=rules))
 
 
 def rules_of(worker: Any) -> StoredRules | None:
     """Return the rules of a worker that has this addition."""
     return getattr(worker, "cyme_rules", None)
-
-
-class _AwaitingRules:
-    """A mixin for Celery's ``Consumer``."""
-
-    rules: StoredRules
-
-    def connect(self) -> Any:
-        connection = super().connect()  # type: ignore[misc]
-        self.rules.await_current()
-        return connection
 
 
 class StoredRules:

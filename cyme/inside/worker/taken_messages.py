@@ -10,12 +10,13 @@ from functools import partial
 from typing import Any
 
 from cyme.inside.worker.hooks import Hooks
+from cyme.inside.worker.life import Happening
 
 
 def install(hooks: Hooks, channel_class: Any) -> None:
     unrecorded: list[Any] = []
     hooks.wrap(channel_class.QoS, "append", partial(_record, hooks.worker, unrecorded))
-    hooks.extend_consumer(_Returning, unrecorded=unrecorded)
+    hooks.on(Happening.CONNECTED, partial(_return, unrecorded))
 
 
 def _record(
@@ -30,18 +31,11 @@ def _record(
         raise
 
 
-class _Returning:
-    """A mixin for Celery's ``Consumer``."""
-
-    unrecorded: list[Any]
-
-    def connect(self) -> Any:
-        connection = super().connect()  # type: ignore[misc]
-        while self.unrecorded:
-            # Redis may have the record already. Writing it again leaves one copy either way.
-            qos = connection.default_channel.qos
-            message = self.unrecorded[0]
-            qos.append(message, message.delivery_tag)
-            qos.reject(message.delivery_tag, requeue=True)
-            del self.unrecorded[0]
-        return connection
+def _return(unrecorded: list[Any], connection: Any) -> None:
+    while unrecorded:
+        # Redis may have the record already. Writing it again leaves one copy either way.
+        qos = connection.default_channel.qos
+        message = unrecorded[0]
+        qos.append(message, message.delivery_tag)
+        qos.reject(message.delivery_tag, requeue=True)
+        del unrecorded[0]

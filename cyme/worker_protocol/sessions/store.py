@@ -180,6 +180,24 @@ class SessionStore:
         pattern = "".join(f"\\{each}" for each in text)
         return set(_parsed(self._client.zscan_iter(self._marks, f"*{pattern}*", _SCAN_COUNT)))
 
+    def earlier_sessions(self, session: Session) -> list[Session]:
+        """Return the other sessions of a session's process, which an earlier run of it has left."""
+        worker = session.worker
+        found: set[Session] = set()
+        with suppress(self._response_error):  # they expire, if Redis refuses the scan
+            found = self.sessions(" ".join(map(str, worker[1:])))
+        return [each for each in found if each.worker.key == worker.key and each != session]
+
+    def renewal(self, sessions: Iterable[Session], tags: Sequence[str]) -> list[list[object]]:
+        """Return the commands of ``renew`` and of ``extend``, for a caller without redis-py."""
+
+        def command(script: str, session_id: str, *arguments: object) -> list[object]:
+            return ["EVAL", script, len(Keys._fields), *self.keys_of(session_id), *arguments]
+
+        marks = [command(scripts.SURVEY, each.id, each.mark) for each in sessions]
+        pages = _pages(tags, scripts.ARGUMENTS_MAX)
+        return marks + [command(scripts.EXTEND, "", self.record_time(), *page) for page in pages]
+
     # Records
 
     def record(self, tag: str, key: str, queue: str, message: str) -> None:

@@ -23,8 +23,10 @@ from cyme.inside.worker.deliveries import _Delivered
 from cyme.inside.worker.fetching import addition, messages
 from cyme.inside.worker.fetching.link import Link
 from cyme.inside.worker.fetching.starts import Starts
+from cyme.inside.worker.life import Life
 from cyme.worker_protocol.sessions import scripts
 from cyme.worker_protocol.sessions.store import Keys, SessionStore
+from tests.additions.worker import timer_double
 from tests.doubles import double, recorder
 
 KEYS = Keys(*Keys._fields)
@@ -55,6 +57,8 @@ class Scene:
     def __init__(self, app):
         self.sent, self.delivered, self.links = [], [], []
         self.store = double(SessionStore, extension_period_s=600, refusal=None)
+        self.life = Life()
+        self.store.earlier_sessions.return_value = []
         self.store.keys_of.return_value = KEYS
         self.store.renew.return_value = True, None
         self.store.unrecorded.return_value = []
@@ -80,6 +84,7 @@ class Scene:
         self.consumer = double(
             Consumer, app=app, restart_count=0, connection_errors=(ConnectionError,)
         )
+        self.consumer.timer = timer_double()
         self.consumer.task_consumer = double(TaskConsumer, channel=channel, queues=[])
         self.consumer.controller = double(WorkController)
         self.consumer.controller.max_concurrency = 2  # a boot step adds it
@@ -89,7 +94,7 @@ class Scene:
 
     def start(self, *, can_block=False):
         self.messages = messages.Messages("w1@box")
-        self.fetching = addition.Fetching(json, self.messages, can_block=can_block)
+        self.fetching = addition.Fetching(json, self.messages, self.life, can_block=can_block)
         self.gate = Starts(self.messages, self.fetching, (ConnectionError,), is_solo=False)
         self.connect()
 

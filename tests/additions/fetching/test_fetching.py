@@ -3,11 +3,11 @@
 from unittest.mock import call
 
 import pytest
-from celery.worker import state
 from redis import ResponseError
 
 from cyme.inside.worker.fetching import fetcher
 from cyme.inside.worker.fetching.replies import Push, Refused
+from cyme.inside.worker.life import Happening
 from cyme.worker_protocol.sessions import scripts
 from cyme.worker_protocol.sessions.returns import RETURNED
 from tests.additions.fetching.scene import KEYS, TEXT
@@ -235,9 +235,9 @@ def test_a_redis_without_sessions_leaves_everything_to_kombu(scene, caplog):
     assert (scene.fetching.has_session, caplog.text.count("NOPERM")) == (False, 1)
 
 
-def test_a_stopping_worker_returns_the_messages_that_celery_has_not_got(scene, monkeypatch):
+def test_a_stopping_worker_returns_the_messages_that_celery_has_not_got(scene):
     tag = scene.take()
-    monkeypatch.setattr(state, "should_stop", 0)
+    scene.life.announce(Happening.STOPPING, None)
     scene.fetching.stop()
     assert scene.sent[-1][:2] == (scripts.END_TURN, [scripts.LAST_TURN])
     assert scene.store.return_all.call_args.args[1] == {tag}

@@ -192,7 +192,8 @@ def test_one_keeper_closes_silent_sessions_and_soon_repeats_a_failed_round(
     monkeypatch, clock, threads
 ):
     monkeypatch.setattr(keeper, "time", clock)
-    monkeypatch.setattr(keeper, "native", threads.native)
+    monkeypatch.setattr(keeper, "threading", threads)
+    monkeypatch.setattr(keeper, "has_greenlets", lambda: False)
     monkeypatch.setattr(keeper, "Observer", lambda: double(Observer, silent=list))
     stores = [double(SessionStore), double(SessionStore)]
     monkeypatch.setattr(keeper, "SessionStore", recorder(SessionStore, side_effect=stores))

@@ -7,7 +7,7 @@ import pytest
 from amqp.exceptions import AMQPNotImplementedError
 from billiard.pool import ApplyResult
 from celery.concurrency import prefork
-from celery.signals import worker_process_init
+from celery.signals import worker_shutting_down
 from celery.worker import WorkController
 from celery.worker.autoscale import Autoscaler
 from celery.worker.request import Request
@@ -17,6 +17,7 @@ from kombu.common import QoS
 from kombu.transport import pyamqp
 from kombu.utils.limits import TokenBucket
 
+from cyme.inside.worker.life import Happening
 from cyme.inside.worker.probes import addition, health_file, task_counts
 from cyme.inside.worker.probes.evidence import TRANSITION_S
 from cyme.inside.worker.probes.server import reply_to
@@ -43,9 +44,12 @@ class Probed:
         self.consumer = self.worker.consumer
         self.consumer.qos = QoS(double(TaskConsumer).qos, self.consumer.initial_prefetch_count)
         self.monitor = self.consumer.monitor
-        self.worker.step("worker").start(self.worker)
+        self.worker.life_step("worker").start(self.worker)
         self.keep_reporting, self._keep_checking = self._threads.started
         return self
+
+    def ask_to_stop(self):
+        worker_shutting_down.send(None)
 
     def turn(self):
         self.consumer.perform_pending_operations()
@@ -210,7 +214,7 @@ def test_countdowns_excuse_a_worker_only_while_they_fill_it(probed, broker, coun
 def test_the_countdowns_of_a_lost_connection_excuse_nothing(probed):
     probed.receive_later(8, HOUR_S)
     probed.pretend_rabbitmq(has_global_qos=False)
-    probed.monitor.note_disconnect()
+    probed.worker.announce(Happening.CONNECTION_LOST, ConnectionError())
     assert probed.health_after(FOUND_S) is health.STALLED
 
 
@@ -288,7 +292,7 @@ def test_a_worker_is_ready_once_a_process_is(unstarted, monkeypatch, processes, 
     unstarted.worker.concurrency = processes
     probed = unstarted.start()
     assert probed.health_after(0) is expected
-    worker_process_init.send(None)
+    probed.worker.announce_in_fork()
     assert probed.health_after(0) is health.CONSUMING
 
 
@@ -336,7 +340,7 @@ def test_a_start_has_an_end_unless_the_broker_is_away(probed, has_waiting, waiti
 def test_a_stop_waits_for_its_tasks_and_then_has_an_end(probed):
     probed.worker.receive("t1")
     probed.worker.begin()
-    probed.monitor.note_stop()
+    probed.ask_to_stop()
     assert probed.health_after(HOUR_S, hang) is health.STOPPING
     probed.worker.pool.finish()
     assert probed.health_after(TRANSITION_S, hang) is health.STOPPING
@@ -372,7 +376,7 @@ def test_only_a_faulty_worker_without_a_task_is_ended_in_its_stop(
     if not runs_task:
         probed.worker.pool.finish()
     probed.health_after(FOUND_S * is_stuck, hang)
-    pauses = probed.clock.pauses_of(probed.keep_reporting, 100, probed.monitor.note_stop)
+    pauses = probed.clock.pauses_of(probed.keep_reporting, 100, probed.ask_to_stop)
     assert (os._exit.called, sum(pauses) < 20) == (is_ended, is_ended)
 
 
@@ -391,7 +395,7 @@ def test_a_file_that_a_task_has_deleted_comes_back(unstarted, worker):
     worker.receive("t1")
     worker.begin()
     monitor._file.path.unlink()
-    monitor.note_disconnect()
+    worker.announce(Happening.CONNECTION_LOST, ConnectionError())
     monitor._report()
     assert monitor._file.path.read_bytes() == health.WAITING.code + health.TASK_RUNS
     worker.pool.finish()

@@ -34,11 +34,11 @@ def directory(tmp_path, monkeypatch, clock, threads):
 
 @pytest.fixture
 def step(worker):
-    """The boot step that listens, in a worker with an event loop."""
+    """The boot step that makes the worker listen, in a worker with an event loop."""
     worker.start()
     worker.install(local_channel.install)
     worker.consumer.hub = double(Hub, call_soon=lambda call: call())
-    step = worker.step("consumer")
+    step = worker.life_step("consumer")
     step.start(worker.consumer)
     yield step
     step.shutdown(worker.consumer)

@@ -14,7 +14,7 @@ from kombu.transport import redis as kombu_redis
 from redis import Connection as RedisConnection
 from redis import ConnectionPool
 
-from cyme.inside.worker import connections, green_control
+from cyme.inside.worker import connections, green_control, life
 from cyme.inside.worker.connections import TakingTurns
 from cyme.inside.worker.redis_pools import POOL_CONNECT_TIMEOUT_S, private_pool
 from tests.doubles import double, recorder
@@ -25,6 +25,7 @@ def connection_to(password="a", **options):
         Connection,
         as_uri=lambda include_password: f"redis://:{password * include_password}@box",
         transport_options=options,
+        alt=[],
     )
 
 
@@ -51,7 +52,8 @@ class Channel:
 
 class Consumer:
     def __init__(self):
-        self.pid, self.connection = os.getpid(), connection_to()
+        self.connection = connection_to()
+        self.app = None
 
     def on_connection_error_after_connected(self, error):
         """Celery logs the error."""
@@ -93,7 +95,7 @@ def test_a_channel_with_another_login_or_other_options_shares_nothing(consumer, 
 
 @pytest.mark.parametrize("distance", [-1, 1])
 def test_a_process_of_the_pool_shares_nothing(consumer, monkeypatch, distance):
-    monkeypatch.setattr(connections, "os", double(os, getpid=lambda: consumer.pid + distance))
+    monkeypatch.setattr(life, "os", double(os, getpid=lambda: os.getpid() + distance))
     inherited, new = consumer.connection.default_channel, Channel(connection_to())
     assert (inherited.conn_or_acquire(), new.conn_or_acquire()) == (None, None)
     new.async_pool.disconnect.assert_not_called()

@@ -16,7 +16,7 @@ from kombu.asynchronous.http.curl import CurlClient
 from kombu.transport import SQS
 
 from cyme.inside.worker.sqs import channel as sqs
-from cyme.inside.worker.sqs import handle_journal, visibility
+from cyme.inside.worker.sqs import extension_requests, handle_journal, visibility
 from cyme.worker_protocol.handles import HIDDEN_S_MAX, HIDES_KEY, Journal
 from cyme.worker_protocol.local_channel import HANDLES, REJECTED, VARIABLE
 from tests.doubles import double, recorder
@@ -247,7 +247,8 @@ def amazon(worker, channel, monkeypatch, clock, threads, tmp_path):
         extend=recorder(visibility.change_visibility, return_value={}),
     )
     monkeypatch.setattr(visibility, "numbers_of", amazon.read)
-    monkeypatch.setattr(visibility, "change_visibility", amazon.extend)
+    for module in (visibility, extension_requests):
+        monkeypatch.setattr(module, "change_visibility", amazon.extend)
     monkeypatch.setattr(visibility, "native", threads.native)
     monkeypatch.setattr(handle_journal, "time", double(time, time=clock.time, time_ns=lambda: 1))
     monkeypatch.setattr(handle_journal.os, "fsync", recorder(handle_journal.os.fsync))
@@ -333,6 +334,8 @@ def test_denied_extensions_are_reported_and_tried_more_slowly(
     clock.sleep(30)
     amazon.extend.side_effect = AccessDenied
     assert clock.pauses_of(thread, 10) == [0.5, 1, 1, 2, 2, 4, 4, 8, 8, 8]
+    assert caplog.records == [], "a native thread must not log"
+    channel._get_bulk("mail")
     assert (step.info(worker), len(caplog.records)) == ({}, 2)
 
     amazon.extend.side_effect = None
@@ -340,6 +343,7 @@ def test_denied_extensions_are_reported_and_tried_more_slowly(
     clock.sleep(30)
     amazon.extend.side_effect = TimeoutError
     clock.pauses_of(thread, 0)
+    channel._get_bulk("mail")
     assert (step.info(worker), len(caplog.records)) == ({HIDES_KEY: HIDDEN_S_MAX}, 4)
 
 

@@ -12,7 +12,7 @@ from kombu import Consumer as TaskConsumer
 from kombu.transport import SQS
 
 from cyme.inside.worker.native_threads import native
-from cyme.inside.worker.sqs import handle_journal, visibility
+from cyme.inside.worker.sqs import extension_requests, handle_journal, visibility
 from cyme.inside.worker.sqs.handle_journal import HandleJournal
 from cyme.inside.worker.sqs.visibility import Extender, Taken, TakenMessages
 from cyme.worker_protocol.handles import HIDDEN_S_MAX, Handle, Journal
@@ -29,9 +29,10 @@ class Ground:
         self.on_request = lambda: None
         journal = HandleJournal(folder, "w1@here")
         journal.open()
-        self.taken = TakenMessages(journal)
-        self.extender = Extender(double(Celery), self.taken)
-        self.extender._channel = self.channel = SimpleNamespace(closed=False)
+        self.taken = TakenMessages(journal, lambda: 1)
+        requests = extension_requests.Requests(double(Celery))
+        self.extender = Extender(requests, self.taken)
+        requests._channel = self.channel = SimpleNamespace(closed=False)
 
     def take(self, *numbers):
         for each in numbers:
@@ -59,7 +60,8 @@ def ground(tmp_path, monkeypatch):
     made = Ground(tmp_path)
     clock = SimpleNamespace(monotonic=lambda: made.now, time=lambda: made.now)
     monkeypatch.setattr(visibility, "time", clock)
-    monkeypatch.setattr(visibility, "change_visibility", made.change_visibility)
+    for module in (visibility, extension_requests):
+        monkeypatch.setattr(module, "change_visibility", made.change_visibility)
     return made
 
 

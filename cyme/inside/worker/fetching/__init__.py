@@ -7,7 +7,8 @@ has taken. *Closing* a session returns its messages to the front of their queues
 A worker gets messages in two ways. It *waits* in line on the few lists that are in use, and Redis
 serves it in turn with all other workers. It *tracks* its other lists: Redis notifies it of a
 change, and it sends a *take*. ``rules`` decides on these requests, and ``fetcher`` sends them.
-``messages`` settles what they bring, and ``keeper`` renews the mark.
+``messages`` settles what they bring, and ``keeper`` renews the mark. ``reserved`` returns the tasks
+for which the worker has no slot within the visibility timeout.
 
 Why a free slot gets a waiting task at once:
 
@@ -50,7 +51,7 @@ Why a task runs twice only if its worker died with it, or counted as dead:
 3. Another process closes a session only with proof. The worker's branch sees that the worker and
    all its processes have ended, or that the machine has booted since. Anybody else needs an expired
    mark. The failure of a branch proves nothing.
-4. A native thread renews the mark, so a busy solo pool and a blocked greenlet do not stop that.
+4. A thread renews the mark, so a busy solo pool and a blocked greenlet do not stop that.
    If a task blocks that thread too, or the process is paused, the worker's branch renews the mark.
 5. An outage of Redis lets all marks expire. So an observer trusts an expired mark only after it has
    reached Redis for long enough that a living worker would have renewed it.
@@ -59,6 +60,7 @@ Why a task runs twice only if its worker died with it, or counted as dead:
 7. A worker that reconnects keeps the messages of its running tasks, and starts no other task of the
    earlier session. It repeats an acknowledgement until Redis has confirmed it, also one that
    the event loop has dropped.
+8. A task either begins or is returned by its worker, because one lock decides both.
 
 Points 4 and 5 depend on time, because Redis cannot distinguish a dead worker from an unreachable
 one. A worker that has counted as dead finds its session closed, and reconnects. That drops the

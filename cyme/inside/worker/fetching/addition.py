@@ -20,7 +20,6 @@ from typing import Any
 from weakref import WeakSet
 
 from celery import bootsteps
-from celery.worker import state
 from kombu.transport import virtual
 from kombu.utils.scheduling import CYCLE_ALIASES
 from vine import promise
@@ -32,8 +31,10 @@ from cyme.inside.worker.fetching.fetcher import Fetcher
 from cyme.inside.worker.fetching.keeper import Keeper
 from cyme.inside.worker.fetching.messages import Messages, record_of
 from cyme.inside.worker.fetching.replies import Refused
+from cyme.inside.worker.fetching.reserved import ReservedTasks
 from cyme.inside.worker.fetching.starts import Starts
 from cyme.inside.worker.hooks import Hooks
+from cyme.inside.worker.life import Happening, Life
 from cyme.inside.worker.running_jobs import keep_running_jobs
 from cyme.inside.worker.slots import in_pool
 from cyme.worker_protocol.additions import KEEPS_KEY
@@ -57,9 +58,12 @@ def install(hooks: Hooks) -> None:
         errors = (*connection.connection_errors, *connection.channel_errors)
     kombu = sys.modules["kombu.transport.redis"]
     messages = Messages(hooks.worker.hostname)
-    fetching = Fetching(kombu, messages, can_block=hooks.can_tasks_block)
+    fetching = Fetching(kombu, messages, hooks.life, can_block=hooks.can_tasks_block)
     note_queues(hooks)
-    hooks.add_step("consumer", ReliableFetch, fetching=fetching)
+    hooks.add_step("consumer", ReportSession, fetching=fetching)
+    hooks.on(Happening.CONSUMING, fetching.start)
+    hooks.on(Happening.CONSUMER_STOPPED, fetching.stop)
+    hooks.on_withdrawal(fetching.withdraw)
     hooks.extend_consumer(_Waking, fetching=fetching)
     keep_running_jobs(hooks)
     hooks.before_start(Starts(messages, fetching, errors, is_solo=hooks.is_solo))
@@ -93,19 +97,10 @@ def _report_return(consumer: Any, message: Any) -> bool:
     return False
 
 
-class ReliableFetch(bootsteps.StartStopStep):  # type: ignore[misc]
-    """A step of the consumer. It starts at each connect, and stops before the connection ends."""
+class ReportSession(bootsteps.StartStopStep):  # type: ignore[misc]
+    """Adds to the answer to ``stats`` whether the worker has a session."""
 
-    requires = ("celery.worker.consumer.tasks:Tasks",)
     fetching: Fetching
-
-    def start(self, consumer: Any) -> None:
-        self.fetching.start(consumer)
-
-    def stop(self, _consumer: Any) -> None:
-        self.fetching.stop()
-
-    shutdown = stop
 
     def info(self, _consumer: Any) -> dict[str, bool]:
         return {KEEPS_KEY: self.fetching.has_session}
@@ -133,11 +128,13 @@ class Fetching:
         fetcher: None while Kombu takes the messages, and between two connections.
     """
 
-    def __init__(self, kombu: Any, messages: Messages, *, can_block: bool) -> None:
+    def __init__(self, kombu: Any, messages: Messages, life: Life, *, can_block: bool) -> None:
         self._kombu = kombu
+        self._life = life
         self._messages = messages
         self._can_block = can_block
         self._keeper = Keeper(messages)
+        self._reserved = ReservedTasks(messages)
         self._thread = 0  # or greenlet, of the consumer
         self._consumer: Any = None
         self._channel: Any = None  # it has the current session
@@ -177,6 +174,7 @@ class Fetching:
         self._poller = channel.connection.cycle
         self._channels.add(channel)
         self._keeper.follow(channel)
+        self._reserved.start(consumer)
         if channel.queue_order_strategy not in CYCLE_ALIASES:
             logger.warning("%s, because the application orders the queues itself.", _MAY_LOSE)
             return
@@ -197,6 +195,7 @@ class Fetching:
         self._close_brpop()
 
     def stop(self) -> None:
+        self._reserved.stop()
         fetcher = self.fetcher
         self.fetcher = None
         if fetcher is None:
@@ -205,7 +204,7 @@ class Fetching:
         errors = (*self._consumer.connection_errors, self._channel.ResponseError)
         has_finished = False
         with suppress(*errors):
-            if _is_stopping():
+            if self._life.is_stopping:
                 fetcher.finish()
                 has_finished = True
         fetcher.stop()
@@ -213,6 +212,11 @@ class Fetching:
         if has_finished:  # only now, because an open wait could still move a message into its inbox
             with suppress(*errors):
                 self._messages.finish()
+
+    def withdraw(self) -> None:
+        """Leave everything to Kombu for good. The keeper closes the session."""
+        self._channel = None
+        self._messages.end_session(self._goes_on)
 
     def _leave_to_kombu(self, store: SessionStore, refusal: Exception) -> None:
         self._warn("The tasks of a dead worker wait for the visibility timeout", refusal)
@@ -335,7 +339,7 @@ class Fetching:
 
     def restore_unacked(self, original: Any, qos: Any, *args: Any, **kwargs: Any) -> Any:
         """Leave the messages of a lost connection to the next one, which knows what runs."""
-        if not _is_stopping():
+        if not self._life.is_stopping:
             for tag in list(filter(self._messages.owns, qos._delivered)):  # noqa: SLF001
                 del qos._delivered[tag]  # noqa: SLF001 - Kombu returns all of these
         return original(qos, *args, **kwargs)
@@ -352,11 +356,3 @@ def _defer_again(hub: Any, request: Any) -> None:
             (call,), _ = deferral.value
             if isinstance(call, promise) and not call.ready:
                 hub.call_soon(call)
-
-
-def _is_stopping() -> bool:
-    # Each is an exit code while the worker stops, and that may be 0.
-    return any(
-        each is not None and each is not False
-        for each in (state.should_stop, state.should_terminate)
-    )

@@ -34,6 +34,7 @@ from cyme.inside.worker.fetching.rules import (
     Wait,
 )
 from cyme.inside.worker.fetching.waiting import WaitingLinks
+from cyme.inside.worker.passing_on import slots_of
 from cyme.inside.worker.redis_pools import private_pool
 from cyme.worker_protocol.sessions import scripts
 from cyme.worker_protocol.sessions.refusals import is_lasting
@@ -175,8 +176,7 @@ class Fetcher:
 
     def _capacity(self) -> Capacity:
         qos = self._channel.qos
-        controller = self._consumer.controller
-        slots = 1 if self._is_solo else controller.max_concurrency or controller.concurrency
+        slots = 1 if self._is_solo else slots_of(self._consumer.controller)
         return Capacity(
             room=(qos.can_consume_max_estimate() or TAKE_MAX) if qos.can_consume() else 0,
             free_slots=max(0, slots - len(state.reserved_requests)),

@@ -1,19 +1,20 @@
 """Renews a worker's marks, and returns the tasks of the workers whose marks have expired.
 
-It runs in a native thread, also under gevent and eventlet, because a task can block every greenlet.
-Their locks do not work between threads. So it shares no lock with the worker, and logs nothing.
+It runs in a thread, because a task of a solo pool blocks the event loop. Under gevent and eventlet
+that thread is a greenlet, and ``stand_in`` renews the marks while a task blocks it.
 
 It connects for each round, because small hosted plans allow few connections.
 """
 
 from __future__ import annotations
 
-import _thread
+import threading
 import time
 from typing import Any
 
 from cyme.inside.worker.fetching.messages import Messages
-from cyme.inside.worker.native_threads import native
+from cyme.inside.worker.fetching.stand_in import StandIn
+from cyme.inside.worker.native_threads import has_greenlets
 from cyme.inside.worker.redis_pools import private_pool
 from cyme.worker_protocol.sessions.refusals import is_lasting
 from cyme.worker_protocol.sessions.returns import SILENT
@@ -31,14 +32,18 @@ class Keeper:
         self._messages = messages
         self._observer = Observer()
         self._target: tuple[SessionStore, Any] | None = None
+        self._stand_in = StandIn(messages) if has_greenlets() else None
 
     def follow(self, channel: Any) -> None:
         """Use the server of the consumer's new channel. The first call starts the thread."""
         pool = private_pool(channel, KEEPER_REDIS_TIMEOUT_S)
+        store = SessionStore(channel, pool)
         is_running = self._target is not None
-        self._target = (SessionStore(channel, pool), pool)
+        self._target = (store, pool)
         if not is_running:
-            native(_thread, "start_new_thread")(self._run, ())
+            threading.Thread(target=self._run, name="cyme-keeper", daemon=True).start()
+        if self._stand_in is not None:
+            self._stand_in.follow(store, pool)
 
     def _run(self) -> None:
         pause_s = KEEPER_ROUND_PERIOD_S
@@ -57,5 +62,7 @@ class Keeper:
         try:
             for session in self._observer.silent(self._messages.keep(store)):
                 store.close_dead(session, SILENT)
+            if self._stand_in is not None:
+                self._stand_in.refresh_login(pool)
         finally:
             pool.disconnect()

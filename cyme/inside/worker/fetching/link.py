@@ -17,7 +17,7 @@ from hashlib import sha1
 from math import inf
 from typing import Any, NamedTuple
 
-from cyme.inside.worker.fetching.replies import Push, Refused, Replies
+from cyme.inside.worker.fetching.replies import Push, Refused, Replies, encoded
 
 #: A call that must wait for Redis fails after this many seconds.
 LINK_TIMEOUT_S = 30.0
@@ -107,9 +107,7 @@ class Link:
         """Add a command to the next ``flush``. An error reaches the callback as a ``Refused``."""
         with self._lock:
             self._unanswered.append(_Sent(words, on_reply, time.monotonic()))
-            encoded = [str(each).encode() for each in self._shortened(words)]
-            self._unsent.append(b"*%d\r\n" % len(encoded))
-            self._unsent += [b"$%d\r\n%b\r\n" % (len(each), each) for each in encoded]
+            self._unsent.append(encoded(self._shortened(words)))
 
     def post(self, words: Sequence[object], on_reply: Callable[[Any], object]) -> None:
         """Send a command at once, and leave a failure of the connection to its reader."""

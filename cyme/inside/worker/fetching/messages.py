@@ -34,7 +34,8 @@ class Messages:
     def __init__(self, node: str) -> None:
         self._worker = Identity.of_this_process(node)
         self._key = self._worker.key
-        self._numbers = count(1)
+        # After HUP, the process has the identity of its earlier run, whose sessions have ended.
+        self._numbers = count(int(time.monotonic() * 1000))
         self._lock = threading.Lock()
         self._session: Session | None = None
         self._earlier: list[Session] = []  # they may still have messages
@@ -74,6 +75,8 @@ class Messages:
         if self._unrecorded:
             self.record(*self._unrecorded)
         store.renew(session)
+        if not self.prefix:
+            self._earlier = store.earlier_sessions(session)
         with self._lock:
             earlier = self._session
             self._session = session
@@ -90,12 +93,7 @@ class Messages:
         Redis may refuse to close the last session. ``keep`` does that once it is allowed.
         """
         self.store = store
-        with self._lock:
-            if self._session is not None:
-                self._earlier.append(self._session)
-            self._session = None
-            self.is_given_up = True
-            self._dropped += self._drop_waiting(goes_on)
+        self.end_session(goes_on)
         if unrecorded := self._unrecorded:
             self.record(*unrecorded)
             self._dropped.append(unrecorded[0])
@@ -103,6 +101,15 @@ class Messages:
         while self._dropped:  # the newest goes first, so the oldest ends up at the very front
             store.put_back(self._dropped[-1])
             self._dropped.pop()
+
+    def end_session(self, goes_on: Callable[[Any], bool]) -> None:
+        """Leave the current session to ``keep``, which closes it."""
+        with self._lock:
+            if self._session is not None:
+                self._earlier.append(self._session)
+            self._session = None
+            self.is_given_up = True
+            self._dropped += self._drop_waiting(goes_on)
 
     def _drop_waiting(self, goes_on: Callable[[Any], bool]) -> list[str]:
         """Forget the messages that Celery has dropped with its connection; return their tags."""
@@ -124,9 +131,9 @@ class Messages:
         if not is_open and session is self._session:
             self.is_given_up = True
         self.reached_at = began_at
-        if abs(time.time() - self._extended_at) >= store.extension_period_s:
-            store.extend(list(self._delivered.copy()))
-            self._extended_at = time.time()
+        if (tags := self.tags_to_extend(store)) is not None:
+            store.extend(tags)
+            self.note_extended()
         # A tag is in ``unsettled`` before it leaves ``_begun``, so this order misses none.
         running = {*self._begun.copy(), *self.unsettled.copy()}
         self.flush(store)
@@ -138,6 +145,18 @@ class Messages:
                 with suppress(ValueError):
                     self._earlier.remove(each)
         return survey
+
+    def open_sessions(self) -> list[Session]:
+        session = self._session
+        return [*self._earlier, session] if session else self._earlier.copy()
+
+    def tags_to_extend(self, store: SessionStore) -> list[str] | None:
+        """Return None until the next extension is due."""
+        is_due = abs(time.time() - self._extended_at) >= store.extension_period_s
+        return list(self._delivered.copy()) if is_due else None
+
+    def note_extended(self) -> None:
+        self._extended_at = time.time()
 
     def finish(self) -> None:
         """Return the messages that are still on their way to a stopping worker."""
@@ -174,10 +193,27 @@ class Messages:
     def begin(self, tag: str, request: Any) -> bool:
         """Note that a task begins, unless its message goes back to its queue."""
         with self._lock:
-            may_begin = tag.startswith(self.prefix) and not self.is_given_up
+            is_kept = tag.startswith(self.prefix) and tag in self._delivered
+            may_begin = is_kept and not self.is_given_up
             if may_begin:
                 self._begun[tag] = request
         return may_begin
+
+    def release(self, tag: str, *, is_back_from_pool: bool) -> bool:
+        """Keep a task from beginning, unless it has begun. ``put_back`` must follow."""
+        with self._lock:
+            if tag not in self._delivered or (tag in self._begun and not is_back_from_pool):
+                return False
+            self.note_settled(tag, requeue=True)  # so ``keep`` returns it if ``put_back`` fails
+        return True
+
+    def put_back(self, tag: str) -> None:
+        """Return a released message to the front of its queue."""
+        self.store.put_back(tag)
+        self.confirm([tag])
+
+    def repair(self, messages: Collection[Any]) -> None:
+        self._repair(self.store, {each.delivery_tag: each for each in messages})
 
     def give_up(self, tag: str) -> bool:
         """Undo ``begin`` for a session that is closed, unless this worker has closed it since."""

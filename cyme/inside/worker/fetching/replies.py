@@ -1,4 +1,4 @@
-"""Splits the bytes from Redis into replies, in time that is linear in their length.
+"""Encodes commands, and splits the bytes from Redis into replies in linear time.
 
 The format is RESP 3 (https://redis.io/docs/latest/develop/reference/protocol-spec/). The parser of
 redis-py cannot serve here. It reads that format only from version 5 on, which Celery before 5.4
@@ -7,10 +7,15 @@ does not always have. It also blocks the event loop until a reply is whole.
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterator
+from collections.abc import Generator, Iterator, Sequence
 from typing import Any, NamedTuple
 
 _END = b"\r\n"
+
+
+def encoded(command: Sequence[object]) -> bytes:
+    words = [each if isinstance(each, bytes) else str(each).encode() for each in command]
+    return b"".join([b"*%d\r\n" % len(words), *[b"$%d\r\n%b\r\n" % (len(it), it) for it in words]])
 
 
 class Refused(Exception):

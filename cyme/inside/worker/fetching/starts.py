@@ -5,12 +5,11 @@ from __future__ import annotations
 import logging
 from typing import Any, Protocol
 
-from celery.worker import state
-
 from cyme.inside.worker.error_texts import error_text
 from cyme.inside.worker.fetching.fetcher import Fetcher
 from cyme.inside.worker.fetching.messages import Messages
 from cyme.inside.worker.gate import Gate
+from cyme.inside.worker.passing_on import forget, is_passed_on
 from cyme.worker_protocol.sessions.returns import RETURNED
 
 logger = logging.getLogger(__name__)
@@ -53,13 +52,11 @@ class Starts(Gate):
         if self._is_solo and fetcher is not None:
             fetcher.leave_lines()
         if request.acknowledged or not self._messages.owns(tag):
-            return True
+            return not is_passed_on(request)
         if self._messages.begin(tag, request) and self._note_start(request, fetcher):
             return True
         # Its message goes back to its queue, or is there already.
-        state.reserved_requests.discard(request)
-        if state.requests.get(request.id) is request:  # and not a new delivery of the task
-            del state.requests[request.id]
+        forget(request)
         return False
 
     def on_slot_free(self) -> None:

@@ -9,13 +9,14 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import Any
 
-from celery import bootsteps, signals
+from celery import signals
 from celery.worker import state
 from kombu import Queue
 
 from cyme.inside.worker.deliveries import fields_of, note_queues, queue_of
 from cyme.inside.worker.gate import Gate
 from cyme.inside.worker.hooks import Hooks
+from cyme.inside.worker.life import Happening, Life
 from cyme.inside.worker.limits.departure import Departure
 from cyme.inside.worker.limits.lines import ROOM_POLL_S, Lines
 from cyme.inside.worker.limits.permits import NoSession, Permits, key_of_request
@@ -59,53 +60,27 @@ RETIRE_S = 5 * SESSION_TIMEOUT_S
 def install(hooks: Hooks) -> None:
     note_queues(hooks)
     if rules := rules_of(hooks.worker):
-        limiter = Limiter(hooks.app, rules.limits, hooks.points.refusals)
+        limiter = Limiter(hooks.app, rules.limits, hooks.life, hooks.points.refusals)
     elif path := os.environ.get(VARIABLE):
-        limiter = Limiter(hooks.app, LimitsFile(path, FILE_S), hooks.points.refusals)
+        limiter = Limiter(hooks.app, LimitsFile(path, FILE_S), hooks.life, hooks.points.refusals)
     else:
         return
     hooks.on_message(limiter.on_message)
     hooks.connect(signals.task_revoked, limiter.on_revoked)
     hooks.before_start(limiter)
-    hooks.add_step("consumer", ApplyLimits, limiter=limiter)
-    hooks.add_step("worker", LeaveLimits, limiter=limiter)
-
-
-class ApplyLimits(bootsteps.StartStopStep):  # type: ignore[misc]
-    """A step of the consumer. It starts at each connect, and stops before the connection ends."""
-
-    requires = ("celery.worker.consumer.tasks:Tasks",)
-    limiter: Limiter
-
-    def start(self, consumer: Any) -> None:
-        if consumer.connection.transport.driver_type in BROKER_KINDS:
-            self.limiter.start(consumer)
-
-    def stop(self, _consumer: Any) -> None:
-        self.limiter.stop()
-
-    def shutdown(self, _consumer: Any) -> None:
-        """Celery calls this last, when the pool has ended."""
-        self.limiter.finish_departure()
-
-
-class LeaveLimits(bootsteps.StartStopStep):  # type: ignore[misc]
-    """A step of the worker. It stops after the consumer, and before the pool waits for tasks."""
-
-    requires = ("celery.worker.components:Pool",)
-    limiter: Limiter
-
-    def stop(self, _worker: Any) -> None:
-        self.limiter.begin_departure()
-
-    terminate = stop
+    hooks.on(Happening.CONNECTED, limiter.reconnect)
+    hooks.on(Happening.CONSUMING, limiter.start)
+    hooks.on(Happening.CONSUMER_STOPPED, limiter.stop)
+    hooks.on(Happening.DRAINING, limiter.begin_departure)
+    hooks.on(Happening.ENDED, limiter.finish_departure)
 
 
 class Limiter(Gate):
     """The worker's gate for limits, and the owner of the rounds in which it serves the lines."""
 
-    def __init__(self, app: Any, limits: Limits, refusals: dict[str, str]) -> None:
+    def __init__(self, app: Any, limits: Limits, life: Life, refusals: dict[str, str]) -> None:
         self._app = app
+        self._life = life
         self._limits = limits
         self._permits = Permits(app, limits, refusals)
         self._lines = Lines(self._permits)
@@ -122,6 +97,8 @@ class Limiter(Gate):
         self._checked: set[Limit] = set()
 
     def start(self, consumer: Any) -> None:
+        if consumer.connection.transport.driver_type not in BROKER_KINDS:
+            return
         self._sessions = session_class(consumer.connection)
         if self._consumer is None and not all(it.is_removed for it in self._limits.read().values()):
             # Otherwise the first tasks would pass through a line, although the limit has room.
@@ -138,13 +115,16 @@ class Limiter(Gate):
             return
         self._rounds.stop()
         self._rounds = None
-        if state.should_stop is not None and state.should_stop is not False:
+        if self._life.is_stopping:
             # The broker would get these back only after the worker's last task.
             with suppress(*self._consumer.connection_errors):
                 self._park(ANSWER_S)
         self._lines.forget()
 
-    def begin_departure(self) -> None:
+    def reconnect(self, _connection: object) -> None:
+        self._permits.reconnect()
+
+    def begin_departure(self, _worker: object) -> None:
         if self._consumer is not None:
             self._departure.begin()
 

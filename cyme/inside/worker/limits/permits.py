@@ -64,6 +64,7 @@ class Permits:
         self._close: Callable[[], object] | None = None  # the connections of the session
         self._session: Session | None = None
         self._grants_from = 0.0
+        self._is_outdated = False  # whether the session may be at an earlier server
         self._is_fault_logged = False
         self._permits: dict[Any, _Permit] = {}
         self._spares: list[_Permit] = []
@@ -75,6 +76,10 @@ class Permits:
         if self._thread is None:
             self._thread = threading.Thread(target=self._run, name="cyme-limits", daemon=True)
             self._thread.start()
+
+    def reconnect(self) -> None:
+        """Replace the session, because the consumer may have moved to another server."""
+        self._is_outdated = self._session is not None
 
     @contextmanager
     def session(self) -> Iterator[Session]:
@@ -96,7 +101,7 @@ class Permits:
 
     @property
     def may_grant(self) -> bool:
-        return time.monotonic() >= self._grants_from
+        return not self._is_outdated and time.monotonic() >= self._grants_from
 
     def await_grants(self) -> None:
         """Wait until the first session grants permits, or has failed."""
@@ -171,7 +176,8 @@ class Permits:
             session.keep_alive()
             self._release_spares(session)
             self._count_running(session)
-            return
+            if not self._is_outdated:
+                return
         self._replace(*open_session(self._app))
 
     def _replace(self, session: Session | None, close: Callable[[], object] | None) -> None:
@@ -180,6 +186,7 @@ class Permits:
             close_old = self._close
             self._close = close
             self._session = session
+            self._is_outdated = False
             self._permits = {}
             self._spares = []
             self._grants_from = time.monotonic() + NEW_SESSION_DELAY_S

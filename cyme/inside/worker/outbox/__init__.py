@@ -8,8 +8,8 @@ the items of one backlog to a *route*, which writes them to the broker. Events a
 a sender, so a queue of copies on a node that is down stops no event.
 
 1. **The worker does not wait for the broker.** The consumer and the tasks only add an item to a
-   backlog, under a lock that nobody holds during I/O. The sender is a native thread, so it needs
-   no turn of the event loop, and goes on while a task blocks all greenlets.
+   backlog, under a lock that nobody holds during I/O. The sender is a thread, so it needs no turn
+   of the event loop. Under gevent and eventlet it is a greenlet, because it calls libraries.
 2. **The broker cannot harm the worker.** A sender has a connection of its own, and catches every
    error. So an alarm, a refusal or a closed channel reaches neither the consumer nor a task.
 3. **Memory is bounded.** A backlog has a bound in bytes, and so has each item. Past the bound, the
@@ -25,12 +25,12 @@ a sender, so a queue of copies on a node that is down stops no event.
    application's serializer cannot write.
 6. **An alarm does not pile up connections.** RabbitMQ reads nothing from a blocked connection, not
    even its end. So the sender keeps that connection, and waits for the alarm to end.
+7. **Items go where the tasks come from.** A sender connects anew whenever the consumer has, because
+   a Redis that has become a replica still accepts events, and passes none on.
 
 The worker gives the senders time in two places, and only while the broker takes their items. An
-ending worker waits up to three seconds for its last items. And a quiet worker whose tasks run in
-its own process waits up to 20 ms for the event of a task's start, because C code in the task may
-keep the thread from running.
+ending worker waits up to three seconds for its last items. And a task that runs in the worker's own
+process waits up to 20 ms for the event of its start, because it may keep the sender from running.
 
-A killed worker loses its backlogs. Locks of gevent and eventlet do not work between threads, so a
-sender shares only native locks with the worker, and the worker logs the sender's troubles.
+A killed worker loses its backlogs.
 """

@@ -5,6 +5,7 @@ Laws:
 * an event has the fields and the routing key that Celery gives it, and events keep their order;
 * a quiet worker sends each event at once;
 * a busy worker sends an event within ``BATCH_WAIT_S``, because a message costs more than a task;
+* where senders are greenlets, a task's start is written before the task can block them;
 * only the latest heartbeat waits, so no monitor gets a series of old ones.
 """
 
@@ -23,6 +24,7 @@ from celery.worker.consumer import Events
 
 from cyme.inside.worker.error_texts import error_text
 from cyme.inside.worker.hooks import Hooks, Points
+from cyme.inside.worker.native_threads import has_greenlets
 from cyme.inside.worker.outbox.backlog import Backlog, Item
 from cyme.inside.worker.outbox.event_routes import EventsToBroker, EventsToFiles
 from cyme.inside.worker.outbox.events import EVENTS_BYTES_MAX, item_of, successes_first
@@ -42,6 +44,8 @@ BATCH_WAIT_S = 0.1
 
 #: The longest that a task which can block its worker waits for the event of its start, in seconds.
 START_EVENT_WAIT_S = 0.02
+#: Among greenlets, ``task-received`` waits this many seconds, to travel with ``task-started``.
+RECEIPT_WAIT_S = 0.005
 
 
 def install(hooks: Hooks) -> None:
@@ -128,6 +132,7 @@ class Timing:
     def __init__(self, outbox: Outbox, *, can_tasks_block: bool) -> None:
         self._outbox = outbox
         self._can_tasks_block = can_tasks_block
+        self._has_greenlets = has_greenlets()
         self._moments = deque([-inf], maxlen=BUSY_EVENTS)
         self._heartbeat: Item | None = None
         self._is_offline = False
@@ -148,11 +153,21 @@ class Timing:
         if kind == "worker-heartbeat":
             self._replace_heartbeat(item)
         is_busy = kind.startswith("task-") and self._is_busy_with_one_more()
-        delay_s = BATCH_WAIT_S if is_busy and self._outbox.does_batch else 0.0
         for sender in senders:
-            sender.put(item, delay_s=delay_s)
-        if self._can_tasks_block and kind == "task-started" and not is_busy:
+            sender.put(item, delay_s=self._delay_s(kind, is_busy=is_busy))
+        if kind != "task-started":
+            return
+        if self._has_greenlets:
+            senders[0].yield_to(item, START_EVENT_WAIT_S)
+        elif self._can_tasks_block and not is_busy:
             senders[0].wait_for(item, START_EVENT_WAIT_S)
+
+    def _delay_s(self, kind: str, *, is_busy: bool) -> float:
+        if self._has_greenlets and kind == "task-started":
+            return 0.0
+        if is_busy and self._outbox.does_batch:
+            return BATCH_WAIT_S
+        return RECEIPT_WAIT_S if self._has_greenlets and kind == "task-received" else 0.0
 
     def _is_busy_with_one_more(self) -> bool:
         now = time.monotonic()

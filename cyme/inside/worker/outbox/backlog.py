@@ -79,6 +79,12 @@ class Backlog:
     def __iter__(self) -> Iterator[Item]:
         return iter(list(self._items.values()))
 
+    def has(self, item: Item) -> bool:
+        return item.number in self._items
+
+    def is_under_way(self, item: Item) -> bool:
+        return item.number in self._under_way
+
     def has_any_up_to(self, item: Item) -> bool:
         """Return whether an item waits that is no later than the given one."""
         return any(each.number <= item.number for each in self)

@@ -12,7 +12,7 @@ from typing import Any
 from amqp import spec
 from amqp.exceptions import AccessRefused, NotFound, PreconditionFailed
 
-from cyme.inside.private_connections import connect, drop
+from cyme.inside.private_connections import connect, connection_beside_consumer, drop
 from cyme.worker_protocol.rabbitmq import is_absent
 
 OUTBOX_CONNECT_TIMEOUT_S = 5.0
@@ -95,9 +95,11 @@ class BrokerRoute:
             # The addition ``connections`` shares no connection with a channel of other options.
             "cyme_outbox": True,
         }
-        # ``broker_write_url`` may lead to another server, where no branch listens.
-        return self.app.connection_for_read(
-            connect_timeout=OUTBOX_CONNECT_TIMEOUT_S, heartbeat=0, transport_options=options
+        return connection_beside_consumer(
+            self.app,
+            connect_timeout=OUTBOX_CONNECT_TIMEOUT_S,
+            heartbeat=0,
+            transport_options=options,
         )
 
     def _wait_for_end_of_alarm(self) -> None:

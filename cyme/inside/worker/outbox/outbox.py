@@ -9,6 +9,7 @@ from typing import Any
 from celery import bootsteps
 
 from cyme.inside.worker.hooks import Hooks
+from cyme.inside.worker.life import Happening
 from cyme.inside.worker.outbox.backlog import Item
 from cyme.inside.worker.outbox.events import FAILURES, is_of_task
 from cyme.inside.worker.outbox.sender import Sender, Trouble
@@ -39,13 +40,15 @@ class Outbox:
         if failures and self.copies is not None:
             self.copies.wait_for(failures[-1], COPY_FIRST_TIMEOUT_S)
 
-    def hurry(self) -> None:
+    def reconnect(self, _connection: object) -> None:
+        """Follow the consumer, which has found the broker again, or another server."""
         for sender in self._senders():
-            sender.hurry()
+            sender.reconnect()
 
     def finish(self) -> None:
         deadline = time.monotonic() + LAST_ITEMS_TIMEOUT_S
-        self.hurry()
+        for sender in self._senders():
+            sender.hurry()
         for sender in self._senders():
             sender.finish(deadline)
 
@@ -74,7 +77,8 @@ def outbox_of(hooks: Hooks) -> Outbox:
     if outbox is None:
         outbox = Outbox()
         hooks.add_step("worker", OutboxReport, outbox=outbox)
-        hooks.extend_consumer(_Sending, outbox=outbox)
+        hooks.shared.on(Happening.CONNECTED, outbox.reconnect)
+        hooks.shared.on(Happening.ENDED, outbox.finish)
         hooks.after(lambda: setattr(hooks.worker, "cyme_outbox", outbox))
     return outbox
 
@@ -92,21 +96,3 @@ class OutboxReport(bootsteps.StartStopStep):  # type: ignore[misc]
 
     def info(self, _worker: Any) -> dict[str, object]:
         return {OUTBOX_KEY: self.outbox.report()}
-
-
-class _Sending:
-    """A mixin for Celery's ``Consumer``."""
-
-    outbox: Outbox
-
-    def connect(self) -> Any:
-        connection = super().connect()  # type: ignore[misc]
-        self.outbox.hurry()  # the broker is back
-        return connection
-
-    def shutdown(self) -> None:
-        """Celery calls this after the last task, also in a cold shutdown."""
-        try:
-            super().shutdown()  # type: ignore[misc]
-        finally:
-            self.outbox.finish()

@@ -27,6 +27,9 @@ STALLED_S = 5.0
 #: A large item is given up if a broker that accepts the connection fails on it this often.
 LARGE_ITEM_TRIES = 3
 
+#: A connect is worth waiting for if the last one took at most this many seconds.
+QUICK_OPEN_S = 0.2
+
 #: No item waits for others once this part of the backlog is in use.
 HURRY_PART = 0.25
 #: How often a caller that waits for the thread looks at it, in seconds.
@@ -75,6 +78,8 @@ _IS_STALLED = Trouble(UNREACHABLE, "the broker does not answer")
 class Sender:
     """Owns a thread, which starts with the first item and lasts as long as the process.
 
+    Under gevent and eventlet, that thread is a greenlet (``native_threads``).
+
     Any thread, greenlet or signal handler may call its methods, and none of them raises.
 
     Args:
@@ -93,6 +98,8 @@ class Sender:
         self._backlog = backlog
         self._route = route
         self._before_send = before_send
+        # Nobody waits for anything under it. A signal handler in gevent's hub could not wait for
+        # a lock of gevent.
         self._lock = native(_thread, "RLock")()
         self._wakeup = _Wakeup()
         self._has_thread = False
@@ -100,9 +107,11 @@ class Sender:
         self._rests_until = -inf
         self._closes_at = inf
         self._is_open = False
+        self._is_outdated = False  # whether the route may lead to an earlier server
         self._is_finishing = False
         self._began_at = inf  # of the batch that is under way
         self._blocked_at = -inf  # when the route was last seen blocked
+        self._last_open_s = 0.0
         self._last_send_s = 0.0
         self._failures = 0  # in a row
         self._tried_number = -1
@@ -138,16 +147,36 @@ class Sender:
                 self._due_at = -inf
                 self._wakeup.set()
 
+    def reconnect(self) -> None:
+        """Send the next batch over a new connection, and at once."""
+        self._is_outdated = True
+        self.hurry()
+
+    def yield_to(self, item: Item, timeout_s: float) -> None:
+        """Let a greenlet write an item, before the caller may block all greenlets.
+
+        The caller does not wait for the broker's answer, nor for a slow connect.
+        """
+        if not self._is_open and self._last_open_s <= QUICK_OPEN_S:
+            timeout_s += QUICK_OPEN_S
+        time.sleep(0)
+        while self._backlog.has(item) and not (self._is_open and self._backlog.is_under_way(item)):
+            if self._is_waiting_in_vain(item, timeout_s):
+                return
+            time.sleep(PROGRESS_POLL_S)
+
     def wait_for(self, item: Item, timeout_s: float) -> None:
         """Wait until all is sent up to an item, unless the broker is likely to need longer.
 
         The timeout counts from the moment at which the item was added.
         """
-        expected_s = max(self._last_send_s, time.monotonic() - self._began_at)
-        while self._backlog.has_any_up_to(item) and expected_s <= timeout_s:
-            if self._last_trouble.cause or time.monotonic() > item.at + timeout_s:
-                return
+        while self._backlog.has_any_up_to(item) and not self._is_waiting_in_vain(item, timeout_s):
             time.sleep(PROGRESS_POLL_S)
+
+    def _is_waiting_in_vain(self, item: Item, timeout_s: float) -> bool:
+        now = time.monotonic()
+        is_slow = max(self._last_send_s, now - self._began_at) > timeout_s
+        return bool(is_slow or self._last_trouble.cause or now > item.at + timeout_s)
 
     def finish(self, deadline: float) -> None:
         """Wait until all items are sent and the route is closed, unless the broker takes none."""
@@ -190,7 +219,7 @@ class Sender:
         if not self._has_thread:
             self._has_thread = True
             try:
-                native(_thread, "start_new_thread")(self._run, ())
+                _thread.start_new_thread(self._run, ())
             except RuntimeError:  # the machine allows no further thread; the next item tries again
                 self._has_thread = False
 
@@ -245,9 +274,11 @@ class Sender:
     def _send(self, batch: list[Item]) -> None:
         self._before_send(batch)
         self._began_at = time.monotonic()
+        if self._is_outdated and self._is_open:
+            self._close(has_failed=True)  # its server may answer no more
         if not self._is_open:
-            self._route.open()
-            self._is_open = True
+            self._open()
+        sent_at = time.monotonic()
         unsendable = batch if self._has_had_its_tries(batch[0]) else self._route.send(batch)
         with self._lock:
             for item in unsendable:
@@ -256,8 +287,14 @@ class Sender:
                 self._backlog.remove(item)
         self._failures = 0
         self._last_trouble = _NO_TROUBLE
-        self._last_send_s = time.monotonic() - self._began_at
+        self._last_send_s = time.monotonic() - sent_at
         self._closes_at = time.monotonic() + self._route.idle_s
+
+    def _open(self) -> None:
+        self._is_outdated = False
+        self._route.open()
+        self._is_open = True
+        self._last_open_s = time.monotonic() - self._began_at
 
     def _has_had_its_tries(self, item: Item) -> bool:
         """Count a try of an item. A broker's limit of size may show only as a closed connection."""
@@ -287,7 +324,7 @@ class _Wakeup:
     """An event for one waiting thread. ``threading.Event`` is not safe in a signal handler."""
 
     def __init__(self) -> None:
-        self._lock = native(_thread, "allocate_lock")()
+        self._lock = _thread.allocate_lock()
 
     def set(self) -> None:
         with suppress(RuntimeError):  # it is set already

@@ -12,11 +12,12 @@ from math import inf
 from typing import Any
 
 from billiard import get_start_method
-from celery import bootsteps, signals
+from celery import signals
 from celery.worker.state import total_count
 
 from cyme.inside.worker.gate import Gate
 from cyme.inside.worker.hooks import Hooks
+from cyme.inside.worker.life import Happening, Life
 from cyme.inside.worker.probes.broker_checks import has_waiting
 from cyme.inside.worker.probes.evidence import (
     Activity,
@@ -50,32 +51,17 @@ _HANGING = (health.STUCK, health.STALLED, health.POOL_STALLED)
 def install(hooks: Hooks) -> None:
     file = HealthFile()
     tasks = TaskCounts(hooks.worker, file)
-    monitor = Monitor(hooks.worker, file, tasks)
+    monitor = Monitor(hooks.worker, hooks.life, file, tasks)
     serving = Serving(file, needs_process=hooks.do_tasks_share_process)
     hooks.extend_consumer(_Observed, monitor=monitor)
-    hooks.add_step("worker", Probes, monitor=monitor)
+    hooks.on(Happening.STARTED, monitor.start)  # its threads come after the pool's first forks
+    hooks.on(Happening.FORKED, monitor.note_process)
+    hooks.on(Happening.CONNECTION_LOST, monitor.note_disconnect)
     hooks.on_message(monitor.on_message)
     tasks.install(hooks)
-    hooks.connect(signals.worker_process_init, monitor.note_process)
     hooks.connect(signals.celeryd_after_setup, serving.start)
-    hooks.connect(signals.worker_shutting_down, monitor.note_stop)
     if hooks.do_tasks_share_process:
         hooks.before_start(monitor)
-    if hasattr(hooks.worker, "wait_for_soft_shutdown"):  # it comes before that signal
-        hooks.wrap(hooks.worker, "wait_for_soft_shutdown", monitor.wait_for_soft_shutdown)
-
-
-class Probes(bootsteps.StartStopStep):  # type: ignore[misc]
-    """A step of the worker. Its threads start after the pool has forked its processes."""
-
-    requires = ("celery.worker.components:Pool",)
-    monitor: Monitor
-
-    def start(self, _worker: Any) -> None:
-        self.monitor.start()
-
-    def close(self, _worker: Any) -> None:
-        self.monitor.note_stop()
 
 
 class _Observed:
@@ -83,7 +69,6 @@ class _Observed:
 
     monitor: Monitor
     hub: Any
-    channel_errors: tuple[type[Exception], ...]
 
     def register_with_event_loop(self, hub: Any) -> None:
         super().register_with_event_loop(hub)  # type: ignore[misc]
@@ -94,25 +79,17 @@ class _Observed:
             self.monitor.note_turn()
         super().perform_pending_operations()  # type: ignore[misc]
 
-    def on_connection_error_after_connected(self, exc: BaseException) -> None:
-        if getattr(exc, "reply_code", 0) or isinstance(exc, self.channel_errors):
-            self.monitor.note_refusal()
-        super().on_connection_error_after_connected(exc)  # type: ignore[misc]
-
-    def on_close(self) -> None:
-        self.monitor.note_disconnect()
-        super().on_close()  # type: ignore[misc]
-
 
 class Monitor(Gate):
     """Owns two threads, which last as long as the process. A slow check must not delay a report."""
 
-    def __init__(self, worker: Any, file: HealthFile, tasks: TaskCounts) -> None:
+    def __init__(self, worker: Any, life: Life, file: HealthFile, tasks: TaskCounts) -> None:
         self._worker = worker
+        self._life = life
         self._file = file
         self._tasks = tasks
         self._turned_at = -inf
-        self._is_connected = self._is_stopping = False
+        self._has_turned = False  # on the current connection
         self._received = 0
         #: A byte that the pool's processes share with this one. It is set once the pool is ready.
         self._has_pool = mmap.mmap(-1, 1)
@@ -122,39 +99,31 @@ class Monitor(Gate):
         self._progressed_at = 0.0
         self._reserved_id = ""
 
-    def start(self) -> None:
-        if not _forks_processes(self._worker.pool):
+    def start(self, worker: Any) -> None:
+        if not _forks_processes(worker.pool):
             self.note_process()
         threading.Thread(target=self._keep_reporting, name="cyme-health", daemon=True).start()
         threading.Thread(target=self._keep_checking, name="cyme-checks", daemon=True).start()
 
     # What the worker does
 
-    def note_process(self, **_: object) -> None:
+    def note_process(self) -> None:
         """A process of the pool calls this, after the application's ``worker_process_init``."""
         self._has_pool[0] = 1
 
     def note_turn(self) -> None:
         self._turned_at = time.monotonic()
-        if not self._is_connected:
-            self._is_connected = True
+        if not self._has_turned:
+            self._has_turned = True
             self._evidence = Evidence()
             self._report()  # the first task may block the thread that reports
 
-    def note_disconnect(self) -> None:
-        self._is_connected = False
+    def note_disconnect(self, error: BaseException) -> None:
+        self._has_turned = False
         self._tasks.note_disconnect()
-
-    def note_refusal(self) -> None:
-        """The broker has answered with an error, which a restarted worker would get too."""
-        self._evidence = Evidence()
-
-    def note_stop(self, **_: object) -> None:
-        self._is_stopping = True  # a signal handler calls this, so it takes no lock
-
-    def wait_for_soft_shutdown(self, wait: Any) -> None:
-        self.note_stop()
-        wait()
+        is_answer = isinstance(error, self._worker.consumer.channel_errors)
+        if is_answer or getattr(error, "reply_code", 0):  # a restarted worker would get it too
+            self._evidence = Evidence()
 
     def on_message(self, _consumer: Any, _message: Any) -> bool:
         self._received += 1
@@ -169,11 +138,15 @@ class Monitor(Gate):
         self._turned_at = time.monotonic()  # the loop could not turn during the task
         self._file.count_tasks(-1)
 
+    @property
+    def _is_stopping(self) -> bool:
+        return self._life.is_asked_to_stop or self._life.is_stopping
+
     def _activity(self) -> Activity:
         return Activity(
             at=time.monotonic(),
             turned_at=self._turned_at,
-            is_connected=self._is_connected,
+            is_connected=self._has_turned,
             is_stopping=self._is_stopping,
             is_blocked=self._file.tasks > 0,
             has_pool=bool(self._has_pool[0]),

@@ -36,6 +36,7 @@ class HandleJournal:
         self._file: int | None = None
         self._lines = 0
         self._is_synced = True
+        self._fault: OSError | None = None
 
     def open(self) -> None:
         """Take the lock, which is never given up. Call this before the pool starts."""
@@ -69,6 +70,13 @@ class HandleJournal:
             self._append(line_of(polls=self._polls))
             self._is_synced = was_synced  # no poll outlasts a reboot
 
+    def log_fault(self) -> None:
+        """Log a failed write. The native thread that may have met it must not log."""
+        fault = self._fault
+        self._fault = None
+        if fault is not None:
+            logger.warning("This worker cannot record its messages: %s", fault)
+
     def tend(self) -> None:
         """Keep the journal short, and make it outlast a power cut. One thread calls this."""
         with suppress(OSError):
@@ -87,7 +95,7 @@ class HandleJournal:
         try:
             _write(self._file, line)
         except OSError as exc:
-            logger.warning("This worker cannot record its messages: %s", exc)
+            self._fault = exc
             file = self._file
             self._file = None
             with suppress(OSError):

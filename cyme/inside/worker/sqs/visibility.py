@@ -1,8 +1,9 @@
 """Keeps the messages of a live worker hidden at SQS, and records them for the case that it dies.
 
 A native thread extends the visibility timeout of each message when half of it has passed. It has a
-connection of its own, so it needs neither the event loop nor the branch. The worker also lists the
-receipt handles in a journal, from which ``cyme.brokers.control.returns`` releases them.
+connection of its own (``extension_requests``), so it needs neither the event loop nor the branch.
+The worker also lists the receipt handles in a journal, from which ``cyme.brokers.control.returns``
+releases them.
 
 Why this is safe:
 
@@ -11,6 +12,8 @@ Why this is safe:
   off or without power returns about as soon as with plain Celery.
 * Only a message that the worker still has is extended. That ends with its acknowledgement, its
   rejection, its return, the close of its channel, or a task that has ended without any of these.
+* A task that is due and finds all slots taken is not extended, so SQS shows it again as with plain
+  Celery. The worker does not begin a task whose timeout has passed, or is about to.
 * A rejection waits for an extension that is under way. So SQS gets the application's
   ``backoff_policy`` last, and keeps to it.
 * The journal drops a message before the worker rejects or returns it, and records when its timeout
@@ -31,21 +34,32 @@ import _thread
 import logging
 import os
 import time
+from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from datetime import datetime
 from itertools import count
+from math import inf
 from pathlib import Path
 from typing import Any
 
 from celery import bootsteps
+from celery.worker import state
 from kombu.transport import get_transport_cls
 
-from cyme.inside.sqs_errors import is_denied
 from cyme.inside.sqs_requests import BATCH_MAX, TRY_AGAIN, change_visibility, numbers_of
 from cyme.inside.worker.gate import Gate
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.native_threads import native
+from cyme.inside.worker.life import Happening
+from cyme.inside.worker.native_threads import has_greenlets, native
+from cyme.inside.worker.passing_on import pass_on, slots_of
+from cyme.inside.worker.sqs.extension_requests import (
+    REQUEST_TIMEOUT_S,
+    Answer,
+    Requests,
+    RequestsInChild,
+)
 from cyme.inside.worker.sqs.handle_journal import HandleJournal
 from cyme.worker_protocol.handles import HIDDEN_S_MAX, HIDES_KEY, Handle
 from cyme.worker_protocol.local_channel import HANDLES, VARIABLE
@@ -67,8 +81,10 @@ TIMEOUT_KEPT_S = 60.0
 #: Amazon's default timeout in seconds, which is assumed for a queue that cannot be read.
 DEFAULT_TIMEOUT_S = 30
 
-#: The timeout of connecting and of reading, and the longest pause after failures, in seconds.
-REQUEST_TIMEOUT_S = 5
+#: A task that was not extended begins only with so many seconds left, or a quarter of its timeout.
+START_MARGIN_S = 2 * REQUEST_TIMEOUT_S
+
+#: The longest pause after failures, in seconds.
 PAUSE_S_MAX = 8.0
 
 
@@ -77,12 +93,13 @@ def install(hooks: Hooks) -> None:
         return
     if hooks.app.connection_for_read().transport.driver_type != "sqs":
         return
+    is_solo = hooks.is_solo
     channel = get_transport_cls("sqs").Channel
     journal = HandleJournal(Path(os.environ[VARIABLE], HANDLES), hooks.worker.hostname)
     journal.open()
-    taken = TakenMessages(journal)
-    extender = Extender(hooks.app, taken)
-    receiving = _Receiving(hooks.worker, taken, extender.start)
+    taken = TakenMessages(journal, lambda: 1 if is_solo else slots_of(hooks.worker))
+    extender = Extender(_requests_for(hooks), taken)
+    receiving = _Receiving(hooks.worker, taken, extender.on_poll)
     hooks.wrap(channel, "_get_async", receiving.on_poll)
     hooks.wrap(channel, "_get_bulk", receiving.on_poll)
     hooks.wrap(channel, "_on_messages_ready", receiving.on_answer)
@@ -94,6 +111,14 @@ def install(hooks: Hooks) -> None:
     hooks.add_step("worker", KeepsMessages, extender=extender)
 
 
+def _requests_for(hooks: Hooks) -> Requests:
+    if not has_greenlets():
+        return Requests(hooks.app)
+    requests = RequestsInChild(hooks.app)
+    hooks.on(Happening.STARTED, requests.fork)
+    return requests
+
+
 @dataclass(eq=False)
 class Taken:
     """A message that the worker has. Its times are monotonic seconds.
@@ -101,6 +126,8 @@ class Taken:
     Attributes:
         extension_s: The length of each extension.
         hidden_at: When SQS last began to count its timeout, and ``hidden_s`` is that timeout.
+        due_at: When its countdown ends.
+        is_passed_over: Whether it was not extended when that was due, for lack of a slot.
         ended: The request of its task, once that has ended.
     """
 
@@ -110,11 +137,18 @@ class Taken:
     received_at: float
     hidden_at: float
     hidden_s: int
+    due_at: float = -inf
+    has_begun: bool = False
+    is_passed_over: bool = False
     ended: Any = None
     is_in_request: bool = False
 
     def used_part(self, now: float) -> float:
         return (now - self.hidden_at) / max(1, self.hidden_s)
+
+    def may_begin(self, now: float) -> bool:
+        left_s = self.hidden_at + self.hidden_s - now
+        return not self.is_passed_over or left_s > min(START_MARGIN_S, self.hidden_s / 4)
 
     def next_s(self, now: float) -> int:
         """Return the length of an extension now; 0 if Amazon's limit allows none."""
@@ -128,22 +162,44 @@ class Taken:
 
 
 class TakenMessages(Gate):
-    """The messages that the worker has, by their receipt handles, which are their delivery tags."""
+    """The messages that the worker has, by their receipt handles, which are their delivery tags.
 
-    def __init__(self, journal: HandleJournal) -> None:
+    Args:
+        count_slots: Returns how many tasks the worker can run at a time.
+
+    Attributes:
+        lapsed: The messages that SQS shows again, and whose tasks still wait in the worker.
+    """
+
+    def __init__(self, journal: HandleJournal, count_slots: Callable[[], int]) -> None:
+        self._count_slots = count_slots
+        self.lapsed: set[str] = set()
         self.journal = journal
         self.by_receipt: dict[str, Taken] = {}
         self.requesting = native(_thread, "allocate_lock")()
+
+    @property
+    def are_slots_taken(self) -> bool:
+        return len(state.active_requests) >= self._count_slots()
 
     def add(self, taken: Taken) -> None:
         self.journal.add(taken.handle)
         self.by_receipt[taken.handle.receipt] = taken
 
     def drop(self, receipt: str) -> Taken | None:
+        self.lapsed.discard(receipt)
         taken = self.by_receipt.pop(receipt, None)
         if taken is not None:
             self.journal.remove(taken.handle)
         return taken
+
+    def let_lapse(self, taken: Taken) -> None:
+        """Drop a message whose timeout has passed."""
+        receipt = taken.handle.receipt
+        if taken.is_passed_over and not taken.has_begun:
+            self.lapsed.add(receipt)  # first, so that the gate finds it in one of the two
+        if self.by_receipt.pop(receipt, None) is not None:
+            self.journal.remove(taken.handle)
 
     def on_ack(self, original: Any, qos: Any, receipt: str) -> Any:
         self.drop(receipt)
@@ -164,7 +220,14 @@ class TakenMessages(Gate):
             self.requesting.release()
 
     def admit(self, request: Any) -> bool:
-        if taken := self.by_receipt.get(request.message.delivery_tag):
+        receipt = request.message.delivery_tag
+        taken = self.by_receipt.get(receipt)
+        if receipt in self.lapsed or (taken and not taken.may_begin(time.monotonic())):
+            self.drop(receipt)
+            pass_on(request)
+            return False
+        if taken:
+            taken.has_begun = True
             self.journal.change(taken.handle, runs=True, uuid=request.id, name=request.name)
         return True
 
@@ -236,13 +299,16 @@ class _Receiving:
             number = next(self._numbers)
             receipt = each["ReceiptHandle"]
             handle = Handle(number, each["MessageId"], receipt, queue, url, until)
+            taken = Taken(handle, channel, extension_s, at, hidden_at, hidden_s)
             with suppress(Exception):  # Kombu meets the same error
                 headers = channel._message_to_python(each, queue, url)["headers"]  # noqa: SLF001 - only decodes
                 uuid = str(headers["id"])
                 name = str(headers["task"])
                 handle.uuid = uuid  # only if the message has both
                 handle.name = name
-            self._taken.add(Taken(handle, channel, extension_s, at, hidden_at, hidden_s))
+                if eta := headers.get("eta"):
+                    taken.due_at = _monotonic_of(eta)
+            self._taken.add(taken)
         return messages
 
     def _is_for_tasks(self, channel: Any) -> bool:
@@ -261,6 +327,14 @@ class _Receiving:
         return timeout_s
 
 
+def _monotonic_of(eta: str) -> float:
+    """Return when a task is due. Never, if its time has a form that only Celery reads."""
+    try:
+        return datetime.fromisoformat(eta).timestamp() - time.time() + time.monotonic()
+    except (OverflowError, TypeError, ValueError):
+        return inf
+
+
 class Extender:
     """The thread that extends visibility timeouts. It starts with the first poll.
 
@@ -268,16 +342,19 @@ class Extender:
         is_denied: Whether SQS refused the last request to the application's user.
     """
 
-    def __init__(self, app: Any, taken: TakenMessages) -> None:
-        self._app = app
+    def __init__(self, requests: Requests, taken: TakenMessages) -> None:
+        self._requests = requests
         self._taken = taken
-        self._channel: Any = None
-        self._connection: Any = None
+        self._warnings: deque[str] = deque(maxlen=BATCH_MAX)
         self._is_started = False
         self._failures = 0
         self.is_denied = False
 
-    def start(self) -> None:
+    def on_poll(self) -> None:
+        """Start the thread, and log for it."""
+        while self._warnings:
+            logger.warning("%s", self._warnings.popleft())
+        self._taken.journal.log_fault()
         if not self._is_started:
             self._is_started = True
             native(_thread, "start_new_thread")(self._run, ())
@@ -291,37 +368,40 @@ class Extender:
 
     def extend_due(self) -> None:
         """Extend the due messages. A queue that fails does not keep the others waiting."""
-        errors: dict[str, Exception] = {}
+        failed: dict[str, Answer] = {}
         for batch in self._due_batches(time.monotonic()):
             queue = batch[0].handle.queue
-            if queue not in errors:
-                try:
-                    self._extend(batch)
-                except Exception as exc:  # noqa: BLE001 - the top of a thread
-                    errors[queue] = exc
+            if queue not in failed:
+                answer = self._extend(batch)
+                if answer.error:
+                    failed[queue] = answer
                 else:
                     self.is_denied = False
-        for queue, error in errors.items():
-            self.is_denied |= is_denied(error)
+        for queue, answer in failed.items():
+            self.is_denied |= answer.is_denied
             if not self._failures:
-                logger.warning("The messages of %s cannot be kept hidden: %s", queue, error)
-        self._failures = self._failures + 1 if errors else 0
+                warning = f"The messages of {queue} cannot be kept hidden: {answer.error}"
+                self._warnings.append(warning)
+        self._failures = self._failures + 1 if failed else 0
 
     def _due_batches(self, now: float) -> Iterator[Sequence[Taken]]:
         """Yield the batches with a due message. Others of its queue fill a batch up."""
         by_queue: dict[str, list[Taken]] = {}
+        are_slots_taken = self._taken.are_slots_taken
         for each in self._taken.by_receipt.copy().values():
-            if not each.is_abandoned and each.next_s(now):
+            lacks_slot = are_slots_taken and not each.has_begun and now >= each.due_at
+            each.is_passed_over |= lacks_slot and each.used_part(now) >= 1 / 2
+            is_wanted = not lacks_slot and (each.has_begun or each.may_begin(now))
+            if is_wanted and not each.is_abandoned and each.next_s(now):
                 by_queue.setdefault(each.handle.queue, []).append(each)
             elif each.used_part(now) > 1:
-                self._taken.drop(each.handle.receipt)
+                self._taken.let_lapse(each)
         for taken in by_queue.values():
             taken.sort(key=lambda each: -each.used_part(now))
             due = sum(each.used_part(now) >= 1 / 2 for each in taken)
             yield from (taken[start : start + BATCH_MAX] for start in range(0, due, BATCH_MAX))
 
-    def _extend(self, batch: Sequence[Taken]) -> None:
-        channel = self._own_channel()
+    def _extend(self, batch: Sequence[Taken]) -> Answer:
         first = batch[0].handle
         with self._taken.requesting:
             try:
@@ -333,36 +413,23 @@ class Extender:
                 kept = {it.handle.receipt: it for it in batch if it.handle.receipt in taken}
                 seconds = {key: next_s for key, it in kept.items() if (next_s := it.next_s(now))}
                 if not seconds:
-                    return
-                refused = change_visibility(channel, first.queue, first.url, seconds)
+                    return Answer({})
+                answer = self._requests.extend(first.queue, first.url, seconds)
             finally:
                 for each in batch:
                     each.is_in_request = False
+        if answer.error:
+            return answer
         for receipt, hidden_s in seconds.items():
             each = kept[receipt]
-            if receipt not in refused:
+            if receipt not in answer.refused:
+                each.is_passed_over = False
                 each.hidden_at = now
                 each.hidden_s = hidden_s
                 self._taken.journal.change(each.handle, until=wall + hidden_s)
-            elif refused[receipt] != TRY_AGAIN:
-                self._taken.drop(receipt)
-
-    def _own_channel(self) -> Any:
-        if self._channel is None:
-            config = {
-                **(self._app.conf.broker_transport_options.get("client-config") or {}),
-                "connect_timeout": REQUEST_TIMEOUT_S,
-                "read_timeout": REQUEST_TIMEOUT_S,
-                "retries": {"total_max_attempts": 1},
-            }
-            options = {"client-config": config}
-            self._connection = self._app.connection_for_read(transport_options=options)
-            self._connection.ensure_connection(max_retries=0)
-            channel = self._connection.channel()
-            # Before version 5.7, all channels share these. A socket of gevent is for one thread.
-            vars(channel)["_predefined_queue_clients"] = {}
-            self._channel = channel
-        return self._channel
+            elif answer.refused[receipt] != TRY_AGAIN:
+                self._taken.let_lapse(each)
+        return answer
 
 
 class KeepsMessages(bootsteps.StartStopStep):  # type: ignore[misc]

@@ -1,0 +1,117 @@
+"""What can happen to a worker, and the one way in which its side parts learn of it.
+
+A *side part* has a connection, a thread or a timer of its own: the session and its keeper, the
+outbox, the limits, the stored rules and the probes. It subscribes with ``Hooks.on``, and reads the
+worker's state from ``Life``. ``life_steps`` alone observes Celery.
+
+==========================  =======================================================================
+in the life of a worker     happenings, in their order
+==========================  =======================================================================
+start                       ``STARTED``, ``CONNECTED``, ``CONSUMING``
+fork                        ``FORKED``, in the new process. It has none of the worker's threads.
+restart of the pool         ``FORKED``, in each new process. Nothing changes in the main process.
+reconnect                   ``CONNECTION_LOST``, ``CONSUMER_STOPPED``, ``CONNECTED``, ``CONSUMING``
+another address or role     A reconnect. A proxy or DNS can hide the change, and the earlier server
+of the broker               may still answer. So each side part connects anew at ``CONNECTED``.
+warm stop                   ``ASKED_TO_STOP``, ``STOPPING``, ``CONSUMER_STOPPED``, ``DRAINING``,
+                            ``ENDED``
+cold stop                   The same. ``is_cold`` is set from ``DRAINING`` on.
+HUP                         A warm stop without ``ASKED_TO_STOP``, and a start. The process keeps
+                            its pid and its start time, so those do not identify one run.
+KILL, or a loss of power    None. Each side part leaves only what expires, or what others clear up.
+==========================  =======================================================================
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+from collections.abc import Callable
+from enum import Enum, auto
+
+logger = logging.getLogger(__name__)
+
+
+class Happening(Enum):
+    """Each comment begins with the argument that a subscriber gets."""
+
+    #: The worker. Its pool has started, and its consumer has not.
+    STARTED = auto()
+    #: Nothing. The application's ``worker_process_init`` has run in this process of the pool.
+    FORKED = auto()
+    #: The consumer's new connection.
+    CONNECTED = auto()
+    #: The consumer. It has its channel and its queues, and has taken no task from them.
+    CONSUMING = auto()
+    #: The error. Celery has not yet closed the connection.
+    CONNECTION_LOST = auto()
+    #: Nothing. It follows each ``CONSUMING``, also one in which a subscriber has raised.
+    CONSUMER_STOPPED = auto()
+    #: Nothing. A signal handler calls the subscribers, so they take no lock.
+    ASKED_TO_STOP = auto()
+    #: The worker. Its consumer still has its connection, and its loop has ended.
+    STOPPING = auto()
+    #: The worker. Its pool has not yet waited for the last tasks, or ended them.
+    DRAINING = auto()
+    #: Nothing. The pool has ended, and the consumer's connection is closed.
+    ENDED = auto()
+
+
+#: An error of a subscriber reaches Celery, which reconnects if it is one of the broker.
+_BEGINNINGS = frozenset(
+    {Happening.STARTED, Happening.FORKED, Happening.CONNECTED, Happening.CONSUMING}
+)
+
+
+class Life:
+    """The state of one worker, and the subscribers of its happenings.
+
+    Attributes:
+        connections: How often the consumer has connected.
+    """
+
+    def __init__(self) -> None:
+        self._pid = os.getpid()
+        self.subscribers: dict[Happening, list[Callable[..., object]]] = {
+            each: [] for each in Happening
+        }
+        self.connections = 0
+        self.is_consuming = False
+        self.is_asked_to_stop = False
+        self.is_stopping = False
+        self.is_cold = False
+
+    @property
+    def is_forked(self) -> bool:
+        """Whether the caller is in a process of the pool, or in one that a task has forked."""
+        return os.getpid() != self._pid
+
+    def announce(self, happening: Happening, *arguments: object) -> None:
+        """Call the subscribers. At an end, the last comes first, and none stops the others."""
+        self._note(happening)
+        subscribers = self.subscribers[happening]
+        if happening in _BEGINNINGS:
+            for subscriber in subscribers:
+                subscriber(*arguments)
+            return
+        for subscriber in reversed(subscribers):
+            try:
+                subscriber(*arguments)
+            except Exception:  # a cleanup that must go on
+                logger.exception("Cyme: a part of the worker has failed at %s", happening.name)
+
+    def stop_consuming(self) -> None:
+        if self.is_consuming:
+            self.announce(Happening.CONSUMER_STOPPED)
+
+    def _note(self, happening: Happening) -> None:
+        if happening is Happening.CONNECTED:
+            self.connections += 1
+        elif happening is Happening.CONSUMING:
+            self.is_consuming = True
+        elif happening is Happening.CONSUMER_STOPPED:
+            self.is_consuming = False
+        elif happening is Happening.ASKED_TO_STOP:
+            self.is_asked_to_stop = True
+        elif happening is Happening.STOPPING:
+            self.is_stopping = True
