@@ -40,6 +40,10 @@ class FreezingProxy:
     def start(self):
         self._greenlets.spawn(self._accept)
 
+    def lead_to(self, port):
+        """Pass new connections to another server, as a changed name in DNS does."""
+        self._server = (self._server[0], port)
+
     def freeze(self):
         self._flows.clear()
 

@@ -237,3 +237,16 @@ def test_a_missing_permission_is_reported_while_it_lasts(
     clock.sleep(module.REFUSAL_REPORTED_S + 1)
     check()
     assert permits._refusals == {}
+
+
+def test_a_reconnect_of_the_consumer_moves_the_session_with_its_running_tasks(
+    permits, broker, clock
+):
+    earlier, running = broker.session, request_of("pay")
+    assert permits.acquire(running, PAY, "")
+    permits.reconnect()
+    assert not permits.acquire(request_of("pay"), PAY, "")
+    permits._check()
+    assert (broker.session is earlier, broker.session.held) == (False, ["pay all"])
+    clock.sleep(NEW_SESSION_DELAY_S)
+    assert permits.acquire(request_of("pay"), PAY, "")

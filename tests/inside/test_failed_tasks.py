@@ -9,6 +9,7 @@ from kombu import Message
 
 from cyme.brokers.tasks.failed_tasks import failed_tasks as reading
 from cyme.inside.worker import failed_tasks
+from cyme.inside.worker.life import Life
 from cyme.models.records import Broker
 from tests.brokers.tasks.ground import Worker, queue, running, unique
 from tests.doubles import double
@@ -127,7 +128,7 @@ def test_the_branch_and_the_application_can_switch_it_off(monkeypatch, env, own,
 
 def test_a_fault_is_logged_once_and_harms_nobody(caplog, monkeypatch):
     app = celery.Celery(broker="memory://", set_as_current=False)
-    keeper = failed_tasks.FailedTaskKeeper(SimpleNamespace(app=app))
+    keeper = failed_tasks.FailedTaskKeeper(SimpleNamespace(app=app), Life())
     tried = []
     monkeypatch.setattr(keeper, "_keep", lambda task_id, *_: tried.append(task_id) or 1 / 0)
     requests = [

@@ -12,7 +12,8 @@ from gevent.event import Event
 
 from cyme.worker_protocol.outbox import OUTBOX_KEY
 from tests.brokers.tasks.ground import Worker, queue, running, unique
-from tests.own_servers import rabbitmq_server
+from tests.inside.attached.workers import attached_worker
+from tests.own_servers import rabbitmq_server, redis_behind_sentinel
 from tests.proxy import FreezingProxy
 from tests.system.marks import rare
 from tests.waiting import eventually
@@ -332,3 +333,34 @@ def test_a_message_that_is_too_large_for_rabbitmq_holds_up_no_other(tmp_path):
             assert [scene.kinds(each)[-1] for each in failed] == ["task-failed"] * 3
             (stats,) = eventually(scene.app.control.inspect(limit=1, timeout=5).stats).values()
     assert (stats[OUTBOX_KEY]["dropped_events"], stats[OUTBOX_KEY]["dropped_copies"]) == (0, 1)
+
+
+def copies_at(url):
+    with redis.Redis.from_url(url) as client:
+        return client.keys("cyme.failed*")
+
+
+FAILING = """
+import cyme.attach
+
+@app.task(name="fail")
+def fail():
+    raise ValueError("no answer")
+"""
+
+
+@pytest.mark.rare
+def test_a_silent_sentinel_holds_up_no_copy(tmp_path):
+    with redis_behind_sentinel(tmp_path) as port:
+        first = FreezingProxy(f"sentinel://127.0.0.1:{port}")
+        first.start()
+        _, master = redis.Sentinel([("127.0.0.1", port)]).discover_master("mymaster")
+        options = {"master_name": "mymaster", "sentinel_kwargs": {"socket_timeout": None}}
+        code = f"{FAILING}app.conf.broker_transport_options = {options}"
+        url = f"{first.url};sentinel://127.0.0.1:{port}"
+        with attached_worker(url, tmp_path, code=code) as worker:
+            first.freeze()
+            worker.url = f"redis://127.0.0.1:{master}"
+            worker.send("fail")
+            eventually(lambda: copies_at(worker.url), 20)
+        first.stop()

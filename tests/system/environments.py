@@ -2,6 +2,7 @@
 
 import os
 import re
+import sys
 import tomllib
 from functools import cache
 from pathlib import Path
@@ -11,6 +12,7 @@ from tests.house.checkout import ROOT
 from tests.servers import require_package_index
 
 OLDEST = (3, 8)
+OLDEST_CELERY = ("celery[redis]==5.2.7", "setuptools<80")
 DEPENDENCIES = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
 
 #: Where pyenv, uv and conda keep interpreters.
@@ -33,6 +35,11 @@ def interpreters():
             if minor := re.fullmatch(r"python3\.(\d+)", path.name):
                 found.setdefault((3, int(minor[1])), path.resolve())
     return {version: path for version, path in sorted(found.items()) if version >= OLDEST}
+
+
+def oldest_celery():
+    """Return an interpreter with the oldest Celery that applications may have."""
+    return environment("oldest-celery", sys.executable, OLDEST_CELERY)
 
 
 def environment(name, python, packages):

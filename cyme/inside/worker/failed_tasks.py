@@ -35,6 +35,7 @@ from kombu.utils.json import dumps
 from cyme.inside.worker.announcement import attached_app
 from cyme.inside.worker.deliveries import fields_of, note_queues, queue_of
 from cyme.inside.worker.hooks import Hooks
+from cyme.inside.worker.life import Life
 from cyme.inside.worker.outbox.backlog import Backlog, Item, new_item
 from cyme.inside.worker.outbox.copies import (
     COPIES_BYTES_MAX,
@@ -76,7 +77,7 @@ def install(hooks: Hooks) -> None:
     """Make a starting worker keep the messages of failed tasks, unless that is switched off."""
     if not _is_wanted(hooks.app):
         return
-    keeper = FailedTaskKeeper(hooks.worker)
+    keeper = FailedTaskKeeper(hooks.worker, hooks.life)
 
     def on_failure(request: Any, exc_info: Any) -> None:
         exception = exc_info.exception
@@ -131,7 +132,7 @@ class FailedTaskKeeper:
         sender: None if the copies are files, or if that broker keeps none.
     """
 
-    def __init__(self, worker: Any) -> None:
+    def __init__(self, worker: Any, life: Life) -> None:
         self._worker = worker
         self._app = worker.app
         self._has_warned = False
@@ -144,7 +145,7 @@ class FailedTaskKeeper:
             self._spool = Spool(local_channel.FAILED, files_max=FILES_MAX, bytes_max=BYTES_MAX)
         elif self._driver in _ROUTES:
             route = _ROUTES[self._driver](self._app)
-            self.sender = Sender("copies of failed tasks", self._backlog, route)
+            self.sender = Sender("copies of failed tasks", self._backlog, route, life)
 
     def keep(self, request: Any) -> None:
         """Keep the message of a request that has failed for good; never raises."""

@@ -21,6 +21,7 @@ from cyme.inside.worker.fetching import keeper, loop, waiting
 from cyme.inside.worker.fetching.link import Link
 from cyme.inside.worker.fetching.lists import Lists
 from cyme.inside.worker.fetching.messages import Messages
+from cyme.inside.worker.life import Life
 from cyme.inside.worker.running_jobs import flush_unsent_jobs
 from cyme.worker_protocol.sessions.returns import SILENT
 from cyme.worker_protocol.sessions.store import Observer, SessionStore
@@ -198,7 +199,7 @@ def test_one_keeper_closes_silent_sessions_and_soon_repeats_a_failed_round(
     stores = [double(SessionStore), double(SessionStore)]
     monkeypatch.setattr(keeper, "SessionStore", recorder(SessionStore, side_effect=stores))
     renewing = keeper.Keeper(
-        double(Messages, **{"keep.side_effect": [ConnectionError, ["dead"], []]})
+        double(Messages, **{"keep.side_effect": [ConnectionError, ["dead"], []]}), Life()
     )
     for _ in stores:
         channel = double(kombu_redis.Channel)

@@ -1,16 +1,21 @@
 """An item leaves the outbox only when RabbitMQ has confirmed it, or can never take it."""
 
 from collections import defaultdict
+from contextlib import nullcontext
 
+import amqp
 import pytest
+from amqp.exceptions import PreconditionFailed
 
+from cyme.inside.worker.life import Life
 from cyme.inside.worker.outbox.backlog import Backlog, new_item
-from cyme.inside.worker.outbox.connection import BrokerRoute, Confirms, TooLarge
+from cyme.inside.worker.outbox.connection import BrokerRoute, Confirms, Routing, TooLarge
 from cyme.inside.worker.outbox.event_routes import EventsToBroker
 from cyme.inside.worker.outbox.events import item_of, successes_first, with_short_texts
 from cyme.inside.worker.outbox.outbox import Outbox
 from cyme.inside.worker.outbox.sender import Sender
 from tests.additions.outbox.routes import Route
+from tests.doubles import double
 
 
 class Rabbit:
@@ -90,7 +95,7 @@ def test_an_item_that_was_withdrawn_is_not_counted_as_lost():
 
 def test_a_lost_heartbeat_is_no_lost_event():
     outbox = Outbox()
-    outbox.events = [Sender("events", Backlog(999, list), Route())]
+    outbox.events = [Sender("events", Backlog(999, list), Route(), Life())]
     for kind in ("worker-heartbeat", "task-started"):
         outbox.events[0].give_up(kind)
     assert outbox.report()["dropped_events"] == 1
@@ -98,7 +103,7 @@ def test_a_lost_heartbeat_is_no_lost_event():
 
 def test_an_item_that_arrives_during_a_round_waits_for_its_own_batch():
     route = Route()
-    sender = Sender("events", Backlog(99_999, list), route)
+    sender = Sender("events", Backlog(99_999, list), route, Life())
 
     def put_another():
         route.meanwhile = lambda: None
@@ -108,3 +113,27 @@ def test_an_item_that_arrives_during_a_round_waits_for_its_own_batch():
     sender.put(new_item("task-started", "a", None, 1))
     sender.step()
     assert route.batches == [["a"]]
+
+
+@pytest.mark.parametrize(
+    ("answers", "is_blocked", "error"),
+    [
+        ([None], False, None),
+        ([TimeoutError, None], True, None),
+        ([TimeoutError, None], False, TimeoutError),
+        ([PreconditionFailed], False, TooLarge),
+    ],
+)
+def test_an_event_waits_for_the_answer_to_a_later_command_and_for_no_queue(
+    answers, is_blocked, error
+):
+    route = BrokerRoute(None)
+    route.channel = double(amqp.Channel, **{"wait.side_effect": answers})
+    route.is_blocked = is_blocked
+    with pytest.raises(error) if error else nullcontext(), Routing(route).awaited():
+        route.channel.basic_publish("event")
+    assert [name for name, *_ in route.channel.method_calls][:3] == [
+        "basic_publish",
+        "send_method",
+        "wait",
+    ]

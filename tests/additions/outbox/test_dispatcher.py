@@ -265,3 +265,16 @@ def test_an_attached_worker_on_another_broker_keeps_celerys_dispatcher(worker):
     start = Events.start
     worker.install(addition.install)
     assert Events.start is start
+
+
+@pytest.mark.parametrize("earlier", [0, 2 * BUSY_EVENTS], ids=["quiet", "busy"])
+def test_among_greenlets_a_start_is_sent_before_its_task_can_block_them(
+    scene, clock, monkeypatch, earlier
+):
+    monkeypatch.setattr(addition, "has_greenlets", lambda: True)
+    scene.start(has_event_loop=False)
+    for _ in range(earlier + 1):
+        scene.send("task-received", uuid="t1")
+    monkeypatch.setattr(clock, "sleep", lambda _: scene.outbox.events[0].step())
+    scene.send("task-started", uuid="t1")
+    assert scene.outbox.report()["waiting_events"] == 0

@@ -4,6 +4,7 @@ from math import inf
 
 import pytest
 
+from cyme.inside.worker.life import Life
 from cyme.inside.worker.outbox import sender as module
 from cyme.inside.worker.outbox.backlog import LARGE_ITEM_BYTES, Backlog, new_item
 from cyme.inside.worker.outbox.outbox import COPY_FIRST_TIMEOUT_S, LAST_ITEMS_TIMEOUT_S, Outbox
@@ -18,7 +19,7 @@ def route():
 
 @pytest.fixture
 def sender(route):
-    return Sender("events", Backlog(1_000_000, list), route)
+    return Sender("events", Backlog(1_000_000, list), route, Life())
 
 
 def put(sender, task_id, kind="task-started", size=1, **options):
@@ -184,7 +185,7 @@ def test_an_ending_worker_does_not_wait_for_a_broker_in_trouble(
 
 def test_all_senders_of_an_ending_worker_share_one_deadline(sender, clock):
     outbox = Outbox()
-    outbox.events, outbox.copies = [sender], Sender("copies", Backlog(999, list), Route())
+    outbox.events, outbox.copies = [sender], Sender("copies", Backlog(999, list), Route(), Life())
     put(outbox.events[0], "a")
     put(outbox.copies, "a")
     began_at = clock.now
@@ -215,9 +216,25 @@ def test_a_failure_waits_for_its_copy_unless_that_is_stuck(
     if failures:
         route.errors = [OSError()] * failures
         run(sender, clock, 1)
-    events = Sender("events", Backlog(999, list), Route(), outbox.wait_for_copies)
+    events = Sender("events", Backlog(999, list), Route(), Life(), outbox.wait_for_copies)
     put(events, "a", kind)
     began_at = clock.now
     events.step()
     assert clock.now - began_at == pytest.approx(waits_s, abs=0.01)
     assert not events.waiting()
+
+
+def test_the_items_after_a_reconnect_of_the_consumer_take_a_new_connection(sender, route, clock):
+    for task_id in "abc":
+        put(sender, task_id)
+        run(sender, clock)
+        if task_id == "a":
+            sender.reconnect()
+    assert (route.calls, route.batches) == (["open", "drop", "open"], [["a"], ["b"], ["c"]])
+
+
+def test_a_greenlet_that_a_fork_has_copied_sends_nothing(sender, route, threads, monkeypatch):
+    put(sender, "a")
+    monkeypatch.setattr(Life, "is_forked", True)
+    threads.started[0]()
+    assert route.calls == []

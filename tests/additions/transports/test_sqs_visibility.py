@@ -190,3 +190,34 @@ def test_an_answer_that_lay_unread_loses_its_expired_messages(
     assert [each["ReceiptHandle"] for each in kombu.call_args.args[-1]["Messages"]] == [*recorded]
     assert {each.receipt: each.until for each in ground.recorded()} == recorded
     assert (poll("q"), poll("other")) == (visibility.BUSY_LONG_POLL_S, 20)
+
+
+@pytest.fixture
+def passed_on(ground, monkeypatch):
+    """The only slot runs the task of ``r1``. Returns the requests that the gate has dropped."""
+    passed_on = []
+    monkeypatch.setattr(visibility, "pass_on", passed_on.append)
+    monkeypatch.setattr(visibility.state, "active_requests", {"r1"})
+    ground.take(1, 2, 3)
+    ground.taken.admit(request_of("r1"))
+    ground.taken.by_receipt["r3"].due_at = 10 * TIMEOUT_S
+    return passed_on
+
+
+@pytest.mark.parametrize(("now", "begins"), [(1700, True), (1795, False), (1801, False)])
+def test_a_task_without_a_slot_is_not_extended_and_does_not_begin_too_late(
+    ground, passed_on, now, begins
+):
+    assert [list(each) for each in ground.at(TIMEOUT_S / 2)] == [["r1", "r3"]]
+    ground.at(now)
+    assert (ground.taken.admit(request_of("r2")), len(passed_on)) == (begins, not begins)
+    assert ("r2" in ground.taken.by_receipt, ground.taken.lapsed) == (begins, set())
+
+
+@pytest.mark.usefixtures("passed_on")
+def test_a_task_is_extended_again_once_a_slot_is_free(ground):
+    ground.at(TIMEOUT_S / 2)
+    visibility.state.active_requests.clear()
+    assert "r2" in ground.at(1000)[0]
+    ground.now = 1000 + TIMEOUT_S - 1
+    assert ground.taken.admit(request_of("r2"))

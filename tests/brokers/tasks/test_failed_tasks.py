@@ -15,6 +15,7 @@ from cyme.brokers.tasks import failed_tasks_amqp
 from cyme.brokers.tasks.failed_tasks import failed_tasks
 from cyme.errors import BrokerUnavailable, NotSupported
 from cyme.inside.worker.failed_tasks import FailedTaskKeeper
+from cyme.inside.worker.life import Life
 from cyme.inside.worker.storage import amqp_copies
 from cyme.models.records import Broker
 from cyme.worker_protocol.failed_tasks import EARLIER_QUEUES, PRESENT_QUEUES, QUEUES, READER_MARK
@@ -42,7 +43,7 @@ class Shop:
         self.app.conf.broker_transport_options = CONFIRMED
         self.connection = kombu.Connection(url, transport_options=CONFIRMED)
         worker = SimpleNamespace(app=self.app, hostname="w1@box", consumer=self)
-        self.worker = FailedTaskKeeper(worker)
+        self.worker = FailedTaskKeeper(worker, Life())
         self.failed_in = self.queue
         self.taken = []
 

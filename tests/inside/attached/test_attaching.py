@@ -14,13 +14,16 @@ from cyme.brokers.answers import announcement, missing_additions
 from cyme.inside.worker.additions import SUPERVISED_ONLY
 from cyme.models.running_workers import Announcement
 from cyme.worker_protocol.additions import ADDITIONS
+from tests.brokers.tasks.ground import celery_app, unique
 from tests.house.checkout import ROOT
 from tests.inside.attached.workers import attached_worker
+from tests.system.environments import OLDEST_CELERY, oldest_celery
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.processes, pytest.mark.timeout(180)]
 
 ATTACHED = frozenset(ADDITIONS) - SUPERVISED_ONLY
+OLDEST = OLDEST_CELERY[0].partition("==")[2].rpartition(".")[0]
 
 
 @pytest.fixture(scope="module")
@@ -39,7 +42,34 @@ def site(tmp_path_factory):
 
 def test_the_small_wheel_needs_only_celery_and_shares_no_file_with_the_other(site):
     assert {each.name.partition("-")[0] for each in site.iterdir()} == {"cyme_worker"}
-    assert Distribution.at(next(site.glob("*.dist-info"))).requires == ["celery>=5.3"]
+    assert Distribution.at(next(site.glob("*.dist-info"))).requires == [f"celery>={OLDEST}"]
+    for page in ("howto/install.rst", "reference/attached/index.rst"):
+        assert f"Celery {OLDEST}" in (ROOT / "docs" / page).read_text()
+
+
+@pytest.mark.rare
+def test_the_small_wheel_has_all_additions_with_the_oldest_celery(url, tmp_path, site):
+    options = {"code": "import cyme_worker.attach", "python": oldest_celery()}
+    with attached_worker(url, tmp_path, **options, PYTHONPATH=str(site)) as worker:
+        worker.send("note", "a")
+        worker.await_line("ran a")
+        assert announcement(worker.ask("stats")).additions == ATTACHED
+
+
+@pytest.mark.redis
+@pytest.mark.long
+@pytest.mark.parametrize("broken", ["Fetcher.start", "Fetcher._on_taken"])
+def test_an_addition_that_fails_at_its_first_use_costs_no_task(redis_url, tmp_path, broken):
+    code = "import cyme.attach\nfrom cyme.inside.worker.fetching.fetcher import Fetcher\n"
+    code += f"{broken} = lambda fetcher: fetcher.renamed"
+    queue = unique("q")
+    with celery_app(redis_url) as app:
+        app.send_task("note", ["a"], queue=queue, ignore_result=True)
+    with attached_worker(redis_url, tmp_path, "-Q", queue, code=code) as worker:
+        worker.await_line("ran a")
+        assert announcement(worker.ask("stats")).additions == ATTACHED - {"reliable-fetch"}
+        assert worker.log.count(f"The worker has Celery {celery.__version__}") == 1
+        assert worker.log.count("ran a") == 1
 
 
 @pytest.mark.long

@@ -37,7 +37,15 @@ def block():
 
 
 class AttachedWorker:
-    def __init__(self, url, directory, *options, code="import cyme.attach", **variables):
+    def __init__(
+        self,
+        url,
+        directory,
+        *options,
+        code="import cyme.attach",
+        python=sys.executable,
+        **variables,
+    ):
         (directory / "shop.py").write_text(APPLICATION + code)
         self.url, self.queue, self.node = url, unique("q"), f"{unique('w')}@test"
         self.port, self._log = free_port(), directory / f"{self.node}.log"
@@ -47,7 +55,7 @@ class AttachedWorker:
             "CYME_PROBE_ADDRESS": f"127.0.0.1:{self.port}",
             **variables,
         }
-        command = [sys.executable, "-m", "celery", "-A", "shop", "worker", "-c", "1", "-l", "INFO"]
+        command = [python, "-m", "celery", "-A", "shop", "worker", "-c", "1", "-l", "INFO"]
         command += ["-n", self.node, "-Q", self.queue, "--without-mingle", *options]
         with self._log.open("wb") as log:
             self.process = subprocess.Popen(

@@ -7,7 +7,7 @@ import psutil
 import pytest
 import redis
 
-from cyme.inside.worker.fetching import keeper
+from cyme.inside.worker.fetching import fetcher, keeper
 from cyme.worker_protocol.sessions.returns import ENDED, SILENT
 from tests import own_servers
 from tests.inside.fetching.ground import (
@@ -129,6 +129,23 @@ def test_a_blocked_worker_keeps_its_tasks_against_a_plain_one(url, client, tmp_p
             plain.default_channel.qos.restore_visible()
         assert (client.hlen("unacked"), client.llen(shop.name)) == (2, 0)
         shop.open()
+
+
+@pytest.mark.parametrize("pool", POOLS)
+@pytest.mark.long
+def test_a_task_behind_a_hung_one_returns_by_the_visibility_timeout(url, client, tmp_path, pool):
+    with opened(url, tmp_path, broker_transport_options={"visibility_timeout": 4}) as shop:
+        shop.start(pool, options=["-c1"])
+        shop.send("later", options={"countdown": 600})
+        shop.send("hangs", held=True)
+        shop.send("reserved")
+        shop.until(lambda: "return to their queue: 1" in shop.output())
+        time.sleep(fetcher.SHORT_WAIT_TIMEOUT_S)  # an open request would take it back
+        assert (client.llen(shop.name), client.hlen("unacked")) == (1, 1)
+        shop.open()
+        shop.send("last")
+        shop.until(lambda: "last" in shop.names("end"))
+        assert shop.names("start") == ["hangs", "reserved", "last"]
 
 
 @pytest.mark.parametrize("pool", ["prefork", rare("threads")])

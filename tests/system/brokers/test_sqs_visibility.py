@@ -67,14 +67,32 @@ def releases(shop):
 )
 def test_a_blocked_worker_keeps_its_messages_while_its_branch_is_away(pool, kombu):
     with on_sqs("task_acks_late=True", with_timeout(SHORT_S)) as shop:
-        shop.python(f"block.delay('long', {LONG_S}); mail.delay('next')")
+        shop.python(f"mail.apply_async(['next'], countdown={3 * LONG_S})")
+        shop.python(f"block.delay('long', {LONG_S})")
         own = {"python": python_with(kombu)} if kombu else {}
         shop.branch.put("/shop/instances/w1/", branch=shop.branches[1].name, pool=pool, **own)
         shop.ran("long", 120)
         shop.branches[1].kill()
         assert_hidden_until(shop, "long-done")
-        eventually(lambda: shop.runs() == {"long": 1, "long-done": 1, "next": 1}, 30)
+        eventually(lambda: shop.runs() == {"long": 1, "long-done": 1, "next": 1}, 90)
         assert shop.front.amazon.refused == []
+
+
+@pytest.mark.parametrize(
+    "pool", [pytest.param("prefork", marks=rare), pytest.param("solo", marks=seldom)]
+)
+def test_a_task_behind_a_long_one_goes_to_another_worker_and_runs_once(pool):
+    with on_sqs("task_acks_late=True", with_timeout(SHORT_S)) as shop:
+        shop.python(f"block.delay('long', {3 * LONG_S}); mail.delay('next')")
+        shop.branch.put("/shop/instances/w1/", pool=pool)
+        shop.ran("long", 120)
+        shop.start("w2")
+        shop.ran("next", 30)
+        assert "long-done" not in shop.runs()
+        shop.ran("long-done", 90)
+        shop.python("mail.delay('last')")
+        shop.ran("last", 30)
+        assert shop.runs() == {"long": 1, "long-done": 1, "next": 1, "last": 1}
 
 
 @rare

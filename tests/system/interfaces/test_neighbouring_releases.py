@@ -47,16 +47,16 @@ def additions_of(worker):
 def test_a_watch_serves_a_worker_of_the_last_release(room, redis_url):
     earlier = unpack(LATEST, room)
     with watched_worker(room, redis_url, watch_source=ROOT, worker_source=earlier) as worker:
-        assert "pause" not in additions_of(worker)
         for check in CHECKS:
             check(worker)
+
+
+def test_a_worker_of_0_5_is_named_and_unharmed_by_a_pause(room, redis_url):
+    earlier = unpack("0.5.0", room)
+    with watched_worker(room, redis_url, watch_source=ROOT, worker_source=earlier) as worker:
+        assert "pause" not in additions_of(worker)
         with worker.paused() as said:
             assert f"{worker.node} cannot read the pause" in said
-
-
-def test_a_worker_of_the_last_release_is_named_and_unharmed_by_a_paused_task(room, redis_url):
-    earlier = unpack(LATEST, room)
-    with watched_worker(room, redis_url, watch_source=ROOT, worker_source=earlier) as worker:
         ways.check_tasks(worker)
         [task, *_] = [each["name"] for each in worker.branch.get("/cluster/tasks/")]
         path = f"/watched/limits/{task}"
@@ -74,7 +74,7 @@ def test_a_watch_of_the_last_release_serves_a_worker(room, redis_url, monkeypatc
     earlier = unpack(LATEST, room)
     monkeypatch.chdir(room)  # in the checkout, Python would find today's package first
     with watched_worker(room, redis_url, watch_source=earlier, worker_source=ROOT) as worker:
-        assert worker.branch.ask("GET", "/cluster/groups/").status == 404
-        assert "pause" in additions_of(worker)
+        (branch,) = worker.rows("branches")
+        assert branch["version"].startswith(LATEST)
         for check in CHECKS:
             check(worker)

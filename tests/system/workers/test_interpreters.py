@@ -10,7 +10,13 @@ import pytest
 from cyme.interpreter.programs import COMMAND
 from tests.house.checkout import ROOT
 from tests.system.clusters import together
-from tests.system.environments import DEPENDENCIES, conda_environment, environment, interpreters
+from tests.system.environments import (
+    DEPENDENCIES,
+    OLDEST_CELERY,
+    conda_environment,
+    environment,
+    interpreters,
+)
 from tests.waiting import eventually
 
 pytestmark = [
@@ -20,8 +26,6 @@ pytestmark = [
 ]  # where an environment is made first
 
 CELERY = ("celery[redis]",)
-#: The oldest interpreter also tries the oldest Celery that applications may have.
-OLDEST_CELERY = ("celery[redis]==5.2.7", "setuptools<80")
 CONDA = next(filter(None, map(shutil.which, ("micromamba", "mamba", "conda"))), None)
 
 SHOP = """

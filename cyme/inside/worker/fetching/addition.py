@@ -133,7 +133,7 @@ class Fetching:
         self._life = life
         self._messages = messages
         self._can_block = can_block
-        self._keeper = Keeper(messages)
+        self._keeper = Keeper(messages, life)
         self._reserved = ReservedTasks(messages)
         self._thread = 0  # or greenlet, of the consumer
         self._consumer: Any = None

@@ -14,6 +14,7 @@ from typing import Any
 
 from cyme.inside.worker.fetching.messages import Messages
 from cyme.inside.worker.fetching.stand_in import StandIn
+from cyme.inside.worker.life import Life
 from cyme.inside.worker.native_threads import has_greenlets
 from cyme.inside.worker.redis_pools import private_pool
 from cyme.worker_protocol.sessions.refusals import is_lasting
@@ -28,7 +29,8 @@ KEEPER_REDIS_TIMEOUT_S = 15.0
 
 
 class Keeper:
-    def __init__(self, messages: Messages) -> None:
+    def __init__(self, messages: Messages, life: Life) -> None:
+        self._life = life
         self._messages = messages
         self._observer = Observer()
         self._target: tuple[SessionStore, Any] | None = None
@@ -49,6 +51,8 @@ class Keeper:
         pause_s = KEEPER_ROUND_PERIOD_S
         while True:
             time.sleep(pause_s)
+            if self._life.is_forked:  # a greenlet outlives a fork, which may outlive the worker
+                return
             try:
                 self._run_round()
             except Exception as exc:  # noqa: BLE001 - the top of a thread; the consumer logs it

@@ -87,8 +87,11 @@ class _Start:
         )
         dispatcher.connection = None  # or the consumer would keep it alive
         wait_for_copies = self._outbox.wait_for_copies
+        life = self._points.life
         self._outbox.events = [
-            Sender("events", Backlog(EVENTS_BYTES_MAX, successes_first), route, wait_for_copies)
+            Sender(
+                "events", Backlog(EVENTS_BYTES_MAX, successes_first), route, life, wait_for_copies
+            )
             for route in self._routes(consumer, dispatcher)
         ]
         dispatcher.cyme_timing = Timing(self._outbox, can_tasks_block=self._can_tasks_block)

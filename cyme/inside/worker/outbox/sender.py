@@ -12,6 +12,7 @@ from math import inf
 from typing import NamedTuple, Protocol
 
 from cyme.inside.worker.error_texts import error_text
+from cyme.inside.worker.life import Life
 from cyme.inside.worker.native_threads import native
 from cyme.inside.worker.outbox.backlog import LARGE_ITEM_BYTES, Backlog, Item
 from cyme.worker_protocol.outbox import BLOCKED, REFUSED, UNREACHABLE
@@ -92,11 +93,13 @@ class Sender:
         what: str,
         backlog: Backlog,
         route: Route,
+        life: Life,
         before_send: Callable[[list[Item]], None] = lambda _: None,
     ) -> None:
         self._what = what
         self._backlog = backlog
         self._route = route
+        self._life = life
         self._before_send = before_send
         # Nobody waits for anything under it. A signal handler in gevent's hub could not wait for
         # a lock of gevent.
@@ -238,7 +241,7 @@ class Sender:
     # In the thread
 
     def _run(self) -> None:
-        while True:
+        while not self._life.is_forked:  # a greenlet outlives a fork, and shares its socket then
             self._wakeup.wait(self.step())
 
     def step(self) -> float:

@@ -1,0 +1,141 @@
+"""Whatever happens to a worker, it goes on as a plain one does, and so do all its side parts.
+
+Each commit plays a spread of the table in which every happening and every pool occurs. ``-m soak``
+plays the rest.
+"""
+
+from contextlib import contextmanager
+from itertools import product
+from random import Random
+
+import gevent
+import pytest
+
+from cyme.client import Client
+from cyme.worker_protocol.additions import KEEPS_KEY, MISSING_KEY
+from tests.brokers.tasks.ground import celery_app
+from tests.parity import lives
+from tests.parity.lives import HAPPENINGS, WAIT_S, two_workers
+from tests.plugin import commit_number
+from tests.system.command import Cyme
+from tests.waiting import eventually
+
+POOLS = ("prefork", "threads", "solo", "gevent", "eventlet")
+BROKERS = ("redis", "rabbitmq")
+WAYS = ("attached", "supervised")
+
+#: The nodes of RabbitMQ have no roles.
+TABLE = [
+    row
+    for row in product(HAPPENINGS, POOLS, BROKERS, WAYS)
+    if (row[0], row[2]) != (lives.other_role, "rabbitmq")
+]
+
+
+def spread(commit):
+    """Return one row for each happening. The pools take turns."""
+    random = Random(commit)
+    pools = random.sample(POOLS, len(POOLS))
+    return [
+        random.choice([row for row in TABLE if row[:2] == (each, pools[number % len(pools)])])
+        for number, each in enumerate(HAPPENINGS)
+    ]
+
+
+def parameters():
+    chosen = spread(commit_number())
+    for row in TABLE:
+        happening, *rest = row
+        marks = [pytest.mark.rare, pytest.mark.each_commit] if row in chosen else [pytest.mark.soak]
+        marks.append(getattr(pytest.mark, rest[1]))
+        yield pytest.param(*row, id="-".join([happening.__name__, *rest]), marks=marks)
+
+
+@pytest.mark.parametrize("commit", range(5))
+def test_a_spread_has_each_happening_and_each_pool(commit):
+    happenings, pools, *_ = zip(*spread(commit), strict=True)
+    assert (happenings, set(pools)) == (HAPPENINGS, set(POOLS))
+
+
+@contextmanager
+def monitor(url):
+    """Yield Celery's ``State``, which follows the events at a server."""
+    with celery_app(url) as app, app.connection_for_read() as connection:
+        state = app.events.State()
+        receiver = app.events.Receiver(connection, handlers={"*": state.event})
+        capturing = gevent.spawn(receiver.capture, wakeup=True)
+        try:
+            eventually(lambda: state.workers, WAIT_S)  # so it listens
+            yield state
+        finally:
+            capturing.kill()
+
+
+def await_state(state, uuid, expected):
+    eventually(lambda: uuid in state.tasks and state.tasks[uuid].state == expected, WAIT_S)
+
+
+def has_recovered(plain):
+    """On Redis, a plain worker's last request on a lost connection can swallow a task."""
+    plain.keep_running()
+    plain.send("work", "after")
+    return "ran after" in plain.ledger()
+
+
+def check_tasks_and_events(side, state):
+    """Return the id of a task that has failed."""
+    for word in "abc":
+        await_state(state, side.send("work", word), "SUCCESS")
+    await_state(state, failed := side.send("fail"), "FAILURE")
+    assert [side.ledger().count(f"ran {word}") for word in "abc"] == [1, 1, 1]
+    return failed
+
+
+def check_limits(cyme, app):
+    """The session counts a limit from before, and the worker reads a new one."""
+    cyme.send("alone")
+    cyme.send("alone")
+    cyme.await_line("leaves", 3)
+    steps = [each for each in cyme.ledger() if each in {"enters", "leaves"}]
+    assert steps == ["enters", "leaves"] * 3
+    app.limits.add("work", at_once=1)
+    if isinstance(cyme, lives.Attached):
+        eventually(lambda: "limits alone, work." in cyme.log(), WAIT_S)
+
+
+def check_copy(cyme, failed):
+    retry = ("--url", cyme.branch.url, "-a", "shop", "retry", failed)
+    eventually(lambda: Cyme()(*retry, code=None).code == 0, WAIT_S)
+    cyme.await_line("fails", 2)
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(400)
+@pytest.mark.parametrize(("happening", "pool", "broker", "way"), list(parameters()))
+def test_a_worker_goes_on_as_a_plain_one_does(tmp_path, happening, pool, broker, way):
+    has_two_addresses = happening is lives.other_address
+    with two_workers(tmp_path, broker, way, pool, has_two_addresses=has_two_addresses) as sides:
+        plain, cyme = sides
+        app = Client(cyme.branch.url, token=cyme.branch.admin_token).apps.get("shop")
+        app.limits.add("alone", at_once=1)
+        cyme.send("alone")
+        cyme.await_line("leaves")
+        plain.send("work", "before")
+        plain.await_line("ran before")
+
+        happening(sides)
+
+        cyme.send("work", "after")
+        cyme.await_line("ran after")
+        eventually(lambda: has_recovered(plain), WAIT_S)
+        with monitor(cyme.broker.url) as state:
+            check_tasks_and_events(plain, state)
+            failed = check_tasks_and_events(cyme, state)
+        check_copy(cyme, failed)
+        check_limits(cyme, app)
+        eventually(cyme.passes_probes, WAIT_S)
+        stats = eventually(lambda: cyme.ask("stats"), WAIT_S)
+        assert (stats[MISSING_KEY], stats.get(KEEPS_KEY, False)) == ({}, broker == "redis")
+        assert stats["cyme_outbox"]["dropped_events"] == 0
+        runs, plain_runs = (side.ledger().count("held") for side in (cyme, plain))
+        assert min(plain_runs, 1) <= runs <= max(plain_runs, 1)
