@@ -56,7 +56,11 @@ TYPES_AT_BROKER = {
     RETURNED_EVENT: "cyme-returned",
 }
 
-#: In a message: its sender reads ``TYPES_AT_BROKER``, which a branch before 0.7 does not.
+#: The type of a task event that the broker may have had already, with its own in ``cyme_type``. A
+#: branch notices a repetition, and other monitors would count it.
+REPEATED_EVENT = "cyme-repeated"
+
+#: In a message: its sender reads the types above, which a branch before 0.7 does not.
 READS_OWN_TYPES = "cyme_types"
 
 #: A terminated task has this long to clean up after TERM, in seconds.

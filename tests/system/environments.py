@@ -39,7 +39,7 @@ def interpreters():
 
 def oldest_celery():
     """Return an interpreter with the oldest Celery that applications may have."""
-    return environment("oldest-celery", sys.executable, OLDEST_CELERY)
+    return environment("oldest-celery", sys.executable, (*OLDEST_CELERY, "kombu==5.2.4"))
 
 
 def environment(name, python, packages):

@@ -50,6 +50,7 @@ from cyme.text.decoding import storable
 from cyme.worker_protocol.commands import (
     DESTINATION_EVENT,
     IGNORED_EVENT,
+    REPEATED_EVENT,
     RETURNED_EVENT,
     TYPES_AT_BROKER,
 )
@@ -117,6 +118,7 @@ class RawEvent(msgspec.Struct, gc=False):
     eta: Any = None
     expired: Any = None
     cyme_app: str = ""
+    cyme_type: str = ""
     cyme_followers: tuple[tuple[str, str, bool], ...] = ()
     cyme_expected: bool = False
     cyme_plan: str = ""
@@ -305,7 +307,9 @@ def _read(decode: Callable[[Any], T], data: object) -> T:
 def _event(
     raw: RawEvent, now: float, text: Callable[[Any], Any], shows_arguments: Callable[[str], bool]
 ) -> TaskEvent | WorkerEvent | None:
-    if raw.type in _OWN_TYPES:
+    if raw.type == REPEATED_EVENT:
+        raw.type = raw.cyme_type
+    elif raw.type in _OWN_TYPES:
         raw.type = _OWN_TYPES[raw.type]
     kind = _KINDS.get(raw.type)
     at = moment_of(raw.timestamp, now)

@@ -5,9 +5,11 @@ from contextlib import nullcontext
 
 import amqp
 import pytest
-from amqp.exceptions import PreconditionFailed
+from amqp.exceptions import AccessRefused, PreconditionFailed
+from kombu import Connection
 
 from cyme.inside.worker.life import Life
+from cyme.inside.worker.outbox import connection
 from cyme.inside.worker.outbox.backlog import Backlog, new_item
 from cyme.inside.worker.outbox.connection import BrokerRoute, Confirms, Routing, TooLarge
 from cyme.inside.worker.outbox.event_routes import EventsToBroker
@@ -15,7 +17,7 @@ from cyme.inside.worker.outbox.events import item_of, successes_first, with_shor
 from cyme.inside.worker.outbox.outbox import Outbox
 from cyme.inside.worker.outbox.sender import Sender
 from tests.additions.outbox.routes import Route
-from tests.doubles import double
+from tests.doubles import double, stub
 
 
 class Rabbit:
@@ -137,3 +139,33 @@ def test_an_event_waits_for_the_answer_to_a_later_command_and_for_no_queue(
         "send_method",
         "wait",
     ]
+
+
+@pytest.mark.parametrize(
+    ("idle_s", "at_check", "at_answer", "kind"),
+    [
+        (0, TimeoutError, ConnectionError, "cyme-repeated"),
+        (0, ConnectionError, None, "task-failed"),
+        (0, TimeoutError, AccessRefused, "task-failed"),
+        (10, TimeoutError, ConnectionError, "task-failed"),
+    ],
+    ids=["cut under way", "closed before", "refused", "idle"],
+)
+def test_only_a_branch_reads_an_event_that_rabbitmq_may_have_had(
+    worker, clock, monkeypatch, idle_s, at_check, at_answer, kind
+):
+    monkeypatch.setattr(connection, "time", clock)
+    dispatcher = worker.app.events.Dispatcher(worker.connection)
+    route = EventsToBroker(dispatcher, worker.points, sends_lists=True)
+    route._refusals = (AccessRefused,)
+    route.connection = double(Connection, **{"drain_events.side_effect": [at_check, TimeoutError]})
+    route.channel = double(amqp.Channel, **{"wait.side_effect": filter(None, [at_answer, print])})
+    route._routing = Routing(route)
+    write = stub(route, "_write")
+    first, second = (item_of({"type": "task-failed", "uuid": each}) for each in "ab")
+    clock.sleep(idle_s)
+    with pytest.raises((ConnectionError, AccessRefused)):
+        route.send([first])
+    route.send([first, second])
+    [(key, events)] = write.call_args.args[0]
+    assert (key, [each["type"] for each in events]) == ("task.multi", [kind, "task-failed"])

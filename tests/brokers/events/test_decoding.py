@@ -255,6 +255,12 @@ def test_an_event_of_cyme_reads_the_same_under_both_of_its_types(earlier, at_bro
     assert [event] == events_of({"type": earlier, **fields})
 
 
+def test_a_repeated_event_reads_as_the_first():
+    repeated = {**RECEIVED, "type": "cyme-repeated", "cyme_type": "task-received"}
+    (event,) = events_of(repeated)
+    assert [event] == events_of(RECEIVED)
+
+
 def packed(events):
     return msgpack.packb(events, unicode_errors="surrogatepass")
 

@@ -145,7 +145,7 @@ def test_a_task_behind_a_hung_one_returns_by_the_visibility_timeout(url, client,
         shop.open()
         shop.send("last")
         shop.until(lambda: "last" in shop.names("end"))
-        assert shop.names("start") == ["hangs", "reserved", "last"]
+        assert shop.names("start") == ["hangs", "last", "reserved"]
 
 
 @pytest.mark.parametrize("pool", ["prefork", rare("threads")])

@@ -30,6 +30,10 @@ STAND_IN_AFTER_S = 13.0
 _READ_BYTES = 64 * 1024
 
 
+class _Socket(_socket.socket):
+    """gevent and eventlet do not replace this base. TLS needs a subclass, for a weak reference."""
+
+
 class _Server(NamedTuple):
     """``tls`` is an ``SSLContext``, or None."""
 
@@ -106,8 +110,7 @@ def _server_of(pool: Any) -> _Server:
 
 
 def _replies_to(commands: Sequence[Sequence[object]], server: _Server) -> list[Any]:
-    # gevent and eventlet replace the modules ``socket`` and ``ssl``, but not those below them.
-    with closing(_socket.socket(server.family)) as sock:
+    with closing(_Socket(server.family)) as sock:
         sock.settimeout(POOL_CONNECT_TIMEOUT_S)
         sock.connect(server.address)
         # A Redis that stands still later counts each abandoned connection against ``maxclients``.

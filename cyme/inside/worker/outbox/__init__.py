@@ -19,7 +19,7 @@ a sender, so a queue of copies on a node that is down stops no event.
    For an event, RabbitMQ only confirms the routing, so no monitor's queue holds up the next one.
    After any error, the sender connects and declares again, and repeats the item. So an idle
    connection that a proxy has closed costs nothing. An item arrives twice if only its confirmation
-   was lost.
+   was lost. On RabbitMQ, a task event then has a type that only a branch reads.
 5. **No item holds up the others for good.** The sender gives up an item that RabbitMQ refuses for
    its size, a large one on which a reachable broker fails again and again, and an event that the
    application's serializer cannot write.

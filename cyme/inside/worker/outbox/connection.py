@@ -21,6 +21,8 @@ OUTBOX_CONNECT_TIMEOUT_S = 5.0
 OUTBOX_ANSWER_TIMEOUT_S = 30.0
 #: The same while RabbitMQ blocks the connection.
 BLOCKED_TIMEOUT_S = 900.0
+#: No proxy drops a connection in silence that was in use so many seconds ago.
+KNOWN_TO_WORK_S = 3.0
 
 
 class BrokerRoute:
@@ -133,6 +135,13 @@ class Routing:
 
     def __init__(self, route: BrokerRoute) -> None:
         self._route = route
+        self._answered_at = time.monotonic()
+
+    def is_known_to_work(self) -> bool:
+        """Return whether the connection has worked until now. Raises if it has been closed."""
+        with suppress(socket.timeout):
+            self._route.connection.drain_events(timeout=0)
+        return time.monotonic() - self._answered_at < KNOWN_TO_WORK_S
 
     @contextmanager
     def awaited(self) -> Iterator[None]:
@@ -147,6 +156,7 @@ class Routing:
             )
         except PreconditionFailed as exc:  # py-amqp has opened the channel again
             raise TooLarge from exc
+        self._answered_at = time.monotonic()
 
 
 class Confirms:

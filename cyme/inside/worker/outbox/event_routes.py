@@ -19,7 +19,7 @@ from cyme.inside.worker.outbox.events import event_of, is_of_task, with_short_te
 from cyme.inside.worker.redis_pools import pipelined
 from cyme.inside.worker.storage.unread_events import UnreadEvents
 from cyme.worker_protocol.additions import APP_FIELD
-from cyme.worker_protocol.commands import TYPES_AT_BROKER
+from cyme.worker_protocol.commands import REPEATED_EVENT, TYPES_AT_BROKER
 
 #: The bound of a batch, unless it is one event. Monitors decode a message in one piece.
 EVENT_BATCH_BYTES = 128 * 1024
@@ -29,6 +29,9 @@ REFUSED_TEXT_CHARS = 2_000
 
 #: Celery's routing key for a list of task events.
 BATCH_KEY = "task.multi"
+
+#: These types stand for task events, and travel with them.
+_OWN_TYPES = frozenset({REPEATED_EVENT, *TYPES_AT_BROKER.values()})
 
 
 class EventsToBroker(BrokerRoute):
@@ -46,6 +49,7 @@ class EventsToBroker(BrokerRoute):
         self._sends_lists = sends_lists
         self._batch_bytes = EVENT_BATCH_BYTES
         self._routing: Routing | None = None
+        self._in_doubt: set[int] = set()  # the items that RabbitMQ may have had already
         self._unread = UnreadEvents()
         self._app_name = attached_app()
 
@@ -59,7 +63,28 @@ class EventsToBroker(BrokerRoute):
         return batch_of(items, self._batch_bytes)
 
     def send(self, batch: list[Item]) -> list[Item]:
-        events = [event_of(item) for item in batch]
+        may_arrive = self._routing is not None and self._routing.is_known_to_work()
+        try:
+            unsendable = self._send(batch)
+        except Exception as exc:
+            if may_arrive and not self.is_refusal(exc):
+                self._in_doubt.update(item.number for item in batch if is_of_task(item.kind))
+            raise
+        self._in_doubt = {number for number in self._in_doubt if number > batch[-1].number}
+        return unsendable
+
+    def _event_of(self, item: Item) -> dict[str, Any]:
+        """Return an event with the type that it has at the broker."""
+        event = event_of(item)
+        if self._points.has_earlier_branch:
+            return event
+        if item.number in self._in_doubt:  # a plain worker would not send it again
+            return {**event, "type": REPEATED_EVENT, "cyme_type": item.kind}
+        event["type"] = TYPES_AT_BROKER.get(item.kind, item.kind)
+        return event
+
+    def _send(self, batch: list[Item]) -> list[Item]:
+        events = [self._event_of(item) for item in batch]
         try:
             self._publish(events)
         except EncodeError:
@@ -72,9 +97,9 @@ class EventsToBroker(BrokerRoute):
         """Send a batch in halves, or an event with shorter texts; return what is still refused."""
         if half := len(batch) // 2:
             self._batch_bytes = min(self._batch_bytes, sum(item.size for item in batch) // 2)
-            return self.send(batch[:half]) + self.send(batch[half:])
+            return self._send(batch[:half]) + self._send(batch[half:])
         try:
-            self._publish([with_short_texts(event_of(batch[0]), REFUSED_TEXT_CHARS)])
+            self._publish([with_short_texts(self._event_of(batch[0]), REFUSED_TEXT_CHARS)])
         except TooLarge:
             return batch
         return []
@@ -84,7 +109,7 @@ class EventsToBroker(BrokerRoute):
         events = []
         unsendable = []
         for item in batch:
-            event = {name: _mended(value) for name, value in event_of(item).items()}
+            event = {name: _mended(value) for name, value in self._event_of(item).items()}
             try:
                 serialization.dumps(event, self._dispatcher.serializer)
             except EncodeError:
@@ -107,9 +132,8 @@ class EventsToBroker(BrokerRoute):
 
     def _messages_of(self, events: list[dict[str, Any]]) -> list[tuple[str, object]]:
         """Return the routing key and the body of each message."""
-        is_list = self._sends_lists and is_of_task(events[0]["type"])
-        if not self._points.has_earlier_branch:
-            events = [_with_type_at_broker(each) for each in events]
+        kind = events[0]["type"]
+        is_list = self._sends_lists and (is_of_task(kind) or kind in _OWN_TYPES)
         # A watch that has just started needs the app before the worker has answered.
         if self._app_name:
             for each in events[:1] if is_list else events:
@@ -168,11 +192,6 @@ def batch_of(items: Iterable[Item], bytes_max: int = EVENT_BATCH_BYTES) -> list[
     """Return the first task events, or the first event if it is of another group."""
     batch = first_within(items, bytes_max)
     return list(takewhile(lambda item: is_of_task(item.kind), batch)) or batch[:1]
-
-
-def _with_type_at_broker(event: dict[str, Any]) -> dict[str, Any]:
-    own_type = TYPES_AT_BROKER.get(event["type"])
-    return event if own_type is None else {**event, "type": own_type}
 
 
 def _mended(value: object) -> object:

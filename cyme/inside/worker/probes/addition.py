@@ -122,7 +122,7 @@ class Monitor(Gate):
         self._has_turned = False
         self._tasks.note_disconnect()
         is_answer = isinstance(error, self._worker.consumer.channel_errors)
-        if is_answer or getattr(error, "reply_code", 0):  # a restarted worker would get it too
+        if is_answer or getattr(error, "reply_code", None):  # a restarted worker would get it too
             self._evidence = Evidence()
 
     def on_message(self, _consumer: Any, _message: Any) -> bool:
