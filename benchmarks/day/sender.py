@@ -23,7 +23,15 @@ class Sender:
         self._producer: Any = None
 
     def connect(self) -> None:
-        connection = self._app.connection_for_write(transport_options={"confirm_publish": True})
+        # These must be settings. A chain or a chord ignores the producer of its call. A chord also
+        # gives the call's options to its callback, whose worker would then not retry its send.
+        settings = self._app.conf
+        settings.task_publish_retry = False
+        settings.broker_transport_options = {
+            **settings.broker_transport_options,
+            "confirm_publish": True,
+        }
+        connection = self._app.connection_for_write()
         connection.ensure_connection(interval_start=0.1, interval_step=0, timeout=TIMEOUT_S)
         self._producer = self._app.amqp.Producer(connection, auto_declare=False)
 
@@ -37,7 +45,7 @@ class Sender:
         connection = self._producer.connection
         self._write("sending", job)
         try:
-            canvas.apply_async(producer=self._producer, retry=False)
+            canvas.apply_async(producer=self._producer)
         except (OperationalError, redis.RedisError, *connection.connection_errors) as error:
             if "maxmemory" in str(error):
                 self._write("refused", job)
