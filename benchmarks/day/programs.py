@@ -28,7 +28,7 @@ def python_with(celery: str, own: Path) -> Path:
     if metadata.version("celery").startswith(f"{celery}."):
         return own
     base = Path(sys.executable).resolve()
-    packages = (*CELERY_PACKAGES[celery], "gevent")
+    packages = (*CELERY_PACKAGES[celery], "gevent", "eventlet")
     return cached_python(f"celery-{celery}", base, partial(create_venv, base), packages)
 
 

@@ -40,8 +40,16 @@ def test_a_seed_gives_the_same_day_in_every_process():
 def test_the_seeds_cover_every_set_up_and_fault(days):
     assert len(set(days)) == len(days)
     for name, values in WEIGHTS.items():
-        assert {getattr(day.setup, name) for day in days} >= set(values)
+        drawn = {value for value, weight in values.items() if weight}
+        assert {getattr(day.setup, name) for day in days} >= drawn
     assert {fault.kind for day in days for fault in day.faults} == set(FaultKind)
+
+
+def test_only_an_override_gives_eventlet_and_its_day_is_that_of_gevent(days):
+    assert "eventlet" not in {day.setup.pool for day in days}
+    for seed in range(20):
+        gevent, eventlet = (generate(seed, pool=pool) for pool in ("gevent", "eventlet"))
+        assert eventlet == replace(gevent, setup=replace(gevent.setup, pool="eventlet"))
 
 
 def test_the_seeds_cover_every_kind_of_traffic(days):

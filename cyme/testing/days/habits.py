@@ -74,8 +74,8 @@ class Scale:
 def intake_per_s(setup: Setup) -> float:
     """Return the most tasks a second for plain workers, which need three round trips for each."""
     intake = setup.workers / (3 * setup.round_trip_s) if setup.round_trip_s else math.inf
-    if setup.is_amqp and setup.pool == "gevent":
-        # With a full prefetch window, this pool sends its acknowledgements only after a timeout.
+    if setup.is_amqp and setup.pool in {"gevent", "eventlet"}:
+        # With a full prefetch window, these pools acknowledge only after a timeout.
         return min(intake, setup.all_slots * setup.prefetch_multiplier)
     return intake
 

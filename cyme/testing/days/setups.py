@@ -15,7 +15,8 @@ IDLE_LIMIT_S = 6.0
 #: no heartbeat, and neither has the solo worker of a branch.
 POLLED_IDLE_LIMIT_S = 12.0
 
-#: The values of each field with their weights. Small set-ups are the usual ones.
+#: The values of each field with their weights. Small set-ups are the usual ones. Only an override
+#: gives a value with the weight 0.
 WEIGHTS: Mapping[str, Mapping[Any, float]] = {
     "broker": {
         "redis-7.0": 5,
@@ -25,7 +26,7 @@ WEIGHTS: Mapping[str, Mapping[Any, float]] = {
         "rabbitmq-4.2": 8.5,
     },
     "celery": {"5.3": 1, "5.4": 1, "5.5": 2, "5.6": 2, "5.7": 3},
-    "pool": {"prefork": 7, "threads": 2, "gevent": 2, "solo": 1},
+    "pool": {"prefork": 7, "threads": 2, "gevent": 2, "solo": 1, "eventlet": 0},
     "slots": {1: 2, 2: 3, 4: 4, 8: 1},
     "workers": {1: 16, 2: 12, 3: 4, 4: 5, 6: 1, 8: 1},
     "plain_workers": {0: 5, 1: 1},
