@@ -28,7 +28,7 @@ LEAD_TIME_S = 3.0
 
 
 def play(
-    days: Mapping[Path, Day], checkout: Path, idle_s: float
+    days: Mapping[Path, Day], checkout: Path, idle_s: float, *, has_readers: bool
 ) -> list[list[Outcome | BenchmarkFailed]]:
     """Play each day in its new directory, and return the outcomes of its ``SIDES``."""
     # A fork spares each side a second of imports.
@@ -40,7 +40,7 @@ def play(
                 run = Run(directory=directory / name, checkout=checkout)
                 run.directory.mkdir(parents=True)
                 ours, theirs = context.Pipe()
-                side = Side(run, day, is_managed=name == "cyme")
+                side = Side(run, day, is_managed=name == "cyme", has_readers=has_readers)
                 process = context.Process(target=_play_side, args=(run, side, idle_s, theirs))
                 process.start()
                 theirs.close()

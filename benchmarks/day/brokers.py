@@ -35,8 +35,9 @@ class Broker(ABC):
 
     url: str  # for the workers, at the set-up's distance and with its permissions
     watch_url: str  # the same with all permissions
-    direct_url: str  # for the sender
+    direct_url: str  # for the sender and the readers
     process: psutil.Popen
+    spare_connections = 0  # what a small plan allows beyond the needs of its set-up
 
     def __init__(self, run: Run, setup: Setup, name: str = "broker") -> None:
         self._run = run
@@ -140,7 +141,7 @@ class Redis(Broker):
         }
         if self._setup.is_small_plan:
             options["maxmemory"] = SMALL_PLAN_BYTES
-            options["maxclients"] = self._setup.small_plan_connections
+            options["maxclients"] = self._setup.small_plan_connections + self.spare_connections
         words = [word for name, value in options.items() for word in (f"--{name}", str(value))]
         words += hosts.redis_arguments(self._setup)
         self.process = self._run.spawn(self._name, server_of(self._setup.broker), *words)

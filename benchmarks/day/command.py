@@ -25,7 +25,7 @@ from benchmarks.day.comparison import (
     summary,
     wrong_runs,
 )
-from benchmarks.day.programs import python_with, server_of
+from benchmarks.day.programs import python_of_readers, python_with, server_of
 from benchmarks.day.side import Outcome
 from benchmarks.report import made_with, number
 from benchmarks.run import ROOT, BenchmarkFailed
@@ -61,6 +61,8 @@ class Verdict:
         result = f"MISSED {'; '.join(self.missed)}" if self.missed else "met"
         last = self.rounds[-1].cyme
         basis = f"{last['runs compared']} of {last['runs']} runs compared, round {len(self.rounds)}"
+        if coverage := self.rounds[-1].coverage:
+            basis += f"; {coverage}"
         return f"seed {self.day.seed}: {result} [{', '.join(_traits(self.day))}; {basis}]"
 
 
@@ -100,6 +102,7 @@ _DIRECTORY = click.Path(file_okay=False, resolve_path=True, path_type=Path)
 @click.option("--set", "overrides", type=override, multiple=True, help="Such as broker=valkey-9.")
 @click.option("--attached", is_flag=True, help="The same as --set is_attached=true.")
 @click.option("--without-faults", is_flag=True, help="Play only the traffic.")
+@click.option("--readers", "has_readers", is_flag=True, help="Let other monitors count the events.")
 @click.option(
     "--idle",
     "idle_s",
@@ -136,6 +139,8 @@ def day(
         for each in days:  # No installation may disturb a measurement.
             server_of(each.setup.broker)
             python_with(each.setup.celery, Path(sys.executable))
+        if options["has_readers"]:
+            python_of_readers()
     except (ValueError, BenchmarkFailed) as error:
         raise click.ClickException(str(error)) from error
     verdicts: list[Verdict] = []
@@ -165,13 +170,14 @@ def _verdicts(
     checkout: Path,
     idle_s: float,
     keep: Path | None,
+    has_readers: bool,
 ) -> Iterator[Verdict]:
     waiting = [Verdict(each) for each in sorted(days, key=_slowness)]
     while batch := waiting[:at_once]:
         del waiting[:at_once]
         with TemporaryDirectory(prefix="cyme-day-") as directory:
             places = {Path(directory, f"{v.day.seed}.{len(v.rounds) + 1}"): v.day for v in batch}
-            played = play(places, checkout, idle_s)
+            played = play(places, checkout, idle_s, has_readers=has_readers)
             if keep:
                 shutil.copytree(directory, keep, ignore=_unwanted, dirs_exist_ok=True)
         for verdict, outcomes in zip(batch, played, strict=True):

@@ -9,6 +9,7 @@ from itertools import pairwise
 from statistics import median
 
 from benchmarks.day import honesty
+from benchmarks.day.counts import Counts, coverage, reader_faults
 from benchmarks.day.excuses import delaying, explains_double, may_be_late, may_be_lost
 from benchmarks.day.ledger import Attempt, Ledger, worker_name
 from benchmarks.day.side import Outcome
@@ -50,6 +51,8 @@ class Round:
     #: The figures of Cyme's history, and the last answer of ``cyme why``.
     told: dict[str, float] = field(default_factory=dict)
     verdict: str = ""
+    #: How much the readers of events have checked, if the day has them.
+    coverage: str = ""
 
 
 def compare(setup: Setup, cyme: Outcome, plain: Outcome) -> Round:
@@ -85,18 +88,22 @@ def compare(setup: Setup, cyme: Outcome, plain: Outcome) -> Round:
     if account := cyme.account:
         wrong |= honesty.history_faults(setup, ours, account)
         wrong |= honesty.diagnosis_faults(setup, ours, theirs, account)
+    our_counts = Counts.of(setup, ours, cyme.readings)
+    their_counts = Counts.of(setup, theirs, plain.readings)
+    wrong |= reader_faults(our_counts, their_counts)
     extra_s = [
         each.task.run_s
         for key, each in ours.attempts.items()
         if each.ended and not theirs.attempts[key].ended
     ]
     return Round(
-        cyme=_figures(ours, comparable, setup) | cyme.usage,
-        plain=_figures(theirs, comparable, setup) | plain.usage,
+        cyme=_figures(ours, comparable, setup) | cyme.usage | our_counts.figures(),
+        plain=_figures(theirs, comparable, setup) | plain.usage | their_counts.figures(),
         wrong={what: keys for what, keys in wrong.items() if keys},
         extra_work_s=sum(extra_s) / setup.all_slots,
         told=honesty.figures(setup, ours, account) if account else {},
         verdict=account.answers[-1].verdict if account else "",
+        coverage=coverage(their_counts) if plain.readings else "",
     )
 
 

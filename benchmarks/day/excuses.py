@@ -13,6 +13,8 @@ from cyme.testing.days import FaultKind, Setup
 #: An acknowledgement or a message can reach the broker this long after its line in the ledger.
 IN_FLIGHT_S = 1.5
 CLOSING = {FaultKind.DISCONNECT, FaultKind.RESTART, FaultKind.DATA_LOSS, FaultKind.NODE_LOSS}
+#: A reader of events listens again so long after its broker is back. Kombu waits 2, 4 and 6 s.
+RECONNECT_S = 8.0
 
 
 def may_be_lost(attempt: Attempt, ledger: Ledger, setup: Setup) -> bool:
@@ -96,6 +98,30 @@ def explains_silence(incident: Incident, attempt: Attempt) -> bool:
     """Return whether a worker was killed before it could report the end of an attempt."""
     ends = [each for each in attempt.ended[-1:] if _is_near(incident, each.at)]
     return incident.fault.kind is FaultKind.WORKER_KILL and _is_on_victim(incident, ends)
+
+
+def explains_unread(incident: Incident, attempt: Attempt, mark: Mark, setup: Setup) -> bool:
+    """Return whether a fault may keep a reader from counting the event for a line of the ledger."""
+    # Only the event of its receipt has a task's name.
+    marks = [mark, *attempt.received[:1]]
+    near = [each for each in marks if _is_near(incident, each.at)]
+    if incident.fault.kind is FaultKind.WORKER_KILL:
+        return _is_on_victim(incident, near)
+    if incident.fault.kind not in CLOSING:
+        return False
+    # A plain neighbour reports nothing more of the tasks that it had when its connection closed.
+    is_neighbour = mark.worker not in map(worker_name, range(setup.managed_workers))
+    if is_neighbour and marks[-1].at <= incident.began_at <= mark.at:
+        return True
+    return bool(near) or any(reconnects_readers(incident, each.at, setup) for each in marks)
+
+
+def reconnects_readers(incident: Incident, at: float, setup: Setup) -> bool:
+    """Return whether a fault has closed the readers' connections shortly before a time."""
+    # On RabbitMQ they use the node that stays, and not the proxy that closes connections.
+    kinds = {FaultKind.RESTART, FaultKind.DATA_LOSS} if setup.is_amqp else CLOSING
+    is_recent = incident.began_at <= at <= incident.ended_at + RECONNECT_S
+    return incident.fault.kind in kinds and is_recent
 
 
 def _is_near(incident: Incident, at: float) -> bool:

@@ -1,4 +1,4 @@
-"""Finds or installs the broker and the Celery of a set-up."""
+"""Finds or installs the broker and the Celery of a set-up, and the readers of events."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from functools import partial
 from importlib import metadata
 from pathlib import Path
 
+from benchmarks.day import readers
 from benchmarks.environments import cached, cached_python, create_conda, create_venv
 from benchmarks.run import BenchmarkFailed
 
@@ -30,6 +31,11 @@ def python_with(celery: str, own: Path) -> Path:
     base = Path(sys.executable).resolve()
     packages = (*CELERY_PACKAGES[celery], "gevent", "eventlet")
     return cached_python(f"celery-{celery}", base, partial(create_venv, base), packages)
+
+
+def python_of_readers() -> Path:
+    base = Path(sys.executable).resolve()
+    return cached_python("readers", base, partial(create_venv, base), readers.PACKAGES)
 
 
 def server_of(broker: str) -> Path:

@@ -6,7 +6,7 @@ import json
 import time
 from collections.abc import Callable
 from concurrent.futures import Future
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, dataclass, field, replace
 from functools import partial
 from itertools import groupby, takewhile
 from threading import Event, Thread
@@ -14,12 +14,13 @@ from typing import Any
 
 from celery import Celery
 
-from benchmarks.day import shop
+from benchmarks.day import readers, shop
 from benchmarks.day.account import Account
 from benchmarks.day.brokers import WEEK_S, RabbitMQ, Redis
 from benchmarks.day.excuses import may_be_lost
 from benchmarks.day.honesty import history_faults
 from benchmarks.day.ledger import Incident, Ledger
+from benchmarks.day.programs import python_of_readers
 from benchmarks.day.sender import Sender
 from benchmarks.day.workers import Workers
 from benchmarks.run import TIMEOUT_S, BenchmarkFailed, Run
@@ -45,13 +46,16 @@ class Outcome:
     ledger: Ledger
     usage: dict[str, float]
     account: Account | None = None  # None on the plain side
+    readings: dict[str, readers.Reading] = field(default_factory=dict)
 
 
 class Side:
-    def __init__(self, run: Run, day: Day, *, is_managed: bool) -> None:
+    def __init__(self, run: Run, day: Day, *, is_managed: bool, has_readers: bool) -> None:
         self._run = run
         self._day = day
         self._is_managed = is_managed
+        self._has_readers = has_readers
+        self._readers = readers.Readers(run)
         self._broker = (RabbitMQ if day.setup.is_amqp else Redis)(run, day.setup)
         managed = day.setup.managed_workers if is_managed else 0
         self._workers = Workers(run, day.setup, managed)
@@ -63,7 +67,10 @@ class Side:
         """Return when all workers answer, and have the tasks that wait from the start."""
         self._ledger = Ledger.planned(self._day)
         self._path.touch()
+        self._broker.spare_connections = readers.CONNECTIONS if self._has_readers else 0
         self._broker.start()
+        if self._has_readers:
+            self._readers.start(python_of_readers(), self._broker.direct_url)
         (self._run.directory / "shop.json").write_text(json.dumps(self._application()))
         app = shop.create(self._run.directory)
         app.conf.broker_url = self._broker.direct_url
@@ -118,10 +125,11 @@ class Side:
             usage["idle MB written a minute"] = idle["written"] / 1e6 * 60 / idle_s
         usage["dead letters"] = self._broker.dead_letters()
         self._read_ledger()
+        readings = self._readers.read()
         if client is None:
-            return Outcome(self._ledger, usage)
+            return Outcome(self._ledger, usage, readings=readings)
         self._read_history(client, account)
-        return Outcome(self._ledger, usage, account)
+        return Outcome(self._ledger, usage, account, readings)
 
     def _read_history(self, client: Client, account: Account) -> None:
         deadline = time.monotonic() + HISTORY_PATIENCE_S
@@ -145,6 +153,8 @@ class Side:
             "worker_concurrency": setup.slots,
             "worker_prefetch_multiplier": setup.prefetch_multiplier,
         }
+        if self._has_readers and setup.permissions != "no-events":
+            settings["worker_send_task_events"] = True
         if setup.priorities > 1 and setup.is_amqp:
             settings["task_queue_max_priority"] = setup.priorities - 1
         elif setup.priorities > 1:
@@ -211,6 +221,7 @@ class Side:
         deadline = time.monotonic() + timeout_s
         while time.monotonic() < deadline:
             self._workers.supervise()
+            self._readers.look()
             self._broker.sample()
             self._read_ledger()
             if is_over():

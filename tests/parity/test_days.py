@@ -19,26 +19,28 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 SERVERS = {"redis-7.0": ["redis-server"], "valkey-9": ["valkey-server", *BUNDLED_VALKEY]}
 SETUP = {**UNTROUBLED, "is_attached": False}
+READERS = ["--readers", "--set=pool=eventlet"]
 rare = pytest.mark.rare
 
 
 @pytest.mark.parametrize(
-    ("broker", "seed"),
+    ("broker", "seed", "options"),
     [
-        pytest.param("valkey-9", 49, id="canvases on one slot"),
-        pytest.param("valkey-9", 63, id="countdowns and a kill", marks=rare),
-        pytest.param("redis-7.0", 76, id="retries and closed connections", marks=rare),
-        pytest.param("redis-7.0", 39, id="large messages and a restart", marks=rare),
+        pytest.param("valkey-9", 49, [], id="canvases on one slot"),
+        pytest.param("valkey-9", 63, [], id="countdowns and a kill", marks=rare),
+        pytest.param("redis-7.0", 76, [], id="retries and closed connections", marks=rare),
+        pytest.param("redis-7.0", 39, [], id="large messages and a restart", marks=rare),
+        pytest.param("valkey-9", 49, READERS, id="eventlet and readers of events", marks=rare),
     ],
 )
 @pytest.mark.long
-def test_no_run_is_lost_doubled_early_or_out_of_order(broker, seed, tmp_path):
+def test_no_run_is_lost_doubled_early_or_out_of_order(broker, seed, options, tmp_path):
     program(*SERVERS[broker])
     report, celery = tmp_path / "report.json", ".".join(metadata.version("celery").split(".")[:2])
     command = [sys.executable, "-m", "benchmarks", "run", "day", f"--seed={seed}", "--length=8"]
     command += [f"--set=broker={broker}", f"--set=celery={celery}", "--set=rate_per_s=10"]
     command += [f"--set={name}={value}" for name, value in SETUP.items()]
-    command += ["--idle=0", "--rounds=1", f"--json={report}", f"--keep={tmp_path}"]
+    command += ["--idle=0", "--rounds=1", f"--json={report}", f"--keep={tmp_path}", *options]
     with subprocess.Popen(command, cwd=ROOT) as benchmark:
         try:
             benchmark.wait()
@@ -52,3 +54,6 @@ def test_no_run_is_lost_doubled_early_or_out_of_order(broker, seed, tmp_path):
     assert played["cyme"]["runs"] >= 40
     if not verdict["day"]["faults"]:
         assert played["cyme"]["runs"] == played["plain"]["runs"]
+    if options:
+        for reader in ("Flower", "celery events", "celery-exporter"):
+            assert played["plain"][f"events that {reader} lacks"] == 0
