@@ -6,7 +6,7 @@ ports take the broker with each call, so a small class follows that choice for e
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence, Set
+from collections.abc import Callable, Collection, Mapping, Sequence, Set
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 
@@ -156,3 +156,15 @@ class AnyLimitReader:
         self, broker: Broker, app: str, limits: Sequence[TaskLimit], *, timeout_s: float
     ) -> AbstractContextManager[Mapping[str, str]]:
         return self.access_to(broker).limit_reader.lines(broker, app, limits, timeout_s=timeout_s)
+
+    def give_back(
+        self,
+        broker: Broker,
+        app: str,
+        limit: TaskLimit,
+        queues: Collection[str],
+        *,
+        timeout_s: float,
+    ) -> Mapping[str, int]:
+        reader = self.access_to(broker).limit_reader
+        return reader.give_back(broker, app, limit, queues, timeout_s=timeout_s)

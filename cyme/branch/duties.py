@@ -201,6 +201,7 @@ def start_duties(
     run(service.scaler)
     run(service.queue_monitor)
     _start_budgets(base, service)
+    run(service.line_upkeep)
     run(duties.diagnoses)
     run(duties.runs)
     run(duties.alerts, stop_timeout_s=ALERTS_STOP_TIMEOUT_S)

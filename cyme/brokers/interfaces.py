@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from cyme.errors import Conflict, FailureKind
-from cyme.models.broker import BrokerStorage
+from cyme.models.broker import BrokerStorage, PolicyLoss
 from cyme.models.inspection import Failure, Inspection, StrayQueue, StraySearch, WorkerAnswer
 from cyme.models.records import Broker, Queue
 from cyme.models.scaling import WorkerLoad
@@ -266,7 +266,19 @@ class QueueProbe(Protocol):
         """Return what Cyme keeps at the broker, and its budget."""
 
     def make_room(self, *, timeout_s: float) -> float:
-        """Make that data give way as it must, and return the seconds until this is due again."""
+        """Make that data give way as it must, and return the seconds until this is due again.
+
+        It also keeps the data from expiring as unused, and finds out what a policy does to it.
+        """
+
+    def note_failure(self) -> None:
+        """Note that a task has failed, so that the broker may have its copy."""
+
+    def follow_lines(self, lengths: Mapping[str, int]) -> None:
+        """Name the lines of limits that ``make_room`` checks for a policy, with their lengths."""
+
+    def policy_losses(self) -> Sequence[PolicyLoss]:
+        """Return the latest sign of each policy that drops Cyme's data, without any call."""
 
     def close(self) -> None:
         """Close the connection; a later call opens a new one."""

@@ -143,7 +143,7 @@ class WaitingLine(NamedTuple):
 
 
 class LimitReader(Protocol):
-    """Reads the state of limits.
+    """Reads the state of limits, and empties the lines that have no worker.
 
     Raises:
         BrokerUnavailable: The broker cannot be reached.
@@ -169,4 +169,18 @@ class LimitReader(Protocol):
         """Map each queue in which tasks wait for these limits to the tasks' own queue.
 
         The queues exist until the end of the block.
+        """
+
+    def give_back(
+        self,
+        broker: Broker,
+        app: str,
+        limit: TaskLimit,
+        queues: Collection[str],
+        *,
+        timeout_s: float,
+    ) -> Mapping[str, int]:
+        """Move the tasks of lines without a server back to these queues; return how many to each.
+
+        Tasks stay in their line if the time is over, or if their queue refuses them.
         """

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from ast import literal_eval
 from dataclasses import dataclass, field
+from enum import StrEnum
 from functools import lru_cache
 from importlib.util import find_spec
 from urllib.parse import parse_qsl, quote, unquote
@@ -330,3 +331,28 @@ class BrokerStorage:
     results: int | None = None  # of queued URLs
     gave_way: int | None = None  # copies of failed tasks, as far as the broker remembers them
     note: str = ""
+
+
+class BrokerPolicy(StrEnum):
+    """A key of a RabbitMQ policy that drops messages."""
+
+    EXPIRES = "expires"
+    MESSAGE_TTL = "message-ttl"
+    MAX_LENGTH = "max-length"
+    MAX_LENGTH_BYTES = "max-length-bytes"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PolicyLoss:
+    """A sign that a policy drops data of Cyme.
+
+    Attributes:
+        is_of_lines: Whether it concerns the lines of limits, and not the copies of failed tasks.
+        value: About the policy's seconds, messages or bytes; None if that is not known.
+        age_s: How long ago the sign was seen.
+    """
+
+    policy: BrokerPolicy
+    is_of_lines: bool
+    value: float | None = None
+    age_s: float = 0.0

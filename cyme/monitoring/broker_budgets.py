@@ -1,4 +1,4 @@
-"""Makes Cyme's data give way at the brokers that this branch leads, also while no task fails."""
+"""Looks after Cyme's data at the brokers that this branch leads, also while no task fails."""
 
 from __future__ import annotations
 
@@ -66,6 +66,8 @@ class BrokerBudgets(PeriodicTask):
         self._due_at = {probe: self._due_at.get(probe, now) for probe in probes}
         do_tasks_fail = self._do_tasks_fail()
         for probe, due_at in self._due_at.items():
+            if do_tasks_fail:
+                probe.note_failure()
             if probe not in self._under_way and (do_tasks_fail or due_at < now + TICK_S / 2):
                 self._under_way.add(probe)
                 self._checks.spawn(self._check, probe)

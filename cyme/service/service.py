@@ -57,6 +57,7 @@ class Service:
         self.beat_schedules = areas.task_area.beat_schedules
         self.kept_arguments = areas.task_area.kept_arguments
         self.limits = areas.task_area.limits
+        self.line_upkeep = areas.task_area.line_upkeep
         self.lost_tasks = areas.task_area.lost_tasks
         self.mirroring = areas.task_area.mirroring
         self.pause_reach = areas.task_area.pause_reach

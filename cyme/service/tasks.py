@@ -8,6 +8,7 @@ from cyme.features.cancelling.run import CancelRun
 from cyme.features.cancelling.use_cases import TaskCancelling
 from cyme.features.limits.pause_reach import PauseReach
 from cyme.features.limits.per_worker import TaskLimits
+from cyme.features.limits.upkeep import LineUpkeep
 from cyme.features.limits.use_cases import AppLimits
 from cyme.features.mirroring.duty import Mirroring
 from cyme.features.retrying.arguments import KeptArguments
@@ -54,6 +55,14 @@ class TaskArea:
             context, controller.queues, pauses, unmanaged, parts.brokers, self.mirroring.merge
         )
         self.limits = AppLimits(context, parts.limit_reader, unmanaged, self.mirroring.merge)
+        self.line_upkeep = LineUpkeep(
+            context,
+            self.limits,
+            parts.limit_reader,
+            controller.statuses,
+            unmanaged,
+            reporting.queue_monitor,
+        )
         self.pause_reach = PauseReach(context, controller.statuses, parts.surveys)
         self.task_limits = TaskLimits(context, applications, parts.brokers, unmanaged)
         new_run = partial(

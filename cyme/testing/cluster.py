@@ -13,6 +13,7 @@ from cyme.models.records import BranchId, Broker, Instance
 from cyme.models.status import UNSEEN, InstanceState, InstanceStatus
 from cyme.models.tasks import WaitingTask
 from cyme.models.workers import FAILURES_FATAL, EarlierWorker, TaskHolders, WorkerProgress
+from cyme.monitoring.queues import QueuePollers
 from cyme.monitoring.vitals import InstanceVitals, QueueVitals
 from cyme.testing.clock import WALL_S
 
@@ -122,6 +123,7 @@ class FakeWatching:
     """
 
     def __init__(self) -> None:
+        self.pollers = QueuePollers()
         self.depths: dict[str, int] = {}
         self.queue_vitals: tuple[QueueVitals, ...] = ()
         self.asked = 0

@@ -36,3 +36,4 @@ def test_a_failure_causes_a_check_although_none_is_due(budgets, probe):
     budgets.start()
     budgets.note(None, Mock(spec=TaskEvent, kind=FAILED))
     eventually(lambda: probe.make_room.call_count > 1)
+    assert probe.note_failure.called

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+import time
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from typing import Any, Final
 
@@ -23,6 +24,7 @@ from cyme.models.records import Broker
 # ``session_on`` imports one of these. They are loaded now, before an upgrade can replace the files.
 from cyme.worker_protocol.limits import amqp_lines, definitions, redis_lines  # noqa: F401
 from cyme.worker_protocol.limits.session import NotParked, Session
+from cyme.worker_protocol.limits.unserved import give_back
 from cyme.worker_protocol.limits.usage import lines_of, pause, reading_session, usage_of
 
 _AMQP_NEEDS: Final = (
@@ -83,6 +85,20 @@ class KombuLimitReader:
                     while not session.keep(line):  # a worker is deleting some empty line
                         pause()
             yield {line.name: line.queue for line in lines}
+
+    def give_back(
+        self,
+        broker: Broker,
+        app: str,
+        limit: TaskLimit,
+        queues: Collection[str],
+        *,
+        timeout_s: float,
+    ) -> Mapping[str, int]:
+        until = time.monotonic() + timeout_s / 2  # a step that is cut off would double its tasks
+        with self._connection(broker) as connection, _asking(broker, timeout_s):
+            connect(connection)
+            return give_back(connection, _at_broker(app, limit), queues, until)
 
     def _connection(self, broker: Broker) -> AbstractContextManager[Any]:
         if not broker.kind.has_limits:

@@ -9,9 +9,9 @@ Laws:
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from math import inf
-from typing import Any
+from typing import Any, TypeVar
 
 from amqp.exceptions import ChannelError
 from kombu import Connection
@@ -28,11 +28,15 @@ from cyme.brokers.connection.storage import (
     storage_at,
 )
 from cyme.brokers.interfaces import QueueStatus
+from cyme.brokers.queues.copy_queues import CopyQueues
+from cyme.brokers.queues.policies import PolicyCheck
 from cyme.brokers.queues.readers import statuses, waiting_tasks
 from cyme.errors import Conflict, NotSupported
-from cyme.models.broker import RABBITMQ, REDIS, BrokerStorage
+from cyme.models.broker import RABBITMQ, REDIS, BrokerStorage, PolicyLoss
 from cyme.models.records import Broker
 from cyme.models.tasks import WaitingTask
+
+T = TypeVar("T")
 
 
 class KombuProbe:
@@ -47,6 +51,10 @@ class KombuProbe:
         self._large: dict[str, float] = {}  # see ``statuses``
         self._sweeper = Sweeper()
         self._has_marked = False  # over the present connection
+        self._copy_queues = CopyQueues()
+        self._lines: Mapping[str, int] = {}
+        self._copy_policies = PolicyCheck(broker, self._name, is_of_lines=False)
+        self._line_policies = PolicyCheck(broker, self._name, is_of_lines=True)
 
     def poll(self, queues: Sequence[str], *, timeout_s: float) -> Mapping[str, QueueStatus]:
         def poll(deadline: float) -> Mapping[str, QueueStatus]:
@@ -88,13 +96,30 @@ class KombuProbe:
 
     def make_room(self, *, timeout_s: float) -> float:
         if self._broker.kind is RABBITMQ:  # it enforces the bounds of the queues by itself
-            if not self._has_marked:
-                self._calls.make(lambda _: mark_as_reader(self._open()), timeout_s)
-                self._has_marked = True
-            return CALM_PERIOD_S
+            return self._keep_queues(timeout_s)
         if self._broker.kind is not REDIS:
             return inf
         return self._calls.make(lambda _: self._sweeper.check(storage_at(self._open())), timeout_s)
+
+    def _keep_queues(self, timeout_s: float) -> float:
+        def ask(read: Callable[[Any], T]) -> T:
+            return self._calls.make(lambda _: read(self._open()), timeout_s)
+
+        if not self._has_marked:
+            ask(mark_as_reader)
+            self._has_marked = True
+        self._copy_policies.check(ask(self._copy_queues.renew), ask)
+        self._line_policies.check(self._lines, ask)
+        return CALM_PERIOD_S
+
+    def note_failure(self) -> None:
+        self._copy_queues.note_failure()
+
+    def follow_lines(self, lengths: Mapping[str, int]) -> None:
+        self._lines = lengths
+
+    def policy_losses(self) -> Sequence[PolicyLoss]:
+        return (*self._line_policies.losses(), *self._copy_policies.losses())
 
     def close(self) -> None:
         connection = self._connection

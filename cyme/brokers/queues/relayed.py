@@ -4,7 +4,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass
 from math import inf
@@ -13,7 +13,7 @@ from cyme.brokers.interfaces import QueueStatus
 from cyme.brokers.relay import BrokerLate, Relay
 from cyme.brokers.surveys import WaitingLine
 from cyme.errors import Conflict, CymeError
-from cyme.models.broker import BrokerStorage
+from cyme.models.broker import BrokerStorage, PolicyLoss
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.records import Broker
 from cyme.models.tasks import WaitingTask
@@ -61,6 +61,15 @@ class RelayedProbe:
     def make_room(self, *, timeout_s: float) -> float:
         return inf
 
+    def note_failure(self) -> None:
+        """Do nothing: the failed tasks are files."""
+
+    def follow_lines(self, lengths: Mapping[str, int]) -> None:
+        """Do nothing: the lines have no names here."""
+
+    def policy_losses(self) -> Sequence[PolicyLoss]:
+        return ()
+
     def close(self) -> None:
         """Do nothing: the interpreter ends when it is idle."""
 
@@ -97,6 +106,19 @@ class RelayedLimitReader:
     ) -> AbstractContextManager[Mapping[str, str]]:
         _check_kind(broker)
         return nullcontext({})  # their tasks cannot be read
+
+    def give_back(
+        self,
+        broker: Broker,
+        app: str,
+        limit: TaskLimit,
+        queues: Collection[str],
+        *,
+        timeout_s: float,
+    ) -> Mapping[str, int]:
+        _check_kind(broker)
+        asked = {"limit": limit.for_workers(app), "queues": list(queues)}
+        return dict(self.relay.at_broker(broker, "give_back", asked, timeout_s=timeout_s))
 
 
 def _check_kind(broker: Broker) -> None:

@@ -1,15 +1,19 @@
-"""Limits, stored rules and signs under the policies and the alarms of a RabbitMQ."""
+"""Limits, copies, stored rules and signs under the policies and the alarms of a RabbitMQ."""
 
 import json
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 
 import pytest
+from amqp.exceptions import NotFound
 from kombu import Connection, Exchange, Queue
 
 from cyme.brokers.control import signs
+from cyme.brokers.queues import policies
 from cyme.brokers.queues.limits import KombuLimitReader
+from cyme.brokers.queues.probe import KombuProbe
 from cyme.models.limits import TaskLimit
 from cyme.models.records import Broker
+from cyme.worker_protocol.failed_tasks import PRESENT_QUEUES
 from cyme.worker_protocol.limits import amqp_lines
 from cyme.worker_protocol.limits.session import NotParked, Waiter
 from cyme.worker_protocol.stored_rules.store import store_on
@@ -86,6 +90,108 @@ def test_each_change_of_a_document_shows_under_a_maximum_length(host, stack, ove
         store.replace(document, store.read(document), b"%d" % number)
         assert store.version(document) != before
     assert list(store.read(document).values()) == [b"3"]
+
+
+class Kept:
+    """Queues with messages of 100 bytes, and the branch that looks after them."""
+
+    def __init__(self, host, stack):
+        self._url, self._stack = host.url, stack
+        self._connection = stack.enter_context(Connection(host.url))
+        self._connection.transport_options["confirm_publish"] = True
+        self.channel = self._connection.channel()
+        for name in (policies.LINES_WITNESS, policies.COPIES_WITNESS, PRESENT_QUEUES.first):
+            self.channel.exchange_delete(name)
+            self.channel.queue_delete(name)
+        self.start_branch()
+
+    def start_branch(self):
+        self.probe = self._stack.enter_context(closing(KombuProbe(Broker(self._url), "b1")))
+
+    def fill(self, queue, count):
+        self.channel.queue_declare(queue, durable=True, auto_delete=False)
+        for _ in range(count):
+            self.channel.basic_publish(self.channel.prepare_message(bytes(100)), "", queue)
+
+    def fill_line(self, count):
+        line = unique("cyme.limit.")
+        self.fill(line, count)
+        self.probe.follow_lines({line: self.length(line)})
+
+    def length(self, queue):
+        try:
+            return self.channel.queue_declare(queue, passive=True).message_count
+        except NotFound:
+            return None
+
+    def named(self):
+        self.probe.make_room(timeout_s=10)
+        return {(it.policy, it.is_of_lines): it.value for it in self.probe.policy_losses()}
+
+
+@pytest.fixture
+def kept(host, stack):
+    return Kept(host, stack)
+
+
+def test_copies_outlast_expires_while_a_branch_runs_and_the_next_names_it(host, kept):
+    def outlast_an_unused_queue(meanwhile):
+        unused = unique("cyme.unused.")
+        kept.fill(unused, 0)
+        bound = Exchange(unused, "fanout", auto_delete=True)
+        Queue(unused, bound)(kept.channel).declare()
+
+        def is_gone():  # the exchange goes with the queue, and asking for it is no use of that
+            meanwhile()
+            try:
+                kept.channel.exchange_declare(unused, "fanout", passive=True)
+            except NotFound:
+                return True
+            return False
+
+        eventually(is_gone, 30)
+
+    host.set_policy(expires=2000)
+    kept.fill(PRESENT_QUEUES.first, 3)
+    outlast_an_unused_queue(kept.named)
+    assert (kept.named(), kept.length(PRESENT_QUEUES.first)) == ({}, 3)
+    outlast_an_unused_queue(lambda: None)
+    kept.start_branch()
+    assert kept.named() == {("expires", False): None}
+
+
+def test_a_branch_names_message_ttl(host, kept):
+    host.set_policy(message_ttl=1000)
+    kept.fill_line(1)
+    assert 1 <= eventually(kept.named, 30)["message-ttl", True] < 30
+
+
+@pytest.mark.parametrize(
+    ("policy", "key", "value"),
+    [
+        ({"max_length": 20}, "max-length", 20),
+        ({"max_length_bytes": 2000}, "max-length-bytes", pytest.approx(2000, rel=0.1)),
+    ],
+)
+def test_a_branch_names_a_bound_only_when_a_queue_has_reached_it(host, kept, policy, key, value):
+    host.set_policy(**policy)
+    kept.fill(PRESENT_QUEUES.first, 5)
+    kept.fill_line(5)
+    assert kept.named() == {}
+    kept.fill(PRESENT_QUEUES.first, 25)
+    assert kept.named() == {(key, False): value}
+    kept.fill_line(30)
+    assert kept.named() == {(key, False): value, (key, True): value}
+    assert kept.length(PRESENT_QUEUES.first) == 20
+
+
+def test_a_full_line_that_refuses_tasks_loses_none_and_leaves_no_witness(host, kept, monkeypatch):
+    host.set_policy(max_length=20, overflow="reject-publish")
+    kept.fill_line(20)
+    assert (kept.named(), kept.length(policies.LINES_WITNESS)) == ({}, 1)
+    monkeypatch.setattr(policies, "WITNESS_STAYS_S", 0.0)
+    kept.probe.follow_lines({})
+    assert (kept.named(), kept.length(policies.LINES_WITNESS)) == ({}, None)
 
 
 def test_a_branch_reads_the_figures_of_a_limit_during_an_alarm(host):

@@ -8,6 +8,9 @@ import redis
 from amqp.exceptions import NotAllowed
 from kombu import Connection, Queue
 
+from cyme.brokers.queues.limits import KombuLimitReader
+from cyme.models.limits import TaskLimit
+from cyme.models.records import Broker
 from cyme.worker_protocol.limits import amqp, amqp_lines
 from cyme.worker_protocol.limits.definitions import Limit
 from cyme.worker_protocol.limits.session import NotParked, Outcome, Waiter, session_on
@@ -292,4 +295,27 @@ def test_on_redis_a_repeated_try_stores_a_task_once(redis_url, stack, first_try)
     records.settle(tag, requeue=False)
     if first_try == "delayed":
         run(*sent.call_args.args)
+    assert list(worker.lines().values()) == [1]
+
+
+def given_back(url, worker):
+    limit, queues = TaskLimit(task="call", at_once=1), [worker.queue.name]
+    reader = KombuLimitReader("b1")
+    return reader.give_back(Broker(url), worker.limit.app, limit, queues, timeout_s=60)[queues[0]]
+
+
+def test_a_branch_gives_a_line_back_once_it_has_no_server(url, stack):
+    worker = Worker(url, stack, at_once=1)
+    worker.park("all-1", "all-2")
+    worker.session.serve([(worker.limit.name, worker.queue.name)])
+    assert given_back(url, worker) == 0
+    worker.session.serve([])
+    assert eventually(lambda: given_back(url, worker)) == 2
+    assert [eventually(worker.queue.get).decode() for _ in range(2)] == ["all-1", "all-2"]
+
+
+def test_a_branch_does_not_overfill_a_queue_whose_bound_it_was_not_told(rabbitmq_url, stack):
+    worker = Worker(rabbitmq_url, stack, {"x-max-length": 2}, at_once=1)
+    worker.park("all-1", "all-2", "all-3")
+    assert given_back(rabbitmq_url, worker) == 2
     assert list(worker.lines().values()) == [1]

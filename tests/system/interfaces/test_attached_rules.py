@@ -82,6 +82,18 @@ def test_an_attached_worker_ends_and_repeats_tasks(start_branch, room, empty_bro
         worker.await_line("ran last")
 
 
+def test_a_plain_worker_runs_the_line_of_a_killed_one(start_branch, room, empty_broker_url):
+    watch = Watch(start_branch, empty_broker_url, "one")
+    watch.cyme("limit", "note", "-a", "watched", "--rate", "1/h")
+    with attached_worker(empty_broker_url, room) as killed:
+        for word in "abc":
+            killed.send("note", word)
+        eventually(lambda: watch.limits() == [(None, 0, 2)], 60)
+    with attached_worker(empty_broker_url, room, "-Q", killed.queue, code="") as plain:
+        eventually(lambda: plain.log.count("ran ") == 2, 60)
+    eventually(lambda: "2 tasks of note returned" in watch.cyme("get", "events").out)
+
+
 def test_a_watch_of_plain_workers_stores_no_rule(start_branch, room, empty_broker_url):
     watch = Watch(start_branch, empty_broker_url, "one")
     with attached_worker(empty_broker_url, room, code=""), open_store(empty_broker_url) as store:

@@ -264,6 +264,7 @@ class BrokerFactFinder(UseCases):
             address=tool_options(asked.broker),
             kind=asked.broker.kind,
             drops=self._drops_after(asked, inspection.redis, queues),
+            policy_losses=self._queue_facts.policy_losses(asked),
             missed_at=ledger.missed_at,
             dropped=tuple(each for each in drops if now - each.until < LATELY_S),
             dropped_at=max((each.until for each in drops if each.lacks_events), default=-inf),

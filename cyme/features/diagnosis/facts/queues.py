@@ -20,6 +20,7 @@ from cyme.features.diagnosis.rules.abandoned import REMEMBERED_MAX, StrayPasts, 
 from cyme.features.diagnosis.rules.consuming import DEFAULT_QUEUE, slips
 from cyme.features.diagnosis.rules.inputs import QueueFacts
 from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
+from cyme.models.broker import PolicyLoss
 from cyme.models.inspection import StrayQueue, StraySearch
 from cyme.models.latest import Latest
 from cyme.models.names import DIRECT_QUEUE_PREFIX, direct_queue
@@ -69,6 +70,10 @@ class QueueFactFinder(UseCases):
     def backlogged(self) -> set[str]:
         """Return the names of the queues in which tasks waited at the last poll."""
         return {row.name for row in self._queue_monitor.known() if row.waiting}
+
+    def policy_losses(self, asked: Asked) -> tuple[PolicyLoss, ...]:
+        poller = self._queue_monitor.pollers.of(asked.broker)
+        return tuple(poller.probe.policy_losses()) if poller else ()
 
     def first_look(self, asked: Asked, stopped: Collection[str]) -> list[QueueFacts]:
         """Return the facts of the queues, by default with the direct queues of ``stopped``.

@@ -57,7 +57,7 @@ from cyme.features.diagnosis.rules.rule import (
     statements,
 )
 from cyme.features.diagnosis.rules.watched_advice import for_watched
-from cyme.features.diagnosis.rules.work import discarded, policies, stopped
+from cyme.features.diagnosis.rules.work import discarded, kept_data, policies, stopped
 from cyme.models.inspection import HeldTask, Holding
 from cyme.monitoring.vitals import TaskSighting
 from cyme.text.words import counted, duration
@@ -137,6 +137,8 @@ RULES: Final[tuple[Rule[Facts], ...]] = (
     put_off.circling,
     put_off.retrying,
     policies.dropped_by_policy,
+    kept_data.lost_to_policy,
+    kept_data.evicted_copies,
     discarded.discarded_tasks,
     stopped.stopped_tasks,
     timed.stopped_timers,

@@ -220,6 +220,16 @@ def _limits(app: Any, limits: list[dict[str, Any]], _until: float) -> list[dict[
         return [usage_of(session, Limit.of(each)) for each in limits]
 
 
+def _give_back(app: Any, asked: dict[str, Any], until: float) -> dict[str, int]:
+    from cyme.worker_protocol.limits.definitions import Limit
+    from cyme.worker_protocol.limits.unserved import give_back
+
+    halfway = (time.monotonic() + until) / 2  # the last step needs its time too
+    with app.connection_for_read() as connection:
+        connection.ensure_connection(max_retries=1, interval_start=0, interval_step=0)
+        return give_back(connection, Limit.of(asked["limit"]), asked["queues"], halfway)
+
+
 def _publish(app: Any, messages: list[dict[str, Any]], until: float) -> list[str]:
     """Publish messages as ``PreparedTask.as_text`` writes them. Return why each was not sent."""
     _disconnect_if_stale(app)
@@ -274,6 +284,7 @@ def _publish_one(app: Any, message: dict[str, Any]) -> None:
 
 _ACTIONS: dict[str, Any] = {
     "depths": _depths_of,
+    "give_back": _give_back,
     "hidden": _hidden,
     "limits": _limits,
     "publish": _publish,

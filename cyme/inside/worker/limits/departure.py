@@ -21,14 +21,13 @@ from cyme.inside.worker.limits.lines import Lines
 from cyme.inside.worker.limits.permits import SESSION_CHECK_PERIOD_S, NoSession, open_session
 from cyme.worker_protocol.limits.definitions import Limit, Limits, Line
 from cyme.worker_protocol.limits.session import ANSWER_S, NotParked, Session
+from cyme.worker_protocol.limits.unserved import emptying
 from cyme.worker_protocol.limits.usage import pause
 
 logger = logging.getLogger(__name__)
 
 #: The worker goes on returning tasks for this long after its last task has ended, in seconds.
 DEPARTURE_S_MAX = 60.0
-#: The broker may refuse a step for a moment, as while another worker deletes an empty line.
-REFUSALS_MAX = 3
 
 
 class Departure:
@@ -81,17 +80,9 @@ class Departure:
 
     def _empty(self, session: Session, line: Line) -> None:
         queue = self._app.amqp.queues.get(line.queue) or Queue(line.queue)
-        refusals = 0
-        while not session.is_served(line):
+        self._check_time()
+        for _ in emptying(session, line, queue):
             self._check_time()
-            try:
-                if not session.give_back(line, queue):
-                    return
-            except NotParked:
-                refusals += 1
-                if refusals == REFUSALS_MAX:
-                    raise
-                pause()
 
     def _check_time(self) -> None:
         if time.monotonic() > self._deadline:

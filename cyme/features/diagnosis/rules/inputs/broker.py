@@ -27,7 +27,7 @@ from cyme.features.diagnosis.rules.inputs.tasks import (
 )
 from cyme.features.diagnosis.rules.inputs.workers import RecentMemory, WorkerFacts
 from cyme.features.diagnosis.rules.limits import LimitFacts
-from cyme.models.broker import BrokerKind
+from cyme.models.broker import BrokerKind, PolicyLoss
 from cyme.models.inspection import StrayQueue
 from cyme.models.running_workers import RunningWorker
 from cyme.monitoring.accounts.record import Account
@@ -108,6 +108,7 @@ class Facts:
     address: str = ""
     kind: BrokerKind
     drops: Drops = field(default_factory=Drops)
+    policy_losses: tuple[PolicyLoss, ...] = ()
     rabbitmq_version: tuple[int, ...] = ()
     failure: str = ""
     failure_kind: FailureKind = FailureKind.UNKNOWN

@@ -52,15 +52,20 @@ def _of_vanished(case: Case, tasks: list[TroubledTask]) -> Finding | Note:
     # A purge removes the messages that have waited, and does so once.
     if len(tasks) <= 2 * case.progress.peak or tasks[-1].at_s - tasks[0].at_s < LASTING_S:
         return Note(seen)
-    first_url = case.facts.broker.partition(";")[0]
-    host = unquote(urlsplit(first_url).path[1:]) or "/"
     finding = Finding(
         cause=Cause.BROKER_DROPS,
         reason=f"{case.facts.kind.name} drops messages: {seen}.",
         evidence=(Evidence(f"{case.queue.name} is empty"),),
-        command=with_address(case.facts, f"rabbitmqctl list_policies -p {quote(host)}"),
+        command=listing_policies(case.facts),
         advice="Raise the max-length or message-ttl of its policy, and send the tasks again.",
         tasks=tuple(each.uuid for each in tasks[:TASKS_MAX]),
         is_certain=False,
     )
     return in_queue(case, finding)
+
+
+def listing_policies(facts: Facts) -> str:
+    """Return the command that lists the policies of the broker's virtual host."""
+    first_url = facts.broker.partition(";")[0]
+    host = unquote(urlsplit(first_url).path[1:]) or "/"
+    return with_address(facts, f"rabbitmqctl list_policies -p {quote(host)}")
