@@ -1,14 +1,20 @@
 """Sessions park and call tasks on real brokers. The tests play the part of the worker."""
 
+import json
+import time
 from contextlib import ExitStack, nullcontext
 from unittest.mock import patch
 
 import pytest
 import redis
 from amqp.exceptions import NotAllowed
+from celery import Celery
 from kombu import Connection, Queue
 
 from cyme.brokers.queues.limits import KombuLimitReader
+from cyme.brokers.queues.relayed import RelayedLimitReader
+from cyme.brokers.relay import Relay
+from cyme.inside.programs.sender.broker import _ACTIONS
 from cyme.models.limits import TaskLimit
 from cyme.models.records import Broker
 from cyme.worker_protocol.limits import amqp, amqp_lines
@@ -16,7 +22,7 @@ from cyme.worker_protocol.limits.definitions import Limit
 from cyme.worker_protocol.limits.session import NotParked, Outcome, Waiter, session_on
 from cyme.worker_protocol.sessions.store import SessionStore
 from tests.brokers.tasks.ground import unique
-from tests.doubles import stub
+from tests.doubles import double, stub
 from tests.own_servers import answers, free_port, redis_server
 from tests.redis_scripts import only_declared_keys
 from tests.waiting import eventually
@@ -298,9 +304,9 @@ def test_on_redis_a_repeated_try_stores_a_task_once(redis_url, stack, first_try)
     assert list(worker.lines().values()) == [1]
 
 
-def given_back(url, worker):
+def given_back(url, worker, reader=None):
     limit, queues = TaskLimit(task="call", at_once=1), [worker.queue.name]
-    reader = KombuLimitReader("b1")
+    reader = reader or KombuLimitReader("b1")
     return reader.give_back(Broker(url), worker.limit.app, limit, queues, timeout_s=60)[queues[0]]
 
 
@@ -319,3 +325,16 @@ def test_a_branch_does_not_overfill_a_queue_whose_bound_it_was_not_told(rabbitmq
     worker.park("all-1", "all-2", "all-3")
     assert given_back(rabbitmq_url, worker) == 2
     assert list(worker.lines().values()) == [1]
+
+
+def test_an_application_gives_a_line_back_for_a_branch(redis_url, stack):
+    app = stack.enter_context(Celery(broker=redis_url, set_as_current=False))
+
+    def at_broker(_broker, action, asked, *, timeout_s):
+        return _ACTIONS[action](app, json.loads(json.dumps(asked)), time.monotonic() + timeout_s)
+
+    worker = Worker(redis_url, stack, at_once=1)
+    worker.park("all-1")
+    relay = double(Relay, **{"at_broker.side_effect": at_broker})
+    assert given_back(redis_url, worker, RelayedLimitReader(relay)) == 1
+    assert worker.queue.get().decode() == "all-1"
