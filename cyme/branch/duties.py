@@ -18,6 +18,7 @@ from cyme.branch.lone_watch import DORMANT_PERIOD_S
 from cyme.branch.shutdown_stack import ShutdownStack
 from cyme.features.alerts.duty import AlertMonitor
 from cyme.features.alerts.facts import AlertSources
+from cyme.features.alerts.stored import StoredAlerts
 from cyme.features.backups.duty import RestoreCheck
 from cyme.features.diagnosis.duty import DiagnosisMonitor
 from cyme.features.diagnosis.rules.findings import Cause, Finding
@@ -126,12 +127,14 @@ def make_duties(
         of_parts=partial(_findings, base, cluster, service, scheduler, runs),
         has_checked=service.diagnoses.has_checked,
     )
+    watched = service.telemetry.watched_apps
     alerts = AlertMonitor(
         sources,
         cluster=base.settings.cluster,
         journal=base.journal,
         targets=parts.alert_targets,
         mutes=parts.mutes,
+        stored=StoredAlerts(watched.own, lambda: watched.broker, parts.open_rules, base.clock),
         watched_app=base.settings.watched_app,
     )
     return Duties(

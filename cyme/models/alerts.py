@@ -102,6 +102,8 @@ class Alert:
         since: When it began, in seconds since 1970 UTC.
         holds: False while the problem is gone and the alert waits to be resolved.
         is_muted: Whether a mute covers it, so that its branch does not send it.
+        stable_key: The same in all alerts about this problem, on any branch and at any time. It is
+            empty if a branch of 0.6 or before may have to resolve the alert, or has fired it.
     """
 
     id: str
@@ -112,10 +114,16 @@ class Alert:
     since: float
     holds: bool = True
     is_muted: bool = False
+    stable_key: str = ""
 
     @property
     def key(self) -> AlertKey:
         return AlertKey(self.kind, self.subject, self.app)
+
+    @property
+    def dedup_key(self) -> str:
+        """The key of its incident at a pager."""
+        return self.stable_key or self.id
 
     @property
     def is_shared(self) -> bool:

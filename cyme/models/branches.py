@@ -104,6 +104,11 @@ class BranchInfo:
         return self.knows_doubts
 
     @property
+    def knows_alert_keys(self) -> bool:
+        """Whether its version resolves an incident by the stable key of its alert."""
+        return self.knows_doubts and not self.version.startswith(("0.5.", "0.6."))
+
+    @property
     def keeps_audit(self) -> bool:
         """Whether its version has the audit record."""
         return self.knows_doubts

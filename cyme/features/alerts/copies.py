@@ -51,7 +51,8 @@ class AlertCopies:
         self._peers = peers
         self._here = peers.here
         self._resolved = resolved
-        self._given: dict[_Life, _Given] = {}
+        self._given: dict[_Life, _Given | None] = {}
+        self._has_had_alerts = False
         self._kept: dict[BranchId, tuple[Sequence[Alert], frozenset[_Life]]] = {}
 
     def give(self, alerts: Sequence[Alert]) -> set[str]:
@@ -63,8 +64,10 @@ class AlertCopies:
         incarnation = me.incarnation if me is not None else 0
         given = frozenset((alert.id, alert.is_muted) for alert in copied), incarnation
         others = {life for life in self._present() if life[0] != self._here}
-        nothing = frozenset[tuple[str, bool]](), incarnation
-        self._given = {life: self._given.get(life, nothing) for life in others}
+        self._has_had_alerts |= bool(copied)
+        # A branch that returns may have copies of alerts that have ended meanwhile.
+        at_first = None if self._has_had_alerts else given
+        self._given = {life: self._given.get(life, at_first) for life in others}
         lacking = [life for life, before in self._given.items() if before != given]
         ask = partial(self._peers.ask_all, branch=self._here, timeout_s=GIVE_S)
         answers = ask([branch for branch, _ in lacking], self.keep_alerts_here, alerts=copied)
@@ -83,6 +86,16 @@ class AlertCopies:
         self._kept[branch] = (alerts, self._present())
         resolved = self._resolved() if alerts else ()
         return tuple(alert.id for alert in alerts if alert.id in resolved)
+
+    def open_keys(self) -> set[str]:
+        """Return the keys of the open alerts that the other present branches have sent."""
+        present = self._present()
+        copies = (
+            alerts
+            for branch, (alerts, holders) in self._kept.items()
+            if any(life[0] == branch for life in present & holders)  # it has not restarted since
+        )
+        return {it.stable_key for alerts in copies for it in alerts if not it.is_muted} - {""}
 
     def left_behind(self) -> Iterator[Alert]:
         """Yield, once each, the alerts of absent branches that this branch must resolve."""

@@ -2,6 +2,9 @@
 
 A muted alert fires and is resolved as usual, but is not sent. It is sent if it outlasts its mute.
 A target that got an alert also gets its end, or the incident would stay open there.
+
+A watch may have an empty disk, so it continues the alerts that its predecessor has stored at the
+broker. That leaves out the loss of the broker itself, whose incident it resolves without a record.
 """
 
 from __future__ import annotations
@@ -14,16 +17,18 @@ from typing import Final
 from cyme.events.event import EventFilter
 from cyme.events.log import Journal
 from cyme.features.alerts.copies import AlertCopies
-from cyme.features.alerts.facts import OF_INSTANCES, AlertSources, OwnFindings
-from cyme.features.alerts.rules.firing import ALERTS_MAX, AlertBook, AlertState, Notice
+from cyme.features.alerts.facts import OF_INSTANCES, AlertSources, OwnFindings, stable_key_of
+from cyme.features.alerts.rules.firing import ALERTS_MAX, DELAYS, AlertBook, AlertState, Notice
+from cyme.features.alerts.rules.incidents import Incidents
 from cyme.features.alerts.rules.links import link_to
+from cyme.features.alerts.stored import StoredAlerts
 from cyme.features.alerts.targets import AlertTargets
 from cyme.features.diagnosis.rules.findings import Cause, Finding
 from cyme.features.diagnosis.rules.observations import observed
 from cyme.features.mutes.rules import marked
 from cyme.features.mutes.shared import SharedMutes
 from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.models.alerts import Alert, AlertKind
+from cyme.models.alerts import Alert, AlertKey, AlertKind
 from cyme.runtime.timers import timer_s
 
 ALERT_CHECK_PERIOD_S: Final = timer_s(5.0)
@@ -51,6 +56,7 @@ class AlertMonitor(PeriodicTask):
         journal: Journal,
         targets: AlertTargets,
         mutes: SharedMutes,
+        stored: StoredAlerts,
         watched_app: str | None,
     ) -> None:
         super().__init__(self.poll, period_s=ALERT_CHECK_PERIOD_S, what="checking for alerts")
@@ -59,22 +65,27 @@ class AlertMonitor(PeriodicTask):
         self._journal = journal
         self._targets = targets
         self._mutes = mutes
+        self._stored = stored
+        self._incidents = Incidents()
+        self._may_inherit_loss = watched_app is not None
         self._watched_app = watched_app
         self._checked_at = sources.clock.monotonic()
         self._sent: set[str] = set()  # the ids of the open alerts that the targets have got
         self._kept_back: set[str] = set()  # the ids of those that wait for the end of a mute
         self._me = sources.records.branch_id
-        self._book = AlertBook(cluster, self._me, self._life_of)
+        self._book = AlertBook(cluster, self._me, self._life_of, self._stable_key_of)
         self.copies = AlertCopies(sources.peers, self._resolved)
 
     def start(self) -> None:
         self._targets.start()
+        self._stored.start()
         self.resume()
         super().start()
 
     def stop(self, timeout_s: float) -> None:
         """Stop checking. Waiting alerts have ``timeout_s`` seconds to be delivered."""
         super().stop(timeout_s)
+        self._stored.stop(timeout_s)
         self._targets.stop(timeout_s)
 
     def resume(self) -> None:
@@ -96,6 +107,7 @@ class AlertMonitor(PeriodicTask):
                     app=event.app,
                     reason=event.reason,
                     since=_seconds(event.data.get("since")) or event.at,
+                    stable_key=str(event.data.get("key", "")),
                 )
         self._book.resume(open_alerts.values(), self._sources.clock.monotonic())
 
@@ -123,6 +135,10 @@ class AlertMonitor(PeriodicTask):
         info = self._sources.peers.info(branch)  # a branch that returns has a new incarnation
         return f"{info.boot}.{info.incarnation}" if info else ""
 
+    def _stable_key_of(self, key: AlertKey) -> str:
+        # A watch derives the name of its cluster from details that an update may change.
+        return stable_key_of(self._sources, key, "" if self._watched_app else self._cluster)
+
     def _resolved(self) -> set[object]:
         resolved = EventFilter(kinds=(f"alert.{AlertState.RESOLVED}",))
         return {event.data.get("id") for event in self._journal.find(resolved, ALERTS_MAX)}
@@ -130,6 +146,7 @@ class AlertMonitor(PeriodicTask):
     def poll(self) -> None:
         self._share()  # first, so that alerts resolved during an absence are not sent again
         self._mutes.share()  # a branch that has just joined must know them before it sends
+        self._continue_orphans()
         clock = self._sources.clock
         own = OwnFindings(self._sources, self._book)
         undelivered = (observed(Cause.ALERT_UNDELIVERED, *it) for it in self._targets.failures())
@@ -144,7 +161,41 @@ class AlertMonitor(PeriodicTask):
         self._sent &= open_ids
         self._kept_back &= open_ids
         self._share()
+        self._end_inherited_loss(own)
+        self._follow_incidents()
         self._checked_at = clock.monotonic()
+
+    def _continue_orphans(self) -> None:
+        """Treat the alerts of a watch that is gone like those from before a restart."""
+        for alert in self._stored.orphans(self._book.firing()):
+            if not self._book.is_open(alert.key):
+                self._book.resume([alert], self._sources.clock.monotonic())
+                self._stored.adopt(alert)
+                self._sent.add(alert.id)
+
+    def _end_inherited_loss(self, own: OwnFindings) -> None:
+        """Resolve the incident of the watched broker once. A pager ignores an unknown key."""
+        broker = self._sources.default_broker
+        key = AlertKey(AlertKind.BROKER_LOST, broker.masked_url)
+        _, over_after_s = DELAYS[key.kind]
+        if not (self._may_inherit_loss and self._targets.has_pager()):
+            return
+        if self._book.is_met(key) or not own.is_steady(broker, over_after_s):
+            return
+        self._may_inherit_loss = False
+        if stable := self._stable_key_of(key):
+            now = self._sources.clock.wall()
+            loss = Alert(
+                id=stable, kind=key.kind, subject=key.subject, app=None, reason="", since=now
+            )
+            self._incidents.end(loss)
+
+    def _follow_incidents(self) -> None:
+        sent = [each for each in self._book.firing() if each.id in self._sent]
+        self._stored.keep(sent, has_targets=self._targets.has_any())
+        elsewhere = self.copies.open_keys() | self._stored.open_keys()
+        for state, alert in self._incidents.due(sent, elsewhere):
+            self._targets.page(self._payload(state, alert), except_to=_failing_target(alert))
 
     def _share(self) -> None:
         """Copy the open alerts to other branches, and resolve those that they have resolved."""
@@ -168,6 +219,7 @@ class AlertMonitor(PeriodicTask):
                 alert=alert.kind.value,
                 subject=alert.subject,
                 id=alert.id,
+                key=alert.dedup_key,
                 since=_moment(alert.since),
                 **({} if is_sent else {"muted": True}),
             )
@@ -176,26 +228,37 @@ class AlertMonitor(PeriodicTask):
                 continue
             self._kept_back.discard(alert.id)
             self._sent.add(alert.id)
-            payload = {
-                "id": alert.id,
-                "kind": alert.kind,
-                "state": state,
-                "subject": alert.subject,
-                "app": alert.app or self._watched_app,
-                "reason": alert.reason,
-                "since": _moment(alert.since),
-                "at": _moment(self._sources.clock.wall()),
-                "branch": self._me,
-                "cluster": self._cluster,
-                "url": self._link_to(alert),
-            }
-            is_of_target = alert.kind is AlertKind.ALERT_UNDELIVERED
-            self._targets.send(payload, except_to=alert.subject if is_of_target else None)
+            payload = self._payload(state, alert)
+            self._targets.send(payload, except_to=_failing_target(alert))
+            if is_firing:
+                self._targets.page(payload, except_to=_failing_target(alert))
+            else:
+                self._incidents.end(alert)
+
+    def _payload(self, state: AlertState, alert: Alert) -> dict[str, object]:
+        return {
+            "id": alert.id,
+            "key": alert.dedup_key,
+            "kind": alert.kind,
+            "state": state,
+            "subject": alert.subject,
+            "app": alert.app or self._watched_app,
+            "reason": alert.reason,
+            "since": _moment(alert.since),
+            "at": _moment(self._sources.clock.wall()),
+            "branch": self._me,
+            "cluster": self._cluster,
+            "url": self._link_to(alert),
+        }
 
     def _link_to(self, alert: Alert) -> str | None:
         if (page := self._targets.page_url()) is None:
             return None
         return link_to(alert, self._book.findings([alert]), page)
+
+
+def _failing_target(alert: Alert) -> str | None:
+    return alert.subject if alert.kind is AlertKind.ALERT_UNDELIVERED else None
 
 
 def _moment(seconds: float) -> str:

@@ -12,8 +12,10 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from cyme.application.specs import broker_of
+from cyme.brokers.keys import broker_key, queues_at
 from cyme.brokers.monitor import Brokers
 from cyme.features.alerts.rules.firing import AlertBook, Unseen
+from cyme.features.alerts.rules.incidents import stable_key
 from cyme.features.diagnosis.rules.catalogue import CATALOGUE
 from cyme.features.diagnosis.rules.cluster import ClusterFacts, silent_branches
 from cyme.features.diagnosis.rules.findings import Cause, Finding, subjects_of
@@ -97,6 +99,19 @@ class AlertSources:
     has_checked: Callable[[str | None], bool]
 
 
+def stable_key_of(sources: AlertSources, key: AlertKey, cluster: str) -> str:
+    """Return the key that an alert has on every branch, whichever login that uses."""
+    if not all(each.knows_alert_keys or each.is_gone for each in sources.peers.infos()):
+        return ""  # such a branch would resolve the alert by its id
+    named = (broker for broker, _ in sources.brokers.views() if broker.masked_url == key.subject)
+    if (broker := next(named, None)) is not None:
+        return stable_key(replace(key, subject=""), [cluster, broker_key(broker)])
+    broker = sources.default_broker
+    if (app := sources.records.app(key.app or "")) is not None:
+        broker = broker_of(None, app, broker, sources.find_application)
+    return stable_key(key, [cluster, *queues_at((broker_key(broker), broker.options))])
+
+
 class OwnFindings:
     """A snapshot of the findings that this branch must report."""
 
@@ -135,6 +150,14 @@ class OwnFindings:
         if is_forgotten and not self._sources.has_checked(key.app):
             return Unseen.UNKNOWN
         return Unseen.OVER if self._can_check(key) else Unseen.UNKNOWN
+
+    def is_steady(self, broker: Broker, for_s: float) -> bool:
+        """Return whether a broker has answered for some seconds, and was checked since."""
+        _, view = self._brokers.get(broker.masked_url, (None, None))
+        if view is None or not view.up or not self._sources.leads(broker):
+            return False
+        up_s = self._sources.clock.monotonic() - view.since
+        return up_s >= for_s and self._sources.has_checked(None)
 
     def _is_mine(self, key: AlertKey) -> bool:
         if key.kind in _BY_OWNER and (instance := self._records.instance(key.subject)):

@@ -1,7 +1,7 @@
 """An alert as an event of PagerDuty's Events API v2.
 
 PagerDuty expects the integration key in the body. A target has it in its URL, which Cyme keeps
-secret. The id of an alert is the event's ``dedup_key``, so its end resolves the incident.
+secret. The key of an alert is the event's ``dedup_key``, so its end resolves the incident.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ def routing_key_in(url: str) -> str:
 
 def event_of(alert: Mapping[str, object], subject: str, url: str) -> Mapping[str, object]:
     """Return the event for the fields of an alert. PagerDuty shows all text as it is."""
-    identity = {"routing_key": routing_key_in(url), "dedup_key": alert["id"]}
+    identity = {"routing_key": routing_key_in(url), "dedup_key": alert["key"]}
     if alert["state"] == "resolved":
         return {**identity, "event_action": "resolve"}
     summary = f"{alert['kind']}: {subject}: {alert['reason']}"

@@ -49,12 +49,16 @@ class _Route:
     def format(self) -> str:
         return format_of(self.target.url, self.target.format)
 
+    @property
+    def is_pager(self) -> bool:
+        return self.format == PAGERDUTY
+
     def body_of(self, alert: Mapping[str, object]) -> bytes:
         return body_of(alert, self.format, self.target.url)
 
     def takes_bodies_of(self, other: _Route) -> bool:
         # A body for PagerDuty has the key of the other target's URL.
-        return self.format == other.format and self.format != PAGERDUTY
+        return self.format == other.format and not self.is_pager
 
 
 class AlertTargets(PeriodicTask):
@@ -121,10 +125,23 @@ class AlertTargets(PeriodicTask):
         return url and f"{url}/admin/"
 
     def send(self, alert: Mapping[str, object], *, except_to: str | None = None) -> None:
-        """Queue the fields of an alert for every target."""
+        """Queue the fields of an alert for every target that is not a pager."""
+        self._queue(alert, except_to, to_pagers=False)
+
+    def page(self, alert: Mapping[str, object], *, except_to: str | None = None) -> None:
+        """Queue them for every pager, which has one incident for all alerts with one key."""
+        self._queue(alert, except_to, to_pagers=True)
+
+    def _queue(self, alert: Mapping[str, object], left_out: str | None, *, to_pagers: bool) -> None:
         for name, route in self._routes.items():
-            if name != except_to:
+            if name != left_out and route.is_pager == to_pagers:
                 route.outbox.put(f"{alert['id']}-{alert['state']}", route.body_of(alert))
+
+    def has_any(self) -> bool:
+        return bool(self._routes)
+
+    def has_pager(self) -> bool:
+        return any(each.is_pager for each in self._routes.values())
 
     def statuses(self) -> list[TargetStatus]:
         return [
@@ -150,9 +167,10 @@ class AlertTargets(PeriodicTask):
     def test(self, name: str, reason: str, moment: str) -> TargetAnswer:
         """Send one test to a target at once, and return its answer."""
         route = self._named(name)
+        test_id = uuid.uuid4().hex
         alert = {
-            "id": uuid.uuid4().hex, "kind": "test", "state": "test", "subject": name, "app": None,
-            "reason": reason, "since": moment, "at": moment, "branch": self._here,
+            "id": test_id, "key": test_id, "kind": "test", "state": "test", "subject": name,
+            "app": None, "reason": reason, "since": moment, "at": moment, "branch": self._here,
             "cluster": self._cluster, "url": self.page_url(),
         }  # fmt: skip
         began = time.monotonic()

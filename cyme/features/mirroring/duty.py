@@ -21,7 +21,7 @@ from cyme.controller.use_cases import UseCases
 from cyme.errors import BrokerRefused, CymeError, NotSupported
 from cyme.features.cancelling.file import CancelledTasks
 from cyme.features.limits.rules import KIND
-from cyme.features.mirroring.merging import MIRROR_TIMEOUT_S, DocumentMerger, Mirror
+from cyme.features.mirroring.merging import MIRROR_TIMEOUT_S, DocumentMerger, Mirror, can_store
 from cyme.features.watching.stored_pauses import StoredPauses
 from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
 from cyme.greenlets.gather import for_all
@@ -103,7 +103,7 @@ class Mirroring(UseCases):
 
         It raises the error of a broker only if that has attached workers.
         """
-        if not _can_store(broker):
+        if not can_store(broker):
             return 0
         mirror = self._mirrors.setdefault(broker, Mirror())
         announced = self._announced(broker)
@@ -146,7 +146,7 @@ class Mirroring(UseCases):
     def has_asked(self, broker: Broker) -> bool:
         """Return whether a broker has said if it has a copy, or can have none."""
         mirror = self._mirrors.get(broker, Mirror())
-        return mirror.has_attached is not None or not _can_store(broker)
+        return mirror.has_attached is not None or not can_store(broker)
 
     def catch_up(self, broker: Broker) -> bool:
         """Merge now, and return whether the broker has answered since this branch started."""
@@ -171,7 +171,7 @@ class Mirroring(UseCases):
         apps: dict[Broker, list[str]] = {}
         for app in self._records.apps():
             apps.setdefault(self._find.broker_of(app), []).append(app.name)
-        return {broker: names for broker, names in apps.items() if _can_store(broker)}
+        return {broker: names for broker, names in apps.items() if can_store(broker)}
 
     def _announced(self, broker: Broker) -> set[str]:
         """Return the apps whose rules the workers on a broker read."""
@@ -209,7 +209,3 @@ class Mirroring(UseCases):
     def _has_pauses(self, name: str) -> bool:
         app = self._records.app(name)
         return bool(app and app.paused_queues) or bool(self._records.policies_of(name, QUEUE_PAUSE))
-
-
-def _can_store(broker: Broker) -> bool:
-    return broker.kind.has_limits and broker.kind.has_remote_control

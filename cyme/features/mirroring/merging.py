@@ -28,7 +28,7 @@ from cyme.greenlets.threads import in_thread
 from cyme.models.access import Caller, Role
 from cyme.models.limits import TaskLimit
 from cyme.models.policies import content_of, policy_name, value_of
-from cyme.models.records import Policy
+from cyme.models.records import Broker, Policy
 from cyme.worker_protocol.stored_rules.documents import (
     CANCELLED_DOCUMENT,
     limits_document,
@@ -86,7 +86,7 @@ class DocumentMerger(UseCases):
         now = self._clock.monotonic()
         if mirror.is_current(document, state, now):
             return
-        merged = _update_document(store, document, own, merged_limits)
+        merged = update_document(store, document, own, merged_limits)
         if takes_over:
             for task, entry in merged.items():
                 if entry != own.get(task):
@@ -135,7 +135,7 @@ class DocumentMerger(UseCases):
         now = self._clock.monotonic()
         if mirror.is_current(document, state, now):
             return
-        merged = _update_document(store, document, own, merged_pauses)
+        merged = update_document(store, document, own, merged_pauses)
         if takes_over:
             self._take_over_pauses(app, merged, own)
         mirror.merged[document] = state, now
@@ -178,7 +178,12 @@ class DocumentMerger(UseCases):
         mirror.merged[CANCELLED_DOCUMENT] = state, now
 
 
-def _update_document(
+def can_store(broker: Broker) -> bool:
+    """Return whether a kind of broker can have documents."""
+    return broker.kind.has_limits and broker.kind.has_remote_control
+
+
+def update_document(
     store: RuleStore,
     document: str,
     own: _Entries,

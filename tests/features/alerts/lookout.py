@@ -6,11 +6,13 @@ from types import SimpleNamespace
 from cyme.brokers.interfaces import BrokerView
 from cyme.features.alerts.duty import AlertMonitor
 from cyme.features.alerts.facts import AlertSources, Thresholds
+from cyme.features.alerts.stored import StoredAlerts
 from cyme.features.alerts.targets import AlertTargets
 from cyme.models.branches import BranchInfo
 from cyme.models.records import BranchId
 from cyme.models.status import InstanceStatus
 from tests.controller.house import BROKER, House
+from tests.features.test_mirroring import Store
 
 
 class Target:
@@ -27,10 +29,30 @@ class Target:
         self.received.append(data)
 
 
+class Pager:
+    """Has an incident for each ``dedup_key``, as PagerDuty does."""
+
+    name = "http://pager"
+
+    def __init__(self):
+        self.incidents = set()
+        self.opened = 0
+
+    def send(self, body, *, delivery):
+        assert delivery
+        event = json.loads(body)
+        if event["event_action"] == "resolve":
+            self.incidents.discard(event["dedup_key"])
+        elif event["dedup_key"] not in self.incidents:
+            self.incidents.add(event["dedup_key"])
+            self.opened += 1
+
+
 class Lookout:
     """A branch of several, with an app, and what looks for its trouble; ``b1`` has a worker."""
 
-    def __init__(self, branches=2, here="b1", watched_app=None):
+    def __init__(self, branches=2, here="b1", watched_app=None, store=None):
+        self.store = store or Store()
         self.watched_app = watched_app
         infos = [BranchInfo(id=BranchId(f"b{n}"), instances_max=9) for n in range(1, branches + 1)]
         self.house = House(*sorted(infos, key=lambda info: info.id != here))
@@ -69,19 +91,29 @@ class Lookout:
             memory_growth_of=lambda _instance: self.growth,
         )
         self.targets = AlertTargets(
-            None, urls=["http://target/"], sender_of=lambda _url: self.target, cluster="test",
+            None, urls=["http://target/"], sender_of=self.sender_of, cluster="test",
             peers=house.peers, clock=house.clock, external_url="https://ops.example/cyme",
         )  # fmt: skip
+        self.stored = StoredAlerts(self.watched_app, lambda: BROKER, self.store.open, house.clock)
         monitor = AlertMonitor(
             sources,
             cluster="test",
             journal=house.journal,
             targets=self.targets,
             mutes=house.mutes,
+            stored=self.stored,
             watched_app=self.watched_app,
         )
         house.peers.serve(self.targets, monitor.copies)
         return monitor
+
+    def sender_of(self, url):
+        return self.pager if "pagerduty" in url else self.target
+
+    def page(self, pager):
+        """Deliver the alerts from now on, also to a pager."""
+        self.pager = pager
+        self.targets.put("pager", "https://events.pagerduty.com/v2/enqueue?routing_key=k", "auto")
 
     def status(self, state, reason=""):
         self.house.supervisor.statuses["w1"] = InstanceStatus(

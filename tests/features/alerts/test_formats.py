@@ -8,7 +8,8 @@ from cyme.features.alerts.formats import body_of, format_of
 from cyme.features.alerts.rules.links import LINK_CHARS_MAX
 
 ALERT = {
-    "id": "1", "kind": "queue-deep", "state": "firing", "subject": "orders", "app": "shop",
+    "id": "2", "key": "1",
+    "kind": "queue-deep", "state": "firing", "subject": "orders", "app": "shop",
     "reason": "12000 messages wait", "since": "2026-11-21T15:59:01Z", "branch": "b1",
     "cluster": "default",
 }  # fmt: skip

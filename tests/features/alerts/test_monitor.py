@@ -96,7 +96,7 @@ def test_trouble_is_reported_with_its_reason_until_it_is_over(lookout, name):
     assert (event.kind, event.app) == ("alert.firing", alert.app)
     assert event.instance == (alert.subject if alert.kind.startswith("instance") else None)
     expected = {"alert": alert.kind, "subject": alert.subject, "id": alert.id}
-    assert event.data == {**expected, "since": event.data["since"]}
+    assert event.data == {**expected, "key": alert.dedup_key, "since": event.data["since"]}
     assert "hush" not in repr(lookout.house.journal.recent(9))
     end(lookout)
     assert lookout.wait(300) == []
@@ -306,7 +306,7 @@ def test_targets_learn_what_happened_where(lookout, monkeypatch, caplog):
     assert ended.pop("text").startswith("[RESOLVED] ")
     assert (began.pop("state"), ended.pop("state")) == ("firing", "resolved")
     assert began == ended
-    assert len(str(began.pop("id"))) == 32
+    assert len(str(began.pop("id"))) == len(began.pop("key")) == 32
     assert began == {
         "kind": "instance-disabled",
         "subject": "w1",

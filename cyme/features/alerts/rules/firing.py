@@ -43,7 +43,7 @@ FLAP_FACTOR_MAX: Final = 16
 #: failed branch again.
 _SEEN_AGAIN_S: Final = 30.0
 
-_ID_CHARS: Final = 32
+ID_CHARS: Final = 32
 
 
 class AlertState(StrEnum):
@@ -131,9 +131,17 @@ class AlertBook:
     """Converts findings into firing and resolved notices.
 
     ``life_of`` identifies the life of a branch that a failure ends, alike on all branches.
+    ``stable_key_of`` returns the stable key of a new alert.
     """
 
-    def __init__(self, cluster: str, branch: str, life_of: Callable[[str], str] = str) -> None:
+    def __init__(
+        self,
+        cluster: str,
+        branch: str,
+        life_of: Callable[[str], str] = str,
+        stable_key_of: Callable[[AlertKey], str] = lambda _key: "",
+    ) -> None:
+        self._stable_key_of = stable_key_of
         self._life_of = life_of
         self._cluster = cluster
         self._branch = branch
@@ -154,6 +162,11 @@ class AlertBook:
 
     def is_resumed(self, key: AlertKey) -> bool:
         return self._known[key].is_resumed
+
+    def is_met(self, key: AlertKey) -> bool:
+        """Return whether the finding of an alert lasts, also if that has not fired yet."""
+        entry = self._known.get(key)
+        return entry is not None and entry.over_since is None
 
     def is_open(self, key: AlertKey) -> bool:
         """Return whether an alert has fired and is not resolved."""
@@ -261,10 +274,11 @@ class AlertBook:
         seen = self._life_of(key.subject) if is_shared else f"{self._branch}\n{wall!r}"
         named = f"{self._cluster}\n{key.kind}\n{key.app}\n{key.subject}\n{seen}"
         return Alert(
-            id=sha256(named.encode("utf-8", "replace")).hexdigest()[:_ID_CHARS],
+            id=sha256(named.encode("utf-8", "replace")).hexdigest()[:ID_CHARS],
             kind=key.kind,
             subject=key.subject,
             app=key.app,
             reason=alert_reason(finding),
             since=wall if finding.since is None else finding.since,
+            stable_key="" if is_shared else self._stable_key_of(key),
         )
