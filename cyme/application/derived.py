@@ -38,6 +38,10 @@ class Derived(Generic[T]):
                 return value
         return self._renew()
 
+    def expire(self) -> None:
+        """Derive the value again, because another input has changed."""
+        self._kept = None
+
     def _renew(self) -> T:
         # An application loads without a change of records. One lookup stands for all similar ones.
         lookups: dict[object, _Lookup] = {}

@@ -98,6 +98,9 @@ class AnySurveys:
     def other_mailboxes(self, broker: Broker) -> Sequence[MailboxName]:
         return self.access_to(broker).surveys.other_mailboxes(broker)
 
+    def named_queues(self, broker: Broker) -> Set[str]:
+        return self.access_to(broker).surveys.named_queues(broker)
+
     def connected(self, broker: Broker, nodes: Sequence[str], *, others: int) -> Set[str] | None:
         return self.access_to(broker).surveys.connected(broker, nodes, others=others)
 

@@ -29,6 +29,9 @@ class WorkerSurveys(Protocol):
     def other_mailboxes(self, broker: Broker) -> Sequence[MailboxName]:
         """Return where else on the server workers listen, or did; empty if it does not show it."""
 
+    def named_queues(self, broker: Broker) -> Set[str]:
+        """Return the queues that a broker shows without a worker: the default one, and bindings."""
+
     def connected(self, broker: Broker, nodes: Sequence[str], *, others: int) -> Set[str] | None:
         """Return those of some silent workers that have a connection; None if that is not shown.
 

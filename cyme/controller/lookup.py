@@ -17,6 +17,7 @@ from cyme.models.names import DIRECT_QUEUE_PREFIX, RESERVED_APP_NAMES
 from cyme.models.records import (
     EPOCH_STAMP,
     App,
+    AppName,
     BranchId,
     Broker,
     Instance,
@@ -52,6 +53,7 @@ class Lookup:
         self._find_application = find_application
         self._default_broker = default_broker
         self._effective: dict[str, _Effective] = {}
+        self._assumed: list[tuple[AppName, str]] = []
         self._in_use = Derived(records, find_application, self._derive_in_use)
 
     def app(self, name: str) -> App:
@@ -221,6 +223,13 @@ class Lookup:
         """Return the brokers in use with their queues. All callers share the result."""
         return self._in_use.get()
 
+    def assume_queues(self, app: str, names: Iterable[str]) -> None:
+        """Set the queues without a record that ``brokers_and_queues`` has too."""
+        assumed = [(AppName(app), name) for name in names]
+        if assumed != self._assumed:
+            self._assumed = assumed
+            self._in_use.expire()
+
     def _derive_in_use(self, find: FindApplication) -> BrokersAndQueues:
         records = self._records
         default = self._default_broker
@@ -229,7 +238,8 @@ class Lookup:
         app_of = partial(running_app, records)
         brokers, _ = brokers_in_use(apps, instances, default, find, app_of)
         declared = (queue for app in apps for queue in records.queues_of(app.name))
-        return brokers, queues_by_broker(apps, declared, instances, default, find, app_of)
+        plans = queues_by_broker(apps, declared, instances, default, find, app_of, self._assumed)
+        return brokers, plans
 
     def context(self, app: str, queues: Iterable[str]) -> tuple[App | Queue, ...]:
         """Return this branch's records of an app and of some of its queues."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
+from typing import Final
 
 from cyme.errors import BrokerUnavailable, CymeError, FailureKind
 
@@ -136,6 +137,13 @@ class StraySearch:
     virtual_hosts: tuple[str, ...] = ()
 
 
+#: Celery's queue for tasks without a route.
+DEFAULT_QUEUE: Final = "celery"
+
+#: The sign that a watch keeps at its broker while a queue there has no worker.
+WATCH_SIGN: Final = "watch"
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StrayQueue:
     """A queue with messages in a namespace where the cluster's workers do not consume.
@@ -143,7 +151,7 @@ class StrayQueue:
     Attributes:
         location: The virtual host, database or prefix in words; empty for the broker itself.
         task: The name of its next task, where the broker shows it.
-        has_workers: Whether other workers seem to consume there.
+        has_workers: Whether other workers seem to consume there, or a watch waits for them.
         is_priority: Whether ``location`` is a list for a priority that the workers do not have.
         idle_s: For how many seconds at least nobody has sent to it; None if that is not known.
     """

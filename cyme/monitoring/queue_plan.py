@@ -69,12 +69,13 @@ def queues_by_broker(
     default: Broker,
     lookup: FindApplication = no_application,
     app_of: Callable[[Instance], App | None] | None = None,
+    assumed: Iterable[tuple[AppName, str]] = (),
 ) -> Mapping[Access, BrokerQueues]:
     """Return the queues of all brokers.
 
     A queue is on the broker of its app, and on the brokers of the instances that consume from it.
     Queues that an application declares are included, because tasks wait there even without a
-    consumer. ``app_of`` is as in ``brokers_in_use``.
+    consumer. ``app_of`` is as in ``brokers_in_use``. ``assumed`` has further queues of apps.
     """
     records = {app.name: app for app in apps}
     of_apps = {name: broker_of(None, app, default, lookup) for name, app in records.items()}
@@ -86,6 +87,7 @@ def queues_by_broker(
     apps_by_queue: dict[Access, dict[str, set[str]]] = {}
     consumers: dict[Access, dict[str, frozenset[str]]] = {}
     declared: list[tuple[AppName, str]] = [(queue.app, queue.name) for queue in queues]
+    declared += assumed
     broadcasts: defaultdict[Access, set[str]] = defaultdict(set)
     for app in records.values():
         if (loaded := lookup(None, app)) is not None:

@@ -117,6 +117,7 @@ class QueueMonitor(PeriodicTask):
         )
         self._by_access = self.pollers.by_access
         self._named: Mapping[Access, Mapping[str, tuple[str, ...]]] = {}
+        self._strays: dict[Access, Mapping[str, tuple[str, ...]]] = {}
 
     # --- lifecycle ------------------------------------------------------------------------------
 
@@ -141,11 +142,18 @@ class QueueMonitor(PeriodicTask):
         """Set the queues to poll although no record may know them, each with its apps."""
         self._named = queues
 
+    def watch_strays(self, broker: Broker, queues: Mapping[str, tuple[str, ...]]) -> None:
+        """Do the same for the stray queues of the watched broker. ``watch_also`` goes first."""
+        self._strays = {(broker_key(broker), broker.options): queues}
+
+    def _unrecorded(self, access: Access) -> Mapping[str, tuple[str, ...]]:
+        return {**self._strays.get(access, {}), **self._named.get(access, {})}
+
     def judge(self) -> None:
         """Start polling the brokers that this branch leads, and stop polling the others."""
         brokers, queues = self.brokers_and_queues()
         queues = {
-            access: replace(plan, queues={**self._named.get(access, {}), **plan.queues})
+            access: replace(plan, queues={**self._unrecorded(access), **plan.queues})
             for access, plan in with_all_consumers(queues, self.namespace_of).items()
         }
         filled = (access for access, plan in queues.items() if plan.queues)

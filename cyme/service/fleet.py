@@ -18,6 +18,7 @@ from cyme.features.scaling.steps import ScalingSteps
 from cyme.features.scaling.use_cases import Scalings
 from cyme.features.watching.duty import Watching
 from cyme.features.watching.groups import StoredGroups
+from cyme.features.watching.unconsumed import UnconsumedQueues
 from cyme.features.watching.use_cases import WatchedWorkers
 from cyme.features.workers.celery_versions import CeleryVersions
 from cyme.service.controller import ControllerArea
@@ -82,6 +83,9 @@ class FleetArea:
             core.telemetry.watched_apps,
             self.groups,
             task_area.queue_pauses,
+            UnconsumedQueues(
+                context, core.telemetry.watched_apps, parts.surveys, parts.inspections
+            ),
             task_area.mirroring.catch_up,
             parts.watched_app,
             parts.watched_parameters,

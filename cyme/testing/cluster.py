@@ -134,6 +134,9 @@ class FakeWatching:
     def watch_also(self, queues: object) -> None:
         """Do nothing, because a test sets the rows."""
 
+    def watch_strays(self, broker: object, queues: object) -> None:
+        """Likewise."""
+
     def known(self) -> tuple[QueueVitals, ...]:
         return self.queue_vitals
 

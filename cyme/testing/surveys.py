@@ -27,6 +27,7 @@ class FakeSurveys:
         rejected_ids: The failed tasks that the broker will deliver again.
         pings: How often all workers were pinged.
         mailboxes: Where else workers listen.
+        queues: The queues that the broker names by itself.
         passing: The queues that messages keep passing through.
         delivered: How many messages the server has delivered; None if it does not show that.
     """
@@ -39,6 +40,7 @@ class FakeSurveys:
         self.rejected_ids: set[str] = set()
         self.pings = 0
         self.mailboxes: list[MailboxName] = []
+        self.queues: set[str] = set()
         self.passing: set[str] = set()
         self.delivered: int | None = None
         self._followed: Set[str] = set()
@@ -52,6 +54,9 @@ class FakeSurveys:
 
     def other_mailboxes(self, broker: Broker) -> Sequence[MailboxName]:
         return self.mailboxes
+
+    def named_queues(self, broker: Broker) -> Set[str]:
+        return self.queues
 
     def connected(self, broker: Broker, nodes: Sequence[str], *, others: int) -> Set[str] | None:
         return self.silent & set(nodes)

@@ -23,8 +23,9 @@ from cyme.brokers.connection.connections import (
     temporary_connection,
 )
 from cyme.brokers.connection.redis_lists import filled_lists, oldest_messages
+from cyme.brokers.control.signs import KEY_PREFIX, has_amqp_sign
 from cyme.models.broker import RABBITMQ, REDIS
-from cyme.models.inspection import StrayQueue, StraySearch
+from cyme.models.inspection import WATCH_SIGN, StrayQueue, StraySearch
 from cyme.models.records import Broker
 from cyme.models.running_workers import MailboxName
 from cyme.worker_protocol.sessions.store import is_inbox
@@ -40,6 +41,8 @@ _LISTS_MAX: Final = 100
 _USUAL_DATABASES: Final = (0, 1, 2, 3)
 
 _DEFAULT_HOST: Final = "/"
+
+_WATCH_KEY: Final = KEY_PREFIX + WATCH_SIGN
 
 #: Tasks wait for a limit in lists with this in their names.
 _OF_LIMITS: Final = "cyme.limit."
@@ -81,12 +84,20 @@ def _in_virtual_host(
         for queue in queues:
             with suppress(ChannelError):  # there is no such queue
                 declared = channel.queue_declare(queue=queue, passive=True)
+                is_waiting = bool(location and declared.message_count)
                 yield StrayQueue(
                     name=queue,
                     location=location,
                     depth=declared.message_count,
-                    has_workers=declared.consumer_count > 0,
+                    has_workers=declared.consumer_count > 0
+                    or (is_waiting and _is_watched(channel)),
                 )
+
+
+def _is_watched(channel: Any) -> bool:
+    with suppress(ChannelError):  # this user may not ask
+        return has_amqp_sign(channel, WATCH_SIGN)
+    return False
 
 
 def _on_redis(channel: Any, broker: Broker, search: StraySearch) -> Iterator[StrayQueue]:
@@ -106,7 +117,7 @@ def _on_redis(channel: Any, broker: Broker, search: StraySearch) -> Iterator[Str
         queue = next((each for each in search.queues if _is_prefixed(name, each)), None)
         if queue is not None:
             other = name.removesuffix(queue)
-            has_workers = bool(client.exists(f"{other}{binding}"))
+            has_workers = any(client.exists(other + it) for it in (binding, _WATCH_KEY))
             yield _read(client, key, queue, f"keys with the prefix {other!r}", has_workers)
         elif name.startswith(prefix):
             stray = _read(client, key, name.removeprefix(prefix), "", has_workers=False)
@@ -152,7 +163,8 @@ def _in_databases(
         numbers = [int(name.removeprefix("db")) for name in client.info("keyspace")]
     except redis.ResponseError:  # this user may not ask
         numbers = list(_USUAL_DATABASES)
-    queue_of = {f"{channel.global_keyprefix or ''}{queue}": queue for queue in queues}
+    prefix = channel.global_keyprefix or ""
+    queue_of = {f"{prefix}{queue}": queue for queue in queues}
     for number in numbers[:_DATABASES_MAX]:
         if number == int(options.get("db", 0)):
             continue
@@ -164,6 +176,7 @@ def _in_databases(
             for key, length in filled_lists(other, list(queue_of)).items():
                 if isinstance(length, int):
                     has_workers = bool(other.exists(binding)) and _is_listened(client, number)
+                    has_workers |= bool(other.exists(prefix + _WATCH_KEY))
                     location = f"database {number} of the same server"
                     yield _read(other, key, queue_of[key], location, has_workers)
         finally:

@@ -50,6 +50,7 @@ from cyme.brokers.control.mailbox import (
     complete_replies,
     questions,
 )
+from cyme.brokers.control.named_queues import named_queues
 from cyme.brokers.control.passages import Passages, deliveries
 from cyme.brokers.control.readiness import is_ready
 from cyme.brokers.control.strays import other_mailboxes
@@ -122,6 +123,14 @@ class CelerySurveys:
             answering(broker, BROKER_TIMEOUT_S),
         ):
             return other_mailboxes(connection.default_channel, broker)
+
+    def named_queues(self, broker: Broker) -> Set[str]:
+        self._free_connection(broker)
+        with (
+            temporary_connection(broker, self._name) as connection,
+            answering(broker, BROKER_TIMEOUT_S),
+        ):
+            return named_queues(connection.default_channel, broker)
 
     def connected(self, broker: Broker, nodes: Sequence[str], *, others: int) -> Set[str] | None:
         if not broker.kind.has_remote_control:

@@ -21,6 +21,7 @@ from cyme.controller.use_cases import UseCases
 from cyme.errors import BrokerUnavailable, Conflict, CymeError, InvalidRequest
 from cyme.features.watching.groups import StoredGroups
 from cyme.features.watching.pauses import QueuePauses
+from cyme.features.watching.unconsumed import UnconsumedQueues
 from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
 from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.models.access import Caller, Role
@@ -56,6 +57,7 @@ class Watching(UseCases):
     _watched_apps: WatchedApps
     _groups: StoredGroups
     _pauses: QueuePauses
+    _unconsumed: UnconsumedQueues
     _catch_up: Callable[[Broker], bool]  # with the broker's copy of the pauses
     app: str | None  # None if this branch watches no workers
     _parameters: Mapping[str, object] | None = None  # that the branch's options give to the app
@@ -102,6 +104,7 @@ class Watching(UseCases):
                     control.tell_all("enable_events", {}, timeout_s=COMMAND_TIMEOUT_S)
                 for app in self._watched_apps.names():
                     self._pauses.keep(app)
+                self._unconsumed.step(self.app)
         except BrokerUnavailable:
             pass  # the broker's monitor reports that
         except CymeError as exc:
@@ -163,6 +166,8 @@ class Watching(UseCases):
         for worker in self._unmanaged_workers.known_here(self._watched_apps.broker):
             if worker.runs:
                 by_app.setdefault(worker.app, []).append(worker)
+        if self._unmanaged_workers.surveys:
+            self._unconsumed.note([each for workers in by_app.values() for each in workers])
         for app, workers in by_app.items():
             try:
                 self._keep_announced(app, has_workers=bool(workers))

@@ -17,8 +17,15 @@ from cyme.brokers.control.mailbox import Mailbox
 from cyme.brokers.control.surveys import CelerySurveys
 from cyme.errors import FailureKind, still_loading
 from cyme.interpreter.programs import Interpreter
-from cyme.models.inspection import Holding, OutboxReport, OwnCount, StraySearch, WorkerAnswer
-from cyme.models.records import Broker
+from cyme.models.inspection import (
+    WATCH_SIGN,
+    Holding,
+    OutboxReport,
+    OwnCount,
+    StraySearch,
+    WorkerAnswer,
+)
+from cyme.models.records import Broker, BrokerOptions
 from cyme.supervisor.celery_multi.workers import CeleryMulti
 from cyme.worker_protocol.additions import DISABLED_KEY, MISSING_KEY
 from cyme.worker_protocol.sessions.identity import Identity, Session
@@ -143,6 +150,71 @@ def test_tasks_are_found_in_other_databases_behind_other_prefixes_and_names(redi
     assert strays(other, name, queues=(name,)) == [
         (f"database {own} of the same server", 2, "mail")
     ]
+
+
+def is_attended(broker, queue):
+    found = CeleryInspections("test").strays(broker, StraySearch(queues=(queue,)), timeout_s=5.0)
+    [stray] = (each for each in found if each.name == queue and each.location)
+    return stray.has_workers
+
+
+def leave_watch_sign(broker):
+    CeleryInspections("test").swap_signs(broker, [WATCH_SIGN], [], timeout_s=5.0)
+
+
+@pytest.mark.redis
+@pytest.mark.parametrize(("database", "options"), [(1, {}), (0, {"global_keyprefix": "staging:"})])
+def test_the_tasks_of_another_watch_are_attended(tmp_path, database, options):
+    port = free_port()
+    url = f"redis://127.0.0.1:{port}"
+    own = Broker(f"{url}/0")
+    other = Broker(f"{url}/{database}", BrokerOptions(transport=repr(options)))
+    with redis_server(tmp_path, port=port):
+        with Celery(broker=other.url, set_as_current=False) as celery:
+            celery.conf.broker_transport_options = options
+            celery.send_task("mail", queue="mails")
+        leave_watch_sign(own)
+        assert not is_attended(own, "mails")
+        leave_watch_sign(other)
+        assert is_attended(own, "mails")
+
+
+@pytest.mark.rabbitmq
+def test_the_tasks_of_a_watch_on_another_virtual_host_are_attended(rabbitmq_url):
+    queue = unique("q")
+    default = f"{rabbitmq_url.rpartition('/')[0]}//"
+    with kombu.Connection(default) as connection:
+        with connection.SimpleQueue(queue) as simple:
+            simple.put("a")
+        before = is_attended(Broker(rabbitmq_url), queue)
+        leave_watch_sign(Broker(default))
+        after = is_attended(Broker(rabbitmq_url), queue)
+        for each in (queue, f"celeryev.cyme-sign.{WATCH_SIGN}"):
+            connection.default_channel.queue_delete(each)
+    assert (before, after) == (False, True)
+
+
+@pytest.mark.redis
+@pytest.mark.parametrize("options", [{}, {"global_keyprefix": "shop[1]:", "sep": ":"}])
+def test_redis_names_the_default_queue_and_the_bound_ones(tmp_path, options):
+    port = free_port()
+    url = f"redis://127.0.0.1:{port}/0"
+    with redis_server(tmp_path, port=port):
+        for queue, its_options in (("mails", options), ("theirs", {"global_keyprefix": "other:"})):
+            with kombu.Connection(url, transport_options=its_options) as connection:
+                for name, exchange in ((queue, "tasks"), ("x", "celeryev"), ("w@h.dq2", "C.dq2")):
+                    kombu.Queue(name, kombu.Exchange(exchange), "key")(connection).declare()
+        broker = Broker(url, BrokerOptions(transport=repr(options)))
+        assert CelerySurveys("test").named_queues(broker) == {"celery", "mails"}
+
+
+@pytest.mark.rabbitmq
+def test_rabbitmq_names_the_default_queue_if_it_exists(rabbitmq_url):
+    with kombu.Connection(rabbitmq_url) as connection:
+        connection.default_channel.queue_declare("celery", durable=True, auto_delete=False)
+        assert CelerySurveys("test").named_queues(Broker(rabbitmq_url)) == {"celery"}
+        connection.default_channel.queue_delete("celery")
+        assert CelerySurveys("test").named_queues(Broker(rabbitmq_url)) == set()
 
 
 @pytest.mark.redis

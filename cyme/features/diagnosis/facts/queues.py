@@ -17,10 +17,10 @@ from cyme.controller.use_cases import UseCases
 from cyme.errors import BrokerUnavailable, CymeError
 from cyme.features.diagnosis.facts.question import Asked
 from cyme.features.diagnosis.rules.abandoned import REMEMBERED_MAX, StrayPasts, Strays
-from cyme.features.diagnosis.rules.consuming import DEFAULT_QUEUE, slips
+from cyme.features.diagnosis.rules.consuming import slips
 from cyme.features.diagnosis.rules.inputs import QueueFacts
 from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
-from cyme.models.inspection import StrayQueue, StraySearch
+from cyme.models.inspection import DEFAULT_QUEUE, StrayQueue, StraySearch
 from cyme.models.latest import Latest
 from cyme.models.names import DIRECT_QUEUE_PREFIX, direct_queue
 from cyme.models.records import App, Broker
@@ -142,9 +142,18 @@ class QueueFactFinder(UseCases):
         for each in strays:
             if each.location or asked.broker.kind.logs_missing_queues or each.name in remembered:
                 self._remember(asked, each.name)
+        if asked.queues is None and self._unmanaged_workers.is_watched(asked.broker):
+            self._list_strays(asked, strays, ledger)
         pasts = self._pasts[asked.place] = self._pasts.get(asked.place) or StrayPasts()
         now = self._clock.wall()
         return pasts.split(strays, now, now - ledger.missed_at)
+
+    def _list_strays(self, asked: Asked, strays: Iterable[StrayQueue], ledger: TaskLedger) -> None:
+        """Add them to the lists of a watch, which learns all other queues from their workers."""
+        own_app = self._unmanaged_workers.app_of("")
+        names = (each.name for each in strays if not each.location and not each.has_workers)
+        apps = {name: (self._sender(asked, ledger, name) or own_app,) for name in names}
+        self._queue_monitor.watch_strays(asked.broker, apps)
 
     def _guesses(self, queues: Sequence[str], ledger: TaskLedger) -> list[str]:
         """Return the names where tasks for some queues may have gone, the likeliest first."""

@@ -13,6 +13,7 @@ from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import Facts, QueueFacts, WorkerFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.features.diagnosis.rules.rule import Fallback
+from cyme.models.inspection import DEFAULT_QUEUE
 from cyme.models.status import InstanceState
 from cyme.text.words import counted, does, duration, listed
 
@@ -24,9 +25,6 @@ SETTLED_S: Final = 20.0
 
 #: The scaler wakes an app that has no worker within this many seconds.
 WAKE_S: Final = 60.0
-
-#: Celery's queue for tasks without a route.
-DEFAULT_QUEUE: Final = "celery"
 
 #: For each state in which an instance does not run, a description and the remedy. If instances are
 #: in several states, the first one here is reported.

@@ -1,0 +1,47 @@
+"""A watch knows queues that have no worker, and shows other branches that it does."""
+
+import pytest
+
+from cyme.models.inspection import WATCH_SIGN, StrayQueue
+from tests.doubles import stub
+from tests.features.watching.test_duty import BILLING, join, queues_of, step
+from tests.features.workers.fleet import watched  # noqa: F401 - a fixture
+
+
+@pytest.fixture
+def fleet(watched):  # noqa: F811
+    return watched
+
+
+def diagnosed(fleet):
+    _, plans = fleet.service.find.brokers_and_queues()
+    return {name: apps for each in plans.values() for name, apps in each.queues.items()}
+
+
+def test_the_brokers_queues_count_until_a_worker_shows_whose_they_are(fleet):
+    fleet.service.parts.surveys.queues = {"celery", "invoices", "no name", "dq.w1"}
+    step(fleet)
+    assert diagnosed(fleet) == {"celery": ("shop",), "invoices": ("shop",)}
+    assert queues_of(fleet, "shop") == []
+    join(fleet, "a@h", "invoices", announcement=BILLING)
+    step(fleet)
+    assert diagnosed(fleet) == {"invoices": ("billing",)}
+
+
+def test_beside_workers_a_queue_with_tasks_is_listed(fleet):
+    join(fleet, "a@h", "mail")
+    step(fleet)
+    fleet.service.parts.inspections.stray_queues = [StrayQueue(name="old", depth=3, task="x")]
+    stub(fleet.service.queue_monitor, "watch_strays")
+    fleet.service.diagnoses.diagnose_led(is_thorough=True)
+    assert fleet.service.queue_monitor.watch_strays.call_args.args[1] == {"old": ("shop",)}
+
+
+def test_the_sign_is_left_only_while_a_queue_has_no_worker(fleet):
+    signs = fleet.service.parts.inspections.signs
+    join(fleet, "a@h", "mail")
+    step(fleet)
+    assert not signs
+    fleet.admin.queues.put("shop", "reports")
+    step(fleet)
+    assert signs == {WATCH_SIGN}
