@@ -215,9 +215,7 @@ class SchedulesResource(Resource):
         return self._enable(req, app, name, True)
 
     def _enable(self, req: ApiRequest, app: str, name: str, is_enabled: bool) -> Ok:
-        self._service.schedules.get(app, name)
-        changes = {"is_enabled": is_enabled}
-        self._service.schedules.put(app, name, changes, **req.call)
+        self._service.schedules.switch(app, name, is_enabled=is_enabled, **req.call)
         return Ok()
 
     def _listed(self, req: ApiRequest, schedules: Sequence[Schedule]) -> Sequence[ScheduleReply]:

@@ -23,6 +23,7 @@ from cyme.features.backups.duty import RestoreCheck
 from cyme.features.diagnosis.duty import DiagnosisMonitor
 from cyme.features.diagnosis.rules.findings import Cause, Finding
 from cyme.features.diagnosis.rules.observations import observed
+from cyme.features.mirroring.duty import MIRROR_PERIOD_S
 from cyme.features.reachability import brokers as reachability
 from cyme.features.schedules.beat import FOLLOW_S
 from cyme.features.schedules.duty import Scheduler
@@ -198,6 +199,9 @@ def start_duties(
     _start_following_tasks(base, service)
     _start_checking_reach(base, service)
     run(service.mirroring)
+    if base.settings.watch:
+        share = partial(service.schedule_pauses.step, duties.scheduler.has_replica)
+        run(PeriodicTask(share, period_s=MIRROR_PERIOD_S, is_due=True, what="sharing pauses"))
     run(service.adoptions.watch)
     run(service.builder)
     run(service.release_driver)

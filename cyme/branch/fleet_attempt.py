@@ -80,7 +80,7 @@ class Attempt:
     # --- a watch ---------------------------------------------------------------------------------
 
     def _prepare_watch(self, watched_app: str) -> Obstacle | None:
-        """Get the limits back from the broker's copy, which needs the records of their apps."""
+        """Get limits and pauses back from the broker, which needs the records of their apps."""
         if self.service.branches.is_fenced():
             return Obstacle("The branch is synchronizing with the cluster.")
         # The parameters of the watch's own app decide those of the others.
@@ -119,6 +119,8 @@ class Attempt:
         mirroring = self.service.mirroring
         try:
             mirroring.merge(broker, BROKER_TIMEOUT_S)
+            for app in self.file.wanted.apps:
+                self.service.schedule_pauses.merge(app, BROKER_TIMEOUT_S)
         except BrokerRefused:
             return True  # a change that needs the permission names it
         except CymeError:

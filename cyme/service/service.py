@@ -63,6 +63,7 @@ class Service:
         self.queue_pauses = areas.task_area.queue_pauses
         self.queue_tasks = areas.task_area.queue_tasks
         self.retries_by_id = areas.task_area.retries_by_id
+        self.schedule_pauses = areas.task_area.schedule_pauses
         self.schedule_runs = areas.task_area.schedule_runs
         self.schedules = areas.task_area.schedules
         self.task_cancelling = areas.task_area.task_cancelling

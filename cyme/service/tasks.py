@@ -16,6 +16,7 @@ from cyme.features.retrying.facts import RetryFacts
 from cyme.features.retrying.use_cases import TaskRetries
 from cyme.features.schedules.application_runs import ApplicationRuns
 from cyme.features.schedules.beat import BeatSchedules
+from cyme.features.schedules.pauses import SchedulePauses
 from cyme.features.schedules.runs import ScheduleRuns
 from cyme.features.schedules.use_cases import Schedules
 from cyme.features.sending.by_name import TaskSending
@@ -114,6 +115,7 @@ class TaskArea:
             context, self.task_retries, retry_facts, reports, telemetry
         )
         self.application_runs = ApplicationRuns(context, applications, gateway, parts.machine)
+        self.schedule_pauses = SchedulePauses(context, telemetry.watched_apps, parts.open_rules)
         self.schedules = Schedules(
             context,
             self.application_runs,
@@ -121,6 +123,7 @@ class TaskArea:
             controller.judge,
             telemetry,
             gateway,
+            self.schedule_pauses,
             parts.on_run_by_hand,
         )
         self.schedule_runs = ScheduleRuns(context, reporting.running_tasks, reports, telemetry)

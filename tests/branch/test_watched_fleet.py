@@ -10,7 +10,7 @@ from cyme.branch.fleet_file import FleetFile
 from cyme.branch.fleet_start import FleetStart
 from cyme.branch.shutdown_stack import ShutdownStack
 from cyme.branch.watched import watched_parameters
-from cyme.errors import BrokerUnavailable, SettingsError
+from cyme.errors import BrokerRefused, BrokerUnavailable, SettingsError
 from cyme.service.service import Service
 from cyme.settings import Settings
 from tests.api.branch import ADMIN, FakeBranch
@@ -73,7 +73,10 @@ class Volume(FakeBranch):
         return {each.task: each.at_once for each in self.service.limits.all(app)}
 
     def enable(self, name, is_enabled):
-        self.service.schedules.put("shop", name, {"is_enabled": is_enabled}, **CALL)
+        self.service.schedules.switch("shop", name, is_enabled=is_enabled, **CALL)
+
+    def share_pauses(self):
+        self.service.schedule_pauses.step(lambda _app: True)
 
     def notes(self, query=""):
         return self.client.get(f"/cluster/why{query}", headers=ADMIN).json["fleet_file"]
@@ -323,3 +326,67 @@ def test_a_change_that_fails_does_not_stop_a_watch_with_a_good_file(watch):
 def test_any_other_branch_refuses_a_faulty_file(new_volume):
     with pytest.raises(SettingsError, match="not TOML"):
         new_volume(app=None).start(QUEUE).start("[apps")
+
+
+# --- the pauses of schedules on several watches --------------------------------------------------
+
+REPORT = QUEUE + schedule("report")
+
+
+def test_a_pause_and_a_resume_through_either_replica_hold_for_both(new_volume):
+    one, other = (new_volume().start(REPORT) for _ in range(2))
+    one.enable("report", False)
+    other.share_pauses()
+    assert other.schedules() == {"report": False}
+    other.enable("report", True)
+    one.share_pauses()
+    assert one.schedules() == other.schedules() == {"report": True}
+    one.enable("report", False)
+    other.enable("report", True)  # before it has heard of the pause
+    one.share_pauses()
+    assert one.schedules() == other.schedules() == {"report": True}
+
+
+def test_a_new_pod_keeps_the_pause_of_an_equal_schedule(new_volume):
+    new_volume().start(REPORT).enable("report", False)
+    new = new_volume().start(REPORT)
+    assert (new.schedules(), new.causes()) == ({"report": False}, {"report": "changed-by-hand"})
+    changed = new_volume().start(QUEUE + schedule("report", 'every = "2h"'))
+    changed.share_pauses()
+    assert changed.schedules() == {"report": True}
+
+
+def test_a_stored_resume_does_not_override_a_file_that_pauses(new_volume):
+    old = new_volume().start(REPORT)
+    old.enable("report", True)
+    new = new_volume().start(QUEUE + schedule("report", 'every = "1h"\nis_enabled = false'))
+    new.share_pauses()
+    assert new.schedules() == {"report": False}
+    new.enable("report", False)
+    old.share_pauses()
+    assert old.schedules() == {"report": False}
+
+
+def test_a_deletion_ends_the_pause_and_resumes_no_replica(new_volume):
+    one, other = (new_volume().start(REPORT) for _ in range(2))
+    one.enable("report", False)
+    other.share_pauses()
+    one.service.schedules.delete("shop", "report", **CALL)
+    for each in (one, other):
+        each.share_pauses()
+    assert other.schedules() == {"report": False}
+    assert new_volume().start(REPORT).schedules() == {"report": True}
+
+
+@pytest.mark.parametrize("error", [BrokerUnavailable("away"), BrokerRefused("no")])
+def test_a_pause_reaches_a_broker_that_was_away(new_volume, store, error):
+    watch = new_volume().start(REPORT)
+    store.error = error
+    watch.enable("report", False)
+    store.error = None
+    watch.clock.advance(61 if isinstance(error, BrokerRefused) else 0)
+    watch.service.schedule_pauses.step(lambda _app: False)
+    assert new_volume().start(REPORT).schedules() == {"report": False}
+    connections = store.connections
+    watch.service.schedule_pauses.step(lambda _app: False)
+    assert store.connections == connections

@@ -253,8 +253,10 @@ class BeatSchedules(UseCases):
             hook = plan_of(after.message).hook
             why = f"the application sends each run: {hook}" if hook else ""
             taken.append(TakenOver(entry=entry.name, name=name, done=done, why=why, missed=missed))
-            if after is not existing:
-                records.append(after if existing is None else self._writes.next_version(after))
+            if existing is None:
+                records.append(self._schedules.as_created(after))
+            elif after is not existing:
+                records.append(self._writes.next_version(after))
         gone = [each for each in before.values() if each.source]
         refused = {each.name for each in taken if each.done == "refused"}
         taken += [

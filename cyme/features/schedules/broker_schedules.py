@@ -118,6 +118,7 @@ class BrokerSchedules:
         self._served_until = float("-inf")  # this branch counts as the last holder until then
         self._others_until = float("-inf")  # another holder may take the lease again until then
         self._shared_until = float("-inf")
+        self._denied_at = float("-inf")
         self._wanted_since: dict[str, float] = {}  # apps that others ask for, by key
         self._greenlet: gevent.Greenlet | None = None
 
@@ -150,6 +151,13 @@ class BrokerSchedules:
     def wake(self) -> None:
         """Start the next step at once."""
         self._woken.set()
+
+    def has_met_stranger(self, *, has_peers: bool) -> bool:
+        """Return whether another cluster uses the lease. Both may take turns without a denial."""
+        met_at = self._shared_until - SHARED_S
+        if not has_peers:
+            met_at = max(met_at, self._denied_at)
+        return self._clock.monotonic() < met_at + 2 * SHARED_S
 
     def blocked(self, *, is_alone: bool, misses_others: bool) -> Iterator[ScheduleTrouble]:
         """Return the apps whose runs no branch can send.
@@ -235,6 +243,7 @@ class BrokerSchedules:
     def _note_denial(self, now: float) -> None:
         if self.host is not None:
             return
+        self._denied_at = now
         self._others_until = now + LAST_HOLDER_WAIT_S
         self._served_until = min(self._served_until, now + DISPLACED_S)
         if now >= self._served_until:

@@ -111,6 +111,12 @@ class Scheduler(PeriodicTask):
         """Return the brokers whose lease this branch has."""
         return [each.broker for each in self._brokers.values() if each.is_held]
 
+    def has_replica(self, app: str) -> bool:
+        """Return whether a branch outside this cluster has lately asked for an app's lease."""
+        has_peers = bool(self.peers.others())
+        candidates = (each for each in self._brokers.values() if app in each.apps)
+        return any(each.has_met_stranger(has_peers=has_peers) for each in candidates)
+
     def unsent(self) -> Sequence[ScheduleTrouble]:
         """Return the schedules that this branch knows are not being sent; never waits."""
         # The lease of a branch that has just failed or left is free only a moment later.

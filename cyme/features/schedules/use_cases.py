@@ -21,6 +21,7 @@ from cyme.controller.use_cases import UseCases
 from cyme.controller.writes import check_match
 from cyme.errors import Conflict, InvalidRequest, NotFound, Remedy, TooLarge
 from cyme.features.schedules.application_runs import ApplicationRuns
+from cyme.features.schedules.pauses import SchedulePauses
 from cyme.features.schedules.rules.stored_messages import with_message
 from cyme.features.schedules.runs import queue_of
 from cyme.features.sending.access import check_may_send
@@ -49,6 +50,9 @@ PREPARE_S: Final = 30.0
 #: Timeout for the branches to note a run that was sent by request, in seconds.
 NOTE_TIMEOUT_S: Final = 1.0
 
+#: Timeout for the broker's copy of the pauses, in seconds.
+PAUSES_TIMEOUT_S: Final = 3.0
+
 #: Timeout for storing the rhythm of replicas, in seconds. The lease is not renewed meanwhile.
 ALIGN_TIMEOUT_S: Final = 3.0
 
@@ -59,6 +63,7 @@ class Schedules(UseCases):
     _judge: Judge
     _telemetry: TaskMonitor
     _gateway: TaskGateway
+    _pauses: SchedulePauses
     _on_run_by_hand: Callable[[tuple[AppName, ScheduleName]], None]
 
     def all(self, app: str | None = None) -> list[Schedule]:
@@ -102,6 +107,8 @@ class Schedules(UseCases):
                 record, after, min(PREPARE_S, self._deadlines.left_s(deadline))
             )
             after = replace(after, message=message)
+        if before is None:
+            after = self.as_created(after)
         if after == before:
             return Written(after, created=False, changed=False)
         with self._writes.holding("schedule", app, name, deadline):
@@ -112,13 +119,34 @@ class Schedules(UseCases):
                 )
             if before is not None:
                 after = self._writes.next_version(after)
-            self._writes.commit([after], deadline)
+            is_switched = before is not None and before.is_enabled != after.is_enabled
+            noted = self._pauses.noting(after) if is_switched else []
+            self._writes.commit([after, *noted], deadline)
         kind = done = "created" if before is None else "changed"
-        if before is not None and before.is_enabled != after.is_enabled:
+        if is_switched:
             done = "resumed" if after.is_enabled else "paused"
         action = f"schedule {name!r} {done}"
         self._writes.record(f"schedule.{kind}", caller, action, app=app, schedule=name)
         return Written(after, created=before is None, changed=True)
+
+    def switch(
+        self, app: str, name: str, *, is_enabled: bool, caller: Caller, timeout_s: float
+    ) -> None:
+        """Pause or resume a schedule, also on the other watches of its app."""
+        require(caller, Role.OPERATOR, "change schedules")
+        self.get(app, name)
+        self._pauses.try_merge(app, PAUSES_TIMEOUT_S)  # the change must be later than theirs
+        changes = {"is_enabled": is_enabled}
+        if not self.put(app, name, changes, caller=caller, timeout_s=timeout_s).changed:
+            deadline = self._deadlines.after(timeout_s)
+            with self._writes.holding("schedule", app, name, deadline):
+                if noted := self._pauses.noting(self.get(app, name)):  # theirs may differ
+                    self._writes.commit(noted, deadline)
+        self._pauses.try_merge(app, PAUSES_TIMEOUT_S)
+
+    def as_created(self, schedule: Schedule) -> Schedule:
+        """Return a new schedule, paused if another watch has paused an equal one."""
+        return self._pauses.as_created(schedule)
 
     def _new(self, app: App, name: str, zone: str) -> Schedule:
         if len(self._records.schedules_of(app.name)) >= SCHEDULES_PER_APP_MAX:
@@ -213,6 +241,7 @@ class Schedules(UseCases):
             schedule = self.get(app, name)
             check_match("schedule", schedule, if_match)
             records: list[Record] = [self._writes.tombstone(schedule)]
+            records += self._pauses.noting(replace(schedule, deleted=True))
             followed = [each.name for each in self._records.schedules_of(app) if each.source]
             if followed == [name]:  # stop following, so that a user can go back to beat
                 app_record = self._find.app(app)

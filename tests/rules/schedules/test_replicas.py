@@ -19,6 +19,12 @@ def test_only_the_checkpoint_of_another_cluster_sets_the_rhythm():
     assert continued(OURS, "shop@1", 90.0, THEIRS) == (OURS, 90.0)
 
 
+def test_a_resumed_schedule_skips_the_runs_since_another_clusters_checkpoint():
+    resumed = replace(OURS, version=3)
+    assert continued(resumed, "shop@90", 80.0, THEIRS) == (resumed, 80.0)
+    assert continued(resumed, "shop@90", 80.0, THEIRS._replace(until=95.0))[1] == 95.0
+
+
 def test_a_checkpoint_never_moves_back_and_expires():
     moments = Moments(checkpoints={"s": THEIRS}).with_checkpoints({"s": THEIRS._replace(until=9)})
     read = Moments().merged(moments_of(moments.as_text()))

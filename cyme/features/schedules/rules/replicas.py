@@ -11,6 +11,7 @@ Laws:
   no run is lost between two pods;
 * it takes the rhythm and the ids from that checkpoint, so it recognizes the runs of the others;
 * a cluster's own checkpoint never changes its record, so a resumed schedule counts from then.
+  Neither does another cluster's checkpoint from before the resume.
 """
 
 from __future__ import annotations
@@ -18,11 +19,15 @@ from __future__ import annotations
 import json
 from dataclasses import replace
 from hashlib import blake2b
+from typing import Final
 
 from cyme.features.schedules.rules.changes import TIMES
 from cyme.models.moments import Checkpoint
 from cyme.models.prepared_tasks import fields_of
 from cyme.models.records import Schedule
+
+#: A schedule whose runs count from this many seconds after its creation was resumed or retimed.
+_CREATION_S: Final = 1.0
 
 
 def fingerprint(schedule: Schedule) -> str:
@@ -47,6 +52,9 @@ def continued(
         sent_until: That moment by this cluster's own account.
     """
     if checkpoint is None or checkpoint.sender == sender:
+        return schedule, sent_until
+    is_resumed = schedule.version > 1 and schedule.since > schedule.created_at + _CREATION_S
+    if is_resumed and schedule.since > checkpoint.until:
         return schedule, sent_until
     aligned = replace(schedule, created_at=checkpoint.created_at, since=checkpoint.since)
     return aligned, checkpoint.until
