@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from functools import partial
+from math import inf
 
 from cyme.branch.alerting import disk_shortage, ping_of, thresholds_of
 from cyme.branch.base import Base
@@ -16,6 +17,7 @@ from cyme.branch.broker_access import BrokerParts
 from cyme.branch.cluster_setup import ClusterSetup
 from cyme.branch.lone_watch import DORMANT_PERIOD_S
 from cyme.branch.shutdown_stack import ShutdownStack
+from cyme.brokers.keys import broker_key
 from cyme.features.alerts.duty import AlertMonitor
 from cyme.features.alerts.facts import AlertSources
 from cyme.features.alerts.stored import StoredAlerts
@@ -31,7 +33,7 @@ from cyme.features.schedules.run_monitor import RunMonitor
 from cyme.features.schedules.unsent import UnsentRuns
 from cyme.features.watching import duty as watching
 from cyme.greenlets.periodic_task import PeriodicTask, aligned
-from cyme.models.records import BranchId, Broker
+from cyme.models.records import App, BranchId, Broker
 from cyme.monitoring.broker_budgets import BrokerBudgets
 from cyme.monitoring.namespaces import Namespaces
 from cyme.monitoring.traces.exporter import TraceExporter, collector_outbox
@@ -82,10 +84,16 @@ def make_duties(
     diagnoses = DiagnosisMonitor(
         service.diagnoses, queues, service.telemetry.collecting, base.clock
     )
+
+    def heard_since(app: App) -> float:
+        collected = service.telemetry.collecting.sink_of(broker_key(service.find.broker_of(app)))
+        return collected.ledger.missed_at if collected and collected.is_listening else inf
+
     runs = RunMonitor(
         records=base.records,
         clock=base.clock,
         leads=service.leads_events_of,
+        heard_since=heard_since,
         find=service.telemetry.seen,
         task_of=service.application_runs.task_of,
         queues=queues.known,

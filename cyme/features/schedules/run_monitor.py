@@ -2,6 +2,9 @@
 
 The event leader of a broker knows the broker's tasks, so it monitors the runs on that broker. It
 checks each run a while after the run was due. This costs nothing while no run is due.
+
+A run counts as not sent only if the branch has received the broker's events since it was due. A
+branch that is cut off leads by itself, while the others send the runs.
 """
 
 from __future__ import annotations
@@ -92,6 +95,8 @@ class RunMonitor(PeriodicTask):
 
     Attributes:
         leads: Returns whether this branch is the event leader of an app's broker.
+        heard_since: Returns since when this branch has received all events of an app's broker, in
+            seconds since 1970 UTC; infinity while it receives none.
         find: Returns a task by its id, if it was seen.
         task_of: Returns the id of a run's task, which its application may choose; empty if the
             application declined to send it.
@@ -101,6 +106,7 @@ class RunMonitor(PeriodicTask):
     records: RecordStore
     clock: Clock
     leads: Callable[[App], bool]
+    heard_since: Callable[[App], float]
     find: Callable[[str], SeenTask | None]
     queues: Callable[[], Iterable[QueueVitals]]
     task_of: Callable[[str], str] = str
@@ -113,6 +119,7 @@ class RunMonitor(PeriodicTask):
         self._timetable = Timetable(0.0)
         self._due: deque[MonitoredRun] = deque(maxlen=DUE_MAX)  # runs that are not judged yet
         self._judged: dict[Key, deque[MonitoredRun]] = {}  # the latest judged runs of each schedule
+        self._taken: set[Key] = set()  # the schedules with a received run that is not judged yet
 
     def start(self) -> None:
         self.records.listen(self._on_records)
@@ -147,6 +154,7 @@ class RunMonitor(PeriodicTask):
                 self._due.append(each)
             else:
                 self._judge(each)
+        self._taken = {key_of(each.run.schedule) for each in self._due if each.delay_s is not None}
 
     def _begin(self, apps: frozenset[str], now: float) -> None:
         """Start monitoring the schedules of a new set of apps."""
@@ -172,6 +180,8 @@ class RunMonitor(PeriodicTask):
         if monitored.is_declined:
             if runs and _was_running(runs[-1].task, due):
                 return  # the task's lock works as intended
+        elif monitored.task is None and not self._has_heard(schedule, due):
+            return
         elif monitored.task is None and schedule.overlap == "skip":
             if runs and _was_running(runs[-1].task, due):
                 runs[-1].is_waited_for = True
@@ -180,6 +190,10 @@ class RunMonitor(PeriodicTask):
             if not runs and is_soon and last_due(schedule, due - 0.001, 1):
                 return  # a run from before this branch began to monitor it may still be running
         self._judged.setdefault(key_of(schedule), deque(maxlen=FAILURES_MIN)).append(monitored)
+
+    def _has_heard(self, schedule: Schedule, since: float) -> bool:
+        app = self.records.app(schedule.app)
+        return app is not None and self.heard_since(app) <= since
 
     # --- results --------------------------------------------------------------------------------
 
@@ -203,6 +217,8 @@ class RunMonitor(PeriodicTask):
 
         After a restart, that takes one or a few runs. Schedules that run rarely are not waited for.
         """
+        if kind is AlertKind.SCHEDULE_LATE and key_of(schedule) in self._taken:
+            return True
         judged = self._judged.get(key_of(schedule), ())
         states = [each.task.state for each in judged if each.task is not None]
         needed = 1 if kind is AlertKind.SCHEDULE_LATE else FAILURES_MIN
@@ -215,6 +231,8 @@ class RunMonitor(PeriodicTask):
         now = self.clock.wall()
         queues = {(row.app, row.name): row for row in self.queues()} if self._judged else {}
         for (app, name), runs in self._judged.items():
+            if (app, name) in self._taken:
+                continue
             last = runs[-1]
             last.look(self._find)
             if why := _why_declined(runs) or _why_late(last, queues.get((app, last.queue)), now):

@@ -33,12 +33,14 @@ class Watched:
         self.records.apply([app(BROKER), *schedules])
         self.tasks = RecentTasks()
         self.leads = True
+        self.heard_since = 0.0
         self.queues = ()
         self.sent_as = {}
         self.watch = RunMonitor(
             records=self.records,
             clock=self.clock,
             leads=lambda _: self.leads,
+            heard_since=lambda _: self.heard_since,
             find=self.find,
             queues=lambda: self.queues,
             task_of=lambda run: self.sent_as.get(run, run),
@@ -107,6 +109,23 @@ def test_a_run_that_a_worker_may_begin_later_is_late_as_much_later():
         watched.hear("sent", due=due, of=later)
     assert watched.wait(120 + RUN_LATE_AFTER_S - 5) == []
     assert watched.wait(5) == [("schedule-late", "no worker has received its last run")]
+
+
+@pytest.mark.parametrize("back_after_s", [30, 600])
+def test_a_branch_that_was_cut_off_cannot_tell_that_a_run_was_not_sent(watched, back_after_s):
+    watched.heard_since = float("inf")
+    assert watched.wait(3600 + back_after_s) == []
+    watched.heard_since = watched.clock.wall()
+    assert watched.wait(600) == []
+    assert watched.wait(3600) == [("schedule-late", "its last run was not sent")]
+
+
+def test_a_schedule_stops_being_late_as_soon_as_a_worker_takes_a_later_run(watched):
+    assert watched.wait(2 * 3600) == [("schedule-late", "its last run was not sent")]
+    watched.hear("received", due=2)
+    assert watched.wait(5) == []
+    assert watched.watch.is_known(AlertKind.SCHEDULE_LATE, HOURLY)
+    assert watched.wait(2 * RUN_LATE_AFTER_S) == []
 
 
 def test_a_run_that_was_forgotten_since_it_was_taken_is_not_late(watched):
