@@ -79,6 +79,7 @@ MACHINE_SETTINGS = frozenset({
     "address", "bind", "cluster-address", "cluster-secret", "without-http", "tls-cert", "tls-key",
     "auto-tls", "insecure", "alert-secret-file", "logfile", "detach", "pidfile", "uid", "gid",
     "workdir", "capacity", "prune", "unix-socket", "admin-token", "admin-token-file",
+    "app-token",
 })  # fmt: skip
 
 _RECORDS_IN_A_PART = 500

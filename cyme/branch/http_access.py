@@ -1,9 +1,12 @@
-"""Turns the settings of access into the API's policy and the administrator's token."""
+"""Turns the settings of access into the API's policy and the tokens that they give."""
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from cyme.api.access.policy import AccessPolicy, TrustedProxy
 from cyme.errors import SettingsError
+from cyme.models.access import Caller, digest_of
 from cyme.settings import Loaded, Settings, kinds
 from cyme.text.decoding import decoded
 
@@ -19,6 +22,9 @@ def check_access(loaded: Loaded) -> None:
         raise SettingsError(f"{sources['basic-auth']}: it names no user; write NAME:PASSWORD.")
     if settings.admin_token and settings.admin_token_file:
         raise SettingsError(f"{sources['admin-token-file']}: {sources['admin-token']} is set too.")
+    secrets = [secret for *_, secret in settings.app_tokens]
+    if secrets and len({*secrets, given_admin_token(settings)}) <= len(secrets):
+        raise SettingsError(f"{sources['app-token']}: each token must differ from all others.")
     for key in _OF_PROXY:
         if key in sources and not settings.trusted_proxies:
             raise SettingsError(f"{sources[key]}: it needs --trusted-proxy.")
@@ -41,6 +47,17 @@ def given_admin_token(settings: Settings) -> str | None:
         raise SettingsError(f"--admin-token-file: {path} cannot be read: {exc.strerror}.") from exc
     except ValueError as exc:
         raise SettingsError(f"--admin-token-file: {path} has no token: {exc}.") from None
+
+
+def with_app_tokens(
+    settings: Settings, others: Callable[[str], Caller | None]
+) -> Callable[[str], Caller | None]:
+    """Return a function that authenticates the tokens of ``--app-token``, and then all others."""
+    callers = {
+        digest_of(secret): Caller(role, f"{app}-{role.label}", app=app)
+        for app, role, secret in settings.app_tokens
+    }
+    return lambda secret: callers.get(digest_of(secret)) or others(secret)
 
 
 def access_policy(settings: Settings) -> AccessPolicy:

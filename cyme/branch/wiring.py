@@ -44,7 +44,7 @@ from cyme.branch.cluster_setup import ClusterSetup, check
 from cyme.branch.default_broker import why_silent
 from cyme.branch.directory import WORKERS_DIR
 from cyme.branch.duties import Duties, make_duties, start_duties
-from cyme.branch.http_access import access_policy, check_access
+from cyme.branch.http_access import access_policy, check_access, with_app_tokens
 from cyme.branch.lone_watch import DORMANT_PERIOD_S
 from cyme.branch.membership.own_address import (
     NETWORK_TIMEOUT_S,
@@ -312,9 +312,10 @@ def _serve(
     host, port = listening.getsockname()[:2] if on_network(listening) else ("localhost", 0)
     streams = Broadcaster(parts.service)
     base.lifetimes.at_end(partial(streams.stop, PART_STOP_TIMEOUT_S))
+    stored = partial(parts.service.cluster_tokens.authenticate, base.tokens.authenticate)
     app = create_app(
         parts.service,
-        authenticate=partial(parts.service.cluster_tokens.authenticate, base.tokens.authenticate),
+        authenticate=with_app_tokens(settings, stored),
         open_access=is_loopback(listening) and not settings.require_token,
         policy=access_policy(settings),
         allowed_hosts=host_names(settings),

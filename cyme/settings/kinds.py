@@ -155,6 +155,22 @@ def token(text: str) -> str:
     return text
 
 
+@kind("APP:ROLE:TOKEN", is_secret=True)
+def app_token(text: str) -> tuple[str, Role, str]:
+    """Read an app, a role in it, and the token. An error quotes no part, which may be the token."""
+    app, _, rest = text.partition(":")
+    label, _, secret = rest.partition(":")
+    roles = {each.label: each for each in Role}
+    form = f"write APP:ROLE:TOKEN, where the role is one of {', '.join(roles)}"
+    try:
+        check_name("app", app)
+    except InvalidRequest:
+        raise ValueError(form) from None
+    if label not in roles:
+        raise ValueError(form)
+    return app, roles[label], token.parse(secret)
+
+
 @kind("NETWORK")
 def network(text: str) -> str:
     try:

@@ -49,7 +49,7 @@ _LIKENESS_MIN = 0.8
 _GROUPED_DIGITS = re.compile(r"(?<![0-9,])[0-9]{1,3}(?:,[0-9]{3})+(?![0-9])")
 
 #: The kinds whose whole value is secret. In the other secret kinds, only a part of a URL is.
-_ALL_SECRET = (kinds.login, kinds.token)
+_ALL_SECRET = (kinds.login, kinds.token, kinds.app_token)
 
 #: The values of a command line's flags: a string, several strings, or True for a switch.
 Flags = Mapping[str, str | bool | tuple[str, ...] | None]

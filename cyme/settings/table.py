@@ -290,6 +290,14 @@ class Settings:
     admin_token_file: Path | None = setting(
         kinds.path, "In place of --admin-token, a file that has the token.", default_text="none"
     )
+    app_tokens: tuple[tuple[str, Role, str], ...] = setting(
+        kinds.app_token,
+        "A token with a role in one app, valid on this branch while this setting has it. May be "
+        "repeated. Prefer the environment variable to the command line.",
+        key="app-token",
+        default_text="none",
+        default=(),
+    )
     basic_auth: tuple[tuple[str, str], ...] = setting(
         kinds.login,
         "A user with a password, who is an operator. Anonymous callers are then refused. May be "

@@ -178,7 +178,7 @@ spec:
               valueFrom:
                 secretKeyRef: { name: broker, key: url }
             - { name: CYME_ALLOWED_HOST, value: "*" } # every caller needs a password or a token
-          envFrom: # CYME_BASIC_AUTH, and CYME_ADMIN_TOKEN for a pod without a volume
+          envFrom: # CYME_BASIC_AUTH; without a volume also CYME_ADMIN_TOKEN and CYME_APP_TOKEN
             - secretRef: { name: cyme-login, optional: true }
           securityContext: { readOnlyRootFilesystem: true }
           volumeMounts:
@@ -188,7 +188,7 @@ spec:
             httpGet: { path: /readyz, port: 8000 }
 ---
 apiVersion: v1
-kind: PersistentVolumeClaim # for the history, the tokens and the paused schedules
+kind: PersistentVolumeClaim # for the history and the tokens
 metadata:
   name: shop-watch
 spec:

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from cyme.branch.base import open_tokens
-from cyme.branch.http_access import access_policy, check_access, given_admin_token
+from cyme.branch.http_access import access_policy, check_access, given_admin_token, with_app_tokens
 from cyme.errors import SettingsError
 from cyme.models.access import Caller, Role
 from cyme.settings import describe, load
@@ -28,6 +28,15 @@ def test_a_prefix_is_read_with_and_without_slashes(text, prefix):
     assert loaded_from(url_prefix=text).settings.url_prefix == prefix
 
 
+def test_the_token_of_an_app_has_its_role_there_and_is_never_shown():
+    loaded = loaded_from(app_token=f"shop:viewer:{TOKEN},blog:admin:{TOKEN}:2")
+    authenticate = with_app_tokens(loaded.settings, {"stored": Caller(Role.ADMIN, "ann")}.get)
+    assert authenticate(TOKEN) == Caller(Role.VIEWER, "shop-viewer", app="shop")
+    assert authenticate(f"{TOKEN}:2") == Caller(Role.ADMIN, "blog-admin", app="blog")
+    assert (authenticate("stored").name, authenticate(TOKEN[1:])) == ("ann", None)
+    assert "hush" not in f"{describe(loaded)} {loaded}"
+
+
 def test_passwords_may_have_colons_and_are_never_shown():
     loaded = loaded_from(basic_auth="ann:hush:1,234:hush, bob:hush", admin_token=TOKEN)
     assert loaded.settings.basic_auth == (("ann", "hush:1"), ("234", "hush"), ("bob", "hush"))
@@ -48,6 +57,12 @@ def test_passwords_may_have_colons_and_are_never_shown():
         ({"admin_token": "hush"}, "32 to 128"),
         ({"admin_token": "hush" * 10}, "random"),
         ({"admin_token": TOKEN, "admin_token_file": "/token"}, "is set too"),
+        ({"app_token": TOKEN}, "APP:ROLE:TOKEN"),
+        ({"app_token": f"shop:{TOKEN}"}, "APP:ROLE:TOKEN"),
+        ({"app_token": f":viewer:{TOKEN}"}, "APP:ROLE:TOKEN"),
+        ({"app_token": "shop:viewer:$(KEDA_TOKEN)"}, "32 to 128"),
+        ({"app_token": f"shop:viewer:{TOKEN}", "admin_token": TOKEN}, "must differ"),
+        ({"app_token": f"shop:viewer:{TOKEN},blog:admin:{TOKEN}"}, "must differ"),
         ({"trusted_proxy": "127.0.0.1"}, "give the proxy's users a role"),
         ({"trusted_proxy": "proxy.example"}, "is no IP address"),
         ({"proxy_role": "ops=operator"}, "needs --trusted-proxy"),

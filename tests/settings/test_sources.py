@@ -25,6 +25,7 @@ SAMPLES = {
     "result-backend": ("redis://one/1", "redis://two/1"),
     "allowed-host": ("one.example", "two.example"),
     "admin-token": ("0123456789abcdef" * 2, "fedcba9876543210" * 2),
+    "app-token": (f"one:viewer:{'0123456789abcdef' * 2}", f"two:admin:{'fedcba9876543210' * 2}"),
     "basic-auth": ("ann:one", "bob:two"),
     "trusted-proxy": ("127.0.0.1", "10.0.0.0/8"),
     "proxy-role": ("one=viewer", "two=admin"),
