@@ -56,6 +56,8 @@ LEFT_OUT = {
     "errors.msgpack": "the branch learns the usual errors again",
     names.MOMENTS_FILE: "an old state would repeat periodic runs",
     names.LOCK_FILE: _OF_MACHINE,
+    names.NO_WATCH_FILE: _DERIVED,
+    names.WAITING_WATCHES_DIR: _OF_MACHINE,
     "cyme.sqlite.lock": _OF_MACHINE,
     "tokens.lock": _OF_MACHINE,
     names.ID_FILE: _OF_MACHINE,

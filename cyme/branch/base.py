@@ -71,6 +71,7 @@ def open_base(loaded: Loaded, lifetimes: ShutdownStack) -> Base:
     branch_id = files.branch_id(settings.branch_id)
     directory = files.path
     _insist_on_own_id(settings, files, branch_id)
+    files.note_kind(is_watch=settings.watch)
     log = _open_log(settings, directory)
     tokens = open_tokens(directory, given_admin_token(settings))
     database = Database(

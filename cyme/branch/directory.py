@@ -21,6 +21,8 @@ from cyme.store.files import keep_out_of_git, lock_file, replace_file
 from cyme.text.decoding import decoded
 
 LOCK_FILE = "branch.lock"
+NO_WATCH_FILE = "no-watch"  # exists if the last branch that ran here was not a watch
+WAITING_WATCHES_DIR = "waiting"  # a directory for each watch that waits for this one
 ID_FILE = "branch.id"
 TOKENS_FILE = "tokens.json"
 AUTHORITY_FILE = "authority.pem"  # the certificate of the cluster's authority, for clients
@@ -115,6 +117,17 @@ class BranchDirectory:
                 "directory with --instance-dir."
             )
         return remembered
+
+    def note_kind(self, *, is_watch: bool) -> None:
+        """Show whether a second watch may serve beside this branch."""
+        marker = self.path / NO_WATCH_FILE
+        try:
+            if is_watch:
+                marker.unlink(missing_ok=True)
+            elif not marker.exists():
+                marker.touch(0o600)
+        except OSError as exc:
+            raise self._unusable(_in_words(exc)) from exc
 
     def forget_new_id(self) -> None:
         """Remove an id that this start saved and was refused, so the next can choose another."""

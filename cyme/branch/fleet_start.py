@@ -87,6 +87,7 @@ class FleetStart:
             FaultyFile: The cluster refuses a part of the file; nothing was changed.
             StartupError: A change still fails after ``PLAN_AGAIN_FOR_S``.
         """
+        self._obstacle = None  # a watch that has waited for its directory starts twice
         if self._faults:
             self._fall_back(service, self._faults)
         deadline = time.monotonic() + PLAN_AGAIN_FOR_S

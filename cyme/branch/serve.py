@@ -15,16 +15,18 @@ from functools import partial
 import gevent
 
 from cyme.branch import daemon, logs
+from cyme.branch.alerting import alert_secret
 from cyme.branch.banner import BranchFacts, banner
 from cyme.branch.binding import bind, tls_of
 from cyme.branch.containers import stops_workers
 from cyme.branch.registry import register
+from cyme.branch.second_watch import DIRECTORY_CHECK_PERIOD_S, SecondWatch, may_wait
 from cyme.branch.shutdown_stack import ShutdownStack, StopAsked, log_step
 from cyme.branch.signals import Signals
 from cyme.branch.systemd import ServiceManager
 from cyme.branch.wiring import Apply, start_branch
 from cyme.brokers.connection.compression import limit_decompression
-from cyme.errors import CymeError, SettingsError, StartupError
+from cyme.errors import CymeError, DirectoryLocked, SettingsError, StartupError
 from cyme.greenlets.closing import close_directories_at_once
 from cyme.settings import Loaded, Settings, describe, forget_secrets, shared_dir, take_notify_socket
 
@@ -33,6 +35,10 @@ logger = logging.getLogger(__name__)
 #: The hub gets the GIL back from the native threads, which write the database and scan processes,
 #: after this many seconds. Python's default of 5 ms adds up under load.
 SWITCH_INTERVAL_S = 0.0005
+
+
+class _StoppedWaiting(Exception):
+    """A second watch was asked to stop."""
 
 
 def serve(loaded: Loaded, *, ready_fd: int | None = None, apply: Apply | None = None) -> int:
@@ -55,10 +61,11 @@ def serve(loaded: Loaded, *, ready_fd: int | None = None, apply: Apply | None = 
     manager = ServiceManager(*take_notify_socket())
     lifetimes = ShutdownStack(signals.is_stop_asked)
     fate_of = partial(_fate_of_workers, loaded.settings)
-    try:
-        facts = _start(loaded, lifetimes, signals.stop_because, apply)
+
+    def report_ready(facts: BranchFacts, parts: ShutdownStack) -> None:
+        nonlocal ready_fd
         # Register at once, because the command finds its token through the registry.
-        _register(loaded.settings, facts, lifetimes)
+        _register(loaded.settings, facts, parts)
         # The parts are long-lived too, and a full collection would block while it visits them.
         gc.collect()
         gc.freeze()
@@ -67,6 +74,10 @@ def serve(loaded: Loaded, *, ready_fd: int | None = None, apply: Apply | None = 
         manager.ready()
         if ready_fd is not None:
             daemon.notify_ready(ready_fd)
+            ready_fd = None
+
+    try:
+        report_ready(_start(loaded, lifetimes, signals, apply, report_ready), lifetimes)
         signals.wait()
         lifetimes.plan_stop(is_for_good=signals.is_for_good)
         fate = fate_of(lifetimes.is_for_good)
@@ -76,6 +87,8 @@ def serve(loaded: Loaded, *, ready_fd: int | None = None, apply: Apply | None = 
         # An earlier run may have left workers.
         lifetimes.plan_stop(is_for_good=signals.is_for_good)
         logger.info("stopped before the branch was ready")
+    except _StoppedWaiting:
+        logger.info("the watch stops; another one keeps its directory")
     except CymeError as exc:
         # Workers may run already, and the end of their container would kill them.
         lifetimes.plan_stop(is_for_good=signals.is_for_good)
@@ -94,8 +107,9 @@ def serve(loaded: Loaded, *, ready_fd: int | None = None, apply: Apply | None = 
 def _start(
     loaded: Loaded,
     lifetimes: ShutdownStack,
-    on_halt: Callable[[StartupError], None],
+    signals: Signals,
     apply: Apply | None,
+    report_ready: Callable[[BranchFacts, ShutdownStack], None],
 ) -> BranchFacts:
     settings = loaded.settings
     _enter(settings)
@@ -111,7 +125,45 @@ def _start(
     daemon.become(settings.uid, settings.gid)
     if settings.uid is not None:
         daemon.check_readable(settings.uid, [sys.executable, os.__file__, __file__])
-    return start_branch(loaded, listening, tls, lifetimes, on_halt, apply)
+    secret = alert_secret(settings)
+    on_halt = signals.stop_because
+
+    def start_second(own: Loaded, parts: ShutdownStack) -> None:
+        # The address stays bound, so requests wait while the parts start again.
+        copy = None if listening is None else listening.dup()
+        if copy is not None:
+            parts.at_end(copy.close)
+        report_ready(start_branch(own, copy, tls, parts, on_halt, apply, secret), parts)
+
+    while True:
+        try:
+            return start_branch(loaded, listening, tls, lifetimes, on_halt, apply, secret)
+        except DirectoryLocked:
+            if not may_wait(settings):
+                raise
+        _serve_as_second(loaded, signals, start_second)
+
+
+def _serve_as_second(
+    loaded: Loaded, signals: Signals, start: Callable[[Loaded, ShutdownStack], None]
+) -> None:
+    """Serve on a temporary directory, until it is time to try the real one again."""
+    second = SecondWatch(loaded.settings.instance_dir)
+    parts = ShutdownStack(signals.is_stop_asked)
+    try:
+        start(parts.step("", partial(second.open, loaded), end=second.close), parts)
+        logger.warning(
+            "Another watch runs on %s. This one takes its history over when it has ended. Until "
+            "then, it keeps only limits, pauses and cancelled ids of what you change here.",
+            second.directory,
+        )
+        while not second.is_outdated():
+            if signals.wait(DIRECTORY_CHECK_PERIOD_S):
+                raise _StoppedWaiting
+        logger.info("starting again, because the other watch has ended or has changed its tokens")
+    finally:
+        parts.stop()
+        gc.unfreeze()  # these parts are garbage now
 
 
 def _register(settings: Settings, facts: BranchFacts, lifetimes: ShutdownStack) -> None:

@@ -54,10 +54,10 @@ class Signals:
             raise self._error
         return bool(self._asked.is_set())
 
-    def wait(self) -> None:
-        """Wait until the process is asked to stop; raises as ``is_stop_asked``."""
-        self._asked.wait()
-        self.is_stop_asked()
+    def wait(self, timeout_s: float | None = None) -> bool:
+        """Wait until the process is asked to stop; return and raise as ``is_stop_asked``."""
+        self._asked.wait(timeout_s)
+        return self.is_stop_asked()
 
     def _stop(self, number: int) -> None:
         name = signal.Signals(number).name

@@ -33,7 +33,6 @@ from importlib import import_module
 from cyme.api.app import Extension, create_app
 from cyme.api.streaming.broadcaster import Broadcaster
 from cyme.application.known import KnownApplications
-from cyme.branch.alerting import alert_secret
 from cyme.branch.banner import BranchFacts, facts_of
 from cyme.branch.base import Base, open_base
 from cyme.branch.binding import host_names, is_loopback, on_network
@@ -103,7 +102,8 @@ def start_branch(
     tls: ssl.SSLContext | None,
     lifetimes: ShutdownStack,
     on_halt: Callable[[StartupError], None],
-    apply: Apply | None = None,
+    apply: Apply | None,
+    secret: bytes | None,
 ) -> BranchFacts:
     """Start all parts of a branch in order, and return the facts for its banner.
 
@@ -113,13 +113,13 @@ def start_branch(
         listening: The HTTP socket, or None.
         on_halt: Ends the branch with an error, as when another branch has its id.
         apply: Applies the fleet file, if the settings name one.
+        secret: Signs the alerts.
     """
     loaded = with_current_address(loaded, wait_s=NETWORK_TIMEOUT_S)
     settings = loaded.settings
     check(settings)
     check_access(loaded)
     _check_watched(settings)
-    secret = alert_secret(settings)
 
     base = open_base(loaded, lifetimes)
     note_own_address(loaded)

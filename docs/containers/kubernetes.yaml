@@ -147,7 +147,7 @@ metadata:
   name: shop-watch
 spec:
   replicas: 1
-  strategy: { type: Recreate } # only one watch can use the volume
+  strategy: { type: Recreate } # a pod on another node could not mount the volume
   selector:
     matchLabels: { app: shop-watch }
   template:
