@@ -149,6 +149,7 @@ def check_alert(sent):
     assert sent.is_signed_with(SECRET)
     alert = sent.json
     assert alert.pop("id")
+    assert alert.pop("key")
     assert alert.pop("since") <= alert.pop("at")
     assert "no_such_module" in alert["reason"]
     title, _, details = alert.pop("text").partition("\n")
