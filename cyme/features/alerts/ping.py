@@ -18,8 +18,8 @@ from cyme.runtime.timers import timer_s
 logger = logging.getLogger(__name__)
 
 PING_PERIOD_S: Final = timer_s(60.0)
-#: The pause after a ping that has failed or was left out.
-RETRY_PERIOD_S: Final = timer_s(10.0)
+#: The pause after a ping that has failed or was left out. Healthchecks.io allows five a minute.
+RETRY_PERIOD_S: Final = timer_s(15.0)
 
 
 class Ping(PeriodicTask):

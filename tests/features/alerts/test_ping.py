@@ -4,6 +4,7 @@ import pytest
 
 from cyme.branch.alerting import ping_of
 from cyme.features.alerts.duty import STALLED_AFTER_S
+from cyme.features.alerts.ping import PING_PERIOD_S, RETRY_PERIOD_S
 from tests.alert_targets import alert_target
 from tests.features.alerts.lookout import Lookout
 
@@ -46,3 +47,7 @@ def test_a_refused_ping_is_logged(target, caplog):
     target.answers.append((404, {}))
     ping_of(target.url, lambda: "").send()
     assert "gets no ping: it answers 404" in caplog.text
+
+
+def test_a_failing_ping_stays_below_five_a_minute():
+    assert PING_PERIOD_S / RETRY_PERIOD_S < 5
