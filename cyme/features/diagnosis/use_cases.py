@@ -359,7 +359,9 @@ class Diagnoses(UseCases):
                 return diagnose(facts)
             fresh = diagnose(facts)
             if question.queues is None and not facts.failure:
-                at = self._clock.monotonic() + (0.0 if fresh.is_whole else LATELY_S)
+                # Without a worker and a message, waiting would show no earlier fault again.
+                is_empty = not facts.workers and all(each.depth == 0 for each in facts.queues)
+                at = self._clock.monotonic() + (0.0 if fresh.is_whole or is_empty else LATELY_S)
                 self._checked_at[place] = min(at, self._checked_at.get(place, at))
             return self._open_of(question).after(fresh, facts, question.queues)
 

@@ -4,6 +4,7 @@ import pytest
 
 from cyme.models.inspection import WATCH_SIGN, StrayQueue
 from tests.doubles import stub
+from tests.features.shop import row
 from tests.features.watching.test_duty import BILLING, join, queues_of, step
 from tests.features.workers.fleet import watched  # noqa: F401 - a fixture
 
@@ -35,6 +36,15 @@ def test_beside_workers_a_queue_with_tasks_is_listed(fleet):
     stub(fleet.service.queue_monitor, "watch_strays")
     fleet.service.diagnoses.diagnose_led(is_thorough=True)
     assert fleet.service.queue_monitor.watch_strays.call_args.args[1] == {"old": ("shop",)}
+
+
+@pytest.mark.parametrize(("depth", "is_checked"), [(0, True), (None, False)])
+def test_empty_queues_without_a_worker_leave_no_earlier_alert_in_doubt(fleet, depth, is_checked):
+    fleet.service.parts.surveys.queues = {"celery"}
+    step(fleet)
+    stub(fleet.service.queue_monitor, "look", return_value=row("celery", depth))
+    fleet.service.diagnoses.diagnose_led(is_thorough=True)
+    assert fleet.service.diagnoses.has_checked("shop") is is_checked
 
 
 def test_the_sign_is_left_only_while_a_queue_has_no_worker(fleet):
