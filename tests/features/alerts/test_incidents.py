@@ -141,11 +141,12 @@ def cluster(three, pager):  # noqa: F811 - the fixture
         each.targets.stop(1.0)
 
 
-def test_the_alert_of_a_lost_branch_ends_without_the_incident_of_its_successor(cluster, pager):
+@pytest.mark.parametrize("successor", [0, 1])
+def test_the_end_of_a_lost_branchs_alert_keeps_its_successors_incident(cluster, pager, successor):
     lost, *others = cluster
     lost.findings = BROKEN
     run(10, *cluster)
-    others[0].findings = BROKEN
+    others[successor].findings = BROKEN
     for each in others:
         each.house.members.change("b1", state=BranchState.LEFT)
     run(10, *others)
@@ -153,7 +154,7 @@ def test_the_alert_of_a_lost_branch_ends_without_the_incident_of_its_successor(c
         each.house.members.change("b1", heard_s=1_000)
     run(30, *others)
     assert (len(pager.incidents), pager.opened) == (1, 1)
-    others[0].findings = []
+    others[successor].findings = []
     run(30, *others)
     assert not pager.incidents
 
