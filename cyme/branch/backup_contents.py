@@ -56,6 +56,8 @@ LEFT_OUT = {
     "errors.msgpack": "the branch learns the usual errors again",
     names.MOMENTS_FILE: "an old state would repeat periodic runs",
     names.LOCK_FILE: _OF_MACHINE,
+    names.NO_WATCH_FILE: _DERIVED,
+    names.WAITING_WATCHES_DIR: _OF_MACHINE,
     "cyme.sqlite.lock": _OF_MACHINE,
     "tokens.lock": _OF_MACHINE,
     names.ID_FILE: _OF_MACHINE,
@@ -79,6 +81,7 @@ MACHINE_SETTINGS = frozenset({
     "address", "bind", "cluster-address", "cluster-secret", "without-http", "tls-cert", "tls-key",
     "auto-tls", "insecure", "alert-secret-file", "logfile", "detach", "pidfile", "uid", "gid",
     "workdir", "capacity", "prune", "unix-socket", "admin-token", "admin-token-file",
+    "app-token",
 })  # fmt: skip
 
 _RECORDS_IN_A_PART = 500

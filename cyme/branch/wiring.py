@@ -33,7 +33,6 @@ from importlib import import_module
 from cyme.api.app import Extension, create_app
 from cyme.api.streaming.broadcaster import Broadcaster
 from cyme.application.known import KnownApplications
-from cyme.branch.alerting import alert_secret
 from cyme.branch.banner import BranchFacts, facts_of
 from cyme.branch.base import Base, open_base
 from cyme.branch.binding import host_names, is_loopback, on_network
@@ -44,7 +43,7 @@ from cyme.branch.cluster_setup import ClusterSetup, check
 from cyme.branch.default_broker import why_silent
 from cyme.branch.directory import WORKERS_DIR
 from cyme.branch.duties import Duties, make_duties, start_duties
-from cyme.branch.http_access import access_policy, check_access
+from cyme.branch.http_access import access_policy, check_access, with_app_tokens
 from cyme.branch.lone_watch import DORMANT_PERIOD_S
 from cyme.branch.membership.own_address import (
     NETWORK_TIMEOUT_S,
@@ -103,7 +102,8 @@ def start_branch(
     tls: ssl.SSLContext | None,
     lifetimes: ShutdownStack,
     on_halt: Callable[[StartupError], None],
-    apply: Apply | None = None,
+    apply: Apply | None,
+    secret: bytes | None,
 ) -> BranchFacts:
     """Start all parts of a branch in order, and return the facts for its banner.
 
@@ -113,13 +113,13 @@ def start_branch(
         listening: The HTTP socket, or None.
         on_halt: Ends the branch with an error, as when another branch has its id.
         apply: Applies the fleet file, if the settings name one.
+        secret: Signs the alerts.
     """
     loaded = with_current_address(loaded, wait_s=NETWORK_TIMEOUT_S)
     settings = loaded.settings
     check(settings)
     check_access(loaded)
     _check_watched(settings)
-    secret = alert_secret(settings)
 
     base = open_base(loaded, lifetimes)
     note_own_address(loaded)
@@ -312,9 +312,10 @@ def _serve(
     host, port = listening.getsockname()[:2] if on_network(listening) else ("localhost", 0)
     streams = Broadcaster(parts.service)
     base.lifetimes.at_end(partial(streams.stop, PART_STOP_TIMEOUT_S))
+    stored = partial(parts.service.cluster_tokens.authenticate, base.tokens.authenticate)
     app = create_app(
         parts.service,
-        authenticate=partial(parts.service.cluster_tokens.authenticate, base.tokens.authenticate),
+        authenticate=with_app_tokens(settings, stored),
         open_access=is_loopback(listening) and not settings.require_token,
         policy=access_policy(settings),
         allowed_hosts=host_names(settings),
