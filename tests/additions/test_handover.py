@@ -18,7 +18,8 @@ from kombu import Message
 from kombu.transport import redis as kombu_redis
 
 from cyme.inside.other_user import MARKER
-from cyme.inside.worker import finishing, handover, rabbitmq, taken_messages
+from cyme.inside.worker import finishing, handover, rabbitmq
+from cyme.inside.worker.connections import taken_messages
 from tests.doubles import double, recorder, stub
 
 

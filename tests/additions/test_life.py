@@ -5,9 +5,10 @@ from celery import signals
 from kombu import Connection
 
 from cyme.inside import private_connections
-from cyme.inside.worker import additions, life, mismatches
+from cyme.inside.worker import additions
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.life import Happening
+from cyme.inside.worker.life import happenings, mismatches
+from cyme.inside.worker.life.happenings import Happening
 from cyme.worker_protocol.additions import ANNOUNCEMENT_KEY, MISSING_KEY
 from cyme.worker_protocol.redis import SENTINEL_TIMEOUT_S
 from tests.doubles import double
@@ -63,7 +64,7 @@ def test_only_a_new_process_counts_as_forked(worker, seen):
 
 def test_a_part_that_fails_at_an_end_keeps_no_other_from_its_end(caplog):
     ended = []
-    one = life.Life()
+    one = happenings.Life()
     for happening in (Happening.CONNECTED, Happening.ENDED):
         one.subscribers[happening] += [lambda: ended.append("first"), {}.popitem]
     one.announce(Happening.ENDED)

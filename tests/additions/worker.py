@@ -22,8 +22,8 @@ from kombu.asynchronous.timer import Timer
 from kombu.common import QoS
 from kombu.transport import pyamqp
 
-from cyme.inside.worker import life
 from cyme.inside.worker.hooks import Hooks, Points
+from cyme.inside.worker.life import happenings
 from tests.doubles import double, stub
 
 
@@ -211,7 +211,7 @@ class Worker:
 
     def announce_in_fork(self):
         """Let a new process of the pool send Celery's signal."""
-        with patch.object(life, "os", double(os, getpid=lambda: os.getpid() + 1)):
+        with patch.object(happenings, "os", double(os, getpid=lambda: os.getpid() + 1)):
             signals.worker_process_init.send(None)
 
     def pretend_transport(self, driver_type, channel_class=None):

@@ -6,8 +6,8 @@ import gevent
 import pytest
 import redis
 
-from cyme.inside.worker import connections
-from cyme.inside.worker.connections import TakingTurns
+from cyme.inside.worker.connections import addition as connections
+from cyme.inside.worker.connections.addition import TakingTurns
 from cyme.worker_protocol.additions import DISABLED_VARIABLE
 from tests.inside.test_slots import WAIT_S, started
 from tests.waiting import eventually

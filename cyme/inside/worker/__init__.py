@@ -14,7 +14,7 @@ that each needs. The worker looks for those names in Celery's compiled code firs
 each addition by itself. An addition's ``install`` only describes its changes to a ``Hooks`` object,
 which applies them if ``install`` returns. So an addition is whole or absent, and ``hooks`` alone
 changes Celery. A module that several additions import takes a name that only some of them need from
-``hooks.look_up``. ``mismatches`` withdraws an addition whose lack shows only when it is used.
+``hooks.look_up``. ``life.mismatches`` withdraws an addition whose lack shows only in its use.
 
 Events and the copies of failed tasks leave only through ``outbox``, whose package begins with the
 argument why no trouble at the broker can harm the worker.

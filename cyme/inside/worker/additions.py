@@ -22,7 +22,7 @@ import celery
 
 from cyme.inside.worker.announcement import Additions, announce
 from cyme.inside.worker.hooks import Hooks, Points
-from cyme.inside.worker.mismatches import Withdrawals, WithdrawingConsumer
+from cyme.inside.worker.life.mismatches import Withdrawals, WithdrawingConsumer
 from cyme.worker_protocol.additions import DISABLED, DISABLED_VARIABLE
 
 #: The variable that identifies the workers of a branch.
@@ -189,12 +189,12 @@ ALL = (
     # It comes after the reliable fetch, to see the failure of that addition's record too.
     Addition(
         "connections",
-        "connections",
+        "connections.addition",
         (
             {_REDIS: "_create_client _pool async_pool conn_or_acquire"},
             {"celery.worker.pidbox": "_node_shutdown"},
         ),
-        parts="green_control taken_messages",
+        parts="connections",
     ),
     Addition(
         "sqs-visibility",

@@ -21,7 +21,7 @@ from typing import Any
 
 from cyme.inside.worker.error_texts import error_text
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.life import Happening
+from cyme.inside.worker.life.happenings import Happening
 from cyme.inside.worker.native_threads import native
 from cyme.worker_protocol import local_channel
 from cyme.worker_protocol.commands import DESTINATION_EVENT

@@ -29,7 +29,7 @@ from cyme.inside.other_user import has_branch
 from cyme.inside.worker.deliveries import queue_of
 from cyme.inside.worker.finishing import FinishingReport
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.life import Happening, Life
+from cyme.inside.worker.life.happenings import Happening, Life
 from cyme.inside.worker.rabbitmq import give_back
 
 logger = logging.getLogger(__name__)

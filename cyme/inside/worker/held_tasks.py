@@ -13,7 +13,7 @@ from celery.worker import state
 
 from cyme.inside.worker.deliveries import fields_of, groups_of, queue_of
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.life import Happening
+from cyme.inside.worker.life.happenings import Happening
 from cyme.inside.worker.running_jobs import take_back, unsent_job
 from cyme.inside.worker.strategy_tasks import StrategyTasks
 from cyme.inside.worker.termination import can_terminate

@@ -24,9 +24,9 @@ from importlib import import_module
 from typing import Any
 from weakref import ref
 
-from cyme.inside.worker import life_steps
 from cyme.inside.worker.gate import Gate, GatedPool
-from cyme.inside.worker.life import Happening, Life
+from cyme.inside.worker.life import steps
+from cyme.inside.worker.life.happenings import Happening, Life
 
 _RECEIVED = "task-received"
 _SOLO = "celery.concurrency.solo"
@@ -211,13 +211,13 @@ class Hooks:
             return
         self.points.is_life_observed = True
         life = self.life
-        self.app.steps["worker"].add(_step_with(life_steps.WorkerLife, {"life": life}))
-        self.app.steps["consumer"].add(_step_with(life_steps.ConsumerLife, {"life": life}))
-        _extend(self.worker, "consumer_cls", life_steps.ObservedConsumer, cyme_life=life)
-        process_init.connect(partial(life_steps.on_process_init, life), weak=False)
-        shutting_down.connect(partial(life_steps.on_shutting_down, life), weak=False)
+        self.app.steps["worker"].add(_step_with(steps.WorkerLife, {"life": life}))
+        self.app.steps["consumer"].add(_step_with(steps.ConsumerLife, {"life": life}))
+        _extend(self.worker, "consumer_cls", steps.ObservedConsumer, cyme_life=life)
+        process_init.connect(partial(steps.on_process_init, life), weak=False)
+        shutting_down.connect(partial(steps.on_shutting_down, life), weak=False)
         if hasattr(self.worker, "wait_for_soft_shutdown"):  # since Celery 5.5
-            wait = partial(life_steps.wait_for_soft_shutdown, life)
+            wait = partial(steps.wait_for_soft_shutdown, life)
             _wrap(self.worker, "wait_for_soft_shutdown", wait)
 
     def _subscribe_to_messages(self, subscriber: Any) -> None:

@@ -32,7 +32,7 @@ from kombu.message import Message
 from kombu.utils.json import dumps
 
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.life import Happening
+from cyme.inside.worker.life.happenings import Happening
 from cyme.inside.worker.spool import EventSpool
 from cyme.inside.worker.sqs import channel as sqs
 from cyme.worker_protocol.commands import ANSWER_IN, READS_OWN_TYPES

@@ -10,7 +10,7 @@ import logging
 from typing import Any
 
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.life import Happening
+from cyme.inside.worker.life.happenings import Happening
 from cyme.inside.worker.limits.rounds import Rounds, new_alarm
 from cyme.inside.worker.stored_rules import RULES_POLL_S, StoredRules, rules_of
 from cyme.worker_protocol.commands import PAUSED_KEY

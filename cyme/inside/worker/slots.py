@@ -28,7 +28,7 @@ from celery.worker import state
 
 from cyme.inside.worker.gate import Gate
 from cyme.inside.worker.hooks import Hooks, class_of, look_up
-from cyme.inside.worker.life import Happening
+from cyme.inside.worker.life.happenings import Happening
 from cyme.worker_protocol.commands import REQUESTED_LIMITS_KEY
 
 #: How often the worker checks whether the tasks from before a reconnect have ended, in seconds.

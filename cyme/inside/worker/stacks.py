@@ -23,7 +23,7 @@ from celery.worker.state import active_requests
 
 from cyme.inside.other_user import has_branch
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.life import Happening
+from cyme.inside.worker.life.happenings import Happening
 from cyme.worker_protocol.commands import STACK_COMMAND
 
 #: A process has this long to begin its dump, which has ended after this pause, in seconds.

@@ -22,7 +22,7 @@ from celery.worker import state
 from cyme.inside.private_connections import connect, drop, new_connection
 from cyme.inside.worker.error_texts import error_text
 from cyme.inside.worker.hooks import Hooks, Points
-from cyme.inside.worker.life import Happening
+from cyme.inside.worker.life.happenings import Happening
 from cyme.worker_protocol.additions import APP_VARIABLE, RULES_ADDITION, missing_permission
 from cyme.worker_protocol.limits.definitions import Limits
 from cyme.worker_protocol.limits.session import BROKER_KINDS

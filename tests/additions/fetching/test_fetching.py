@@ -7,7 +7,7 @@ from redis import ResponseError
 
 from cyme.inside.worker.fetching import fetcher
 from cyme.inside.worker.fetching.replies import Push, Refused
-from cyme.inside.worker.life import Happening
+from cyme.inside.worker.life.happenings import Happening
 from cyme.worker_protocol.sessions import scripts
 from cyme.worker_protocol.sessions.returns import RETURNED
 from tests.additions.fetching.scene import KEYS, TEXT

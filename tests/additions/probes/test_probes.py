@@ -17,7 +17,7 @@ from kombu.common import QoS
 from kombu.transport import pyamqp
 from kombu.utils.limits import TokenBucket
 
-from cyme.inside.worker.life import Happening
+from cyme.inside.worker.life.happenings import Happening
 from cyme.inside.worker.probes import addition, health_file, task_counts
 from cyme.inside.worker.probes.evidence import TRANSITION_S
 from cyme.inside.worker.probes.server import reply_to

@@ -34,7 +34,7 @@ from cyme.inside.worker.fetching.replies import Refused
 from cyme.inside.worker.fetching.reserved import ReservedTasks
 from cyme.inside.worker.fetching.starts import Starts
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.life import Happening, Life
+from cyme.inside.worker.life.happenings import Happening, Life
 from cyme.inside.worker.running_jobs import keep_running_jobs
 from cyme.inside.worker.slots import in_pool
 from cyme.worker_protocol.additions import KEEPS_KEY

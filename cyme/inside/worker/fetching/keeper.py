@@ -14,7 +14,7 @@ from typing import Any
 
 from cyme.inside.worker.fetching.messages import Messages
 from cyme.inside.worker.fetching.stand_in import StandIn
-from cyme.inside.worker.life import Life
+from cyme.inside.worker.life.happenings import Life
 from cyme.inside.worker.native_threads import has_greenlets
 from cyme.inside.worker.redis_pools import private_pool
 from cyme.worker_protocol.sessions.refusals import is_lasting

@@ -9,7 +9,7 @@ from typing import Any
 from celery import bootsteps
 
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.life import Happening
+from cyme.inside.worker.life.happenings import Happening
 from cyme.inside.worker.outbox.backlog import Item
 from cyme.inside.worker.outbox.events import FAILURES, is_of_task
 from cyme.inside.worker.outbox.sender import Sender, Trouble

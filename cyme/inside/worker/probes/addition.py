@@ -17,7 +17,7 @@ from celery.worker.state import total_count
 
 from cyme.inside.worker.gate import Gate
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.life import Happening, Life
+from cyme.inside.worker.life.happenings import Happening, Life
 from cyme.inside.worker.probes.broker_checks import has_waiting
 from cyme.inside.worker.probes.evidence import (
     Activity,

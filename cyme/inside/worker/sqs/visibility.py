@@ -51,7 +51,7 @@ from kombu.transport import get_transport_cls
 from cyme.inside.sqs_requests import BATCH_MAX, TRY_AGAIN, change_visibility, numbers_of
 from cyme.inside.worker.gate import Gate
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.life import Happening
+from cyme.inside.worker.life.happenings import Happening
 from cyme.inside.worker.native_threads import has_greenlets, native
 from cyme.inside.worker.passing_on import pass_on, slots_of
 from cyme.inside.worker.sqs.extension_requests import (

@@ -10,7 +10,7 @@ from functools import partial
 from typing import Any
 
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.life import Happening
+from cyme.inside.worker.life.happenings import Happening
 
 
 def install(hooks: Hooks, channel_class: Any) -> None:

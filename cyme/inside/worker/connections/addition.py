@@ -24,9 +24,9 @@ from typing import Any
 
 from celery import current_task
 
-from cyme.inside.worker import green_control, taken_messages
+from cyme.inside.worker.connections import green_control, taken_messages
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.life import Happening, Life
+from cyme.inside.worker.life.happenings import Happening, Life
 
 #: Callers open other connections while one command keeps the shared one for this many seconds.
 SHARED_CONNECTION_WAIT_S = 2.0

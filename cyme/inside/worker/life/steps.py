@@ -8,7 +8,7 @@ from typing import Any
 from celery import bootsteps
 
 from cyme.inside.private_connections import follow
-from cyme.inside.worker.life import Happening, Life
+from cyme.inside.worker.life.happenings import Happening, Life
 
 
 class WorkerLife(bootsteps.StartStopStep):  # type: ignore[misc]

@@ -1,0 +1,1 @@
+"""The addition ``connections``, which shares and repairs a worker's connections to Redis."""
