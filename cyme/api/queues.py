@@ -12,11 +12,13 @@ import msgspec
 from cyme.api.conditions import CONDITIONS, send_tag, tag_of
 from cyme.api.inputs import DeletionParameters, ListParameters, Name, QueueParameters, whole
 from cyme.api.operations import ApiRequest, Resource, operation
+from cyme.api.queue_apps import QueueApps
 from cyme.api.replies import Ok, Reply, cooperatively, ok_with, reply
 from cyme.api.vitals import QueueVitalsReply
 from cyme.errors import CymeError, InvalidRequest
 from cyme.models.application import Declaration
 from cyme.models.records import Queue
+from cyme.store.pauses import stored_pauses
 
 #: Timeout for a live query to a broker, in seconds.
 STATS_TIMEOUT_S = 5.0
@@ -174,6 +176,7 @@ class QueuesResource(Resource):
 
     @operation("Show a queue", "GET /{app}/queues/{name}", statuses=(200, 304))
     def show_queue(self, req: ApiRequest, app: str, name: str) -> QueueReply:
+        app = QueueApps(self._service, req).of_declaration(app, name)
         queue = self._service.queues.get(app, name)
         send_tag(req, req.resp, tag_of(queue))
         return queue_reply(QueueReply, queue)
@@ -226,6 +229,7 @@ class QueuesResource(Resource):
     @operation("Show the statistics of a queue", "GET /{app}/queues/{name}/stats")
     def show_stats(self, req: ApiRequest, app: str, name: str) -> QueueVitalsReply:
         """Ask the broker for the current figures of a queue."""
+        app = QueueApps(self._service, req).of_workers(app, name)
         vitals = self._service.vitals.queue(app, name, timeout_s=STATS_TIMEOUT_S)
         return reply(QueueVitalsReply, vitals)
 
@@ -239,6 +243,7 @@ class QueuesResource(Resource):
 
         RabbitMQ cannot show a message without changing it, so the request is refused there.
         """
+        app = QueueApps(self._service, req).of_declaration(app, name)
         waiting = self._service.vitals.waiting_tasks
         count = req.given["limit"]
         caller = req.caller
@@ -270,6 +275,7 @@ class QueuesResource(Resource):
     )
     def purge_queue(self, req: ApiRequest, app: str, name: str) -> Purged:
         """Purge a queue, unless it has many more messages than the caller expects."""
+        app = QueueApps(self._service, req).of_declaration(app, name)
         purge = self._service.vitals.purge_queue
         purged = purge(app, name, expect=req.given["expect"], **req.call)
         try:
@@ -281,17 +287,22 @@ class QueuesResource(Resource):
     @operation("Pause a queue", "POST /{app}/queues/{name}/pause")
     def pause_queue(self, req: ApiRequest, app: str, name: str) -> Ok:
         """Pause a queue. ``note`` names the workers that only a running watch keeps from it."""
+        app = QueueApps(self._service, req).of_workers(app, name)
         note = self._service.queue_pauses.pause(app, name, **req.call)
         return ok_with(None, note)
 
     @operation("Resume a paused queue", "POST /{app}/queues/{name}/resume")
     def resume_queue(self, req: ApiRequest, app: str, name: str) -> Ok:
+        own = stored_pauses(self._service.parts.records, app).get(name)
+        if own is None or not own.is_paused:
+            app = QueueApps(self._service, req).of_workers(app, name)
         note = self._service.queue_pauses.resume(app, name, **req.call)
         return ok_with(None, note)
 
     def _contents(
         self, req: ApiRequest, app: str, name: str, *, may_take: bool
     ) -> QueueContentsReply:
+        app = QueueApps(self._service, req).of_workers(app, name)
         contents = self._service.queue_tasks.contents(
             app, name, count=req.given["limit"], may_take=may_take, caller=req.caller
         )

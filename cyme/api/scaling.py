@@ -13,6 +13,7 @@ from msgspec import Meta, Struct
 from cyme.api.conditions import CONDITIONS, tag_of
 from cyme.api.inputs import Concurrency, Flag, Text, Texts, Until, moment_ahead, whole
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
+from cyme.api.queue_apps import QueueApps
 from cyme.api.replies import Figures, Ok, cooperatively, reply
 from cyme.errors import BrokerUnavailable, InvalidRequest, NotFound
 from cyme.features.scaling.rules.inputs import GroupReport
@@ -269,6 +270,7 @@ class ScalingResource(Resource):
         queue = req.given.get("queue")
         group = req.given.get("group")
         if queue is not None:
+            app = QueueApps(self._service, req).of_workers(app, queue)
             self._service.applications.insist_on(self._service.find.app(app), CALL_TIMEOUT_S)
             self._service.find.queue(app, queue)
         status = self._service.scaler.status(

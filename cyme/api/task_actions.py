@@ -10,6 +10,7 @@ from msgspec import Meta, Struct
 
 from cyme.api.inputs import Delay, Expiry, Flag, JsonList, JsonObject, Moment, Text, whole
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
+from cyme.api.queue_apps import QueueApps
 from cyme.api.replies import path_of, reply
 from cyme.api.tasks import SeenTaskParameters, TaskFilterParameters, wanted_tasks
 from cyme.errors import InvalidRequest
@@ -154,6 +155,8 @@ class TaskActionsResource(Resource):
     @operation("Send a task", "POST /{app}/tasks", takes=SendParameters, statuses=(202,))
     def send(self, req: ApiRequest, app: str) -> TaskSentReply:
         given = req.given
+        if queue := given.get("queue"):
+            app = QueueApps(self._service, req).of_declaration(app, queue)
         expires = given.get("expires")
         uuid = self._service.task_sending.send(
             app,

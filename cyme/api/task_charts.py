@@ -10,10 +10,12 @@ from msgspec import Meta, Struct
 
 from cyme.api.inputs import Since, Texts, moment_meant
 from cyme.api.operations import ApiRequest, Resource, operation
+from cyme.api.queue_apps import QueueApps
 from cyme.api.replies import Figures, reply
 from cyme.errors import InvalidRequest
 from cyme.monitoring.periods import MINUTES_RETENTION_S, minutes_of
 from cyme.monitoring.task_charts import STEPS_MIN, ChartFilter
+from cyme.service.service import Service
 
 _HOURS = f"one of {', '.join(map(str, STEPS_MIN))}"
 
@@ -132,7 +134,7 @@ class TaskChartsResource(Resource):
         takes=ChartParameters,
     )
     def show_series(self, req: ApiRequest) -> ChartReply:
-        chart_filter = _wanted(req)
+        chart_filter = _wanted(req, self._service)
         reports = self._service.task_reports
         return ChartReply(
             points=[reply(ChartPointReply, each) for each in reports.series(chart_filter)],
@@ -150,17 +152,18 @@ class TaskChartsResource(Resource):
     def list_names(self, req: ApiRequest) -> Sequence[NameFiguresReply]:
         """List the names of tasks that ended, those that failed most first."""
         return [
-            reply(NameFiguresReply, each) for each in self._service.task_reports.names(_wanted(req))
+            reply(NameFiguresReply, each)
+            for each in self._service.task_reports.names(_wanted(req, self._service))
         ]
 
 
-def _wanted(req: ApiRequest) -> ChartFilter:
+def _wanted(req: ApiRequest, service: Service) -> ChartFilter:
     given = req.given
     if given["hours"] not in STEPS_MIN:
         raise InvalidRequest.of("hours", f"must be {_HOURS}")
     return ChartFilter(
         hours=given["hours"],
-        apps=given.get("app") or None,
+        apps=QueueApps(service, req).of_tasks(given.get("app") or None, given.get("queue")),
         queues=given.get("queue") or None,
         names=given.get("name") or None,
     )

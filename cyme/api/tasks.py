@@ -13,6 +13,7 @@ import msgspec
 from cyme.api.history.missing_periods import note_missing_periods
 from cyme.api.inputs import Flag, Since, Text, Texts, moment_meant, whole
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
+from cyme.api.queue_apps import QueueApps
 from cyme.api.replies import reply
 from cyme.errors import InvalidRequest
 from cyme.http.problems import StillWaiting
@@ -393,6 +394,8 @@ def _attempts(attempts: Sequence[Attempt], *, shows_tracebacks: bool) -> list[At
 def wanted_tasks(req: ApiRequest, service: Service) -> TaskFilter:
     """Return the filter of a request. Viewers cannot search arguments: a match reveals them."""
     selection = task_filter(req.given, service.events.now())
+    apps = QueueApps(service, req).of_tasks(selection.apps, selection.queues)
+    selection = replace(selection, apps=apps)
     if selection.due_after is not None and req.method not in {"GET", "HEAD"}:
         raise InvalidRequest.of(
             "state", "scheduled only filters lists; name the tasks by their ids"

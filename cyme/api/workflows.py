@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from datetime import datetime
 from typing import Annotated
 
@@ -10,6 +11,7 @@ from msgspec import Struct
 
 from cyme.api.inputs import Flag, Since, Text, Texts, whole
 from cyme.api.operations import ApiRequest, Resource, operation
+from cyme.api.queue_apps import QueueApps
 from cyme.api.replies import reply
 from cyme.api.task_actions import Rate, TaskRetryReply
 from cyme.api.tasks import Cursor, WorkflowProgressReply, task_filter
@@ -146,6 +148,8 @@ class WorkflowsResource(Resource):
         """List the chains, groups and chords, by their latest matching task, the newest first."""
         word = req.given.get("state")
         selection = task_filter({**req.given, "state": None}, self._service.events.now())
+        apps = QueueApps(self._service, req).of_tasks(selection.apps, selection.queues)
+        selection = replace(selection, apps=apps)
         page = self._service.workflow_lists.page(selection, state_named(word) if word else None)
         # JavaScript would round a number of this size.
         cursor = None if page.cursor is None else str(page.cursor)

@@ -1,0 +1,82 @@
+"""A request may name the queue of one app of a watch together with another app."""
+
+from dataclasses import replace
+
+import pytest
+
+from cyme.models.access import Caller, Role
+from cyme.models.running_workers import Announcement, WorkerProfile
+from cyme.models.task_events import TaskEvent, TaskEventKind
+from cyme.service.service import Service
+from cyme.store.pauses import stored_pauses
+from tests.api.branch import client_of
+from tests.api.routing import quick_app
+
+QUEUES = {"shop": ("celery", "mail"), "billing": ("celery", "invoices")}
+
+
+@pytest.fixture
+def watch(branch):
+    """Each app has a worker, and a failed task in each of its queues."""
+    branch.service = Service(replace(branch.service.parts, watched_app="shop"))
+    for app, queues in QUEUES.items():
+        branch.surveys.workers[f"{app}@pod"] = WorkerProfile(
+            queues=queues, lasting_queues=queues, announcement=Announcement(app)
+        )
+    branch.service.watching.step()
+    branch.service.telemetry.collecting.judge()
+    for sink in branch.listeners.listening.values():
+        for app, queue in ((name, each) for name, own in QUEUES.items() for each in own):
+            about = f"{app}-{queue}", f"{app}@pod", branch.clock.wall()
+            sink.take([TaskEvent(TaskEventKind.FAILED, *about, name="pay", queue=queue)])
+    return branch
+
+
+def asking(watch, app=None):
+    caller = Caller(Role.ADMIN, "ci", app=app)
+    client = client_of(quick_app(watch.service, authenticate=lambda _: caller, open_access=False))
+    headers = {"Authorization": "Bearer cyme_a_ci"}
+    return lambda path, verb="GET": client.simulate_request(verb, path, headers=headers)
+
+
+@pytest.mark.parametrize(
+    ("query", "ids"),
+    [
+        ("queue=invoices", {"billing-invoices"}),
+        ("queue=invoices,mail", {"billing-invoices", "shop-mail"}),
+        ("queue=celery", {"shop-celery"}),
+        ("queue=celery,invoices", {"shop-celery"}),
+        ("", {"shop-celery", "shop-mail"}),
+    ],
+)
+def test_a_filter_finds_the_tasks_of_a_queue_that_only_another_app_reads(watch, query, ids):
+    assert {each["uuid"] for each in asking(watch)(f"/cluster/tasks/?app=shop&{query}").json} == ids
+
+
+@pytest.mark.parametrize("is_declared", [False, True])
+def test_the_wanted_workers_are_those_of_the_app_that_reads_the_queue(watch, is_declared):
+    ask = asking(watch)
+    if is_declared:
+        ask("/shop/queues/invoices/", "PUT")
+    reply = ask("/shop/wanted/?wait_under=10s&queue=invoices").json
+    assert (reply["app"], reply["workers"]) == ("billing", 1)
+    assert ask("/shop/wanted/?wait_under=10s&queue=celery").json["app"] == "shop"
+
+
+@pytest.mark.parametrize("part", ["", "stats/", "contents/"])
+def test_the_routes_of_a_queue_find_it_unless_the_token_is_of_one_app(watch, part):
+    assert asking(watch)(f"/shop/queues/invoices/{part}").status_code == 200
+    assert asking(watch, "shop")(f"/shop/queues/invoices/{part}").status_code in {403, 404}
+
+
+def test_the_token_of_an_app_gets_nothing_of_the_other(watch):
+    ask = asking(watch, "shop")
+    assert ask("/cluster/tasks/?queue=invoices").json == []
+    assert ask("/shop/wanted/?wait_under=10s&queue=invoices").status_code == 404
+
+
+def test_a_pause_and_its_end_reach_the_workers_that_read_the_queue(watch):
+    for action, is_paused in (("pause", True), ("resume", False)):
+        asking(watch)(f"/shop/queues/invoices/{action}/", "POST")
+        pauses = stored_pauses(watch.service.parts.records, "billing")
+        assert pauses["invoices"].is_paused is is_paused
