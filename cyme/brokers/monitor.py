@@ -29,6 +29,7 @@ from cyme.errors import AWAIT_LOAD, BrokerUnavailable, DeadlineExceeded, Failure
 from cyme.events.log import Journal
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.clock import Clock
+from cyme.models.outages import Outages, ages_s, begun, ended
 from cyme.models.records import Broker
 from cyme.models.workers import Report
 from cyme.runtime.timers import timer_s
@@ -104,6 +105,8 @@ class BrokerMonitor:
         self._polled = PolledNodes()
         #: The current observed state of the broker.
         self.view = BrokerView(None, self.clock.monotonic())
+        self.outages: Outages = ()  # in monotonic seconds
+        self._answered_at = self.clock.monotonic()
         self._answers: dict[str, PollAnswer] = {}
         #: When the next poll is due: of all nodes, of doubted nodes, and of urgent nodes.
         self._next_full = self._next_check = self._next_urgent = 0.0
@@ -244,6 +247,7 @@ class BrokerMonitor:
             self._next_full = self._next_check = self.clock.monotonic() + retry_s
         else:
             self._is_up()
+            self._answered_at = asked_at
             self._failed_in_row = 0
             self._silent = self._silent.union(nodes).difference(reports)
             self.view = replace(
@@ -271,12 +275,14 @@ class BrokerMonitor:
                 self._full_until = now + FULL_FOR_S
 
     def _is_slow(self, exc: BrokerUnavailable) -> None:
+        self.outages = begun(self.outages, self._answered_at)
         self.view = BrokerView(None, self.clock.monotonic(), exc.detail, fault=exc.reason)
 
     def _is_up(self) -> None:
         if self.view.up:
             return
         revived = bool(self.view.reason)  # it was down or slow
+        self.outages = ended(self.outages, self.clock.monotonic())
         self.view = BrokerView(True, self.clock.monotonic(), revived=revived)
         if self._is_lost:
             self._is_lost = False
@@ -286,6 +292,7 @@ class BrokerMonitor:
     def _is_down(self, exc: BrokerUnavailable) -> None:
         if self.view.up is False:
             return
+        self.outages = begun(self.outages, self._answered_at)
         self.view = BrokerView(False, self.clock.monotonic(), exc.detail, fault=exc.reason)
         if not self._is_lost:
             self._is_lost = True
@@ -380,6 +387,11 @@ class Brokers:
         """Return the seconds since a broker recovered; None if it is down or has never been."""
         view = self.view_of(broker)
         return self._clock.monotonic() - view.since if view.up and view.revived else None
+
+    def outages_s(self, broker: Broker) -> Outages:
+        """Return how many seconds ago the outages of a broker began and ended."""
+        monitor = self._monitors.get(broker)
+        return () if monitor is None else ages_s(monitor.outages, self._clock.monotonic())
 
     def take_answers(self) -> Mapping[str, PollAnswer]:
         return {

@@ -93,8 +93,6 @@ def await_verdict(
     timeout_s: float,
 ) -> Exit:
     """Wait for the verdict on a release of attached workers, and show it."""
-    from cyme.models.releases import PLATFORM_ADVICE  # noqa: PLC0415 - slow to import
-
     history = session.client.apps.of(session.need_app()).releases
     answer = VerdictInfo({})
     began_at = time.monotonic()
@@ -124,10 +122,19 @@ def await_verdict(
     if session.given.output is not None and answer.number:
         release = ReleaseInfo({**history.get(answer.number).info, **answer})
         print_rows(session, kinds.RELEASES, [release], single=True)
-    code, words = _VERDICTS.get(answer.verdict, _VERDICTS["unknown"])
     subject = name if group is None else f"{name} of the group {group}"
+    return _conclude(session, answer, subject, allows_unknown=allows_unknown)
+
+
+def _conclude(session: Session, answer: VerdictInfo, subject: str, *, allows_unknown: bool) -> Exit:
+    """Show the last line of a verdict. Raise ``CommandFailed`` unless the release may stay."""
+    from cyme.models.releases import PLATFORM_ADVICE  # noqa: PLC0415 - slow to import
+
+    code, words = _VERDICTS.get(answer.verdict, _VERDICTS["unknown"])
     text = f"{words.format(subject)}: {answer.reason}."
-    if allows_unknown and _is_unknown(answer):
+    if allows_unknown and answer.is_suspect:
+        text += " Cyme may have missed its harm, so --allow-unknown does not apply."
+    elif allows_unknown and _is_unknown(answer):
         session.warn(text)
         return Exit.OK
     if code is Exit.OK:

@@ -317,12 +317,13 @@ class Collected:
     def on_lost(self, reason: str, *, is_refused: bool = False) -> None:
         """Record that the connection is lost. This is logged once until it is restored."""
         # A silent connection is noticed late, and workers send heartbeats while it works.
-        self.end_span(max(self._heard_until, self.clock.wall() - UNNOTICED_S))
+        heard_until = max(self._heard_until, self.clock.wall() - UNNOTICED_S)
+        self.end_span(heard_until)
         self._adopted.clear()
         earlier = self.outage
         self.outage = Outage(earlier.since if earlier else self.clock.wall(), reason, is_refused)
         if earlier is None:
-            self.ledger.note_interruption()
+            self.ledger.note_interruption(heard_until)
             logger.warning(
                 "cannot receive the events of workers on %s: %s", self.broker.masked_url, reason
             )

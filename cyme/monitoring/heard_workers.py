@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from math import inf
 from typing import Final, NamedTuple
 
 from cyme.models.task_events import WorkerEvent
@@ -44,6 +45,8 @@ class HeardWorker(NamedTuple):
         left_at: When it announced its shutdown; it may finish tasks after that.
         only_finishes: Whether its only events are the ends of tasks. So it has probably announced
             its shutdown before this branch listened.
+        mixed_at: When its heartbeats last changed their release without a start. Two workers then
+            share its node name.
     """
 
     node: str
@@ -60,6 +63,7 @@ class HeardWorker(NamedTuple):
     release: str = ""
     only_finishes: bool = False
     celery: str = ""
+    mixed_at: float = -inf
 
     def changed_at(self, now: float) -> float:
         """Return when it last came, left or fell silent."""
@@ -80,6 +84,7 @@ class WorkerRecord:
     heartbeat_at: float = 0.0
     load: tuple[float, ...] = ()
     release: str = ""
+    mixed_at: float = -inf
     celery: str = ""
     #: Whether it sends task events; None until it has had a task.
     sends_events: bool | None = None
@@ -116,6 +121,8 @@ class WorkerRecord:
         self.period_s = event.period_s or self.period_s
         self.heartbeat_at = now
         self.load = event.load
+        if self.release and event.release not in ("", self.release) and not event.is_start:
+            self.mixed_at = now
         self.release = event.release if event.is_start else event.release or self.release
         self.celery = event.celery
         if event.pid is not None:
@@ -149,6 +156,7 @@ class WorkerRecord:
                 breaks=self.breaks,
                 release=self.release,
                 celery=self.celery,
+                mixed_at=self.mixed_at,
                 only_finishes=not (self.heartbeat_at or self.has_consumed),
             )
         return last

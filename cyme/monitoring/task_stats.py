@@ -18,6 +18,7 @@ from itertools import chain
 from typing import Final, NamedTuple
 
 from cyme.models.latest import Latest
+from cyme.models.outages import Outages, begun, ended
 from cyme.models.task_events import (
     CONCLUDED,
     FAILED,
@@ -94,6 +95,7 @@ class TaskLedger:
         missed_at: The last time that events may have been missed, in seconds since 1970 UTC.
         ends_missed_at: The same for the events of the tasks in ``recents``.
         back_at: When the last interruption ended; ``inf`` during one, and ``-inf`` without any.
+        outages: The interruptions.
         waits: How long tasks waited from their sending or their ETA, if that is reported.
         destinations: The queues that workers send tasks to. Each has the first such worker, and
             the time of the latest notice.
@@ -106,6 +108,7 @@ class TaskLedger:
         self.unreadable = 0
         self.interruptions = 0
         self.missed_at = self.ends_missed_at = self.back_at = float("-inf")
+        self.outages: Outages = ()
         self.recents = RecentTasks()
         self.outcomes = Outcomes()
         self.counters = TaskCounts()
@@ -146,12 +149,14 @@ class TaskLedger:
     def note_unreadable(self, messages: int) -> None:
         self.unreadable += messages
 
-    def note_interruption(self) -> None:
+    def note_interruption(self, heard_until: float) -> None:
+        self.outages = begun(self.outages, heard_until)
         self.interruptions += 1
         self.back_at = float("inf")
 
     def note_connection(self, now: float) -> None:
         self.back_at = min(self.back_at, now)
+        self.outages = ended(self.outages, now)
         self.note_gap(now)
         self.reconciliation.begin(now)
 

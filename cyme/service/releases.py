@@ -16,6 +16,7 @@ from cyme.features.releases.references import References
 from cyme.features.releases.stand_ins import StandIns
 from cyme.features.releases.trial_tasks import TrialTasks
 from cyme.features.releases.use_cases import Releases
+from cyme.features.releases.waiting_messages import WaitingMessages
 from cyme.service.cluster import ClusterArea
 from cyme.service.controller import ControllerArea
 from cyme.service.core import Core
@@ -61,8 +62,11 @@ class ReleaseArea:
         self.release_checks = ReleaseChecks(
             context, self.release_facts, checker, gate, parts.supervisor, parts.known_applications
         )
+        messages = WaitingMessages(
+            context, reports, parts.browser, parts.inspections, parts.cancelled
+        )
         references = References(
-            context, task_area.limits, reports, parts.browser, reporting.unmanaged_workers
+            context, task_area.limits, reports, messages, reporting.unmanaged_workers
         )
         self.stand_ins = StandIns(context, controller.branches, controller.instances)
         trial_tasks = TrialTasks(
@@ -93,6 +97,7 @@ class ReleaseArea:
             inquiries,
             watched,
             core.telemetry,
+            reporting.queue_monitor,
         )
         self.verdicts = Verdicts(context, attached, writer, watched)
         self.release_driver = ReleaseDriver(

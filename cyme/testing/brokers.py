@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 from cyme.brokers.interfaces import BrokerView, OwnWorkers, ReturnedTasks
 from cyme.errors import BrokerRefused, BrokerUnavailable, DeadlineExceeded
+from cyme.models.outages import Outages
 from cyme.models.records import Broker, Queue
 from cyme.models.workers import ProcessState, Report, RunningTasks
 from cyme.testing.workers import FakeWorker, FakeWorkers
@@ -26,6 +27,7 @@ class FakeControls:
         is_full: Whether the brokers refuse new connections.
         changed_at: When the brokers last went down or came back.
         revived_s: For how long they have been back, if they were down.
+        outage_s: For how long they were down then.
         refused: Names of queues whose declaration brokers and workers refuse, and why.
         deadly: Names of queues that kill a worker when it starts to consume from them.
         calls: Every call to a broker: its name and its arguments.
@@ -40,6 +42,7 @@ class FakeControls:
         self.is_full = False
         self.changed_at = 0.0
         self.revived_s: float | None = None
+        self.outage_s = 5.0
         self.refused: dict[str, str] = {}
         self.deadly: set[str] = set()
         self.calls: list[tuple[str, ...]] = []
@@ -55,6 +58,10 @@ class FakeControls:
 
     def back_s(self, broker: Broker) -> float | None:
         return self.revived_s if broker.url not in self.down else None
+
+    def outages_s(self, broker: Broker) -> Outages:
+        back_s = 0.0 if broker.url in self.down else self.revived_s
+        return () if back_s is None else ((back_s + self.outage_s, back_s),)
 
     def calls_of(self, name: str) -> list[tuple[str, ...]]:
         """Return the calls of one name, in order."""

@@ -184,7 +184,7 @@ def test_an_outage_just_before_is_not_blamed_on_the_release(shop, fail):
 def test_failures_while_the_broker_was_down_do_not_count(shop, fail):
     begin(shop)
     fail("w1")
-    shop.branch.controls.revived_s = 1.0
+    shop.branch.controls.revived_s, shop.branch.controls.outage_s = 1.0, 90.0
     assert shop.steps() == ["first"]
 
 
@@ -194,9 +194,6 @@ def test_a_restart_of_the_broker_after_the_trial_hides_no_error(shop, fail):
     assert shop.steps(1) == ["running"]
     fail("w1")
     shop.branch.controls.revived_s = 1.0
-    assert shop.steps() == ["running"]
-    fail("w1")
-    shop.branch.controls.revived_s = 91.0
     assert shop.steps() == ["reverting", "reverted"]
 
 

@@ -286,6 +286,9 @@ def test_a_slow_broker_is_not_down_and_its_workers_get_time_to_return(brokers, c
     assert monitor.view.up is None
     controls.on_call = None
     after_polls(monitor, clock, lambda view: view.up and view.revived)
+    clock.advance(7.0)
+    ((began_s, ended_s),) = brokers.outages_s(BROKER)
+    assert began_s > ended_s >= 7.0
 
 
 def test_a_broker_counts_as_full_while_it_refuses_connections(brokers, controls, clock):

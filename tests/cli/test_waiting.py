@@ -2,6 +2,7 @@
 
 import json
 import time
+from dataclasses import replace
 from itertools import count
 from unittest.mock import Mock
 
@@ -369,6 +370,12 @@ def test_the_wait_for_a_release_shows_the_progress_of_each_group(cli, branch, mo
         (judgement("absent", has_workers=False), Exit.NOT_FOUND, Exit.OK),
         (judgement("absent"), Exit.NOT_FOUND, Exit.NOT_FOUND),
         (judgement("failed"), Exit.FAILED, Exit.FAILED),
+        (replace(judgement("unknown"), is_suspect=True), Exit.PARTLY, Exit.PARTLY),
+        (
+            replace(judgement("absent", has_workers=False), is_suspect=True),
+            Exit.NOT_FOUND,
+            Exit.NOT_FOUND,
+        ),
     ],
 )
 def test_an_option_accepts_a_release_that_cannot_be_judged(

@@ -125,7 +125,11 @@ class GroupVerdictReply(Struct, frozen=True, kw_only=True):
 
 
 class VerdictReply(Struct, frozen=True, kw_only=True):
-    """The verdict on a release of attached workers. ``number`` is null while it is absent."""
+    """The verdict on a release of attached workers. ``number`` is null while it is absent.
+
+    ``is_suspect`` marks an ``unknown`` or ``absent`` release that a gate must not pass. It has
+    shown signs of harm, or Cyme has lost sight of its workers.
+    """
 
     app: str
     release: str
@@ -135,6 +139,7 @@ class VerdictReply(Struct, frozen=True, kw_only=True):
     doubts: Sequence[str]
     unseen: Sequence[str]
     groups: Sequence[GroupVerdictReply]
+    is_suspect: bool
 
 
 class ChangeReply(Struct, frozen=True):

@@ -65,7 +65,8 @@ _VERDICT_TIMEOUT_S = 600.0
 @option("--group NAME", "Wait for the verdict in this group of workers.")
 @option("--strict", "Let a doubt fail the release.")
 @option(
-    "--allow-unknown", "Exit with 0 if Cyme cannot tell, as for a first release or without tasks."
+    "--allow-unknown",
+    "Exit with 0 if there is nothing to judge, as for a first release or without tasks.",
 )
 @WAIT_TIMEOUT
 @OUTPUT

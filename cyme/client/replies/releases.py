@@ -232,7 +232,11 @@ class GroupVerdictInfo(TypedInfo):
 
 
 class VerdictInfo(TypedInfo):
-    """The verdict on a release of attached workers. ``number`` is null while it is absent."""
+    """The verdict on a release of attached workers. ``number`` is null while it is absent.
+
+    ``is_suspect`` marks an ``unknown`` or ``absent`` release that a gate must not pass. It has
+    shown signs of harm, or Cyme has lost sight of its workers.
+    """
 
     app: str
     release: str
@@ -242,3 +246,4 @@ class VerdictInfo(TypedInfo):
     doubts: Sequence[str]
     unseen: Sequence[str]
     groups: Sequence[GroupVerdictInfo]
+    is_suspect: bool

@@ -109,6 +109,7 @@ class ReleaseChecks(UseCases):
             gate=work.gate,
             knows_groups=True,
             broker_back_s=back_s,
+            outages_s=facts.outages_s(release, instances),
             finishing=facts.finishing(app),
             waits_for=facts.waits_for(release, workers, work.gate),
         )

@@ -234,8 +234,8 @@ class ReleaseDriver(UseCases):
             return fleet
         if not fleet.reports or not is_loaded(fleet):
             return fleet
-        warnings, objection = self._references.review(app, release, fleet.checks.values())
-        return replace(fleet, warnings=warnings, objection=objection)
+        warnings, doubts, objection = self._references.review(app, release, fleet.checks.values())
+        return replace(fleet, warnings=warnings, doubts=doubts, objection=objection)
 
     def _end_without(
         self, lost: Sequence[Instance], app: App, release: Release, fleet: Fleet

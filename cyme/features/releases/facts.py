@@ -20,8 +20,10 @@ from cyme.features.releases.rules.hangs import TaskRun
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.models import releases
 from cyme.models.clock import Clock
+from cyme.models.outages import Outages
 from cyme.models.records import (
     App,
+    Broker,
     Instance,
     Release,
     ReleaseState,
@@ -71,14 +73,21 @@ class ReleaseFacts(UseCases):
     def broker_back_s(self, release: Release, instances: Iterable[Instance]) -> float | None:
         """Return ``BranchReport.broker_back_s``, of the broker that came back last."""
         age_s = self._clock.wall() - release.created_at
-        admitted = [each for each in instances if releases.is_admitted(release, each.name)]
         backs_s = []
-        for broker in {self._find.broker_of(each) for each in admitted}:
+        for broker in self._brokers_of(release, instances):
             is_down = self._brokers.view_of(broker).up is False
             back_s = 0.0 if is_down else self._brokers.back_s(broker)
             if back_s is not None and back_s < age_s:
                 backs_s.append(back_s)
         return min(backs_s, default=None)
+
+    def outages_s(self, release: Release, instances: Iterable[Instance]) -> Outages:
+        brokers = self._brokers_of(release, instances)
+        return tuple(each for broker in brokers for each in self._brokers.outages_s(broker))
+
+    def _brokers_of(self, release: Release, instances: Iterable[Instance]) -> set[Broker]:
+        admitted = (each for each in instances if releases.is_admitted(release, each.name))
+        return {self._find.broker_of(each) for each in admitted}
 
     # --- the progress of a worker ---------------------------------------------------------------
 

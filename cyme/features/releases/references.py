@@ -4,20 +4,18 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection
-from contextlib import suppress
 from dataclasses import replace
+from typing import NamedTuple
 
 from cyme.application.locations import has_own_code
 from cyme.brokers.keys import shares_queues
-from cyme.brokers.surveys import QueueBrowser
 from cyme.controller.use_cases import UseCases
-from cyme.errors import CymeError
 from cyme.features.limits.use_cases import AppLimits
-from cyme.features.releases.rules import changes
+from cyme.features.releases.rules import changes, waiting_calls
 from cyme.features.releases.rules.fleet import CodeCheck
+from cyme.features.releases.waiting_messages import SEARCH_TIMEOUT_S, WaitingMessages
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
-from cyme.models.application import Application
 from cyme.models.records import App, Release
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.store.scaling import group_scalings_of
@@ -26,26 +24,28 @@ from cyme.text.words import listed
 #: Tasks of this period show that something still sends them, in seconds.
 LATELY_S = 3600.0
 
-#: Timeouts for a search of the tasks, for reading the queues, and for a survey of unmanaged
-#: workers, in seconds.
-SEARCH_TIMEOUT_S = 1.0
-BROWSE_S = 2.0
+#: The timeout for a survey of unmanaged workers, in seconds.
 SURVEY_TIMEOUT_S = 3.0
 
 #: At most this many lost tasks are looked up in the history, and as many get a warning.
 TASKS_MAX = 20
 
 
+class Review(NamedTuple):
+    """What the code of a release changes. An ``objection`` fails the release."""
+
+    warnings: tuple[str, ...]
+    doubts: tuple[str, ...]
+    objection: str
+
+
 class References(UseCases):
     _limits: AppLimits
     _task_reports: TaskReports
-    _browser: QueueBrowser
+    _waiting_messages: WaitingMessages
     _unmanaged_workers: UnmanagedWorkers
 
-    def review(
-        self, app: App, release: Release, checks: Collection[CodeCheck]
-    ) -> tuple[tuple[str, ...], str]:
-        """Return the warnings about the code of a release, and why it must fail, if it must."""
+    def review(self, app: App, release: Release, checks: Collection[CodeCheck]) -> Review:
         every = [each.changes for each in checks]
         consumers = self._consumers(app)
         # Unmanaged workers may take the stranded tasks. A survey takes time, so it comes last.
@@ -54,7 +54,17 @@ class References(UseCases):
             their_queues = {queue for each in unmanaged for queue in each.queues}
             consumers = replace(consumers, named=consumers.named | their_queues)
         warnings = (*changes.sentences(every, consumers), *self._of_lost(app, checks))
-        return warnings, changes.objection(release, every, consumers)
+        narrowed = {it.task: it for each in every for it in each.narrowed}
+        tasks = narrowed if changes.is_reviewed(release) else {}
+        waiting = self._waiting_messages.calls(app, tasks)
+        of_messages = tuple(waiting_calls.doubts(tasks.values(), waiting))
+        doubts = (*changes.doubts(release, every), *of_messages)
+        objection = changes.objection(release, every, consumers)
+        objection = objection or waiting_calls.objection(tasks.values(), waiting)
+        if release.is_strict and doubts and not objection:
+            objection = f"{doubts[0]}. That is a doubt, and the release is strict"
+        sentences = (f"{each[0].upper()}{each[1:]}." for each in of_messages[:TASKS_MAX])
+        return Review((*warnings, *sentences), doubts, objection)
 
     def _consumers(self, app: App) -> changes.Consumers:
         own = self._records.instances_of(app.name)
@@ -87,7 +97,7 @@ class References(UseCases):
 
     def _users_of(self, app: App, tasks: list[str]) -> dict[str, list[str]]:
         """Return in words what still names each of some tasks."""
-        waiting = self._waiting(app) if tasks else Counter[str]()
+        waiting = Counter(each.task for each in self._waiting_messages.calls(app, set(tasks)))
         users: dict[str, list[str]] = {name: [] for name in tasks}
         for name in tasks:
             if count := waiting[name]:
@@ -103,22 +113,6 @@ class References(UseCases):
             if limit.task in users:
                 users[limit.task].append("a limit")
         return users
-
-    def _waiting(self, app: App) -> Counter[str]:
-        """Count the messages in the queues of an app by their tasks, as far as time allows."""
-        instances = self._records.instances_of(app.name)
-        queues = {queue for each in instances for queue in self._find.queues_consumed(each)}
-        own = (self._find_application(None, app) or Application()).queues
-        declared = self._records.queues_of(app.name)
-        names = {*queues, *(each.name for each in own), *(each.name for each in declared)}
-        names_by_id: dict[str, str] = {}
-        broker = self._find.broker_of(app)
-        with (
-            suppress(CymeError),
-            self._browser.browse(broker, names, may_take=True, timeout_s=BROWSE_S) as tasks,
-        ):
-            names_by_id.update((task.uuid, task.name) for task in tasks)
-        return Counter(names_by_id.values())
 
     def _is_sent(self, app: App, name: str) -> bool:
         since = self._clock.wall() - LATELY_S

@@ -62,9 +62,6 @@ SAMPLED_WORKERS = 10
 #: It reads the accounts in detail from this many seconds before the release.
 DETAILED_S = max(BURST_S.values())
 
-#: Runs do not count until a broker has been back for this long, in seconds.
-RECONNECT_S = 5.0
-
 #: A worker that does not answer is at work if it has reported a task within this many seconds.
 AT_WORK_S = 5.0
 
@@ -229,9 +226,6 @@ class TrialTasks(UseCases):
         now = self._clock.wall()
         sides = self._sides(release, fleet)
         verdict = errors.judged(accounts, sides, now)
-        is_past_trial = release.state is ReleaseState.RUNNING  # an outage restarts a trial anyway
-        if is_past_trial and errors.is_open_after_outage(accounts, sides, now):
-            verdict = replace(verdict, is_open=True)
         work = TrialWork(
             tasks=[sides_of(each, sides) for each in accounts],
             now=now,
@@ -279,7 +273,8 @@ class TrialTasks(UseCases):
         return Sides(
             release=release.number,
             rejected=worker_releases.rejected(self._records.releases_of(release.app)),
-            since=self._clock.wall() - back_s + RECONNECT_S,
+            since=self._clock.wall() - back_s + errors.RECONNECT_S,
+            outages=errors.excused_times(fleet.outages_s, self._clock.wall()),
             expects_success=release.kind is ReleaseKind.DEPLOY,
             title=release.title,
         )

@@ -183,8 +183,8 @@ class Releases(UseCases):
         answers = self._peers.ask_all(present, check, app=app, release=release, timeout_s=timeout_s)
         older = answers.failed_with(NotSupported)
         checks = {each: answers.get(each, CodeCheck()) for each in present if each not in older}
-        warnings, objection = self._references.review(app, release, checks.values())
-        return code.previewed(release, checks, warnings, objection)
+        review = self._references.review(app, release, checks.values())
+        return code.previewed(release, checks, review.warnings, review.objection)
 
     def _deploy(self, app: App, release: Release, deadline: float) -> Release:
         """Start a release. Without a worker to restart or code to load, it is done at once."""

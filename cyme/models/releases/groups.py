@@ -32,6 +32,9 @@ class GroupRelease:
         reached_at: When the group got it last, which a rollback renews.
         ended_at: When it got its verdict, or was taken back.
         is_taken_back: Whether the group has returned to an earlier name, or left it on trial.
+        replaces: The groups whose workers it has replaced, because their queues have changed.
+        is_suspect: Whether a trial without a verdict has shown signs of harm, or may have missed
+            them.
 
     The other fields are those of ``Release``.
     """
@@ -52,6 +55,8 @@ class GroupRelease:
     unseen: tuple[str, ...] = ()
     failed_once: tuple[str, ...] = ()
     recovered: tuple[str, ...] = ()
+    replaces: tuple[str, ...] = ()
+    is_suspect: bool = False
 
     @property
     def is_on_trial(self) -> bool:

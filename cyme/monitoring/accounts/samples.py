@@ -17,6 +17,7 @@ from dataclasses import dataclass, replace
 from math import inf
 from typing import Final
 
+from cyme.models.outages import Outages
 from cyme.monitoring.accounts import precedents
 from cyme.monitoring.accounts.evidence import ERRORS_MIN, SUGGESTIVE, Bin, Count, has_risen, total
 from cyme.monitoring.accounts.kinds import BURST_S, LOST, Nature
@@ -45,7 +46,8 @@ class Sides:
 
     Attributes:
         rejected: The earlier releases that were taken back. They are not the earlier code.
-        since: Errors before this time do not count, as while the broker was down.
+        since: The return of the broker. Only later runs show the work of a task.
+        outages: When the broker was away. The errors of those times do not count.
         expects_success: Whether a task with a short past is presumed to succeed.
         title: The name of the release in a sentence, if that is more than its number.
     """
@@ -53,12 +55,17 @@ class Sides:
     release: int
     rejected: Collection[int] = ()
     since: float = -inf
+    outages: Outages = ()
     expects_success: bool = True
     title: str = ""
 
     def new(self, record: Account) -> list[Period]:
         own = (each for each in record.periods if each.release == self.release)
-        return [each for each in own if each.first_at >= self.since or not each.errors]
+        return [each for each in own if not (each.errors and self._is_in_outage(each))]
+
+    def _is_in_outage(self, period: Period) -> bool:
+        spans = self.outages
+        return any(since <= period.last_at and period.first_at < until for since, until in spans)
 
     def old(self, record: Account) -> list[Period]:
         return [each for each in record.periods if self.is_earlier(each.release)]

@@ -24,6 +24,7 @@ from cyme.models.inspection import (
     WorkerAnswer,
 )
 from cyme.models.names import direct_queue
+from cyme.models.outages import Outages, ages_s
 from cyme.models.records import Broker
 from cyme.models.status import UNSEEN, InstanceState, InstanceStatus
 from cyme.models.workers import EarlierWorker, FinishingTask, TaskHolders, WorkerProgress
@@ -144,6 +145,9 @@ class SceneBroker(FakeInspections):
     def back_s(self, broker: Broker) -> float | None:
         view = self._scene.broker
         return self._scene.clock.monotonic() - view.since if view.revived else None
+
+    def outages_s(self, broker: Broker) -> Outages:
+        return ages_s(self._scene.outages, self._scene.clock.monotonic())
 
     def poll(self, queues: Sequence[str], *, timeout_s: float) -> Mapping[str, QueueStatus]:
         self.answering((), timeout_s)

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 
 from cyme.brokers.interfaces import BrokerView
+from cyme.models.outages import Outages, begun, ended
 from cyme.models.records import BranchId, Broker
 from cyme.testing.days import Setup
 from cyme.testing.events import FakeEventListeners
@@ -90,6 +91,7 @@ class Scene(ABC):
         self.unread_tasks: dict[str, str] = {}
         self.listeners = FakeEventListeners()
         self.broker = BrokerView(up=True, since=clock.monotonic())
+        self.outages: Outages = ()
         self.workers: dict[str, Worker] = {}
         self.earlier: list[Worker] = []
         self.wanted = {f"w{number}": workdir_of(0) for number in range(setup.workers)}
@@ -114,6 +116,7 @@ class Scene(ABC):
         return self.setup.pool == "solo" and bool(worker.active)
 
     def _set_broker(self, *, is_up: bool) -> None:
+        self.outages = (ended if is_up else begun)(self.outages, self.clock.monotonic())
         reason = "" if is_up else "it does not answer"
         self.broker = BrokerView(
             up=is_up, since=self.clock.monotonic(), reason=reason, revived=is_up

@@ -198,9 +198,39 @@ def test_a_step_that_a_newer_release_has_overtaken_is_not_written(platform, monk
     assert "stale" not in repr((platform.judgement("v2"), platform.house.journal.recent(99)))
 
 
-def test_the_end_of_all_new_workers_is_a_rollback(platform):
-    platform.start("v2")
+def test_the_end_of_a_canary_is_no_rollback_and_ends_its_alert(platform):
+    platform.start("v2", TaskEventKind.FAILED)
     platform.run(120)
+    platform.stop("v2")
+    platform.run(30)
+    assert platform.records() == [("v2", "failed"), ("v1", "done")]
+    assert foremost_release(platform.house.records, "shop") is None
+
+
+@pytest.mark.parametrize("overlap_s", [0, 200])
+def test_a_release_fails_if_its_workers_have_left_their_queue(platform, monkeypatch, overlap_s):
+    platform.start("v2", queue="default")
+    platform.run(overlap_s)
+    assert platform.judgement("v2").verdict == ("good" if overlap_s else "absent")
+    platform.stop("v1")
+    monitor = platform.house.queue_monitor
+    monitor.depths["celery"] = 9
+    monitor.queue_vitals = (monitor.ask(BROKER, "shop", "celery", timeout_s=1.0),)
+    monkeypatch.setattr(monitor, "polled", lambda _broker, queue: [(0.0, monitor.depths[queue])])
+    platform.house.inspections.answers["v2-default@pod"] = WorkerAnswer(queues=("default",))
+    platform.run(60)
+    assert platform.judgement("v2").verdict is Verdict.PENDING
+    platform.run(90)
+    for group in (None, "celery", "default"):
+        assert "No worker consumes from celery" in platform.judgement("v2", group=group).reason
+        assert platform.judgement("v2", group=group).verdict is Verdict.FAILED
+
+
+def test_old_workers_that_start_in_place_of_the_new_ones_are_a_rollback(platform):
+    platform.start("v2")
+    platform.stop("v1")
+    platform.run(120)
+    platform.start("v1")
     platform.stop("v2")
     platform.run(30)
     release = platform.house.records.release("shop")

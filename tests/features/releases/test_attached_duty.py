@@ -23,6 +23,8 @@ from cyme.models.releases.groups import GroupRelease
 from cyme.monitoring.collector import Collecting
 from cyme.monitoring.heard_workers import HeardWorker
 from cyme.monitoring.performance.attached_runs import Announced, AttachedRuns
+from cyme.monitoring.queues import QueueMonitor
+from cyme.monitoring.roster import WorkerPast
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.store.group_releases import group_release_name, stored_histories
@@ -55,7 +57,8 @@ def facts(shop):
 
 @pytest.fixture
 def watched():
-    return double(UnmanagedWorkers, watched_broker=BROKER, watched_apps=lambda: ["shop"])
+    nobody = {"present_pasts.return_value": ()}
+    return double(UnmanagedWorkers, watched_broker=BROKER, watched_apps=lambda: ["shop"], **nobody)
 
 
 @pytest.fixture
@@ -73,9 +76,8 @@ def telemetry():
 def step(shop, facts, writer, watched, telemetry):
     trial_tasks = double(TrialTasks, default_watch_s=lambda _app: 60.0)
     groups = GroupReleaseWriter(shop.context, writer)
-    return AttachedReleases(
-        shop.context, facts, writer, groups, trial_tasks, double(Inquiries), watched, telemetry
-    ).step
+    parts = trial_tasks, double(Inquiries), watched, telemetry, double(QueueMonitor)
+    return AttachedReleases(shop.context, facts, writer, groups, *parts).step
 
 
 @pytest.fixture
@@ -198,6 +200,12 @@ def test_a_final_verdict_comes_at_once_with_its_reason(shop, wait, changes, verd
     judgement = wait(wait_s=60)
     assert (judgement.verdict, shop.clock.wall()) == (verdict, NOW)
     assert judgement.reason.startswith(start)
+
+
+def test_an_absent_release_is_suspect_if_a_worker_has_announced_it(wait, watched):
+    heard = HeardWorker("job@h", False, False, 0, NOW, release="v2")
+    watched.present_pasts.return_value = [WorkerPast("job@h", heard)]
+    assert (wait("v2").is_suspect, wait("v3").is_suspect) == (True, False)
 
 
 def test_an_absent_release_is_explained(shop, wait, watched):

@@ -11,10 +11,10 @@ from cyme.features.releases import running
 from cyme.features.releases.attached import facts as module
 from cyme.features.releases.attached.facts import AttachedFacts
 from cyme.features.releases.rules.attached_trial import START_MARGIN_S
+from cyme.features.releases.rules.errors import RECONNECT_S
 from cyme.features.releases.rules.noticing import AttachedWorker
 from cyme.features.releases.rules.task_comparison import Comparison
 from cyme.features.releases.rules.task_sides import EARLIER_S
-from cyme.features.releases.trial_tasks import RECONNECT_S
 from cyme.models.records import ReleaseState
 from cyme.models.releases.groups import GroupRelease
 from cyme.models.running_workers import Announcement, WorkerProfile
@@ -61,7 +61,7 @@ def history():
 
 @pytest.fixture
 def brokers():
-    return double(Brokers, **{"back_s.return_value": None})
+    return double(Brokers, **{"back_s.return_value": None, "outages_s.return_value": ()})
 
 
 @pytest.fixture

@@ -12,9 +12,10 @@ from cyme.errors import WorkerStartFailed
 from cyme.features.diagnosis.rules.findings import Diagnosis
 from cyme.features.releases import gate
 from cyme.models.application import Application
+from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
 from cyme.models.open_tasks import OpenTask
 from cyme.models.records import BrokerOptions, ReleaseState
-from cyme.models.releases import OPEN, CodeLocation, RolloutOptions
+from cyme.models.releases import COMPARISON, OPEN, CodeLocation, RolloutOptions
 from cyme.models.workers import FinishingTask, WorkerProgress
 from cyme.monitoring.missing_periods import Reason, Span
 from cyme.monitoring.vitals import TaskSighting
@@ -52,6 +53,10 @@ class Shop:
             consumed=("mails",),
             tasks=tuple(tasks),
             arguments=tuple(tasks.items()),
+            signatures=tuple(
+                (task, " ".join(f"1{each}" for each in names.split()))
+                for task, names in tasks.items()
+            ),
             packages=(("shop", str(directory / "shop.py")),),
         )
 
@@ -253,6 +258,34 @@ def test_a_deploy_and_its_dry_run_name_what_still_refers_to_lost_tasks(shop):
     )
     shop.deploy("v2")
     assert shop.until(ReleaseState.FIRST).warnings == expected
+
+
+@pytest.mark.parametrize(
+    ("place", "options", "state", "words"),
+    [
+        ("worker", {}, "failed", "mail would refuse the arguments of 1 message with a countdown"),
+        ("queue", {}, "first", "the new mail refuses the arguments of 1 waiting message"),
+        ("queue", {"is_strict": True}, "failed", "That is a doubt"),
+        ("worker", {"waived": (COMPARISON,)}, "first", ""),
+        ("nowhere", {}, "first", ""),
+    ],
+)
+def test_a_deploy_checks_new_parameters_against_the_waiting_messages(
+    shop, place, options, state, words
+):
+    shop.tasks = {"v2": {"mail": "user language"}}
+    for house in shop.town:
+        eta = house.clock.wall() + 900
+        held = HeldTask(uuid="id1", name="mail", holding=Holding.SCHEDULED, eta=eta)
+        if place == "worker":
+            house.inspections.answers["w2@b2"] = WorkerAnswer(tasks=(held,), scheduled=1)
+        if place == "queue":
+            house.browser.tasks = [OpenTask("id1", "mail", "mails", args="(7,)", kwargs="{}")]
+    shop.deploy("v2", **options)
+    release = shop.until(ReleaseState.FIRST, ReleaseState.FAILED)
+    said = release.reason if state == "failed" else "".join(release.doubts or ())
+    assert (release.state, bool(said)) == (state, bool(words))
+    assert words in said
 
 
 def stop_all(shop):

@@ -46,7 +46,7 @@ def parts():
         partitions=double(Partitions),
         brokers=double(Brokers),
     )
-    parts.references.review.return_value = (("a warning",), "")
+    parts.references.review.return_value = (("a warning",), (), "")
     parts.partitions.must_yield.return_value = False
     return parts
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cyme.features.releases.rules.errors import is_open_after_outage, judged
+from cyme.features.releases.rules.errors import excused_times, judged
 from cyme.features.releases.rules.task_comparison import Comparison, Tally
 from cyme.monitoring.accounts.kinds import LOST
 from cyme.monitoring.accounts.samples import Sides
@@ -36,15 +36,17 @@ def test_a_trial_does_not_wait_for_a_task_that_the_record_has_seen_succeed():
 
 
 @pytest.mark.parametrize(
-    ("before", "runs_since", "is_open"),
-    [("..K", 0, True), ("..K", 29, True), ("..K", 30, False), ("..C", 0, False), ("..V", 0, False)],
+    ("outages_s", "severity"),
+    [
+        ([(20, 10)], "USUAL"),
+        ([(20, 10), (2, 1)], "USUAL"),
+        ([(2, 1)], "FAULT"),
+        ([(60, 50), (2, 1)], "FAULT"),
+    ],
 )
-def test_an_unusual_error_gets_runs_to_come_again_after_an_outage(before, runs_since, is_open):
-    story = Story().old("V.." * 100).new(before).wait(5)
-    assert not is_open_after_outage(list(story.record), Sides(release=2), story.now)
-    sides = Sides(release=2, since=story.now)
-    story.wait(5).new("." * runs_since)
-    assert is_open_after_outage(list(story.record), sides, story.now) == is_open
+def test_an_outage_discards_only_the_errors_that_arose_during_it(outages_s, severity):
+    story = healthy().new("I").wait(15)
+    assert story.severity(outages=excused_times(outages_s, story.now)) == severity
 
 
 def test_one_bad_input_is_a_doubt_which_more_runs_settle():
@@ -231,4 +233,4 @@ def test_the_errors_of_a_rejected_or_long_mended_release_excuse_nothing():
 def test_tasks_that_were_lost_or_failed_without_their_broker_do_not_count():
     assert healthy().new("K" * 90, exception=LOST).severity() == "USUAL"
     story = healthy().new("K" * 9)
-    assert story.severity(since=story.now + 1) == "USUAL"
+    assert story.severity(outages=((story.now - 9, story.now + 1),)) == "USUAL"

@@ -108,7 +108,7 @@ def test_processes_that_send_are_counted_by_their_host():
 
 def test_the_troubles_of_a_listener_are_counted():
     ledger = TaskLedger()
-    ledger.note_interruption()
+    ledger.note_interruption(12.0)
     ledger.note_unreadable(2)
     ledger.note_shed(30, 5.0)
     assert (ledger.interruptions, ledger.unreadable, ledger.shed, ledger.missed_at) == (
@@ -355,10 +355,10 @@ def test_only_a_connection_after_an_interruption_ends_an_outage():
     ledger = TaskLedger()
     ledger.note_connection(10.0)
     assert (ledger.back_at, ledger.missed_at) == (float("-inf"), 10.0)
-    ledger.note_interruption()
+    ledger.note_interruption(12.0)
     assert ledger.back_at == float("inf")
     ledger.note_connection(20.0)
-    assert ledger.back_at == 20.0
+    assert (ledger.back_at, ledger.outages) == (20.0, ((12.0, 20.0),))
 
 
 def test_a_task_gets_the_only_queue_of_its_worker_until_that_restarts():

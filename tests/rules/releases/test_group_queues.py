@@ -69,7 +69,9 @@ def test_another_queue_without_a_worker_is_only_named(changes):
 
 @pytest.mark.parametrize("diagnosis", [found(since=150.0), found(since=210.0, app="other")])
 def test_a_finding_from_before_or_of_another_app_means_nothing(diagnosis):
-    assert health([replace(WAITING, findings=diagnosis.findings)] * 2) == Health(waiting=2)
+    assert health([replace(WAITING, findings=diagnosis.findings)] * 2) == Health(
+        waiting=2, filled_queues=frozenset({"mailz"})
+    )
 
 
 def test_an_outage_only_gives_the_platform_its_time_again():

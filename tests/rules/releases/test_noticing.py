@@ -59,6 +59,8 @@ V2 = record(2, "v2", has_passed=True, tried=("w",))
 RETURNED = [had(1, reached_at=300.0), had(2, "failed", is_taken_back=True, ended_at=300.0)]
 BOTH = [had(1), had(2), had(1, group="mail")]
 ENDED = pod("v2", ended_at=300)
+RESTARTED = pod("v1", 290)
+JOB = pod("v2", 380, group="", ended_at=382)
 
 SIGHTS = {
     "no name": ([], [], [pod("")], None),
@@ -107,20 +109,36 @@ SIGHTS = {
     "a rollback": (
         [FAILED, V1],
         [had(1), had(2, "failed")],
-        [OLD, ENDED],
+        [ENDED, RESTARTED],
         "v1 good for failed rollback good",
     ),
+    "old workers have only gone on": (
+        [FAILED, V1],
+        [had(1), had(2, "failed")],
+        [OLD, ENDED],
+        "v1 good for failed",
+    ),
+    "that ends no trial": ([ON_TRIAL, V1], [had(1), had(2, "pending")], [OLD, ENDED], None),
+    "a shared node name": ([V2, V1], BOTH, [replace(RESTARTED, mixed_at=399.0)], None),
+    "a pause between two jobs": (
+        [FAILED, V1],
+        [had(1), had(1, group="mail"), had(2, "failed", group="")],
+        [RESTARTED],
+        None,
+    ),
+    "a job after the verdict": ([V2, V1], BOTH, [pod("v2"), JOB], "v2 pending"),
+    "all groups have its release": ([V2, V1], BOTH[:2], [pod("v2"), JOB], None),
     "a rollback of one group": (
         [V2, V1],
         [*BOTH, had(2, group="mail")],
-        [OLD, ENDED, mail("v2")],
+        [RESTARTED, ENDED, mail("v2")],
         "v1 good for good",
     ),
-    "a rollback to a forgotten record": ([V2], BOTH, [OLD, ENDED], "v1 good for good"),
+    "a rollback to a forgotten record": ([V2], BOTH, [RESTARTED], "v1 good for good"),
     "a rollback to what failed elsewhere": (
         [V2, record(1, "v1", "failed")],
         BOTH,
-        [OLD],
+        [RESTARTED],
         "v1 good for good",
     ),
     "a rollback that changes the queues": (
@@ -132,7 +150,7 @@ SIGHTS = {
     "a rollback of workers that never answered": (
         [FAILED, V1],
         [had(1), had(2, "failed", group="")],
-        [OLD],
+        [RESTARTED],
         "v1 good for failed rollback good",
     ),
     "that is noticed once": (

@@ -2,11 +2,11 @@
 
 from dataclasses import replace
 
-from cyme.features.releases.rules.changes import Changes, Consumers, objection, sentences
+from cyme.features.releases.rules.changes import Changes, Consumers, doubts, objection, sentences
 from cyme.features.releases.rules.periodic_tasks import unsent_entries
 from cyme.models.application import Application
 from cyme.models.records import App, Schedule, Stamp, WorkerSpec
-from cyme.models.releases import STRANDING
+from cyme.models.releases import COMPARISON, STRANDING
 from tests.rules.releases.samples import deploy
 
 STAMP = Stamp(1, 0, "b1")
@@ -45,3 +45,12 @@ def test_the_first_entry_of_an_application_needs_a_sender():
     [line] = sentences(changes(entries, (), follows_beat=False), Consumers())
     assert "'cyme take-over shop'" in line
     assert changes(entries, (), before=entries, follows_beat=False) == [Changes()]
+
+
+def test_a_removed_entry_is_a_doubt_whoever_sends_it():
+    of_beat = changes((), (), before=(("daily-mail", ""),), follows_beat=False)
+    for every in (changes(()), of_beat):
+        assert doubts(deploy(), every) == [
+            "the new code no longer has the periodic task daily-mail"
+        ]
+        assert not any(doubts(deploy(waived=(it,)), every) for it in (STRANDING, COMPARISON))

@@ -434,3 +434,16 @@ def test_a_deploy_of_different_code_restarts_no_worker():
     step = next_step(deploy(), fleet(checks=checks))
     assert (step.state, step.tried) == (FAILED, ())
     assert "different code in shop: of-b1 on b1; of-b2 on b2" in step.reason
+
+
+def test_a_doubt_about_the_code_stays_with_its_deploy():
+    assert next_step(deploy(), fleet(doubts=("it lacks sweep",))).doubts == ("it lacks sweep",)
+
+
+def test_an_outage_that_an_earlier_branch_reports_has_no_start():
+    reports = {
+        "b1": BranchReport(broker_back_s=3.0, outages_s=((9.0, 3.0),)),
+        "b2": BranchReport(broker_back_s=4.0),
+        "b3": BranchReport(),
+    }
+    assert replace(fleet(), reports=reports).outages_s == ((9.0, 3.0), (float("inf"), 4.0))

@@ -124,6 +124,7 @@ def test_a_good_release_passes_and_a_broken_one_fails(platform):
     assert "shop/v2" in cyme("get", "releases").out
     for command in ("deploy", "rollback"):
         assert "stay with the platform" in cyme(command, "watched", code=5).err
+    platform.start("shop/v2")
     stop(broken)
     history = [("v1", "unknown"), ("shop/v2", "good"), ("raises", "failed"), ("shop/v2", "good")]
     eventually(lambda: platform.releases() == history, 60)

@@ -18,7 +18,7 @@ from cyme.errors import CymeError
 from cyme.features.releases.attached.facts import AttachedFacts
 from cyme.features.releases.attached.writer import GroupReleaseWriter
 from cyme.features.releases.inquiries import Inquiries
-from cyme.features.releases.rules.attached_trial import as_release, next_step, workers_of
+from cyme.features.releases.rules.attached_trial import as_release, next_step, reopened, workers_of
 from cyme.features.releases.rules.group_queues import QueueUse
 from cyme.features.releases.rules.noticing import REPLACED_S, AttachedWorker, Change, Observation
 from cyme.features.releases.rules.rollout import DOUBTS_MAX
@@ -33,6 +33,7 @@ from cyme.models.records import App, Release, ReleaseKind
 from cyme.models.releases import OPEN, PLATFORM, RolloutOptions, Verdict, labelled
 from cyme.models.releases.groups import GroupRelease, on_trial_in
 from cyme.monitoring.performance.attached_runs import Announced
+from cyme.monitoring.queues import QueueMonitor
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.runtime.timers import timer_s
 from cyme.store.group_releases import stored_histories
@@ -50,6 +51,8 @@ JUDGE_PERIOD_S_EACH: Final = 0.02
 JUDGE_PERIOD_S_MAX: Final = 20.0
 #: Workers are back this many seconds after an outage. Celery pauses for up to 32 between attempts.
 WORKERS_RECONNECT_S: Final = 40.0
+#: A release answers for the queues that it leaves this many seconds. Old workers may stop late.
+ANSWERS_FOR_QUEUES_S: Final = 3600.0
 
 
 class AttachedReleases(UseCases):
@@ -60,6 +63,7 @@ class AttachedReleases(UseCases):
     _inquiries: Inquiries
     _unmanaged_workers: UnmanagedWorkers
     _telemetry: TaskMonitor
+    _queue_monitor: QueueMonitor
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -67,6 +71,7 @@ class AttachedReleases(UseCases):
         self._pause_s = NOTICE_PERIOD_S
         self._judged_at = self._stepped_at = -inf
         self._surveys = 0  # at the last step
+        self._occupied_at: dict[str, dict[str, float]] = {}  # by app and group
         self._log = RateLimitedLog(logger, self._clock)
 
     def pause_s(self) -> float:
@@ -88,6 +93,7 @@ class AttachedReleases(UseCases):
         broker = self._unmanaged_workers.watched_broker
         is_able = self._leaders.is_here(broker) and self._can_write()
         self._number_runs(by_app)
+        self._note_occupied(by_app)
         if not (is_able and self._attached_facts.broker_back_s()):
             self._blind_at = self._clock.monotonic()
             return
@@ -126,10 +132,21 @@ class AttachedReleases(UseCases):
             numbers[app] = {each.label: each.number for each in oldest_first if each.label}
         self._telemetry.attached_runs.learn(announced, numbers, self._clock.wall())
 
+    def _note_occupied(self, by_app: Mapping[str, Sequence[AttachedWorker]]) -> None:
+        now = self._clock.wall()
+        earlier = self._occupied_at
+        self._occupied_at = {}
+        for app, workers in by_app.items():
+            stored = stored_groups(self._records, app)
+            kept = {name: at for name, at in earlier.get(app, {}).items() if name in stored}
+            self._occupied_at[app] = kept | {each.group: now for each in workers if each.runs}
+
     def _labelled(self, app: App) -> list[Release]:
         return [each for each in self._release_writer.all(app.name) if each.label]
 
     def _follow(self, app: App, workers: Sequence[AttachedWorker], *, judges: bool) -> None:
+        if judges:
+            self._reopen(app, workers)
         trials = on_trial_in(stored_histories(self._records, app.name))
         for trial in trials if judges else ():
             self._judge(app, trial, workers)
@@ -142,6 +159,28 @@ class AttachedReleases(UseCases):
             self._inquiries.follow_groups(app.name)
         else:
             self._inquiries.forget_groups(app.name)
+
+    def _reopen(self, app: App, workers: Sequence[AttachedWorker]) -> None:
+        """Put each release on trial again that has since left a queue in which tasks wait."""
+        now = self._clock.wall()
+        latest = (history[0] for history in stored_histories(self._records, app.name).values())
+        tried = (each for each in latest if each.is_kept and each.watch_s)
+        recent = [each for each in tried if now - each.reached_at < ANSWERS_FOR_QUEUES_S]
+        if not recent or not (filled := self._filled_and_unread(app, workers)):
+            return
+        use = self._queue_use(app, workers)
+        for release in recent:
+            record = labelled(self._labelled(app), release.label)
+            runs = any(each.runs for each in workers_of(release, workers))
+            if record and runs and filled & use.scope_of(release, now).left:
+                self._group_writer.take_step(app, record, release, reopened(release))
+
+    def _filled_and_unread(self, app: App, workers: Sequence[AttachedWorker]) -> set[str]:
+        broker = self._unmanaged_workers.watched_broker
+        read = {queue for each in workers if each.runs for queue in each.queues}
+        unread = {each.name for each in self._records.queues_of(app.name)} - read
+        polls = {name: self._queue_monitor.polled(broker, name)[-1:] for name in unread}
+        return {name for name, last in polls.items() if any(depth for _, depth in last)}
 
     def _drop_joined(self, app: App, workers: Sequence[AttachedWorker]) -> set[str]:
         """Delete the good verdicts on workers that have answered since, and return their labels."""
@@ -194,7 +233,7 @@ class AttachedReleases(UseCases):
         )
         if step.verdict.is_final and record.state in OPEN:
             self._review_passed(app, record, workers)
-        self._group_writer.take_step(app, record, trial, step)
+        self._group_writer.take_step(app, record, trial, replace(step, replaces=scope.replaces))
 
     def _review_passed(self, app: App, record: Release, workers: Sequence[AttachedWorker]) -> None:
         """Look again at the groups that have passed, before the last trial of a release ends."""
@@ -213,15 +252,18 @@ class AttachedReleases(UseCases):
     def _queue_use(self, app: App, workers: Sequence[AttachedWorker]) -> QueueUse:
         key = broker_key(self._unmanaged_workers.watched_broker)
         ledger = self._telemetry.collecting.ledgers().get(key)
-        histories = stored_histories(self._records, app.name).values()
+        histories = stored_histories(self._records, app.name)
+        releases_so_far = (each for history in histories.values() for each in history)
         others = set(self._unmanaged_workers.watched_apps()) - {app.name}
         return QueueUse(
             workers=workers,
             groups={name: it.queues for name, it in stored_groups(self._records, app.name).items()},
             foreign={queue.name for each in others for queue in self._records.queues_of(each)},
             sends={} if ledger is None else ledger.sends,
-            failed={it.label for each in histories for it in each if it.verdict is Verdict.FAILED},
+            failed={each.label for each in releases_so_far if each.verdict is Verdict.FAILED},
             watched_since=self._clock.wall() - self._seen_s,
+            histories=histories,
+            occupied_at=self._occupied_at.get(app.name, {}),
         )
 
     def _sum_up(self, app: App, tried: Collection[str]) -> None:

@@ -25,12 +25,13 @@ from cyme.features.releases.rules.noticing import REPLACED_S, RESTARTED_S, Attac
 from cyme.features.releases.rules.task_comparison import Comparison, TrialWork, compare
 from cyme.features.releases.rules.task_sides import EARLIER_S
 from cyme.features.releases.running import run_of, running_tasks
-from cyme.features.releases.trial_tasks import CONFIRM_TIMEOUT_S, DETAILED_S, RECONNECT_S
+from cyme.features.releases.trial_tasks import CONFIRM_TIMEOUT_S, DETAILED_S
 from cyme.features.tasks.accounts import AccountReports
 from cyme.features.tasks.missing_periods import MissingPeriods
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
 from cyme.models.groups import sorted_queues
+from cyme.models.outages import Outages, ages_s
 from cyme.models.records import Release
 from cyme.models.releases.groups import GroupRelease, group_title, on_trial_in
 from cyme.models.running_workers import Presence, WorkerProfile
@@ -126,6 +127,12 @@ class AttachedFacts(UseCases):
         listened_s = inf if ledger is None else max(0.0, self._clock.wall() - ledger.back_at)
         return listened_s if back_s is None else min(back_s, listened_s)
 
+    def _outages_s(self, now: float) -> Outages:
+        broker = self._unmanaged_workers.watched_broker
+        ledger = self._telemetry.collecting.ledgers().get(broker_key(broker))
+        of_events = () if ledger is None else ages_s(ledger.outages, now)
+        return (*self._brokers.outages_s(broker), *of_events)
+
     def compared(
         self, trial: GroupRelease, record: Release, workers: Sequence[AttachedWorker]
     ) -> Comparison:
@@ -136,7 +143,7 @@ class AttachedFacts(UseCases):
             return Comparison(errors=errors.UNKNOWN)
         memory = self._memory_of(app, trial)
         now = self._clock.wall()
-        since = now - self.broker_back_s() + RECONNECT_S
+        since = now - self.broker_back_s() + errors.RECONNECT_S
         title = group_title(trial.group)
         new = workers_of(trial, workers)
         runs = self._group_runs(app, trial, new)
@@ -156,6 +163,7 @@ class AttachedFacts(UseCases):
         sides = Sides(
             release=record.number,
             since=since,
+            outages=errors.excused_times(self._outages_s(now), now),
             expects_success=_has_past(accounts, runs),
             title=record.title,
         )
@@ -275,4 +283,5 @@ def _worker(past: WorkerPast, app: str, now: float) -> AttachedWorker | None:
         ended_at=past.seen_at if past.has_ended else None,
         is_lost=past.is_lost,
         crashes=tuple(each.began_at for each in past.deaths),
+        mixed_at=past.heard.mixed_at if past.heard else -inf,
     )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Final
 
 import gevent
@@ -12,6 +13,7 @@ from cyme.features.releases.rules.report import named
 from cyme.features.releases.rules.verdicts import AppVerdicts, Judgement
 from cyme.features.releases.writer import ReleaseWriter
 from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
+from cyme.models.releases import Verdict
 from cyme.store.group_releases import stored_histories
 
 VERDICT_POLL_S: Final = 0.5
@@ -32,8 +34,17 @@ class Verdicts(UseCases):
             judgement = verdicts.judgement(label, group=group, is_strict=is_strict)
             left_s = deadline - self._clock.monotonic()
             if left_s <= 0 or (judgement and judgement.verdict.is_final):
-                return judgement or verdicts.absence(self._why_absent(app, label), group=group)
+                judgement = judgement or verdicts.absence(self._why_absent(app, label), group=group)
+                return self._with_suspicion(judgement, app, label)
             gevent.sleep(min(VERDICT_POLL_S, left_s))
+
+    def _with_suspicion(self, judgement: Judgement, app: str, label: str) -> Judgement:
+        """A worker whose trial has not begun may be of the group that seems to have none."""
+        if judgement.verdict is not Verdict.ABSENT or judgement.number is not None:
+            return judgement
+        watched = self._unmanaged_workers
+        pasts = watched.present_pasts(watched.watched_broker, app)
+        return replace(judgement, is_suspect=any(each.release == label for each in pasts))
 
     def _verdicts(self, app: str) -> AppVerdicts:
         latest_first = self._release_writer.all(app)

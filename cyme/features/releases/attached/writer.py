@@ -44,7 +44,7 @@ class GroupReleaseWriter(UseCases):
         if change.reached.is_on_trial:
             self._record(app, change.reached, "it is on trial")
         elif change.left is not None:
-            self._record(app, change.reached, f"it has replaced {change.left.label} again")
+            self._record(app, change.reached, f"the workers of {change.left.label} are gone")
 
     def take_step(self, app: App, record: Release, trial: GroupRelease, step: GroupRelease) -> None:
         """Write the next step of a trial, unless another writer has changed the trial."""

@@ -2,6 +2,13 @@
 
 A platform replaces workers at any time. So each group has a trial of its own, in which its new
 workers together take the place of the one worker on trial.
+
+Laws:
+
+* No trial passes while tasks wait in a queue that its group has left. A group that drops a queue is
+  watched for the whole time, so that tasks can arrive there.
+* A trial that ends without a verdict is *suspect* if it has shown signs of harm, or if Cyme has
+  lost its workers or their runs. No option lets such a release pass.
 """
 
 from __future__ import annotations
@@ -43,13 +50,16 @@ def next_step(
     lost its connection, so its end is no crash.
     """
     new = workers_of(trial, workers)
-    if all(each.is_gone(now) for each in new) and not tasks.errors.fault:
-        if watched_s < trial.watch_s:
-            return trial
-        ended = replace(trial, verdict=Verdict.UNKNOWN, is_taken_back=True, ended_at=now)
-        return replace(ended, reason="all its workers have ended before the verdict", waits_for="")
-    title = group_title(trial.group)
     since = max(trial.began_at - START_MARGIN_S, back_at)
+    shared = _shared_names(trial, workers)
+    has_crashed = any(at >= since for each in new if each.group for at in each.crashes)
+    is_suspect = bool(shared or has_crashed or health.has_stranded_tasks or _has_errors(tasks))
+    has_time_left = watched_s < trial.watch_s
+    if all(each.is_gone(now) for each in new) and not tasks.errors.fault:
+        has_left_tasks = not (tasks.ended or health.filled_queues.isdisjoint(trial.queues))
+        noted = replace(trial, is_suspect=is_suspect or has_left_tasks or not new)
+        return noted if has_time_left else _without_workers(noted, now)
+    title = group_title(trial.group)
     here = BranchId(record.stamp.origin)
     fleet = Fleet(
         driver=here,
@@ -59,12 +69,17 @@ def next_step(
         health=health,
     )
     rollout = _Trial(as_release(trial, record), fleet)
-    step = rollout.step(may_pass=any(each.runs for each in new))
+    is_held = health.has_stranded_tasks or (has_time_left and (health.dropped_queues or shared))
+    step = rollout.step(may_pass=any(each.runs for each in new) and not is_held)
     verdict = verdict_of(step)
     waits_for = rollout.waits_for
     if not (waits_for or verdict.is_final):
-        waits_for = health.waits_for or _awaited_tasks(trial, tasks)
-    return replace(
+        waits_for = health.waits_for or _awaited_tasks(trial, tasks) or _dropped(trial, health)
+    if verdict.is_final:
+        is_suspect = (
+            verdict is Verdict.UNKNOWN and _has_errors(tasks) and not tasks.errors.succeeded
+        )
+    taken = replace(
         trial,
         verdict=verdict,
         reason=step.reason,
@@ -74,7 +89,50 @@ def next_step(
         unseen=step.unseen or (),
         failed_once=step.failed_once or (),
         recovered=step.recovered or (),
+        is_suspect=is_suspect,
     )
+    return _despite_shared(taken, shared, tasks) if shared and taken.is_kept else taken
+
+
+def reopened(release: GroupRelease) -> GroupRelease:
+    """Return a release that is on trial again, because tasks wait in a queue that it has left."""
+    return replace(release, verdict=Verdict.PENDING, ended_at=0.0, doubts=(), is_suspect=True)
+
+
+def _has_errors(tasks: Comparison) -> bool:
+    """Return whether the new workers have raised unusual errors, or Cyme may have missed some."""
+    return bool(tasks.errors.pending or tasks.errors.doubts)
+
+
+def _without_workers(trial: GroupRelease, now: float) -> GroupRelease:
+    reason = "all its workers have ended before the verdict"
+    ended = replace(trial, verdict=Verdict.UNKNOWN, is_taken_back=True, ended_at=now)
+    return replace(ended, reason=reason, waits_for="")
+
+
+def _shared_names(trial: GroupRelease, workers: Sequence[AttachedWorker]) -> list[str]:
+    """Return the node names under which both the new and other code have run during a trial."""
+    own = (each for each in workers if each.group == trial.group or each.label == trial.label)
+    return [each.node for each in own if each.mixed_at >= trial.began_at]
+
+
+def _despite_shared(step: GroupRelease, shared: Sequence[str], tasks: Comparison) -> GroupRelease:
+    """The errors of the new code may have counted for the earlier code, which excuses them."""
+    if step.verdict is Verdict.GOOD and not (tasks.errors.excused or _has_errors(tasks)):
+        return step
+    reason = (
+        f"workers of two releases shared the node name {named(shared)}, so Cyme cannot tell their "
+        "tasks apart. Give each worker its own name, as with -n NAME@%h"
+    )
+    return replace(step, verdict=Verdict.UNKNOWN, reason=reason, is_suspect=True)
+
+
+def _dropped(trial: GroupRelease, health: Health) -> str:
+    if not health.dropped_queues:
+        return ""
+    queues = named(health.dropped_queues)
+    lasts = f"its trial lasts about {trial.watch_s:.0f} s"
+    return f"the new workers of {group_title(trial.group)} do not consume from {queues}; {lasts}"
 
 
 def as_release(trial: GroupRelease, record: Release) -> Release:

@@ -21,6 +21,8 @@ Laws:
 * One message that a worker refuses may be a stranger's. The comparison of errors judges it.
 * A platform also kills workers, and leaves queues without any. So in its rollout a finding needs
   evidence that ties it to the group's new code, which ``GroupScope`` has.
+* A queue that a group has left is the release's even if its finding is older, because a platform
+  may stop the earlier workers first.
 """
 
 from __future__ import annotations
@@ -89,6 +91,10 @@ class Health:
     fault: str = ""  # a finding that the release brought, as a sentence
     is_unsettled: bool = False  # whether the next diagnosis may find a fault
     awaited_queues: tuple[str, ...] = ()  # those for which a platform may still start a worker
+    has_stranded_tasks: bool = False  # whether tasks wait in a queue that a group has left
+    dropped_queues: tuple[str, ...] = ()  # those that its new workers no longer consume from
+    doubts: tuple[str, ...] = ()
+    filled_queues: frozenset[str] = frozenset()  # of a group, those in which tasks wait
     waiting: int = 0  # the app's tasks that wait
     is_piling_up: bool = False  # whether more wait than a moment ago
     others: tuple[str, ...] = ()  # the new findings that are not the release's
@@ -113,12 +119,18 @@ class GroupScope:
         queues: Those of its app, and those that its workers send to.
         unread: The queues that it has left without a known reader.
         overdue: Those of them for which the platform has had its time to start a worker.
+        left: Those of them that its earlier workers have read.
+        leaving: The queues that only its earlier workers read, which still run.
+        replaces: As in ``GroupRelease``.
     """
 
     nodes: frozenset[str] = frozenset()
     queues: frozenset[str] = frozenset()
     unread: frozenset[str] = frozenset()
     overdue: frozenset[str] = frozenset()
+    left: frozenset[str] = frozenset()
+    leaving: frozenset[str] = frozenset()
+    replaces: tuple[str, ...] = ()
 
     def includes(self, finding: Finding, tasks: Comparison) -> bool:
         if finding.cause is Cause.NO_CONSUMER:
@@ -206,7 +218,7 @@ def health_of_group(
     is_late: bool = False,
 ) -> Health:
     """Judge the diagnoses during the trial of a group of attached workers."""
-    own = [scope.part_of(each, tasks) for each in diagnoses]
+    own = [_dated(scope.part_of(each, tasks), scope.left, release) for each in diagnoses]
     has_reason_to_look = bool(scope.unread or tasks.errors.work.missing)
     result = health(
         replace(release, trial=tuple(scope.nodes)),
@@ -222,8 +234,21 @@ def health_of_group(
     return replace(
         result,
         awaited_queues=tuple(sorted((scope.unread & filled) - known)),
+        has_stranded_tasks=not scope.left.isdisjoint(filled),
+        dropped_queues=tuple(sorted(scope.left | scope.leaving)),
+        doubts=tuple(f"only earlier workers consume from {it}" for it in sorted(scope.leaving)),
+        filled_queues=scope.queues & filled,
         others=tuple(each.reason for each in latest if _key(each) in repeated),
     )
+
+
+def _dated(diagnosis: Diagnosis, queues: frozenset[str], release: Release) -> Diagnosis:
+    """Let the findings about some queues begin with a release."""
+    findings = (
+        replace(each, since=release.created_at) if each.queue in queues else each
+        for each in diagnosis.findings
+    )
+    return replace(diagnosis, findings=tuple(findings))
 
 
 def _without_queues(diagnosis: Diagnosis, queues: frozenset[str]) -> Diagnosis:

@@ -2,7 +2,8 @@
 
 Every change gets a sentence. Three kinds fail a deploy before its first restart, because no trial
 is needed to see the harm: a task loses its last consumer, a task no longer takes a schedule's
-arguments, or Cyme can no longer send a periodic task.
+arguments, or Cyme can no longer send a periodic task. A periodic task that the new code lacks is a
+doubt, because no trial lasts until it is missed.
 """
 
 from __future__ import annotations
@@ -11,10 +12,10 @@ import json
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
-from inspect import Parameter, Signature
 from typing import Final
 
 from cyme.features.releases.rules.periodic_tasks import UnsentEntry
+from cyme.features.releases.rules.signatures import Call, Narrowed, narrowed, refusal
 from cyme.models.application import Application
 from cyme.models.records import Release, ReleaseKind, Schedule
 from cyme.models.releases import COMPARISON, STRANDING
@@ -26,15 +27,6 @@ NAMED_MAX: Final = 5
 SENTENCES_MAX: Final = 40
 
 ON_PURPOSE: Final = "If that is intended, deploy with --allow-stranded-tasks"
-
-#: The kinds of parameters, by their numbers.
-_KINDS: Final = (
-    Parameter.POSITIONAL_ONLY,
-    Parameter.POSITIONAL_OR_KEYWORD,
-    Parameter.VAR_POSITIONAL,
-    Parameter.KEYWORD_ONLY,
-    Parameter.VAR_KEYWORD,
-)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -65,6 +57,7 @@ class Changes:
     brokers: tuple[str, ...] = ()  # the masked URLs before and after; empty if they are one broker
     misfits: tuple[Misfit, ...] = ()
     unsent: tuple[UnsentEntry, ...] = ()
+    narrowed: tuple[Narrowed, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -80,6 +73,7 @@ def between(old: Application, new: Application, schedules: Iterable[Schedule]) -
         routes=tuple(_routes(old, new)[:LISTED_MAX]),
         consumed=(old.consumed, new.consumed),
         misfits=tuple(_misfits(old, new, schedules)[:LISTED_MAX]),
+        narrowed=tuple(narrowed(old, new)[:LISTED_MAX]),
     )
 
 
@@ -108,22 +102,9 @@ def _misfits(old: Application, new: Application, schedules: Iterable[Schedule]) 
     return misfits
 
 
-def _parameter(word: str) -> Parameter:
-    """Read a word of a signature: the number of its kind, its name, and ``=`` for a default."""
-    kind = _KINDS[int(word[0])]
-    name = word[1:].rstrip("=")
-    return Parameter(name, kind, default=None if "=" in word else Parameter.empty)
-
-
 def _misfit(signature: str, schedule: Schedule) -> str:
-    """Return why a task refuses the arguments of a schedule. It names no value."""
-    parameters = [_parameter(word) for word in signature.split()]
     args, kwargs = json.loads(schedule.arguments)
-    try:
-        Signature(parameters).bind(*args, **kwargs)
-    except TypeError as exc:
-        return str(exc)
-    return ""
+    return refusal(signature, Call(len(args), frozenset(kwargs)))
 
 
 def _consumed(changes: Changes, consumers: Consumers) -> tuple[set[str], set[str]]:
@@ -142,10 +123,22 @@ def stranded(every: Sequence[Changes], consumers: Consumers) -> list[Route]:
     return routes
 
 
+def is_reviewed(release: Release) -> bool:
+    """Return whether the changes of a release may stop it, or be a doubt."""
+    return release.kind is ReleaseKind.DEPLOY and COMPARISON not in (release.waived or ())
+
+
+def doubts(release: Release, every: Sequence[Changes]) -> list[str]:
+    removed = {each.name for changes in every for each in changes.unsent if each.is_removed}
+    if STRANDING in (release.waived or ()) or not is_reviewed(release):
+        return []
+    return [f"the new code no longer has the periodic task {name}" for name in sorted(removed)]
+
+
 def objection(release: Release, every: Sequence[Changes], consumers: Consumers) -> str:
     """Return why a deploy must restart no worker; empty if it may."""
     waived = release.waived or ()
-    if release.kind is not ReleaseKind.DEPLOY or COMPARISON in waived:
+    if not is_reviewed(release):
         return ""
     if STRANDING not in waived and (routes := stranded(every, consumers)):
         return (

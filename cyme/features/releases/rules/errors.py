@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
-from math import inf
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
 
 from cyme.features.releases.rules import work
 from cyme.features.releases.rules.work import WorkVerdict
-from cyme.monitoring.accounts.comparison import SETTLING_RUNS, Severity, compare
-from cyme.monitoring.accounts.kinds import Nature
+from cyme.models.outages import Outages
+from cyme.monitoring.accounts.comparison import Severity, compare
 from cyme.monitoring.accounts.record import Account
 from cyme.monitoring.accounts.samples import Sides
+
+#: Errors do not count from this many seconds before the last sign of a broker, which may fail for
+#: its workers first, until it has been back for this long.
+FAILING_S = 2.0
+RECONNECT_S = 5.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -64,19 +68,11 @@ def judged(records: Sequence[Account], sides: Sides, now: float) -> ErrorVerdict
     )
 
 
-def is_open_after_outage(records: Sequence[Account], sides: Sides, now: float) -> bool:
-    """Return whether an error from before the broker's return has had too few runs to come again.
-
-    Such an error does not count, because the start of the outage is not known.
-    """
-    if sides.since == -inf:
-        return False
-    for severity, samples in compare(records, replace(sides, since=-inf), now):
-        is_suspect = severity >= Severity.UNCONFIRMED and samples.kind.nature is not Nature.OUTAGE
-        runs_since = sum(each.runs for each in samples.new if each.first_at >= sides.since)
-        if is_suspect and runs_since < SETTLING_RUNS:
-            return True
-    return False
+def excused_times(outages_s: Iterable[tuple[float, float]], now: float) -> Outages:
+    """Return when errors may be due to the broker, given how long ago its outages were."""
+    return tuple(
+        (now - began_s - FAILING_S, now - ended_s + RECONNECT_S) for began_s, ended_s in outages_s
+    )
 
 
 def _is_unseen(record: Account, sides: Sides) -> bool:

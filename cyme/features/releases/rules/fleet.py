@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from math import inf
 
 from cyme.features.releases.rules.blame import Health
 from cyme.features.releases.rules.changes import Changes
 from cyme.features.releases.rules.hangs import TaskRun
 from cyme.features.releases.rules.task_comparison import Comparison
+from cyme.models.outages import Outages
 from cyme.models.records import BranchId, Instance, Targets
 from cyme.models.workers import WorkerProgress
 
@@ -53,6 +55,8 @@ class BranchReport:
     broker_back_s: float | None = None
     finishing: tuple[TaskRun, ...] = ()  # the tasks of its earlier workers
     waits_for: str = ""  # as in ``Release``
+    #: How many seconds ago the outages of those brokers began and ended. Cyme 0.6 reports none.
+    outages_s: Outages = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,12 +74,22 @@ class Fleet:
     #: The group of each instance, also of a stopped one, in words: its queues, and its own pool.
     groups: Mapping[str, str] = field(default_factory=dict)
     warnings: tuple[str, ...] = ()  # about what the new code changes for tasks that are in use
+    doubts: tuple[str, ...] = ()  # about the same
     objection: str = ""  # why one of those changes fails the release
     behind: tuple[str, ...] = ()  # instances of branches that are away, with an earlier worker
 
     @property
     def checks(self) -> dict[BranchId, CodeCheck]:
         return {branch: report.check for branch, report in sorted(self.reports.items())}
+
+    @property
+    def outages_s(self) -> Outages:
+        """Those of all branches. An outage whose start is not known covers all earlier time."""
+        outages: list[tuple[float, float]] = []
+        for each in self.reports.values():
+            if each.broker_back_s is not None:
+                outages += each.outages_s or [(inf, each.broker_back_s)]
+        return tuple(outages)
 
     def is_away(self, branch: BranchId) -> bool:
         return branch not in self.reports and branch not in self.silent | self.older

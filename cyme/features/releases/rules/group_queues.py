@@ -6,6 +6,8 @@ about a queue does not show by itself that a release has caused it.
 Laws:
 
 * A queue that another group or app reads is never the release's, also while that has no worker.
+* Workers whose queues change form another group. So a group *replaces* those that lose their last
+  worker during its rollout, if it is new or has grown. Their workers count as its earlier ones.
 * A queue is the release's if its workers send to it, and no other code was seen to do so. The code
   of a failed release does not count.
 * So is a queue that the group's earlier workers have read, and its new ones do not.
@@ -16,13 +18,15 @@ Laws:
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence, Set
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from itertools import takewhile
 from typing import Final
 
 from cyme.features.releases.rules.attached_trial import workers_of
 from cyme.features.releases.rules.blame import GroupScope
 from cyme.features.releases.rules.noticing import AttachedWorker
-from cyme.models.releases.groups import GroupRelease
+from cyme.models.groups import group_name
+from cyme.models.releases.groups import GroupRelease, Histories
 from cyme.monitoring.task_stats import Send
 from cyme.runtime.timers import timer_s
 
@@ -43,6 +47,7 @@ class QueueUse:
         sends: When each worker on the broker first named a queue that it sends to.
         failed: The names of its releases that have failed.
         watched_since: Since when Cyme has seen the workers without a break.
+        occupied_at: When each group last had a worker, if this branch has seen one.
     """
 
     workers: Sequence[AttachedWorker]
@@ -51,15 +56,19 @@ class QueueUse:
     sends: Mapping[Send, float]
     failed: Collection[str]
     watched_since: float
+    histories: Histories = field(default_factory=dict)
+    occupied_at: Mapping[str, float] = field(default_factory=dict)
 
     def scope_of(self, trial: GroupRelease, now: float) -> GroupScope:
         new = workers_of(trial, self.workers)
         nodes = frozenset(each.node for each in new)
         sent_at = self._first_sent_at(trial, nodes)
-        changed_at = self._added(trial, sent_at) | self._left(trial)
+        replaces = self._replaced(trial, new)
+        left_at = self._left(trial, replaces)
+        changed_at = self._added(trial, sent_at) | left_at
         readers = (*new, *(each for each in self.workers if each.runs))
         read = {queue for each in readers for queue in each.queues}
-        read.update(*(queues for name, queues in self.groups.items() if name != trial.group))
+        read.update(self._of_other_groups({trial.group, *replaces, *self._former(replaces)}))
         # Workers that have not answered may read any queue.
         unread = frozenset(changed_at.keys() - read - self.foreign if trial.group else ())
         due_at = {it: max(changed_at[it], self.watched_since) + READER_DUE_S for it in unread}
@@ -68,7 +77,66 @@ class QueueUse:
             queues=frozenset({*read, *sent_at, *unread}),
             unread=unread,
             overdue=frozenset(it for it in unread if now >= due_at[it]),
+            left=unread.intersection(left_at),
+            leaving=self._leaving(trial, new),
+            replaces=replaces,
         )
+
+    def _of_other_groups(self, own: Collection[str]) -> set[str]:
+        return {it for name, queues in self.groups.items() if name not in own for it in queues}
+
+    def _former(self, names: Collection[str]) -> set[str]:
+        """Return what some groups were called before a release changed their queues."""
+        firsts = [self.histories[name][-1] for name in names if name in self.histories]
+        lasts = (history[0] for history in self.histories.values())
+        unnamed = [each for each in lasts if each.group == group_name(each.queues)]
+        return {
+            last.group
+            for last in unnamed
+            for first in firsts
+            if last.began_at < first.began_at and last.label != first.label
+            if not set(last.queues).isdisjoint(first.queues)
+        }
+
+    def _earlier(self, trial: GroupRelease) -> list[GroupRelease]:
+        return [each for each in self.histories.get(trial.group, ()) if each.label != trial.label]
+
+    def _is_new(self, trial: GroupRelease) -> bool:
+        return not any(each.is_kept for each in self._earlier(trial))
+
+    def _lacking(self, trial: GroupRelease) -> set[str]:
+        """Return the other groups that a release has not reached."""
+        reached = {name for name, it in self.histories.items() if it[0].label == trial.label}
+        return self.groups.keys() - reached - {trial.group}
+
+    def _replaced(self, trial: GroupRelease, new: Sequence[AttachedWorker]) -> tuple[str, ...]:
+        # A release that follows a failed one may have the same fault.
+        failed = takewhile(lambda each: not each.is_kept, self._earlier(trial))
+        names = {name for each in (trial, *failed) for name in each.replaces}
+        before = sum(it.group == trial.group and it.label != trial.label for it in self.workers)
+        has_grown = 0 < before < sum(each.runs for each in new)
+        if trial.group and (has_grown or self._is_new(trial)):
+            since = trial.began_at - READER_DUE_S
+            empty = self.groups.keys() - {each.group for each in self.workers if each.runs}
+            names.update(it for it in empty if self._last_worker_at(it) >= since)
+        return tuple(sorted(names & self._lacking(trial)))
+
+    def _last_worker_at(self, group: str) -> float:
+        """A group may have had workers until this branch began to look."""
+        return self.occupied_at.get(group, self.watched_since)
+
+    def _leaving(self, trial: GroupRelease, new: Sequence[AttachedWorker]) -> frozenset[str]:
+        """Return the queues that lose their last reader when the earlier workers stop."""
+        if not (trial.group and new):
+            return frozenset()
+        own = {trial.group}
+        if self._is_new(trial):
+            unnamed = (it for it in self._lacking(trial) if it == group_name(self.groups[it]))
+            own.update(it for it in unnamed if not set(self.groups[it]).isdisjoint(trial.queues))
+        running = [each for each in self.workers if each.runs]
+        staying = (*new, *(each for each in running if each.group not in own))
+        read = {queue for each in staying for queue in each.queues} | self._of_other_groups(own)
+        return frozenset({queue for each in running for queue in each.queues} - read - self.foreign)
 
     def _first_sent_at(self, trial: GroupRelease, nodes: Collection[str]) -> dict[str, float]:
         first_at: dict[str, float] = {}
@@ -85,8 +153,12 @@ class QueueUse:
         usual = {each.queue for each in self.sends if each.release not in suspects}
         return {queue: at for queue, at in sent_at.items() if queue not in usual}
 
-    def _left(self, trial: GroupRelease) -> dict[str, float]:
-        """Return when the last worker of the group has ended that read each queue."""
+    def _left(self, trial: GroupRelease, replaces: Collection[str]) -> dict[str, float]:
+        """Return when the last of the group's earlier workers has ended that read each queue."""
         own = (each for each in self.workers if each.group == trial.group)
-        ends = sorted((each.ended_at, each.queues) for each in own if each.ended_at is not None)
-        return {queue: at for at, queues in ends for queue in queues}
+        ends = [(each.ended_at, each.queues) for each in own if each.ended_at is not None]
+        ends += [(self._last_worker_at(name), tuple(self.groups[name])) for name in replaces]
+        # Those workers may have ended long ago, or have passed their node names on.
+        kept = [each for each in self._earlier(trial) if each.is_kept]
+        ends += [(trial.began_at, each.queues) for each in kept[:1]]
+        return {queue: max(at, trial.began_at) for at, queues in sorted(ends) for queue in queues}

@@ -4,8 +4,10 @@ Laws:
 
 * A name that is new to a group gets a trial there. More workers of a known name get none.
 * The first release that Cyme sees has no trial, because it may have run for months.
-* The platform has rolled a group back when workers of an earlier name have replaced all of its
-  latest name.
+* The platform has rolled a group back when all workers of its latest name are gone, and workers of
+  an earlier name have started. Only that gives the app a record of a rollback.
+* If the earlier workers have merely gone on, the group returns to their name after the trial.
+* A node name that two releases share is no evidence of either.
 * A name that has failed or was taken back gets another trial when it is rolled out again. A worker
   that restarts after a crash is no such rollout.
 * A name has one record, however many groups it reaches, until all groups have left it.
@@ -15,6 +17,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from math import inf
 from typing import Final
 
 from cyme.models.groups import Queues, group_name
@@ -48,6 +51,7 @@ class AttachedWorker:
     ended_at: float | None = None
     is_lost: bool = False  # whether it has ended without a shutdown
     crashes: tuple[float, ...] = ()  # when those of its processes began that ended so
+    mixed_at: float = -inf  # when workers of two releases last shared its node name
 
     @property
     def runs(self) -> bool:
@@ -108,11 +112,23 @@ class Observation:
             return self._trial(worker) if self._is_next_attempt(worker, known) else None
         record = labelled(self.latest_first, worker.label)
         if not worker.group and record is not None and record.state not in OPEN:
-            return None  # it is most likely one more worker of a group that has the release
+            # It is most likely one more worker of a group that has the release.
+            return self._trial(worker) if self._may_be_job(worker, record) else None
         if not history:
             return self._in_new_group(worker, record)
         is_forgotten = worker.began_at < history[-1].began_at
         return None if is_forgotten else self._trial(worker)
+
+    def _may_be_job(self, worker: AttachedWorker, record: Release) -> bool:
+        """Return whether a worker that has ended unasked may be of a group that lacks its name."""
+        if worker.runs or record is not self.latest_first[0] or is_baseline(record):
+            return False
+        return any(each.label != worker.label for each in self._without_workers())
+
+    def _without_workers(self) -> list[GroupRelease]:
+        """Return the latest release of each known group in which no worker runs."""
+        occupied = {"", *(each.group for each in self.workers if each.runs)}
+        return [history[0] for group, history in self.histories.items() if group not in occupied]
 
     def _is_next_attempt(self, worker: AttachedWorker, known: GroupRelease) -> bool:
         latest = self.histories[worker.group][0]
@@ -206,7 +222,14 @@ class Observation:
         if any(each.group == latest.group and not each.is_gone(self.now) for each in own):
             return None
         remains = any(not each.is_gone(self.now) for each in own)
+        # Workers that never answered may be the short-lived ones of a group that has none now.
+        may_be_jobs = not latest.group and bool(self._without_workers())
+        if may_be_jobs and self.now - max(latest.began_at, latest.ended_at) < RESTARTED_S:
+            return None
         for worker in reversed(self.workers):
+            has_started = worker.began_at > latest.began_at and not may_be_jobs
+            if self.now - worker.mixed_at < REPLACED_S or (latest.is_on_trial and not has_started):
+                continue
             history = self.histories.get(worker.group, ())
             # Another group can only take over with the release that it runs.
             earlier = named_in(
@@ -215,7 +238,7 @@ class Observation:
             if earlier is not None and _has_taken_over(worker, earlier, latest):
                 reached_at = self._after_all_of(worker.group)
                 reached = replace(earlier, reached_at=reached_at, is_taken_back=False)
-                record = None if remains else self._return_to(earlier.label)
+                record = self._return_to(earlier.label) if has_started and not remains else None
                 return Change(reached, self._taken_back(latest), record)
         return None
 

@@ -18,6 +18,7 @@ class UnsentEntry:
     name: str
     why: str
     is_dropped: bool = False  # whether Cyme sends it now, and the new code still asks for it
+    is_removed: bool = False  # whether only the earlier code has it
 
 
 def unsent_entries(
@@ -31,6 +32,7 @@ def unsent_entries(
         why = f"it needs a beat, or 'cyme take-over {app.name}'"
         if old.beat_entries == ():
             yield from (UnsentEntry(name=entry, why=why) for entry in refusals)
+        yield from (_removed(name) for name, _ in old.beat_entries or () if name not in refusals)
         return
     names = names_of(list(refusals))
     sent = {each.name: each for each in schedules if each.source and each.is_enabled}
@@ -40,4 +42,8 @@ def unsent_entries(
     for name in sorted(sent.keys() - names.values()):
         # A row of django-celery-beat outlasts its entry, and Celery adds its own cleanup.
         if sent[name].source == "application" and not is_built_in(sent[name].task):
-            yield UnsentEntry(name=name, why="the new code no longer has it")
+            yield _removed(name)
+
+
+def _removed(name: str) -> UnsentEntry:
+    return UnsentEntry(name=name, why="the new code no longer has it", is_removed=True)

@@ -64,10 +64,8 @@ TASKS_JUDGED = 20
 #: At most this many workers are watched at a time.
 WATCHED_MAX = 10
 
-
 #: The second worker waits this long for failures of the first.
 GLANCE_S = 3.0
-
 
 #: A deploy waits this long for the diagnosis to explain a sign of a fault, in seconds.
 EXPLAINED_S = 180.0
@@ -189,6 +187,7 @@ class Rollout:
             *code.unmoved_links(release, checks),
         )
         release = replace(code.recorded(release, checks), warnings=warnings or None)
+        release = replace(release, doubts=self.fleet.doubts[:DOUBTS_MAX] or None)
         # A stand-in has never run anything but this release.
         failing = [
             name
@@ -249,11 +248,11 @@ class Rollout:
 
     @property
     def _doubts(self) -> tuple[str, ...]:
-        tasks = self.fleet.tasks
+        tasks, health = self.fleet.tasks, self.fleet.health
         doubts = list(self.release.doubts or ())
         if self.is_deploy and self.compares:
-            doubts += tasks.errors.work.doubts(has_backlog=self.fleet.health.has_backlog)
-            doubts += (*tasks.errors.doubts, *tasks.long_runs, self._open_sign)
+            doubts += tasks.errors.work.doubts(has_backlog=health.has_backlog)
+            doubts += (*tasks.errors.doubts, *tasks.long_runs, *health.doubts, self._open_sign)
         return tuple(dict.fromkeys(filter(None, doubts)))[:DOUBTS_MAX]
 
     def _refused_for_doubt(self) -> Release | None:

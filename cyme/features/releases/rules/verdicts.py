@@ -8,6 +8,9 @@ Laws:
   with names of its own has another image, and is no doubt.
 * A platform may reach the groups at slightly different times. So the verdict waits for the length
   of a trial while the release is due in a group that has workers. A strict verdict waits on.
+* A release is not good while it is suspect in any group.
+* Workers that never answered may be of any group, and a group may have become another one. Their
+  failure, trial or suspicion stands for a group that has no verdict of its own.
 """
 
 from __future__ import annotations
@@ -23,6 +26,8 @@ from cyme.models.releases import OPEN, PLATFORM, Verdict, labelled, verdict_of
 from cyme.models.releases.attached import is_cut_short
 from cyme.models.releases.groups import GroupRelease, Histories, group_title, named_in
 
+_ONE_GROUP = "--group NAME waits for the verdict in one group"
+
 
 @dataclass(frozen=True, slots=True)
 class GroupVerdict:
@@ -37,7 +42,7 @@ class GroupVerdict:
 
 @dataclass(frozen=True, slots=True)
 class Judgement:
-    """A verdict with its evidence."""
+    """A verdict with its evidence. ``is_suspect`` is as in ``GroupRelease``."""
 
     verdict: Verdict
     reason: str
@@ -45,6 +50,7 @@ class Judgement:
     doubts: tuple[str, ...] = ()
     unseen: tuple[str, ...] = ()
     groups: tuple[GroupVerdict, ...] = ()
+    is_suspect: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +82,8 @@ class AppVerdicts:
             judgement = self._in_all(record, reached, is_strict=is_strict)
         if is_strict and judgement.doubts and judgement.verdict is Verdict.GOOD:
             reason = f"{judgement.doubts[0]}. That is a doubt, and the verdict is strict"
+            if any(each.verdict is not Verdict.GOOD for each in judgement.groups):
+                reason += f"; {_ONE_GROUP}"
             return replace(judgement, verdict=Verdict.FAILED, reason=reason)
         return judgement
 
@@ -119,11 +127,18 @@ class AppVerdicts:
 
     def _in_group(self, record: Release, reached: Sequence[GroupRelease], group: str) -> Judgement:
         own = next((each for each in reached if each.group == group), None)
+        if own is None or own.verdict is Verdict.UNKNOWN:
+            substitutes = (each for each in reached if not each.group or group in each.replaces)
+            own = next((each for each in substitutes if _is_in_question(each)), own)
         if own is None:
             absence = self.absence(self._absent(group).reason, group=group)
-            return replace(absence, number=record.number)
+            return replace(
+                absence, number=record.number, is_suspect=not reached and _is_lost(record)
+            )
         found = self._verdict_of(own)
-        return Judgement(own.verdict, found.reason, record.number, own.doubts, own.unseen, (found,))
+        reason = found.reason if own.group == group else _with_group(found)
+        judgement = Judgement(own.verdict, reason, record.number, own.doubts, own.unseen, (found,))
+        return replace(judgement, is_suspect=_is_suspect(own))
 
     def _in_all(
         self, record: Release, reached: Sequence[GroupRelease], *, is_strict: bool
@@ -133,6 +148,10 @@ class AppVerdicts:
         due = self._due(reached, others)
         verdict = _joined({each.verdict for each in found})
         deciding = [each for each in found if each.verdict is verdict]
+        suspects = [self._verdict_of(each) for each in reached if _is_suspect(each)]
+        is_suspect = bool(suspects) and verdict in (Verdict.GOOD, Verdict.UNKNOWN)
+        if is_suspect:
+            verdict, deciding = Verdict.UNKNOWN, suspects
         do_differ = len({each.reason for each in found}) > 1
         reasons = [_with_group(each) if do_differ else each.reason for each in deciding]
         doubts = [doubt for each in reached for doubt in each.doubts]
@@ -141,6 +160,7 @@ class AppVerdicts:
         if verdict is Verdict.GOOD and awaited and (may_follow or is_strict):
             verdict = Verdict.PENDING
             reasons.append(f"it has not reached {named(map(group_title, awaited))}")
+            reasons += [_ONE_GROUP] if is_strict else []
         elif verdict is Verdict.GOOD:
             doubts += _unjudged(found, map(self._absent, due))
         ran_nowhere = [name for each in reached for name in each.unseen]
@@ -151,6 +171,7 @@ class AppVerdicts:
             _distinct(doubts, DOUBTS_MAX),
             _distinct(ran_nowhere, UNSEEN_MAX),
             tuple(sorted([*found, *map(self._absent, others)], key=lambda each: each.name)),
+            is_suspect,
         )
 
     def _due(self, reached: Sequence[GroupRelease], others: Collection[str]) -> list[str]:
@@ -206,7 +227,23 @@ def _of_record(record: Release) -> Judgement:
             "upgrade all branches, or give the watch a cluster of its own"
         )
     doubts = record.doubts or ()
-    return Judgement(verdict_of(record), reason, record.number, doubts, record.unseen or ())
+    judgement = Judgement(verdict_of(record), reason, record.number, doubts, record.unseen or ())
+    return replace(
+        judgement, is_suspect=is_cut_short(record) or record.state is ReleaseState.REVERTED
+    )
+
+
+def _is_lost(record: Release) -> bool:
+    """Return whether a release that no group has reached has had workers, and has not passed."""
+    return record.state is not ReleaseState.DONE
+
+
+def _is_suspect(release: GroupRelease) -> bool:
+    return release.is_suspect and release.verdict is Verdict.UNKNOWN
+
+
+def _is_in_question(release: GroupRelease) -> bool:
+    return release.verdict in (Verdict.FAILED, Verdict.PENDING) or _is_suspect(release)
 
 
 def _joined(verdicts: Collection[Verdict]) -> Verdict:
