@@ -56,9 +56,9 @@ TYPES_AT_BROKER = {
     RETURNED_EVENT: "cyme-returned",
 }
 
-#: The type of a task event that the broker may have had already, with its own in ``cyme_type``. A
-#: branch notices a repetition, and other monitors would count it.
-REPEATED_EVENT = "cyme-repeated"
+#: The type of a task event that a plain worker would not send, so that other monitors do not count
+#: it. Its own type is in ``cyme_type``. An addition marks such an event with that field.
+PRIVATE_EVENT = "cyme-private"
 
 #: In a message: its sender reads the types above, which a branch before 0.7 does not.
 READS_OWN_TYPES = "cyme_types"

@@ -167,3 +167,15 @@ def test_the_report_goes_on_until_a_lasting_error(listed, monkeypatch, error, tr
     )
     listed()
     assert sort.call_count == tries
+
+
+@pytest.mark.parametrize("is_first", [True, False], ids=["greenlet first", "stop first"])
+def test_a_task_whose_greenlet_exists_either_begins_or_goes_back(worker, monkeypatch, is_first):
+    monkeypatch.setattr(worker.pool_cls, "is_green", True)
+    worker.start(handover.install)
+    worker.receive("t1")
+    (request,), (gate,) = worker.waiting, worker.points.gates
+    if is_first:
+        gate.admit(request)
+    handover.give_back_waiting(worker)
+    assert (gate.admit(request), worker.queued()) == (is_first, [] if is_first else ["t1"])

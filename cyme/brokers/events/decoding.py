@@ -50,7 +50,7 @@ from cyme.text.decoding import storable
 from cyme.worker_protocol.commands import (
     DESTINATION_EVENT,
     IGNORED_EVENT,
-    REPEATED_EVENT,
+    PRIVATE_EVENT,
     RETURNED_EVENT,
     TYPES_AT_BROKER,
 )
@@ -307,7 +307,7 @@ def _read(decode: Callable[[Any], T], data: object) -> T:
 def _event(
     raw: RawEvent, now: float, text: Callable[[Any], Any], shows_arguments: Callable[[str], bool]
 ) -> TaskEvent | WorkerEvent | None:
-    if raw.type == REPEATED_EVENT:
+    if raw.type == PRIVATE_EVENT:
         raw.type = raw.cyme_type
     elif raw.type in _OWN_TYPES:
         raw.type = _OWN_TYPES[raw.type]

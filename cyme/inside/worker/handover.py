@@ -28,6 +28,7 @@ from celery.worker import state
 from cyme.inside.other_user import has_branch
 from cyme.inside.worker.deliveries import queue_of
 from cyme.inside.worker.finishing import FinishingReport
+from cyme.inside.worker.gate import Gate
 from cyme.inside.worker.hooks import Hooks
 from cyme.inside.worker.life.happenings import Happening, Life
 from cyme.inside.worker.rabbitmq import give_back
@@ -36,8 +37,18 @@ logger = logging.getLogger(__name__)
 
 
 def install(hooks: Hooks) -> None:
+    if hooks.pool_class.is_green:
+        hooks.before_start(_Greenlets())
     hooks.on(Happening.STOPPING, give_back_waiting)
     hooks.on(Happening.DRAINING, partial(release_files, hooks.life))
+
+
+class _Greenlets(Gate):
+    """A greenlet may exist for a task that counts as waiting. It either begins or is given back."""
+
+    def admit(self, request: Any) -> bool:
+        request.cyme_may_begin = getattr(request, "cyme_may_begin", True)
+        return bool(request.cyme_may_begin)
 
 
 def give_back_waiting(worker: Any) -> None:
@@ -46,7 +57,9 @@ def give_back_waiting(worker: Any) -> None:
         return  # it has not reached its broker, so it has no tasks
     _keep_sent_jobs(worker.pool)
     try:
-        waiting = list(_waiting())
+        waiting = [each for each in _waiting() if not hasattr(each, "cyme_may_begin")]
+        for request in waiting:  # before the first call of the broker, during which greenlets run
+            request.cyme_may_begin = False
         published = _subscriptions(worker.consumer.task_consumer.channel)
         messages = []
         for message in (each.message for each in waiting):

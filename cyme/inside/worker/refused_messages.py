@@ -145,6 +145,7 @@ def _refuse(consumer: Any, message: Any, exception: str | None) -> None:
         describe(message, place)
         events.send(
             "task-received",
+            cyme_type="task-received",  # a plain worker does not send these two
             args=_text(headers.get("argsrepr")),
             kwargs=_text(headers.get("kwargsrepr")),
             root_id=_text(headers.get("root_id")),
@@ -154,7 +155,7 @@ def _refuse(consumer: Any, message: Any, exception: str | None) -> None:
             **place,
         )
         if exception is not None:
-            events.send("task-failed", exception=exception, **task)
+            events.send("task-failed", cyme_type="task-failed", exception=exception, **task)
     except Exception:  # the message is the user's and may contain anything; the worker must go on
         logger.exception("A message that cannot be run could not be reported")
 

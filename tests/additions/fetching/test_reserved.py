@@ -111,3 +111,12 @@ def test_a_process_that_runs_anew_has_new_sessions_and_closes_those_of_its_earli
     scene.start()
     assert scene.store.renew.call_args.args[0].id != earlier.id
     scene.store.close_own.assert_called_once_with(earlier, set())
+
+
+@pytest.mark.parametrize(("server", "writes"), [("", 1), ("redis://other", 0)])
+def test_lost_records_are_written_again_only_at_the_server_that_had_them(scene, server, writes):
+    scene.take()
+    scene.store.record_all_again.reset_mock()
+    scene.life.server = server
+    scene.connect()
+    assert scene.store.record_all_again.call_count == writes

@@ -144,7 +144,7 @@ def test_an_event_waits_for_the_answer_to_a_later_command_and_for_no_queue(
 @pytest.mark.parametrize(
     ("idle_s", "at_check", "at_answer", "kind"),
     [
-        (0, TimeoutError, ConnectionError, "cyme-repeated"),
+        (0, TimeoutError, ConnectionError, "cyme-private"),
         (0, ConnectionError, None, "task-failed"),
         (0, TimeoutError, AccessRefused, "task-failed"),
         (10, TimeoutError, ConnectionError, "task-failed"),

@@ -10,7 +10,7 @@ from celery.worker.consumer import Events
 from kombu import Queue
 from kombu.asynchronous import Hub
 
-from cyme.inside.worker import control
+from cyme.inside.worker import control, refused_messages
 from cyme.inside.worker.outbox import addition, batches, connection, event_routes
 from cyme.inside.worker.outbox.addition import BATCH_WAIT_S, BUSY_EVENTS, START_EVENT_WAIT_S
 from cyme.inside.worker.storage.unread_events import UnreadEvents
@@ -278,3 +278,11 @@ def test_among_greenlets_a_start_is_sent_before_its_task_can_block_them(
     monkeypatch.setattr(clock, "sleep", lambda _: scene.outbox.events[0].step())
     scene.send("task-started", uuid="t1")
     assert scene.outbox.report()["waiting_events"] == 0
+
+
+def test_a_message_that_cannot_run_has_only_the_events_of_a_plain_worker(scene, worker):
+    scene.start(refused_messages.install, addition.install)
+    worker.receive("t1", name="unknown")
+    [(_, events)] = scene.received()
+    types = [(each["type"], each.get("cyme_type")) for each in events]
+    assert types == [("cyme-private", "task-received"), ("task-failed", None)]

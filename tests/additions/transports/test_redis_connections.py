@@ -25,7 +25,7 @@ from tests.doubles import double, recorder
 def connection_to(password="a", **options):
     return double(
         Connection,
-        as_uri=lambda include_password: f"redis://:{password * include_password}@box",
+        as_uri=lambda include_password=False: f"redis://:{password * include_password}@box",
         transport_options=options,
         alt=[],
     )

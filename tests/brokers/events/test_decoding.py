@@ -255,8 +255,8 @@ def test_an_event_of_cyme_reads_the_same_under_both_of_its_types(earlier, at_bro
     assert [event] == events_of({"type": earlier, **fields})
 
 
-def test_a_repeated_event_reads_as_the_first():
-    repeated = {**RECEIVED, "type": "cyme-repeated", "cyme_type": "task-received"}
+def test_a_private_event_reads_as_one_of_its_own_type():
+    repeated = {**RECEIVED, "type": "cyme-private", "cyme_type": "task-received"}
     (event,) = events_of(repeated)
     assert [event] == events_of(RECEIVED)
 

@@ -166,7 +166,7 @@ class Fetching:
             return
         try:
             store.check()
-            self._messages.open(store, self._goes_on)
+            self._messages.open(store, self._life.server, self._goes_on)
         except channel.ResponseError as exc:
             self._leave_to_kombu(store, exc)
             return

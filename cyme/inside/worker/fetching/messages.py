@@ -38,6 +38,7 @@ class Messages:
         self._numbers = count(int(time.monotonic() * 1000))
         self._lock = threading.Lock()
         self._session: Session | None = None
+        self._server = ""  # of that session
         self._earlier: list[Session] = []  # they may still have messages
         self._begun: dict[str, Any] = {}  # the requests of unsettled tasks, by their tags
         self._delivered: dict[str, Any] = {}  # the messages that Redis should have a record of
@@ -63,7 +64,7 @@ class Messages:
 
     # Sessions
 
-    def open(self, store: SessionStore, goes_on: Callable[[Any], bool]) -> None:
+    def open(self, store: SessionStore, server: str, goes_on: Callable[[Any], bool]) -> None:
         """Open the session of a new connection, and close the earlier ones.
 
         Args:
@@ -71,7 +72,8 @@ class Messages:
         """
         session = Session(next(self._numbers), self._worker)
         self.store = store
-        self._repair(store, self._delivered.copy())
+        if server == self._server:  # any other has not lost the records, but never had them
+            self._repair(store, self._delivered.copy())
         if self._unrecorded:
             self.record(*self._unrecorded)
         store.renew(session)
@@ -80,6 +82,7 @@ class Messages:
         with self._lock:
             earlier = self._session
             self._session = session
+            self._server = server
             self.prefix = f"{session.id}:"
             self.is_given_up = False
             self._drop_waiting(goes_on)

@@ -45,7 +45,7 @@ class Life:
     """The state of one worker, and the subscribers of its happenings.
 
     Attributes:
-        connections: How often the consumer has connected.
+        server: Names the server of the consumer's latest connection, as far as its URL does.
     """
 
     def __init__(self) -> None:
@@ -53,7 +53,7 @@ class Life:
         self.subscribers: dict[Happening, list[Callable[..., object]]] = {
             each: [] for each in Happening
         }
-        self.connections = 0
+        self.server = ""
         self.is_consuming = False
         self.is_asked_to_stop = False
         self.is_stopping = False
@@ -83,9 +83,7 @@ class Life:
             self.announce(Happening.CONSUMER_STOPPED)
 
     def _note(self, happening: Happening) -> None:
-        if happening is Happening.CONNECTED:
-            self.connections += 1
-        elif happening is Happening.CONSUMING:
+        if happening is Happening.CONSUMING:
             self.is_consuming = True
         elif happening is Happening.CONSUMER_STOPPED:
             self.is_consuming = False

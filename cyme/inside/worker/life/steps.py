@@ -55,6 +55,9 @@ class ObservedConsumer:
     def connect(self) -> Any:
         connection = super().connect()  # type: ignore[misc]
         follow(self.app, connection)
+        # All Sentinels of a list lead to one server.
+        master = connection.transport_options.get("master_name")
+        self.cyme_life.server = master or connection.as_uri()
         self.cyme_life.announce(Happening.CONNECTED, connection)
         return connection
 

@@ -19,7 +19,7 @@ from cyme.inside.worker.outbox.events import event_of, is_of_task, with_short_te
 from cyme.inside.worker.redis_pools import pipelined
 from cyme.inside.worker.storage.unread_events import UnreadEvents
 from cyme.worker_protocol.additions import APP_FIELD
-from cyme.worker_protocol.commands import REPEATED_EVENT, TYPES_AT_BROKER
+from cyme.worker_protocol.commands import PRIVATE_EVENT, TYPES_AT_BROKER
 
 #: The bound of a batch, unless it is one event. Monitors decode a message in one piece.
 EVENT_BATCH_BYTES = 128 * 1024
@@ -31,7 +31,7 @@ REFUSED_TEXT_CHARS = 2_000
 BATCH_KEY = "task.multi"
 
 #: These types stand for task events, and travel with them.
-_OWN_TYPES = frozenset({REPEATED_EVENT, *TYPES_AT_BROKER.values()})
+_OWN_TYPES = frozenset({PRIVATE_EVENT, *TYPES_AT_BROKER.values()})
 
 
 class EventsToBroker(BrokerRoute):
@@ -49,7 +49,7 @@ class EventsToBroker(BrokerRoute):
         self._sends_lists = sends_lists
         self._batch_bytes = EVENT_BATCH_BYTES
         self._routing: Routing | None = None
-        self._in_doubt: set[int] = set()  # the items that RabbitMQ may have had already
+        self._in_doubt: set[int] = set()  # RabbitMQ may have had these items already
         self._unread = UnreadEvents()
         self._app_name = attached_app()
 
@@ -78,8 +78,8 @@ class EventsToBroker(BrokerRoute):
         event = event_of(item)
         if self._points.has_earlier_branch:
             return event
-        if item.number in self._in_doubt:  # a plain worker would not send it again
-            return {**event, "type": REPEATED_EVENT, "cyme_type": item.kind}
+        if item.number in self._in_doubt or "cyme_type" in event:
+            return {**event, "type": PRIVATE_EVENT, "cyme_type": item.kind}
         event["type"] = TYPES_AT_BROKER.get(item.kind, item.kind)
         return event
 
