@@ -176,7 +176,10 @@ def test_every_event_of_a_busy_worker_arrives_once_and_in_order(scene, pool):
         ids = scene.run(300)
         eventually(lambda: scene.has_all(ids))
     assert len(scene.events) == 3 * len(ids)
-    assert scene.messages < 0.3 * len(ids)
+    if pool == "gevent":  # as in a plain worker, each event has its own routing key
+        assert scene.messages == 3 * len(ids)
+    else:
+        assert scene.messages < 0.3 * len(ids)
     if pool != "threads":  # whose events take their clocks concurrently
         clocks = [each["clock"] for each in scene.events]
         assert clocks == sorted(clocks)
