@@ -13,8 +13,8 @@ from msgspec import Meta, Struct
 from cyme.api.conditions import CONDITIONS, tag_of
 from cyme.api.inputs import Concurrency, Flag, Text, Texts, Until, moment_ahead, whole
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
-from cyme.api.queue_apps import QueueApps
 from cyme.api.replies import Figures, Ok, cooperatively, reply
+from cyme.api.scopes.queue_apps import QueueApps
 from cyme.errors import BrokerUnavailable, InvalidRequest, NotFound
 from cyme.features.scaling.rules.inputs import GroupReport
 from cyme.models.groups import Queues, group_name, sorted_queues

@@ -10,8 +10,8 @@ from msgspec import Meta, Struct
 
 from cyme.api.inputs import Delay, Expiry, Flag, JsonList, JsonObject, Moment, Text, whole
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
-from cyme.api.queue_apps import QueueApps
 from cyme.api.replies import path_of, reply
+from cyme.api.scopes.queue_apps import QueueApps
 from cyme.api.tasks import SeenTaskParameters, TaskFilterParameters, wanted_tasks
 from cyme.errors import InvalidRequest
 from cyme.features.cancelling.use_cases import CANCEL_TIMEOUT_S

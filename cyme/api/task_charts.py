@@ -10,8 +10,8 @@ from msgspec import Meta, Struct
 
 from cyme.api.inputs import Since, Texts, moment_meant
 from cyme.api.operations import ApiRequest, Resource, operation
-from cyme.api.queue_apps import QueueApps
 from cyme.api.replies import Figures, reply
+from cyme.api.scopes.queue_apps import QueueApps
 from cyme.errors import InvalidRequest
 from cyme.monitoring.periods import MINUTES_RETENTION_S, minutes_of
 from cyme.monitoring.task_charts import STEPS_MIN, ChartFilter

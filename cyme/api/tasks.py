@@ -13,8 +13,8 @@ import msgspec
 from cyme.api.history.missing_periods import note_missing_periods
 from cyme.api.inputs import Flag, Since, Text, Texts, moment_meant, whole
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
-from cyme.api.queue_apps import QueueApps
 from cyme.api.replies import reply
+from cyme.api.scopes.queue_apps import QueueApps
 from cyme.errors import InvalidRequest
 from cyme.http.problems import StillWaiting
 from cyme.models.access import Clearance, Role, require

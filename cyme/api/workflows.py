@@ -11,8 +11,8 @@ from msgspec import Struct
 
 from cyme.api.inputs import Flag, Since, Text, Texts, whole
 from cyme.api.operations import ApiRequest, Resource, operation
-from cyme.api.queue_apps import QueueApps
 from cyme.api.replies import reply
+from cyme.api.scopes.queue_apps import QueueApps
 from cyme.api.task_actions import Rate, TaskRetryReply
 from cyme.api.tasks import Cursor, WorkflowProgressReply, task_filter
 from cyme.features.retrying.use_cases import RATE_DEFAULT

@@ -29,8 +29,8 @@ from cyme.errors import AWAIT_LOAD, BrokerUnavailable, DeadlineExceeded, Failure
 from cyme.events.log import Journal
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.clock import Clock
-from cyme.models.outages import Outages, ages_s, begun, ended
 from cyme.models.records import Broker
+from cyme.models.releases.outages import Outages, ages_s, begun, ended
 from cyme.models.workers import Report
 from cyme.runtime.timers import timer_s
 

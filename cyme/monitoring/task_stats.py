@@ -18,7 +18,7 @@ from itertools import chain
 from typing import Final, NamedTuple
 
 from cyme.models.latest import Latest
-from cyme.models.outages import Outages, begun, ended
+from cyme.models.releases.outages import Outages, begun, ended
 from cyme.models.task_events import (
     CONCLUDED,
     FAILED,

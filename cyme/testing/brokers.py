@@ -8,8 +8,8 @@ from collections.abc import Callable, Mapping, Sequence
 
 from cyme.brokers.interfaces import BrokerView, OwnWorkers, ReturnedTasks
 from cyme.errors import BrokerRefused, BrokerUnavailable, DeadlineExceeded
-from cyme.models.outages import Outages
 from cyme.models.records import Broker, Queue
+from cyme.models.releases.outages import Outages
 from cyme.models.workers import ProcessState, Report, RunningTasks
 from cyme.testing.workers import FakeWorker, FakeWorkers
 

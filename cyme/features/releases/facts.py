@@ -20,7 +20,6 @@ from cyme.features.releases.rules.hangs import TaskRun
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.models import releases
 from cyme.models.clock import Clock
-from cyme.models.outages import Outages
 from cyme.models.records import (
     App,
     Broker,
@@ -28,6 +27,7 @@ from cyme.models.records import (
     Release,
     ReleaseState,
 )
+from cyme.models.releases.outages import Outages
 from cyme.models.tasks import TaskState
 from cyme.models.workers import FinishingTask, WorkerProgress
 from cyme.monitoring.task_filter import TaskFilter

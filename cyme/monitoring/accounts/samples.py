@@ -17,7 +17,7 @@ from dataclasses import dataclass, replace
 from math import inf
 from typing import Final
 
-from cyme.models.outages import Outages
+from cyme.models.releases.outages import Outages
 from cyme.monitoring.accounts import precedents
 from cyme.monitoring.accounts.evidence import ERRORS_MIN, SUGGESTIVE, Bin, Count, has_risen, total
 from cyme.monitoring.accounts.kinds import BURST_S, LOST, Nature

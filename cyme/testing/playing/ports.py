@@ -24,8 +24,8 @@ from cyme.models.inspection import (
     WorkerAnswer,
 )
 from cyme.models.names import direct_queue
-from cyme.models.outages import Outages, ages_s
 from cyme.models.records import Broker
+from cyme.models.releases.outages import Outages, ages_s
 from cyme.models.status import UNSEEN, InstanceState, InstanceStatus
 from cyme.models.workers import EarlierWorker, FinishingTask, TaskHolders, WorkerProgress
 from cyme.supervisor.rules.state import RestartPolicy

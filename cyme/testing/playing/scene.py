@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 
 from cyme.brokers.interfaces import BrokerView
-from cyme.models.outages import Outages, begun, ended
 from cyme.models.records import BranchId, Broker
+from cyme.models.releases.outages import Outages, begun, ended
 from cyme.testing.days import Setup
 from cyme.testing.events import FakeEventListeners
 from cyme.testing.playing.virtual_time import VirtualClock

@@ -31,9 +31,9 @@ from cyme.features.tasks.missing_periods import MissingPeriods
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
 from cyme.models.groups import sorted_queues
-from cyme.models.outages import Outages, ages_s
 from cyme.models.records import Release
 from cyme.models.releases.groups import GroupRelease, group_title, on_trial_in
+from cyme.models.releases.outages import Outages, ages_s
 from cyme.models.running_workers import Presence, WorkerProfile
 from cyme.monitoring.accounts.record import Account
 from cyme.monitoring.accounts.samples import Sides

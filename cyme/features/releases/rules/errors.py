@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from cyme.features.releases.rules import work
 from cyme.features.releases.rules.work import WorkVerdict
-from cyme.models.outages import Outages
+from cyme.models.releases.outages import Outages
 from cyme.monitoring.accounts.comparison import Severity, compare
 from cyme.monitoring.accounts.record import Account
 from cyme.monitoring.accounts.samples import Sides

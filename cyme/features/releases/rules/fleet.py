@@ -10,8 +10,8 @@ from cyme.features.releases.rules.blame import Health
 from cyme.features.releases.rules.changes import Changes
 from cyme.features.releases.rules.hangs import TaskRun
 from cyme.features.releases.rules.task_comparison import Comparison
-from cyme.models.outages import Outages
 from cyme.models.records import BranchId, Instance, Targets
+from cyme.models.releases.outages import Outages
 from cyme.models.workers import WorkerProgress
 
 

@@ -2,7 +2,7 @@
 
 from math import inf
 
-from cyme.models.outages import OUTAGES_MAX, ages_s, begun, ended
+from cyme.models.releases.outages import OUTAGES_MAX, ages_s, begun, ended
 
 
 def test_an_outage_lasts_from_the_first_loss_until_the_return():
