@@ -13,6 +13,7 @@ import gevent
 from cyme.brokers.interfaces import BrokerView, QueueStatus
 from cyme.errors import BrokerUnavailable, DeadlineExceeded, NotSupported
 from cyme.models.application import Application, ApplicationSource, Declaration
+from cyme.models.broker import PolicyLoss
 from cyme.models.inspection import (
     TASKS_MAX,
     Failure,
@@ -145,6 +146,9 @@ class SceneBroker(FakeInspections):
     def back_s(self, broker: Broker) -> float | None:
         view = self._scene.broker
         return self._scene.clock.monotonic() - view.since if view.revived else None
+
+    def policy_losses(self) -> Sequence[PolicyLoss]:
+        return ()
 
     def outages_s(self, broker: Broker) -> Outages:
         return ages_s(self._scene.outages, self._scene.clock.monotonic())

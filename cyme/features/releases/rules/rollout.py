@@ -248,7 +248,8 @@ class Rollout:
 
     @property
     def _doubts(self) -> tuple[str, ...]:
-        tasks, health = self.fleet.tasks, self.fleet.health
+        tasks = self.fleet.tasks
+        health = self.fleet.health
         doubts = list(self.release.doubts or ())
         if self.is_deploy and self.compares:
             doubts += tasks.errors.work.doubts(has_backlog=health.has_backlog)

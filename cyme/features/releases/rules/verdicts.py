@@ -151,7 +151,8 @@ class AppVerdicts:
         suspects = [self._verdict_of(each) for each in reached if _is_suspect(each)]
         is_suspect = bool(suspects) and verdict in (Verdict.GOOD, Verdict.UNKNOWN)
         if is_suspect:
-            verdict, deciding = Verdict.UNKNOWN, suspects
+            verdict = Verdict.UNKNOWN
+            deciding = suspects
         do_differ = len({each.reason for each in found}) > 1
         reasons = [_with_group(each) if do_differ else each.reason for each in deciding]
         doubts = [doubt for each in reached for doubt in each.doubts]
