@@ -6,6 +6,7 @@ from uuid import uuid4
 import gevent
 import pytest
 
+from cyme.features.diagnosis.facts import queues as queue_facts
 from cyme.features.releases.attached import duty
 from cyme.models.branches import BranchInfo
 from cyme.models.inspection import StrayQueue, WorkerAnswer
@@ -209,6 +210,7 @@ def test_the_end_of_a_canary_is_no_rollback_and_ends_its_alert(platform):
 
 @pytest.mark.parametrize("overlap_s", [0, 200])
 def test_a_release_fails_if_its_workers_have_left_their_queue(platform, monkeypatch, overlap_s):
+    monkeypatch.setattr(queue_facts, "BETWEEN_READINGS_S", 0.0)  # that pause is in real time
     platform.start("v2", queue="default")
     platform.run(overlap_s)
     assert platform.judgement("v2").verdict == ("good" if overlap_s else "absent")
