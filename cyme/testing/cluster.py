@@ -13,7 +13,6 @@ from cyme.models.records import BranchId, Broker, Instance
 from cyme.models.status import UNSEEN, InstanceState, InstanceStatus
 from cyme.models.tasks import WaitingTask
 from cyme.models.workers import FAILURES_FATAL, EarlierWorker, TaskHolders, WorkerProgress
-from cyme.monitoring.queues import QueuePollers
 from cyme.monitoring.vitals import InstanceVitals, QueueVitals
 from cyme.testing.clock import WALL_S
 
@@ -123,6 +122,9 @@ class FakeWatching:
     """
 
     def __init__(self) -> None:
+        # It needs gevent, and the simulator imports this module without that.
+        from cyme.monitoring.queues import QueuePollers  # noqa: PLC0415
+
         self.pollers = QueuePollers()
         self.depths: dict[str, int] = {}
         self.queue_vitals: tuple[QueueVitals, ...] = ()
