@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 from dataclasses import dataclass
 from functools import partial
@@ -43,11 +44,14 @@ from cyme.features.schedules.unsent import UnsentRuns
 from cyme.features.tokens.shared import SharedTokens
 from cyme.monitoring.history.writer import DAY_S, HistoryWriter
 from cyme.monitoring.queues import QueueMonitor
+from cyme.runtime import sqlite_library
 from cyme.service.parts import Parts
 from cyme.supervisor.celery_multi.logs import WorkerLogFiles
 from cyme.supervisor.celery_multi.machine import LocalMachine
 from cyme.supervisor.celery_multi.stacks import read_stacks
 from cyme.supervisor.supervisor import Supervisor
+
+logger = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -188,9 +192,12 @@ def _shared_mutes(base: Base, cluster: ClusterSetup) -> SharedMutes:
 
 
 def _task_history(base: Base) -> HistoryWriter | None:
-    """Return the writer of the task history; None if the settings leave no time or room for it."""
+    """Return the writer of the task history; None if the settings or SQLite rule it out."""
     settings = base.settings
     if not settings.task_history_days or not settings.task_history_bytes:
+        return None
+    if lack := sqlite_library.lack(needs_json=True):
+        logger.warning("the task history is turned off: %s", lack)
         return None
     return HistoryWriter(
         base.directory / TASKS_FILE,

@@ -42,6 +42,7 @@ class Reason(StrEnum):
     EXPIRED = "expired"
     EARLIER_VERSION = "earlier-version"
     TURNED_OFF = "turned-off"
+    WRITE_REFUSED = "write-refused"
 
 
 _DETAILS: Final[dict[str, str]] = {
@@ -59,6 +60,7 @@ _DETAILS: Final[dict[str, str]] = {
     Reason.EXPIRED: "entries are not kept for so long",
     Reason.EARLIER_VERSION: "a branch runs an earlier Cyme, which cannot report what it lacks",
     Reason.TURNED_OFF: "the history is turned off, so only recent tasks are known",
+    Reason.WRITE_REFUSED: "SQLite refused to store the entries; the branch's log has its error",
 }
 
 

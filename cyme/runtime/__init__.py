@@ -1,1 +1,1 @@
-"""What differs from one run of Cyme to another: the build, the system and the speed of timers."""
+"""What differs from one run of Cyme to another: the build, the system, SQLite and the timers."""

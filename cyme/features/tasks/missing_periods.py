@@ -24,7 +24,7 @@ AHEAD_S: Final = 3600.0
 #: The timeout for branches to name their drops, in seconds.
 DROPS_TIMEOUT_S: Final = 1.0
 
-_OF_OVERLOAD: Final = frozenset({Reason.DROPPED, Reason.ROWS_DROPPED})
+_OF_OVERLOAD: Final = frozenset({Reason.DROPPED, Reason.ROWS_DROPPED, Reason.WRITE_REFUSED})
 
 
 class _Coverage(msgspec.Struct):

@@ -320,15 +320,27 @@ class TaskHistory:
 
         try:
             self.in_writer(write)
-        except (sqlite3.Error, OSError) as exc:
-            most = RUNS_PER_TASK * UNWRITTEN_MAX
-            self._runs = (runs + self._runs)[:most]
-            self._unlisted = (unlisted + self._unlisted)[:most]
+        except (sqlite3.Error, OSError, OverflowError, UnicodeError) as exc:
+            if schema.is_refusal(exc):
+                self._give_up(tasks, batch)
+            else:
+                most = RUNS_PER_TASK * UNWRITTEN_MAX
+                self._runs = (runs + self._runs)[:most]
+                self._unlisted = (unlisted + self._unlisted)[:most]
             self._removed += batch.handed_over
             self._log.warn("cannot write the task history", str(exc))
             return False
         del self._attempts[: len(batch.attempts)]
         return True
+
+    def _give_up(self, tasks: Sequence[_Unwritten], batch: Batch) -> None:
+        """Drop a batch that can never be written, because it would hold up all later ones."""
+        del self._attempts[: len(batch.attempts)]
+        for each in tasks:
+            self._unwritten.pop(each.task.uuid, None)
+        times = [each.task.heard_at or batch.now for each in tasks]
+        since = min(times, default=batch.now) - IN_FLIGHT_S
+        self.note_loss(Span(since, batch.now, Reason.WRITE_REFUSED.value))
 
     def _row(self, waiting: _Unwritten) -> TaskSighting:
         task = waiting.task

@@ -25,6 +25,7 @@ from cyme.monitoring.performance.runs import RUN_S_MAX, Run
 from cyme.monitoring.positions import ID_BITS, first_position, moment_at, position_of
 from cyme.monitoring.task_lists import completed, lacks_beginning
 from cyme.monitoring.vitals import TaskSighting
+from cyme.runtime.sqlite_library import PARAMETERS_MAX
 
 #: Version 0.1.0 counts tasks once a minute, so its file may lack those of this many last minutes.
 MINUTES_OPEN: Final = 4
@@ -188,7 +189,8 @@ def execute(db: sqlite3.Connection, statement: str, rows: Sequence[Sequence[obje
     """
     done = 0
     results = []
-    for count in _ROWS_AT_ONCE:
+    rows_max = PARAMETERS_MAX // len(rows[0]) if rows else 1
+    for count in (min(each, rows_max) for each in _ROWS_AT_ONCE):
         while len(rows) - done >= count:
             one_row = ",".join("?" * len(rows[0]))
             placeholders = ",".join([f"({one_row})"] * count)

@@ -43,6 +43,12 @@ ASIDE: Final = ".damaged"
 PARTIAL: Final = ".partial"
 
 _DAMAGED: Final = {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_SCHEMA}
+_REFUSED: Final = {
+    sqlite3.SQLITE_ERROR,
+    sqlite3.SQLITE_TOOBIG,
+    sqlite3.SQLITE_CONSTRAINT,
+    sqlite3.SQLITE_MISMATCH,
+}
 
 _LABELS: Final = """
 CREATE TABLE labels (
@@ -211,6 +217,13 @@ def is_damaged(error: sqlite3.Error) -> bool:
     return (getattr(error, "sqlite_errorcode", 0) & 0xFF) in _DAMAGED
 
 
+def is_refusal(error: Exception) -> bool:
+    """Return whether an error lies in a statement or its values, so that a repeat fails too."""
+    if isinstance(error, (OverflowError, UnicodeError, sqlite3.ProgrammingError)):
+        return True
+    return (getattr(error, "sqlite_errorcode", 0) & 0xFF) in _REFUSED
+
+
 def set_aside(path: Path, why: str) -> None:
     """Rename a file that cannot be used, so that a new one replaces it."""
     aside = path.with_name(path.name + ASIDE)
@@ -307,6 +320,25 @@ _UNDER_WAY: Final = frozenset(state.value for state in TaskState if not state.is
 def packed_id(uuid: str) -> bytes | str:
     """Return the stored form of an id: 16 bytes if it is a UUID in Celery's format."""
     return bytes.fromhex(uuid.replace("-", "")) if _UUID.fullmatch(uuid) else uuid
+
+
+#: Selects the stored ids from the two parameters that ``listed_ids`` returns.
+LISTED_IDS: Final = """
+SELECT CASE type WHEN 'integer' THEN substr(?, value, 16) ELSE value END FROM json_each(?)
+"""
+
+
+def listed_ids(uuids: Sequence[str]) -> tuple[bytes, str]:
+    """Return any number of ids as two parameters. JSON has no bytes, so it has their offsets."""
+    joined = bytearray()
+    listed: list[int | str] = []
+    for packed in map(packed_id, uuids):
+        if isinstance(packed, str):
+            listed.append(packed)
+        else:
+            listed.append(len(joined) + 1)
+            joined += packed
+    return bytes(joined), json.dumps(listed)
 
 
 def id_text(kept: bytes | str) -> str:

@@ -157,9 +157,8 @@ def selects_of(ties: Ties) -> tuple[list[str], list[bytes | str]]:
     selects = []
     values: list[bytes | str] = []
     for column, ids in ids_by_column.items():
-        placeholders = ",".join("?" * len(ids))
-        selects.append(f"SELECT position FROM tasks WHERE {column} IN ({placeholders})")
-        values.extend(map(packed_id, ids))
+        selects.append(f"SELECT position FROM tasks WHERE {column} IN ({schema.LISTED_IDS})")
+        values.extend(schema.listed_ids(ids))
     return selects, values
 
 

@@ -10,15 +10,20 @@ from __future__ import annotations
 import logging
 import os
 import re
+import sqlite3
 from collections.abc import Callable, Sequence
+from contextlib import closing
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from types import MappingProxyType
+from typing import Any
 from urllib.parse import SplitResult, unquote_to_bytes
 
 import peewee
 
 from cyme.errors import DatabaseUnusable, DirectoryLocked, SettingsError, StorageUnavailable
+from cyme.runtime import sqlite_library
 from cyme.store.database.backend import Backend, run
 from cyme.store.database.faults import cause_of, first_line
 from cyme.store.files import flush, lock_file
@@ -64,6 +69,11 @@ class Sqlite(Backend):
         return cls(Path("/" + path.lstrip("/")), backup_dir)
 
     def connect(self) -> peewee.Database:
+        if lack := sqlite_library.lack():
+            raise DatabaseUnusable(
+                f"The database {self.name} cannot be used: {lack}. Run the branch with another "
+                "Python, or name a PostgreSQL or MySQL database with --db."
+            )
         if self._lock is None:
             self._lock = self._take_lock()
             self._make_private_file()
@@ -87,10 +97,8 @@ class Sqlite(Backend):
 
     def back_up(self, db: peewee.Database, schema: int) -> None:
         try:
-            make_backup(
-                self._backup_dir, schema, lambda copy: run(db, "VACUUM INTO ?", (str(copy),))
-            )
-        except (OSError, peewee.PeeweeException) as exc:
+            make_backup(self._backup_dir, schema, partial(_copy, db))
+        except (OSError, sqlite3.Error) as exc:
             raise DatabaseUnusable(
                 f"The database {self.name} must be migrated, but its backup cannot be written to "
                 f"{self._backup_dir} ({first_line(exc)}); nothing was changed. Free disk space or "
@@ -180,6 +188,14 @@ class Sqlite(Backend):
 
 
 # --- backups -------------------------------------------------------------------------------------
+
+
+def _copy(db: peewee.Database, path: Path) -> None:
+    """``VACUUM INTO`` would need SQLite 3.27."""
+    source: Any = db.connection()  # type: ignore[no-untyped-call]  # untyped in peewee
+    with closing(sqlite3.connect(path)) as copy:
+        source.backup(copy)
+        copy.execute("PRAGMA journal_mode = DELETE")  # a backup is one file, also once it is read
 
 
 def backups_in(directory: Path) -> Sequence[Path]:

@@ -1,7 +1,23 @@
+import sqlite3
+
 import pytest
 
 from cyme.monitoring.history.writer import HistoryWriter
+from cyme.runtime.sqlite_library import PARAMETERS_MAX
 from tests.monitoring.history import tasks
+
+
+@pytest.fixture(autouse=True)
+def _old_limit(monkeypatch):
+    """Allow a statement only as many parameters as the oldest supported SQLite does."""
+    connect = sqlite3.connect
+
+    def limited(*arguments, **options):
+        db = connect(*arguments, **options)
+        db.setlimit(sqlite3.SQLITE_LIMIT_VARIABLE_NUMBER, PARAMETERS_MAX)
+        return db
+
+    monkeypatch.setattr(sqlite3, "connect", limited)
 
 
 @pytest.fixture(autouse=True)

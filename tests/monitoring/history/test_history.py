@@ -6,7 +6,7 @@ import pytest
 
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.monitoring.history import history as keeping
-from cyme.monitoring.history import search
+from cyme.monitoring.history import search, volume_file
 from cyme.monitoring.history.history import TaskHistory
 from cyme.monitoring.history.queries import HistoryQueries
 from cyme.monitoring.performance.runs import Run, Series
@@ -178,3 +178,14 @@ def test_without_a_file_nothing_is_kept():
     assert HistoryQueries(history).find(["u1"], timeout_s=1.0) == []
     assert not history.is_well
     history.stop(1.0)
+
+
+def test_a_write_that_sqlite_refuses_holds_up_no_later_one(recorder):
+    recorder.hear("failed", "u1", retries=2**70)
+    recorder.history.write()
+    recorder.hear("succeeded", "u2")
+    recorder.history.write()
+    assert recorder.history.is_well
+    assert recorder.listed() == {"u2": "SUCCESS"}
+    reasons = [each.reason for each in volume_file.spans(recorder.writer.path, 5.0)]
+    assert reasons == ["write-refused"]

@@ -169,3 +169,12 @@ def test_does_not_write_to_a_file_that_nobody_can_find_until_it_is_put_back(
     eventually(store.healthy)
     store.write([app("after")], timeout_s=T)
     assert {record.name for record in store.load()} == {"before", "after"}
+
+
+def test_refuses_only_a_sqlite_that_cannot_write_a_record(sqlite_url, database, monkeypatch):
+    monkeypatch.setattr(sqlite3, "sqlite_version", "3.22.0")
+    monkeypatch.setattr(sqlite3, "sqlite_version_info", (3, 22, 0))
+    with pytest.raises(DatabaseUnusable, match=r"has SQLite 3\.22\.0, and Cyme needs 3\.24 or"):
+        database(sqlite_url)
+    monkeypatch.setattr(sqlite3, "sqlite_version_info", (3, 24, 0))
+    assert database(sqlite_url).load() == []

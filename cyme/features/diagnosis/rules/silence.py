@@ -50,6 +50,7 @@ _OF_WORKERS: Final = frozenset({Reason.EVENTS_LOST, Reason.EVENTS_DELAYED})
 _OWN_DROPS: Final[dict[str, str]] = {
     Reason.DROPPED: "dropped rows of the task history",
     Reason.ROWS_DROPPED: "dropped rows of the task history",
+    Reason.WRITE_REFUSED: "dropped rows of the task history",
     Reason.EVENTS_DROPPED: "dropped task events",
 }
 
