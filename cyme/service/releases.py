@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from cyme.features.releases.attached.duty import AttachedReleases
 from cyme.features.releases.attached.facts import AttachedFacts
+from cyme.features.releases.attached.stranded_queues import StrandedQueues
 from cyme.features.releases.attached.use_cases import Verdicts
 from cyme.features.releases.attached.writer import GroupReleaseWriter
 from cyme.features.releases.checks import ReleaseChecks
@@ -99,7 +100,12 @@ class ReleaseArea:
             core.telemetry,
             reporting.queue_monitor,
         )
-        self.verdicts = Verdicts(context, attached, writer, watched)
+        stranded = StrandedQueues(
+            context, attached, core.telemetry.watched_apps, reporting.queue_monitor
+        )
+        self.verdicts = Verdicts(
+            context, attached, writer, watched, self.attached_releases, stranded
+        )
         self.release_driver = ReleaseDriver(
             context,
             self.release_checks,

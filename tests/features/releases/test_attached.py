@@ -228,6 +228,24 @@ def test_a_release_fails_if_its_workers_have_left_their_queue(platform, monkeypa
         assert platform.judgement("v2", group=group).verdict is Verdict.FAILED
 
 
+@pytest.mark.parametrize(("depth", "is_suspect"), [(0, False), (9, True), (None, True)])
+def test_a_group_is_scaled_to_zero_only_while_its_queue_is_empty(platform, depth, is_suspect):
+    platform.stop("v1")
+    platform.run(60)
+    platform.house.queue_monitor.depths["celery"] = depth
+    judgement = platform.judgement("v2", group="celery")
+    assert (judgement.verdict, judgement.is_suspect) == (Verdict.ABSENT, is_suspect)
+
+
+def test_tasks_that_another_group_takes_do_not_wait_for_one_at_zero(platform):
+    platform.start("v1", group="spot")
+    platform.run(60)
+    platform.stop("v1", group="spot")
+    platform.run(60)
+    platform.house.queue_monitor.depths["celery"] = 9
+    assert not platform.judgement("v2", group="spot").is_suspect
+
+
 def test_old_workers_that_start_in_place_of_the_new_ones_are_a_rollback(platform):
     platform.start("v2")
     platform.stop("v1")

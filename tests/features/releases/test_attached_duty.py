@@ -9,6 +9,7 @@ import pytest
 from cyme.features.releases.attached import duty, use_cases
 from cyme.features.releases.attached.duty import WORKERS_RECONNECT_S, AttachedReleases
 from cyme.features.releases.attached.facts import AttachedFacts
+from cyme.features.releases.attached.stranded_queues import StrandedQueues
 from cyme.features.releases.attached.use_cases import VERDICT_POLL_S, Verdicts
 from cyme.features.releases.attached.writer import GroupReleaseWriter
 from cyme.features.releases.inquiries import Inquiries
@@ -83,7 +84,9 @@ def step(shop, facts, writer, watched, telemetry):
 @pytest.fixture
 def wait(shop, facts, writer, watched, monkeypatch):
     monkeypatch.setattr(use_cases, "gevent", double(gevent, sleep=shop.clock.advance))
-    verdicts = Verdicts(shop.context, facts, writer, watched)
+    releases = double(AttachedReleases, occupied_at=lambda _app: {})
+    stranded = double(StrandedQueues, of=lambda _app, _groups: {})
+    verdicts = Verdicts(shop.context, facts, writer, watched, releases, stranded)
     return lambda label="v1", wait_s=0: verdicts.wait("shop", label, is_strict=True, wait_s=wait_s)
 
 

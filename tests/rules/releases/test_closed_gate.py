@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from cyme.features.diagnosis.rules.findings import Diagnosis
+from cyme.features.diagnosis.rules.findings import Basis, Diagnosis
 from cyme.features.releases.rules.attached_trial import as_release, next_step, reopened
-from cyme.features.releases.rules.blame import Health, health_of_group
+from cyme.features.releases.rules.blame import GroupScope, Health, health_of_group
 from cyme.features.releases.rules.errors import UNKNOWN, ErrorVerdict
 from cyme.features.releases.rules.group_queues import READER_DUE_S, QueueUse
 from cyme.features.releases.rules.task_comparison import Comparison
@@ -207,3 +207,80 @@ def test_a_release_whose_workers_have_vanished_without_a_group_is_suspect(group)
 def test_a_strict_verdict_that_lacks_a_group_names_the_option(known, has_hint):
     assert ("--group" in standing(known).judgement("v2", is_strict=True).reason) is has_hint
     assert "--group" not in standing(CELERY).judgement("v2", is_strict=True).reason
+
+
+# --- groups without workers, for which tasks wait ------------------------------------------------
+
+
+def with_waiting_mail(known, **more):
+    empty = ["mail", "mail+sms"]
+    stranded = {each.group: ["mail"] for each in known if each.group in empty}
+    return replace(standing(known, empty=empty), stranded=stranded, **more)
+
+
+@pytest.mark.parametrize("group", [None, "mail"])
+def test_a_release_that_has_not_appeared_is_suspect_while_tasks_wait_for_it(group):
+    known = [had(1, group="mail")]
+    assert not standing(known, empty=["mail"]).absence("it is so", group=group).is_suspect
+    absence = with_waiting_mail(known).absence("it is so", group=group)
+    assert absence.is_suspect
+    assert absence.reason.endswith("no worker takes the tasks in mail")
+
+
+def test_only_the_group_for_which_tasks_wait_is_suspect():
+    known = with_waiting_mail(BEHIND)
+    assert known.judgement("v2", group="mail").is_suspect
+    assert known.judgement("v2", group="celery").verdict == "good"
+    assert not known.absence("it is so", group="celery").is_suspect
+
+
+WOKEN = had(2, "unknown", "mial")
+WAITING = {
+    "it was scaled to zero long before": (BEHIND, 200.0 - READER_DUE_S - 1, "good"),
+    "it has lost its workers during the rollout": (BEHIND, 205.0, "pending"),
+    "a new group gets no task": ([*BEHIND, WOKEN], 0.0, "pending"),
+    "no group gets a task": ([had(1), had(2, "unknown"), had(1, group="mail")], 0.0, "pending"),
+    "it has woken with fewer queues": (
+        [had(1, group="mail+sms"), had(2, group="sms")],
+        0,
+        "pending",
+    ),
+    "an earlier release has dropped the queue": (
+        [had(0, group="mail+sms"), had(1, group="sms"), had(0), had(2, "unknown")],
+        0.0,
+        "unknown",
+    ),
+    "the release has had no trial": (
+        [had(1, group="mail"), had(2, "unknown", watch_s=0.0)],
+        205.0,
+        "unknown",
+    ),
+}
+
+
+@pytest.mark.parametrize("name", WAITING)
+def test_the_verdict_waits_for_a_group_whose_tasks_the_release_may_have_left(name):
+    known, occupied_at, verdict = WAITING[name]
+    judgement = with_waiting_mail(known, occupied_at={"mail": occupied_at}).judgement("v2")
+    assert judgement.verdict == verdict
+    assert ("no worker takes the tasks in mail" in judgement.reason) is (verdict == "pending")
+
+
+# --- diagnoses without an end --------------------------------------------------------------------
+
+LATE = Diagnosis(unknown=("the state of a broker (it took too long)",), is_whole=False)
+
+
+@pytest.mark.parametrize(
+    ("scope", "diagnoses", "verdict"),
+    [
+        (GroupScope(), [], "pending"),
+        (GroupScope(), [LATE] * 4, "good"),
+        (scope_of(), [LATE] * 4, "pending"),
+        (scope_of(), [replace(LATE, basis=Basis(queues=2))] * 4, "good"),
+        (GroupScope(unread=frozenset({"mail"})), [replace(STUCK, findings=())], "pending"),
+    ],
+)
+def test_no_trial_passes_because_its_diagnosis_takes_too_long(scope, diagnoses, verdict):
+    late = step(scope, diagnoses, 9999)
+    assert (late.verdict, bool(late.waits_for)) == (verdict, verdict == "pending")

@@ -77,6 +77,10 @@ class AttachedReleases(UseCases):
     def pause_s(self) -> float:
         return self._pause_s
 
+    def occupied_at(self, app: str) -> Mapping[str, float]:
+        """Return when each group of an app last had a worker, if this branch has seen one."""
+        return self._occupied_at.get(app, {})
+
     def step(self) -> None:
         apps = self._unmanaged_workers.watched_apps()
         if not apps or self._can_skip(apps):
@@ -263,7 +267,7 @@ class AttachedReleases(UseCases):
             failed={each.label for each in releases_so_far if each.verdict is Verdict.FAILED},
             watched_since=self._clock.wall() - self._seen_s,
             histories=histories,
-            occupied_at=self._occupied_at.get(app.name, {}),
+            occupied_at=self.occupied_at(app.name),
         )
 
     def _sum_up(self, app: App, tried: Collection[str]) -> None:

@@ -8,7 +8,9 @@ from typing import Final
 import gevent
 
 from cyme.controller.use_cases import UseCases
+from cyme.features.releases.attached.duty import AttachedReleases
 from cyme.features.releases.attached.facts import AttachedFacts
+from cyme.features.releases.attached.stranded_queues import StrandedQueues
 from cyme.features.releases.rules.report import named
 from cyme.features.releases.rules.verdicts import AppVerdicts, Judgement
 from cyme.features.releases.writer import ReleaseWriter
@@ -23,6 +25,8 @@ class Verdicts(UseCases):
     _attached_facts: AttachedFacts
     _release_writer: ReleaseWriter
     _unmanaged_workers: UnmanagedWorkers
+    _attached_releases: AttachedReleases
+    _stranded_queues: StrandedQueues
 
     def wait(
         self, app: str, label: str, *, group: str | None = None, is_strict: bool, wait_s: float
@@ -30,7 +34,7 @@ class Verdicts(UseCases):
         """Return the verdict once it is final, or else as it is after some time."""
         deadline = self._clock.monotonic() + wait_s
         while True:
-            verdicts = self._verdicts(app)
+            verdicts = self._verdicts(app, label)
             judgement = verdicts.judgement(label, group=group, is_strict=is_strict)
             left_s = deadline - self._clock.monotonic()
             if left_s <= 0 or (judgement and judgement.verdict.is_final):
@@ -44,13 +48,23 @@ class Verdicts(UseCases):
             return judgement
         watched = self._unmanaged_workers
         pasts = watched.present_pasts(watched.watched_broker, app)
-        return replace(judgement, is_suspect=any(each.release == label for each in pasts))
+        is_announced = any(each.release == label for each in pasts)
+        return replace(judgement, is_suspect=judgement.is_suspect or is_announced)
 
-    def _verdicts(self, app: str) -> AppVerdicts:
+    def _verdicts(self, app: str, label: str) -> AppVerdicts:
         latest_first = self._release_writer.all(app)
         histories = stored_histories(self._records, app)
         groups = self._attached_facts.groups(app) if histories else {}
-        return AppVerdicts(latest_first, histories, groups, self._clock.wall())
+        lacking = [name for name, history in histories.items() if history[0].label != label]
+        empty = [name for name in lacking if groups.get(name) is False]
+        return AppVerdicts(
+            latest_first,
+            histories,
+            groups,
+            self._clock.wall(),
+            stranded=self._stranded_queues.of(app, empty),
+            occupied_at=self._attached_releases.occupied_at(app),
+        )
 
     def _why_absent(self, app: str, label: str) -> str:
         if self._records.instances_of(app):

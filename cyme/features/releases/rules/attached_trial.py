@@ -7,6 +7,7 @@ Laws:
 
 * No trial passes while tasks wait in a queue that its group has left. A group that drops a queue is
   watched for the whole time, so that tasks can arrive there.
+* No trial passes while its diagnosis has not settled, however long that takes.
 * A trial that ends without a verdict is *suspect* if it has shown signs of harm, or if Cyme has
   lost its workers or their runs. No option lets such a release pass.
 """
@@ -215,6 +216,14 @@ class _Trial(Rollout):
         if failed := self._failed():
             return replace(failed, state=ReleaseState.FAILED)
         return self._noted() or (self._trial(self.admitted[0]) if may_pass else self.release)
+
+    def _awaits_diagnosis(self) -> bool:
+        """A deploy ends with a doubt after some time. The gate of a rollout has its own timeout."""
+        if super()._awaits_diagnosis():
+            return True
+        health = self.fleet.health
+        self.waits_for = self._sign_of_finding if health.is_unsettled or health.waits_for else ""
+        return bool(self.waits_for)
 
     def _next_part(self, release: Release) -> Release:
         """The platform restarts the other workers, so the release ends with its trial."""

@@ -23,6 +23,7 @@ Laws:
   evidence that ties it to the group's new code, which ``GroupScope`` has.
 * A queue that a group has left is the release's even if its finding is older, because a platform
   may stop the earlier workers first.
+* If a group has left a queue without a reader, diagnoses that have counted no queue settle nothing.
 """
 
 from __future__ import annotations
@@ -231,8 +232,10 @@ def health_of_group(
     known = {it.queue for each in own for it in each.findings if not _is_new(release, it)}
     latest = (it for each in diagnoses[-1:] for it in each.findings if _is_new(release, it))
     repeated = _still_open(diagnoses[:-1])
+    has_counted = any(each.is_whole or each.basis.queues for each in diagnoses)
     return replace(
         result,
+        is_unsettled=result.is_unsettled or (bool(scope.unread) and not has_counted),
         awaited_queues=tuple(sorted((scope.unread & filled) - known)),
         has_stranded_tasks=not scope.left.isdisjoint(filled),
         dropped_queues=tuple(sorted(scope.left | scope.leaving)),

@@ -9,6 +9,10 @@ Laws:
 * A platform may reach the groups at slightly different times. So the verdict waits for the length
   of a trial while the release is due in a group that has workers. A strict verdict waits on.
 * A release is not good while it is suspect in any group.
+* A group without workers counts as scaled to zero only while no task waits for it. Otherwise its
+  new image may fail before it connects, or its workers may have woken on another queue.
+* The verdict on all groups waits for such a group, unless the release is good elsewhere and nothing
+  ties it to that group.
 * Workers that never answered may be of any group, and a group may have become another one. Their
   failure, trial or suspicion stands for a group that has no verdict of its own.
 """
@@ -16,8 +20,10 @@ Laws:
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+from math import inf
 
+from cyme.features.releases.rules.group_queues import READER_DUE_S
 from cyme.features.releases.rules.report import DESCRIBED_MAX, named
 from cyme.features.releases.rules.rollout import DOUBTS_MAX, UNSEEN_MAX
 from cyme.models.groups import group_name
@@ -59,12 +65,16 @@ class AppVerdicts:
 
     Attributes:
         groups: Whether each group that still exists has a worker, by its name.
+        stranded: The queues of each group in which tasks wait, or may wait, without any worker.
+        occupied_at: When each group last had a worker, if this branch has seen one.
     """
 
     latest_first: Sequence[Release]
     histories: Histories
     groups: Mapping[str, bool]
     now: float
+    stranded: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    occupied_at: Mapping[str, float] = field(default_factory=dict)
 
     def judgement(
         self, label: str, *, group: str | None = None, is_strict: bool = False
@@ -90,8 +100,10 @@ class AppVerdicts:
     def absence(self, reason: str, *, group: str | None = None) -> Judgement:
         """Return the verdict on a name that no worker has had."""
         known = sorted(self.groups.keys() & self.histories.keys())
-        groups = (self._absent(name) for name in known if group in (None, name))
-        return Judgement(Verdict.ABSENT, reason, groups=tuple(groups))
+        groups = tuple(self._absent(name) for name in known if group in (None, name))
+        stranded = [each.reason for each in groups if each.name in self.stranded]
+        reason = "; ".join(_distinct([reason, *stranded], DESCRIBED_MAX))
+        return Judgement(Verdict.ABSENT, reason, groups=groups, is_suspect=bool(stranded))
 
     def summed_up(self, record: Release) -> Release:
         """Return the record of a release with the verdict of its groups."""
@@ -132,9 +144,8 @@ class AppVerdicts:
             own = next((each for each in substitutes if _is_in_question(each)), own)
         if own is None:
             absence = self.absence(self._absent(group).reason, group=group)
-            return replace(
-                absence, number=record.number, is_suspect=not reached and _is_lost(record)
-            )
+            is_suspect = absence.is_suspect or (not reached and _is_lost(record))
+            return replace(absence, number=record.number, is_suspect=is_suspect)
         found = self._verdict_of(own)
         reason = found.reason if own.group == group else _with_group(found)
         judgement = Judgement(own.verdict, reason, record.number, own.doubts, own.unseen, (found,))
@@ -145,7 +156,8 @@ class AppVerdicts:
     ) -> Judgement:
         found = [self._verdict_of(each) for each in reached]
         others = self.groups.keys() - {each.group for each in reached}
-        due = self._due(reached, others)
+        behind = self._behind(reached, others)
+        due = [name for name in behind if not self._successors(name)]
         verdict = _joined({each.verdict for each in found})
         deciding = [each for each in found if each.verdict is verdict]
         suspects = [self._verdict_of(each) for each in reached if _is_suspect(each)]
@@ -158,7 +170,13 @@ class AppVerdicts:
         doubts = [doubt for each in reached for doubt in each.doubts]
         awaited = [name for name in due if self.groups[name]]
         may_follow = any(self.now - each.began_at < each.watch_s for each in reached)
-        if verdict is Verdict.GOOD and awaited and (may_follow or is_strict):
+        # The first release that Cyme sees has no trial, and may have run for months.
+        was_tried = any(each.watch_s for each in reached)
+        may_pass = verdict in (Verdict.GOOD, Verdict.UNKNOWN) and was_tried and not is_suspect
+        if may_pass and (left := [name for name in behind if self._may_have_left(reached, name)]):
+            verdict = Verdict.PENDING
+            reasons += [self._absent(name).reason for name in left]
+        elif verdict is Verdict.GOOD and awaited and (may_follow or is_strict):
             verdict = Verdict.PENDING
             reasons.append(f"it has not reached {named(map(group_title, awaited))}")
             reasons += [_ONE_GROUP] if is_strict else []
@@ -175,7 +193,7 @@ class AppVerdicts:
             is_suspect,
         )
 
-    def _due(self, reached: Sequence[GroupRelease], others: Collection[str]) -> list[str]:
+    def _behind(self, reached: Sequence[GroupRelease], others: Collection[str]) -> list[str]:
         """Return those of some groups that run a name from before the release."""
         replaced = {
             earlier.label
@@ -184,19 +202,32 @@ class AppVerdicts:
             if earlier.began_at < each.began_at
         }
         running = [self.histories[name][0] for name in sorted(others) if name in self.histories]
-        running = [each for each in running if not self._has_successor(each)]
         if replaced:
             return [each.group for each in running if each.label in replaced]
         began_at = min(each.began_at for each in reached)
         return [each.group for each in running if each.began_at < began_at]
 
-    def _has_successor(self, last: GroupRelease) -> bool:
-        """Return whether a group has become another one, in a release that changed its queues."""
-        if self.groups[last.group] or last.group != group_name(last.queues):
-            return False
+    def _successors(self, group: str) -> list[GroupRelease]:
+        """Return the releases in which a group has become another one, with other queues."""
+        last = self.histories[group][0]
+        if self.groups[group] or group != group_name(last.queues):
+            return []
         firsts = (history[-1] for history in self.histories.values())
         later = (it for it in firsts if it.began_at > last.began_at and it.label != last.label)
-        return any(not set(each.queues).isdisjoint(last.queues) for each in later)
+        return [each for each in later if not set(each.queues).isdisjoint(last.queues)]
+
+    def _may_have_left(self, reached: Sequence[GroupRelease], group: str) -> bool:
+        """Return whether a release may be why tasks wait for a group that has no worker."""
+        if group not in self.stranded:
+            return False
+        if successors := self._successors(group):
+            return any(each in reached for each in successors)
+        began_at = min(each.began_at for each in reached)
+        if self.occupied_at.get(group, -inf) >= began_at - READER_DUE_S:
+            return True
+        untried = [each for each in reached if each.verdict is not Verdict.GOOD]
+        has_new_idle_group = any(len(self.histories[each.group]) == 1 for each in untried)
+        return has_new_idle_group or len(untried) == len(reached)
 
     def _verdict_of(self, release: GroupRelease) -> GroupVerdict:
         reason = release.waits_for or release.reason
@@ -216,6 +247,8 @@ class AppVerdicts:
             reason = f"{title} runs {self.histories[group][0].label}"
         else:
             reason = f"{title} has no worker, and ran {self.histories[group][0].label} last"
+        if queues := self.stranded.get(group):
+            reason += f"; no worker takes the tasks in {named(queues)}"
         return GroupVerdict(group, Verdict.ABSENT, reason, self.groups.get(group, False))
 
 
