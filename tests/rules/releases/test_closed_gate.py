@@ -152,6 +152,14 @@ def test_workers_that_end_beside_waiting_tasks_and_have_run_none_are_suspect():
     assert ended.is_suspect
 
 
+@pytest.mark.parametrize("has_baseline", [True, False])
+def test_workers_that_drop_a_queue_and_miss_the_usual_tasks_are_suspect(has_baseline):
+    tasks = Comparison(has_baseline=has_baseline)
+    health = Health(dropped_queues=("mail",))
+    ended = next_step(TRIAL, ON_TRIAL, [NEW], tasks, health, watched_s=400, now=600.0)
+    assert (ended.verdict, ended.is_suspect) == ("unknown", has_baseline)
+
+
 def test_a_trial_notes_its_errors_in_case_it_is_cut_short():
     noted = next_step(TRIAL, ON_TRIAL, [NEW], DOUBTED, Health(), watched_s=20, now=220.0)
     assert (noted.verdict, noted.is_suspect) == ("pending", True)

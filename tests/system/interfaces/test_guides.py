@@ -15,6 +15,7 @@ import tempfile
 from contextlib import ExitStack, closing
 from itertools import count
 from pathlib import Path
+from uuid import uuid4
 
 import pytest
 
@@ -206,6 +207,33 @@ def test_attach(desk):
     desk.serve(f"cd /srv/shop; {worker.line.replace('cyme_worker', 'cyme')}", ready="[queues]")
     command = probe.line.replace("cyme-probe", f"{sys.executable} -m cyme.probe")
     desk.ask_until(command, probe.shown, 0)
+
+
+SENDER = """\
+import time, shop
+
+print("sends", flush=True)
+while True:
+    shop.report.delay()
+    time.sleep(0.2)
+"""
+
+
+def test_rollouts(desk):
+    """The pipeline has only the watch's address, and the token of a viewer."""
+    start_redis(desk)
+    token = uuid4().hex
+    access = f"CYME_APP_TOKEN=shop:viewer:{token} CYME_REQUIRE_TOKEN=true"
+    desk.serve(f"{access} cyme watch {REDIS} -a shop --state-dir watch")
+    desk.variables |= {"CYME_URL": "http://127.0.0.1:8000", "CYME_TOKEN": token}
+    celery = f"celery --workdir /srv/shop -A shop -b {REDIS}"
+    worker = f"CYME_APP=shop CYME_GROUP=default {celery} worker -c 1 --include cyme.attach -l INFO"
+    desk.serve(f"CYME_RELEASE=v41 {worker} -n old", ready="ready.")
+    desk.ask_until("cyme get releases -a shop", "v41")
+    desk.save("/srv/shop/send.py", SENDER)
+    desk.serve(f"CELERY_BROKER_URL={REDIS} /srv/shop/venv/bin/python /srv/shop/send.py", "sends")
+    desk.serve(f"CYME_RELEASE=v42 {worker} -n new", ready="ready.")
+    desk.play("rollouts")
 
 
 def test_run_workers(desk):

@@ -77,9 +77,10 @@ def next_step(
     if not (waits_for or verdict.is_final):
         waits_for = health.waits_for or _awaited_tasks(trial, tasks) or _dropped(trial, health)
     if verdict.is_final:
-        is_suspect = (
-            verdict is Verdict.UNKNOWN and _has_errors(tasks) and not tasks.errors.succeeded
-        )
+        has_only_errors = _has_errors(tasks) and not tasks.errors.succeeded
+        # Beside a canary, the earlier workers keep the queues empty that it has dropped.
+        misses_work = bool(health.dropped_queues) and tasks.has_baseline and not tasks.ended
+        is_suspect = verdict is Verdict.UNKNOWN and (has_only_errors or misses_work)
     taken = replace(
         trial,
         verdict=verdict,
