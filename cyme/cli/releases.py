@@ -132,11 +132,11 @@ def _conclude(session: Session, answer: VerdictInfo, subject: str, *, allows_unk
 
     code, words = _VERDICTS.get(answer.verdict, _VERDICTS["unknown"])
     text = f"{words.format(subject)}: {answer.reason}."
-    if allows_unknown and answer.is_suspect:
-        text += " Cyme may have missed its harm, so --allow-unknown does not apply."
-    elif allows_unknown and _is_unknown(answer):
+    if allows_unknown and has_nothing_to_judge(answer):
         session.warn(text)
         return Exit.OK
+    if allows_unknown and answer.is_suspect:
+        text += " Cyme may have missed its harm, so --allow-unknown does not apply."
     if code is Exit.OK:
         session.info(text)
         return code
@@ -144,8 +144,10 @@ def _conclude(session: Session, answer: VerdictInfo, subject: str, *, allows_unk
     raise CommandFailed(f"{text} {PLATFORM_ADVICE}" if has_advice else text, code)
 
 
-def _is_unknown(answer: VerdictInfo) -> bool:
-    """Return whether Cyme cannot tell, also because the groups are scaled to zero."""
+def has_nothing_to_judge(answer: VerdictInfo) -> bool:
+    """Return whether ``--allow-unknown`` applies, also because the groups are scaled to zero."""
+    if answer.is_suspect:
+        return False
     is_at_zero = bool(answer.groups) and not any(each.has_workers for each in answer.groups)
     return answer.verdict == "unknown" or (answer.verdict == "absent" and is_at_zero)
 

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from itertools import islice
-from typing import NoReturn, Self
+from typing import NoReturn
 
 import gevent
 
@@ -134,8 +134,9 @@ class SceneBroker(FakeInspections):
         super().__init__()
         self._scene = scene
 
-    def control(self, broker: Broker) -> Self:
-        return self
+    def control(self, broker: Broker) -> SceneBroker:
+        scene = self._scene.at(broker)
+        return self if scene is self._scene else SceneBroker(scene)
 
     def view_of(self, broker: Broker) -> BrokerView:
         return self._scene.broker
@@ -164,8 +165,7 @@ class SceneBroker(FakeInspections):
         scene = self._scene
         if not scene.setup.is_amqp:
             return QueueStatus(depth=scene.depth(queue))
-        workers = sum(each.is_up for each in scene.workers.values())
-        consumers = 0 if queue in scene.unread else workers
+        consumers = sum(it.is_up and queue in scene.queues_of(it) for it in scene.workers.values())
         return QueueStatus(depth=scene.depth(queue), consumers=consumers)
 
     def strays(
@@ -200,7 +200,7 @@ class SceneBroker(FakeInspections):
 
     def inspect(self, broker: Broker, nodes: Sequence[str], *, timeout_s: float) -> Inspection:
         try:
-            workers = self.answering(nodes, timeout_s)
+            workers = self.control(broker).answering(nodes, timeout_s)
         except BrokerUnavailable as error:
             return Inspection(failure=Failure.of(error))
         return Inspection(workers={each.node: self._answer(each) for each in workers})
@@ -225,16 +225,17 @@ class SceneBroker(FakeInspections):
         return {"pid": worker.pid, "total": dict(worker.begun), "uptime": uptime_s}
 
     def _answer(self, worker: Worker) -> WorkerAnswer:
-        setup = self._scene.setup
+        scene = self._scene.of(worker)
+        setup = scene.setup
         own_queues = () if setup.is_attached else (direct_queue(worker.instance),)
         return WorkerAnswer(
-            queues=(*setup.queue_names, *own_queues),
+            queues=(*scene.queues_of(worker), *own_queues),
             tasks=tuple(islice(held_tasks(worker, setup), TASKS_MAX)),
             reserved=len(worker.reserved),
             scheduled=len(worker.scheduled),
             slots=setup.slots,
             prefetch=setup.slots * setup.prefetch_multiplier + len(worker.scheduled),
-            registered=self._scene.names,
+            registered=scene.names,
             keeps_messages=True,
         )
 

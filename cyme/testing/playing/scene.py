@@ -48,6 +48,9 @@ class Worker:
     workdir: str
     started_at: float
     label: str = ""  # the release that it announces, if it is attached
+    app: str = APP  # likewise its app and its group
+    group: str = ""
+    host: str = ""  # that of its node name, if a platform has chosen one
     up_at: float | None = None  # since when it answers
     stopped_at: float | None = None  # since when it takes no more tasks
     failures: int = 0  # of the workers before it with the same code
@@ -62,7 +65,7 @@ class Worker:
     @property
     def node(self) -> str:
         if self.label:
-            return f"celery@{self.label}-{self.instance}"
+            return f"celery@{self.host or f'{self.label}-{self.instance}'}"
         return f"{self.instance}@{BRANCH}"
 
     @property
@@ -111,9 +114,20 @@ class Scene(ABC):
     def want(self, workdirs: Mapping[str, str]) -> None:
         self.wanted.update(workdirs)
 
+    def at(self, broker: Broker) -> Scene:  # noqa: ARG002 - a scene may have other databases
+        """Return the scene that a branch finds at a broker."""
+        return self
+
+    def of(self, worker: Worker) -> Scene:  # noqa: ARG002 - a scene may consist of others
+        """Return the scene that has the set-up and the tasks of a worker."""
+        return self
+
+    def queues_of(self, worker: Worker) -> tuple[str, ...]:
+        return self.of(worker).setup.queue_names
+
     def is_blocked(self, worker: Worker) -> bool:
         """Return whether a task keeps a worker from fetching and from answering."""
-        return self.setup.pool == "solo" and bool(worker.active)
+        return bool(worker.active) and self.of(worker).setup.pool == "solo"
 
     def _set_broker(self, *, is_up: bool) -> None:
         self.outages = (ended if is_up else begun)(self.outages, self.clock.monotonic())
