@@ -21,7 +21,14 @@ from cyme.models.access import Clearance, Role, require
 from cyme.models.task_ids import origin_hint
 from cyme.models.tasks import TaskOutcome, TaskState
 from cyme.monitoring.attempts.attempt import Attempt
-from cyme.monitoring.task_filter import LIMIT_MAX, SCHEDULED, TaskFilter, only_scheduled, state_of
+from cyme.monitoring.task_filter import (
+    CURED,
+    LIMIT_MAX,
+    SCHEDULED,
+    TaskFilter,
+    only_scheduled,
+    state_of,
+)
 from cyme.monitoring.vitals import TaskSighting
 from cyme.peers.late_branches import late_branches
 from cyme.service.service import Service
@@ -396,10 +403,10 @@ def wanted_tasks(req: ApiRequest, service: Service) -> TaskFilter:
     selection = task_filter(req.given, service.events.now())
     apps = QueueApps(service, req).of_tasks(selection.apps, selection.queues)
     selection = replace(selection, apps=apps)
-    if selection.due_after is not None and req.method not in {"GET", "HEAD"}:
-        raise InvalidRequest.of(
-            "state", "scheduled only filters lists; name the tasks by their ids"
-        )
+    of_lists = selection.due_after is not None or selection.states == (CURED,)
+    if of_lists and req.method not in {"GET", "HEAD"}:
+        word = "scheduled" if selection.due_after else "cured"
+        raise InvalidRequest.of("state", f"{word} only filters lists; name the tasks by their ids")
     is_asked = req.given.get("arguments")
     if is_asked is None:
         is_asked = req.method in {"GET", "HEAD"}
@@ -431,10 +438,13 @@ def _argument_search(req: ApiRequest, service: Service) -> ArgumentSearchReply:
 def task_filter(given: Mapping[str, Any], now: float) -> TaskFilter:
     """Return the filter for the parameters of a request."""
     states = given.get("state")
-    if SCHEDULED in (named := {word.upper() for word in states or ()}):
+    named = {word.upper() for word in states or ()}
+    for word in named & {SCHEDULED, CURED}:
         if len(named) > 1:
-            raise InvalidRequest.of("state", "scheduled cannot be combined with another state")
-        return only_scheduled(task_filter({**given, "state": None}, now), now)
+            problem = f"{word.lower()} cannot be combined with another state"
+            raise InvalidRequest.of("state", problem)
+        others = task_filter({**given, "state": None}, now)
+        return replace(others, states=(CURED,)) if word == CURED else only_scheduled(others, now)
     return TaskFilter(
         apps=given.get("app"),
         instances=given.get("instance"),

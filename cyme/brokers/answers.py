@@ -25,6 +25,7 @@ from cyme.worker_protocol.additions import (
     ANNOUNCEMENT_KEY,
     BROKER_FAULTS_KEY,
     DISABLED_KEY,
+    HANDED_KEY,
     KEEPS_KEY,
     MISSING_KEY,
 )
@@ -83,7 +84,14 @@ def answer_of(replies: Mapping[str, object]) -> WorkerAnswer:
         keeps_messages=isinstance(stats, Mapping) and stats.get(KEEPS_KEY) is True,
         disabled_additions=_disabled_additions(stats),
         own_count=own_count(stats, replies.get("registered")),
+        eventless=_eventless(stats, replies.get("registered")),
     )
+
+
+def _eventless(stats: object, registered: object) -> dict[str, int]:
+    silent = _silent_tasks(tuple(map(str, registered))) if isinstance(registered, list) else ()
+    begun = {name: count for name, count in tasks_begun(stats).items() if name in silent}
+    return begun | _counts(stats, HANDED_KEY)
 
 
 def queue_names(reply: object) -> tuple[str, ...]:
@@ -186,7 +194,11 @@ def pool_name(stats: object) -> str:
 
 def tasks_begun(stats: object) -> dict[str, int]:
     """Return how many tasks of each name a worker has begun, from its answer to ``stats``."""
-    total = stats.get("total") if isinstance(stats, Mapping) else None
+    return _counts(stats, "total")
+
+
+def _counts(stats: object, key: str) -> dict[str, int]:
+    total = stats.get(key) if isinstance(stats, Mapping) else None
     pairs = total.items() if isinstance(total, Mapping) else ()
     return {name: count for name, count in pairs if isinstance(count, int)}
 

@@ -114,6 +114,8 @@ class WorkerAnswer:
     #: Those of its missing additions that a parameter has switched off.
     disabled_additions: tuple[str, ...] = ()
     own_count: OwnCount | None = None
+    #: How many tasks of each name it has taken for which Celery sends no events.
+    eventless: Mapping[str, int] = field(default_factory=dict)
 
     @property
     def active(self) -> tuple[HeldTask, ...]:

@@ -51,6 +51,11 @@ _CALL = re.compile(
     re.MULTILINE,
 )
 _LIBRARY = re.compile(r"/(?:site|dist)-packages/|/lib(?:64)?/python3[^/]*/|^<")
+#: The exception of a retry that has none. That is how a task waits for something.
+WAITS: Final = "None"
+
+_NEXT_TRACEBACK: Final = "\nTraceback (most recent call last):"
+_DEATH: Final = re.compile(r"Worker exited prematurely: (signal \d+(?: \(\w+\))?|exitcode -?\d+)")
 _CLASS_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.]{0,100}")
 
 
@@ -279,6 +284,17 @@ def call_in(traceback: str) -> tuple[str, str]:
     for path, line, function, statement in (own or calls)[-1:]:
         return f"{path.rpartition('/')[2]}:{line} in {function}"[:NAME_CHARS_MAX], statement
     return "", ""
+
+
+def cause_in(traceback: str) -> str:
+    """Return the frames of the error behind a retry, without those of the handler that retries."""
+    return traceback.rpartition(_NEXT_TRACEBACK)[0] or traceback
+
+
+def death_in(exception: str) -> str:
+    """Return how a pool's process has ended, as ``signal 9 (SIGKILL)``; empty for other errors."""
+    match = _DEATH.search(exception)
+    return match[1] if match else ""
 
 
 def unregistered_name(exception: str) -> str:

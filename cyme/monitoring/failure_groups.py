@@ -72,7 +72,7 @@ def _group(key: str, tasks: list[TaskSighting]) -> FailureGroup:
     latest = max(tasks, key=lambda each: each.at)
     return FailureGroup(
         id=key,
-        exception=exception_class(latest.exception or ""),
+        exception="Lost" if latest.state == "LOST" else exception_class(latest.exception or ""),
         place=latest.place,
         count=len(tasks),
         names=_frequent(each.name for each in tasks),

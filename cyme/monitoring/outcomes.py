@@ -1,4 +1,4 @@
-"""What is usual for the tasks of each name, and which tasks were never run.
+"""What is usual for the tasks of each name, and which tasks were never run, died or were lost.
 
 The list of recent tasks forgets within a minute on a busy broker. These figures and tasks stay for
 as long as the diagnosis needs them.
@@ -9,11 +9,18 @@ from __future__ import annotations
 from array import array
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
-from math import log
-from typing import Final
+from math import inf, log
+from typing import Final, NamedTuple
 
 from cyme.models.latest import Latest
-from cyme.models.task_events import EXPIRED, REFUSALS, TaskEventKind, exception_class
+from cyme.models.task_events import (
+    EXPIRED,
+    REFUSALS,
+    WAITS,
+    TaskEventKind,
+    death_in,
+    exception_class,
+)
 from cyme.monitoring.baselines import UNDECIDED_MAX, Baseline, Tally
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_charts import NameFigures
@@ -22,6 +29,10 @@ NAMES_MAX: Final = 1_000
 NOT_RUN_MAX: Final = 2_000
 FAILED_MAX: Final = 10_000
 REVOKED_MAX: Final = 9
+CASUALTIES_MAX: Final = 200
+
+#: A task that seems lost may return within this many seconds, because it was not acknowledged.
+RETURN_S: Final = 45.0
 
 #: Maximum number of combinations of a name, a queue and a worker, and the runs kept of each.
 WORKERS_MAX: Final = 10_000
@@ -41,6 +52,15 @@ FAILED: Final = -1.0
 PACE_S: Final = 0.1
 
 
+class Casualty(NamedTuple):
+    """A task whose process has ended by ``death``. That is empty if its whole worker has ended."""
+
+    uuid: str
+    worker: str
+    at: float
+    death: str = ""
+
+
 @dataclass(slots=True)
 class NameOutcomes:
     """The tasks of one name; moments are seconds since 1970 UTC.
@@ -52,6 +72,8 @@ class NameOutcomes:
         latest: The task that arrived last.
         last: The task that failed or was retried last, at ``failed_at``.
         revoked: The latest tasks that were revoked, the newest last.
+        casualties: By id, those that have died or are lost, and have not run again since.
+        died: How many have died with their process, and ``cured`` how many a retry has cured.
     """
 
     run_s: Baseline = field(default_factory=Baseline)
@@ -62,11 +84,14 @@ class NameOutcomes:
     arrived_at: float = 0.0
     longest_gap_s: float = 0.0
     succeeded: int = 0
+    died: int = 0
+    cured: int = 0
     succeeded_at: float = 0.0
     failed_at: float = 0.0
     latest: SeenTask | None = None
     last: SeenTask | None = None
     revoked: tuple[SeenTask, ...] = ()
+    casualties: Latest[str, Casualty] = field(default_factory=lambda: Latest(CASUALTIES_MAX))
     _paced: int = 0  # the arrivals until the latest sample of the pace
     _paced_at: float = 0.0
 
@@ -104,6 +129,7 @@ class Outcomes:
         failed: By id, the tasks that have failed and not run again, the newest last. Each has its
             name, the time of its failure, and the successes of its name by then.
         began_at: When the first task was seen; None before.
+        lost_at: When a task was last found lost.
         is_extended: Whether the references include the task history.
     """
 
@@ -113,7 +139,9 @@ class Outcomes:
         self.not_run: Latest[str, tuple[SeenTask, int]] = Latest(NOT_RUN_MAX)
         self.failed: Latest[str, tuple[str, float, int]] = Latest(FAILED_MAX)
         self.began_at: float | None = None
+        self.lost_at = -inf
         self.is_extended = False
+        self._erring: Latest[str, None] = Latest(FAILED_MAX)  # retried after an exception
         self._counters = {
             TaskEventKind.RECEIVED: self._received,
             TaskEventKind.STARTED: self._started,
@@ -137,6 +165,8 @@ class Outcomes:
                 self.not_run[task.uuid] = task, stats.succeeded if stats else 0
             if is_refused:
                 return
+        if task.name:
+            self._follow_casualty(task, now)
         if task.name and (count := self._counters.get(kind)):
             count(self.by_name.get(task.name) or self._of(task.name), task, now)
 
@@ -148,6 +178,8 @@ class Outcomes:
                 self.failed.pop(task.uuid, None)
         if name := tasks[0].name:
             stats = self._of(name)
+            for task in tasks if stats.casualties else ():
+                stats.casualties.pop(task.uuid, None)
             self._received(stats, tasks[-1], now)
             stats.arrivals += len(tasks) - 1
             for task in tasks:
@@ -164,6 +196,18 @@ class Outcomes:
                 count = min(each.runs, UNDECIDED_MAX)
                 stats.run_s.extend(Tally(count, 0, count * log(each.run_s / each.runs)))
 
+    def _follow_casualty(self, task: SeenTask, now: float) -> None:
+        death = death_in(task.exception) if task.kind is TaskEventKind.FAILED else ""
+        if death or task.kind is TaskEventKind.LOST:
+            stats = self._of(task.name)
+            casualties = stats.casualties
+            if task.uuid not in casualties or casualties[task.uuid].death != death:
+                casualties[task.uuid] = Casualty(task.uuid, task.worker, now, death)
+                stats.died += bool(death)
+                self.lost_at = self.lost_at if death else now
+        elif (known := self.by_name.get(task.name)) and known.casualties:
+            known.casualties.pop(task.uuid, None)
+
     def _received(self, stats: NameOutcomes, task: SeenTask, now: float) -> None:
         self.began_at = self.began_at or now
         self.by_name.move_to_end(task.name)
@@ -175,6 +219,9 @@ class Outcomes:
             stats.wait_s.measure(task.started_at - since, now, margin=WAIT_MARGIN_S)
 
     def _succeeded(self, stats: NameOutcomes, task: SeenTask, now: float) -> None:
+        if task.uuid in self._erring:
+            del self._erring[task.uuid]
+            stats.cured += 1
         self._all_succeeded(stats, [task], now)
 
     def _all_succeeded(self, stats: NameOutcomes, tasks: Sequence[SeenTask], now: float) -> None:
@@ -192,8 +239,10 @@ class Outcomes:
         self._add_runs(task, [FAILED], now)
 
     def _retried(self, stats: NameOutcomes, task: SeenTask, now: float) -> None:
-        # A retry without an exception is how a task waits for something.
-        if task.retries >= RETRIES_MIN and task.exception not in {"", "None"}:
+        if task.exception in {"", WAITS}:
+            return
+        self._erring[task.uuid] = None
+        if task.retries >= RETRIES_MIN:
             stats.last = task
             stats.failed_at = now
 

@@ -25,6 +25,9 @@ COUNTED_MAX: Final = 100_000
 #: Filters and counts use this for a task whose ETA has not come. Its own state stays Celery's.
 SCHEDULED: Final = "SCHEDULED"
 
+#: Likewise for a task that has succeeded at a retry after an error. It comes with that error.
+CURED: Final = "CURED"
+
 #: A search of arguments finds a task by a part of its id only from this length on.
 ID_PART_CHARS_MIN: Final = 8
 
@@ -129,6 +132,9 @@ def matcher(
     wanted: TaskFilter, locate: Callable[[str], WorkerLocation]
 ) -> Callable[[SeenTask | TaskSighting], bool]:
     """Return a predicate for the tasks that match a filter."""
+    if wanted.states == (CURED,):
+        has_succeeded = matcher(replace(wanted, states=("SUCCESS",)), locate)
+        return lambda task: bool(task.exception) and has_succeeded(task)
     checks: list[Callable[[Any], bool]] = [
         partial(_is_one_of, attrgetter(field.removesuffix("s")), frozenset(values))
         for field in _PLURALS

@@ -23,6 +23,8 @@ DISABLED_KEY = "cyme_disabled_additions"
 BROKER_FAULTS_KEY = "cyme_broker_faults"
 #: And whether the worker keeps its messages beyond the visibility timeout.
 KEEPS_KEY = "cyme_keeps_messages"
+#: And how many messages of each name it has handed to a task's own ``Strategy``.
+HANDED_KEY = "cyme_handed_to_strategies"
 #: The additions that make it do so, each on its broker.
 KEEPING_ADDITIONS = frozenset({"reliable-fetch", "sqs-visibility"})
 #: The addition with which an attached worker reads limits and cancelled ids at its broker.

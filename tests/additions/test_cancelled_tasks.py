@@ -6,6 +6,7 @@ from unittest.mock import create_autospec
 import pytest
 from celery.worker import state
 
+from cyme.brokers.answers import answer_of
 from cyme.inside.worker import cancelled_tasks, held_tasks
 from cyme.worker_protocol.commands import FROM_BRANCH, HELD_COMMAND, OUTCOME_COMMAND
 from tests.doubles import stub
@@ -210,3 +211,10 @@ def test_a_cancelled_countdown_does_not_use_up_a_rate_limit(worker):
         _, on_due, arguments = call.args
         on_due(*arguments)
     assert [each.id for each in worker.waiting] == ["b"]
+
+
+def test_the_messages_that_a_strategy_takes_are_counted(worker):
+    worker.receive("t1", name="batch")
+    worker.receive("t2")
+    stats = worker.step("worker").info(None)
+    assert answer_of({"stats": stats}).eventless == {"batch": 1}

@@ -152,6 +152,18 @@ def test_a_failure_is_described_with_the_traceback_of_its_example(branch, cli):
         assert "prices[name]\n    KeyError(1)\n" in cli(f"describe {name}").out
 
 
+def test_lost_tasks_stand_below_the_failures_and_a_script_asks_for_them(branch, cli):
+    branch.client.simulate_put("/shop/instances/w1/?branch=branch1")
+    event = TaskEvent(TaskEventKind.LOST, "u1", "w1@branch1", WALL_S + 1, "export")
+    branch.send_task_events("shop", event)
+    title, _headers, row = cli("get failures").lines[-3:]
+    assert title == "Lost with their workers (--state lost)"
+    assert "export" in row
+    assert cli("get failures -o name").lines == []
+    (failure,) = cli("get failures --state lost -o name").lines
+    assert "LOST" in cli(f"describe {failure}").out
+
+
 def test_a_queue_on_two_brokers_is_shown_as_the_fuller(cli, branch):
     branch.queue_monitor.queue_vitals = (
         QueueVitals(app="shop", name="orders", broker="amqp://h//", depth=7, consumers=2),

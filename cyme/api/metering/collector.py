@@ -127,6 +127,7 @@ class MetricsCollector:
             _of_limits(self.service),
             _of_schedules(measures),
             _of_tasks(ledgers, listening, self.service.events.now(), self.service),
+            _of_harm(ledgers.values()),
             _of_task_usage(ledgers.values()),
         ):
             for family in cooperatively(families, 1):
@@ -314,6 +315,17 @@ def _of_tasks(
         ("cyme_task_event_interruptions_total", "interruptions"),
     ):
         yield _family(metric, [((key,), getattr(each, counted)) for key, each in ledgers.items()])
+
+
+def _of_harm(ledgers: Iterable[TaskLedger]) -> Iterator[Family]:
+    died: Counter[tuple[object, ...]] = Counter()
+    cured: Counter[tuple[object, ...]] = Counter()
+    for ledger in ledgers:
+        for name, stats in ledger.outcomes.by_name.items():
+            died[name,] += stats.died
+            cured[name,] += stats.cured
+    yield _family("cyme_tasks_died_total", (+died).items())
+    yield _family("cyme_tasks_cured_total", (+cured).items())
 
 
 def _of_task_usage(ledgers: Iterable[TaskLedger]) -> Iterator[Family]:

@@ -207,6 +207,8 @@ _TASKS: Final = (
         "name",
         "queue_name",
     ),
+    _counter("cyme_tasks_died_total", "Failed tasks whose process of the pool ended", "name"),
+    _counter("cyme_tasks_cured_total", "Tasks that succeeded at a retry after an error", "name"),
     _histogram("cyme_task_cpu_seconds", "The processor time of a task's runs", "name"),
     _histogram(
         "cyme_task_peak_memory_bytes", "How far a run raised the memory of its process", "name"

@@ -28,6 +28,7 @@ from cyme.cli.reading import rows_of, rows_to_describe, task_values
 from cyme.cli.reading.cluster import vitals
 from cyme.cli.reading.history import read_missing_periods
 from cyme.cli.reading.row_filter import RowFilter
+from cyme.cli.reading.tasks import OTHER_HARM
 from cyme.cli.rows import AnyRow, QueueRow, infos
 from cyme.cli.session import Session
 from cyme.cli.text import figures
@@ -270,8 +271,16 @@ def _sections(session: Session, kind: kinds.ResourceKind[Any], row: TypedInfo) -
     elif isinstance(row, FailureGroupInfo):
         yield from _example(session, row)
         yield "latest tasks"
-        tasks = rows_of(session, kinds.TASKS, RowFilter(failure=row.id, limit=_TASKS_MAX))
+        tasks = _tasks_of(session, row)
         yield from table(session, kinds.TASKS.columns_for(wide=False), tasks, indent="  ")
+
+
+def _tasks_of(session: Session, failure: FailureGroupInfo) -> list[SeenTaskInfo]:
+    for state in (None, *OTHER_HARM):
+        wanted = RowFilter(failure=failure.id, state=state, limit=_TASKS_MAX)
+        if tasks := rows_of(session, kinds.TASKS, wanted):
+            return tasks
+    return []
 
 
 def _example(session: Session, failure: FailureGroupInfo) -> Iterator[str]:

@@ -13,12 +13,17 @@ from cyme.cli.exits import BadUsage
 from cyme.cli.given import warn_of_ignored
 from cyme.cli.moments import since, until
 from cyme.cli.options import FOLLOW, LISTED, QUEUE, command, on_branch, option, selector
-from cyme.cli.printing import form_of, print_rows
+from cyme.cli.printing import form_of, print_rows, table
 from cyme.cli.reading import rows_of
 from cyme.cli.reading.cluster import EVENTS_MAX
 from cyme.cli.reading.history import read_audit, read_missing_periods
 from cyme.cli.reading.row_filter import RowFilter
-from cyme.cli.reading.tasks import note_unknown_queues, note_unsearched_arguments
+from cyme.cli.reading.tasks import (
+    OTHER_HARM,
+    note_unknown_queues,
+    note_unsearched_arguments,
+    read_other_harm,
+)
 from cyme.cli.session import Session
 from cyme.cli.text.columns import sorted_by
 from cyme.cli.text.figures import parsed
@@ -33,8 +38,8 @@ _STATES = (
     "backoff", "disabled", "pending", "running", "starting", "stopped", "stopping", "unknown",
     "unresponsive",
     "alive", "failed", "leaving", "left", "suspect",
-    "FAILURE", "LOST", "PENDING", "RECEIVED", "RETRY", "REVOKED", "SCHEDULED", "STARTED",
-    "SUCCESS",
+    "CURED", "FAILURE", "LOST", "PENDING", "RECEIVED", "RETRY", "REVOKED", "SCHEDULED",
+    "STARTED", "SUCCESS",
 )  # fmt: skip
 
 #: Kinds for which a name selects a subject, so one name may match several rows.
@@ -58,6 +63,7 @@ _CHOICES: Mapping[str, tuple[str, Sequence[kinds.ResourceKind[Any]]]] = {
             kinds.CONSUMERS,
             kinds.BRANCHES,
             kinds.TASKS,
+            kinds.FAILURES,
             kinds.RELEASES,
             kinds.WORKFLOWS,
         ),
@@ -99,6 +105,7 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
     cyme get tasks --state FAILURE --limit 1    the latest; 'cyme describe task' has its traceback
     cyme get earlier-workers                    those that still finish tasks after a restart
     cyme get failures --since 1d                failed tasks by exception and location
+    cyme get failures --state cured             errors after which a retry succeeded; or lost
     cyme get workflows --state failed           chains, groups and chords; or running, or done
     cyme get audit --by anna --since 30d        who changed what, was refused, or read a secret
     cyme get workers                            instances, and workers that Cyme did not start
@@ -166,6 +173,19 @@ def get(
     print_rows(
         session, kind, rows, single=is_one, is_part=bool(given), nothing=nothing, missing=missing
     )
+    if kind is kinds.FAILURES and not (names or row_filter.state):
+        _print_other_harm(session, row_filter)
+
+
+def _print_other_harm(session: Session, row_filter: RowFilter) -> None:
+    """Show a person the lost and the cured tasks too. A script asks for them with ``--state``."""
+    form = form_of(session)
+    if not form.is_table or session.given.no_headers:
+        return
+    columns = kinds.FAILURES.columns_for(wide=form.name == "wide")
+    for state, title in OTHER_HARM.items():
+        if rows := read_other_harm(session, row_filter, state):
+            session.out_lines(["", f"{title} (--state {state})", *table(session, columns, rows)])
 
 
 def _kind_and_names(words: Sequence[str]) -> tuple[kinds.ResourceKind[Any], list[str]]:

@@ -9,7 +9,12 @@ from typing import TYPE_CHECKING
 from cyme.cli.reading.lookup import rows_named
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.client.errors import InvalidRequest, NotFound, NotSupported
-from cyme.client.replies.tasks import FailureGroupInfo, ListedWorkflowInfo, SeenTaskInfo
+from cyme.client.replies.tasks import (
+    FailureGroupInfo,
+    FailuresInfo,
+    ListedWorkflowInfo,
+    SeenTaskInfo,
+)
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
@@ -19,6 +24,10 @@ if TYPE_CHECKING:
 _WORKFLOWS = 25
 _WORKFLOWS_MAX = 200
 _WORKFLOWS_S = 3.0
+
+#: The states that are shown beside the failures, and how many of their latest tasks.
+OTHER_HARM = {"lost": "Lost with their workers", "cured": "Cured by a retry"}
+_OTHER_HARM_MAX = 2_000
 
 
 def read_tasks(session: Session, row_filter: RowFilter) -> list[SeenTaskInfo]:
@@ -39,19 +48,39 @@ def read_tasks(session: Session, row_filter: RowFilter) -> list[SeenTaskInfo]:
 
 
 def read_failures(session: Session, row_filter: RowFilter) -> list[FailureGroupInfo]:
-    failures = session.client.failures(
+    failures = _failures(session, row_filter)
+    if not failures.is_complete:
+        session.warn("There are too many failures to list them all; choose fewer with --since.")
+    groups = {each.id: each for each in failures.groups}
+    for state in () if row_filter.state else OTHER_HARM:
+        if not groups.keys() >= set(row_filter.names):
+            groups = {it.id: it for it in read_other_harm(session, row_filter, state)} | groups
+    rows = list(groups.values())
+    return rows_named(rows, lambda it: it.id, row_filter.names, "No failed task belongs to")
+
+
+def read_other_harm(session: Session, row_filter: RowFilter, state: str) -> list[FailureGroupInfo]:
+    """Return the groups of one state of ``OTHER_HARM``; none from a branch that lacks the state."""
+    try:
+        failures = _failures(session, row_filter._replace(state=state, limit=_OTHER_HARM_MAX))
+    except InvalidRequest:
+        return []
+    if not failures.is_complete:
+        session.info(f"Only the latest {state} tasks are counted; --state {state} counts more.")
+    return list(failures.groups)
+
+
+def _failures(session: Session, row_filter: RowFilter) -> FailuresInfo:
+    return session.client.failures(
         app=session.app,
         queue=row_filter.queue,
+        state=row_filter.state,
         q=row_filter.text,
+        limit=row_filter.limit,
         name=row_filter.name,
         since=row_filter.since,
         until=row_filter.until,
         release=row_filter.release,
-    )
-    if not failures.is_complete:
-        session.warn("There are too many failures to list them all; choose fewer with --since.")
-    return rows_named(
-        failures.groups, lambda it: it.id, row_filter.names, "No failed task belongs to"
     )
 
 

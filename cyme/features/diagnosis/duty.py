@@ -9,6 +9,7 @@ from cyme.features.diagnosis.use_cases import Diagnoses
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.clock import Clock
 from cyme.monitoring.collector import Collecting
+from cyme.monitoring.outcomes import RETURN_S
 from cyme.monitoring.queues import QueueMonitor
 
 #: Seconds between two diagnoses while there is work or trouble, and while the brokers are idle.
@@ -54,5 +55,6 @@ class DiagnosisMonitor(PeriodicTask):
             or not self._diagnoses.has_checked(None)
             or any(row.waiting for row in self._queue_monitor.known())
             or any(ledger.is_busy(now) for ledger in ledgers)
+            or any(now - it.outcomes.lost_at < RETURN_S + 2 * DIAGNOSIS_PERIOD_S for it in ledgers)
             or any(ledger.reconciliation.has_overdue(0.0, now) for ledger in ledgers)
         )

@@ -31,7 +31,7 @@ from cyme.monitoring.performance.worker_releases import certain_release_at
 from cyme.monitoring.periods import Minutes, PeriodFigures, together
 from cyme.monitoring.positions import first_position, position_of
 from cyme.monitoring.task_charts import ChartFilter, ChartPoint, NameFigures, added_up, by_name
-from cyme.monitoring.task_filter import LIMIT_MAX, TaskCount, TaskFilter, by_state, matcher
+from cyme.monitoring.task_filter import CURED, LIMIT_MAX, TaskCount, TaskFilter, by_state, matcher
 from cyme.monitoring.task_lists import (
     PAGE_MAX,
     FoundTasks,
@@ -182,7 +182,7 @@ class TaskReports(UseCases):
 
         A leader that dies leaves such rows, and so does a failed task that is sent again later.
         """
-        states = tuple(set(wanted.states or STATES.values()) - {TaskState.SUCCESS})
+        states = tuple(set(wanted.states or STATES.values()) - {TaskState.SUCCESS, CURED})
         if not states:
             return 0
         unsure = replace(wanted, states=states)

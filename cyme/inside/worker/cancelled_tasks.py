@@ -145,7 +145,7 @@ class Cancellations(Gate):
                 _discard_message(consumer, task, message)
             return is_own
         if is_own:
-            self.held.of_strategies.add(ids, message)
+            self.held.of_strategies.add(task.name, ids, message)
         return False
 
     def admit(self, request: Any) -> bool:

@@ -15,7 +15,7 @@ from cyme.inside.worker.deliveries import fields_of, groups_of, queue_of
 from cyme.inside.worker.hooks import Hooks
 from cyme.inside.worker.life.happenings import Happening
 from cyme.inside.worker.running_jobs import take_back, unsent_job
-from cyme.inside.worker.strategy_tasks import StrategyTasks
+from cyme.inside.worker.strategy_tasks import HandedReport, StrategyTasks
 from cyme.inside.worker.termination import can_terminate
 from cyme.worker_protocol.commands import HELD_COMMAND
 
@@ -39,6 +39,7 @@ class HeldRequests:
         """Follow the requests of the worker that is starting, and answer the command."""
         hooks.on(Happening.CONSUMING, self.on_connected)
         hooks.connect(signals.task_received, self._on_received)
+        hooks.add_step("worker", HandedReport, tasks=self.of_strategies)
         hooks.add_command(HELD_COMMAND, lambda _panel: self._described())
 
     def on_connected(self, consumer: Any) -> None:

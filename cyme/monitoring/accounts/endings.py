@@ -9,6 +9,7 @@ from cyme.models.task_events import (
     TaskEvent,
     TaskEventKind,
     call_in,
+    cause_in,
     unregistered_name,
 )
 from cyme.monitoring.accounts.kinds import LOST, REJECTED
@@ -21,7 +22,6 @@ from cyme.monitoring.vitals import TaskSighting
 ENDINGS: Final = ENDS | {TaskEventKind.REJECTED, TaskEventKind.LOST}
 ENDED_STATES: Final = tuple(sorted(STATES[each] for each in ENDINGS))
 
-_NEXT_TRACEBACK: Final = "\nTraceback (most recent call last):"
 _IMPLIED: Final = {"FAILURE": "Exception()", "REJECTED": REJECTED, "LOST": LOST}
 
 
@@ -35,7 +35,7 @@ def ending_of_event(
         event.node,
         task.queue,
         _exception(state, event.exception),
-        *_call(event.traceback, is_retried=state == "RETRY"),
+        *call_in(cause_in(event.traceback) if state == "RETRY" else event.traceback),
         is_retried=state == "RETRY",
         group=group,
         is_expected=event.is_expected,
@@ -53,12 +53,6 @@ def ending_of_row(task: TaskSighting, release: int) -> Ending:
         task.place or "",
         is_retried=task.state == "RETRY",
     )
-
-
-def _call(traceback: str, *, is_retried: bool) -> tuple[str, str]:
-    """Return where an error was raised, and not where its handler has asked for a retry."""
-    cause = traceback.rpartition(_NEXT_TRACEBACK)[0] if is_retried else ""
-    return call_in(cause or traceback)
 
 
 def _exception(state: str, reported: str) -> str:

@@ -20,7 +20,7 @@ from typing import Final, NamedTuple
 from msgspec import Struct, field, structs
 
 from cyme.models.latest import Latest
-from cyme.models.task_events import REFUSALS, exception_class
+from cyme.models.task_events import REFUSALS, WAITS, exception_class
 from cyme.monitoring.accounts.evidence import ERRORS_MIN
 from cyme.monitoring.accounts.kinds import REJECTED, Nature, kind_id, nature_of, without_line
 from cyme.monitoring.accounts.parents import Origin
@@ -272,7 +272,7 @@ class Accounts:
                 period.succeeded += others
 
     def take(self, ending: Ending, now: float) -> None:
-        if ending.is_retried and ending.exception in {"", "None"}:
+        if ending.is_retried and ending.exception in {"", WAITS}:
             return
         app, name, release = ending.series
         if not name and exception_class(ending.exception) not in REFUSALS:

@@ -13,7 +13,6 @@ from typing import Final, NamedTuple
 
 from cyme.monitoring.accounts.evidence import DECISIVE, STRONG, Count, bayes_factor, total
 from cyme.monitoring.accounts.periods import FINE_PERIODS, Period
-from cyme.monitoring.accounts.work import Work
 from cyme.monitoring.accounts.work_changes import SHARE_RISE_MIN
 
 #: A change needs this many misses before it, and this many hits after it.
@@ -89,7 +88,7 @@ class ShareChange:
         return self.baseline.rate >= USUAL_SHARE_MIN and 2 * largest >= present
 
 
-def higher_share(periods: Sequence[Period], count: Callable[[Work], Count]) -> ShareChange | None:
+def higher_share(periods: Sequence[Period], count: Callable[[Period], Count]) -> ShareChange | None:
     """Return since when the share of hits is higher, if there is strong evidence that it is."""
     latest = _sum(_samples(periods[-LATEST_PERIODS:], count))
     if latest.rate < SHARE_RISE_MIN / 2:
@@ -106,8 +105,8 @@ def higher_share(periods: Sequence[Period], count: Callable[[Work], Count]) -> S
     return change if goes_on and bayes_factor(change.count, baseline) >= threshold else None
 
 
-def _samples(periods: Iterable[Period], count: Callable[[Work], Count]) -> list[Sample]:
-    return [Sample(each, counted) for each in periods if any(counted := count(each.work))]
+def _samples(periods: Iterable[Period], count: Callable[[Period], Count]) -> list[Sample]:
+    return [Sample(each, counted) for each in periods if any(counted := count(each))]
 
 
 def _candidates(samples: Sequence[Sample]) -> Iterator[tuple[float, int]]:

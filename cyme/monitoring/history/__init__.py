@@ -12,7 +12,7 @@ The way of a task
    asking branch adds up. ``volumes`` explains why no file counts twice.
 
 ``schema`` has the tables. ``rows``, ``attempts``, ``performance`` and ``words`` fill them.
-``search``, ``charts`` and ``workflows`` only read.
+``search``, ``cured``, ``charts`` and ``workflows`` only read.
 
 Terms
 -----

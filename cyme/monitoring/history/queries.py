@@ -17,6 +17,7 @@ from cyme.monitoring.attempts.attempt import Attempt
 from cyme.monitoring.history import (
     attempts,
     charts,
+    cured,
     performance,
     search,
     volume_file,
@@ -31,7 +32,7 @@ from cyme.monitoring.performance.summaries import Summary, Totals
 from cyme.monitoring.periods import Minutes, PeriodFigures, together
 from cyme.monitoring.positions import position_of
 from cyme.monitoring.task_charts import ChartFilter, ChartPoint, NameFigures, added_up, by_name
-from cyme.monitoring.task_filter import TaskCount, TaskFilter
+from cyme.monitoring.task_filter import CURED, TaskCount, TaskFilter
 from cyme.monitoring.task_lists import lacks_beginning, latest_by_id
 from cyme.monitoring.vitals import TaskSighting
 from cyme.monitoring.workflows import Leads, Tally, Ties, WorkflowTask
@@ -49,7 +50,8 @@ class HistoryQueries:
 
     def search(self, wanted: TaskFilter, limit: int, *, timeout_s: float) -> list[TaskSighting]:
         """Return the matching written tasks, the newest first; none if the file is unreadable."""
-        parts, _ = self._read(search.search, wanted, limit, timeout_s=timeout_s)
+        read = cured.search if wanted.states == (CURED,) else search.search
+        parts, _ = self._read(read, wanted, limit, timeout_s=timeout_s)
         if len(parts) == 1:
             return parts[0]
         return nlargest(limit, chain(*parts), lambda task: position_of(task.at, task.uuid))
@@ -82,6 +84,9 @@ class HistoryQueries:
         self, filters: Sequence[TaskFilter], left_out: Sequence[str], *, timeout_s: float
     ) -> list[TaskCount]:
         """Count the written tasks of each filter, except those with the ids in ``left_out``."""
+        if [each.states for each in filters] == [(CURED,)]:
+            counts, is_whole = self._read(cured.count, filters[0], timeout_s=timeout_s)
+            return [sum(counts, TaskCount(0, is_whole))]
         parts, is_whole = self._read(search.counts, filters, left_out, timeout_s=timeout_s)
         totals = [TaskCount(0, is_whole)] * len(filters)
         for part in parts:

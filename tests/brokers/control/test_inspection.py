@@ -356,6 +356,7 @@ def test_a_workers_own_count_leaves_out_the_tasks_that_send_no_events():
     stats |= {"pool": {"processes": [8]}, "cyme_outbox": outbox}
     answer = answer_of({"stats": stats, "registered": registered})
     assert (answer.registered, answer.rate_limits) == (("mail", "tick"), {"mail": "9/m"})
+    assert answer.eventless == {"tick": stats["total"]["tick"]}
     assert answer.own_count == OwnCount(
         count=3,
         pid=7,

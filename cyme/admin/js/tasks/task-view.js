@@ -49,7 +49,7 @@ export function taskBadge(state) {
 
 /** Whether a task's state is final. */
 export function isFinal(state) {
-  return ["SUCCESS", "SUCCEEDED", "FAILURE", "FAILED", "REVOKED", "REJECTED", "LOST"].includes(
+  return ["SUCCESS", "SUCCEEDED", "FAILURE", "FAILED", "REVOKED", "REJECTED", "LOST", "CURED"].includes(
     String(state).toUpperCase(),
   );
 }

@@ -57,7 +57,7 @@ from cyme.features.diagnosis.rules.rule import (
     statements,
 )
 from cyme.features.diagnosis.rules.watched_advice import for_watched
-from cyme.features.diagnosis.rules.work import discarded, kept_data, policies, stopped
+from cyme.features.diagnosis.rules.work import discarded, harm, kept_data, policies, stopped
 from cyme.models.inspection import HeldTask, Holding
 from cyme.monitoring.vitals import TaskSighting
 from cyme.text.words import counted, duration
@@ -121,6 +121,10 @@ RULES: Final[tuple[Rule[Facts], ...]] = (
     doubled_runs.doubled_schedules,
     failures.failing_tasks,
     failures.doubts_about_releases,
+    harm.dying_tasks,
+    harm.lost_tasks,
+    harm.cured_errors,
+    harm.eventless_tasks,
     for_each_name(
         deviations.worker_differs,
         deviations.slower,

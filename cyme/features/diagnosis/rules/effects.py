@@ -23,6 +23,8 @@ _SLOWING: Final = {Cause.TASK_HANGS, Cause.WORKER_DIFFERS, Cause.TASK_SLOWER, Ca
 _EXPLAINS: Final = (
     ({Cause.RESULT_BACKEND_DOWN}, {Cause.TASKS_FAILING, Cause.SLOTS_BUSY, *_SLOWING}, "app"),
     ({Cause.WORKER_DIFFERS, Cause.TASK_ENDS_WORKERS}, {Cause.TASKS_FAILING}, "name"),
+    ({Cause.TASK_ENDS_WORKERS}, {Cause.TASKS_LOST}, "name"),
+    ({Cause.WORKER_RESTARTS}, {Cause.TASKS_LOST}, "queue"),
     ({Cause.VISIBILITY_TIMEOUT, Cause.CONSUMER_TIMEOUT}, {Cause.TASKS_DOUBLED}, "queue"),
     ({Cause.WORKER_RESTARTS}, {Cause.INSTANCE_NOT_RUNNING, Cause.NO_CONSUMER}, "instances"),
     ({Cause.WORKER_DIFFERS}, {Cause.TASK_SLOWER}, "name"),

@@ -76,6 +76,8 @@ class Cause(StrEnum):
     WORKFLOW_BROKEN = "workflow-broken"
     WORKFLOW_STALLED = "workflow-stalled"
     TASKS_FAILING = "tasks-failing"
+    TASKS_DYING = "tasks-dying"
+    TASKS_LOST = "tasks-lost"
     TASKS_DOUBLED = "tasks-doubled"
     TASKS_DISCARDED = "tasks-discarded"
     TASKS_POSTPONED = "tasks-postponed"

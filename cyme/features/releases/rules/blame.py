@@ -81,7 +81,7 @@ _NOT_OF_CODE: Final = frozenset({
 #: than a rare task has during a trial, and a minute for a task that hangs.
 _COMPARED: Final = frozenset({
     Cause.APP_NOT_LOADING, Cause.INSTANCE_NOT_RUNNING, Cause.TASK_HANGS, Cause.TASKS_FAILING,
-    Cause.WORKFLOW_BROKEN, Cause.SCHEDULE_FAILING,
+    Cause.WORKFLOW_BROKEN, Cause.SCHEDULE_FAILING, Cause.TASKS_DYING, Cause.TASKS_LOST,
 })  # fmt: skip
 
 

@@ -11,6 +11,9 @@ import { badge, button, code, failed, link, panel, time } from "../../parts.js";
 
 const SHOWN_FIRST = 5;
 
+/** The states whose tasks have an error, and what the note calls such a task. */
+export const GROUPED = { FAILURE: "task", LOST: "lost task", CURED: "cured task" };
+
 export function failureGroups(
   /** @type {Context} */ { api, href, session },
   /** @type {{ chosen: (id: string) => unknown, retry: (id: string) => unknown }} */ { chosen, retry },
@@ -24,6 +27,7 @@ export function failureGroups(
   node.hidden = true;
   let asking = new AbortController();
   let showsAll = false;
+  let state = "FAILURE";
 
   const origin = (/** @type {Schema.FailureGroupReply} */ { apps, new_in_release: number, new_in_label: name }) => {
     if (!number) return null;
@@ -51,18 +55,19 @@ export function failureGroups(
         "div",
         { class: "split-actions" },
         button(isChosen ? "All failures" : "List tasks", { small: true, run: () => chosen(isChosen ? "" : group.id) }),
-        button(group.count === 1 ? "Run it again" : `Run these ${count(group.count)} again`, {
-          small: true,
-          icon: "restart",
-          ...guarded(session),
-          run: () => retry(group.id),
-        }),
+        state === "FAILURE" &&
+          button(group.count === 1 ? "Run it again" : `Run these ${count(group.count)} again`, {
+            small: true,
+            icon: "restart",
+            ...guarded(session),
+            run: () => retry(group.id),
+          }),
       ),
     );
   const draw = (/** @type {Schema.FailureGroupReply[]} */ groups, id) => {
     const shown = groups.filter((group) => !id || group.id === id).slice(0, showsAll ? undefined : SHOWN_FIRST);
     const more = () => ((showsAll = true), draw(groups, id));
-    refill(container, [shown, id, groups.length], () => [
+    refill(container, [shown, id, groups.length, state], () => [
       h(
         "ul",
         { class: "split-list" },
@@ -96,14 +101,15 @@ export function failureGroups(
     asking.abort();
     node.hidden = true;
   };
-  const show = async (query, id) => {
+  const show = async (/** @type {Record<string, string>} */ query, id) => {
     asking.abort();
     asking = new AbortController();
     const { signal } = asking;
     try {
       const { groups, is_complete: isComplete } = await api.get("/cluster/failures/", { query, signal });
+      state = query.state || "FAILURE";
       const total = groups.reduce((sum, group) => sum + group.count, 0);
-      write(note, `${isComplete ? "" : "At least "}${plural(total, "task")}, by exception and source location`);
+      write(note, `${isComplete ? "" : "At least "}${plural(total, GROUPED[state])}, by exception and source location`);
       node.hidden = !groups.length && !id;
       draw(groups, id);
       await showTraceback(

@@ -18,7 +18,7 @@ import { retryMany } from "../../tasks/task-retries.js";
 import { isFinal } from "../../tasks/task-view.js";
 import { queueUrl } from "../../tasks/url-form.js";
 import { loaded, waiting } from "../../widgets/waiting.js";
-import { failureGroups } from "./failures.js";
+import { GROUPED, failureGroups } from "./failures.js";
 import { filledQueues, inQueuesNotice } from "./in-queues.js";
 import { taskNames } from "./names.js";
 import { privateArguments } from "./private-arguments.js";
@@ -44,6 +44,7 @@ const STATES = [
   ["REVOKED", "Revoked"],
   ["REJECTED", "Rejected"],
   ["LOST", "Lost"],
+  ["CURED", "Done at a retry"],
 ];
 const HOURS = [
   ["1", "Last hour"],
@@ -81,7 +82,7 @@ class TaskList {
       chosen: (/** @type {Schema.NameFiguresReply} */ row) => this.#set({ name: row.name, app: row.app ?? "" }),
     });
     this.failures = failureGroups(context, {
-      chosen: (failure) => this.#set({ failure, state: "FAILURE" }),
+      chosen: (failure) => this.#set({ failure, state: this.filters.state || "FAILURE" }),
       retry: (failure) => this.#retry(failure),
     });
     this.table = taskTable(context, () => this.#nothing());
@@ -210,7 +211,7 @@ class TaskList {
         options: [["", all], ...new Set([this.filters[name], ...values].filter(Boolean))],
       });
     void this.#explainSearch();
-    this.#place(this.failures.node, this.filters.state === "FAILURE"); // the causes answer that question
+    this.#place(this.failures.node, this.filters.state in GROUPED); // the causes answer that question
     this.cancel.hidden = !this.filters.q || isFinal(this.filters.state);
     this.states.input.value = this.filters.state;
     this.urlButton.hidden = !live.supervises(this.filters.app);
@@ -317,7 +318,7 @@ class TaskList {
       /** @type {Record<string, string>} */
       const query = { ...this.filters, ...this.#times() };
       const { failure, ...others } = query;
-      if (this.isFiltered && query.state !== "FAILURE") this.failures.hide();
+      if (this.isFiltered && !(query.state in GROUPED)) this.failures.hide();
       else if (isThorough) void this.failures.show(others, failure);
       const limit = this.isFiltered ? PAGE : NEWEST;
       const page = await api.request("GET", "/cluster/tasks/", { query: { ...query, limit }, signal });

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
+from functools import partial
 from typing import Final
 
 from cyme.features.diagnosis.rules.findings import LATELY_S, Basis, Cause, Evidence, Finding
@@ -16,7 +17,9 @@ from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.features.diagnosis.rules.rule import Fallback, Note, Question
 from cyme.features.diagnosis.rules.work.lost_work import IF_MEANT, PROVEN_S, LostWork, judged
 from cyme.monitoring.accounts.evidence import Count
+from cyme.monitoring.accounts.periods import Period
 from cyme.monitoring.accounts.share_changes import LATEST_PERIODS, ShareChange, higher_share
+from cyme.monitoring.accounts.work import Discard
 from cyme.text.words import duration
 
 REVOKED_ADVICE: Final = (
@@ -36,10 +39,15 @@ def discarded_tasks(facts: Facts) -> Iterator[Fallback]:
             yield from _held(facts, name)
 
 
+def _discarded(discard: Discard, period: Period) -> Count:
+    discarded = period.work.discarded_as(discard)
+    return Count(discarded, discarded + period.work.done)
+
+
 def _revoked(facts: Facts, name: NameFacts) -> Iterator[Fallback]:
     if not name.revoked:
         return  # an operator has cancelled them
-    change = higher_share(name.errors.periods, lambda it: Count(it.revoked, it.revoked + it.done))
+    change = higher_share(name.errors.periods, partial(_discarded, Discard.REVOKED))
     if change is None:
         return
     lost = _lost(facts, name, change, "are discarded as revoked", REVOKED_ADVICE)
@@ -54,14 +62,14 @@ def _revoked(facts: Facts, name: NameFacts) -> Iterator[Fallback]:
 
 
 def _ignored(facts: Facts, name: NameFacts) -> Iterator[Fallback]:
-    change = higher_share(name.errors.periods, lambda it: Count(it.ignored, it.ignored + it.done))
+    change = higher_share(name.errors.periods, partial(_discarded, Discard.IGNORED))
     if change is not None:
         advice = "Check why the task raises Ignore, such as for a lock that nobody releases."
         yield from judged(facts, _lost(facts, name, change, "end as ignored", advice))
 
 
 def _held(facts: Facts, name: NameFacts) -> Iterator[Fallback]:
-    change = higher_share(name.errors.periods, lambda it: Count(it.held, it.arrived))
+    change = higher_share(name.errors.periods, lambda it: Count(it.work.held, it.work.arrived))
     if change is None:
         return
     own = (task for each in facts.workers for task in each.tasks if task.name == name.name)

@@ -37,7 +37,6 @@ from cyme.monitoring.accounts.evidence import DECISIVE, Count, has_stopped
 from cyme.monitoring.accounts.periods import FINE_PERIODS, Period
 from cyme.monitoring.accounts.record import Account
 from cyme.monitoring.accounts.share_changes import LATEST_PERIODS, ShareChange, higher_share
-from cyme.monitoring.accounts.work import Work
 from cyme.monitoring.baselines import DAY_S, FACTOR
 from cyme.text.words import duration, listed
 
@@ -223,7 +222,8 @@ def _unmatched(facts: Facts, name: NameFacts, change: ShareChange) -> float:
     return after - 2 * usual_per_s * facts.age(change.since)
 
 
-def _runs_without(child: str, work: Work) -> Count:
+def _runs_without(child: str, period: Period) -> Count:
+    work = period.work
     senders = sum(work.sent[child].runs[:1]) if child in work.sent else 0
     return Count(work.done - senders, work.done)
 
