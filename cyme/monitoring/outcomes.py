@@ -9,7 +9,7 @@ from __future__ import annotations
 from array import array
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
-from math import inf, log
+from math import log
 from typing import Final, NamedTuple
 
 from cyme.models.latest import Latest
@@ -129,7 +129,7 @@ class Outcomes:
         failed: By id, the tasks that have failed and not run again, the newest last. Each has its
             name, the time of its failure, and the successes of its name by then.
         began_at: When the first task was seen; None before.
-        lost_at: When a task was last found lost.
+        lost_at: When a task was last found lost, for the node name of each such worker.
         is_extended: Whether the references include the task history.
     """
 
@@ -139,7 +139,7 @@ class Outcomes:
         self.not_run: Latest[str, tuple[SeenTask, int]] = Latest(NOT_RUN_MAX)
         self.failed: Latest[str, tuple[str, float, int]] = Latest(FAILED_MAX)
         self.began_at: float | None = None
-        self.lost_at = -inf
+        self.lost_at: Latest[str, float] = Latest(WORKERS_MAX)
         self.is_extended = False
         self._erring: Latest[str, None] = Latest(FAILED_MAX)  # retried after an exception
         self._counters = {
@@ -186,6 +186,10 @@ class Outcomes:
                 self._started(stats, task, now)
             self._all_succeeded(stats, tasks, now)
 
+    def lost_since(self, moment: float) -> list[str]:
+        """Return the node names of the workers that have lost a task since some time."""
+        return [node for node, at in self.lost_at.items() if at >= moment]
+
     def extend(self, earlier: Iterable[NameFigures]) -> None:
         """Add the tasks from before ``began_at`` to the references."""
         self.is_extended = True
@@ -204,7 +208,8 @@ class Outcomes:
             if task.uuid not in casualties or casualties[task.uuid].death != death:
                 casualties[task.uuid] = Casualty(task.uuid, task.worker, now, death)
                 stats.died += bool(death)
-                self.lost_at = self.lost_at if death else now
+                if not death:
+                    self.lost_at[task.worker] = now
         elif (known := self.by_name.get(task.name)) and known.casualties:
             known.casualties.pop(task.uuid, None)
 

@@ -29,7 +29,7 @@ from cyme.models.status import InstanceState
 from cyme.models.task_events import CONCLUDED, TaskEventKind
 from cyme.monitoring.histogram import Histogram
 from cyme.monitoring.measures import BranchMeasures
-from cyme.monitoring.task_stats import TaskLedger
+from cyme.monitoring.task_stats import NAMES_MAX, TaskLedger
 from cyme.monitoring.vitals import BranchFigures, QueueVitals
 from cyme.runtime.build import build_version
 from cyme.service.service import Service
@@ -322,10 +322,11 @@ def _of_harm(ledgers: Iterable[TaskLedger]) -> Iterator[Family]:
     cured: Counter[tuple[object, ...]] = Counter()
     for ledger in ledgers:
         for name, stats in ledger.outcomes.by_name.items():
-            died[name,] += stats.died
-            cured[name,] += stats.cured
-    yield _family("cyme_tasks_died_total", (+died).items())
-    yield _family("cyme_tasks_cured_total", (+cured).items())
+            label = name if (name,) in died or len(died) < NAMES_MAX else OTHER
+            died[label,] += stats.died
+            cured[label,] += stats.cured
+    yield _family("cyme_tasks_died_total", died.items())
+    yield _family("cyme_tasks_cured_total", cured.items())
 
 
 def _of_task_usage(ledgers: Iterable[TaskLedger]) -> Iterator[Family]:

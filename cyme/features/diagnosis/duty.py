@@ -55,6 +55,8 @@ class DiagnosisMonitor(PeriodicTask):
             or not self._diagnoses.has_checked(None)
             or any(row.waiting for row in self._queue_monitor.known())
             or any(ledger.is_busy(now) for ledger in ledgers)
-            or any(now - it.outcomes.lost_at < RETURN_S + 2 * DIAGNOSIS_PERIOD_S for it in ledgers)
+            or any(
+                it.outcomes.lost_since(now - RETURN_S - 2 * DIAGNOSIS_PERIOD_S) for it in ledgers
+            )
             or any(ledger.reconciliation.has_overdue(0.0, now) for ledger in ledgers)
         )

@@ -13,6 +13,7 @@ from tests.rules.diagnosis.builders import worker
 from tests.rules.diagnosis.test_deviations import GROWS, Broker
 
 SEGFAULT = "WorkerLostError('Worker exited prematurely: signal 11 (SIGSEGV) Job: 5.')"
+CRASHED = [worker(failures=1)]
 
 
 def ended(broker, kind, after_s=0.0, **more):
@@ -75,13 +76,22 @@ def test_a_task_that_only_dies_has_one_finding():
 def test_a_loss_is_a_finding_once_the_task_has_had_time_to_return():
     broker = Broker().run("." * 20)
     uuid = ended(broker, "lost")
-    assert not broker.findings()
-    [found] = broker.run("." * 5, after_s=RETURN_S).findings()
+    assert not broker.findings(workers=CRASHED)
+    [found] = broker.run("." * 5, after_s=RETURN_S).findings(workers=CRASHED)
     assert found.reason == "1 task of mail is lost with w1."
     assert found.command == "cyme get tasks --state LOST --name mail"
     assert found.tasks == (uuid,)
     assert alert_of(found).kind is AlertKind.TASKS_NOT_RUN
     assert broker.mail.died == 0
+    assert broker.ledger.outcomes.lost_since(0.0) == ["w1@b1"]
+
+
+def test_a_loss_by_an_ordered_restart_is_no_finding_unless_the_app_is_only_watched():
+    broker = Broker().run("." * 20)
+    ended(broker, "lost")
+    assert not broker.run(".", after_s=RETURN_S).findings()
+    [found] = broker.findings(watched_apps=frozenset({"shop"}))
+    assert (found.cause, found.is_certain) == (Cause.TASKS_LOST, False)
 
 
 @pytest.mark.parametrize("has_returned", [True, False])
@@ -91,7 +101,7 @@ def test_a_task_that_the_broker_still_has_is_not_lost(has_returned):
     left = () if has_returned else (LeftTask(uuid=uuid, name="mail", is_unacknowledged=True),)
     if has_returned:
         broker.add_event("received", uuid, on="w2")
-    assert not broker.run(".", after_s=RETURN_S).findings(left=left)
+    assert not broker.run(".", after_s=RETURN_S).findings(left=left, workers=CRASHED)
 
 
 def test_a_mass_loss_says_that_its_count_is_cut():
@@ -99,7 +109,10 @@ def test_a_mass_loss_says_that_its_count_is_cut():
     for _ in range(CASUALTIES_MAX + 1):
         ended(broker, "lost")
     broker.run(".", after_s=RETURN_S)
-    assert broker.reason() == f"{CASUALTIES_MAX} tasks or more of mail are lost with w1."
+    assert (
+        broker.reason(workers=CRASHED)
+        == f"{CASUALTIES_MAX} tasks or more of mail are lost with w1."
+    )
 
 
 def test_a_new_share_of_cured_errors_is_a_finding_only_while_its_queue_falls_behind():

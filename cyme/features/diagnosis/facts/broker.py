@@ -173,7 +173,9 @@ class BrokerFactFinder(UseCases):
         gaps = (*_gaps(nodes, inspection), *_unasked(len(readers), WATCHED_MAX))
         facts = replace(facts, gaps=(*self._gaps_without_leader(asked), *gaps))
         reading = sources.spawn(self._stack_facts.stacks, facts, deadline - time.monotonic())
-        workers = self._history_facts.workers(asked, facts, timeout_s=deadline - time.monotonic())
+        workers = self._history_facts.workers(
+            asked, facts, ledger.outcomes, timeout_s=deadline - time.monotonic()
+        )
         sources.join(timeout=max(0.0, deadline - time.monotonic()))
 
         # A source that has not ended has no value.

@@ -9,6 +9,7 @@ from cyme.controller.use_cases import UseCases
 from cyme.features.diagnosis.facts.cluster import FAILED
 from cyme.features.diagnosis.facts.question import Asked
 from cyme.features.diagnosis.rules import seen
+from cyme.features.diagnosis.rules.findings import LATELY_S
 from cyme.features.diagnosis.rules.inputs import (
     Facts,
     WorkerFacts,
@@ -16,6 +17,7 @@ from cyme.features.diagnosis.rules.inputs import (
 from cyme.features.events.use_cases import Events
 from cyme.features.logs.use_cases import Logs
 from cyme.greenlets.gather import for_all
+from cyme.monitoring.outcomes import Outcomes
 
 #: Limits for worker histories: the number of workers, how many seconds to look back, the number of
 #: log lines to read, and the timeout of each call in seconds.
@@ -29,9 +31,12 @@ class HistoryFactFinder(UseCases):
     _events: Events
     _logs: Logs
 
-    def workers(self, asked: Asked, facts: Facts, *, timeout_s: float) -> list[WorkerFacts]:
+    def workers(
+        self, asked: Asked, facts: Facts, outcomes: Outcomes, *, timeout_s: float
+    ) -> list[WorkerFacts]:
         """Return the workers of the facts, the doubtful ones with their recent history."""
-        doubtful = _doubtful(asked, facts)
+        losing = map(seen.instance_of, outcomes.lost_since(facts.now - LATELY_S))
+        doubtful = _doubtful(asked, facts).union(losing)
         by_name = {each.instance: each for each in facts.workers}
         chosen = [name for name in by_name if name in doubtful][:HISTORIES_MAX]
         with_history = for_all(

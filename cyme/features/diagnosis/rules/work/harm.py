@@ -3,6 +3,7 @@
 Laws:
 
 * a death and a loss are never usual, so their rules have no baseline;
+* whoever ends an instance without waiting for its tasks means to lose them;
 * a retry that cures an error has done its job. A new share of such retries is a note, and a
   finding only while its queue falls behind;
 * tasks that send no events are no fault, but Cyme cannot say that they end well.
@@ -21,6 +22,7 @@ from cyme.features.diagnosis.rules.findings import LATELY_S, Cause, Evidence, Fi
 from cyme.features.diagnosis.rules.inputs import Facts, NameFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.features.diagnosis.rules.rule import Fallback, Note
+from cyme.features.diagnosis.rules.seen import instance_of
 from cyme.features.diagnosis.rules.work.lost_work import PROVEN_S, LostWork, judged
 from cyme.monitoring.accounts.evidence import ERRORS_MIN, Count
 from cyme.monitoring.accounts.periods import Period
@@ -76,8 +78,17 @@ def lost_tasks(facts: Facts) -> Iterator[Finding]:
     returning |= {each.uuid for each in facts.left if each.is_unacknowledged}
     for name in facts.names:
         lost = (it for it in _casualties(facts, name) if not it.death and it.uuid not in returning)
-        if tasks := [each for each in lost if facts.age(each.at) >= RETURN_S]:
+        gone = (each for each in lost if facts.age(each.at) >= RETURN_S)
+        if tasks := [each for each in gone if not _was_ordered(facts, name, each)]:
             yield _of_losses(facts, name, tasks)
+
+
+def _was_ordered(facts: Facts, name: NameFacts, task: Casualty) -> bool:
+    """Return whether Cyme itself has ended the worker of a task, as for a restart or a deletion."""
+    if name.app in facts.watched_apps:
+        return False
+    own = (each for each in facts.workers if each.instance == instance_of(task.worker))
+    return not any(each.failures or each.lost_branch for each in own)
 
 
 def _of_losses(facts: Facts, name: NameFacts, tasks: Sequence[Casualty]) -> Finding:
