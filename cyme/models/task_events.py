@@ -8,7 +8,6 @@ secrets.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 from functools import lru_cache
@@ -90,22 +89,6 @@ LOST: Final = TaskEventKind.LOST
 #: ``lost_tasks``. Another worker may report ``requeued``, with the reason of the return.
 CONCLUDED: Final = frozenset({TaskEventKind.LOST, TaskEventKind.REQUEUED})
 
-#: The state of a task after an event. The names are Celery's, except ``LOST``, which Celery lacks.
-STATES: Final[Mapping[TaskEventKind, str]] = {
-    TaskEventKind.SENT: "PENDING",
-    TaskEventKind.RECEIVED: "RECEIVED",
-    TaskEventKind.PARKED: "PENDING",
-    TaskEventKind.STARTED: "STARTED",
-    TaskEventKind.SUCCEEDED: "SUCCESS",
-    TaskEventKind.FAILED: "FAILURE",
-    TaskEventKind.RETRIED: "RETRY",
-    TaskEventKind.REVOKED: "REVOKED",
-    TaskEventKind.REJECTED: "REJECTED",
-    TaskEventKind.LOST: "LOST",
-    TaskEventKind.REQUEUED: "PENDING",
-}
-
-
 #: An earlier try of a task: when it was received, started and ended, and its state then.
 Try = tuple[float, float, float, str]
 
@@ -168,6 +151,8 @@ class TaskEvent(Struct, frozen=True, gc=False):
     result: str = ""  # what it returned, like ``args``
     is_expected: bool = False  # of a failure: whether its task has the exception in ``throws``
     kept_alone_bytes: int | None = None  # as in ``Usage``, if no other task shared its process
+    release: str = ""  # the release that its worker had last reported, which the ledger adds
+    after: float | None = None  # of a conclusion: the event before it, by its worker's clock
 
     def masked(self, mask: ArgumentMask) -> TaskEvent:
         return structs.replace(
@@ -228,6 +213,11 @@ class SentTask:
 def moment_of(claimed: float, now: float) -> float:
     """Return an event's timestamp, or ``now`` if the timestamp is implausible."""
     return claimed if abs(claimed - now) <= SKEW_S_MAX else now
+
+
+def is_random_id(uuid: str) -> bool:
+    """Return whether an id is a UUID of version 4, as Celery makes one for each call."""
+    return uuid[14:15] == "4"
 
 
 def why_returned(node: str, reason: str) -> str:

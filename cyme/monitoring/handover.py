@@ -22,7 +22,6 @@ from typing import Final
 
 import gevent
 import msgspec
-from msgspec import structs
 
 from cyme.errors import Conflict, CymeError, NotFound, NotSupported, TooLarge
 from cyme.formats.compressed import UnpacksTooLarge, inflated
@@ -165,8 +164,7 @@ class Handover:
     def _send_tasks(
         self, collected: Collected, branch: BranchId, tasks: Sequence[SeenTask]
     ) -> None:
-        # These two fields refer to the counts of this branch's ledger.
-        packed = _packed([structs.replace(each, active_on="", uncounted=()) for each in tasks])
+        packed = _packed([each.handed_over() for each in tasks])
         try:
             self._peers.ask(
                 branch,

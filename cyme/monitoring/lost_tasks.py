@@ -19,10 +19,8 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from cyme.models.task_events import TaskEvent, TaskEventKind
+from cyme.monitoring.attempts.heard import WHY_LOST
 from cyme.monitoring.recent_tasks import SeenTask
-
-#: The reason that is shown for a lost task.
-WHY_LOST = "its worker ended while it ran"
 
 #: If a task's event and a worker's start are within this many seconds, their order is unknown.
 ORDER_MARGIN_S = 2.0
@@ -49,6 +47,7 @@ def end_of(task: SeenTask, now: float, *, acks_late: bool) -> TaskEvent:
     Args:
         acks_late: Whether it is acknowledged only when it is done.
     """
-    if task.kind is TaskEventKind.STARTED and not acks_late:
-        return TaskEvent(TaskEventKind.LOST, task.uuid, task.worker, now, exception=WHY_LOST)
-    return TaskEvent(TaskEventKind.REQUEUED, task.uuid, task.worker, now)
+    is_lost = task.kind is TaskEventKind.STARTED and not acks_late
+    kind = TaskEventKind.LOST if is_lost else TaskEventKind.REQUEUED
+    why = WHY_LOST if is_lost else ""
+    return TaskEvent(kind, task.uuid, task.worker, now, exception=why, after=task.at)

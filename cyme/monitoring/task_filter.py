@@ -12,7 +12,7 @@ from typing import Any, Final
 from msgspec import Struct
 
 from cyme.errors import InvalidRequest
-from cyme.models.task_events import STATES
+from cyme.monitoring.attempts.states import STATES
 from cyme.monitoring.positions import POSITION_MAX, first_position, position_of
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.vitals import TaskSighting

@@ -17,6 +17,8 @@ from dataclasses import replace
 from itertools import chain
 from typing import Final, NamedTuple
 
+from msgspec import structs
+
 from cyme.models.latest import Latest
 from cyme.models.releases.outages import Outages, begun, ended
 from cyme.models.task_events import (
@@ -32,6 +34,7 @@ from cyme.models.task_events import (
     WorkerEvent,
     exception_class,
 )
+from cyme.monitoring.attempts.heard import Notice, Topic
 from cyme.monitoring.heard_workers import (
     WORKER_KEPT_S,
     WORKERS_MAX,
@@ -177,6 +180,8 @@ class TaskLedger:
             self.clocks.note(event.node, event.at, now)
             self._take_worker(event, now)
             return None
+        if (worker := self._workers.get(event.node)) and worker.release:
+            event = structs.replace(event, release=worker.release)
         task = self.recents.take(event)
         if task is not None:
             task.uncounted += (event,)
@@ -188,12 +193,11 @@ class TaskLedger:
                 self._unplaced.append((now, task))
             self._series.note(event.kind, now)
             self.outcomes.take(task, event.kind, now)
-            if event.kind in CONCLUDED:
-                self._record_inactive(task)
-            elif event.kind is not SENT:
+            if event.kind is not SENT and event.kind not in CONCLUDED:
                 task.heard_at = now
                 self.clocks.note(event.node, event.at, now)
-                self._record_active(task, event, now)
+                self._record_heard(task, event, now)
+            self._record_activity(task)
         return task
 
     def take_successes(self, successes: Sequence[Success], now: float) -> list[SeenTask]:
@@ -209,9 +213,9 @@ class TaskLedger:
         for some in alike(tasks):
             first = some[0]
             self.clocks.note(first.worker, first.at, now)
-            self._record_active(first, first.uncounted[-1], now)
+            worker = self._record_heard(first, first.uncounted[-1], now)
             for task in some:
-                task.release = first.release
+                task.release = worker.release
             if first.queue:
                 self._count(some)
             else:
@@ -260,9 +264,9 @@ class TaskLedger:
                     usages.append(event.usage)
                 if event.kind is SUCCEEDED and event.runtime_s is not None:
                     runtimes_s.append(event.runtime_s)
-                elif event.kind is STARTED and task.due_at is not None:
+                elif event.kind is STARTED and (due_at := task.times_of(event)[0]) is not None:
                     # The clocks of the sender and the worker may differ.
-                    waits_s.append(max(0.0, event.at - task.due_at))
+                    waits_s.append(max(0.0, event.at - due_at))
                 elif event.kind is SENT and task.started_at and _reveals_wait(task):
                     waits_s.append(max(0.0, task.started_at - event.at))
         if usages:
@@ -310,10 +314,9 @@ class TaskLedger:
             self.sends[send] = self.sends.get(send, now)
             return
         if event.ignored:
-            task = self.recents.find(event.ignored)
-            if task and task.active_on == event.node:
-                task.ignored_start = task.started_at
-                self._record_inactive(task)
+            if task := self.recents.find(event.ignored):
+                task.take_notices(Notice(Topic.IGNORED, event.node, event.at))
+                self._record_activity(task)
             return
         if event.is_start:  # another process of that name may have other queues
             self._only_queues.pop(event.node, None)
@@ -323,19 +326,24 @@ class TaskLedger:
         worker = self._worker(event.node, now)
         worker.record_event(event, now)
 
-    def _record_active(self, task: SeenTask, event: TaskEvent, now: float) -> None:
-        """Update a worker's count of active tasks, until its next heartbeat reports the count."""
+    def _record_heard(self, task: SeenTask, event: TaskEvent, now: float) -> WorkerRecord:
+        """Record that a worker has reported a task, and return the worker."""
         worker = self._worker(event.node, now)
         worker.online = worker.sends_events = True
         if not worker.has_consumed:
             is_refused = exception_class(event.exception) in REFUSALS
             worker.has_consumed = is_refused or bool(task.received_at or task.started_at)
-        task.release = worker.release
-        if task.kind is STARTED and not task.active_on:
-            task.active_on = event.node
+        return worker
+
+    def _record_activity(self, task: SeenTask) -> None:
+        """Update the workers' counts of active tasks, until their next heartbeats report them."""
+        node = task.worker if task.kind is STARTED and not task.is_ignored else ""
+        if node == task.active_on:
+            return
+        self._record_inactive(task)
+        if node and (worker := self._workers.get(node)):
+            task.active_on = node
             worker.active += 1
-        elif task.kind is not STARTED and task.active_on:
-            self._record_inactive(task)
 
     def _record_inactive(self, task: SeenTask) -> None:
         had_it = self._workers.get(task.active_on)

@@ -82,7 +82,6 @@ def _task(task: SeenTask, by_s: float) -> SeenTask:
         received_at=_later(task.received_at, by_s),
         started_at=_later(task.started_at, by_s),
         ignored_start=_later(task.ignored_start, by_s),
-        retried_at=_later(task.retried_at, by_s),
         parked_at=_later(task.parked_at, by_s),
         ended_at=_later(task.ended_at, by_s),
     )

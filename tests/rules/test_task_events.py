@@ -3,7 +3,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cyme.models.task_events import (
-    STATES,
     TRACEBACK_CHARS_MAX,
     URL_CHARS_MAX,
     SentTask,
@@ -14,6 +13,7 @@ from cyme.models.task_events import (
     shown_url,
     url_in,
 )
+from cyme.monitoring.attempts.states import STATES
 
 
 def test_every_action_leads_to_a_state_of_its_own():

@@ -56,7 +56,7 @@ class RetryRun:
             whether it certainly has not run since. The uncertain ones become ``in_doubt``.
         message_matches: Decides from its message whether to retry such a task too.
         since: Tasks that failed before this Unix time are skipped.
-        has_succeeded: Returns whether a task outside ``selected`` has succeeded since it failed.
+        has_succeeded: Returns whether a task has succeeded since it failed.
         rate: Tasks per second; 0 only counts them.
         on_sent: Called with a task's id and the time of its failure before it is sent, and again
             with False if no queue accepted it.
@@ -209,7 +209,7 @@ class RetryRun:
     def _deal_with(self, task: FailedTask, kept: FailedTasks) -> None:
         if task.id in self._seen:
             self._meet_again(task, kept)
-        elif task.id in self.selected and task.failed_at >= self.since:
+        elif self._is_wanted(task):
             self._seen[task.id] = task.failed_at
             if task.id not in self._awaited and kept.details(task).is_in_chord:
                 self.in_chord.add(task.id)
@@ -220,6 +220,12 @@ class RetryRun:
             self.succeeded.add(task.id)
             if self.rate:
                 kept.drop(task)
+
+    def _is_wanted(self, task: FailedTask) -> bool:
+        if task.id not in self.selected or task.failed_at < self.since:
+            return False
+        # A slow retry by filter may reach a task long after it has selected it.
+        return self.unreported is None or not self.has_succeeded(task.id)
 
     def _send(self, task: FailedTask, kept: FailedTasks) -> None:
         if task.queue:

@@ -23,7 +23,7 @@ from cyme.models.records import App, BranchId
 from cyme.models.task_events import QUEUED_URL_TASK, exception_class, shown_url
 from cyme.models.task_ids import branch_hint, origin_hint
 from cyme.models.tasks import SendOptions, TaskOutcome, TaskState, WebhookRequest
-from cyme.monitoring.lost_tasks import WHY_LOST
+from cyme.monitoring.attempts.heard import WHY_LOST
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.vitals import TaskSighting
 from cyme.peers.remote import remote

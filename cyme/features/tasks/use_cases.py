@@ -22,9 +22,9 @@ from cyme.errors import NotFound, NotSupported, Unavailable
 from cyme.events.event import Event, EventFilter
 from cyme.events.feed import Feed
 from cyme.models.records import App, BranchId, Instance
-from cyme.models.task_events import STATES
 from cyme.models.tasks import TaskState
 from cyme.monitoring.attempts.attempt import Attempt
+from cyme.monitoring.attempts.states import STATES
 from cyme.monitoring.attempts.timeline import timeline
 from cyme.monitoring.failure_groups import failure_id
 from cyme.monitoring.performance.worker_releases import certain_release_at

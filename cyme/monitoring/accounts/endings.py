@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Final
 
 from cyme.models.task_events import (
-    STATES,
     TaskEvent,
     TaskEventKind,
     call_in,
@@ -14,6 +13,7 @@ from cyme.models.task_events import (
 )
 from cyme.monitoring.accounts.kinds import LOST, REJECTED
 from cyme.monitoring.accounts.record import Ending
+from cyme.monitoring.attempts.states import STATES
 from cyme.monitoring.performance.runs import ENDS, Series
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.vitals import TaskSighting

@@ -52,15 +52,16 @@ class RunCounter:
         process = event.node, event.pid
         if process not in self._releases or event.kind is LOST:  # that event has no pid
             self._releases[process] = self._present_release(event.node)
-        if event.kind not in _COUNTED and not task.has_just_arrived:
+        if event.kind not in _COUNTED and not task.arrives_with(event):
             return
-        app, release = self._release_of(process, task.release)
+        label = task.release_of(event)
+        app, release = self._release_of(process, label)
         if release is not None:
             self._count(reported, app, release, now, is_biased=is_biased)
             return
         for task, event in reported:
             enter = partial(self._count, [(copy(task), event)], is_biased=is_biased)
-            self.attached_runs.put_off(UnnumberedRun(event.node, app, task.release, now, enter))
+            self.attached_runs.put_off(UnnumberedRun(event.node, app, label, now, enter))
 
     def take_ignored(self, task: SeenTask, now: float) -> None:
         if not task.name:

@@ -22,7 +22,7 @@ class WorkCounter:
         """Count the latest events of some tasks that have one name and one queue."""
         work = Work()
         for task, event in reported:
-            if task.has_just_arrived:
+            if task.arrives_with(event):
                 work.arrived += 1
                 work.held += (event.eta or 0.0) >= event.at + HELD_S
                 self._count_for_parent(task, now)
@@ -30,7 +30,7 @@ class WorkCounter:
                 self._count_success(work, event, origin)
                 work.repeated += task.retries > 0
             elif event.kind in {FAILED, RETRIED}:
-                _, _, started_at = task.run_times
+                _, _, started_at = task.times_of(event)
                 work.count_other_run(event.at - (started_at or event.at))
                 work.repeated += event.kind is RETRIED
             elif event.kind is TaskEventKind.REVOKED:

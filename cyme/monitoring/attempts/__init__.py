@@ -1,5 +1,9 @@
-"""The attempts of a task. ``cyme.monitoring.history.attempts`` stores them.
+"""A task is a list of attempts, and its record is a pure function of the set of its events.
 
-A task's row has only its latest attempt. So every other attempt is recorded when it ends or when a
-worker receives the task again, and ``timeline`` joins these records with the row.
+* ``states`` has the table of the states and their precedence;
+* ``joining`` turns a set of events into attempts, which ``heard`` describes;
+* ``record`` derives the record of a task from those attempts.
+
+A task's row in the history has only the attempt that sets its state. So every other one is stored
+as an ``attempt`` (``cyme.monitoring.history.attempts``), and ``timeline`` joins these with the row.
 """

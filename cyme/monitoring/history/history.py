@@ -78,11 +78,10 @@ T = TypeVar("T")
 
 
 class _Unwritten(Struct, frozen=True, gc=False):
-    """A task that waits to be written, the round in which it was queued, and its traceback."""
+    """A task that waits to be written, and the round in which it was queued."""
 
     task: SeenTask
     round: int
-    traceback: str
 
 
 @dataclass(eq=False, repr=False)
@@ -180,23 +179,17 @@ class TaskHistory:
         """Queue a task for writing after one of its events."""
         if self.writer is None:
             return
-        if task.attempt is not None and event is not None:
-            app = self.sighting(task).app
-            self.note_attempt(replace(task.attempt, app=app, traceback=event.traceback or None))
+        if task.attempts and event is not None:
+            for attempt in task.changed_attempts():
+                self.note_attempt(replace(attempt, app=self.sighting(task).app))
         if task.is_unlisted:
             if event is not None and event.kind in {SENT, SUCCEEDED}:
                 return
             task.is_unlisted = False  # it runs again
         before = self._unwritten.get(task.uuid)
-        queued_in = self._round
-        traceback = ""
-        if before is not None:
-            queued_in = before.round
-            traceback = before.traceback
-        if event is not None and event.traceback:
-            traceback = event.traceback
+        queued_in = self._round if before is None else before.round
         # Always create a new entry, because the previous one may be in the middle of a write.
-        self._unwritten[task.uuid] = _Unwritten(task, queued_in, traceback)
+        self._unwritten[task.uuid] = _Unwritten(task, queued_in)
         if len(self._unwritten) > self._room:
             self._drop_some()
 
@@ -345,7 +338,7 @@ class TaskHistory:
     def _row(self, waiting: _Unwritten) -> TaskSighting:
         task = waiting.task
         seen = self.sighting(task)
-        traceback = waiting.traceback if seen.exception else ""  # not that of an earlier try
+        traceback = task.traceback if seen.exception else ""
         if not (traceback or task.plan or task.outer_group or task.tries):
             return seen
         return replace(

@@ -57,8 +57,8 @@ class Run(Struct, frozen=True, array_like=True, gc=False):
 
 def ended_run(task: SeenTask, event: TaskEvent, series: Series) -> Run:
     """Return the run that one of the ``ENDS`` reports."""
-    due_at, received_at, started_at = task.run_times
-    ready_at = due_at or (None if task.has_eta and not task.overtaken else received_at)
+    due_at, held_at, started_at = task.times_of(event)
+    ready_at = due_at or held_at
     wait_s = None
     if started_at is not None and ready_at is not None:
         wait_s = max(0.0, started_at - ready_at)

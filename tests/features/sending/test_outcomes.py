@@ -8,7 +8,7 @@ from cyme.features.sending import use_cases
 from cyme.models.application import Application
 from cyme.models.task_ids import CHANCE_BYTES, task_id
 from cyme.models.tasks import PENDING, TaskOutcome, TaskState
-from cyme.monitoring.lost_tasks import WHY_LOST
+from cyme.monitoring.attempts.heard import WHY_LOST
 from cyme.monitoring.vitals import TaskSighting
 from cyme.testing import WALL_S
 from tests.doubles import double, stub

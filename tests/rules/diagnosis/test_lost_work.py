@@ -63,7 +63,7 @@ def absent(seconds=100, before_s=120):
 
 
 def revokes(*, on_arrival):
-    return (SeenTask("t1", TaskEventKind.REVOKED, has_just_arrived=on_arrival),)
+    return (SeenTask("t1", TaskEventKind.REVOKED, received_at=None if on_arrival else 1.0),)
 
 
 def test_a_lost_follow_up_is_named_with_both_figures():

@@ -27,12 +27,12 @@ def story(*steps):
     """Return the timeline after some events and operators' notes."""
     recents, records = RecentTasks(), {}
     for step in steps:
-        record = step
+        changed = [step]
         if isinstance(step, Attempt):
             recents.set_resent("u", step.next_at)
         else:
-            record = recents.take(step).attempt
-        if record is not None:
+            changed = recents.take(step).changed_attempts()
+        for record in changed:
             records[record.is_operators_note, record.at] = record  # as the history stores them
     task = recents.find("u")
     return timeline(replace(task.sighting(), tries=task.tries), records.values())

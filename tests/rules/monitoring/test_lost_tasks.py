@@ -1,8 +1,9 @@
 import pytest
 
 from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent, why_returned
+from cyme.monitoring.attempts.heard import WHY_LOST
 from cyme.monitoring.heard_workers import PERIODS_MISSED_MAX, PIDS_MAX
-from cyme.monitoring.lost_tasks import ORDER_MARGIN_S, WHY_LOST, end_of, is_left
+from cyme.monitoring.lost_tasks import ORDER_MARGIN_S, end_of, is_left
 from cyme.monitoring.task_stats import TaskLedger
 
 NOW = 1_000_000.0

@@ -34,11 +34,13 @@ def state_after(events, *, is_joined):
     for each in Successes(ledger.recents.find).join(events, 99) if is_joined else events:
         is_batch = isinstance(each, list)
         tasks = ledger.take_successes(each, 10.0) if is_batch else [ledger.take(each, 10.0)]
-        arrivals += [task.uuid for task in tasks if task and task.name and task.has_just_arrived]
+        lasts = [events[-1] for events in each] if is_batch else [each]
+        reported = zip(tasks, lasts, strict=True)
+        arrivals += [task.uuid for task, last in reported if task and task.arrives_with(last)]
     ledger.take(WorkerEvent("w2", 20.0, online=True), 20.0)
     by_name = ledger.outcomes.by_name
     return (
-        {each.uuid: asdict(each) | {"heard": 0, "has_just_arrived": 0} for each in ledger.recents},
+        {each.uuid: asdict(each) | {"heard": 0, "is_joined": 0} for each in ledger.recents},
         sorted(arrivals),
         set(ledger.counts()),
         ledger.totals(20.0),

@@ -19,7 +19,7 @@ LOCATIONS = {"w1@b1": WorkerLocation(instance="w1", app="shop", branch="b1")}
 
 
 def task():
-    seen = SeenTask("u-1", TaskEventKind.STARTED)
+    seen = SeenTask("u-1", TaskEventKind.SENT)
     seen.take(
         TaskEvent(TaskEventKind.STARTED, "u-1", "w1@b1", 1.0, name="proj.Add", queue="q", group="g")
     )

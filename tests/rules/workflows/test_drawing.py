@@ -12,7 +12,8 @@ from cyme.features.workflows.rules.drawing import period_of
 from cyme.features.workflows.rules.relatives import relatives_of
 from cyme.features.workflows.rules.shape import DEPTH_MAX, Progress, plan_in, shape_of, steps_in
 from cyme.models.task_events import TaskEvent, TaskEventKind
-from cyme.monitoring.recent_tasks import TRIES_MAX, RecentTasks
+from cyme.monitoring.attempts.record import TRIES_MAX
+from cyme.monitoring.recent_tasks import RecentTasks
 from cyme.monitoring.workflows import Ties, WorkflowTask, workflow_task
 from tests.rules.workflows.tasks import NOW, member, plan, rows, task, tree, unlock
 

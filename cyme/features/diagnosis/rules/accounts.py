@@ -25,9 +25,10 @@ from cyme.features.diagnosis.rules.inputs import (
 from cyme.features.diagnosis.rules.seen import in_trouble, instance_of
 from cyme.models.inspection import Holding
 from cyme.models.task_events import EXPIRED, TaskEventKind
+from cyme.monitoring.attempts.record import TRIES_MAX
 from cyme.monitoring.baselines import SAMPLES_MIN
 from cyme.monitoring.outcomes import RETRIES_MIN, Outcomes
-from cyme.monitoring.recent_tasks import TRIES_MAX, SeenTask
+from cyme.monitoring.recent_tasks import SeenTask
 
 _ENDED: Final = frozenset({TaskEventKind.SUCCEEDED, TaskEventKind.FAILED, TaskEventKind.REVOKED})
 

@@ -14,6 +14,7 @@ from cyme.features.diagnosis.rules.findings import LATELY_S, TASKS_MAX, Cause, E
 from cyme.features.diagnosis.rules.inputs import DoubledSchedule, DoubledTask, Facts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.features.diagnosis.rules.rule import Note
+from cyme.models.task_events import is_random_id
 from cyme.monitoring.heard_workers import HeardWorker
 from cyme.monitoring.lost_tasks import ORDER_MARGIN_S
 from cyme.monitoring.recent_tasks import SeenTask
@@ -114,7 +115,7 @@ def succeeded_again(
             After a restart of the broker, that event often comes before the branch listens again.
     """
     by_node = {each.node: each for each in workers}
-    for task in (each for each in tasks if each.successes > 1 and each.uuid[_VERSION] == "4"):
+    for task in (each for each in tasks if each.successes > 1 and is_random_id(each.uuid)):
         if task.earlier_receipt and now - task.heard_at < LATELY_S:
             node, received_at = task.earlier_receipt
             worker = by_node.get(node)

@@ -52,7 +52,7 @@ def _revoked(facts: Facts, name: NameFacts) -> Iterator[Fallback]:
         return
     lost = _lost(facts, name, change, "are discarded as revoked", REVOKED_ADVICE)
     # To debounce, an application revokes tasks that wait at a worker, and lets the last one run.
-    on_arrival = sum(each.has_just_arrived for each in name.revoked)
+    on_arrival = sum(each.received_at is None for each in name.revoked)
     may_debounce = 2 * on_arrival < len(name.revoked)
     if not (may_debounce and change.latest.misses):
         remedy = Remedy(RemedyAction.DESCRIBE_TASK, name.app, task=name.revoked[-1].uuid)

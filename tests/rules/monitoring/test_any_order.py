@@ -1,0 +1,219 @@
+"""The record of a task and its counts depend only on the set of its events."""
+
+from random import Random
+from uuid import UUID
+
+import msgspec
+import pytest
+from msgspec import structs
+
+from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
+from cyme.monitoring.attempts.joining import attempts_of
+from cyme.monitoring.attempts.record import TaskRecord, record_of
+from cyme.monitoring.attempts.timeline import timeline
+from cyme.monitoring.recent_tasks import EVENTS_MAX, HEARD_ATTEMPTS_MAX, RecentTasks, SeenTask
+from cyme.monitoring.successes import Successes
+from cyme.monitoring.task_stats import TaskLedger
+
+ID = str(UUID(int=7, version=4))
+ENDS = {"succeeded": "SUCCESS", "failed": "FAILURE", "revoked": "REVOKED", "": "STARTED"}
+
+
+class Story:
+    """The events of one generated task, in the order in which they have happened."""
+
+    def __init__(self, chance, *, skew_s):
+        self.chance = chance
+        self.ahead_s = {node: chance.uniform(-skew_s, skew_s) for node in ("web", "a", "b", "c")}
+        self.now = 10_000.0
+        self.events = []
+        self.retries = 0
+        self.starts = 0
+        self.send("web")
+        self.end = chance.choice(list(ENDS))
+        steps = [self.retry, self.retry, self.park]
+        if self.end == "succeeded" or not skew_s:  # else only the clocks order two deliveries
+            steps += [self.die, self.reject]
+        for _ in range(chance.choice([0, 0, 1, 2, 3, 4])):
+            chance.choice(steps if self.end or not skew_s else steps[:2])(chance.choice("abc"))
+        self.worker = chance.choice("abc")
+        self.begin(self.worker)
+        if self.end:
+            self.add(self.end, self.worker, exception="E()" * (self.end == "failed"))
+
+    def add(self, kind, node, *, late_s=0.0, **fields):
+        self.now += self.chance.uniform(0.01, 1)
+        at = self.now + self.ahead_s[node] + late_s
+        self.events.append(TaskEvent(TaskEventKind(kind), ID, node, at, **fields))
+
+    def send(self, node):
+        if self.chance.random() < 0.7:
+            self.add("sent", node, name="mail", queue="q", args="(1,)", retries=self.retries)
+
+    def receive(self, node):
+        self.add("received", node, name="mail", queue="q", args="(1,)", retries=self.retries)
+
+    def begin(self, node):
+        self.receive(node)
+        self.add("started", node)
+        self.starts += 1
+
+    def retry(self, node):
+        self.begin(node)
+        self.retries += 1
+        self.send(node)
+        self.add("retried", node, exception=f"E({self.retries})", traceback="  in mail")
+
+    def park(self, node):
+        self.receive(node)
+        self.add("parked", node)
+
+    def reject(self, node):
+        self.begin(node)
+        self.add("rejected", node)
+
+    def die(self, node):
+        self.begin(node)
+        if self.chance.random() < 0.5:
+            after = self.events[-1].at
+            self.add("requeued", node, late_s=self.chance.uniform(-50, 50), after=after)
+
+    def shuffled(self):
+        doubles = self.chance.sample(self.events, self.chance.randint(0, 2))
+        return self.chance.sample(self.events + doubles, len(self.events) + len(doubles))
+
+    def interleaved(self):
+        """Return an order that keeps the order of each sender, as a broker does."""
+        own = {node: [it for it in self.events if it.node == node] for node in self.ahead_s}
+        return [own[each.node].pop(0) for each in self.chance.sample(self.events, len(self.events))]
+
+
+def stories(seed, skew_s):
+    chance = Random(seed)
+    return [Story(chance, skew_s=skew_s) for _ in range(40)]
+
+
+def fields_of(task):
+    return {name: getattr(task, name) for name in TaskRecord.__struct_fields__}
+
+
+def ledger_after(events, chance):
+    ledger = TaskLedger()
+    joining = Successes(ledger.recents.find)
+    while events:
+        size = chance.randint(1, len(events))
+        batch, events = events[:size], events[size:]
+        for each in joining.join(batch, chance.choice([0, 9]) if events else 9):
+            (ledger.take_successes if isinstance(each, list) else ledger.take)(each, 1.0)
+    ledger.take(WorkerEvent("idle", 9.0, online=True), 9.0)
+    return ledger
+
+
+def counts_of(ledger):
+    totals = ledger.totals(9.0)
+    active = {each.node: each.active for each in ledger.workers(9.0) if each.active}
+    return set(ledger.counts()), totals.succeeded, totals.failed, totals.retried, active
+
+
+@pytest.mark.parametrize("skew_s", [0, 600])
+@pytest.mark.parametrize("seed", range(3))
+def test_order_duplicates_and_batches_change_neither_the_record_nor_the_counts(seed, skew_s):
+    for story in stories(seed, skew_s):
+        record = record_of(story.events, attempts_of(story.events))
+        counts = counts_of(ledger_after(story.events, story.chance))
+        for events in (story.events, story.interleaved(), story.shuffled(), story.shuffled()):
+            ledger = ledger_after(events, story.chance)
+            task = ledger.recents.find(ID)
+            assert fields_of(task) == fields_of(record), events
+            assert counts_of(ledger) == counts, events
+        assert (task.state, task.worker) == (ENDS[story.end], story.worker), story.events
+        assert (task.retries, task.name, task.args) == (story.retries, "mail", "(1,)")
+
+
+def attempts_after(events):
+    recents, stored, arrivals = RecentTasks(), {}, 0
+    for event in events:
+        if task := recents.take(event):
+            stored |= {each.at: each for each in task.changed_attempts()}
+            arrivals += task.arrives_with(event)
+    return timeline(recents.find(ID).sighting(), stored.values()), arrivals
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_the_stored_attempts_and_the_arrivals_do_not_depend_on_which_worker_is_heard_first(seed):
+    for story in stories(seed, skew_s=0):
+        attempts, arrivals = attempts_after(story.events)
+        assert (len(attempts), arrivals) == (story.starts, 1)
+        for events in (story.interleaved(), story.interleaved()):
+            assert attempts_after(events) == (attempts, arrivals), events
+
+
+@pytest.mark.parametrize("keeps_events", [True, False], ids=["this release", "an earlier one"])
+def test_the_next_leader_goes_on_with_a_task_that_was_handed_over(keeps_events):
+    for story in stories(1, skew_s=0):
+        cut = story.chance.randrange(1, len(story.events))
+        former = ledger_after(story.events[:cut], story.chance).recents.find(ID).handed_over()
+        sent = msgspec.to_builtins(former) if keeps_events else fields_of(former)
+        task = msgspec.msgpack.decode(msgspec.msgpack.encode(sent), type=SeenTask)
+        for event in story.events[cut:]:
+            task.take(event)
+        whole = fields_of(record_of(story.events, attempts_of(story.events)))
+        names = whole if keeps_events else ("kind", "worker", "started_at", "args", "retries")
+        assert [getattr(task, name) for name in names] == [whole[name] for name in names]
+
+
+def event(kind, node, at, **fields):
+    return TaskEvent(TaskEventKind(kind), ID, node, at, **fields)
+
+
+def run(node, at, end=None, retries=0):
+    begun = (
+        event("received", node, at, name="mail", retries=retries),
+        event("started", node, at + 1),
+    )
+    return (*begun, event(end, node, at + 2)) if end else begun
+
+
+def seen(*events):
+    task = SeenTask(events[0].uuid, TaskEventKind.SENT)
+    for each in events:
+        task.take(each)
+    return task
+
+
+@pytest.mark.parametrize("end", ["succeeded", "failed", "revoked"])
+@pytest.mark.parametrize("node", ["a", "b"])
+def test_the_slow_end_of_a_retried_attempt_does_not_outlast_the_next_attempt(node, end):
+    task = seen(*run("a", 1), *run(node, 5, end, retries=1), event("retried", "a", 99))
+    assert (task.state, task.worker, task.at) == (ENDS[end], node, 7)
+
+
+def test_an_operators_retry_orders_two_attempts_whatever_the_clocks_say():
+    task = seen(*run("a", 500, "retried"), *run("a", 600, "failed", retries=1))
+    task.note_resent(1.0)
+    assert (task.state, task.at) == ("PENDING", 1.0)
+    for each in run("b", 100):
+        task.take(each)
+    assert (task.state, task.worker, task.due_at, task.deliveries) == ("STARTED", "b", 1.0, 1)
+
+
+def test_a_success_counts_more_than_the_failure_of_a_copy_that_ran_beside_it():
+    assert seen(*run("a", 1, "succeeded"), *run("b", 2, "failed")).state == "SUCCESS"
+    later = seen(*run("a", 1, "succeeded"), *run("b", 9, "failed"))
+    assert (later.state, later.successes) == ("FAILURE", 1)
+
+
+def test_a_derived_id_that_runs_again_after_its_success_is_running():
+    events = (*run("a", 1, "succeeded"), *run("b", 9))
+    assert seen(*events).state == "SUCCESS"
+    assert seen(*(structs.replace(each, uuid="sync-42") for each in events)).state == "STARTED"
+
+
+def test_a_task_keeps_few_events_and_still_counts_all_its_deliveries():
+    sent = event("sent", "web", 0, name="mail", queue="q")
+    task = seen(sent, *(each for at in range(1, 400, 10) for each in run("a", at, "rejected")))
+    assert (task.deliveries, task.starts, task.queue, task.tries[0][1]) == (40, 40, "q", 2)
+    assert len(task.attempts) <= HEARD_ATTEMPTS_MAX + 1
+    flooded = seen(*run("a", 1), *(event("sent", "web", at) for at in range(500)))
+    assert (flooded.state, flooded.sent_at) == ("STARTED", 499)
+    assert len(flooded.events) <= EVENTS_MAX + 1
