@@ -20,7 +20,7 @@ from itertools import chain, pairwise
 from operator import attrgetter
 from typing import Any, Final
 
-from msgspec import structs
+from msgspec import Struct, structs
 
 from cyme.models.latest import Latest
 from cyme.models.task_events import (
@@ -75,7 +75,7 @@ _HELD: Final = frozenset({RECEIVED, STARTED})
 _REPEATED: Final = frozenset({FAILED, TaskEventKind.REQUEUED})
 
 
-class SeenTask(TaskRecord, eq=False, gc=False):
+class SeenTask(TaskRecord, Struct, eq=False, gc=False):
     """The record of a task, what it is made of, and this branch's notes about it.
 
     Attributes:
