@@ -33,6 +33,7 @@ INQUIRY_PERIOD_S = 4.0
 
 #: A diagnosis asks the workers, and competes with their starts. So while the parts of a release
 #: restart without a sign of a fault, the period is at least this many seconds for each instance.
+#: The same applies to each attached worker during a rollout.
 INQUIRY_PERIOD_S_EACH = 0.1
 
 #: Diagnoses are late once those that were not whole, in a row, have taken this many seconds.
@@ -56,8 +57,10 @@ class _Inquiry:
     since: deque[Diagnosis] = field(default_factory=lambda: deque(maxlen=blame.TRIES_MAX))
     asking: gevent.Greenlet | None = None
     asked_at: float = -inf
+    answered_at: float = -inf
+    workers: int = 0  # the attached ones of the app
     gaps_s: float = 0.0  # how long the diagnoses since the last whole one took
-    is_unsettled: bool = False  # as in the latest ``Health``
+    is_unsettled: bool = False  # as in the latest ``Health``, or in one since the last start
     signs: set[str] = field(default_factory=set)
     looks_wanted: int = 0  # how often new signs have shown
     looks_taken: int = 0  # how many of those had shown when the last finished diagnosis began
@@ -114,9 +117,28 @@ class Inquiries(UseCases):
         inquiry.is_unsettled = health.is_unsettled
         return replace(health, is_unsettled=health.is_unsettled or inquiry.owes_look)
 
-    def follow_groups(self, app: str) -> None:
+    def follow_groups(self, app: str, *, workers: int) -> None:
         """Start the next diagnosis of an app that has groups on trial, if it is due."""
-        self._ask_if_due(app, self._of_groups[app], INQUIRY_PERIOD_S)
+        inquiry = self._of_groups[app]
+        inquiry.workers = workers
+        self._ask_for_groups(app, inquiry)
+
+    def take_last_look(self, app: str, *, step_s: float) -> bool:
+        """Return whether the latest diagnosis is fresh enough for a verdict; else start one.
+
+        That one is still fresh at the trial's next step, which is at most ``step_s`` away.
+        """
+        inquiry = self._of_groups[app]
+        if self._clock.monotonic() - inquiry.answered_at <= INQUIRY_PERIOD_S + step_s:
+            return True
+        self._start(app, inquiry, is_before=False)
+        return False
+
+    def _ask_for_groups(self, app: str, inquiry: _Inquiry) -> None:
+        calm_s = 0.0 if inquiry.is_unsettled else INQUIRY_PERIOD_S_EACH * inquiry.workers
+        asked_at = inquiry.asked_at
+        self._ask_if_due(app, inquiry, max(INQUIRY_PERIOD_S, calm_s))
+        inquiry.is_unsettled &= inquiry.asked_at == asked_at
 
     def health_of_group(
         self, release: Release, tasks: Comparison, scope: blame.GroupScope
@@ -124,9 +146,10 @@ class Inquiries(UseCases):
         inquiry = self._of_groups[release.app]
         signs = {*scope.unread, *tasks.errors.work.missing}
         inquiry.note(signs)
-        self.follow_groups(release.app)
+        self._ask_for_groups(release.app, inquiry)
         diagnoses = [*inquiry.since]
         health = blame.health_of_group(release, diagnoses, tasks, scope, is_late=inquiry.is_late)
+        inquiry.is_unsettled |= bool(signs) or (health.is_unsettled and bool(diagnoses))
         owes_look = bool(signs) and inquiry.owes_look
         return replace(health, is_unsettled=health.is_unsettled or owes_look)
 
@@ -184,7 +207,8 @@ class Inquiries(UseCases):
             logger.warning("the app %s was not diagnosed for its release: %s", app, exc.detail)
         except Exception:  # the top of a greenlet; the release must not wait for ever
             logger.exception("diagnosing %s for its release failed", app)
-        took_s = self._clock.monotonic() - inquiry.asked_at
+        inquiry.answered_at = self._clock.monotonic()
+        took_s = inquiry.answered_at - inquiry.asked_at
         inquiry.gaps_s = 0.0 if diagnosis.is_whole else inquiry.gaps_s + took_s
         if is_before:
             inquiry.before.append(diagnosis)

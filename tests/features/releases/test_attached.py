@@ -153,6 +153,17 @@ def test_many_workers_are_judged_less_often(platform, monkeypatch):
     assert rule.call_count == 4
 
 
+def test_the_groups_on_trial_share_one_reading_of_the_accounts(platform, monkeypatch):
+    for queue in ("celery", "mail", "sms"):
+        platform.start("v2", queue=queue)
+    platform.run(STEP_S)
+    reports = platform.service.account_reports
+    monkeypatch.setattr(reports, "with_workers", reading := recorder(reports.with_workers))
+    reading.return_value = []
+    platform.run(STEP_S)
+    assert (len(platform.verdicts("v2")), reading.call_count) == (3, 1)
+
+
 def test_a_release_whose_tasks_fail_has_failed(platform):
     platform.start("v2", TaskEventKind.FAILED)
     platform.run(120)

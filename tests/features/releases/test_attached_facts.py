@@ -97,7 +97,7 @@ def compared(facts, release, compare):
     """Returns the names of the tasks that run with the new code, and with the old code."""
 
     def names(*workers):
-        facts.compared(TRIAL, release, workers or (OLD, NEW))
+        facts.compared(TRIAL, release, workers or (OLD, NEW), facts.accounts("shop", [TRIAL]))
         (work,) = compare.call_args.args
         return [sorted(run.name for run in runs) for runs in (work.running, work.beside)]
 
@@ -224,7 +224,8 @@ def test_no_run_from_before_the_trial_or_an_outage_counts(
     brokers.back_s.return_value = back_s
     for at, runs in ((BEGAN - 60, 4), (NOW - 51 + RECONNECT_S, 2), (NOW, 1)):
         pay.count_for_worker("a", 2, Interval(at, at, ended=runs))
-    assert facts.compared(TRIAL, release, [NEW]).ended == ended
+    accounts = facts.accounts("shop", [TRIAL])
+    assert facts.compared(TRIAL, release, [NEW], accounts).ended == ended
 
 
 @pytest.mark.parametrize(
@@ -247,6 +248,7 @@ def test_the_worker_that_runs_a_hung_task_is_asked(
     control = brokers.control.return_value
     control.stats.side_effect, control.ask.return_value = [stats], {"new@h": []}
     workers = [replace(NEW, node=node, is_solo=is_solo) for node in ("a@h", "z@h", "new@h")]
-    assert bool(facts.compared(TRIAL, release, workers).hung) is is_hung
+    accounts = facts.accounts("shop", [TRIAL])
+    assert bool(facts.compared(TRIAL, release, workers, accounts).hung) is is_hung
     assert control.stats.call_args.args == ("new@h",)
     assert ("pay" in compare.call_args.args[0].known_to_end) is is_known_to_end

@@ -66,3 +66,29 @@ def test_the_groups_of_an_app_share_one_diagnosis(inquiries, diagnoses):
         inquiries.health_of_group(first(created_at=began_at), BUSY, GroupScope())
         gevent.idle()
     assert diagnoses.of_app.call_count == 1
+
+
+@pytest.mark.parametrize(
+    ("workers", "unread", "count"), [(5, (), 9), (500, (), 1), (500, ("mail",), 9)]
+)
+def test_a_large_fleet_is_diagnosed_less_often_unless_there_is_a_sign(
+    shop, inquiries, diagnoses, *, workers, unread, count
+):
+    for _ in range(9):
+        inquiries.health_of_group(first(), BUSY, GroupScope(unread=frozenset(unread)))
+        inquiries.follow_groups("shop", workers=workers)
+        gevent.idle()
+        shop.clock.advance(5.0)
+    assert diagnoses.of_app.call_count == count
+
+
+def test_a_verdict_needs_a_fresh_diagnosis(shop, inquiries, diagnoses):
+    inquiries.follow_groups("shop", workers=500)
+    gevent.idle()
+    assert inquiries.take_last_look("shop", step_s=15.0)
+    shop.clock.advance(30.0)
+    assert not inquiries.take_last_look("shop", step_s=15.0)
+    gevent.idle()
+    shop.clock.advance(15.0)
+    assert inquiries.take_last_look("shop", step_s=15.0)
+    assert diagnoses.of_app.call_count == 2

@@ -135,9 +135,7 @@ def rests_on_gap(facts: Facts, statement: Statement) -> bool:
 
 
 def _may_lack_events(facts: Facts) -> bool:
-    shortfalls = (each.shortfall for each in facts.concerned if each.runs)
-    are_overdue = any(each.doubted for each in shortfalls if each)
-    return _is_blind(facts) or are_overdue or facts.outage is not None
+    return _is_blind(facts) or facts.has_overdue_events or facts.outage is not None
 
 
 # --- events and copies that do not arrive --------------------------------------------------------

@@ -32,6 +32,7 @@ from cyme.models.groups import GROUPS_MAX
 from cyme.models.records import App, Release, ReleaseKind
 from cyme.models.releases import OPEN, PLATFORM, RolloutOptions, Verdict, labelled
 from cyme.models.releases.groups import GroupRelease, on_trial_in
+from cyme.monitoring.accounts.record import Account
 from cyme.monitoring.performance.attached_runs import Announced
 from cyme.monitoring.queues import QueueMonitor
 from cyme.monitoring.tasks import TaskMonitor
@@ -69,6 +70,7 @@ class AttachedReleases(UseCases):
         super().__post_init__()
         self._blind_at = self._clock.monotonic()  # when this branch last did not see the workers
         self._pause_s = NOTICE_PERIOD_S
+        self._judge_pause_s = 0.0
         self._judged_at = self._stepped_at = -inf
         self._surveys = 0  # at the last step
         self._occupied_at: dict[str, dict[str, float]] = {}  # by app and group
@@ -102,7 +104,8 @@ class AttachedReleases(UseCases):
             self._blind_at = self._clock.monotonic()
             return
         now = self._clock.monotonic()
-        judges = now - self._judged_at >= min(JUDGE_PERIOD_S_EACH * count, JUDGE_PERIOD_S_MAX)
+        self._judge_pause_s = min(JUDGE_PERIOD_S_EACH * count, JUDGE_PERIOD_S_MAX)
+        judges = now - self._judged_at >= self._judge_pause_s
         if judges:
             self._judged_at = now
         for name, workers in by_app.items():
@@ -152,15 +155,17 @@ class AttachedReleases(UseCases):
         if judges:
             self._reopen(app, workers)
         trials = on_trial_in(stored_histories(self._records, app.name))
-        for trial in trials if judges else ():
-            self._judge(app, trial, workers)
+        if judges and trials:
+            accounts = self._attached_facts.accounts(app.name, trials)
+            for trial in trials:
+                self._judge(app, trial, workers, accounts)
         for _ in range(GROUPS_MAX):
             if (change := self._next_change(app, workers)) is None:
                 break
             self._group_writer.note(app, change)
         self._sum_up(app, {each.label for each in trials} | self._drop_joined(app, workers))
         if on_trial_in(stored_histories(self._records, app.name)):
-            self._inquiries.follow_groups(app.name)
+            self._inquiries.follow_groups(app.name, workers=len(workers))
         else:
             self._inquiries.forget_groups(app.name)
 
@@ -213,13 +218,19 @@ class AttachedReleases(UseCases):
         may_reconnect = self._attached_facts.broker_back_s() < WORKERS_RECONNECT_S
         return None if may_reconnect or self._seen_s < REPLACED_S else observation.rollback()
 
-    def _judge(self, app: App, trial: GroupRelease, workers: Sequence[AttachedWorker]) -> None:
+    def _judge(
+        self,
+        app: App,
+        trial: GroupRelease,
+        workers: Sequence[AttachedWorker],
+        accounts: Sequence[Account] | None,
+    ) -> None:
         record = labelled(self._labelled(app), trial.label)
         have_joined_groups = not trial.group and not workers_of(trial, workers)
         if record is None or have_joined_groups:
             self._group_writer.delete(app, trial)
             return
-        tasks = self._attached_facts.compared(trial, record, workers)
+        tasks = self._attached_facts.compared(trial, record, workers, accounts)
         now = self._clock.wall()
         back_s = self._attached_facts.broker_back_s()
         watched_s = min(self._seen_s, back_s, now - trial.began_at)
@@ -235,6 +246,9 @@ class AttachedReleases(UseCases):
             now=now,
             back_at=now - back_s,
         )
+        step_s = self._judge_pause_s + self._pause_s
+        if step.is_kept and not self._inquiries.take_last_look(app.name, step_s=step_s):
+            return
         if step.verdict.is_final and record.state in OPEN:
             self._review_passed(app, record, workers)
         self._group_writer.take_step(app, record, trial, replace(step, replaces=scope.replaces))
@@ -246,7 +260,8 @@ class AttachedReleases(UseCases):
         if sum(each.is_on_trial for each in reached) > 1:
             return
         for passed in (it for it in reached if it.verdict is Verdict.GOOD and not it.doubts):
-            tasks = self._attached_facts.compared(passed, record, workers)
+            accounts = self._attached_facts.accounts(app.name, [passed])
+            tasks = self._attached_facts.compared(passed, record, workers, accounts)
             scope = self._queue_use(app, workers).scope_of(passed, self._clock.wall())
             health = self._inquiries.health_of_group(as_release(passed, record), tasks, scope)
             doubts = tuple(tasks.errors.work.doubts(has_backlog=health.has_backlog))

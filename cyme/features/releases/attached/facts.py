@@ -133,12 +133,20 @@ class AttachedFacts(UseCases):
         of_events = () if ledger is None else ages_s(ledger.outages, now)
         return (*self._brokers.outages_s(broker), *of_events)
 
+    def accounts(self, app: str, trials: Sequence[GroupRelease]) -> list[Account] | None:
+        """Return the accounts for some trials of an app; None if no branch answers."""
+        since = min(each.began_at for each in trials) - DETAILED_S
+        return self._account_reports.with_workers(app, since=since)
+
     def compared(
-        self, trial: GroupRelease, record: Release, workers: Sequence[AttachedWorker]
+        self,
+        trial: GroupRelease,
+        record: Release,
+        workers: Sequence[AttachedWorker],
+        accounts: Sequence[Account] | None,
     ) -> Comparison:
         """Compare the tasks of a group's new workers with the earlier tasks of that group."""
         app = record.app
-        accounts = self._account_reports.with_workers(app, since=trial.began_at - DETAILED_S)
         if accounts is None:
             return Comparison(errors=errors.UNKNOWN)
         memory = self._memory_of(app, trial)

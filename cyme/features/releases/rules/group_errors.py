@@ -116,12 +116,12 @@ def _counts(
         for counts in account.workers.values():
             if counts.release not in releases:
                 continue
-            titled = counts.renamed(group_title(runs.group))
             if counts.worker == runs.group:
-                own.setdefault(account.name, []).append(titled)
+                own.setdefault(account.name, []).append(counts)
             elif is_of_queues and (substitutes is None or counts.worker in substitutes):
-                of_queues.setdefault(account.name, []).append(titled)
-    return own or of_queues
+                of_queues.setdefault(account.name, []).append(counts)
+    title = group_title(runs.group)
+    return {name: [it.renamed(title) for it in each] for name, each in (own or of_queues).items()}
 
 
 def _narrowed(record: Account, runs: GroupRuns) -> Account:

@@ -174,11 +174,16 @@ class Facts:
                 by_queue.setdefault(queue, []).append(each)
         return by_queue
 
-    @property
-    def concerned(self) -> list[WorkerFacts]:
+    @cached_property
+    def concerned(self) -> Sequence[WorkerFacts]:
         """The workers that the question names, or whose queues it is about."""
         asked = {*self.instances, *(it.name for it in self.queues)}
         return [it for it in self.workers if not asked.isdisjoint({it.instance, *it.queues})]
+
+    @cached_property
+    def has_overdue_events(self) -> bool:
+        """Whether a concerned worker has counted tasks whose events have not arrived."""
+        return any(it.runs and it.shortfall and it.shortfall.doubted for it in self.concerned)
 
     def longest(self, name: str) -> float:
         """Return the longest run of a name that is known, in seconds."""
