@@ -14,9 +14,11 @@ import redis
 
 from cyme.brokers.events.decoding import events_in_envelope
 from cyme.models.task_events import TaskEvent, WorkerEvent
+from cyme.monitoring.values.event_gate import EventGate
 from cyme.testing.days import Setup
 from cyme.testing.playing.replay import Entry, Heard, Polled, Started
 from cyme.testing.playing.scene import workdir_of
+from cyme.text.arguments import ArgumentMask
 
 POLL_S = 1.0
 SILENCE_S = 3.0
@@ -58,7 +60,7 @@ class Recorder:
 
     def _hear(self, data: bytes) -> None:
         now = time.time()
-        events = events_in_envelope(data, now)
+        events = EventGate(lambda _node: ArgumentMask()).passed(events_in_envelope(data, now))
         notices = tuple(each for each in events if isinstance(each, WorkerEvent))
         for each in notices:
             if each.pid not in self._pids:

@@ -34,6 +34,7 @@ from cyme.api.history.audit import AuditResource
 from cyme.api.history.auditor import Auditor
 from cyme.api.history.backups import BackupsResource
 from cyme.api.history.missing_periods import MissingPeriodsResource
+from cyme.api.history.outcomes import OutcomesResource
 from cyme.api.instances import InstancesResource
 from cyme.api.joining import JoiningResource
 from cyme.api.limits import LimitsResource
@@ -119,6 +120,7 @@ _RESOURCES = (
     AuditResource,
     BackupsResource,
     TasksResource,
+    OutcomesResource,
     TaskActionsResource,
     WorkflowsResource,
     BranchesResource,

@@ -270,42 +270,20 @@ class TasksResource(Resource):
 
     @operation("Show the result of a task", "GET /{app}/query/{task}/result")
     def show_result(self, req: ApiRequest, app: str, task: str) -> TaskResultReply:
-        self._check_may_read(req, app, task)
+        check_may_read(req, self._service, app, task)
         outcome = self._service.tasks.outcome(app, task, timeout_s=CALL_TIMEOUT_S)
-        return _result(task, self._shown(req, app, outcome))
+        return result_reply(task, shown_outcome(req, self._service, app, outcome))
 
     @operation(
         "Wait for a task and show its result", "GET /{app}/query/{task}/wait", takes=WaitParameters
     )
     def wait(self, req: ApiRequest, app: str, task: str) -> TaskResultReply:
-        self._check_may_read(req, app, task)
+        check_may_read(req, self._service, app, task)
         wait_s = req.given["timeout"]
         outcome = self._service.tasks.wait(app, task, wait_s=wait_s)
         if not outcome.state.is_final:
             raise StillWaiting(task, outcome.state, wait_s)
-        return _result(task, self._shown(req, app, outcome))
-
-    def _check_may_read(self, req: ApiRequest, app: str, task: str) -> None:
-        """Allow viewers to read only the results of queued URLs.
-
-        An application may keep the results of its own tasks in the same backend, and viewers can
-        see the ids of all tasks. A task sent to watched workers has an id like a queued URL's.
-        """
-        find = self._service.find
-        unmanaged = self._service.unmanaged_workers
-        if origin_hint(task) is None or unmanaged.is_watched(find.broker_of(find.app(app))):
-            require(req.caller, Role.OPERATOR, "read the result of a task that is not a queued URL")
-
-    def _shown(self, req: ApiRequest, app: str, outcome: TaskOutcome) -> TaskOutcome:
-        """Return an outcome; in an error, the app's secrets are masked as in its workers' logs."""
-        if req.caller.clearance is Clearance.ALL or outcome.state is TaskState.SUCCESS:
-            return outcome
-        secrets = self._service.find.secrets_of(app)
-        return replace(
-            outcome,
-            result=masked_value(outcome.result, secrets),
-            traceback=outcome.traceback and masked_text(outcome.traceback, secrets),
-        )
+        return result_reply(task, shown_outcome(req, self._service, app, outcome))
 
     @operation("List recent tasks", "GET /cluster/tasks", takes=SeenTaskParameters)
     def list_seen(self, req: ApiRequest) -> Sequence[SeenTaskReply]:
@@ -463,7 +441,31 @@ def task_filter(given: Mapping[str, Any], now: float) -> TaskFilter:
     )
 
 
-def _result(task: str, outcome: TaskOutcome) -> TaskResultReply:
+def check_may_read(req: ApiRequest, service: Service, app: str, task: str) -> None:
+    """Allow viewers to read only the results of queued URLs.
+
+    An application may keep the results of its own tasks in the same backend, and viewers can
+    see the ids of all tasks. A task sent to watched workers has an id like a queued URL's.
+    """
+    find = service.find
+    unmanaged = service.unmanaged_workers
+    if origin_hint(task) is None or unmanaged.is_watched(find.broker_of(find.app(app))):
+        require(req.caller, Role.OPERATOR, "read the result of a task that is not a queued URL")
+
+
+def shown_outcome(req: ApiRequest, service: Service, app: str, outcome: TaskOutcome) -> TaskOutcome:
+    """Return an outcome; in an error, the app's secrets are masked as in its workers' logs."""
+    if req.caller.clearance is Clearance.ALL or outcome.state is TaskState.SUCCESS:
+        return outcome
+    secrets = service.find.secrets_of(app)
+    return replace(
+        outcome,
+        result=masked_value(outcome.result, secrets),
+        traceback=outcome.traceback and masked_text(outcome.traceback, secrets),
+    )
+
+
+def result_reply(task: str, outcome: TaskOutcome) -> TaskResultReply:
     return TaskResultReply(
         task,
         outcome.state,

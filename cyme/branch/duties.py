@@ -31,6 +31,7 @@ from cyme.features.schedules.beat import FOLLOW_S
 from cyme.features.schedules.duty import Scheduler
 from cyme.features.schedules.run_monitor import RunMonitor
 from cyme.features.schedules.unsent import UnsentRuns
+from cyme.features.tasks.duty import asking_for_depth
 from cyme.features.watching import duty as watching
 from cyme.greenlets.periodic_task import PeriodicTask, aligned
 from cyme.models.records import App, BranchId, Broker
@@ -288,6 +289,7 @@ def _start_following_tasks(base: Base, service: Service) -> None:
     run(PeriodicTask(service.beat_schedules.follow, period_s=FOLLOW_S, what="following beat"))
     learn = service.task_cancelling.learn
     run(PeriodicTask(learn, period_s=CANCELLED_S, is_due=True, what="fetching cancelled tasks"))
+    run(asking_for_depth(service.telemetry.depths, service.parts.brokers))
 
 
 def _start_checking_reach(base: Base, service: Service) -> None:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from cyme.text.arguments import Unmasked
+
 
 class OpenTask(NamedTuple):
     """A task that waits or runs. There may be very many, so it is a tuple."""
@@ -17,8 +19,7 @@ class OpenTask(NamedTuple):
     #: When it was sent, in seconds since 1970 UTC. Only messages that Cyme sends have this.
     sent_at: float | None = None
     is_retry: bool = False
-    args: str = ""  # as the header of its message has them; not masked
-    kwargs: str = ""
+    unmasked: Unmasked | None = None  # its arguments, as the headers of its message have them
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -16,18 +16,16 @@ from urllib.parse import urlsplit, urlunsplit
 
 from msgspec import Struct, structs
 
-from cyme.text.arguments import ArgumentMask
+from cyme.text.arguments import Masked, Unmasked
+from cyme.text.values import values_under
 from cyme.worker_protocol.sessions.returns import REBOOTED, SILENT
 
 UUID_CHARS_MAX = 255
 NAME_CHARS_MAX = 256
 QUEUE_CHARS_MAX = 256
 NODE_CHARS_MAX = 512
-EXCEPTION_CHARS_MAX = 200
 URL_CHARS_MAX = 500
 TRACEBACK_CHARS_MAX = 4_000
-ARGUMENTS_CHARS_MAX = 500
-RESULT_CHARS_MAX = 2_000  # Celery's own limit of 1,024 does not count brackets and commas
 PLAN_CHARS_MAX = 8_000
 
 #: An event whose timestamp is more than this many seconds from now gets the current time instead.
@@ -44,7 +42,6 @@ REFUSALS: Final = frozenset(
 #: The exception of a task that its worker discarded because its ``expires`` had passed.
 EXPIRED: Final = "TaskRevokedError('expired')"
 
-_QUEUED_URL = re.compile(r"""['"]url['"]: (['"])(.*?)\1""")
 _CALL = re.compile(
     r'^[ |]*File "([^"\n]+)", line (\d+), in (\S+)(?:\n[ |]{4,}(?!File ")([^ |\n].*))?',
     re.MULTILINE,
@@ -153,13 +150,18 @@ class TaskEvent(Struct, frozen=True, gc=False):
     kept_alone_bytes: int | None = None  # as in ``Usage``, if no other task shared its process
     release: str = ""  # the release that its worker had last reported, which the ledger adds
     after: float | None = None  # of a conclusion: the event before it, by its worker's clock
+    #: Its texts as they have arrived. The fields above get them from the gate for secrets.
+    unmasked: Unmasked | None = None
 
-    def masked(self, mask: ArgumentMask) -> TaskEvent:
+    def with_texts(self, texts: Masked) -> TaskEvent:
         return structs.replace(
             self,
-            args=self.args and mask.applied(self.args, ARGUMENTS_CHARS_MAX),
-            kwargs=self.kwargs and mask.applied(self.kwargs, ARGUMENTS_CHARS_MAX),
-            result=self.result and mask.applied(self.result, RESULT_CHARS_MAX),
+            args=texts.args,
+            kwargs=texts.kwargs,
+            result=texts.result,
+            exception=texts.exception,
+            traceback=texts.traceback,
+            unmasked=None,
         )
 
 
@@ -181,6 +183,8 @@ class WorkerEvent:
     ignored: str = ""  # the id of a task that has raised ``Ignore``; likewise
     started: int | None = None  # how many tasks its process has started, if it reports that
     clock: int = 0  # as that of a task event
+    #: How many more seconds it reports arguments in their full depth; None if it cannot.
+    deep_s: float | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -241,8 +245,7 @@ def shown_url(url: str) -> str:
 
 def url_in(kwargs: str) -> str:
     """Return the URL in the ``repr`` of a queued URL's arguments, cleaned by ``shown_url``."""
-    match = _QUEUED_URL.search(kwargs)
-    return shown_url(match[2]) if match else ""
+    return shown_url(next(values_under("url", kwargs), ""))
 
 
 def frames_of(traceback: str) -> str:
@@ -254,7 +257,11 @@ def frames_of(traceback: str) -> str:
     lines = traceback.rstrip().split("\n")
     while lines and not lines[-1].startswith(" "):
         lines.pop()
-    return "\n".join(lines)[-TRACEBACK_CHARS_MAX:]
+    frames = "\n".join(lines)
+    if len(frames) <= TRACEBACK_CHARS_MAX:
+        return frames
+    # The rest of a line may have a secret without its key.
+    return frames[-TRACEBACK_CHARS_MAX:].partition("\n")[2]
 
 
 def location_in(traceback: str) -> str:

@@ -7,6 +7,8 @@ from datetime import datetime
 from enum import StrEnum
 from typing import Final
 
+from cyme.text.arguments import Unmasked
+
 #: The header with the time at which a queued URL's message was sent, in seconds since 1970 UTC. It
 #: lets Cyme measure how long the oldest message of a queue has waited.
 SENT_AT_HEADER: Final = "cyme_sent_at"
@@ -62,9 +64,10 @@ class WaitingTask:
     eta: float | None = None  # when it may run; None for at once
     expires: float | None = None
     retries: int = 0  # how often it was tried before
-    #: Its positional arguments, as its sender formatted them for logs.
+    #: Its positional arguments, as its sender formatted them for logs, with their secrets masked.
     args: str | None = field(default=None, repr=False)
     kwargs: str | None = field(default=None, repr=False)  # its keyword arguments, likewise
+    unmasked: Unmasked | None = None  # both, until they have passed the gate
 
 
 class TaskState(StrEnum):
@@ -151,6 +154,6 @@ class KeptDetails:
     chords: tuple[KeptChord, ...] = ()  # those that wait for it, the innermost first
     later: tuple[str, ...] = ()  # the ids of the tasks that follow it, if it is in a chord
     app: str = ""  # the one that its attached worker announced
-    args: str = ""  # as its sender wrote them, or whole if that was asked for; not masked
-    kwargs: str = ""
+    #: Its arguments as its sender wrote them, or whole if that was asked for.
+    unmasked: Unmasked | None = None
     why_not_whole: str = ""  # a sentence if the whole arguments were asked for in vain

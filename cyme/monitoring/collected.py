@@ -9,7 +9,6 @@ from math import inf
 from typing import Final
 
 import gevent
-from msgspec import structs
 
 from cyme.models.clock import Clock
 from cyme.models.inspection import OwnCount
@@ -23,8 +22,8 @@ from cyme.monitoring.recent_tasks import OPEN_MAX, SeenTask, alike
 from cyme.monitoring.reconciliation import Sends
 from cyme.monitoring.successes import WAITING_MAX, Detail, Success, Successes, affordable_detail
 from cyme.monitoring.task_stats import TaskLedger
+from cyme.monitoring.values.event_gate import EventGate
 from cyme.text.arguments import ArgumentMask
-from cyme.text.masking import masked_text
 
 logger = logging.getLogger(__name__)
 
@@ -84,12 +83,14 @@ class Collected:
     shows_arguments: Callable[[str], bool]
     note_app: Callable[[str, str], None]
     mask_of: Callable[[str], ArgumentMask]
+    note_depth: Callable[[Broker, WorkerEvent], None]
     record: TaskRecorder
     record_ignored: Callable[[SeenTask, float], None]
     history: TaskHistory
 
     def __post_init__(self) -> None:
         self.ledger = TaskLedger()
+        self._gate = EventGate(self.mask_of)
         self.left_at: float | None = None
         self.outage: Outage | None = None
         self.last_outage: Span | None = None
@@ -125,7 +126,7 @@ class Collected:
 
     def take(self, events: Sequence[TaskEvent | WorkerEvent]) -> None:
         now = self.clock.wall()
-        events = self._masked(events)
+        events = self._gate.passed(events)
         # The events may have waited for long, as behind a broker that hangs.
         sent_at = min(now, events[-1].at) if events else now
         self._heard_until = max(self._heard_until, sent_at)
@@ -139,17 +140,6 @@ class Collected:
         self._take_now(events)
         if len(self._held) > HELD_EVENTS_MAX:
             self.release()
-
-    def _masked(self, events: Sequence[TaskEvent | WorkerEvent]) -> list[TaskEvent | WorkerEvent]:
-        """Mask arguments and results, before anything keeps them."""
-        masked = list(events)
-        masks: dict[str, ArgumentMask] = {}
-        for at, event in enumerate(events):
-            if isinstance(event, TaskEvent) and (event.args or event.kwargs or event.result):
-                if event.node not in masks:
-                    masks[event.node] = self.mask_of(event.node)
-                masked[at] = event.masked(masks[event.node])
-        return masked
 
     def _take_now(self, events: Sequence[TaskEvent | WorkerEvent]) -> None:
         if len(self._last) > LAST_EVENTS_MAX:  # each process that sends tasks is a node
@@ -172,6 +162,7 @@ class Collected:
                 self._enter_event(each, now, is_biased)
             elif isinstance(each, WorkerEvent):
                 ledger.take(each, now)
+                self.note_depth(self.broker, each)
                 if each.ignored and not is_biased:
                     self._enter_ignored(each.ignored, now)
             elif is_biased:
@@ -203,9 +194,6 @@ class Collected:
                     follow(task, event)
 
     def _enter_event(self, event: TaskEvent, now: float, is_biased: bool) -> None:
-        if event.exception:  # every caller may read it, so it must not show the worker's secrets
-            exception = masked_text(event.exception, self.mask_of(event.node).secrets)
-            event = structs.replace(event, exception=exception)
         for aside in (self._doubted, self._adopted):
             if event.uuid in aside:
                 self.ledger.recents.adopt(aside.pop(event.uuid))
@@ -409,6 +397,7 @@ class Collected:
         """
         for task in tasks:
             self._adopted[task.uuid] = task
+            self._gate.note_adopted(task.uuid, task.args + task.kwargs)
 
     def forget(self, uuids: Sequence[str]) -> None:
         for uuid in uuids:

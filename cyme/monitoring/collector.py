@@ -23,7 +23,7 @@ from cyme.models.application import Application, FindApplication
 from cyme.models.branches import BranchState
 from cyme.models.clock import Clock
 from cyme.models.records import PLAIN, BranchId, Broker, Record
-from cyme.models.task_events import TaskEvent
+from cyme.models.task_events import TaskEvent, WorkerEvent
 from cyme.monitoring.collected import Collected, TaskFollower, TaskRecorder
 from cyme.monitoring.handover import HANDOVER_TIMEOUT_S, OVERLAP_S, Handover
 from cyme.monitoring.history.history import TaskHistory
@@ -111,6 +111,7 @@ class Collecting(PeriodicTask):
     shows_arguments: Callable[[str], bool]
     note_app: Callable[[str, str], None]
     mask_of: Callable[[str], ArgumentMask]
+    note_depth: Callable[[Broker, WorkerEvent], None]
     history: TaskHistory
 
     def __post_init__(self) -> None:
@@ -419,6 +420,7 @@ class Collecting(PeriodicTask):
                 self.shows_arguments,
                 self.note_app,
                 self.mask_of,
+                self.note_depth,
                 self.record,
                 self.record_ignored,
                 self.history,

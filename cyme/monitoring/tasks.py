@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, deque
-from collections.abc import Callable, Collection, Iterable, Sequence, Set
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Set
 from contextlib import suppress
 from dataclasses import replace
 from heapq import nlargest, nsmallest
@@ -21,7 +21,8 @@ from cyme.models.application import FindApplication
 from cyme.models.clock import Clock
 from cyme.models.records import BranchId, Broker, WorkerSpec
 from cyme.models.records.tombstones import is_old
-from cyme.models.task_events import ARGUMENTS_CHARS_MAX, SENT, SentTask
+from cyme.models.task_events import SENT, SentTask
+from cyme.models.tasks import WaitingTask
 from cyme.monitoring.accounts.record import Accounts
 from cyme.monitoring.accounts.run_counter import RunCounter
 from cyme.monitoring.accounts.storage import ERRORS_FILE, AccountFile
@@ -39,13 +40,14 @@ from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_feed import TaskFeed, TaskPulling
 from cyme.monitoring.task_filter import TaskCount, TaskFilter, WorkerLocation, matcher
 from cyme.monitoring.task_lists import completed, lacks_beginning
+from cyme.monitoring.values.depths import ArgumentDepths
 from cyme.monitoring.vitals import QueueVitals, TaskSighting
 from cyme.monitoring.watched_apps import WatchedApps
 from cyme.monitoring.workflows import Lead, Leads, Tally, Ties, WorkflowTask, key_of, workflow_task
 from cyme.peers.peers import Peers
 from cyme.peers.remote import remote
 from cyme.store.records import RecordStore
-from cyme.text.arguments import ArgumentMask, keys_in
+from cyme.text.arguments import ArgumentMask, Unmasked, keys_in
 
 #: Maximum number of sent tasks that wait to be reported. The oldest are dropped first.
 WAITING_MAX: Final = 2_000
@@ -154,6 +156,7 @@ class TaskMonitor:
         self.task_feed = TaskFeed(clock, self.locate, records.branch_id)
         self._followers: list[TaskFollower] = [self.task_feed.put]
         self.attached_runs = AttachedRuns()
+        self.depths = ArgumentDepths(self._shows_arguments)
         self._runs = RunCounter(
             records, self.accounts, self.history, self.attached_runs, self.locate
         )
@@ -171,6 +174,7 @@ class TaskMonitor:
             shows_arguments=self._shows_arguments,
             note_app=self.watched_apps.note,
             mask_of=self._mask_of_worker,
+            note_depth=self.depths.note,
             history=self.history,
         )
         self._sent = SentTasks(self.enter_sent, peers)
@@ -239,20 +243,27 @@ class TaskMonitor:
         keys = (key for spec in self._specs_of(app, instance) for key in keys_in(spec.masked_keys))
         return ArgumentMask(tuple(keys), self._records.secrets.of(app or ""))
 
-    def shown_arguments(self, apps: Collection[str], args: str, kwargs: str) -> tuple[str, str]:
+    def shown_arguments(self, apps: Collection[str], texts: Unmasked | None) -> tuple[str, str]:
         """Return the arguments of a message as the history of each of some apps would have them."""
-        if not apps or not all(map(self.shows_arguments, apps)):
+        if texts is None or not apps or not all(map(self.shows_arguments, apps)):
             return "", ""
-        for mask in map(self.mask_of, apps):
-            args = mask.applied(args, ARGUMENTS_CHARS_MAX)
-            kwargs = mask.applied(kwargs, ARGUMENTS_CHARS_MAX)
-        return args, kwargs
+        masks = [self.mask_of(app) for app in apps]
+        keys = tuple(key for each in masks for key in each.keys)
+        secrets = {secret for each in masks for secret in each.secrets}
+        shown = ArgumentMask(keys, secrets).opened(texts)
+        return shown.args, shown.kwargs
 
-    def shown_argument(self, app: str, text: str | None) -> str | None:
-        """Return the ``argsrepr`` or ``kwargsrepr`` of a message as an operator may read it."""
-        if text is None or not self.shows_arguments(app):
-            return None
-        return self.mask_of(app).applied(text, ARGUMENTS_CHARS_MAX)
+    def shown_waiting(self, app: str, task: WaitingTask) -> WaitingTask:
+        """Return a task in a queue with the arguments that an operator may read."""
+        args, kwargs = self.shown_arguments([app], task.unmasked)
+        return replace(task, args=args or None, kwargs=kwargs or None, unmasked=None)
+
+    def shown_answer(self, node: str, values: Mapping[str, object]) -> dict[str, object]:
+        """Return the arguments in a worker's answer as an operator may read them."""
+        if not self._shows_arguments(node):
+            return dict.fromkeys(values)
+        mask = self._mask_of_worker(node)
+        return {name: mask.opened_json(each) for name, each in values.items()}
 
     def _specs_of(self, app: str | None, instance: str | None) -> list[WorkerSpec]:
         records = (self._records.instance(instance or ""), self._records.app(app or ""))

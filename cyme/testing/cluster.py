@@ -15,6 +15,7 @@ from cyme.models.tasks import WaitingTask
 from cyme.models.workers import FAILURES_FATAL, EarlierWorker, TaskHolders, WorkerProgress
 from cyme.monitoring.vitals import InstanceVitals, QueueVitals
 from cyme.testing.clock import WALL_S
+from cyme.text.arguments import Unmasked
 
 #: The states of a branch that manages no workers.
 _GONE = frozenset({BranchState.FAILED, BranchState.LEFT})
@@ -174,7 +175,9 @@ class FakeWatching:
         if self.failure is not None:
             raise self.failure
         there = min(count, self.depths.get(queue, 0))
-        return [WaitingTask(uuid=f"u{number}", args="(1,)") for number in range(there)]
+        return [
+            WaitingTask(uuid=f"u{number}", unmasked=Unmasked("(1,)")) for number in range(there)
+        ]
 
 
 class FakeMembers:

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from msgspec import structs
+
 from cyme.brokers.task_interfaces import EventSink
 from cyme.models.records import Broker
 from cyme.models.task_events import TaskEvent, WorkerEvent
+from cyme.text.arguments import ArgumentMask, Unmasked
 
 
 class FakeEventListeners:
@@ -27,7 +30,16 @@ class FakeEventListeners:
         """Deliver events to the broker's sink, if it has one."""
         sink = self.listening.get(broker.url)
         if sink is not None:
-            sink.take(events)
+            sink.take([_as_decoded(it) if isinstance(it, TaskEvent) else it for it in events])
+
+
+def _as_decoded(event: TaskEvent) -> TaskEvent:
+    """Move the texts of an event to where a real listener puts them: before the gate."""
+    texts = Unmasked(event.args, event.kwargs, event.result, event.exception, event.traceback)
+    if texts == Unmasked():
+        return event
+    bare = event.with_texts(ArgumentMask().opened(Unmasked()))
+    return structs.replace(bare, unmasked=texts)
 
 
 class FakeEventListener:

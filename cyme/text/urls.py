@@ -46,6 +46,8 @@ _SECRET_IN_ADDRESS = re.compile(r"(?i)((?:^|;)[^;=]*(?:pass|secret|token|key|sig
 #: A password in a URL anywhere in a text: quoted, in JSON, after an option. A password that Celery
 #: has already masked is left as it is.
 _PASSWORD_IN_TEXT = re.compile(r"(://[^\s:/@'\"]*):(?!\*+@[^\s'\"@]*(?![^\s'\"]))[^\s'\"]*@")
+#: The same in a text that was cut before the URL's host.
+_CUT_PASSWORD = re.compile(r"(://[^\s:/@'\"]*):[^\s/@'\"]+(?=\.\.\.)")
 #: The name's length is bounded, or a long log line would take quadratic time.
 _SECRET_IN_TEXT = re.compile(
     r"(?i)([?&][^\s&=?]{0,64}(?:pass|secret|token|key|sig)[^\s&=]{0,64})=[^\s&\"']*"
@@ -120,12 +122,31 @@ def masked(text: str) -> str:
     return ";".join(_masked(url) for url in urls_in(text))
 
 
-def masked_in(text: str) -> str:
+def masked_in(text: str, *, may_be_cut: bool = False) -> str:
     """Mask the secrets in all URLs that occur anywhere in a text."""
     # Every line of the log comes through here, and most contain neither.
     if "://" in text:
         text = _PASSWORD_IN_TEXT.sub(rf"\1:{MASK}@", text)
+        if may_be_cut:
+            text = _CUT_PASSWORD.sub(rf"\1:{MASK}", text)
     return _SECRET_IN_TEXT.sub(rf"\1={MASK}", text) if "=" in text else text
+
+
+def may_have_secrets(text: str) -> bool:
+    """Return whether ``masked_in`` may change a text. This is far quicker than that."""
+    if "://" in text and ("@" in text or "..." in text):
+        return True
+    return "=" in text and _SECRET_IN_TEXT.search(text) is not None
+
+
+def secrets_within(text: str) -> set[str]:
+    """Return the secrets that ``masked_in`` hides."""
+    secrets = set()
+    if "://" in text:
+        secrets.update(it[0][len(it[1]) + 1 : -1] for it in _PASSWORD_IN_TEXT.finditer(text))
+    if "=" in text:
+        secrets.update(it[0][len(it[1]) + 1 :] for it in _SECRET_IN_TEXT.finditer(text))
+    return secrets
 
 
 def secrets_in(text: str) -> set[str]:

@@ -41,6 +41,7 @@ ADDITIONS = {
     "cancel": "a cancelled task may still run",
     "connections": "the worker uses eight or more connections to Redis, and not five",
     "control": "an application that sends no JSON cannot be supervised",
+    "deep-arguments": "a search finds only the first three levels of its tasks' arguments",
     "destinations": "on RabbitMQ, Cyme misses a queue that a task chooses at run time",
     "direct-polls": "the polls of its branch wake all workers of the broker",
     "event-batches": "task events cost more",

@@ -39,7 +39,7 @@ QUEUES_URLS, TOKENS = (
 )
 
 #: What goes on and on, or waits, unless it is told not to.
-WAITING = frozenset({"/events", "/{app}/query/{task}/wait"})
+WAITING = frozenset({"/events", "/{app}/query/{task}/wait", "/{app}/query/{task}/masked"})
 
 NAMES = {
     "app": "foo",

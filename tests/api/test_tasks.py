@@ -253,7 +253,11 @@ def test_only_operators_see_and_search_arguments_and_results(branch, seen):
     )
     values = itemgetter("args", "kwargs", "result")
     (row,) = get("?q=ch_17", OPERATOR).json
-    assert values(row) == ("(4711,)", "{'iban': ********}", "{'id': 'ch_17', 'token': ********}")
+    assert values(row) == (
+        "(4711,)",
+        "{'iban': '********'}",
+        "{'id': 'ch_17', 'token': '********'}",
+    )
     assert get("paid/", OPERATOR).json["result_note"] is None
     assert get("?q=ch_17", VIEWER).json == []
     (row,), details = get("?name=pay", VIEWER).json, get("paid/", VIEWER).json

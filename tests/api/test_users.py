@@ -216,7 +216,7 @@ def test_only_in_the_place_of_flower_do_viewers_without_a_token_see_values(branc
     flower = api(branch, is_public=True, is_like_flower=True)
     (row,) = flower.get("/cluster/tasks/?q=4711").json
     details = flower.get("/cluster/tasks/paid/").json
-    assert values(row) == values(details) == ("(4711,)", "{'token': ********}", "'sent'")
+    assert values(row) == values(details) == ("(4711,)", "{'token': '********'}", "'sent'")
     for client, headers in ((flower, VIEWER), (api(branch, is_public=True), {})):
         assert values(client.get("/cluster/tasks/paid/", headers=headers).json) == (None,) * 3
 

@@ -10,6 +10,7 @@ from cyme.models.open_tasks import Holdings, OpenTask
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.testing import WALL_S
 from cyme.testing.tasks import FakeFailedTasks
+from cyme.text.arguments import Unmasked
 from tests.api.branch import ADMIN
 from tests.client.cluster import transport
 
@@ -87,8 +88,8 @@ def test_a_script_searches_no_arguments_unless_it_asks_for_that(
 def test_a_cancel_by_a_search_counts_the_tasks_whose_arguments_are_cut(cli, branch, failed):
     branch.closed.put("/foo/?show_arguments=true", headers=ADMIN)
     branch.browser.tasks = [
-        OpenTask("d", "shop.add", "orders", args=repr((["item"] * 100, "ann"))),
-        OpenTask("e", "shop.add", "orders", args="('bob',)"),
+        OpenTask("d", "shop.add", "orders", unmasked=Unmasked("(['item', ...], ...)")),
+        OpenTask("e", "shop.add", "orders", unmasked=Unmasked("('bob',)")),
     ]
     ran = cli("cancel -a foo -q ann --arguments --yes")
     assert "The arguments of 1 other task are cut" in ran.out + ran.err

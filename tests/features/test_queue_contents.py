@@ -7,6 +7,7 @@ from cyme.models.branches import BranchInfo
 from cyme.models.open_tasks import OpenTask
 from cyme.models.records import BranchId, Broker
 from cyme.models.tasks import WaitingTask
+from cyme.text.arguments import Unmasked
 from tests.controller.house import OPERATOR, VIEWER, House
 
 REDIS = Broker("redis://127.0.0.1/1")
@@ -28,7 +29,7 @@ def contents(house, caller=OPERATOR, **more):
 @pytest.mark.parametrize("is_shown", [True, False])
 def test_only_operators_see_arguments_and_no_secret_among_them(house, is_shown):
     house.admin.apps.put("shop", {"broker": REDIS, "show_arguments": is_shown})
-    task = WaitingTask(uuid="u1", args="(4711,)", kwargs="{'password': 'hunter2'}")
+    task = WaitingTask(uuid="u1", unmasked=Unmasked("(4711,)", "{'password': 'hunter2'}"))
     house.queue_monitor.waiting = lambda *_, **__: [task]
     [for_viewer] = contents(house, VIEWER).tasks
     assert (for_viewer.args, for_viewer.kwargs) == (None, None)

@@ -14,6 +14,7 @@ from cyme.models.broker import BrokerStorage
 from cyme.models.records import Broker, BrokerOptions
 from cyme.models.tasks import WaitingTask
 from cyme.monitoring.vitals import InstanceVitals, QueueVitals
+from cyme.text.arguments import Unmasked
 from tests.controller.house import BROKER
 from tests.controller.town import create
 from tests.doubles import stub
@@ -158,7 +159,9 @@ def test_only_operators_see_waiting_arguments_and_only_if_the_app_allows_it(hous
     house.declare("mails")
     house.admin.apps.put("shop", {"show_arguments": is_allowed})
     whole, bare = WaitingTask(uuid="u1", args="(4711,)", kwargs="{}"), WaitingTask(uuid="u1")
-    house.queue_monitor.waiting = lambda *_, **__: [whole]
+    house.queue_monitor.waiting = lambda *_, **__: [
+        WaitingTask(uuid="u1", unmasked=Unmasked("(4711,)", "{}"))
+    ]
     assert house.viewer.vitals.waiting_tasks("shop", "mails", count=1) == (bare,)
     shown = house.operator.vitals.waiting_tasks("shop", "mails", count=1)
     assert shown == (whole if is_allowed else bare,)

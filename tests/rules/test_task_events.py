@@ -78,4 +78,6 @@ def test_of_a_traceback_the_latest_frames_are_kept():
     assert frames_of(f"{frames}\nValueError: x\nand more\n") == frames
     assert frames_of("ValueError: x") == ""
     assert frames_of("  in f\n" * 9_999).endswith("  in f\n  in f")
-    assert len(frames_of("  in f\n" * 9_999)) == TRACEBACK_CHARS_MAX
+    latest = frames_of("  in f\n" * 9_999)
+    assert latest.startswith("  in f\n"), "no line is kept in part"
+    assert TRACEBACK_CHARS_MAX - 10 < len(latest) <= TRACEBACK_CHARS_MAX

@@ -20,6 +20,7 @@ from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.testing import WALL_S
 from cyme.testing.surveys import FakePass
+from cyme.text.arguments import Unmasked
 from tests.controller.house import BROKER, OPERATOR, House
 
 W1 = "w1@b1"
@@ -237,7 +238,7 @@ def test_a_task_of_another_app_in_a_shared_queue_stays(scene):
 
 
 def test_a_search_in_whole_arguments_leaves_no_doubt(scene):
-    scene.browser.tasks = [task("a", args="(1,)")]
+    scene.browser.tasks = [task("a", unmasked=Unmasked("(1,)"))]
     assert scene.cancel(text="order 17", in_arguments=True).warnings == ()
 
 

@@ -19,6 +19,7 @@ from cyme.models.tasks import KeptDetails
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.testing import WALL_S
 from cyme.testing.tasks import FakeFailedTasks
+from cyme.text.arguments import Unmasked
 from tests.controller.house import BROKER
 
 OTHER = Broker("redis://127.0.0.1:7001/0")
@@ -66,9 +67,9 @@ def run_of(house, *uuids, **more):
 
 
 def test_whole_arguments_are_shown_without_their_secrets(house, kept):
-    kept.described["a"] = KeptDetails(args="('hush-hush', 7)", kwargs="{'password': 'x'}")
+    kept.described["a"] = KeptDetails(unmasked=Unmasked("('hush-hush', 7)", "{'password': 'x'}"))
     shown = house.operator.kept_arguments.read("a")
-    assert (shown.args, shown.kwargs) == ("('********', 7)", "{'password': ********}")
+    assert (shown.args, shown.kwargs) == ("('********', 7)", "{'password': '********'}")
 
 
 def test_a_broker_that_is_away_is_not_taken_for_a_missing_message(house, kept):

@@ -14,6 +14,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
+import msgspec
+
 from cyme.monitoring.vitals import TaskSighting
 
 _FIELDS: Final = ("name", "state", "worker", "args", "kwargs", "result")
@@ -115,4 +117,12 @@ def value_of(written: str) -> object:
     try:
         return ast.literal_eval(written)
     except (ValueError, SyntaxError, TypeError, RecursionError):
+        return written
+
+
+def json_of(written: str) -> object:
+    """Return that value if JSON can have it, or else the text."""
+    try:
+        return msgspec.json.decode(msgspec.json.encode(value_of(written)))
+    except (TypeError, ValueError):
         return written

@@ -11,7 +11,7 @@ import msgspec
 
 from cyme.api.flower.arguments import Arguments, refusal
 from cyme.api.flower.fleet import Fleet
-from cyme.api.flower.search import value_of
+from cyme.api.flower.search import json_of
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, operation
 from cyme.api.parameters import BODY_BYTES_MAX, parse_json, read_body
 from cyme.api.tasks import WAIT_S_MAX
@@ -117,7 +117,7 @@ class FlowerSendingResource:
             return outcome.result
         seen = self._service.task_reports.sighting(uuid)
         if outcome.state is TaskState.SUCCESS:  # only its event has the result
-            return _as_json(seen.result) if seen and seen.result else None
+            return json_of(seen.result) if seen and seen.result else None
         if seen and seen.exception and seen.exception.endswith(")"):  # it is not cut
             return seen.exception
         match outcome.result:
@@ -195,10 +195,3 @@ def _signal_name(word: str) -> str:
     if name not in signal.Signals.__members__:
         raise refusal(400, f"Unknown signal '{word}'")
     return name
-
-
-def _as_json(written: str) -> object:
-    try:
-        return msgspec.json.decode(msgspec.json.encode(value_of(written)))
-    except (TypeError, ValueError):
-        return written

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from cyme.api.flower.arguments import Arguments, refusal
 from cyme.api.flower.fleet import Fleet
+from cyme.api.flower.search import json_of
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, operation
 from cyme.api.parameters import Parameters
 from cyme.api.unmanaged_workers import ControlParameters
@@ -21,7 +22,8 @@ from cyme.text.masking import masked_settings
 
 #: Flower asks all workers the first of these questions, and only a named worker the others.
 _OF_ALL: Final = ("stats", "active_queues", "registered", "conf")
-_OF_ONE: Final = (*_OF_ALL, "scheduled", "active", "reserved", "revoked")
+_OF_TASKS: Final = ("scheduled", "active", "reserved")
+_OF_ONE: Final = (*_OF_ALL, *_OF_TASKS, "revoked")
 
 #: Without ``refresh``, a worker is asked again after this many seconds.
 ANSWERS_KEPT_S: Final = 30.0
@@ -66,8 +68,28 @@ class FlowerWorkersResource:
         now = self._service.events.now()
         self._asked_at.update(dict.fromkeys(nodes, now))
         for node, answers in answers_by_node.items():
-            shown = _without_secrets(answers)
+            shown = _without_secrets(answers) | self._held_tasks(node, answers)
             self._answers[node] = {**self._answers.get(node, {}), **shown, "timestamp": now}
+
+    def _held_tasks(self, node: str, answers: Mapping[str, Any]) -> dict[str, object]:
+        return {
+            name: [self._held_task(node, each) for each in tasks if isinstance(each, dict)]
+            for name, tasks in answers.items()
+            if name in _OF_TASKS and isinstance(tasks, list)
+        }
+
+    def _held_task(self, node: str, task: dict[str, Any]) -> dict[str, object]:
+        """Return a task of a worker's answer with the arguments that its receipt has shown.
+
+        The answer itself has the real values, also those that a sender's ``argsrepr`` hides.
+        """
+        if isinstance(task.get("request"), dict):  # a scheduled one
+            return task | {"request": self._held_task(node, task["request"])}
+        seen = self._service.telemetry.seen(str(task.get("id")))
+        if seen is not None and seen.args:
+            return task | {"args": json_of(seen.args), "kwargs": json_of(seen.kwargs)}
+        arguments = {"args": task.get("args"), "kwargs": task.get("kwargs")}
+        return task | self._service.telemetry.shown_answer(node, arguments)
 
     @operation("Show the lengths of the queues", "GET /api/queues/length", takes=None)
     def show_lengths(self, req: ApiRequest) -> Reply:

@@ -1,1 +1,1 @@
-"""What the cluster keeps of its past: the audit record, backups, and the missing periods."""
+"""What the cluster keeps of its past: the audit record, backups, missing periods and results."""

@@ -36,8 +36,8 @@ _SENDS = frozenset({
     "/api/task/apply/{name}", "/api/task/async-apply/{name}", "/api/task/send-task/{name}",
 })  # fmt: skip
 
-#: These hand out all secrets of an app or of the cluster, so they are kept like changes.
-_EXPORTS = frozenset({"/cluster/backup", "/{app}/invocations"})
+#: These hand out the secrets of a task, an app or the cluster, so they are kept like changes.
+_EXPORTS = frozenset({"/cluster/backup", "/{app}/invocations", "/{app}/query/{task}/reveal"})
 
 #: The reads whose replies show secrets to an operator's token. A list does so only with a flag.
 _WITH_SECRETS = {

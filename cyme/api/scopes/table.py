@@ -102,6 +102,7 @@ _TABLE: Final = {
         "show_seen": Rule(checks.own_task, narrow=replies.task),
         "show_arguments": _TASK,
     },
+    "Outcomes": {"wait_masked reveal": Rule(checks.no_foreign_task)},
     "TaskActions": {
         "list_types send limit": _BY_PATH,
         "retry": Rule(checks.own_task_or_group),

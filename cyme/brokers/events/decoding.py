@@ -3,6 +3,7 @@
 Laws:
 
 * arguments and results are decoded only if users may see them;
+* the texts of a task are ``unmasked``, so they reach no record without passing the gate;
 * any message yields either events or a ``ValueError``;
 * an odd event costs no other event of its batch, and an odd field no other field of its event.
 """
@@ -24,16 +25,13 @@ import msgspec
 from cyme.models.celery_versions import VERSION_CHARS_MAX
 from cyme.models.running_workers import release_name
 from cyme.models.task_events import (
-    ARGUMENTS_CHARS_MAX,
     CONCLUDED,
-    EXCEPTION_CHARS_MAX,
     EXPIRED,
     NAME_CHARS_MAX,
     NODE_CHARS_MAX,
     PLAN_CHARS_MAX,
     QUEUE_CHARS_MAX,
     QUEUED_URL_TASK,
-    RESULT_CHARS_MAX,
     SUCCEEDED,
     UUID_CHARS_MAX,
     Follower,
@@ -46,7 +44,9 @@ from cyme.models.task_events import (
     url_in,
     why_returned,
 )
+from cyme.text.arguments import EXCEPTION_CHARS_MAX, VALUE_CHARS_MAX, Unmasked
 from cyme.text.decoding import storable
+from cyme.text.values import cut
 from cyme.worker_protocol.commands import (
     DESTINATION_EVENT,
     IGNORED_EVENT,
@@ -66,6 +66,9 @@ MESSAGE_BYTES_MAX: Final = 32 * 1024 * 1024
 
 #: The texts of a message that the strict decoder has refused are cut to this length.
 TEXT_CHARS_MAX: Final = 64 * 1024
+
+#: The gate reads more of an exception than it keeps, so that it sees a secret whole.
+READ_EXCEPTION_CHARS_MAX: Final = 3 * EXCEPTION_CHARS_MAX
 
 RETRIES_MAX: Final = 1_000_000
 FOLLOWERS_MAX: Final = 50
@@ -108,6 +111,8 @@ class RawEvent(msgspec.Struct, gc=False):
     args: msgspec.Raw = msgspec.Raw()
     kwargs: msgspec.Raw = msgspec.Raw()
     result: msgspec.Raw = msgspec.Raw()
+    cyme_args: msgspec.Raw = msgspec.Raw()
+    cyme_kwargs: msgspec.Raw = msgspec.Raw()
     active: int | None = None
     freq: float | None = None
     pid: int | None = None
@@ -125,6 +130,7 @@ class RawEvent(msgspec.Struct, gc=False):
     cyme_outer_group: str = ""
     cyme_usage: tuple[int | None, ...] = ()
     cyme_kept: int | None = None
+    cyme_deep_until: float | None = None
     worker: Any = None
     reason: Any = None
     deaths: Any = None
@@ -318,7 +324,6 @@ def _event(
         return _return(raw, at) if raw.type == RETURNED_EVENT else _worker_event(raw, node, at)
     if not 1 <= len(raw.uuid) <= UUID_CHARS_MAX:
         return None
-    has_result = kind is SUCCEEDED and shows_arguments(node)
     event = TaskEvent(
         kind,
         raw.uuid,
@@ -326,8 +331,6 @@ def _event(
         at,
         runtime_s=_positive(raw.runtime),
         retries=None if raw.retries is None else min(max(0, raw.retries), RETRIES_MAX),
-        exception=_exception(raw)[:EXCEPTION_CHARS_MAX] if raw.exception or raw.expired else "",
-        traceback=frames_of(raw.traceback) if raw.traceback else "",
         group=(raw.group_id or "")[:UUID_CHARS_MAX],
         pid=raw.pid,
         has_eta=bool(raw.eta),
@@ -335,11 +338,36 @@ def _event(
         followers=_followers(raw) if raw.cyme_followers else (),
         usage=_usage(*raw.cyme_usage) if raw.cyme_usage else None,
         clock=raw.clock,
-        result=_text(raw.result, text)[:RESULT_CHARS_MAX] if has_result else "",
         is_expected=raw.cyme_expected,
         kept_alone_bytes=raw.cyme_kept and _usage(None, kept_kib=raw.cyme_kept).kept_bytes,
+        unmasked=_unmasked(raw, kind, text, shows_arguments),
     )
-    return event if raw.name is None else _named(event, raw, text, shows_arguments)
+    return event if raw.name is None else _named(event, raw, text)
+
+
+def _unmasked(
+    raw: RawEvent,
+    kind: TaskEventKind,
+    text: Callable[[Any], Any],
+    shows_arguments: Callable[[str], bool],
+) -> Unmasked | None:
+    """Return the texts of an event that users may see; None if it has none."""
+    has_arguments = raw.args and raw.name not in {None, QUEUED_URL_TASK}
+    has_values = has_arguments or kind is SUCCEEDED
+    is_shown = has_values and shows_arguments(raw.hostname[:NODE_CHARS_MAX])
+    if not (is_shown or raw.exception or raw.expired or raw.traceback):
+        return None
+    texts = Unmasked()
+    if is_shown and has_arguments:
+        texts.args = cut(_text(raw.cyme_args or raw.args, text), VALUE_CHARS_MAX)
+        texts.kwargs = cut(_text(raw.cyme_kwargs or raw.kwargs, text), VALUE_CHARS_MAX)
+    if is_shown and kind is SUCCEEDED:
+        texts.result = cut(_text(raw.result, text), VALUE_CHARS_MAX)
+    if raw.exception or raw.expired:
+        texts.exception = cut(_exception(raw), READ_EXCEPTION_CHARS_MAX)
+    if raw.traceback:
+        texts.traceback = frames_of(raw.traceback)
+    return texts
 
 
 def _return(raw: RawEvent, at: float) -> TaskEvent | None:
@@ -402,29 +430,16 @@ def _exception(raw: RawEvent) -> str:
     return f"{name.rpartition('.')[2]}({text!r})"
 
 
-def _named(
-    event: TaskEvent,
-    raw: RawEvent,
-    text: Callable[[Any], Any],
-    shows_arguments: Callable[[str], bool],
-) -> TaskEvent:
+def _named(event: TaskEvent, raw: RawEvent, text: Callable[[Any], Any]) -> TaskEvent:
     """Add the fields that Celery reports when a task is sent or received."""
     name = (raw.name or "")[:NAME_CHARS_MAX]
-    url = args = kwargs = ""
-    if name == QUEUED_URL_TASK:
-        url = url_in(_text(raw.kwargs, text))
-    elif raw.args and shows_arguments(event.node):
-        args = _text(raw.args, text)[:ARGUMENTS_CHARS_MAX]
-        kwargs = _text(raw.kwargs, text)[:ARGUMENTS_CHARS_MAX]
     return msgspec.structs.replace(
         event,
         name=name,
         queue=(raw.queue or "")[:QUEUE_CHARS_MAX],
-        url=url,
+        url=url_in(_text(raw.kwargs, text)) if name == QUEUED_URL_TASK else "",
         root="" if raw.root_id in (None, raw.uuid) else raw.root_id[:UUID_CHARS_MAX],
         parent=(raw.parent_id or "")[:UUID_CHARS_MAX],
-        args=args,
-        kwargs=kwargs,
         plan=raw.cyme_plan if len(raw.cyme_plan) <= PLAN_CHARS_MAX else "",
         outer_group=raw.cyme_outer_group[:UUID_CHARS_MAX],
         call=hash((bytes(raw.args), bytes(raw.kwargs))) if raw.parent_id and raw.args else 0,
@@ -462,6 +477,7 @@ def _worker_event(raw: RawEvent, node: str, at: float) -> WorkerEvent | None:
         is_start=raw.type == "worker-online",
         celery=celery,
         started=raw.processed,
+        deep_s=None if raw.cyme_deep_until is None else raw.cyme_deep_until - raw.timestamp,
         clock=raw.clock,
     )
 

@@ -34,10 +34,10 @@ from cyme.brokers.connection.connections import (
 from cyme.brokers.queues.copies import Copier
 from cyme.brokers.queues.readers import sent_at, waiting_task
 from cyme.brokers.surveys import Peek, QueuePass
+from cyme.brokers.tasks.kept_arguments import short_arguments
 from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.open_tasks import OpenTask
 from cyme.models.records import Broker
-from cyme.models.task_events import ARGUMENTS_CHARS_MAX
 from cyme.models.tasks import WaitingTask
 from cyme.worker_protocol.rabbitmq import differences, is_absent
 
@@ -478,8 +478,7 @@ def _task(
         tuple(each for each in groups if isinstance(each, str)),
         sent_at=sent_at(headers),
         is_retry=bool(fields.get("retries")),
-        args=str(headers.get("argsrepr") or "")[:ARGUMENTS_CHARS_MAX],
-        kwargs=str(headers.get("kwargsrepr") or "")[:ARGUMENTS_CHARS_MAX],
+        unmasked=short_arguments(headers),
     )
 
 

@@ -21,7 +21,7 @@ def kept_details(
     """Return the details; workers of release 0.1 noted neither their name nor the chord."""
     is_in_chord = about.get("is_in_chord")
     by_default_exchange = "" if route.get("exchange") else route.get("routing_key") or ""
-    args, kwargs, why = whole_arguments(headers, body) if is_whole else short_arguments(headers)
+    texts, why = whole_arguments(headers, body) if is_whole else (short_arguments(headers), "")
     return KeptDetails(
         name=str(headers.get("shadow") or headers.get("task") or ""),
         queue=str(about.get("queue") or by_default_exchange),
@@ -31,8 +31,7 @@ def kept_details(
         chords=tuple(map(_chord, about.get("chords") or ())),
         later=tuple(about.get("later") or ()),
         app=str(about.get("app") or ""),
-        args=args,
-        kwargs=kwargs,
+        unmasked=texts,
         why_not_whole=why,
     )
 

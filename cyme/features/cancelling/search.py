@@ -20,7 +20,8 @@ from cyme.models.open_tasks import Holdings, OpenTask
 from cyme.models.tasks import TaskState
 from cyme.monitoring.task_filter import NOWHERE, TaskFilter, WorkerLocation, matcher
 from cyme.monitoring.vitals import TaskSighting
-from cyme.text.arguments import CUT
+from cyme.text.arguments import Unmasked
+from cyme.text.values import CUT
 
 _IN_QUEUES = frozenset({TaskState.PENDING, TaskState.RETRY})
 
@@ -85,7 +86,7 @@ class CancelSearch:
     cancelled: Container[str]
     heard_of: Callable[[str], TaskSighting | None]
     locate: Callable[[str], WorkerLocation]
-    shown_arguments: Callable[[Collection[str], str, str], tuple[str, str]]
+    shown_arguments: Callable[[Collection[str], Unmasked | None], tuple[str, str]]
 
     def __post_init__(self) -> None:
         task_filter = self.request.wanted
@@ -188,7 +189,7 @@ class CancelSearch:
         base = heard or TaskSighting(uuid=task.uuid, at=task.sent_at or 0.0)
         queue = task.queue or base.queue or None
         if self.request.wanted.in_arguments and not (base.args or base.kwargs):
-            args, kwargs = self.shown_arguments(self._apps_of(task, node), task.args, task.kwargs)
+            args, kwargs = self.shown_arguments(self._apps_of(task, node), task.unmasked)
             base = replace(base, args=args, kwargs=kwargs)
         return replace(base, name=task.name, queue=queue, worker=node, state=state)
 

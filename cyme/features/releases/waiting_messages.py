@@ -13,7 +13,7 @@ from cyme.errors import CymeError
 from cyme.features.cancelling.file import CancelledTasks
 from cyme.features.releases.groups import enabled
 from cyme.features.releases.rules.rollout import STAYS_UP_S
-from cyme.features.releases.rules.signatures import call_in
+from cyme.features.releases.rules.signatures import Call, call_in
 from cyme.features.releases.rules.waiting_calls import WaitingCall
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.models.application import Application
@@ -42,7 +42,7 @@ class WaitingMessages(UseCases):
         if not tasks:
             return []
         by_id = {
-            each.uuid: WaitingCall(each.name, call_in(each.args, each.kwargs), is_scheduled=False)
+            each.uuid: WaitingCall(each.name, _call_of(each), is_scheduled=False)
             for each in self._queued(app)
             if each.name in tasks
         }
@@ -99,3 +99,8 @@ def _scheduled_ids(answer: WorkerAnswer) -> set[str] | None:
     """Return the tasks that wait in a worker for their ETA; None if it has not listed them all."""
     ids = {each.uuid for each in answer.tasks if each.holding is Holding.SCHEDULED}
     return ids if len(ids) >= answer.scheduled else None
+
+
+def _call_of(task: OpenTask) -> Call | None:
+    """Return the number and the names of a message's arguments, which are no secrets."""
+    return None if task.unmasked is None else call_in(task.unmasked.args, task.unmasked.kwargs)

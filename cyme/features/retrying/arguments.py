@@ -15,6 +15,8 @@ from cyme.models.records import Broker
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.peers.remote import remote
+from cyme.text.arguments import Unmasked
+from cyme.text.values import cut
 
 #: The positional and the keyword arguments are each cut here, so that they fit into one call.
 WHOLE_CHARS_MAX: Final = 60_000
@@ -76,12 +78,14 @@ class KeptArguments(UseCases):
         timeout_s: float,
     ) -> WholeArguments | None:
         kept = self._retries.kept_details(broker, uuid, caller=caller, timeout_s=timeout_s)
-        if kept is None or not (kept.args or kept.why_not_whole):
+        texts = None if kept is None else kept.unmasked
+        if kept is None or texts is None or not (texts.args or kept.why_not_whole):
             return None
-        mask = self._telemetry.mask_of(app, instance)
-        is_cut = max(len(kept.args), len(kept.kwargs)) >= WHOLE_CHARS_MAX
+        is_cut = max(len(texts.args), len(texts.kwargs)) > WHOLE_CHARS_MAX
+        read = Unmasked(cut(texts.args, WHOLE_CHARS_MAX), cut(texts.kwargs, WHOLE_CHARS_MAX))
+        shown = self._telemetry.mask_of(app, instance).opened(read, chars_max=WHOLE_CHARS_MAX)
         return WholeArguments(
-            args=mask.applied(kept.args, WHOLE_CHARS_MAX),
-            kwargs=mask.applied(kept.kwargs, WHOLE_CHARS_MAX),
+            args=shown.args,
+            kwargs=shown.kwargs,
             note=kept.why_not_whole or (_CUT if is_cut else None),
         )

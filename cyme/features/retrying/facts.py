@@ -104,10 +104,14 @@ class RetryFacts(UseCases):
             apps = {details.app}
         if only_app is not None and apps != {only_app}:
             return False
-        args, kwargs = self._telemetry.shown_arguments(apps, details.args, details.kwargs)
-        details = replace(details, args=args, kwargs=kwargs)
         return rules.matches_message(
-            task_filter, task.id, task.failed_at, details, apps=apps, locate=self._telemetry.locate
+            task_filter,
+            task.id,
+            task.failed_at,
+            details,
+            apps=apps,
+            locate=self._telemetry.locate,
+            arguments=self._telemetry.shown_arguments(apps, details.unmasked),
         )
 
     def has_succeeded(self, uuid: str) -> bool:

@@ -151,8 +151,15 @@ def matches_message(
     *,
     apps: Set[str],
     locate: Callable[[str], WorkerLocation],
+    arguments: tuple[str, str] = ("", ""),
 ) -> bool:
-    """Return whether a kept message matches a filter. ``apps`` are those that could own it."""
+    """Return whether a kept message matches a filter.
+
+    Args:
+        apps: Those that could own it.
+        arguments: Its positional and its keyword arguments, as these apps show them.
+    """
+    args, kwargs = arguments
     if apps.isdisjoint(task_filter.apps or apps):
         return False  # also without any app: workers of another cluster may keep tasks there too
     sighting = TaskSighting(
@@ -163,8 +170,8 @@ def matches_message(
         worker=details.worker,
         state=TaskState.FAILURE,
         at=failed_at,
-        args=details.args,
-        kwargs=details.kwargs,
+        args=args,
+        kwargs=kwargs,
     )
     matches = matcher(replace(task_filter, apps=None), locate)
     return matches(sighting)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import replace
-from functools import partial
 from typing import TypeVar
 
 from gevent.lock import BoundedSemaphore
@@ -45,6 +44,7 @@ from cyme.monitoring.vitals import (
 )
 from cyme.peers.remote import remote
 from cyme.runtime.timers import timer_s
+from cyme.text.arguments import Unmasked
 from cyme.text.words import counted
 
 #: Timeout for the answers of all branches, in seconds.
@@ -247,15 +247,17 @@ class Vitals(UseCases):
         )
         if caller.role < Role.OPERATOR:
             return tuple(replace(each, args=None, kwargs=None) for each in tasks)
-        shown = partial(self._telemetry.shown_argument, app)
-        return tuple(replace(it, args=shown(it.args), kwargs=shown(it.kwargs)) for it in tasks)
+        # A leader of an earlier Cyme has not masked them.
+        answered = (replace(it, unmasked=Unmasked(it.args or "", it.kwargs or "")) for it in tasks)
+        return tuple(self._telemetry.shown_waiting(app, each) for each in answered)
 
     @remote(writes=False)
     def waiting_tasks_here(
         self, broker: Broker, app: str, queue: str, count: int, *, timeout_s: float
     ) -> tuple[WaitingTask, ...]:
         broker = self._reached(broker, app, queue, timeout_s)
-        return tuple(self._queue_monitor.waiting(broker, queue, count=count, timeout_s=timeout_s))
+        tasks = self._queue_monitor.waiting(broker, queue, count=count, timeout_s=timeout_s)
+        return tuple(self._telemetry.shown_waiting(app, each) for each in tasks)
 
     def storage(self, app: str, *, timeout_s: float) -> BrokerStorage:
         """Return what Cyme keeps at an app's broker. Without an answer, the note has the reason."""

@@ -110,12 +110,9 @@ class QueueTasks(UseCases):
         )
 
     def _as_shown(self, app: str, task: QueueTask) -> QueueTask:
-        return replace(
-            task,
-            args=self._telemetry.shown_argument(app, task.args),
-            kwargs=self._telemetry.shown_argument(app, task.kwargs),
-            is_cancelled=task.uuid in self._cancelled,
-        )
+        if not self._telemetry.shows_arguments(app):  # its events may be from before the change
+            task = replace(task, args=None, kwargs=None)
+        return replace(task, is_cancelled=task.uuid in self._cancelled)
 
     def _broker_of(self, app: str, queue: str) -> Broker:
         record = self._find.app(app)
@@ -144,9 +141,12 @@ class QueueTasks(UseCases):
         names = _worth_reading(places, count)
         peek = self._read(broker, app, limits, names, count, may_take)
         notes += peek.unreadable.values()
+        shown = {
+            name: [self._telemetry.shown_waiting(app, each) for each in tasks]
+            for name, tasks in peek.tasks.items()
+        }
         return [
-            part_at_broker(stage, length, peek.tasks.get(name), count)
-            for stage, name, length in places
+            part_at_broker(stage, length, shown.get(name), count) for stage, name, length in places
         ]
 
     def _lines(

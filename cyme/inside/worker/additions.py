@@ -109,6 +109,7 @@ ALL = (
             {_CONSUMER: "update_strategies"},
         ),
     ),
+    Addition("deep-arguments", "deep_arguments", (_ON_EVENT, {_CONSUMER: "update_strategies"})),
     Addition(
         "destinations",
         "destinations",

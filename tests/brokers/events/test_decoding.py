@@ -11,13 +11,14 @@ from hypothesis import strategies as st
 
 from cyme.brokers.events.decoding import BATCH_MAX, MESSAGE_BYTES_MAX, events_in, events_in_envelope
 from cyme.models.task_events import (
-    ARGUMENTS_CHARS_MAX,
     TRACEBACK_CHARS_MAX,
     TaskEvent,
     TaskEventKind,
     Usage,
     WorkerEvent,
 )
+from cyme.monitoring.values.event_gate import EventGate
+from cyme.text.arguments import VALUE_CHARS_MAX, ArgumentMask
 from cyme.worker_protocol.commands import TYPES_AT_BROKER
 
 NOW = 1_800_000_000.0
@@ -38,7 +39,8 @@ RECEIVED = {
 
 
 def events_of(*events, now=NOW):
-    return events_in(json.dumps(events if len(events) != 1 else events[0]), "application/json", now)
+    body = json.dumps(events if len(events) != 1 else events[0])
+    return EventGate(lambda _: ArgumentMask()).passed(events_in(body, "application/json", now))
 
 
 def test_an_event_is_read_without_what_the_task_was_called_with():
@@ -60,7 +62,7 @@ def test_the_app_of_a_message_is_known_before_its_arguments_are_read():
     apps = {}
     body = json.dumps([RECEIVED | {"cyme_app": "shop"}, RECEIVED])
     events = events_in(body, None, NOW, lambda node: node in apps, note_app=apps.__setitem__)
-    assert (apps, [each.args for each in events]) == ({"w1@b1": "shop"}, ["('hush',)"] * 2)
+    assert (apps, [each.unmasked.args for each in events]) == ({"w1@b1": "shop"}, ["('hush',)"] * 2)
 
 
 @pytest.mark.parametrize(
@@ -115,11 +117,12 @@ def test_only_of_a_queued_url_it_is_reported_what_it_is(name):
 def test_arguments_are_read_where_somebody_may_see_them():
     sent = json.dumps({**RECEIVED, "args": "(1,)", "kwargs": repr({"x": "y" * 9_999})})
     (event,) = events_in(sent, None, NOW, lambda node: node == "w1@b1")
-    assert event.args == "(1,)"
-    assert event.kwargs.startswith("{'x': 'yyy")
-    assert len(event.kwargs) == ARGUMENTS_CHARS_MAX
+    assert event.unmasked.args == "(1,)"
+    assert event.unmasked.kwargs.startswith("{'x': 'yyy")
+    assert len(event.unmasked.kwargs) == VALUE_CHARS_MAX
+    assert (event.args, event.kwargs) == ("", ""), "only the gate fills these"
     (hidden,) = events_in(sent, None, NOW, lambda node: node == "w2@b1")
-    assert (hidden.args, hidden.kwargs) == ("", "")
+    assert hidden.unmasked is None
 
 
 def test_a_task_reports_what_it_belongs_to():
@@ -141,7 +144,7 @@ def test_of_a_failure_the_frames_are_kept():
     (event,) = events_of({**failed, "traceback": f"{frames}\nE: x\nand more\n"})
     assert event.traceback == frames
     (long,) = events_of({**failed, "traceback": "  in f\n" * 9_999})
-    assert len(long.traceback) == TRACEBACK_CHARS_MAX
+    assert TRACEBACK_CHARS_MAX - 100 < len(long.traceback) <= TRACEBACK_CHARS_MAX
 
 
 def test_a_task_whose_process_was_killed_failed_with_that():

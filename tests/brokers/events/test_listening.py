@@ -11,11 +11,12 @@ from gevent.event import Event
 
 from cyme.brokers.events import amqp, intake, listeners
 from cyme.brokers.events import redis as subscription
+from cyme.brokers.events.decoding import READ_EXCEPTION_CHARS_MAX
 from cyme.brokers.events.intake import Intake
 from cyme.brokers.events.listeners import CeleryEventListener
 from cyme.brokers.events.time_slices import TimeSlices
 from cyme.models.records import Broker
-from cyme.models.task_events import EXCEPTION_CHARS_MAX, TaskEvent, TaskEventKind, WorkerEvent
+from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
 from tests.brokers.events.hearing import NODE, Hearing, Publisher
 from tests.waiting import eventually
 
@@ -74,7 +75,7 @@ def test_events_of_tasks_and_workers_are_heard(listen, new_publisher):
     sent, failed = (event for event in hearing.events if isinstance(event, TaskEvent))
     (life,) = hearing.beats()
     assert (sent.kind, sent.uuid, sent.name, sent.queue) == (TaskEventKind.SENT, "u1", "add", "q")
-    assert (failed.exception, failed.node) == ("ValueError('x')", NODE)
+    assert (failed.unmasked.exception, failed.node) == ("ValueError('x')", NODE)
     assert (life.node, life.online, life.active, life.period_s) == (NODE, True, 2, 60.0)
 
 
@@ -229,7 +230,11 @@ def test_huge_texts_are_kept_and_do_not_fill_the_backlog(monkeypatch):
     for size in (1, 5_000_000, 1):
         backlog.put(json.dumps({"type": "task-failed", "uuid": "u", "exception": "x" * size}), None)
     backlog.finish(TimeSlices(), 60.0)
-    assert [len(each.exception) for each in hearing.events] == [1, EXCEPTION_CHARS_MAX, 1]
+    assert [len(each.unmasked.exception) for each in hearing.events] == [
+        1,
+        READ_EXCEPTION_CHARS_MAX,
+        1,
+    ]
 
 
 @pytest.mark.rabbitmq

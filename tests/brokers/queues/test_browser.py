@@ -231,7 +231,9 @@ def test_a_peek_shows_the_first_tasks_and_keeps_the_order(rabbitmq_url, kind, ma
     ids = line.send(8)
     line.waits(8)
     tasks = peek(line, 3).tasks[line.queue.name]
-    assert [(each.uuid, each.args) for each in tasks] == [(ids[n], f"({n},)") for n in range(3)]
+    assert [(each.uuid, each.unmasked.args) for each in tasks] == [
+        (ids[n], f"({n},)") for n in range(3)
+    ]
     line.waits(8)
     left = line.take_all()
     assert [each.headers["id"] for each in left] == ids

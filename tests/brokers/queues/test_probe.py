@@ -282,7 +282,7 @@ def test_shows_the_first_tasks_of_a_queue_and_leaves_them_as_they_are(redis_url,
         odd, *found = probe.waiting(name, count=3, timeout_s=T)
         assert client.lrange(key, 0, -1) == before
     assert odd.uuid == ""
-    assert [(task.uuid, task.name, task.args) for task in found] == [
+    assert [(task.uuid, task.name, task.unmasked.args) for task in found] == [
         ("t0", "shop.add", "(0,)"),
         ("t1", "shop.add", "(1,)"),
     ]

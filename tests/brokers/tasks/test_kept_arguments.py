@@ -20,19 +20,19 @@ def read(args, kwargs, write=lambda body: dumps(body).encode(), **options):
 )
 def test_the_body_has_what_the_header_has_cut(value):
     whole = read([4711, value], {"note": LONG})
-    assert (whole.kwargs, whole.why_not_whole) == (repr({"note": LONG}), "")
-    assert "..." not in whole.args
+    assert (whole.texts.kwargs, whole.why_not_whole) == (repr({"note": LONG}), "")
+    assert "..." not in whole.texts.args
 
 
 @pytest.mark.parametrize("described", ["('4242...',)", "<hidden>", "()", ""])
 def test_what_a_sender_hides_stays_hidden(described):
     whole = read(["4242 4242 hush"], {"note": LONG}, argsrepr=described)
-    assert (whole.args, whole.kwargs) == (described, repr({"note": LONG}))
+    assert (whole.texts.args, whole.texts.kwargs) == (described, repr({"note": LONG}))
     assert "argsrepr" in whole.why_not_whole
 
 
 @pytest.mark.parametrize("write", [pickle.dumps, lambda _: b"[" * 100_000, lambda _: b"7"])
 def test_a_body_that_is_no_task_in_json_leaves_the_header(write):
     whole = read([4711], {}, write)
-    assert (whole.args, whole.kwargs) == ("[4711]", "{}")
+    assert (whole.texts.args, whole.texts.kwargs) == ("[4711]", "{}")
     assert "not plain JSON" in whole.why_not_whole

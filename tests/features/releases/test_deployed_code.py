@@ -19,6 +19,7 @@ from cyme.models.releases import COMPARISON, OPEN, CodeLocation, RolloutOptions
 from cyme.models.workers import FinishingTask, WorkerProgress
 from cyme.monitoring.missing_periods import Reason, Span
 from cyme.monitoring.vitals import TaskSighting
+from cyme.text.arguments import Unmasked
 from tests.controller.house import BROKER
 from tests.controller.town import Town
 from tests.waiting import eventually
@@ -280,7 +281,9 @@ def test_a_deploy_checks_new_parameters_against_the_waiting_messages(
         if place == "worker":
             house.inspections.answers["w2@b2"] = WorkerAnswer(tasks=(held,), scheduled=1)
         if place == "queue":
-            house.browser.tasks = [OpenTask("id1", "mail", "mails", args="(7,)", kwargs="{}")]
+            house.browser.tasks = [
+                OpenTask("id1", "mail", "mails", unmasked=Unmasked("(7,)", "{}"))
+            ]
     shop.deploy("v2", **options)
     release = shop.until(ReleaseState.FIRST, ReleaseState.FAILED)
     said = release.reason if state == "failed" else "".join(release.doubts or ())

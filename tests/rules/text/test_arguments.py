@@ -1,12 +1,12 @@
+import ast
 import json
 
 import pytest
 from celery.utils.saferepr import saferepr
 
-from cyme.models.task_events import RECEIVED, TaskEvent
 from cyme.monitoring.task_filter import NOWHERE, TaskFilter, is_simple_text, matcher
 from cyme.monitoring.vitals import TaskSighting
-from cyme.text.arguments import ArgumentMask, keys_in
+from cyme.text.arguments import ArgumentMask, Unmasked, keys_in
 
 SECRETS = [
     "hush",
@@ -22,7 +22,7 @@ SECRETS = [
 
 
 def masked(text, **mask):
-    return ArgumentMask(**mask).applied(text, 500)
+    return ArgumentMask(**mask).opened(Unmasked(text)).args
 
 
 @pytest.mark.parametrize(
@@ -41,16 +41,27 @@ def test_no_part_of_a_secret_is_left_wherever_the_text_ends(write, key):
 @pytest.mark.parametrize(
     ("text", "shown"),
     [
-        ("{'password': 'x', 'to': 'ann'}", "{'password': ********, 'to': 'ann'}"),
-        ("{'token': {'a': [1, 2]}, 'n': 1}", "{'token': ********, 'n': 1}"),
-        ("(User(password='x', id=7),)", "(User(password=********, id=7),)"),
+        ("{'password': 'x', 'to': 'ann'}", "{'password': '********', 'to': 'ann'}"),
+        ("{'token': {'a': [1, 2]}, 'n': 1}", "{'token': '********', 'n': 1}"),
+        ("(User(password='x', id=7),)", "(User(password='********', id=7),)"),
         ("('Authorization: Bearer x', 7)", "('Authorization: ********', 7)"),
         ("('redis://:x@host/0', 7)", "('redis://:********@host/0', 7)"),
         ("('reset_password', 7)", "('reset_password', 7)"),
         ("('reset_password', 'ann')", "('reset_password', 'ann')"),
-        ("([('Authorization', 'Bearer x')], 7)", "([('Authorization', ********)], 7)"),
-        ("{'name': 'password', 'value': 'x'}", "{'name': 'password', 'value': ********}"),
+        ("([('Authorization', 'Bearer x')], 7)", "([('Authorization', '********')], 7)"),
+        ("{'name': 'password', 'value': 'x'}", "{'name': 'password', 'value': '********'}"),
         ("<hidden>", "<hidden>"),
+        ("""'a' for [('token', 'x')]""", """'a' for [('token', '********')]"""),
+        ("{'jwt': 'x', 'card_cvv': 123}", "{'jwt': '********', 'card_cvv': '********'}"),
+        ("{'max_tokens': 512, 'tokensUsed': 3}", "{'max_tokens': 512, 'tokensUsed': 3}"),
+        ("{'tokens': ['x'], 'token': 5}", "{'tokens': '********', 'token': '********'}"),
+        ("{'tokens_secret': 5}", "{'tokens_secret': '********'}"),
+        ("""('{"token": 5, "n": 1}',)""", """('{"token": "********", "n": 1}',)"""),
+        ("('the token has expired: again',)", "('the token has expired: again',)"),
+        ("{('token', 1): 2}", "{('token', 1): 2}"),
+        ("token=x) and y", "token='********') and y"),
+        ("{'token': 'hush', 'to': 'a hush'}", "{'token': '********', 'to': 'a ********'}"),
+        ("('a " * 9 + "token=x", "('a " * 6 + "('********'"),
     ],
 )
 def test_all_else_stays(text, shown):
@@ -60,19 +71,91 @@ def test_all_else_stays(text, shown):
 def test_an_app_names_more_keys_and_has_its_own_secrets():
     text = "{'payer_IBAN': 'DE1', 'cardNumber': 4, 'x': 'of-the-database'}"
     shown = masked(text, keys=keys_in(" iban, card_number,"), secrets=["of-the-database"])
-    assert shown == "{'payer_IBAN': ********, 'cardNumber': ********, 'x': '********'}"
+    assert shown == "{'payer_IBAN': '********', 'cardNumber': '********', 'x': '********'}"
 
 
-def test_a_cut_leaves_no_half_of_a_word():
-    assert ArgumentMask().applied("(1, 4711, 'redis://:hu", 22) == "(1, 4711, '..."
-    assert ArgumentMask().applied("(1, 4711)", 6) == "(1, ..."
+@pytest.mark.parametrize("secret", [each for each in SECRETS if each != "hush\\"])
+@pytest.mark.parametrize("write", [saferepr, repr])
+def test_a_masked_literal_is_a_literal(write, secret):
+    shown = masked(write({"user": "ann", "page_token": secret, "max_tokens": 512}))
+    assert ast.literal_eval(shown) == {"user": "ann", "page_token": "********", "max_tokens": 512}
+    assert masked(shown) == shown
 
 
-def test_an_event_masks_its_arguments_and_its_result():
-    secret = "{'token': 'hush'}"
-    event = TaskEvent(RECEIVED, "id", "w1", 0.0, args=secret, kwargs=secret, result=secret)
-    shown = event.masked(ArgumentMask())
-    assert {shown.args, shown.kwargs, shown.result} == {"{'token': ********}"}
+def test_a_key_of_the_app_hides_a_number_although_it_is_plural():
+    assert masked("{'tokens': 5}", keys=("tokens",)) == "{'tokens': '********'}"
+
+
+def test_a_cut_leaves_no_half_of_a_number_or_of_a_secret():
+    assert ArgumentMask().opened(Unmasked("(1, 471100)"), chars_max=9).args == "(1, ..."
+    assert masked("(1, 'redis://:hu...')") == "(1, 'redis://:********...')"
+    assert masked("('of-the-d...', 'x...')", secrets=["of-the-database"]) == (
+        "('********...', 'x...')"
+    )
+
+
+def test_a_long_argument_is_kept_as_far_as_celery_has_it():
+    text = saferepr(("https://files.example.com/invoice-90210.pdf?policy=" + "k" * 2000,), 1024)
+    assert masked(text) == text
+
+
+@pytest.mark.parametrize(
+    ("given", "repeated"),
+    [
+        ({"password": "hush"}, "hush"),
+        ({"password": "it's hush"}, "it's hush"),
+        ({"password": "hush\\hush"}, repr("hush\\hush")),
+        ({"Authorization": "Bearer hush-hush"}, "hush-hush"),
+        ({"credentials": {"key": "hush"}}, "hush"),
+        ({"url": "redis://:hush@host"}, "hush"),
+        ({"url": "http://host/?sig=hush"}, "hush"),
+    ],
+)
+def test_a_secret_of_the_arguments_is_masked_in_all_other_texts(given, repeated):
+    hidden = ArgumentMask().opened(Unmasked(kwargs=saferepr(given))).hidden
+    said = f"refused {repeated} here"
+    texts = Unmasked(
+        result=said, exception=said, traceback=f'OSError: {said}\n  File "a.py"\n{said}'
+    )
+    shown = ArgumentMask().opened(texts, hidden)
+    assert "hush" not in f"{shown.result}{shown.exception}{shown.traceback}"
+    assert shown.exception.startswith("refused ")
+
+
+def test_a_short_secret_is_masked_only_as_a_whole():
+    shown = ArgumentMask().opened(Unmasked(kwargs="{'cvv': 123}", result="[123, 41234, 123.5]"))
+    assert shown.result == "['********', 41234, 123.5]"
+
+
+def test_an_error_is_masked_before_it_is_cut():
+    error = f"OSError('{'x' * 170} of-the-database-and-more-of-it')"
+    shown = ArgumentMask(secrets=["of-the-database-and-more-of-it"]).opened(
+        Unmasked(exception=error)
+    )
+    assert "of-the" not in shown.exception
+
+
+def test_a_traceback_keeps_its_places_and_its_code():
+    frame = '  File "/srv/shop/a.py", line 1, in f\n    log_in(token=token, password={})\n'
+    traceback = frame.format("'hush'") + "OSError: password=hush\n" + frame.format("given")
+    shown = ArgumentMask().opened(Unmasked(traceback=traceback), frozenset({"shop"})).traceback
+    assert shown == traceback.replace("hush", "********")
+
+
+def test_a_value_of_json_is_masked_by_the_same_rules():
+    value = {
+        "access_token": ["hush"],
+        "max_tokens": 512,
+        "headers": [("Authorization", "hush"), ["Accept", "text"]],
+        "fields": {"name": "password", "value": "hush"},
+        "body": '{"jwt": "hush"}',
+    }
+    shown = json.dumps(ArgumentMask().opened_json(value))
+    assert shown == json.dumps(value).replace('["hush"]', '"hush"').replace("hush", "********")
+
+
+def test_unmasked_texts_show_in_no_log():
+    assert "hush" not in repr(Unmasked("hush"))
 
 
 def test_a_search_finds_a_whole_number_in_arguments_and_results():

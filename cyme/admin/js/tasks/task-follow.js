@@ -8,7 +8,7 @@
 
 import { fill, h, write } from "../dom.js";
 import { duration } from "../format.js";
-import { facts, failed, link, notice, time } from "../parts.js";
+import { button, facts, failed, link, notice, time } from "../parts.js";
 import { performanceOf } from "../performance/address.js";
 import { usageFacts } from "../performance/measures.js";
 import { href } from "../router.js";
@@ -58,7 +58,7 @@ export class TaskFollow {
   async #wait() {
     while (!this.#abort.signal.aborted) {
       try {
-        const result = await this.api.get(this.api.path(this.app, "query", this.uuid, "wait"), {
+        const result = await this.api.get(this.api.path(this.app, "query", this.uuid, "masked"), {
           query: { timeout: WAIT_S },
           signal: this.#abort.signal,
         });
@@ -202,17 +202,36 @@ export class TaskFollow {
     return link(name || uuid.slice(0, 8), href("tasks", this.app || "-", uuid), { class: "mono", title: uuid });
   }
 
-  async #end(/** @type {Schema.TaskResultReply} */ result) {
+  async #end(/** @type {Schema.MaskedResultReply} */ result) {
     this.state = result.state;
     this.result = result;
     await this.#lookOnceMore();
-    fill(this.outcome, hasOutcome(result) ? resultView(result) : null);
+    this.#showOutcome();
     // The result may arrive before the event that ends the last attempt.
     for (let looks = 0; looks < LOOKS_MAX && this.sighting && !isFinal(this.sighting.state); looks += 1) {
       await pause(LOOK_MS);
       await this.#lookOnceMore();
+      this.#showOutcome();
     }
     this.close();
+  }
+
+  #showOutcome() {
+    const { result } = this;
+    const lacksError = result.state === "FAILURE" && result.result === null;
+    const reveal = button("Reveal the result", {
+      small: true,
+      title: "Show it without masks. The audit records that.",
+      run: () => this.#reveal(),
+    });
+    fill(this.outcome, lacksError ? this.#failure() : hasOutcome(result) && resultView(result), result.is_masked && reveal);
+  }
+
+  async #reveal() {
+    const revealed = await this.api.post(this.api.path(this.app, "query", this.uuid, "reveal"));
+    this.result = { ...revealed, is_masked: false };
+    this.#showOutcome();
+    this.draw();
   }
 
   async #lookOnceMore() {

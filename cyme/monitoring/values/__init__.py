@@ -1,0 +1,1 @@
+"""The arguments, results and errors of tasks: their way through the gate, and their search."""

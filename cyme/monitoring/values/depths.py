@@ -1,0 +1,44 @@
+"""The workers that are to be asked for the arguments of their tasks in full depth.
+
+A worker reports in each heartbeat how long it still does that. Nobody tells it to stop. So a branch
+that shows no arguments does not work against another one that does.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from cyme.models.latest import Latest
+from cyme.models.records import Broker
+from cyme.models.task_events import WorkerEvent
+from cyme.worker_protocol.arguments import DEEP_S
+
+DUE_MAX: Final = 10_000
+
+
+class ArgumentDepths:
+    """Collects those workers from their heartbeats.
+
+    Attributes:
+        on_due: Called when a worker is to be asked. It must not wait.
+    """
+
+    def __init__(self, shows_arguments: Callable[[str], bool]) -> None:
+        self._shows_arguments = shows_arguments
+        self._due: Latest[tuple[Broker, str], None] = Latest(DUE_MAX)
+        self.on_due: Callable[[], None] = lambda: None
+
+    def note(self, broker: Broker, event: WorkerEvent) -> None:
+        is_ending = event.deep_s is not None and event.deep_s < DEEP_S / 2
+        if is_ending and event.online and self._shows_arguments(event.node):
+            self._due[broker, event.node] = None
+            self.on_due()
+
+    def pop_due(self) -> dict[Broker, list[str]]:
+        """Return the nodes to ask on each broker, and forget them."""
+        nodes: dict[Broker, list[str]] = {}
+        for broker, node in self._due:
+            nodes.setdefault(broker, []).append(node)
+        self._due.clear()
+        return nodes
