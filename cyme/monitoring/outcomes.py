@@ -22,8 +22,8 @@ from cyme.models.task_events import (
     exception_class,
 )
 from cyme.monitoring.baselines import UNDECIDED_MAX, Baseline, Tally
+from cyme.monitoring.performance.run_times import RunTimes
 from cyme.monitoring.recent_tasks import SeenTask
-from cyme.monitoring.task_charts import NameFigures
 
 NAMES_MAX: Final = 1_000
 NOT_RUN_MAX: Final = 2_000
@@ -130,7 +130,7 @@ class Outcomes:
             name, the time of its failure, and the successes of its name by then.
         began_at: When the first task was seen; None before.
         lost_at: When a task was last found lost, for the node name of each such worker.
-        is_extended: Whether the references include the task history.
+        is_extended: Whether the references include the accounts.
     """
 
     def __init__(self) -> None:
@@ -190,15 +190,14 @@ class Outcomes:
         """Return the node names of the workers that have lost a task since some time."""
         return [node for node, at in self.lost_at.items() if at >= moment]
 
-    def extend(self, earlier: Iterable[NameFigures]) -> None:
-        """Add the tasks from before ``began_at`` to the references."""
+    def extend(self, earlier: Iterable[tuple[str, RunTimes]]) -> None:
+        """Add the run times of some names from before ``began_at`` to their references."""
         self.is_extended = True
-        for each in earlier:
-            stats = self._of(each.name)
-            if each.run_s > 0:
-                # The history has only the mean, so that gets little weight.
-                count = min(each.runs, UNDECIDED_MAX)
-                stats.run_s.extend(Tally(count, 0, count * log(each.run_s / each.runs)))
+        for name, times in earlier:
+            if times.runs:
+                # They may include a fault, so they get little weight.
+                count = min(times.runs, UNDECIDED_MAX)
+                self._of(name).run_s.extend(Tally(count, 0, count * log(times.typical_s)))
 
     def _follow_casualty(self, task: SeenTask, now: float) -> None:
         death = death_in(task.exception) if task.kind is TaskEventKind.FAILED else ""

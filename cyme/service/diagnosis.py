@@ -57,7 +57,6 @@ class DiagnosisArea:
             context,
             task_area.application_runs,
             task_area.limits,
-            reports,
             telemetry,
             reporting.account_reports,
         )

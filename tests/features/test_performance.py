@@ -78,6 +78,18 @@ def test_an_earlier_worker_counts_for_the_earlier_release_while_it_finishes(shop
     assert regression.summary == "Since release 1, export takes 900 ms instead of 100 ms."
 
 
+def test_a_release_with_a_few_long_runs_has_made_no_task_slower(shop):
+    hear(shop, 1.0, times=50)
+    release(shop, ReleaseState.FIRST)
+    hear(shop, 1.0, pid=2, times=270)
+    hear(shop, 10.0, pid=2, times=30)
+    reports = shop["b2"].service.performance
+    assert reports.regressions() == ([], [])
+    hear(shop, 2.0, pid=2, times=900)
+    (regression,), _ = reports.regressions()
+    assert regression.summary == "Since release 1, export takes 2.0 s instead of 1.0 s."
+
+
 def test_a_worker_that_somebody_started_by_hand_has_figures_of_its_own(shop):
     hear(shop, 0.1)
     hear(shop, 5.0, node="celery@laptop")

@@ -15,6 +15,7 @@ import msgspec
 
 from cyme.controller.use_cases import UseCases
 from cyme.errors import NotFound
+from cyme.greenlets.gather import for_all
 from cyme.models.records import BranchId, Release
 from cyme.monitoring.performance import spans
 from cyme.monitoring.performance.ranking import (
@@ -26,6 +27,7 @@ from cyme.monitoring.performance.ranking import (
     ranked,
     regressions,
 )
+from cyme.monitoring.performance.run_times import RunTimes
 from cyme.monitoring.performance.runs import Series
 from cyme.monitoring.performance.spans import DAY_S, STEPS_S, Selection
 from cyme.monitoring.performance.summaries import Summary, Totals, added_summaries, added_totals
@@ -39,6 +41,9 @@ READ_TIMEOUT_S: Final = 5.0
 
 #: A branch reports the names that have run for the longest, at most this many.
 NAMES_MAX: Final = 2_500
+
+#: The histograms of at most this many names are read. For the others, the mean decides.
+CHECKED_MAX: Final = 50
 
 #: Only the last hours of a longer span are compared with the day before them.
 COMPARED_HOURS_MAX: Final = 24
@@ -153,9 +158,33 @@ class PerformanceReports(UseCases):
         if hours > COMPARED_HOURS_MAX:
             since = spans.start_of(COMPARED_HOURS_MAX, self._clock.wall())
             lately = self._totals(replace(selection, since=since), missing)
-        day_before = self._totals(replace(selection, since=since - DAY_S, until=since), missing)
+        before = replace(selection, since=since - DAY_S, until=since)
+        day_before = self._totals(before, missing)
+        of_days = self._checked(
+            regressions(day_before, lately, {}), before, replace(selection, since=since)
+        )
         of_releases = self._of_releases(selection.app, selection.name, missing)
-        return ranked(span, lately=lately, day_before=day_before, of_releases=of_releases, by=by)
+        changed = [*of_days, *of_releases]  # a release explains more than a day does
+        return ranked(span, lately=lately, day_before=day_before, changed=changed, by=by)
+
+    def _checked(
+        self, found: Sequence[Regression], before: Selection, after: Selection
+    ) -> list[Regression]:
+        """Apply the definition of "slower". The totals lack the histograms that it needs."""
+
+        def check(each: Regression) -> Regression | None:
+            missing = set[BranchId]()
+            old = self._run_times(replace(before, app=each.app, name=each.name), missing)
+            new = self._run_times(replace(after, app=each.app, name=each.name), missing)
+            return each.checked(old, new) if old.runs and new.runs else each
+
+        suspects = [each for each in found if each.has_run_time][:CHECKED_MAX]
+        checked = for_all(suspects, check, timeout_s=READ_TIMEOUT_S)
+        return list(filter(None, (checked.get(each, each) for each in found)))
+
+    def _run_times(self, selection: Selection, missing: set[BranchId]) -> RunTimes:
+        steps = self._steps(selection, max(STEPS_S.values()), missing)
+        return RunTimes.together(summary.run_times for _, _, summary in steps)
 
     def _of_releases(
         self, app: str | None, name: str | None, missing: set[BranchId]
@@ -167,13 +196,14 @@ class PerformanceReports(UseCases):
         earlier = {each: pair[0] for each, pair in pairs.items()}
         present = {each: pair[1] for each, pair in pairs.items()}
         week = Selection(since=spans.kept_since(self._clock.wall()), name=name)
-        before = self._totals(replace(week, releases=tuple(earlier.items())), missing)
-        after = self._totals(replace(week, releases=tuple(present.items())), missing)
+        before = replace(week, releases=tuple(earlier.items()))
+        after = replace(week, releases=tuple(present.items()))
         every = (it for each in present for it in self._records.releases_of(each))
         titles = {
             str(it.app): it.title for it in every if it.label and it.number == present[it.app]
         }
-        found = regressions(before, after, present)
+        found = regressions(self._totals(before, missing), self._totals(after, missing), present)
+        found = self._checked(found, before, after)
         return [replace(each, title=titles.get(each.app, "")) for each in found]
 
     def _compared(self, week: Selection, missing: set[BranchId]) -> Mapping[int, Summary]:

@@ -12,7 +12,6 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from dataclasses import replace
 from functools import partial, reduce
 from itertools import chain, islice
-from statistics import median
 from typing import Final, TypeVar
 
 import gevent
@@ -27,6 +26,7 @@ from cyme.monitoring.attempts.attempt import Attempt
 from cyme.monitoring.attempts.states import STATES
 from cyme.monitoring.attempts.timeline import timeline
 from cyme.monitoring.failure_groups import failure_id
+from cyme.monitoring.performance.run_times import RunTimes
 from cyme.monitoring.performance.worker_releases import certain_release_at
 from cyme.monitoring.periods import Minutes, PeriodFigures, together
 from cyme.monitoring.positions import first_position, position_of
@@ -409,7 +409,7 @@ class TaskReports(UseCases):
         return tuple(self._telemetry.queries.without_news(since, timeout_s=timeout_s))
 
     def usual_s(self, names: Collection[str]) -> Mapping[str, float]:
-        """Return the usual runtime of tasks with some names, in seconds.
+        """Return the typical runtime of tasks with some names, in seconds.
 
         The runtimes come from their baselines, or else from the history.
         """
@@ -426,7 +426,7 @@ class TaskReports(UseCases):
             )
             runtimes = [each.runtime_s for each in successes if each.runtime_s is not None]
             if runtimes:
-                runtimes_by_name[name] = median(runtimes)
+                runtimes_by_name[name] = RunTimes.of(runtimes).typical_s
         return runtimes_by_name
 
     # --- charts ---------------------------------------------------------------------------------

@@ -27,6 +27,7 @@ from cyme.monitoring.accounts.parents import Origin
 from cyme.monitoring.accounts.periods import PERIODS_MAX, Errors, Period, coarsened, joined
 from cyme.monitoring.accounts.work import Work
 from cyme.monitoring.accounts.worker_counts import Interval, WorkerCounts
+from cyme.monitoring.performance.run_times import RunTimes
 from cyme.monitoring.performance.runs import Series
 
 NAMES_MAX: Final = 1_000
@@ -152,6 +153,11 @@ class Account(Struct, array_like=True):
     @property
     def has_succeeded(self) -> bool:
         return any(each.succeeded for each in reversed(self.periods))
+
+    def run_times(self, since: float, until: float) -> RunTimes:
+        """Return those of the successes in the periods that have ended between two times."""
+        periods = (each for each in self.periods if since <= each.last_at < until)
+        return RunTimes.together(each.work.run_times for each in periods)
 
     def add_queue(self, queue: str) -> None:
         if len(self.queues) < QUEUES_MAX:

@@ -5,18 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable
 from enum import StrEnum
 from itertools import zip_longest
-from math import exp2, floor, log2
 from typing import Final
 
 from msgspec import Struct, field
 
+from cyme.monitoring.performance.run_times import RunTimes, add_buckets, count_run
+
 #: A task is *held* if its ETA is at least this many seconds after its arrival.
 HELD_S: Final = 60.0
-
-#: The histogram of durations has this many buckets for each doubling, between two bounds.
-BUCKETS_PER_DOUBLING: Final = 2
-_DURATION_S_MIN: Final = 0.001
-_DURATION_S_MAX: Final = 1e6
 
 #: A run has *grown* its process if that is at least so much larger afterwards.
 GROWTH_BYTES_MIN: Final = 64 * 1024
@@ -61,7 +57,7 @@ class Work(Struct, array_like=True, gc=False):
         arrived: The tasks that reached a worker. A retry or a redelivery does not count again.
         held: Those of them that wait for a later ETA.
         done: The successes. The attributes up to ``sent`` are of these runs.
-        durations: Their histogram, by ``bucket_of``.
+        durations: The buckets of their ``RunTimes``, and ``durations_offset`` the offset.
         weighed: Those whose memory was measured. ``grown`` of them have grown their process.
         sent: By the name of the sent task. A send counts when that task reaches a worker.
         other_durations: The histogram of the runs that ``done`` lacks, such as failures.
@@ -81,6 +77,16 @@ class Work(Struct, array_like=True, gc=False):
     sent: dict[str, Sends] = field(default_factory=dict)
     other_durations: dict[int, int] = field(default_factory=dict)
     repeated: int = 0
+    durations_offset: float = 0.0
+
+    @property
+    def run_times(self) -> RunTimes:
+        """Those of the successes."""
+        return RunTimes(self.durations, self.durations_offset)
+
+    @property
+    def all_run_times(self) -> RunTimes:
+        return RunTimes.together((self.run_times, RunTimes(self.other_durations)))
 
     @property
     def discarded(self) -> int:
@@ -96,16 +102,14 @@ class Work(Struct, array_like=True, gc=False):
     def count_success(self, run_s: float | None, kept_bytes: int | None) -> None:
         self.done += 1
         if run_s is not None:
-            bucket = bucket_of(run_s)
-            self.durations[bucket] = self.durations.get(bucket, 0) + 1
+            self.durations_offset += count_run(self.durations, run_s)
         if kept_bytes is not None:
             self.weighed += 1
             self.grown += kept_bytes >= GROWTH_BYTES_MIN
             self.kept_bytes += kept_bytes
 
     def count_other_run(self, run_s: float) -> None:
-        bucket = bucket_of(run_s)
-        self.other_durations[bucket] = self.other_durations.get(bucket, 0) + 1
+        count_run(self.other_durations, run_s)
 
     def count_sends(self, name: str, sends: Sends) -> None:
         if name in self.sent or len(self.sent) < SENT_NAMES_MAX:
@@ -122,10 +126,9 @@ class Work(Struct, array_like=True, gc=False):
         self.grown += other.grown
         self.kept_bytes += other.kept_bytes
         self.repeated += other.repeated
-        for bucket, count in other.other_durations.items():
-            self.other_durations[bucket] = self.other_durations.get(bucket, 0) + count
-        for bucket, count in other.durations.items():
-            self.durations[bucket] = self.durations.get(bucket, 0) + count
+        self.durations_offset += other.durations_offset
+        add_buckets(self.durations, other.durations)
+        add_buckets(self.other_durations, other.other_durations)
         for name, sends in other.sent.items():
             self.count_sends(name, sends)
 
@@ -135,12 +138,3 @@ def total_work(parts: Iterable[Work]) -> Work:
     for each in parts:
         whole.add(each)
     return whole
-
-
-def longest_in(bucket: int) -> float:
-    return exp2((bucket + 1) / BUCKETS_PER_DOUBLING)
-
-
-def bucket_of(duration_s: float) -> int:
-    bounded_s = min(max(duration_s, _DURATION_S_MIN), _DURATION_S_MAX)
-    return floor(BUCKETS_PER_DOUBLING * log2(bounded_s))

@@ -14,15 +14,12 @@ from statistics import fmean
 from typing import Final, NamedTuple
 
 from cyme.monitoring.accounts.evidence import Count, bayes_factor
-from cyme.monitoring.accounts.work import BUCKETS_PER_DOUBLING, Discard, Sends, Work
+from cyme.monitoring.accounts.work import Discard, Sends, Work
 from cyme.monitoring.performance.changes import RISES_MIN
+from cyme.monitoring.performance.run_times import FOR_A_DOUBT, RunTimes, is_slower
 
 #: The tasks that a run sends must rise or fall by this factor.
 SENDS_FACTOR_MIN: Final = 1.5
-
-#: The median duration must rise by one of these factors, and by as many seconds. A short task needs
-#: the larger factor, because workers that start take the processor from it.
-SLOWDOWNS_MIN: Final = ((2.0, 0.5), (3.0, 0.02))
 
 #: A new process grows now and then, at its largest input so far. A leak grows it in most runs.
 GROWN_SHARE_MIN: Final = 0.5
@@ -30,8 +27,8 @@ GROWN_SHARE_MIN: Final = 0.5
 #: The share of discarded or held tasks must rise by this much.
 SHARE_RISE_MIN: Final = 0.25
 
-#: A run is long if it exceeds the earlier median by so many doublings.
-_DOUBLINGS: Final = (0, 1, 2)
+#: A run is long if it exceeds the earlier typical one by these factors.
+_LONG_FACTORS: Final = (1, 2, 4)
 
 
 class Shift(NamedTuple):
@@ -76,16 +73,18 @@ def _of_senders(work: Work, name: str) -> Work:
 
 
 def slowdown(old: Work, new: Work) -> Shift | None:
-    """Compare the median durations, in seconds."""
-    if not (old.durations and new.durations):
+    """Compare the typical run times, in seconds."""
+    before = old.run_times
+    after = new.run_times
+    if not (before.runs and is_slower(before.typical_s, after.typical_s, FOR_A_DOUBT)):
         return None
-    before = median_s(old)
-    after = median_s(new)
-    if all(after < max(factor * before, before + rise_s) for factor, rise_s in SLOWDOWNS_MIN):
-        return None
-    limits = [_median_bucket(old) + each * BUCKETS_PER_DOUBLING for each in _DOUBLINGS]
-    factors = (bayes_factor(_longer(new, each), _longer(old, each)) for each in limits)
-    return Shift(before, after, sum(new.durations.values()), fmean(factors))
+    limits_s = [each * before.typical_s for each in _LONG_FACTORS]
+    factors = (bayes_factor(_long(after, each), _long(before, each)) for each in limits_s)
+    return Shift(before.typical_s, after.typical_s, after.runs, fmean(factors))
+
+
+def _long(times: RunTimes, limit_s: float) -> Count:
+    return Count(times.longer_than(limit_s), times.runs)
 
 
 def leak(old: Work, new: Work) -> Shift | None:
@@ -116,24 +115,3 @@ def _higher_share(baseline: Count, count: Count) -> Shift | None:
     if not baseline.runs or count.rate < baseline.rate + SHARE_RISE_MIN:
         return None
     return Shift(baseline.rate, count.rate, int(count.hits), bayes_factor(count, baseline))
-
-
-def median_s(work: Work) -> float:
-    """Estimate the median duration. It is right within a factor of 1.4."""
-    return float(2 ** (_median_bucket(work) / BUCKETS_PER_DOUBLING))
-
-
-def _median_bucket(work: Work) -> float:
-    """Return the bucket of the median, with its place in that bucket as a fraction."""
-    left = sum(work.durations.values()) / 2
-    buckets = iter(sorted(work.durations.items()))
-    bucket, count = next(buckets)
-    while count < left:
-        left -= count
-        bucket, count = next(buckets)
-    return bucket + left / count
-
-
-def _longer(work: Work, limit: float) -> Count:
-    hits = sum(count for bucket, count in work.durations.items() if bucket >= limit)
-    return Count(hits, sum(work.durations.values()))

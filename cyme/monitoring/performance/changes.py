@@ -2,7 +2,7 @@
 
 A mean has clearly risen if it is much higher, if the difference matters in itself, and if the
 spread of the runs cannot explain it. One huge run raises the spread as much as the mean, so it is
-no change.
+no change. For the run time, that is only the evidence, and ``run_times`` has the definition.
 """
 
 from __future__ import annotations
@@ -11,13 +11,12 @@ from collections.abc import Sequence
 from math import sqrt
 from typing import Final, NamedTuple
 
+from cyme.monitoring.performance.run_times import SLOWER
 from cyme.monitoring.performance.summaries import Sums, Totals
 from cyme.text.words import listed
 
 #: Each side of a comparison needs this many runs.
 SAMPLES_MIN: Final = 5
-
-FACTOR_MIN: Final = 1.5
 
 #: The difference must be this many standard errors.
 ERRORS_MIN: Final = 4.0
@@ -25,8 +24,8 @@ ERRORS_MIN: Final = 4.0
 #: The measures that are compared, and the least difference that matters. The wait is not among
 #: them, because it depends on the other tasks of the queue.
 RISES_MIN: Final = {
-    "run_s": 0.02,
-    "cpu_s": 0.02,
+    "run_s": SLOWER.least_s,
+    "cpu_s": SLOWER.least_s,
     "peak_bytes": 16 * 1024**2,
     "kept_bytes": 256 * 1024,
 }
@@ -61,7 +60,7 @@ def _has_risen(before: Sums, after: Sums, rise_min: float) -> bool:
     old = before.total / before.samples
     new = after.total / after.samples
     # Memory that a task frees is no credit for the memory that it keeps later.
-    if new - max(0.0, old) < rise_min or new < FACTOR_MIN * old:
+    if new - max(0.0, old) < rise_min or new < SLOWER.factor * old:
         return False
     # A few new runs may be alike by chance, so they count as no steadier than the old ones.
     spread = max(before.variance, after.variance)

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final, NamedTuple
 
 from cyme.monitoring.performance.changes import Change, clear_changes, described, factor_of
+from cyme.monitoring.performance.run_times import RunTimes, is_slower
 from cyme.monitoring.performance.summaries import Totals
 
 
@@ -45,6 +46,17 @@ class Regression:
     @property
     def weight(self) -> float:
         return max(each.weight for each in self.changes)
+
+    @property
+    def has_run_time(self) -> bool:
+        return any(each.measure == "run_s" for each in self.changes)
+
+    def checked(self, before: RunTimes, after: RunTimes) -> Regression | None:
+        """Leave the run time out unless the task is slower, and not only a few of its runs."""
+        if is_slower(before.typical_s, after.typical_s):
+            return self
+        changes = tuple(each for each in self.changes if each.measure != "run_s")
+        return replace(self, changes=changes) if changes else None
 
     @property
     def summary(self) -> str:
@@ -96,17 +108,16 @@ def ranked(
     *,
     lately: TotalsByName,
     day_before: TotalsByName,
-    of_releases: Iterable[Regression],
+    changed: Iterable[Regression],
     by: Criterion,
 ) -> list[RankedName]:
     """Return the names of a span, the highest first.
 
     Args:
         lately: The runs that are compared with those of ``day_before``.
+        changed: Of two regressions of a name, the later one counts.
     """
-    # A release explains more than a day does, so its regression replaces the other.
-    every = (*regressions(day_before, lately, {}), *of_releases)
-    by_name = {TaskName(each.app, each.name): each for each in every}
+    by_name = {TaskName(each.app, each.name): each for each in changed}
     all_time_s = sum(each.run_s.total for each in span.values())
     rows = [
         RankedName(

@@ -18,6 +18,7 @@ from math import ceil, inf, sqrt
 from operator import attrgetter, itemgetter, mul
 from typing import Final, NamedTuple
 
+from cyme.monitoring.performance.run_times import RunTimes
 from cyme.monitoring.performance.runs import Run
 
 #: The figures of a run. They are fields of ``Run`` and of ``Totals``.
@@ -97,6 +98,13 @@ class Summary(NamedTuple):
     def partial_waits(self) -> int:
         """How many of the waits may lack the time in the queue."""
         return self.totals.wait_s.samples - sum(self.histograms.get(WHOLE_WAITS, {}).values())
+
+    @property
+    def run_times(self) -> RunTimes:
+        times = RunTimes()
+        for bucket, runs in self.histograms.get("run_s", {}).items():
+            times.count(_middle_of(bucket), runs)
+        return times
 
     def percentile(self, measure: str, share: float) -> float | None:
         """Return the value that a share of the runs does not exceed; None if none has one."""

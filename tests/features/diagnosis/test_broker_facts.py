@@ -249,7 +249,9 @@ def with_history(shop, kind=BROKER, depth=0, lost=(), **changes):
     queue = QueueFacts(name="orders", depth=depth)
     facts = Facts(now=NOW, kind=kind.kind, workers=(worker,), queues=(queue,), lost=lost)
     finder = HistoryFactFinder(shop.context, shop.service.events, shop.service.logs)
-    return finder.workers(shop.question(broker=kind), facts, timeout_s=60.0)[0]
+    return finder.workers(shop.question(broker=kind), facts, shop.ledger.outcomes, timeout_s=60.0)[
+        0
+    ]
 
 
 @pytest.mark.parametrize(
@@ -268,6 +270,13 @@ def with_history(shop, kind=BROKER, depth=0, lost=(), **changes):
 def test_only_the_log_of_a_doubtful_instance_is_read(shop, case, is_read):
     shop.logs.write("w1", f"{NOW} Timed out waiting for UP message")
     assert with_history(shop, **case).late_starts == is_read
+
+
+def test_the_history_of_an_instance_that_has_lost_a_task_is_read_after_later_successes(shop):
+    shop.logs.write("w1", f"{NOW} Timed out waiting for UP message")
+    shop.hear("t1", "lost")
+    shop.hear("t2", "succeeded")
+    assert with_history(shop).late_starts
 
 
 def test_a_history_counts_the_recent_failures_and_names_the_last(shop):

@@ -9,7 +9,7 @@ from cyme.errors import BrokerRefused, BrokerUnavailable
 from cyme.features.diagnosis.facts import outcomes as outcome_facts
 from cyme.features.diagnosis.facts import progress as progress_facts
 from cyme.features.diagnosis.facts.limits import LimitFactFinder
-from cyme.features.diagnosis.facts.outcomes import RUNS_S, USUAL_MINUTES, OutcomeFactFinder
+from cyme.features.diagnosis.facts.outcomes import RUNS_S, OutcomeFactFinder
 from cyme.features.diagnosis.facts.progress import ProgressFactFinder
 from cyme.features.diagnosis.rules.doubled_runs import BEATS_MAX
 from cyme.features.diagnosis.rules.inputs import (
@@ -28,9 +28,11 @@ from cyme.models.records import ReleaseState, Revision
 from cyme.models.running_workers import Presence
 from cyme.models.task_events import Follower, TaskEventKind
 from cyme.models.tasks import WaitingTask
-from cyme.monitoring.periods import Minutes, PeriodFigures
+from cyme.monitoring.accounts.parents import Origin
+from cyme.monitoring.accounts.work import Work
+from cyme.monitoring.baselines import DAY_S
+from cyme.monitoring.performance.runs import Series
 from cyme.monitoring.recent_tasks import SeenTask
-from cyme.monitoring.task_charts import NameFigures
 from tests.controller.house import BROKER
 from tests.doubles import stub
 from tests.features.schedules.test_broker_schedules import schedule
@@ -45,7 +47,6 @@ def outcomes(shop):
         shop.context,
         it.application_runs,
         it.limits,
-        it.task_reports,
         it.telemetry,
         it.account_reports,
     )
@@ -129,15 +130,18 @@ def test_a_refused_task_concerns_its_queue_and_shows_no_secret_of_its_worker(sho
 
 
 def test_new_baselines_get_the_day_before_them_once(shop, outcomes):
-    figures = [NameFigures(name=f"of-{app}", app=app, run_s=0) for app in ("shop", "blog", "")]
-    period = stub(
-        shop.service.task_reports, "period", return_value=(PeriodFigures(names=tuple(figures)), ())
-    )
+    accounts = shop.service.telemetry.accounts
+    for app in ("shop", "blog", ""):
+        for age_s, run_s in ((2 * DAY_S, 9.0), (60, 0.5), (-60, 9.0)):
+            work = Work()
+            work.count_success(run_s, None)
+            accounts.add_work(Origin(Series(app, f"of-{app}", 0), ""), work, NOW - age_s)
     outcomes.extend(shop.ledger.outcomes, ["shop"])  # no task has arrived yet
     shop.hear("t1", "received")
     for _ in range(2):
         outcomes.extend(shop.ledger.outcomes, ["shop"])
-    period.assert_called_once_with(Minutes(NOW // 60 - USUAL_MINUTES, NOW // 60, USUAL_MINUTES))
+    usual = shop.ledger.outcomes.by_name["of-shop"].run_s.usual
+    assert (usual.count, usual.typical) == (1, pytest.approx(0.5))
     assert set(shop.ledger.outcomes.by_name) == {"pay", "of-shop", "of-"}
 
 

@@ -8,8 +8,8 @@ import pytest
 from cyme.models.task_events import EXPIRED
 from cyme.monitoring.accounts.parents import Origin
 from cyme.monitoring.accounts.periods import PERIODS_MAX, Period
-from cyme.monitoring.accounts.work import SENT_NAMES_MAX, Sends, Work, bucket_of
-from cyme.monitoring.accounts.work_changes import median_s
+from cyme.monitoring.accounts.work import SENT_NAMES_MAX, Sends, Work
+from cyme.monitoring.performance.run_times import RunTimes
 from cyme.monitoring.performance.runs import Series
 from tests.rules.accounts.shop import Shop
 from tests.rules.accounts.story import healthy
@@ -54,7 +54,7 @@ def test_the_sends_of_a_failed_run_do_not_count():
     shop.report("received", "p", name="order")
     shop.report("failed", "p")
     shop.report("received", "e", name="apologise", parent="p")
-    assert shop.work("order") == Work(arrived=1, other_durations={bucket_of(0): 1})
+    assert shop.work("order") == Work(arrived=1, other_durations=RunTimes.of([0]).buckets)
 
 
 def test_a_task_that_is_discarded_at_once_has_arrived():
@@ -88,12 +88,6 @@ def test_coarser_periods_keep_the_work_of_each_group():
     assert len(periods) <= PERIODS_MAX
     assert sum(each.grown for each in parts) == runs
     assert shop.work("order").sent["receipt"] == Sends(runs + 5, (runs + 5,))
-
-
-@pytest.mark.parametrize("run_s", [0.003, 0.3, 7, 4000])
-def test_the_median_is_near_and_ignores_outliers(run_s):
-    work = Shop().orders(9, run_s=run_s).orders(1, run_s=0).orders(1, run_s=1e300).work("order")
-    assert median_s(work) == pytest.approx(run_s, rel=0.2)
 
 
 def test_arrivals_do_not_push_the_latest_runs_out_of_an_excerpt():

@@ -27,8 +27,8 @@ from cyme.monitoring import outcomes
 from cyme.monitoring.accounts.endings import ENDINGS, ending_of_event
 from cyme.monitoring.accounts.record import Accounts
 from cyme.monitoring.baselines import DAY_S
+from cyme.monitoring.performance.run_times import RunTimes
 from cyme.monitoring.reserved import reserved_by_queue
-from cyme.monitoring.task_charts import NameFigures
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.vitals import QueueVitals
 from tests.rules.diagnosis.builders import NOW, active, facts, reserved, supervised, worker
@@ -65,12 +65,8 @@ class Broker:
                 self.add_event("succeeded", uuid, after_s=0.0, runtime_s=run_s, **more)
         return self
 
-    def with_history(self, succeeded, failed, run_s=0.0):
-        row = NameFigures(
-            app="shop", name="mail", ended=succeeded + failed, failed=failed,
-            runs=succeeded, run_s=run_s * succeeded,
-        )  # fmt: skip
-        self.ledger.outcomes.extend([row])
+    def with_history(self, succeeded, run_s=0.0):
+        self.ledger.outcomes.extend([("mail", RunTimes.of([run_s] * succeeded))])
         return self
 
     @property
@@ -141,7 +137,7 @@ def test_a_task_that_is_slower_for_a_day_is_usual_again():
 
 
 def test_the_history_gives_the_usual_run_time_after_a_restart():
-    broker = Broker().with_history(1000, 0, run_s=0.2).run("." * 30, after_s=3.0, run_s=3.0)
+    broker = Broker().with_history(1000, run_s=0.2).run("." * 30, after_s=3.0, run_s=3.0)
     assert "it takes 3 s, usually 0.2 s" in broker.reason()
 
 
@@ -385,4 +381,4 @@ def test_a_broker_is_busy_while_tasks_are_only_retried():
 
 
 def test_a_name_without_run_times_in_the_history_gets_no_usual_one():
-    assert Broker().run("F").with_history(0, 9).mail.run_s.usual.count == 0
+    assert Broker().run("F").with_history(0).mail.run_s.usual.count == 0

@@ -193,7 +193,8 @@ def test_each_criterion_puts_its_own_name_first():
     of_releases = regressions(earlier, leaks, {"shop": 43})
 
     def rows(by):
-        return ranked(span, lately=span, day_before=day_before, of_releases=of_releases, by=by)
+        changed = [*regressions(day_before, span, {}), *of_releases]
+        return ranked(span, lately=span, day_before=day_before, changed=changed, by=by)
 
     assert {by: [row.name for row in rows(by)[:2]] for by in Criterion} == {
         "time": ["long", "slower"],
@@ -211,7 +212,7 @@ def test_each_criterion_puts_its_own_name_first():
 
 def test_names_without_times_or_an_earlier_day_are_ranked_without_a_share_or_a_change():
     span = {TaskName("", "refused"): totals()}
-    (row,) = ranked(span, lately=span, day_before={}, of_releases=(), by=Criterion.CHANGE)
+    (row,) = ranked(span, lately=span, day_before={}, changed=(), by=Criterion.CHANGE)
     assert (row.time_share, row.change) == (0, None)
 
 

@@ -29,7 +29,7 @@ def is_open(shop, *, has_backlog=False):
     [
         ({"receipts": 0}, "order sent 1.0 receipt a run, and now sends none"),
         ({"receipts": 2}, "order sent 1.0 receipt at a time, and now sends 2.0"),
-        ({"run_s": 0.6}, "order took about 0.11 s, and now takes about 0.59 s"),
+        ({"run_s": 0.6}, "order took about 0.1 s, and now takes about 0.6 s"),
         ({"kept_mb": 4}, "order kept 0.0 MB of memory a run, and now keeps 4.0 MB"),
         ({"countdown_s": 3600}, "order waits for a later ETA in 100 % of its tasks (before: 0 %)"),
     ],

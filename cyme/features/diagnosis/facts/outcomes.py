@@ -12,7 +12,6 @@ from typing import Final
 
 from cyme.controller.use_cases import UseCases
 from cyme.features.diagnosis.facts.question import Asked
-from cyme.features.diagnosis.rules.case import MINUTE_S
 from cyme.features.diagnosis.rules.doubled_runs import BEATS_MAX, RUN_VERSION, beats_behind
 from cyme.features.diagnosis.rules.inputs import (
     DoubledSchedule,
@@ -27,23 +26,19 @@ from cyme.features.limits.use_cases import AppLimits
 from cyme.features.schedules.application_runs import ApplicationRuns
 from cyme.features.schedules.rules.timetable import last_due, recurrence, run_id
 from cyme.features.tasks.accounts import AccountReports
-from cyme.features.tasks.use_cases import TaskReports
 from cyme.models import releases
 from cyme.models.application import Application
 from cyme.models.records import Release, Schedule
 from cyme.monitoring.accounts.change_points import fails_now_and_then
 from cyme.monitoring.accounts.record import Account
 from cyme.monitoring.accounts.samples import Sides
+from cyme.monitoring.baselines import DAY_S
 from cyme.monitoring.outcomes import Outcomes
 from cyme.monitoring.performance.worker_releases import rejected, withdrawn
-from cyme.monitoring.periods import Minutes
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_filter import WorkerLocation
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.text.masking import masked_text
-
-#: New baselines get this many minutes of the task history.
-USUAL_MINUTES: Final = 24 * 60
 
 #: A worker is compared with others if it has ended a task of the name within this many seconds.
 RUNS_S: Final = 300.0
@@ -58,7 +53,6 @@ SCHEDULES_MAX: Final = 100
 class OutcomeFactFinder(UseCases):
     _application_runs: ApplicationRuns
     _limits: AppLimits
-    _task_reports: TaskReports
     _telemetry: TaskMonitor
     _account_reports: AccountReports
 
@@ -138,12 +132,12 @@ class OutcomeFactFinder(UseCases):
 
     def extend(self, outcomes: Outcomes, apps: Collection[str]) -> None:
         """Give new baselines the day before them, so that a restart does not make a fault usual."""
-        if outcomes.began_at is not None and not outcomes.is_extended:
-            end = int(outcomes.began_at // MINUTE_S)
-            figures, _ = self._task_reports.period(Minutes(end - USUAL_MINUTES, end, USUAL_MINUTES))
-            self._account_reports.take_over(apps)
-            if not outcomes.is_extended:  # another diagnosis may have been faster
-                outcomes.extend(each for each in figures.names if each.app in {"", *apps})
+        if (began_at := outcomes.began_at) is None or outcomes.is_extended:
+            return
+        self._account_reports.take_over(apps)
+        if not outcomes.is_extended:  # another diagnosis may have been faster
+            accounts = (each for each in self._telemetry.accounts if each.app in {"", *apps})
+            outcomes.extend((it.name, it.run_times(began_at - DAY_S, began_at)) for it in accounts)
 
     def periodic(self, apps: Collection[str]) -> frozenset[str]:
         """Return the names of the tasks that the schedules or the own beats of some apps send."""

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from statistics import median
 from typing import Any, Final
 
 from cyme.features.diagnosis.rules.case import LASTING_S, Case
@@ -19,15 +18,14 @@ from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import Facts, NameFacts, RunsOnWorker
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.monitoring.baselines import DAY_S, FACTOR, SAMPLES_MIN, Baseline
+from cyme.monitoring.outcomes import FAILED
+from cyme.monitoring.performance.run_times import FOR_A_FINDING, FOR_A_WORKER, RunTimes, is_slower
 from cyme.text.words import duration, fine_duration, listed
 
 #: Without a backlog, longer runs or waits count after this many seconds, and from one second more.
 #: The rates of a queue need over a minute to show that it drains.
 LASTS_S: Final = 75.0
 LONGER_S: Final = 1.0
-
-#: A worker is slow if its tasks take this many times as long as on the others.
-SLOW_FACTOR: Final = 5.0
 
 #: A name floods a queue from this fraction of its tasks.
 FLOOD_PART: Final = 0.75
@@ -68,15 +66,16 @@ def worker_differs(_facts: Facts, name: NameFacts, _case: Case | None) -> Findin
         if len(latest) < SAMPLES_MIN or min(latest) <= LONGER_S:
             continue  # as for most workers; the rest compares each with all others
         others = [each for each in name.runs if each is not own and each.queue == own.queue]
-        theirs = [run_s for each in others for run_s in each.runs_s]
+        theirs = [run_s for each in others for run_s in each.runs_s if run_s != FAILED]
         if len(theirs) < SAMPLES_MIN:
             continue
-        usual_s = median(theirs)
+        usual_s = RunTimes.of(theirs).typical_s
         # A batch with larger inputs reaches the others too.
         lately_s = max(run_s for each in others for run_s in each.runs_s[-SAMPLES_MIN:])
-        if usual_s >= 0 and min(latest) > max(SLOW_FACTOR * usual_s + LONGER_S, lately_s):
+        if is_slower(usual_s, min(latest), FOR_A_WORKER) and min(latest) > lately_s:
+            own_s = RunTimes.of(latest).typical_s
             reason = f"{name.name} is much slower on {own.worker} than on the other workers."
-            seen = f"it takes {fine_duration(median(latest))} there, and {fine_duration(usual_s)}"
+            seen = f"it takes {fine_duration(own_s)} there, and {fine_duration(usual_s)}"
             return _differs(name, own, others, reason, seen)
     return None
 
@@ -104,7 +103,7 @@ def _is_longer(facts: Facts, times: Baseline) -> bool:
     """Return whether some times are several times the usual ones, and that is still so."""
     now_s = times.recent.typical
     is_current = facts.age(times.outlier_at) < LASTS_S + FACTOR * now_s
-    return times.deviates and is_current and now_s > FACTOR * times.usual.typical
+    return times.deviates and is_current and is_slower(times.usual.typical, now_s, FOR_A_FINDING)
 
 
 def _lasts(times: Baseline, case: Case | None) -> bool:

@@ -83,8 +83,8 @@ def slow_task(task: TaskSides, new: Sequence[TaskRun], old: Sequence[TaskRun]) -
     longest_s = max((run.runtime_s for run in runs), default=0.0)
     if longest_s < SLOW_S or task.has_ended:
         return None
-    durations = task.earlier_durations()
-    if durations.total() < RUNTIMES_MIN:
+    before = task.earlier_run_times()
+    if before.runs < RUNTIMES_MIN:
         return None
     beside_s = [run.runtime_s for run in old if run.name == task.name]
     slow = SlowTask(runs, usual_s=max([task.usual_longest_s(), *beside_s]))
@@ -96,11 +96,11 @@ def slow_task(task: TaskSides, new: Sequence[TaskRun], old: Sequence[TaskRun]) -
     limit_s = min(HUNG_S, max(SLOW_S, longest_s / 2))
     long = sum(run.runtime_s >= limit_s for run in runs)
     long_beside = sum(each >= limit_s for each in beside_s)
-    long_before = sum(count for each, count in durations.items() if each >= limit_s)
+    long_before = before.may_reach(limit_s)
     # The old workers may wait for the same service now. A long past must not outweigh them.
     if long_beside >= long / 2:
         return None
-    baseline = Count(long_before + long_beside, durations.total() + long_beside)
+    baseline = Count(long_before + long_beside, before.runs + long_beside)
     return slow if has_risen(Count(long, long), baseline, DECISIVE) else None
 
 
@@ -112,7 +112,7 @@ def only_retries(task: TaskSides) -> bool:
 
 def endless_poll(task: TaskSides) -> str:
     """Return in words that the tasks of a name poll without end; empty if they may yet succeed."""
-    if task.earlier_durations().total() < RUNTIMES_MIN:
+    if task.earlier_run_times().runs < RUNTIMES_MIN:
         return ""
     usual_s = task.usual_longest_s()
     if task.polled_s < max(ENDLESS_S, HUNG_FACTOR * usual_s):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from math import inf
@@ -11,8 +10,8 @@ from typing import Final
 from cyme.monitoring.accounts.periods import Period
 from cyme.monitoring.accounts.record import Account
 from cyme.monitoring.accounts.samples import Sides
-from cyme.monitoring.accounts.work import longest_in
 from cyme.monitoring.accounts.worker_counts import WorkerCounts
+from cyme.monitoring.performance.run_times import RunTimes
 
 #: The earlier code is in use if it has run a task within this many seconds before a release.
 EARLIER_S: Final = 3600.0
@@ -44,23 +43,13 @@ class TaskSides:
         polls = (each.poll for each in self.new if each.poll)
         return max((min(it.lasted_s, it.seen_at - self.since) for it in polls), default=0.0)
 
-    def earlier_durations(self) -> Counter[float]:
-        """Return how many earlier runs took up to each duration."""
-        counts = Counter[float]()
-        for period in self.baseline:
-            for histogram in (period.work.durations, period.work.other_durations):
-                counts.update({longest_in(bucket): runs for bucket, runs in histogram.items()})
-        return counts
+    def earlier_run_times(self) -> RunTimes:
+        return RunTimes.together(each.work.all_run_times for each in self.baseline)
 
     def usual_longest_s(self) -> float:
         """Return the longest earlier duration that is no outlier."""
-        durations = self.earlier_durations()
-        outliers = durations.total() // OUTLIER_RUNS
-        for duration_s in sorted(durations, reverse=True):
-            outliers -= durations[duration_s]
-            if outliers < 0:
-                return duration_s
-        return 0.0
+        times = self.earlier_run_times()
+        return times.longest_s(without=times.runs // OUTLIER_RUNS)
 
     def retries_with_earlier_code(self) -> bool:
         """Return whether that is usual, or has happened since the new code first ran the task."""
@@ -69,7 +58,7 @@ class TaskSides:
         if any(each.last_at >= began_at for each in with_retries):
             return True
         repeated = sum(each.work.repeated for each in with_retries)
-        return repeated > self.earlier_durations().total() // OUTLIER_RUNS
+        return repeated > self.earlier_run_times().runs // OUTLIER_RUNS
 
 
 def sides_of(account: Account, sides: Sides) -> TaskSides:
