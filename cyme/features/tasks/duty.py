@@ -28,5 +28,5 @@ def asking_for_depth(depths: ArgumentDepths, brokers: Brokers) -> PeriodicTask:
         for_all(due, ask, timeout_s=2 * DEPTH_REPLY_TIMEOUT_S)
 
     task = PeriodicTask(ask_all, period_s=None, what="asking workers for whole arguments")
-    depths.on_due = task.wake
+    depths.listen(task.wake)
     return task

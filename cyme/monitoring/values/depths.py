@@ -18,22 +18,23 @@ DUE_MAX: Final = 10_000
 
 
 class ArgumentDepths:
-    """Collects those workers from their heartbeats.
-
-    Attributes:
-        on_due: Called when a worker is to be asked. It must not wait.
-    """
+    """Collects those workers from their heartbeats."""
 
     def __init__(self, shows_arguments: Callable[[str], bool]) -> None:
         self._shows_arguments = shows_arguments
         self._due: Latest[tuple[Broker, str], None] = Latest(DUE_MAX)
-        self.on_due: Callable[[], None] = lambda: None
+        self._listeners: list[Callable[[], None]] = []
+
+    def listen(self, on_due: Callable[[], None]) -> None:
+        """Call a function whenever a worker is to be asked. It must not wait."""
+        self._listeners.append(on_due)
 
     def note(self, broker: Broker, event: WorkerEvent) -> None:
         is_ending = event.deep_s is not None and event.deep_s < DEEP_S / 2
         if is_ending and event.online and self._shows_arguments(event.node):
             self._due[broker, event.node] = None
-            self.on_due()
+            for on_due in self._listeners:
+                on_due()
 
     def pop_due(self) -> dict[Broker, list[str]]:
         """Return the nodes to ask on each broker, and forget them."""

@@ -17,6 +17,8 @@ from cyme.worker_protocol.arguments import DEEP_S
 )
 def test_a_worker_is_asked_once_if_its_app_shows_arguments_and_its_time_ends(node, deep_s, is_due):
     depths = ArgumentDepths(lambda each: each == "shown")
+    calls = []
+    depths.listen(lambda: calls.append(node))
     depths.note("broker", WorkerEvent(node, 0.0, online=True, deep_s=deep_s))
     assert depths.pop_due() == ({"broker": [node]} if is_due else {})
-    assert depths.pop_due() == {}
+    assert (depths.pop_due(), len(calls)) == ({}, is_due)
