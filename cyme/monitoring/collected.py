@@ -231,7 +231,7 @@ class Collected:
 
     def note_ended(self, nodes: Collection[str]) -> None:
         """Stop waiting for the events that some workers have taken with them."""
-        self.ledger.reconciliation.note_ended(nodes, self.clock.wall())
+        self.ledger.note_ended(nodes, self.clock.wall())
         self._record_losses()
 
     def _record_losses(self) -> None:

@@ -21,6 +21,7 @@ from cyme.models.task_events import (
     death_in,
     exception_class,
 )
+from cyme.monitoring.attempts.heard import HeardAttempt
 from cyme.monitoring.baselines import UNDECIDED_MAX, Baseline, Tally
 from cyme.monitoring.performance.run_times import RunTimes
 from cyme.monitoring.recent_tasks import SeenTask
@@ -141,7 +142,6 @@ class Outcomes:
         self.began_at: float | None = None
         self.lost_at: Latest[str, float] = Latest(WORKERS_MAX)
         self.is_extended = False
-        self._erring: Latest[str, None] = Latest(FAILED_MAX)  # retried after an exception
         self._counters = {
             TaskEventKind.RECEIVED: self._received,
             TaskEventKind.STARTED: self._started,
@@ -167,6 +167,8 @@ class Outcomes:
                 return
         if task.name:
             self._follow_casualty(task, now)
+            if task.attempts and _is_cured(task.attempts) and not _is_cured(task.attempts_before):
+                self._of(task.name).cured += 1
         if task.name and (count := self._counters.get(kind)):
             count(self.by_name.get(task.name) or self._of(task.name), task, now)
 
@@ -223,9 +225,6 @@ class Outcomes:
             stats.wait_s.measure(task.started_at - since, now, margin=WAIT_MARGIN_S)
 
     def _succeeded(self, stats: NameOutcomes, task: SeenTask, now: float) -> None:
-        if task.uuid in self._erring:
-            del self._erring[task.uuid]
-            stats.cured += 1
         self._all_succeeded(stats, [task], now)
 
     def _all_succeeded(self, stats: NameOutcomes, tasks: Sequence[SeenTask], now: float) -> None:
@@ -243,10 +242,7 @@ class Outcomes:
         self._add_runs(task, [FAILED], now)
 
     def _retried(self, stats: NameOutcomes, task: SeenTask, now: float) -> None:
-        if task.exception in {"", WAITS}:
-            return
-        self._erring[task.uuid] = None
-        if task.retries >= RETRIES_MIN:
+        if task.retries >= RETRIES_MIN and task.exception not in {"", WAITS}:
             stats.last = task
             stats.failed_at = now
 
@@ -268,3 +264,10 @@ class Outcomes:
         if name not in self.by_name:
             self.by_name[name] = NameOutcomes()
         return self.by_name[name]
+
+
+def _is_cured(attempts: Sequence[HeardAttempt]) -> bool:
+    """Return whether a task has succeeded, and has asked for a retry with an exception."""
+    ends = [each.last for each in attempts]
+    errors = {each.exception for each in ends if each.kind is TaskEventKind.RETRIED} - {"", WAITS}
+    return bool(errors) and any(each.kind is TaskEventKind.SUCCEEDED for each in ends)

@@ -12,7 +12,7 @@ Laws:
 from __future__ import annotations
 
 from collections import Counter, defaultdict, deque
-from collections.abc import Mapping, Sequence, Set
+from collections.abc import Collection, Mapping, Sequence, Set
 from dataclasses import replace
 from itertools import chain
 from typing import Final, NamedTuple
@@ -131,6 +131,7 @@ class TaskLedger:
         self._labels: dict[str, dict[str, str]] = {}
         #: The queue of each worker that has only one. A plain worker reports no queue with a task.
         self._only_queues: Latest[str, str] = Latest(WORKERS_MAX)
+        self._gone_at: Latest[str, float] = Latest(WORKERS_MAX)
 
     # --- recording ------------------------------------------------------------------------------
 
@@ -162,6 +163,12 @@ class TaskLedger:
         self.outages = ended(self.outages, now)
         self.note_gap(now)
         self.reconciliation.begin(now)
+
+    def note_ended(self, nodes: Collection[str], now: float) -> None:
+        """Record that some workers have lost their connections, which no event shows."""
+        self.reconciliation.note_ended(nodes, now)
+        for node in nodes:
+            self._gone_at[node] = now
 
     def note_queues(self, node: str, queues: Sequence[str]) -> None:
         """Record the queues that a worker has just named in an answer."""
@@ -378,7 +385,7 @@ class TaskLedger:
         if not worker.online:  # it went offline, but may still finish its running tasks
             return task.kind is RECEIVED
         # A solo worker is silent as long as it runs a task.
-        return worker.heartbeat_at > task.heard_at
+        return max(worker.heartbeat_at, self._gone_at.get(task.worker, 0.0)) > task.heard_at
 
     # --- results --------------------------------------------------------------------------------
 

@@ -1,6 +1,7 @@
 """Deaths, losses, errors that retries cure, and tasks without events."""
 
 from dataclasses import replace
+from itertools import permutations
 
 import pytest
 
@@ -8,7 +9,9 @@ from cyme.features.diagnosis.rules.catalogue import alert_of
 from cyme.features.diagnosis.rules.findings import LATELY_S, Cause
 from cyme.features.diagnosis.rules.inputs import LeftTask
 from cyme.models.alerts import AlertKind
+from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.monitoring.outcomes import CASUALTIES_MAX, RETURN_S
+from cyme.monitoring.task_stats import TaskLedger
 from tests.rules.diagnosis.builders import worker
 from tests.rules.diagnosis.test_deviations import GROWS, Broker
 
@@ -129,6 +132,23 @@ def test_retries_that_are_usual_or_only_wait_are_no_note():
     waiting = with_cures(Broker().run("F" + "." * 200, after_s=1.0), 60, exception="None")
     assert not waiting.diagnosis().notes
     assert waiting.mail.cured == 0
+
+
+def test_a_cured_task_counts_once_in_any_order_of_its_events():
+    kinds = "received", "started", "retried", "received", "started", "succeeded"
+    events = [
+        TaskEvent(
+            TaskEventKind(kind), "t", "w1@b1", at, "mail",
+            exception="OSError()" if kind == "retried" else "",
+            retries=at // 3 if kind == "received" else None,
+        )
+        for at, kind in enumerate(kinds)
+    ]  # fmt: skip
+    for order in permutations(events):
+        ledger = TaskLedger()
+        for event in (*order, *order):
+            ledger.take(event, 9.0)
+        assert ledger.outcomes.by_name["mail"].cured == 1
 
 
 def test_all_is_not_well_once_a_worker_has_taken_tasks_without_events():

@@ -133,6 +133,12 @@ def test_a_worker_that_no_branch_knows_has_left_where_its_events_leave_no_doubt(
     assert ledger.has_left(only(ledger), NOW + now_s) is has_left
 
 
+def test_a_worker_that_was_killed_before_its_next_heartbeat_has_left_once_its_connection_has():
+    ledger = ledger_of((0, beat()), (0, task_event("started")))
+    ledger.note_ended({only(ledger).worker}, NOW + 1)
+    assert ledger.has_left(only(ledger), NOW + SILENCE_S + 1)
+
+
 def test_a_worker_that_took_its_leave_starts_nothing():
     ledger = ledger_of((0, task_event("received")), (1, beat(online=False)))
     assert not ledger.has_left(only(ledger), NOW + 2)
