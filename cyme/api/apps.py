@@ -132,7 +132,8 @@ class AppsResource(Resource):
     @operation("Show the effective settings of an app", "GET /{app}/application")
     def show_application(self, req: ApiRequest, app: str) -> ApplicationReply:
         """Show the settings of an app's Celery application, and reload it if it changed."""
-        in_use = self._service.applications.get(app, timeout_s=CALL_TIMEOUT_S)
+        watched = self._service.running_workers.if_only_watched(app)
+        in_use = self._service.applications.get(app, timeout_s=CALL_TIMEOUT_S, watched=watched)
         application = in_use.application or Application()
         return reply(
             ApplicationReply,

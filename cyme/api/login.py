@@ -139,7 +139,7 @@ class LoginResource(Resource):
 
     def _watched_broker(self, caller: Caller) -> str:
         """Return the broker of the watched workers, unless the caller's app has none of them."""
-        workers = self._service.unmanaged_workers
+        workers = self._service.running_workers
         app = caller.app or self._service.watching.app
         if app is None or not workers.is_watched_app(app):
             return ""

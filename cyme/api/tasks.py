@@ -448,8 +448,8 @@ def check_may_read(req: ApiRequest, service: Service, app: str, task: str) -> No
     see the ids of all tasks. A task sent to watched workers has an id like a queued URL's.
     """
     find = service.find
-    unmanaged = service.unmanaged_workers
-    if origin_hint(task) is None or unmanaged.is_watched(find.broker_of(find.app(app))):
+    workers = service.running_workers
+    if origin_hint(task) is None or workers.is_watched(find.broker_of(find.app(app))):
         require(req.caller, Role.OPERATOR, "read the result of a task that is not a queued URL")
 
 

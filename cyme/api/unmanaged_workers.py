@@ -120,7 +120,7 @@ class UnmanagedWorkersResource(Resource):
     @operation("List the workers that Cyme does not manage", "GET /cluster/unmanaged-workers")
     def list_unmanaged(self, req: ApiRequest) -> Sequence[UnmanagedWorkerReply]:
         """Ask every broker for its workers, and list those that no branch has started."""
-        workers = self._service.unmanaged_workers.list()
+        workers = self._service.running_workers.unsupervised()
         return [reply(UnmanagedWorkerReply, each) for each in workers]
 
     @operation("Show the details of a watched worker", "GET /cluster/unmanaged-workers/{node}")

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from ast import literal_eval
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
 
@@ -23,6 +23,7 @@ from cyme.application.specs import (
 from cyme.errors import InvalidRequest
 from cyme.models.application import Application
 from cyme.models.records import App, Broker, BrokerOptions, Instance, WorkerSpec
+from cyme.models.running_workers import RunningWorker
 from cyme.models.worker_options import BEAT, read_arguments
 from cyme.text.masking import harmless_options
 from cyme.text.urls import masked, masked_in
@@ -39,6 +40,7 @@ class Origin(Enum):
     EXPLICIT = "told"
     APPLICATION = "application"
     DEFAULT = "default"
+    WORKERS = "workers"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -105,6 +107,22 @@ def settings_in_use(
     return [SettingInUse(name=name, value=values[name], origin=origin(name)) for name in values]
 
 
+def as_reported(
+    settings: Iterable[SettingInUse], workers: Sequence[RunningWorker]
+) -> Sequence[SettingInUse]:
+    """Return the settings of an app whose workers others start, with their own command lines."""
+    reported = {
+        "worker_pool": sorted({each.pool for each in workers if each.pool}),
+        "worker_concurrency": list(map(str, sorted({it.slots for it in workers if it.slots}))),
+    }
+    return [
+        SettingInUse(name=it.name, value=", ".join(values) or None, origin=Origin.WORKERS)
+        if (values := reported.get(it.name)) is not None
+        else it
+        for it in settings
+    ]
+
+
 def soft_shutdown_s(spec: WorkerSpec, application: Application | None) -> float:
     """Return how long a worker lets its tasks go on after QUIT."""
     if application is not None:  # it was loaded with the settings in ``extra_config``
@@ -155,7 +173,9 @@ def doubts(app: App, application: Application, default_broker: Broker) -> Sequen
     return warnings
 
 
-def left_to_do(app: App, instances: Sequence[Instance], application: Application) -> Sequence[str]:
+def left_to_do(
+    app: App, instances: Sequence[Instance], application: Application, *, is_watched: bool = False
+) -> Sequence[str]:
     """Return what Celery's own commands would do for an application, and Cyme does not yet."""
     reminders = []
     specs = [explicit_spec(each, app) for each in instances] or [app.spec]
@@ -165,7 +185,7 @@ def left_to_do(app: App, instances: Sequence[Instance], application: Application
             "The application has a beat_schedule, which Cyme does not send. Keep its beat running, "
             f"or stop it and run 'cyme take-over {app.name}'."
         )
-    is_unset = not (application.concurrency or application.autoscale)
+    is_unset = not (application.concurrency or application.autoscale or is_watched)
     if is_unset and all(_has_default_concurrency(each, application) for each in specs):
         reminders.append(
             "Each instance runs one task at a time, where Celery would run one for each core. "

@@ -20,7 +20,7 @@ from cyme.models.inspection import Failure, Inspection, StrayQueue, StraySearch,
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.open_tasks import CancelOutcome, Holdings
 from cyme.models.records import Broker
-from cyme.models.running_workers import MailboxName, RollCall, WorkerProfile
+from cyme.models.running_workers import MailboxName, Namesakes, RollCall, WorkerProfile
 from cyme.models.stacks import StackFrame
 
 
@@ -114,6 +114,11 @@ class AnySurveys:
         self, broker: Broker, nodes: Sequence[str], *, timeout_s: float
     ) -> Mapping[str, WorkerProfile]:
         return self.access_to(broker).surveys.profiles(broker, nodes, timeout_s=timeout_s)
+
+    def namesakes(
+        self, broker: Broker, nodes: Sequence[str], *, timeout_s: float
+    ) -> Mapping[str, Namesakes]:
+        return self.access_to(broker).surveys.namesakes(broker, nodes, timeout_s=timeout_s)
 
     def holdings(
         self,

@@ -28,6 +28,7 @@ from cyme.worker_protocol.additions import (
     HANDED_KEY,
     KEEPS_KEY,
     MISSING_KEY,
+    WORKER_DIRECT,
 )
 from cyme.worker_protocol.commands import PAUSED_KEY, REQUESTED_LIMITS_KEY, ROUTE_KEY, UNLISTED_KEY
 from cyme.worker_protocol.handles import HIDES_KEY
@@ -55,9 +56,6 @@ _ERROR_CHARS_MAX = 300
 
 #: A worker of Cyme 0.3 lacks ``DISABLED_KEY``, and gives this reason instead.
 _RELEASED_DISABLED = "disabled_additions names it"
-
-#: The end of the name of the queue that ``worker_direct`` gives each worker.
-_WORKER_DIRECT = ".dq2"
 
 #: A UUID, with or without its dashes.
 _MADE_UP = re.compile(r"[0-9a-f]{8}(?:-?[0-9a-f]{4}){3}-?[0-9a-f]{12}")
@@ -116,7 +114,7 @@ def lasting_queue_names(reply: object) -> tuple[str, ...]:
     """Return the queues in an answer to ``active_queues`` that do not end with their worker."""
     own = ("auto_delete", "exclusive")  # as the queue of a broadcast is
     names = (str(each.get("name") or "") for each in _maps(reply) if not any(map(each.get, own)))
-    return tuple(name for name in names if name and not name.endswith(_WORKER_DIRECT))
+    return tuple(name for name in names if name and not name.endswith(WORKER_DIRECT))
 
 
 def paused_queue_names(reply: object) -> tuple[str, ...]:
@@ -147,11 +145,15 @@ def limits(stats: object) -> tuple[int, int] | None:
 def announcement(stats: object) -> Announcement:
     match stats.get(ANNOUNCEMENT_KEY) if isinstance(stats, Mapping) else None:
         case {"app": str(app), "release": str(release), "additions": list(names), **later}:
-            celery = str(later.get("celery", ""))[:VERSION_CHARS_MAX]
-            group = release_name(str(later.get("group", "")))
-            additions = frozenset(map(str, names))
-            pauses_tasks = later.get("pauses_tasks") is True
-            return Announcement(app, release_name(release), additions, celery, group, pauses_tasks)
+            return Announcement(
+                app=app,
+                release=release_name(release),
+                additions=frozenset(map(str, names)),
+                celery=str(later.get("celery", ""))[:VERSION_CHARS_MAX],
+                group=release_name(str(later.get("group", ""))),
+                pauses_tasks=later.get("pauses_tasks") is True,
+                identity=release_name(str(later.get("identity", ""))),
+            )
     return Announcement()
 
 

@@ -9,7 +9,7 @@ from typing import NamedTuple, Protocol
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
-from cyme.models.running_workers import MailboxName, RollCall, WorkerProfile
+from cyme.models.running_workers import MailboxName, Namesakes, RollCall, WorkerProfile
 from cyme.models.tasks import WaitingTask
 from cyme.worker_protocol.stored_rules.store import RuleStore
 
@@ -58,6 +58,11 @@ class WorkerSurveys(Protocol):
         self, broker: Broker, nodes: Sequence[str], *, timeout_s: float
     ) -> Mapping[str, WorkerProfile]:
         """Return the queues, the registered tasks and the statistics of workers."""
+
+    def namesakes(
+        self, broker: Broker, nodes: Sequence[str], *, timeout_s: float
+    ) -> Mapping[str, Namesakes]:
+        """Return all workers of some node names; takes the whole of ``timeout_s``."""
 
     def holdings(
         self,

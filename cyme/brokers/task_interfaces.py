@@ -277,11 +277,11 @@ class EventSink(Protocol):
     Only ``on_connected`` and ``on_lost`` may wait, for a few seconds.
     """
 
-    def shows_arguments(self, node: str) -> bool:
-        """Return whether users may see the arguments of a worker's tasks, by its node name."""
+    def shows_arguments(self, worker: str, /) -> bool:
+        """Return whether users may see the arguments of a worker's tasks, by its id."""
 
-    def note_app(self, node: str, app: str) -> None:
-        """Record the app that a worker announces, before its events are taken."""
+    def note_app(self, worker: str, app: str, /) -> None:
+        """Record the app that a message names, if any, before its events are taken."""
 
     def take(self, events: Sequence[TaskEvent | WorkerEvent]) -> None:
         """Process events, in the order of their arrival."""

@@ -11,6 +11,7 @@ from cyme.text.words import does
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
+    from cyme.models.running_workers import RunningWorker
 
 
 def present(session: Session) -> list[UnmanagedWorkerInfo]:
@@ -29,14 +30,20 @@ def is_of(app: str, worker: UnmanagedWorkerInfo) -> bool:
     return app in {worker.announced_app, *worker.apps}
 
 
+def _worker(row: UnmanagedWorkerInfo) -> RunningWorker:
+    from cyme.models.running_workers import RunningWorker  # noqa: PLC0415 - heavy
+
+    additions = tuple(row.additions)
+    return RunningWorker(node=row.node, announced_app=row.announced_app, additions=additions)
+
+
 def warn_of_pause(session: Session, app: str, queue: str) -> None:
     """Name the workers that neither read a pause at the broker, nor get it from a watch."""
-    from cyme.models.running_workers import Announcement, reads_pauses  # noqa: PLC0415 - heavy
+    from cyme.models.running_workers import reads_pauses  # noqa: PLC0415 - heavy
 
     nodes = []
     for row in _of_app(session, app):
-        announcement = Announcement(row.announced_app, additions=frozenset(row.additions))
-        is_reached = reads_pauses(app, announcement) or (row.is_watched and is_of(app, row))
+        is_reached = reads_pauses(app, _worker(row)) or (row.is_watched and is_of(app, row))
         if queue in row.queues and not is_reached:
             nodes.append(row.node)
     if nodes:
@@ -49,12 +56,9 @@ def warn_of_pause(session: Session, app: str, queue: str) -> None:
 
 def warn_of_limit(session: Session, app: str, shown: str, what: str = "the limit") -> None:
     """Name the workers that ignore a limit, unless the branch's warning has ``shown`` them."""
-    from cyme.models.running_workers import Announcement, ignoring_limits  # noqa: PLC0415 - heavy
+    from cyme.models.running_workers import ignoring_limits  # noqa: PLC0415 - heavy
 
-    workers = {
-        row.node: Announcement(row.announced_app, additions=frozenset(row.additions))
-        for row in _of_app(session, app)
-    }
+    workers = {row.node: _worker(row) for row in _of_app(session, app)}
     for sentence in ignoring_limits(app, workers, what):
         nodes, _, reason = sentence.partition(what)
         if not (nodes in shown and reason in shown):

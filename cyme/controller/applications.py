@@ -17,7 +17,7 @@ from cyme.application.known import KnownApplications
 from cyme.application.last_good import LastGood
 from cyme.application.launch_variables import BROKER_VARIABLE
 from cyme.application.released import as_deployed, wanted_spec
-from cyme.application.settings import SettingInUse, doubts, left_to_do, settings_in_use
+from cyme.application.settings import SettingInUse, as_reported, doubts, left_to_do, settings_in_use
 from cyme.application.sources import source_of
 from cyme.application.specs import explicit_spec, result_backend_of
 from cyme.brokers.interfaces import Inspections
@@ -41,6 +41,7 @@ from cyme.models.load_failures import LoadFailure
 from cyme.models.names import DIRECT_QUEUE_PREFIX
 from cyme.models.records import App, BranchId, Instance, WorkerSpec
 from cyme.models.restart_order import RestartStrategy, restart_strategy
+from cyme.models.running_workers import RunningWorker
 from cyme.models.trust import CONNECTIONS
 from cyme.peers.remote import remote
 from cyme.supervisor.interfaces import Machine
@@ -66,8 +67,14 @@ class Applications(UseCases):
     _default_result_backend: str | None
     _inspections: Inspections
 
-    def get(self, app: str, *, timeout_s: float) -> ApplicationInUse:
-        """Return the settings of an app's workers. Reloads the application if its code changed."""
+    def get(
+        self, app: str, *, timeout_s: float, watched: Sequence[RunningWorker] | None = None
+    ) -> ApplicationInUse:
+        """Return the settings of an app's workers. Reloads the application if its code changed.
+
+        Args:
+            watched: Its workers, if others start them all.
+        """
         record = self._find.app(app)
         error = ""
         is_loading = False
@@ -82,12 +89,14 @@ class Applications(UseCases):
             is_loading = not failures
         loaded = self._find_application(None, record)
         application = None if error else loaded
+        settings = settings_in_use(
+            record, loaded, self._default_broker, self._default_result_backend
+        )
+        is_watched = watched is not None
         return ApplicationInUse(
             application=application,
-            settings=settings_in_use(
-                record, loaded, self._default_broker, self._default_result_backend
-            ),
-            doubts=() if application is None else self._doubts(record, application),
+            settings=settings if watched is None else as_reported(settings, watched),
+            doubts=() if application is None else self._doubts(record, application, is_watched),
             restarts=restart_strategy(record.spec, loaded),
             error=error,
             load_failures=failures,
@@ -106,11 +115,12 @@ class Applications(UseCases):
                 )
         return [refusal] if refusal else ()
 
-    def _doubts(self, app: App, application: Application) -> Sequence[str]:
+    def _doubts(self, app: App, application: Application, is_watched: bool) -> Sequence[str]:
+        instances = self._records.instances_of(app.name)
         return [
             *doubts(app, application, self._default_broker),
             *self._embedded.doubts(app),
-            *left_to_do(app, self._records.instances_of(app.name), application),
+            *left_to_do(app, instances, application, is_watched=is_watched),
         ]
 
     def load_failures(self, app: str | None = None, *, timeout_s: float) -> Sequence[LoadFailure]:

@@ -104,3 +104,14 @@ def as_name(text: str) -> str:
         return text
     words = re.findall(r"\w+", text[: NAME_CHARS_MAX // 2], re.ASCII)
     return "-".join([*words, f"{zlib.crc32(ascii(text).encode()):08x}"])
+
+
+def worker_id_of(node: str, process: str | int | None) -> str:
+    """Return the id of a worker at its broker, given the identity that it states or its pid."""
+    return f"{node}#{process}" if process else node
+
+
+def node_of(worker: str) -> str:
+    """Return the node name in the id of a worker. A node name stays as it is."""
+    node, _, process = worker.rpartition("#")
+    return node if node and process.isalnum() else worker

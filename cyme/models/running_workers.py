@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Mapping, Sequence, Set
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from functools import partial
 from typing import Final, NamedTuple
@@ -22,6 +22,9 @@ NAMED_MAX: Final = 5
 _named = partial(first_few, most=NAMED_MAX)
 
 RELEASE_CHARS_MAX: Final = 200
+
+#: A list of workers has this many running tasks of each.
+RUNNING_MAX: Final = 8
 
 
 def release_name(announced: str) -> str:
@@ -75,6 +78,7 @@ class Announcement:
     celery: str = ""
     group: str = ""
     pauses_tasks: bool = False  # workers before Cyme 0.6 know only the numbers of a limit
+    identity: str = ""  # as its events state it
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -98,11 +102,51 @@ class WorkerProfile:
     published_queues: tuple[str, ...] = ()  # those whose tasks reach only a consumer that listens
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class RunningWorker:
-    """A worker that runs, or has ended lately.
+class Namesakes(NamedTuple):
+    """The workers of one node name: what each answers to ``stats``, and how many listen."""
+
+    profiles: Sequence[WorkerProfile] = ()
+    listeners: int | None = None  # None if the broker does not count them by name
+
+
+class Deliveries(NamedTuple):
+    """How many more messages a server has delivered until a moment than workers have reported."""
+
+    at: float
+    surplus: int
+
+
+class QueueTraces(NamedTuple):
+    """The traces of messages that plain workers have taken without an event.
 
     Attributes:
+        vanished: By queue, the surveys that found messages vanished since its workers last worked.
+        unvisited: The queues of idle workers that no message has reached between the last surveys.
+        deliveries: The counts of the broker at the last surveys, the latest last.
+    """
+
+    vanished: Mapping[str, tuple[float, ...]] = {}
+    unvisited: Set[str] = frozenset()
+    deliveries: tuple[Deliveries, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Life:
+    """The first and the last sign of one process, in seconds since 1970 UTC."""
+
+    began_at: float
+    ended_at: float
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RunningWorker:
+    """One run of a worker's process at one broker. It may have ended lately.
+
+    Moments are seconds since 1970 UTC.
+
+    Attributes:
+        node: Its node name. That is a label, which other workers may share.
+        id: Tells it from the other workers of its broker; empty from a branch before 0.7.
         app: The app that it belongs to; empty if that is not known.
         group: The name of its group; empty if its queues are not known.
         release: The name that it announces, or the number of the deploy that it runs.
@@ -112,7 +156,7 @@ class RunningWorker:
         missing_tasks: Tasks of those apps that it has not registered.
         failures: How many tasks failed on it, by exception class, according to its events.
         sends_events: Whether it sends task events; None until it has run a task.
-        seen_at: When it last answered or sent an event, in seconds since 1970 UTC.
+        seen_at: When it last answered or sent an event.
         is_watched: Whether a branch watches it (``--watch``), so that it is an ordinary worker.
         busy: How many tasks it runs; ``running`` has the oldest of them.
         lasting_queues: Its queues that outlive it, so neither broadcasts nor its direct queue.
@@ -121,6 +165,19 @@ class RunningWorker:
         announced_app: Its ``CYME_APP``; ``additions`` are those that it announces.
         expected_app: Its app, if the worker reads the limits of another one.
         celery: The version of its Celery; empty if it reports none, or has ended.
+        began_at: When it last came online.
+        is_identified: Whether it states its identity, and so also its app, group and release.
+        asked_at: When the last survey began that it has answered; None if it has answered none.
+        is_heard: Whether its task events arrive.
+        active: How many tasks it runs by its events; None unless those still arrive.
+        is_quiet: Whether only its connection can show that it still runs.
+        left_at: When it announced its shutdown; it may finish tasks after that.
+        is_lost: Whether it has ended without a shutdown, or cannot reach the broker.
+        processes: The lives that its uptimes have shown, the latest last. It has several only if
+            containers have followed each other under one name and pid, and stated no identity.
+        deaths: Those of its lives that have ended without a shutdown.
+        mixed_at: When such containers last ran two releases side by side; None if they have not.
+        broker_faults: The additions that fail at the broker, as in ``WorkerAnswer``.
     """
 
     node: str
@@ -156,6 +213,43 @@ class RunningWorker:
     began_at: float | None = None
     instance: str | None = None
     branch: str | None = None
+    id: str = ""
+    is_identified: bool = False
+    asked_at: float | None = None
+    is_heard: bool = False
+    active: int | None = None
+    is_quiet: bool = False
+    left_at: float | None = None
+    is_lost: bool = False
+    processes: tuple[Life, ...] = ()
+    deaths: tuple[Life, ...] = ()
+    mixed_at: float | None = None
+    registered: tuple[str, ...] = ()
+    paused_queues: tuple[str, ...] = ()
+    published_queues: tuple[str, ...] = ()
+    broker_faults: Mapping[str, str] = field(default_factory=dict)
+    pauses_tasks: bool = False
+
+    def in_brief(self) -> RunningWorker:
+        """Return the worker as a list has it, without what only its event leader needs."""
+        brief = replace(
+            self, running=self.running[:RUNNING_MAX], registered=(), processes=(), deaths=()
+        )
+        if self.runs:
+            return brief
+        return RunningWorker(
+            node=self.node,
+            id=self.id,
+            broker=self.broker,
+            seen_at=self.seen_at,
+            began_at=self.began_at,
+            app=self.app,
+            group=self.group,
+            release=self.release,
+            failures=self.failures,
+            sends_events=self.sends_events,
+            is_watched=self.is_watched,
+        )
 
     @property
     def name(self) -> str:
@@ -165,6 +259,33 @@ class RunningWorker:
     @property
     def runs(self) -> bool:
         return self.state is not Presence.GONE
+
+    @property
+    def is_online(self) -> bool:
+        """Whether it answers or sends events; either may be switched off."""
+        return self.answers or (self.runs and self.active is not None)
+
+    @property
+    def has_answered(self) -> bool:
+        return self.asked_at is not None
+
+    @property
+    def is_solo(self) -> bool:
+        return self.pool == "solo"
+
+    @property
+    def online_since(self) -> float:
+        return self.seen_at if self.began_at is None else self.began_at
+
+    @property
+    def started_at(self) -> float:
+        """When its process started. Only an uptime shows a start before this branch listened."""
+        has_uptime = self.processes and self.processes[-1].ended_at >= self.online_since
+        return self.processes[-1].began_at if has_uptime else self.online_since
+
+    @property
+    def ended_at(self) -> float | None:
+        return None if self.runs else self.seen_at
 
     @property
     def is_supervised(self) -> bool:
@@ -185,6 +306,9 @@ class RunningWorker:
             abilities.append(Ability.COMMANDS)
         return tuple(abilities)
 
+    def can(self, ability: Ability) -> bool:
+        return ability in self.abilities
+
     @property
     def answers(self) -> bool:
         return self.state is Presence.RUNNING
@@ -199,8 +323,7 @@ class RunningWorker:
         """Return whether it may take the tasks of a queue that wait for a limit of an app."""
         if not self.queues:
             return self.is_watched and self.state is Presence.SILENT  # it has never answered
-        announcement = Announcement(self.announced_app, additions=frozenset(self.additions))
-        return queue in self.queues and not _why_unlimited(app, announcement)
+        return queue in self.queues and not _why_unlimited(app, self)
 
     @property
     def discarded(self) -> int:
@@ -281,14 +404,14 @@ _WITHOUT_PERMISSION = {
 }
 
 
-def reads_pauses(app: str, worker: Announcement) -> bool:
+def reads_pauses(app: str, worker: RunningWorker) -> bool:
     """Return whether a worker follows the pauses of an app by itself, also while no branch runs."""
-    has_additions = worker.additions >= {PAUSE_ADDITION, RULES_ADDITION}
-    return has_additions and (worker.app or WATCHED_APP) == app
+    has_additions = {PAUSE_ADDITION, RULES_ADDITION}.issubset(worker.additions)
+    return has_additions and (worker.announced_app or WATCHED_APP) == app
 
 
 def ignoring_limits(
-    app: str, workers: Mapping[str, Announcement], what: str = "the limit"
+    app: str, workers: Mapping[str, RunningWorker], what: str = "the limit"
 ) -> list[str]:
     """Return sentences that name the workers which ignore the limits of an app."""
     nodes_by_reason: dict[str, list[str]] = {}
@@ -302,7 +425,7 @@ def ignoring_limits(
 
 
 def limit_warnings(
-    app: str, workers: Mapping[str, WorkerProfile], limit: TaskLimit | None = None
+    app: str, workers: Mapping[str, RunningWorker], limit: TaskLimit | None = None
 ) -> list[str]:
     """Return sentences that name the workers which lack a permission for limits, or ignore them."""
     sentences = []
@@ -312,31 +435,30 @@ def limit_warnings(
             error = others[nodes[0]].broker_faults[addition]
             sentences.append(f"{_named(nodes)} {effect}, for lack of a permission: {error}.")
             others = {node: it for node, it in others.items() if node not in nodes}
-    announcements = {node: it.announcement for node, it in others.items()}
     if limit is None or not limit.has_pause:
-        return [*sentences, *ignoring_limits(app, announcements)]
+        return [*sentences, *ignoring_limits(app, others)]
     what = "the pause" if limit.is_removed else "the pause and the limit"
-    limited = {node: it for node, it in announcements.items() if not _why_unlimited(app, it)}
-    return [*sentences, *ignoring_limits(app, announcements, what), *too_early_for_pauses(limited)]
+    limited = (node for node, it in others.items() if not _why_unlimited(app, it))
+    too_early = sorted(node for node in limited if not others[node].pauses_tasks)
+    return [*sentences, *ignoring_limits(app, others, what), *too_early_for_pauses(too_early)]
 
 
-def too_early_for_pauses(workers: Mapping[str, Announcement]) -> list[str]:
+def too_early_for_pauses(nodes: Sequence[str]) -> list[str]:
     """Return a sentence that names the workers whose Cyme knows no pause of a task, if any."""
-    nodes = sorted(node for node, it in workers.items() if not it.pauses_tasks)
     if not nodes:
         return []
     effect = f"{does(nodes, 'ignore')} the pause, and may also run the tasks that wait behind it."
     return [f"{effect} A worker needs Cyme 0.6 for a pause: upgrade it, and restart it."]
 
 
-def _why_unlimited(app: str, worker: Announcement) -> str:
-    if LIMITS_ADDITION not in worker.additions:
+def _why_unlimited(app: str, worker: RunningWorker) -> str:
+    if not worker.can(Ability.LIMITS):
         return (
             "it needs Cyme's addition for limits. 'import cyme_worker.attach' gives that to a "
             "worker, and 'cyme adopt' replaces a worker with an instance."
         )
     if RULES_ADDITION not in worker.additions:
         return "the addition that reads it at the broker does not work. See the worker's log."
-    if (worker.app or WATCHED_APP) != app:
-        return f"CYME_APP is {worker.app or 'not set'} there. Set it to {app}."
+    if (worker.announced_app or WATCHED_APP) != app:
+        return f"CYME_APP is {worker.announced_app or 'not set'} there. Set it to {app}."
     return ""

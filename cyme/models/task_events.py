@@ -16,6 +16,7 @@ from urllib.parse import urlsplit, urlunsplit
 
 from msgspec import Struct, structs
 
+from cyme.models.names import worker_id_of
 from cyme.text.arguments import Masked, Unmasked
 from cyme.text.values import values_under
 from cyme.worker_protocol.sessions.returns import REBOOTED, SILENT
@@ -106,6 +107,19 @@ class Usage(Struct, frozen=True, gc=False):
     kept_bytes: int | None = None  # how much larger that process was afterwards; may be negative
 
 
+class Statement(Struct, frozen=True, gc=False):
+    """What a worker with Cyme states about itself with its events. A plain one states nothing."""
+
+    identity: str = ""  # differs for each run of its process
+    app: str = ""
+    group: str = ""
+    release: str = ""
+    queues: tuple[str, ...] = ()  # those that it had at its start, and that outlive it
+
+
+NO_STATEMENT: Final = Statement()
+
+
 class TaskEvent(Struct, frozen=True, gc=False):
     """An event of a task.
 
@@ -152,6 +166,11 @@ class TaskEvent(Struct, frozen=True, gc=False):
     after: float | None = None  # of a conclusion: the event before it, by its worker's clock
     #: Its texts as they have arrived. The fields above get them from the gate for secrets.
     unmasked: Unmasked | None = None
+    statement: Statement = NO_STATEMENT
+
+    @property
+    def worker_id(self) -> str:
+        return worker_id_of(self.node, self.statement.identity or self.pid)
 
     def with_texts(self, texts: Masked) -> TaskEvent:
         return structs.replace(
@@ -185,6 +204,11 @@ class WorkerEvent:
     clock: int = 0  # as that of a task event
     #: How many more seconds it reports arguments in their full depth; None if it cannot.
     deep_s: float | None = None
+    statement: Statement = NO_STATEMENT
+
+    @property
+    def worker_id(self) -> str:
+        return worker_id_of(self.node, self.statement.identity or self.pid)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -109,7 +109,7 @@ class Collecting(PeriodicTask):
     record_ignored: Callable[[SeenTask, float], None]
     followers: Sequence[TaskFollower]
     shows_arguments: Callable[[str], bool]
-    note_app: Callable[[str, str], None]
+    note_app: Callable[[str, str, str], None]  # it gets the key of the broker first
     mask_of: Callable[[str], ArgumentMask]
     note_depth: Callable[[Broker, WorkerEvent], None]
     history: TaskHistory
@@ -418,7 +418,7 @@ class Collecting(PeriodicTask):
                 self.clock,
                 self.followers,
                 self.shows_arguments,
-                self.note_app,
+                partial(self.note_app, source[0]),
                 self.mask_of,
                 self.note_depth,
                 self.record,

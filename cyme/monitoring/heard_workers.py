@@ -1,13 +1,22 @@
-"""A worker as its own events show it, and which workers a ledger forgets first."""
+"""The workers of a broker as their own events show them.
+
+Laws:
+
+* a worker is one run of one process. Its id has the identity that it states, or else its pid;
+* containers give plain workers the same pid. Under one node name, those have one record, and only
+  a ``Break`` shows that one has followed another;
+* a worker *is replaced* if it falls silent once another one has begun under its node name. That
+  does not hold for a name which workers have used side by side.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Set
 from dataclasses import dataclass
 from math import inf
 from typing import Final, NamedTuple
 
-from cyme.models.task_events import WorkerEvent
+from cyme.models.task_events import NO_STATEMENT, Statement, TaskEvent, WorkerEvent
 
 #: Maximum number of workers of one broker that are remembered.
 WORKERS_MAX: Final = 2_000
@@ -16,14 +25,17 @@ WORKERS_MAX: Final = 2_000
 PERIODS_MISSED_MAX: Final = 3.5
 PERIOD_S_DEFAULT: Final = 60.0
 
-#: Number of earlier processes of a worker that are remembered.
-PIDS_MAX: Final = 8
+#: Number of earlier processes with the id of a worker that are remembered.
+PROCESSES_MAX: Final = 8
 
 #: A worker's counters are dropped this many seconds after its last event.
 WORKER_KEPT_S: Final = 3600.0
 
 #: A worker has *departed* this many seconds after the last event that followed its shutdown.
 DEPARTED_AFTER_S: Final = 30.0
+
+#: The last event of a worker may arrive this many seconds after the first one of its successor.
+OVERTAKEN_S: Final = 2.0
 
 
 class Break(NamedTuple):
@@ -45,10 +57,11 @@ class HeardWorker(NamedTuple):
         left_at: When it announced its shutdown; it may finish tasks after that.
         only_finishes: Whether its only events are the ends of tasks. So it has probably announced
             its shutdown before this branch listened.
-        mixed_at: When its heartbeats last changed their release without a start. Two workers then
-            share its node name.
+        mixed_at: When its heartbeats last changed their release without a start. It then stands
+            for two workers that state no identity.
     """
 
+    id: str
     node: str
     is_up: bool
     is_heard: bool
@@ -64,6 +77,7 @@ class HeardWorker(NamedTuple):
     only_finishes: bool = False
     celery: str = ""
     mixed_at: float = -inf
+    statement: Statement = NO_STATEMENT
 
     def changed_at(self, now: float) -> float:
         """Return when it last came, left or fell silent."""
@@ -73,6 +87,8 @@ class HeardWorker(NamedTuple):
 
 @dataclass(slots=True)
 class WorkerRecord:
+    id: str
+    node: str
     seen_at: float
     began_at: float
     left_at: float | None = None
@@ -85,13 +101,12 @@ class WorkerRecord:
     load: tuple[float, ...] = ()
     release: str = ""
     mixed_at: float = -inf
+    statement: Statement = NO_STATEMENT
     celery: str = ""
     #: Whether it sends task events; None until it has had a task.
     sends_events: bool | None = None
-    #: The latest process with this node name, when it was first seen, and the earlier processes.
-    pid: int | None = None
-    pid_since: float = 0.0
-    pids_before: tuple[int, ...] = ()
+    is_followed: bool = False  # whether another worker has begun under its node name
+    shares_name: bool = False  # whether it has run beside another one under that name
     #: The last result of ``heard``; None after an event.
     described: HeardWorker | None = None
 
@@ -101,19 +116,18 @@ class WorkerRecord:
     def has_departed(self, now: float) -> bool:
         return not self.online and now - self.seen_at > DEPARTED_AFTER_S
 
-    def record_start(self, now: float) -> None:
-        if self.left_at is None:
-            self.breaks = (*self.breaks, Break(self.began_at, self.seen_at, now))[-PIDS_MAX:]
-        self.began_at = now
+    def is_replaced(self, now: float) -> bool:
+        may_beat = bool(self.heartbeat_at) and not self.is_silent(now)
+        return self.is_followed and not (self.shares_name or may_beat)
 
-    def record_process(self, pid: int, now: float) -> None:
-        if pid == self.pid:
-            return
-        if self.pid is not None:
-            self.pids_before = (*self.pids_before, self.pid)[-PIDS_MAX:]
-            self.pid_since = now
-        self.pid = pid
-        self.sends_events = None
+    def record_start(self, now: float) -> None:
+        """Record that it has come online again. Without an identity, it may be a new process."""
+        if not self.statement.identity:
+            self.release = ""
+            if self.left_at is None:
+                broken = Break(self.began_at, self.seen_at, now)
+                self.breaks = (*self.breaks, broken)[-PROCESSES_MAX:]
+        self.began_at = now
 
     def record_event(self, event: WorkerEvent, now: float) -> None:
         self.online = event.online
@@ -123,10 +137,8 @@ class WorkerRecord:
         self.load = event.load
         if self.release and event.release not in ("", self.release) and not event.is_start:
             self.mixed_at = now
-        self.release = event.release if event.is_start else event.release or self.release
+        self.release = event.release or self.release
         self.celery = event.celery
-        if event.pid is not None:
-            self.record_process(event.pid, now)
         if not event.online:
             self.active = 0
         elif event.active is not None:
@@ -137,13 +149,14 @@ class WorkerRecord:
     def is_up(self, now: float) -> bool:
         return self.online and not self.is_silent(now)
 
-    def heard(self, node: str, now: float) -> HeardWorker:
+    def heard(self, now: float) -> HeardWorker:
         """Return the same object until the worker changes, so a departed one costs little."""
         is_up = self.is_up(now)
         last = self.described
         if last is None or last.is_up != is_up or last.active != self.active:
             last = self.described = HeardWorker(
-                node=node,
+                id=self.id,
+                node=self.node,
                 is_up=is_up,
                 is_heard=is_up and self.sends_events is not False,
                 active=self.active,
@@ -156,13 +169,79 @@ class WorkerRecord:
                 breaks=self.breaks,
                 release=self.release,
                 celery=self.celery,
+                statement=self.statement,
                 mixed_at=self.mixed_at,
                 only_finishes=not (self.heartbeat_at or self.has_consumed),
             )
         return last
 
 
-def least_needed(workers: Mapping[str, WorkerRecord], now: float) -> list[str]:
-    """Return a twentieth of the workers: first those that are down, and of them the oldest."""
-    in_order = sorted(workers, key=lambda node: (workers[node].is_up(now), workers[node].seen_at))
-    return in_order[: 1 + len(workers) // 20]
+class WorkerRecords:
+    """The records of one broker's workers, by their ids."""
+
+    def __init__(self) -> None:
+        self._all: dict[str, WorkerRecord] = {}
+        self._present: dict[str, WorkerRecord] = {}  # all but those that are known to have departed
+        self._latest: dict[str, WorkerRecord] = {}  # by node name
+
+    def __len__(self) -> int:
+        return len(self._all)
+
+    def find(self, worker: str) -> WorkerRecord | None:
+        """Return a worker by its id. A node name finds the latest worker that has it."""
+        return self._all.get(worker) or self._latest.get(worker)
+
+    def nodes(self) -> Set[str]:
+        return self._latest.keys()
+
+    def sender_of(self, event: TaskEvent | WorkerEvent, now: float) -> WorkerRecord:
+        """Return the record of the worker that has just sent an event."""
+        worker = self.find(event.worker_id) or self._add(event, now)
+        worker.seen_at = now
+        worker.described = None
+        self._present[worker.id] = worker
+        if event.statement.identity:
+            worker.statement = event.statement
+            worker.release = event.statement.release
+        if worker.is_followed:
+            latest = self._latest[worker.node]
+            if now - latest.began_at > OVERTAKEN_S:
+                worker.shares_name = latest.shares_name = True
+        return worker
+
+    def _add(self, event: TaskEvent | WorkerEvent, now: float) -> WorkerRecord:
+        worker = WorkerRecord(event.worker_id, event.node, now, now)
+        if (earlier := self._latest.get(worker.node)) is not None:
+            earlier.is_followed = True
+        self._all[worker.id] = self._latest[worker.node] = worker
+        return worker
+
+    def least_needed(self, now: float) -> list[WorkerRecord]:
+        """Return a twentieth of the workers: first those that are down, and of them the oldest."""
+        in_order = sorted(self._all.values(), key=lambda each: (each.is_up(now), each.seen_at))
+        return in_order[: 1 + len(in_order) // 20]
+
+    def long_silent(self, now: float) -> list[WorkerRecord]:
+        return [each for each in self._all.values() if now - each.seen_at > WORKER_KEPT_S]
+
+    def forget(self, workers: Iterable[WorkerRecord]) -> None:
+        for each in workers:
+            del self._all[each.id]
+            self._present.pop(each.id, None)
+        self._latest = {each.node: each for each in self._all.values()}
+
+    def run_tasks(self) -> bool:
+        return any(each.active and each.online for each in self._present.values())
+
+    def heard(self, now: float) -> list[HeardWorker]:
+        """Return the workers in the order of their first events."""
+        return [each.heard(now) for each in self._all.values()]
+
+    def present(self, now: float, since: float | None = None) -> list[HeardWorker]:
+        """Return the same without the departed workers, apart from those seen ``since``."""
+        for departed in [each for each in self._present.values() if each.has_departed(now)]:
+            del self._present[departed.id]
+        workers = self._present
+        if since is not None:
+            workers = workers | {it.id: it for it in self._all.values() if it.seen_at >= since}
+        return [each.heard(now) for each in workers.values()]

@@ -312,7 +312,7 @@ def _stored(attempts: Sequence[HeardAttempt], begun: Container[float] = ()) -> l
     return [each for each in stored if each is not None]
 
 
-_likeness: Final = attrgetter("name", "queue", "app", "worker", "pid")
+_likeness: Final = attrgetter("name", "queue", "app", "worker_id")
 
 
 def alike(tasks: Iterable[SeenTask]) -> Iterable[list[SeenTask]]:

@@ -4,7 +4,10 @@ The evidence is their events, their answers to surveys, and the broker's view of
 
 Laws:
 
-* a worker keeps the queues of its last answer until it gives another;
+* a worker keeps the queues of its last answer until it gives another. Until its first answer, it
+  has those that it states with its events;
+* only the answer to ``stats`` shows which worker of a shared node name it is from. So each of them
+  has the queues that it states, or else the queues of all, and the registered tasks of all;
 * silence alone does not end a worker, because a solo worker is silent while it runs a task. A
   worker has ended if it has announced that, or if the broker has lost its connection;
 * a worker that reconnects has not restarted. Its uptime shows the difference;
@@ -13,13 +16,16 @@ Laws:
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Set
+from collections.abc import Collection, Mapping, Sequence, Set
+from dataclasses import replace
 from math import inf
 from typing import Final, NamedTuple
 
 from cyme.models.groups import group_name
-from cyme.models.running_workers import Presence, RunningWorker, WorkerProfile
-from cyme.monitoring.heard_workers import PIDS_MAX, WORKER_KEPT_S, WORKERS_MAX, HeardWorker
+from cyme.models.names import worker_id_of
+from cyme.models.running_workers import Deliveries, Life, Presence, QueueTraces, WorkerProfile
+from cyme.models.task_events import NO_STATEMENT, Statement
+from cyme.monitoring.heard_workers import PROCESSES_MAX, WORKER_KEPT_S, WORKERS_MAX, HeardWorker
 
 #: Two uptimes are those of one process if its starts differ by at most this many seconds.
 _SAME_START_S: Final = 4.0
@@ -30,24 +36,7 @@ _VANISHED_MAX: Final = 8
 #: The most counts of deliveries that are remembered.
 _COUNTS_MAX: Final = 120
 
-#: The pools whose modules have other names.
-_POOLS: Final = {"thread": "threads"}
-
 _NO_PROFILE: Final = WorkerProfile()
-
-
-class Life(NamedTuple):
-    """The first and the last sign of one process, in seconds since 1970 UTC."""
-
-    began_at: float
-    ended_at: float
-
-
-class Deliveries(NamedTuple):
-    """How many more messages a server has delivered until a moment than workers have reported."""
-
-    at: float
-    surplus: int
 
 
 def _precedes(life: Life, later: Life) -> bool:
@@ -57,7 +46,7 @@ def _precedes(life: Life, later: Life) -> bool:
 
 
 class WorkerPast(NamedTuple):
-    """All that is known of one node name. Moments are seconds since 1970 UTC.
+    """What the events and the surveys have shown of one worker. Moments are seconds since 1970 UTC.
 
     Attributes:
         heard: What its events show; None if it has sent none.
@@ -65,11 +54,9 @@ class WorkerPast(NamedTuple):
         answers: Whether it answered the latest survey.
         processes: The lives that its uptimes have shown, the latest last.
         misses: How many surveys in a row found no connection of it, the last at ``missed_at``.
-        vanished: By queue, the surveys that found messages vanished since its workers last worked.
-        unvisited: The queues of idle workers that no message has reached between the last surveys.
-        deliveries: The counts of its broker at the last surveys, the latest last.
     """
 
+    id: str
     node: str
     heard: HeardWorker | None = None
     profile: WorkerProfile | None = None
@@ -78,9 +65,10 @@ class WorkerPast(NamedTuple):
     processes: tuple[Life, ...] = ()
     misses: int = 0
     missed_at: float = -inf
-    vanished: Mapping[str, tuple[float, ...]] = {}
-    unvisited: Set[str] = frozenset()
-    deliveries: tuple[Deliveries, ...] = ()
+
+    @property
+    def statement(self) -> Statement:
+        return NO_STATEMENT if self.heard is None else self.heard.statement
 
     @property
     def seen_at(self) -> float:
@@ -96,9 +84,10 @@ class WorkerPast(NamedTuple):
 
     @property
     def group(self) -> str:
-        """The name of its group; empty if it has never answered."""
-        profile = self.profile or _NO_PROFILE
-        return group_name(profile.lasting_queues, profile.announcement.group)
+        """The name of its group; empty if it has neither answered nor stated that."""
+        if self.profile is None:
+            return group_name(self.statement.queues, self.statement.group)
+        return group_name(self.profile.lasting_queues, self.profile.announcement.group)
 
     @property
     def release(self) -> str:
@@ -134,29 +123,6 @@ class WorkerPast(NamedTuple):
         has_stopped = heard is not None and heard.beats and self.asked_at < heard.overdue_at <= now
         return Presence.RUNNING if self.answers and not has_stopped else Presence.SILENT
 
-    def as_worker(self, profile: WorkerProfile, app: str, now: float) -> RunningWorker:
-        """Return the worker as one of its answers describes it."""
-        announced = profile.announcement
-        return RunningWorker(
-            node=self.node,
-            state=self.presence(now),
-            seen_at=self.seen_at,
-            began_at=self.began_at,
-            app=app,
-            group=self.group,
-            release=self.release,
-            pool=_POOLS.get(profile.pool, profile.pool),
-            slots=profile.slots,
-            queues=profile.queues,
-            pid=profile.pid,
-            uptime_s=profile.uptime_s,
-            taken=profile.taken,
-            announced_app=announced.app,
-            announced_release=announced.release,
-            additions=tuple(sorted(announced.additions)),
-            missing_additions=profile.missing_additions,
-        )
-
     @property
     def is_quiet(self) -> bool:
         """Whether only its connection can show that it still runs."""
@@ -174,8 +140,8 @@ class WorkerPast(NamedTuple):
             Life(each.began_at, each.seen_at)
             for each in self.heard.breaks
             if not any(
-                began_at < each.seen_at and each.back_at < ended_at
-                for began_at, ended_at in self.processes
+                life.began_at < each.seen_at and each.back_at < life.ended_at
+                for life in self.processes
             )
         )
         return (*earlier, *last)
@@ -184,14 +150,19 @@ class WorkerPast(NamedTuple):
         processes = self.processes
         if profile.uptime_s is not None:
             life = Life(now - profile.uptime_s, now)
-            processes = (*(each for each in processes if _precedes(each, life)), life)[-PIDS_MAX:]
+            processes = (*(each for each in processes if _precedes(each, life)), life)
         return WorkerPast(
-            node=self.node, profile=profile, asked_at=asked_at, answers=True, processes=processes
+            id=self.id,
+            node=self.node,
+            profile=profile,
+            asked_at=asked_at,
+            answers=True,
+            processes=processes[-PROCESSES_MAX:],
         )
 
 
 class Roster:
-    """The workers of one broker. ``heard`` is always what their events show, by node name.
+    """The workers of one broker. ``heard`` is always what their events show, by their ids.
 
     Attributes:
         surveyed_at: When the latest survey began; None if another one is needed at once.
@@ -213,38 +184,33 @@ class Roster:
         self._deliveries: tuple[Deliveries, ...] = ()
 
     def known(self, heard: Mapping[str, HeardWorker]) -> list[WorkerPast]:
-        """Return the workers by name, without the findings about their queues."""
+        """Return the workers in the order of their ids."""
         self._note_events(heard)
-        for node in self._known.keys() - heard.keys():
-            if (past := self._known[node]).heard is None:
+        for unheard in self._known.keys() - heard.keys():
+            if (past := self._known[unheard]).heard is None:
                 continue
             # The ledger has forgotten it. Without its events, a shutdown would look like a death.
             if past.has_ended or not (past.answers or past.is_solo):
-                del self._known[node]
+                del self._known[past.id]
             else:
-                self._known[node] = past._replace(heard=None)
-        return [self._known[node] for node in sorted(self._known)]
+                self._known[past.id] = past._replace(heard=None)
+        return [self._known[each] for each in sorted(self._known)]
 
     def present(self, heard: Mapping[str, HeardWorker]) -> list[WorkerPast]:
         """Return the same without the departed workers, which ``heard`` may lack."""
         self._note_events(heard)
-        unheard = {node for node, it in self._known.items() if it.heard is None or it.answers}
-        return [self._known[node] for node in sorted(heard.keys() | unheard)]
+        unheard = {it.id for it in self._known.values() if it.heard is None or it.answers}
+        return [self._known[each] for each in sorted(heard.keys() | unheard)]
 
     def _note_events(self, heard: Mapping[str, HeardWorker]) -> None:
-        for node, each in heard.items():
-            past = self._known.get(node) or WorkerPast(node=node)
+        for each in heard.values():
+            past = self._known.get(each.id) or WorkerPast(each.id, each.node)
             if past.heard is not each:
-                self._known[node] = past._replace(heard=each)
+                self._known[each.id] = past._replace(heard=each)
 
-    def pasts(self, heard: Mapping[str, HeardWorker]) -> list[WorkerPast]:
-        """Return the workers by name. Those that have queues get the findings about queues."""
-        return [self._with_findings(it) if it.profile else it for it in self.known(heard)]
-
-    def _with_findings(self, past: WorkerPast) -> WorkerPast:
-        return past._replace(
-            vanished=self._vanished, unvisited=self._unvisited, deliveries=self._deliveries
-        )
+    @property
+    def traces(self) -> QueueTraces:
+        return QueueTraces(self._vanished, self._unvisited, self._deliveries)
 
     def expire(self) -> None:
         """Note that another survey is needed at once."""
@@ -259,43 +225,79 @@ class Roster:
         *,
         awaits_load: bool = False,
     ) -> None:
+        """Note a survey. ``profiles`` has one answer for each node name."""
         self.awaits_load = awaits_load
         self.answers = len(profiles)
         self.surveyed_at = began_at
         self.surveys = self.surveys + 1
         for past in self.known(heard):
             if past.answers:
-                self._known[past.node] = past._replace(answers=False)
+                self._known[past.id] = past._replace(answers=False)
             is_old = past.heard is None and now - past.seen_at > WORKER_KEPT_S
             if is_old and not (past.is_solo and past.is_quiet):  # its task may take longer
-                del self._known[past.node]
+                del self._known[past.id]
         for node, profile in profiles.items():
-            past = self._known.get(node) or WorkerPast(node=node)
-            self._known[node] = past.answered(profile, began_at, now)
+            past = self._author(node, profile)
+            self._known[past.id] = past.answered(profile, began_at, now)
         unheard = sorted(self._known.keys() - heard.keys(), key=lambda it: self._known[it].asked_at)
-        for node in unheard[:-WORKERS_MAX]:
-            del self._known[node]
+        for each in unheard[:-WORKERS_MAX]:
+            del self._known[each]
         self._surveyed = frozenset(self._known)
 
-    def quiet(self, heard: Mapping[str, HeardWorker]) -> list[str]:
+    def _author(self, node: str, profile: WorkerProfile) -> WorkerPast:
+        """Return the worker that has given an answer. That, or its events, may lack the pid."""
+        worker_id = worker_id_of(node, profile.announcement.identity or profile.pid)
+        known = self._known.get(worker_id) or self._known.get(node)
+        if known is None and worker_id == node:
+            namesakes = (each for each in self._known.values() if each.node == node)
+            known = max(namesakes, key=lambda each: each.seen_at, default=None)
+        return known or WorkerPast(worker_id, node)
+
+    def shared_names(self, heard: Mapping[str, HeardWorker]) -> set[str]:
+        """Return the node names that have answered, and that another worker may have too."""
+        pasts = self.present(heard)
+        others = {each.node for each in pasts if not (each.answers or each.has_ended)}
+        return {each.node for each in pasts if each.answers} & others
+
+    def note_namesakes(
+        self, node: str, answer: WorkerProfile, stats: Sequence[WorkerProfile], now: float
+    ) -> None:
+        """Note the workers that have answered ``stats`` under one name, after ``note_answers``."""
+        authors = [(self._author(node, each), each) for each in (answer, *stats)]
+        earlier = [past.profile for past, _ in authors if past.profile is not None]
+        of_all = _joined([answer, *earlier])
+        for past, own in authors:
+            profile = replace(
+                own,
+                queues=past.statement.queues or of_all.queues,
+                lasting_queues=past.statement.queues or of_all.lasting_queues,
+                registered=of_all.registered,
+                paused_queues=answer.paused_queues,
+                published_queues=answer.published_queues,
+                running=None,
+            )
+            self._known[past.id] = past.answered(profile, self.surveyed_at or now, now)
+        self._surveyed = frozenset(self._known)
+
+    def quiet(self, heard: Mapping[str, HeardWorker]) -> list[WorkerPast]:
         """Return the workers that may have ended, the one that most probably runs first."""
         quiet = (each for each in self.known(heard) if each.is_quiet)
-        return [it.node for it in sorted(quiet, key=lambda it: (not it.is_solo, -it.seen_at))]
+        return sorted(quiet, key=lambda each: (not each.is_solo, -each.seen_at))
 
     def note_connections(
         self, quiet: Collection[str], connected: Collection[str] | None, now: float
     ) -> None:
-        """Note which quiet workers have a connection; None if the broker does not show that."""
+        """Note which quiet workers have a connection, by their ids; None if that is not shown."""
         for past in filter(None, map(self._known.get, quiet)):
-            is_there = past.is_solo if connected is None else past.node in connected
+            is_there = past.is_solo if connected is None else past.id in connected
             misses = 0 if is_there else past.misses + 1
-            self._known[past.node] = past._replace(misses=misses, missed_at=now)
+            self._known[past.id] = past._replace(misses=misses, missed_at=now)
 
     def note_work(self, heard: Mapping[str, HeardWorker], events: Mapping[str, int]) -> Set[str]:
         """Return the queues whose workers have all answered, and done nothing since the last call.
 
         Args:
-            events: How many task events each worker has sent so far.
+            events: How many task events have come from each node name so far.
         """
         before = self._work
         self._work = {}
@@ -303,8 +305,8 @@ class Roster:
         others: set[str] = set()
         for past in self.known(heard):
             profile = past.profile or _NO_PROFILE
-            work = self._work[past.node] = profile.pid, profile.taken, events.get(past.node, 0)
-            if work != before.get(past.node):
+            work = self._work[past.id] = profile.pid, profile.taken, events.get(past.node, 0)
+            if work != before.get(past.id):
                 others.update(profile.queues)
             elif past.answers:
                 idle.update(profile.lasting_queues)
@@ -340,10 +342,19 @@ class Roster:
         if (since := self.surveyed_at) is None:
             return True
         return any(
-            since < each.changed_at(now) or (each.is_up and node not in self._surveyed)
-            for node, each in heard.items()
+            since < each.changed_at(now) or (each.is_up and each.id not in self._surveyed)
+            for each in heard.values()
         ) or any(
-            each._replace(heard=heard.get(node, each.heard)).is_quiet
-            for node, each in self._known.items()
+            each._replace(heard=heard.get(each.id, each.heard)).is_quiet
+            for each in self._known.values()
             if each.misses and not each.is_lost
         )
+
+
+def _joined(profiles: Sequence[WorkerProfile]) -> WorkerProfile:
+    """Return the queues and the registered tasks that any of some answers has."""
+    return WorkerProfile(
+        queues=tuple(sorted({name for each in profiles for name in each.queues})),
+        lasting_queues=tuple(sorted({name for each in profiles for name in each.lasting_queues})),
+        registered=tuple(sorted({name for each in profiles for name in each.registered})),
+    )

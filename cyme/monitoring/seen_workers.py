@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from operator import attrgetter
 from typing import Final
 
 from cyme.models.inspection import HeldTask, Holding
@@ -38,10 +39,13 @@ class WorkerSeen:
         return self.done.get(queue, []) + self.done.get("", [])
 
 
-def workers_seen(tasks: Iterable[SeenTask], now: float) -> Mapping[str, WorkerSeen]:
+def workers_seen(
+    tasks: Iterable[SeenTask], now: float, key: Callable[[SeenTask], str] = attrgetter("worker")
+) -> Mapping[str, WorkerSeen]:
+    """Return the workers of some tasks, by their node names unless ``key`` gives another."""
     workers: defaultdict[str, WorkerSeen] = defaultdict(WorkerSeen)
     for task in tasks:
-        worker = workers[task.worker]
+        worker = workers[key(task)]
         if task.received_at is not None:
             worker.took_at = max(worker.took_at or 0.0, task.received_at)
         if task.kind in _HELD:

@@ -44,8 +44,8 @@ class StandbySink:
     def shows_arguments(self, node: str) -> bool:
         return self._sink.shows_arguments(node)
 
-    def note_app(self, node: str, app: str) -> None:
-        self._sink.note_app(node, app)
+    def note_app(self, worker: str, app: str) -> None:
+        self._sink.note_app(worker, app)
 
     def take(self, events: Sequence[TaskEvent | WorkerEvent]) -> None:
         self._sink.take(events)

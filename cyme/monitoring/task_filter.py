@@ -141,7 +141,7 @@ def matcher(
         if (values := getattr(wanted, field)) is not None
     ]
     if (apps := wanted.apps) is not None:
-        checks.append(lambda task: (task.app or locate(task.worker).app) in apps)
+        checks.append(lambda task: (task.app or locate(_worker_of(task)).app) in apps)
     if (instances := wanted.instances) is not None:
         checks.append(lambda task: locate(task.worker).instance in instances)
     if (root := wanted.root) is not None:
@@ -163,6 +163,11 @@ def bounds_of(wanted: TaskFilter) -> tuple[int, int]:
     first = 0 if wanted.since is None else first_position(wanted.since)
     end = POSITION_MAX if wanted.until is None else first_position(wanted.until)
     return first, end if wanted.cursor is None else min(end, wanted.cursor)
+
+
+def _worker_of(task: SeenTask | TaskSighting) -> str:
+    """A sighting has no id of its worker, because it has its app already."""
+    return (isinstance(task, SeenTask) and task.worker_id) or task.worker
 
 
 def _is_one_of(value_of: Callable[[Any], object], values: frozenset[str], task: object) -> bool:

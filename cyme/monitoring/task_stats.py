@@ -12,7 +12,7 @@ Laws:
 from __future__ import annotations
 
 from collections import Counter, defaultdict, deque
-from collections.abc import Collection, Mapping, Sequence, Set
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from itertools import chain
 from typing import Final, NamedTuple
@@ -35,15 +35,8 @@ from cyme.models.task_events import (
     exception_class,
 )
 from cyme.monitoring.attempts.heard import Notice, Topic
-from cyme.monitoring.heard_workers import (
-    WORKER_KEPT_S,
-    WORKERS_MAX,
-    HeardWorker,
-    WorkerRecord,
-    least_needed,
-)
+from cyme.monitoring.heard_workers import WORKERS_MAX, HeardWorker, WorkerRecord, WorkerRecords
 from cyme.monitoring.histogram import Histogram
-from cyme.monitoring.lost_tasks import ORDER_MARGIN_S
 from cyme.monitoring.outcomes import Outcomes
 from cyme.monitoring.performance.counters import UsageCounters
 from cyme.monitoring.recent_tasks import RecentTasks, SeenTask, alike
@@ -126,8 +119,7 @@ class TaskLedger:
         #: Tasks whose queue is not reported yet, and when they began to wait for it. For a plain
         #: worker only the sender reports it, and the worker's ``received`` often arrives first.
         self._unplaced: deque[tuple[float, SeenTask]] = deque()
-        self._workers: dict[str, WorkerRecord] = {}
-        self._present: dict[str, WorkerRecord] = {}  # all but those that are known to have departed
+        self._workers = WorkerRecords()
         self._labels: dict[str, dict[str, str]] = {}
         #: The queue of each worker that has only one. A plain worker reports no queue with a task.
         self._only_queues: Latest[str, str] = Latest(WORKERS_MAX)
@@ -148,7 +140,7 @@ class TaskLedger:
         """Record that a whole task was dropped. That leaves no doubt about any other task."""
         self.shed += len(events)
         self.missed_at = now
-        self._worker(events[-1].node, now)
+        self._worker(events[-1], now)
 
     def note_unreadable(self, messages: int) -> None:
         self.unreadable += messages
@@ -170,9 +162,9 @@ class TaskLedger:
         for node in nodes:
             self._gone_at[node] = now
 
-    def note_queues(self, node: str, queues: Sequence[str]) -> None:
+    def note_queues(self, worker_id: str, queues: Sequence[str]) -> None:
         """Record the queues that a worker has just named in an answer."""
-        self._only_queues[node] = queues[0] if len(queues) == 1 else ""
+        self._only_queues[worker_id] = queues[0] if len(queues) == 1 else ""
 
     def take(self, event: TaskEvent | WorkerEvent, now: float) -> SeenTask | None:
         """Record an event.
@@ -187,13 +179,13 @@ class TaskLedger:
             self.clocks.note(event.node, event.at, now)
             self._take_worker(event, now)
             return None
-        if (worker := self._workers.get(event.node)) and worker.release:
-            event = structs.replace(event, release=worker.release)
+        if release := event.statement.release or self._release_of(event):
+            event = structs.replace(event, release=release)
         task = self.recents.take(event)
         if task is not None:
             task.uncounted += (event,)
             if event.kind is RECEIVED and not task.queue:
-                task.queue = self._only_queues.get(event.node, "")
+                task.queue = self._only_queues.get(event.worker_id, "")
             if task.queue or event.kind is SENT:
                 self._count([task])
             elif len(task.uncounted) == 1:
@@ -207,6 +199,11 @@ class TaskLedger:
             self._record_activity(task)
         return task
 
+    def _release_of(self, event: TaskEvent) -> str:
+        """Return the release in the heartbeats of a worker that states none with its tasks."""
+        worker = self._workers.find(event.worker_id)
+        return "" if worker is None else worker.release
+
     def take_successes(self, successes: Sequence[Success], now: float) -> list[SeenTask]:
         """Record all events of new tasks, with the same result as ``take`` for each."""
         self.events += sum(map(len, successes))
@@ -215,7 +212,7 @@ class TaskLedger:
         tasks = [self.recents.take_success(events, now) for events in successes]
         for task in tasks:
             if not task.queue:
-                task.queue = self._only_queues.get(task.worker, "")
+                task.queue = self._only_queues.get(task.worker_id, "")
         self._series.note(SUCCEEDED, now, len(tasks))
         for some in alike(tasks):
             first = some[0]
@@ -297,27 +294,22 @@ class TaskLedger:
             return values.setdefault(value, value)
         return OTHER
 
-    def _worker(self, node: str, now: float) -> WorkerRecord:
-        if (worker := self._workers.get(node)) is None:
-            worker = self._workers[node] = WorkerRecord(now, now)
-            if len(self._workers) > WORKERS_MAX:
-                self._forget_workers(set(least_needed(self._workers, now)))
-        worker.seen_at = now
-        worker.described = None
-        self._present[node] = worker
+    def _worker(self, event: TaskEvent | WorkerEvent, now: float) -> WorkerRecord:
+        worker = self._workers.sender_of(event, now)
+        if len(self._workers) > WORKERS_MAX:
+            self._forget_workers(self._workers.least_needed(now))
         return worker
 
-    def _forget_workers(self, nodes: Set[str]) -> None:
-        for node in nodes:
-            del self._workers[node]
-            self._present.pop(node, None)
-        self.counters.forget(nodes, known=self._workers)
+    def _forget_workers(self, workers: Sequence[WorkerRecord]) -> None:
+        self._workers.forget(workers)
+        known = self._workers.nodes()
+        self.counters.forget({each.node for each in workers} - known, known=known)
 
     def _take_worker(self, event: WorkerEvent, now: float) -> None:
         if queue := event.sends_to:
             self.destinations[queue] = self.destinations.get(queue, (event.node,))[0], now
-            sender = self._workers.get(event.node)
-            send = Send(queue, event.node, sender.release if sender else "")
+            sender = self._workers.find(event.worker_id)
+            send = Send(queue, event.node, sender.release if sender else event.statement.release)
             self.sends[send] = self.sends.get(send, now)
             return
         if event.ignored:
@@ -325,17 +317,15 @@ class TaskLedger:
                 task.take_notices(Notice(Topic.IGNORED, event.node, event.at))
                 self._record_activity(task)
             return
-        if event.is_start:  # another process of that name may have other queues
-            self._only_queues.pop(event.node, None)
-        # The pid shows no restart in a container, where each worker has the same.
-        if event.is_start and event.node in self._workers:
-            self._workers[event.node].record_start(now)
-        worker = self._worker(event.node, now)
-        worker.record_event(event, now)
+        if event.is_start:  # in a container, another process may have that pid, and other queues
+            self._only_queues.pop(event.worker_id, None)
+            if known := self._workers.find(event.worker_id):
+                known.record_start(now)
+        self._worker(event, now).record_event(event, now)
 
     def _record_heard(self, task: SeenTask, event: TaskEvent, now: float) -> WorkerRecord:
         """Record that a worker has reported a task, and return the worker."""
-        worker = self._worker(event.node, now)
+        worker = self._worker(event, now)
         worker.online = worker.sends_events = True
         if not worker.has_consumed:
             is_refused = exception_class(event.exception) in REFUSALS
@@ -344,23 +334,23 @@ class TaskLedger:
 
     def _record_activity(self, task: SeenTask) -> None:
         """Update the workers' counts of active tasks, until their next heartbeats report them."""
-        node = task.worker if task.kind is STARTED and not task.is_ignored else ""
-        if node == task.active_on:
+        active_on = task.worker_id if task.kind is STARTED and not task.is_ignored else ""
+        if active_on == task.active_on:
             return
         self._record_inactive(task)
-        if node and (worker := self._workers.get(node)):
-            task.active_on = node
+        if active_on and (worker := self._workers.find(active_on)):
+            task.active_on = active_on
             worker.active += 1
 
     def _record_inactive(self, task: SeenTask) -> None:
-        had_it = self._workers.get(task.active_on)
+        had_it = self._workers.find(task.active_on)
         if had_it is not None:
             had_it.active = max(0, had_it.active - 1)
         task.active_on = ""
 
     def forget(self, now: float) -> None:
         """Forget the workers that have long been silent, and their counters."""
-        old = {node for node, each in self._workers.items() if now - each.seen_at > WORKER_KEPT_S}
+        old = self._workers.long_silent(now)
         if not old:
             return
         self._forget_workers(old)
@@ -373,12 +363,10 @@ class TaskLedger:
 
     def has_left(self, task: SeenTask, now: float) -> bool:
         """Return whether the events prove that the worker that had a task has ended."""
-        worker = self._workers.get(task.worker)
+        worker = self._workers.find(task.worker_id or task.worker)
         if worker is None:
             return False
-        # If two workers share a name, a pid that was replaced appears again.
-        is_one = worker.pid not in worker.pids_before
-        if worker.pid_since > task.heard_at + ORDER_MARGIN_S and is_one:
+        if worker.is_replaced(now):
             return True
         if not worker.is_silent(now):
             return False
@@ -404,9 +392,8 @@ class TaskLedger:
 
         A retry with an exception counts as a failure after ``outcomes.RETRIES_MIN`` retries.
         """
-        running = (each.active and each.online for each in self._present.values())
         retried = (now - each.failed_at < _RETRIED_S for each in self.outcomes.by_name.values())
-        return any(running) or self._series.has_recent_endings(now) or any(retried)
+        return self._workers.run_tasks() or self._series.has_recent_endings(now) or any(retried)
 
     def counts(self) -> list[TaskCount]:
         return self.counters.by_name()
@@ -422,19 +409,14 @@ class TaskLedger:
 
     def workers(self, now: float) -> list[HeardWorker]:
         """Return the workers that sent an event within the last hour."""
-        return [each.heard(node, now) for node, each in self._workers.items()]
+        return self._workers.heard(now)
 
     def present_workers(self, now: float, since: float | None = None) -> list[HeardWorker]:
         """Return the same without the departed workers, which may be most of them.
 
         With ``since``, those that were seen from that moment on stay.
         """
-        for node in [node for node, each in self._present.items() if each.has_departed(now)]:
-            del self._present[node]
-        workers = self._present
-        if since is not None:
-            workers = workers | {n: it for n, it in self._workers.items() if it.seen_at >= since}
-        return [each.heard(node, now) for node, each in workers.items()]
+        return self._workers.present(now, since)
 
 
 def _sender(node: str) -> str:

@@ -19,6 +19,7 @@ from cyme.greenlets.part import Part
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.application import FindApplication
 from cyme.models.clock import Clock
+from cyme.models.names import node_of
 from cyme.models.records import BranchId, Broker, WorkerSpec
 from cyme.models.records.tombstones import is_old
 from cyme.models.task_events import SENT, SentTask
@@ -172,7 +173,7 @@ class TaskMonitor:
             record_ignored=self._runs.take_ignored,
             followers=self._followers,
             shows_arguments=self._shows_arguments,
-            note_app=self.watched_apps.note,
+            note_app=self.watched_apps.note_event,
             mask_of=self._mask_of_worker,
             note_depth=self.depths.note,
             history=self.history,
@@ -229,8 +230,8 @@ class TaskMonitor:
         if event.kind is not SENT:
             self._runs.take(reported, now, is_biased=is_biased)
 
-    def _shows_arguments(self, node: str) -> bool:
-        where = self.locate(node)
+    def _shows_arguments(self, worker: str) -> bool:
+        where = self.locate(worker)
         return self.shows_arguments(where.app, where.instance)
 
     def shows_arguments(self, app: str | None, instance: str | None = None) -> bool:
@@ -269,8 +270,8 @@ class TaskMonitor:
         records = (self._records.instance(instance or ""), self._records.app(app or ""))
         return [each.spec for each in records if each is not None]
 
-    def _mask_of_worker(self, node: str) -> ArgumentMask:
-        where = self.locate(node)
+    def _mask_of_worker(self, worker: str) -> ArgumentMask:
+        where = self.locate(worker)
         mask = self.mask_of(where.app, where.instance)
         if where.instance is not None or where.app != self.watched_apps.own:
             return mask
@@ -378,7 +379,7 @@ class TaskMonitor:
         ]
 
     def _in_workflow(self, task: SeenTask) -> WorkflowTask:
-        where = self.locate(task.worker)
+        where = self.locate(task.worker_id or task.worker)
         return workflow_task(task, where.app, where.instance)
 
     def _newer_than_written(self) -> dict[str, SeenTask]:
@@ -432,15 +433,15 @@ class TaskMonitor:
         return next((task for task in tasks if task is not None), None)
 
     def sighting(self, task: SeenTask) -> TaskSighting:
-        where = self.locate(task.worker)
+        where = self.locate(task.worker_id or task.worker)
         return task.sighting(app=where.app, instance=where.instance)
 
-    def locate(self, node: str) -> WorkerLocation:
-        """Return the instance, app and branch of a worker, by its node name."""
-        name, _, branch = node.partition("@")
+    def locate(self, worker: str) -> WorkerLocation:
+        """Return the instance, app and branch of a worker, by its id or else its node name."""
+        name, _, branch = node_of(worker).partition("@")
         instance = self._records.instance_or_tombstone(name)
         if instance is None or is_old(instance, self._clock.wall()):
             if name in {_SENDER, _OTHER_SENDER}:
                 return WorkerLocation(branch=branch)
-            return WorkerLocation(app=self.watched_apps.of_worker(node))
+            return WorkerLocation(app=self.watched_apps.of_worker(worker))
         return WorkerLocation(instance=instance.name, app=instance.app, branch=branch)

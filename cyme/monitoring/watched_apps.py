@@ -2,8 +2,9 @@
 
 Laws:
 
-* a worker belongs to the app that it announces. Any other worker belongs to the watch's own app;
-* an announcement changes no app that uses another broker. That worker stays in the watch's app;
+* a worker belongs to the app that it announces, if that app uses the worker's broker;
+* any other worker of the watched broker belongs to the watch's own app. One of another broker
+  belongs to the app that uses that broker, and to none if several do;
 * an app that the watch creates reaches the broker as the watch does, but has no application.
 """
 
@@ -13,16 +14,16 @@ import json
 import shlex
 from ast import literal_eval
 from dataclasses import replace
-from typing import Final
+from typing import Final, NamedTuple
 
 from cyme.application.specs import broker_of
-from cyme.brokers.keys import NamespaceOf, shares_queues
+from cyme.brokers.keys import NamespaceOf, broker_key, shares_queues
 from cyme.errors import InvalidRequest
 from cyme.models.application import FindApplication
 from cyme.models.broker import PLAIN
 from cyme.models.groups import GROUP
 from cyme.models.latest import Latest
-from cyme.models.names import check_name
+from cyme.models.names import check_name, node_of
 from cyme.models.records import App, Broker
 from cyme.models.scaling import GROUP_SCALING, SCALING
 from cyme.models.worker_settings import read_settings
@@ -34,6 +35,13 @@ ANNOUNCED_MAX: Final = 100
 
 #: The apps of this many workers are remembered. The tasks of a worker outlive it in memory.
 NODES_MAX: Final = 5 * WORKERS_MAX
+
+
+class _Claim(NamedTuple):
+    """The app that a worker names, if any, and the key of the broker where it runs."""
+
+    app: str
+    key: str
 
 
 class WatchedApps:
@@ -57,7 +65,9 @@ class WatchedApps:
         self._find_application = find_application
         self._namespace_of = namespace_of
         self._default_broker = default_broker
-        self._announced_by: Latest[str, str] = Latest(NODES_MAX)
+        #: By the id of a worker, and by its node name for those who know only that.
+        self._claims: Latest[str, _Claim] = Latest(2 * NODES_MAX)
+        self._apps_elsewhere: dict[str, list[str]] = {}  # by the namespace of another broker
         # Each task event asks for its app, so an announced name is judged only in ``review``.
         self._is_accepted: dict[str, bool] = {}
         self._app_by_queue: dict[str, str] = {}
@@ -67,18 +77,30 @@ class WatchedApps:
         """The broker of the watched workers, with the options of the watch's own app."""
         return self._broker_of(self._records.app(self.own or ""))
 
-    def note(self, node: str, app: str) -> None:
-        """Note the app that a worker announces; an empty name if it announces none."""
-        if self.own is None or not (app or node in self._announced_by):
+    def is_watched(self, broker: Broker) -> bool:
+        """Return whether the workers that others start on a broker count as ordinary ones."""
+        return self.own is not None and shares_queues(broker, self.broker, self._namespace_of)
+
+    def note_event(self, key: str, worker: str, app: str) -> None:
+        """Note the app that a message names. A worker of Cyme 0.5 names it only in an answer."""
+        if self.own is None or (not app and worker in self._claims):
             return
-        self._announced_by[node] = app
+        if app or key in self._apps_elsewhere or node_of(worker) in self._claims:
+            self.note(key, worker, app)
+
+    def note(self, key: str, worker: str, app: str) -> None:
+        """Note the app that a worker on the broker of a key announces; empty for none."""
+        if self.own is None:
+            return
+        self._claims[worker] = self._claims[node_of(worker)] = _Claim(app, key)
         is_new = bool(app) and app not in self._is_accepted
-        if is_new and len(self._is_accepted) < ANNOUNCED_MAX:
+        if is_new and len(self._is_accepted) < ANNOUNCED_MAX and key not in self._apps_elsewhere:
             self._is_accepted[app] = self._accepts(app)
 
     def review(self) -> None:
         """Read the records again, which may have changed."""
-        announced = set(self._announced_by.values()) & self._is_accepted.keys()
+        self._review_brokers()
+        announced = {each.app for each in self._claims.values()} & self._is_accepted.keys()
         self._is_accepted = {name: self._accepts(name) for name in announced}
         apps_by_queue: dict[str, list[str]] = {}
         for app in self.names():
@@ -90,14 +112,29 @@ class WatchedApps:
             if len(apps) == 1 and apps[0] != self.own
         }
 
+    def _review_brokers(self) -> None:
+        self._apps_elsewhere = {}
+        for app in self._records.apps() if self.own is not None else ():
+            if not self._is_on_broker(app):
+                namespace = self._namespace_of(broker_key(self._broker_of(app)))
+                self._apps_elsewhere.setdefault(namespace, []).append(app.name)
+        # The options may differ where the namespace is the same, and its events then come as one.
+        self._apps_elsewhere.pop(self._namespace_of(broker_key(self.broker)), None)
+
     def of_queue(self, queue: str) -> str:
         """Return the app of a queue that only one announced app has; otherwise empty."""
         return self._app_by_queue.get(queue, "")
 
-    def of_worker(self, node: str) -> str | None:
-        """Return the app of a worker that no branch has started; None without a watch."""
-        announced = self._announced_by.get(node, "")
-        return announced if self._is_accepted.get(announced) else self.own
+    def of_worker(self, worker: str) -> str | None:
+        """Return the app of a worker that no branch has started, by its id or its node name."""
+        claim = self._claims.get(worker) or self._claims.get(node_of(worker))
+        if claim is None:
+            return self.own
+        if (apps := self._apps_elsewhere.get(claim.key)) is None:
+            return claim.app if self._is_accepted.get(claim.app) else self.own
+        if claim.app in apps:
+            return claim.app
+        return apps[0] if len(apps) == 1 else None
 
     def names(self) -> list[str]:
         """Return the watched apps that have a record."""

@@ -51,7 +51,7 @@ class DiagnosisArea:
             parts.clock_behind_s,
         )
         queues = QueueFactFinder(
-            context, reporting.queue_monitor, parts.inspections, reporting.unmanaged_workers
+            context, reporting.queue_monitor, parts.inspections, reporting.running_workers
         )
         outcomes = OutcomeFactFinder(
             context,
@@ -61,7 +61,7 @@ class DiagnosisArea:
             reporting.account_reports,
         )
         limits = LimitFactFinder(
-            context, task_area.limits, statuses, telemetry, reporting.unmanaged_workers
+            context, task_area.limits, statuses, telemetry, reporting.running_workers
         )
         self.backend_facts = BackendFactFinder(
             context, parts.inspections, parts.default_result_backend
@@ -80,7 +80,7 @@ class DiagnosisArea:
             EventFactFinder(context, telemetry, parts.starts_with_events),
             statuses,
             reports,
-            reporting.unmanaged_workers,
+            reporting.running_workers,
             telemetry,
             parts.machine,
             parts.inspections,
@@ -96,10 +96,10 @@ class DiagnosisArea:
             self.cluster_facts,
             limits,
             ProgressFactFinder(context, telemetry, reporting.queue_monitor),
-            SubjectFinder(context, reporting.running_tasks, reports, reporting.unmanaged_workers),
+            SubjectFinder(context, reporting.running_tasks, reports, reporting.running_workers),
             task_area.limits,
             task_area.schedule_runs,
-            reporting.unmanaged_workers,
+            reporting.running_workers,
             reporting.vitals,
             reporting.queue_monitor,
         )

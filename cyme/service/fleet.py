@@ -43,7 +43,7 @@ class FleetArea:
         applications = controller.applications
         errors = reporting.account_reports
         instances = controller.instances
-        unmanaged = reporting.unmanaged_workers
+        workers = reporting.running_workers
         brokers = parts.brokers
         others = OtherApps(context, applications, parts.identify_namespaces)
         self.plans = Plans(
@@ -62,7 +62,7 @@ class FleetArea:
             context, controller.branches, instances, self.scaling_marks, brokers
         )
         new_facts = partial(
-            ScalingFacts, context, task_area.limits, controller.statuses, errors, unmanaged
+            ScalingFacts, context, task_area.limits, controller.statuses, errors, workers
         )
         self.scaler = Scaler(
             context,
@@ -78,7 +78,8 @@ class FleetArea:
             context,
             controller.apps,
             controller.queues,
-            unmanaged,
+            workers,
+            reporting.unmanaged_workers.refresh,
             brokers,
             core.telemetry.watched_apps,
             self.groups,
@@ -90,8 +91,8 @@ class FleetArea:
             parts.watched_app,
             parts.watched_parameters,
         )
-        self.celery_versions = CeleryVersions(context, unmanaged)
-        self.watched_workers = WatchedWorkers(context, unmanaged, brokers)
+        self.celery_versions = CeleryVersions(context, workers)
+        self.watched_workers = WatchedWorkers(context, workers, brokers)
         self.twins = Twins(context, applications, parts.machine, parts.surveys)
         self.adoptions = Adoptions(
             context,
@@ -100,7 +101,7 @@ class FleetArea:
             controller.queues,
             controller.statuses,
             self.twins,
-            unmanaged,
+            workers,
             parts.foreign_workers,
             parts.adoption_file,
         )

@@ -25,6 +25,7 @@ from cyme.features.joining.use_cases import Credentials
 from cyme.features.mutes.shared import SharedMutes
 from cyme.features.rotation.interfaces import Secrets
 from cyme.features.tokens.shared import SharedTokens
+from cyme.features.workers.interfaces import WorkerSource
 from cyme.interpreter.programs import Interpreter
 from cyme.models.alerts import Alert
 from cyme.models.application import FindApplication
@@ -109,6 +110,7 @@ class Parts:
     polled_queues: Callable[[], Sequence[QueueVitals]]  # the latest figures of that monitor
     inspections: Inspections
     surveys: WorkerSurveys
+    worker_sources: Sequence[WorkerSource] = ()  # besides the supervisor and the surveys
     browser: QueueBrowser
     limit_reader: LimitReader
     open_rules: OpenRules

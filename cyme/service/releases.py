@@ -67,7 +67,7 @@ class ReleaseArea:
             context, reports, parts.browser, parts.inspections, parts.cancelled
         )
         references = References(
-            context, task_area.limits, reports, messages, reporting.unmanaged_workers
+            context, task_area.limits, reports, messages, reporting.running_workers
         )
         self.stand_ins = StandIns(context, controller.branches, controller.instances)
         trial_tasks = TrialTasks(
@@ -78,7 +78,7 @@ class ReleaseArea:
             reporting.account_reports,
             reporting.missing_periods,
         )
-        watched = reporting.unmanaged_workers
+        watched = reporting.running_workers
         attached = AttachedFacts(
             context,
             watched,

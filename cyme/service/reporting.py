@@ -14,8 +14,10 @@ from cyme.features.tasks.accounts import AccountReports
 from cyme.features.tasks.missing_periods import MissingPeriods
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.features.vitals.use_cases import Vitals
+from cyme.features.workers.instance_workers import InstanceWorkers
 from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
 from cyme.features.workers.use_cases import Workers
+from cyme.features.workers.watch_coverage import WatchCoverage
 from cyme.service.controller import ControllerArea
 from cyme.service.core import Core
 from cyme.service.parts import Parts
@@ -34,8 +36,15 @@ class ReportingArea:
         self.missing_periods = MissingPeriods(context, telemetry)
         self.account_reports = AccountReports(context, self.task_reports, telemetry)
         self.performance = PerformanceReports(context, telemetry)
-        self.unmanaged_workers = UnmanagedWorkers(context, telemetry, parts.surveys)
-        self.running_workers = Workers(context, statuses, self.unmanaged_workers)
+        coverage = WatchCoverage()
+        self.unmanaged_workers = UnmanagedWorkers(context, telemetry, parts.surveys, coverage)
+        self.running_workers = Workers(
+            context,
+            InstanceWorkers(context, statuses),
+            (self.unmanaged_workers, *parts.worker_sources),
+            telemetry.watched_apps,
+            coverage,
+        )
         self.running_tasks = RunningTasks(
             context,
             statuses,
@@ -44,15 +53,15 @@ class ReportingArea:
             supervisor,
             parts.inspections,
             parts.read_stacks,
-            self.unmanaged_workers,
+            self.running_workers,
         )
         self.queue_monitor = parts.new_queue_monitor(
             brokers_and_queues=core.find.brokers_and_queues,
             leads=core.leads,
             state_of=statuses.state_of,
             ledgers=telemetry.collecting.ledgers,
-            watched=self.unmanaged_workers.watched_on,
-            is_backed_off=self.unmanaged_workers.is_backed_off,
+            watched=self.running_workers.watched_queues,
+            is_backed_off=self.running_workers.is_backed_off,
         )
         self.vitals = Vitals(
             context,

@@ -47,32 +47,32 @@ class TaskArea:
         telemetry = core.telemetry
         gateway = parts.gateway
         cancelled = parts.cancelled
-        unmanaged = reporting.unmanaged_workers
+        workers = reporting.running_workers
         self.tasks = Tasks(context, applications, reports, telemetry, gateway)
-        self.task_sending = TaskSending(context, applications, telemetry, gateway, unmanaged)
+        self.task_sending = TaskSending(context, applications, telemetry, gateway, workers)
         pauses = StoredPauses(context)
-        self.mirroring = Mirroring(context, unmanaged, cancelled, parts.open_rules, pauses)
+        self.mirroring = Mirroring(context, workers, cancelled, parts.open_rules, pauses)
         self.queue_pauses = QueuePauses(
-            context, controller.queues, pauses, unmanaged, parts.brokers, self.mirroring.merge
+            context, controller.queues, pauses, workers, parts.brokers, self.mirroring.merge
         )
-        self.limits = AppLimits(context, parts.limit_reader, unmanaged, self.mirroring.merge)
+        self.limits = AppLimits(context, parts.limit_reader, workers, self.mirroring.merge)
         self.line_upkeep = LineUpkeep(
             context,
             self.limits,
             parts.limit_reader,
             controller.statuses,
-            unmanaged,
+            workers,
             reporting.queue_monitor,
         )
         self.pause_reach = PauseReach(context, controller.statuses, parts.surveys)
-        self.task_limits = TaskLimits(context, applications, parts.brokers, unmanaged)
+        self.task_limits = TaskLimits(context, applications, parts.brokers, workers)
         new_run = partial(
             CancelRun,
             context,
             self.limits,
             controller.statuses,
             reports,
-            reporting.unmanaged_workers,
+            reporting.running_workers,
             telemetry,
             cancelled,
             parts.surveys,
@@ -94,7 +94,7 @@ class TaskArea:
             applications,
             self.limits,
             controller.statuses,
-            unmanaged,
+            workers,
             telemetry,
             reporting.queue_monitor,
             cancelled,
@@ -102,7 +102,7 @@ class TaskArea:
             parts.browser,
             parts.limit_reader,
         )
-        retry_facts = RetryFacts(context, reports, telemetry, cancelled, unmanaged)
+        retry_facts = RetryFacts(context, reports, telemetry, cancelled, workers)
         self.workflow_facts = WorkflowFacts(context, reports, telemetry)
         self.chords = Chords(context, self.workflow_facts, applications, gateway)
         self.task_retries = TaskRetries(context, self.chords, retry_facts, telemetry, gateway)

@@ -12,7 +12,7 @@ from cyme.brokers.surveys import Peek
 from cyme.errors import CymeError
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
-from cyme.models.running_workers import MailboxName, RollCall, WorkerProfile
+from cyme.models.running_workers import MailboxName, Namesakes, RollCall, WorkerProfile
 from cyme.models.tasks import WaitingTask
 
 
@@ -21,6 +21,7 @@ class FakeSurveys:
 
     Attributes:
         workers: The workers that answer, by node name.
+        others: The further workers that answer under those names.
         silent: The workers that have a connection and do not answer.
         held: The tasks of the workers that list them, by node name.
         cancel_outcomes: Their answers after a cancel; by default no task had begun.
@@ -34,6 +35,7 @@ class FakeSurveys:
 
     def __init__(self) -> None:
         self.workers: dict[str, WorkerProfile] = {}
+        self.others: dict[str, list[WorkerProfile]] = {}
         self.silent: set[str] = set()
         self.held: dict[str, Holdings] = {}
         self.cancel_outcomes: dict[str, CancelOutcome] = {}
@@ -50,7 +52,7 @@ class FakeSurveys:
         return frozenset(self.workers)
 
     def enable_events(self, broker: Broker, *, wait_s: float) -> RollCall:
-        return RollCall(self.nodes(broker, wait_s=wait_s))
+        return RollCall(self.nodes(broker, wait_s=wait_s), frozenset(self.others))
 
     def other_mailboxes(self, broker: Broker) -> Sequence[MailboxName]:
         return self.mailboxes
@@ -75,6 +77,12 @@ class FakeSurveys:
         self, broker: Broker, nodes: Sequence[str], *, timeout_s: float
     ) -> Mapping[str, WorkerProfile]:
         return {node: self.workers[node] for node in nodes if node in self.workers}
+
+    def namesakes(
+        self, broker: Broker, nodes: Sequence[str], *, timeout_s: float
+    ) -> Mapping[str, Namesakes]:
+        answers = self.profiles(broker, nodes, timeout_s=timeout_s).items()
+        return {node: Namesakes([each, *self.others.get(node, ())]) for node, each in answers}
 
     def holdings(
         self,

@@ -9,11 +9,17 @@ DISABLED_VARIABLE = "CYME_DISABLED_ADDITIONS"
 APP_VARIABLE = "CYME_APP"
 GROUP_VARIABLE = "CYME_GROUP"
 
-#: The field with that app in the first event of each message.
+#: In the first event of each message: the worker's identity, app, group, release and queues.
+STATEMENT_FIELD = "cyme_statement"
+STATED_QUEUES_MAX = 50
+#: The app alone in that event, for branches before 0.7.
 APP_FIELD = "cyme_app"
 
-#: In a worker's answer to ``stats``: its ``app``, ``group``, ``release``, ``celery`` and
-#: ``additions``.
+#: The names of Celery's direct queues end with this.
+WORKER_DIRECT = ".dq2"
+
+#: In a worker's answer to ``stats``: its ``identity``, ``app``, ``group``, ``release``, ``celery``
+#: and ``additions``.
 ANNOUNCEMENT_KEY = "cyme_worker"
 #: In that answer: the additions that it lacks, each with the reason.
 MISSING_KEY = "cyme_missing_additions"

@@ -103,7 +103,7 @@ def test_a_task_goes_to_celerys_queue_and_viewers_cannot_read_its_result(watchin
 def test_a_worker_is_not_blamed_while_its_application_loads(watching, monkeypatch):
     def listed():
         watching.clock.advance(10)
-        return watching.service.unmanaged_workers.list()[0].problems
+        return watching.service.running_workers.unsupervised()[0].problems
 
     with monkeypatch.context() as patch:
         patch.setattr(
@@ -122,7 +122,7 @@ def test_the_session_names_the_watched_broker_only_to_a_caller_with_workers_ther
     apps = ("watched", "elsewhere")
     callers = {f"cyme_a_{app}": Caller(Role.VIEWER, app, app=app) for app in apps}
     client = client_of(quick_app(watching.service, authenticate=callers.get, open_access=False))
-    watched = watching.service.unmanaged_workers.watched_broker.masked_url
+    watched = watching.service.running_workers.watched_broker.masked_url
     for app, broker in (("watched", watched), ("elsewhere", "")):
         reply = client.get("/admin/session/", headers={"Authorization": f"Bearer cyme_a_{app}"})
         assert reply.json["broker"] == broker

@@ -216,7 +216,7 @@ def test_a_worker_that_does_not_answer_gets_few_commands_and_is_named(watching, 
         beat = WorkerEvent("own@box", watching.clock.wall(), online=True)
         watching.listeners.deliver(service.parts.default_broker, beat)
         service.watching.step()
-        service.unmanaged_workers.list()
+        service.running_workers.unsupervised()
     assert (surveys.pings - before, watching.controls.calls) == (2, [])
     output = cli("why", code=Exit.UNREACHABLE).out
     assert ("own@box" in output, "Nothing is stuck" in output) == (True, False)
@@ -232,8 +232,8 @@ def test_a_pod_that_finishes_its_last_task_need_not_answer(watching, has_heard_s
     for _ in range(4):
         watching.clock.advance(ENABLE_EVENTS_PERIOD_S)
         service.watching.step()
-    assert service.unmanaged_workers.blind_spots() == []
-    assert [each.node for each in service.unmanaged_workers.list()] == ["celery@box"]
+    assert service.running_workers.blind_spots() == []
+    assert [each.node for each in service.running_workers.unsupervised()] == ["celery@box"]
 
 
 @pytest.mark.parametrize(("additions", "surveys"), [((), 4), (("refused-messages",), 1)])
@@ -285,7 +285,7 @@ def test_events_are_switched_on_and_a_queue_outlives_its_worker(watching):
     watching.service.watching.step()
     assert watching.controls.calls == [("enable_events", "{}")], "only while a worker is there"
     assert watching.service.queues.names("watched") == ["orders"]
-    assert watching.service.unmanaged_workers.list() == []
+    assert watching.service.running_workers.unsupervised() == []
 
 
 def test_a_worker_that_has_ended_can_be_asked_about(watching):
@@ -296,20 +296,18 @@ def test_a_worker_that_has_ended_can_be_asked_about(watching):
 
 
 def test_messages_that_pass_idle_workers_are_noted(watching):
-    workers = watching.service.unmanaged_workers
+    workers = watching.service.running_workers
     watching.surveys.passing.add("orders")
     for _ in range(3):
-        workers.list()
-    (past,) = workers.watched_pasts(workers.watched_broker)
-    assert len(past.vanished["orders"]) == 2
+        workers.unsupervised()
+    assert len(workers.coverage.traces.vanished["orders"]) == 2
 
 
 def test_deliveries_that_no_worker_reports_are_counted(watching):
-    workers = watching.service.unmanaged_workers
+    workers = watching.service.running_workers
     for watching.surveys.delivered in (100, 130):
-        workers.list()
-    (past,) = workers.watched_pasts(workers.watched_broker)
-    assert [each.surplus for each in past.deliveries] == [100, 130]
+        workers.unsupervised()
+    assert [each.surplus for each in workers.coverage.traces.deliveries] == [100, 130]
 
 
 def test_a_worker_that_misses_one_answer_keeps_its_queues(watching):
@@ -318,7 +316,7 @@ def test_a_worker_that_misses_one_answer_keeps_its_queues(watching):
     watching.surveys.workers.clear()
     beat = WorkerEvent("celery@box", watching.clock.wall(), online=True)
     watching.listeners.deliver(service.parts.default_broker, beat)
-    (worker,) = service.unmanaged_workers.list()
+    (worker,) = service.running_workers.unsupervised()
     assert (worker.state, worker.queues) == ("silent", PLAIN.queues)
 
 
@@ -455,7 +453,7 @@ def test_a_large_fleet_is_seldom_surveyed_and_its_list_follows_the_events(watchi
     for _ in range(10):
         fleet()
     fleet(TaskEvent(TaskEventKind.STARTED, "t", "celery@7", watching.clock.wall()))
-    busy = {each.node: each.busy for each in watching.service.unmanaged_workers.list()}
+    busy = {each.node: each.busy for each in watching.service.running_workers.unsupervised()}
     assert (busy["celery@7"], busy["celery@8"], watching.surveys.pings) == (1, 0, before)
     for number in range(6):
         fleet(WorkerEvent(f"pod@{number}", watching.clock.wall(), online=False))

@@ -110,6 +110,7 @@ def idle_parts(**given):
         "namespace_of": str,
         "watched_app": None,
         "watched_parameters": None,
+        "worker_sources": (),
         "workers_not_ready": str,
         "takes": lambda info: info.is_alive,
         "known_applications": NoApplications(),

@@ -18,6 +18,7 @@ from cyme.monitoring.vitals import QueueVitals
 from cyme.testing.clock import WALL_S
 from tests.controller.house import BROKER, House
 from tests.doubles import double
+from tests.rules.monitoring.described import described
 
 NOW = WALL_S
 RABBIT = Broker("amqp://shop:hush@127.0.0.1/shop")
@@ -36,7 +37,7 @@ class Shop(House):
         service.telemetry.collecting.judge()
         [self.ledger] = service.telemetry.collecting.ledgers().values()
         self.subjects = SubjectFinder(
-            self.context, service.running_tasks, service.task_reports, service.unmanaged_workers
+            self.context, service.running_tasks, service.task_reports, service.running_workers
         )
 
     def question(self, *names, **changes):
@@ -69,8 +70,9 @@ class Shop(House):
             self._monkeypatch.setattr(type(self.context.leaders), name, staticmethod(method))
 
     def watch(self, *pasts):
-        workers = self.service.unmanaged_workers
-        workers.watched_pasts = workers.present_pasts = lambda *_, **__: list(pasts)
+        workers = self.service.running_workers
+        workers.watched = lambda *_, **__: described(pasts, self.clock.wall())
+        workers.watched_lately = workers.watched
 
     def release(self, number=1, **changes):
         """Store a release that has moved the app to another directory."""
@@ -108,7 +110,7 @@ def row(name, depth=0, **more):
 
 def past(node, *names, **more):
     profile = WorkerProfile(queues=names, lasting_queues=names)
-    return WorkerPast(node, **{"profile": profile, "asked_at": NOW, "answers": True} | more)
+    return WorkerPast(node, node, **{"profile": profile, "asked_at": NOW, "answers": True} | more)
 
 
 def stranger(node, *names, **more):

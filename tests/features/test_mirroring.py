@@ -147,7 +147,7 @@ def test_a_quiet_branch_connects_rarely_and_at_once_for_a_new_worker(store, new_
     branch.service.mirroring.step()
     assert store.connections == before
     branch.surveys.workers = {"pod@a": WorkerProfile()}
-    branch.service.unmanaged_workers.list()
+    branch.service.running_workers.unsupervised()
     branch.service.mirroring.step()
     assert stored_ids(store) == ids
 
@@ -196,7 +196,7 @@ def test_a_refusal_matters_only_with_attached_workers(store, new_branch):
     limit(branch := new_branch(), at_once=1)
     announcement = Announcement(additions=frozenset({"rules"}))
     branch.surveys.workers = {"pod@a": WorkerProfile(announcement=announcement)}
-    branch.service.unmanaged_workers.list()
+    branch.service.running_workers.unsupervised()
     with pytest.raises(BrokerRefused):
         limit(branch, at_once=2)
 
@@ -204,7 +204,7 @@ def test_a_refusal_matters_only_with_attached_workers(store, new_branch):
 def test_the_warning_of_a_limit_names_the_workers_that_would_run_its_task(new_branch):
     branch = new_branch()
     branch.surveys.workers = {"old@a": WorkerProfile(registered=("pay",)), "b@b": WorkerProfile()}
-    branch.service.unmanaged_workers.list()
+    branch.service.running_workers.unsupervised()
     assert branch.service.limits.warning(APP, "pay").startswith("old@a ignores the limit")
 
 
@@ -216,7 +216,7 @@ def store_limit(store, at, **fields):
 def announce(branch, app=""):
     announcement = Announcement(app, additions=frozenset({"rules"}))
     branch.surveys.workers = {"pod@a": WorkerProfile(announcement=announcement)}
-    branch.service.unmanaged_workers.list()
+    branch.service.running_workers.unsupervised()
 
 
 def test_each_stored_change_is_recorded_once_with_its_own_time(store, new_branch):

@@ -215,7 +215,7 @@ def test_workers_that_do_not_run_leave_no_doubt(scene):
     scene.browser.must_take = True
     scene.surveys.workers["hand@box"] = WorkerProfile(queues=("orders",))
     scene.hear("a", "failed", node="hand@box")
-    scene.service.unmanaged_workers.list()
+    scene.service.running_workers.unsupervised()
     scene.surveys.workers.clear()
     scene.clock.advance(60)
     scene.listeners.deliver(BROKER, WorkerEvent("hand@box", scene.clock.wall(), online=False))

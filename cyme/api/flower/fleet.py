@@ -6,8 +6,7 @@ from collections.abc import Sequence, Set
 
 from cyme.api.flower.arguments import refusal
 from cyme.models.application import Application
-from cyme.models.running_workers import Presence
-from cyme.monitoring.roster import WorkerPast
+from cyme.models.running_workers import RunningWorker
 from cyme.service.service import Service
 
 
@@ -18,27 +17,23 @@ class Fleet:
         assert service.watching.app is not None
         self.app = service.watching.app
         self._service = service
-        self._unmanaged = service.unmanaged_workers
+        self._workers = service.running_workers
 
-    def all(self) -> Sequence[WorkerPast]:
-        """Return the workers of the last hour."""
-        return self._unmanaged.watched_pasts(self._unmanaged.watched_broker)
+    def all(self) -> Sequence[RunningWorker]:
+        """Return one worker for each node name of the last hour, as Flower knows them."""
+        workers = self._workers.watched_lately(self._workers.watched_broker)
+        workers.sort(key=lambda each: (each.node, each.is_online, each.seen_at))
+        return list({each.node: each for each in workers}.values())
 
-    def present(self) -> Sequence[WorkerPast]:
-        workers = self._unmanaged.present_pasts(self._unmanaged.watched_broker)
-        return [each for each in workers if not each.has_ended]
-
-    def is_online(self, worker: WorkerPast) -> bool:
-        """Return whether a worker answers or sends events; either may be switched off."""
-        is_heard = worker.heard is not None and worker.heard.is_up and not worker.has_ended
-        return is_heard or worker.presence(self._service.events.now()) is Presence.RUNNING
+    def present(self) -> Sequence[RunningWorker]:
+        return list({each.node: each for each in self._workers.watched() if each.runs}.values())
 
     def survey(self) -> None:
-        self._unmanaged.list()
+        self._workers.unsupervised()
 
     def survey_at_start(self) -> None:
         """A script may ask before the watch has looked for workers."""
-        if not self._unmanaged.surveys:
+        if not self._workers.coverage.surveys:
             self.survey()
 
     def application(self) -> Application | None:
@@ -62,5 +57,5 @@ class Fleet:
 
     def _task_names(self) -> Set[str]:
         application = self.application()
-        of_workers = self._unmanaged.watched_tasks(self._unmanaged.watched_broker)
+        of_workers = self._workers.watched_tasks(self._workers.watched_broker)
         return {*of_workers, *(application.tasks if application else ())}

@@ -54,9 +54,8 @@ class FlowerCollector:
         for node in self._workers.keys() - known.keys():
             self._workers[node] = WorkerGauges(False, 0, self._workers[node].seen_at)
         for node, worker in known.items():
-            is_online = self._fleet.is_online(worker)
-            active = worker.heard.active if is_online and worker.heard else 0
-            self._workers[node] = WorkerGauges(is_online, active, worker.seen_at)
+            active = (worker.active or 0) if worker.is_online else 0
+            self._workers[node] = WorkerGauges(worker.is_online, active, worker.seen_at)
         if self._purge_s is not None:
             self._purge(self._service.events.now() - self._purge_s)
         return self._workers

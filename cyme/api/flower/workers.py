@@ -49,7 +49,7 @@ class FlowerWorkersResource:
             self._fleet.survey()
         self._fleet.survey_at_start()
         if given.flag("status"):
-            return {each.node: self._fleet.is_online(each) for each in self._fleet.all()}
+            return {each.node: each.is_online for each in self._fleet.all()}
         if node is None:
             nodes = [each.node for each in self._fleet.present()]
         else:
@@ -98,18 +98,18 @@ class FlowerWorkersResource:
 
     def _queue_names(self) -> list[str]:
         """Unlike Flower, name a queue also after its last worker has gone."""
-        unmanaged = self._service.unmanaged_workers
+        workers = self._service.running_workers
         names: set[str] = set()
-        for app in unmanaged.watched_apps():
+        for app in workers.watched_apps():
             names.update(each.name for each in self._service.parts.records.queues_of(app))
-        for profile in unmanaged.watched_profiles().values():
-            names.update(profile.lasting_queues)
+        for worker in workers.surveyed():
+            names.update(worker.lasting_queues)
         application = self._fleet.application()
         usual = application.consumed if application else ()
         return sorted(names or usual or [USUAL_QUEUE])
 
     def _length(self, name: str) -> Reply:
-        broker = self._service.unmanaged_workers.watched_broker
+        broker = self._service.running_workers.watched_broker
         monitor = self._service.queue_monitor
         counts_taken = broker.kind.counts_consumers  # as RabbitMQ's management API does
         read = monitor.ask if counts_taken else monitor.look

@@ -296,18 +296,20 @@ def _of_tasks(
     heard = [each for key in listening if key in ledgers for each in ledgers[key].workers(now)]
     heard.sort(key=lambda each: (not each.is_up, -each.seen_at))  # the departed give way first
     workers = [each for each in heard if now - each.seen_at <= WORKER_SHOWN_S][:WORKERS_MAX]
-    up = {
-        each.node: each.is_up
-        for each in workers
-        if each.is_up or service.vitals.is_to_run(each.node)
-    }
+    up = {each.node: False for each in workers if service.vitals.is_to_run(each.node)}
+    up |= {each.node: True for each in workers if each.is_up}  # several may share a node name
+    active: Counter[str] = Counter()
+    for each in workers:
+        active[each.node] += each.active if each.is_up or not up.get(each.node) else 0
     # A worker that answers its branch is up too. Otherwise a new event leader would report no
     # worker until its next heartbeat, for up to a minute.
-    for node in cooperatively(service.vitals.nodes_running(listening), SAMPLES_PER_BATCH):
+    watched = [each.node for each in service.running_workers.watched() if each.answers]
+    answering = chain(service.vitals.nodes_running(listening), watched)
+    for node in cooperatively(answering, SAMPLES_PER_BATCH):
         if node in up or len(up) < WORKERS_MAX:
             up[node] = True
     yield _family("celery_worker_up", [((node,), is_up) for node, is_up in up.items()])
-    yield _family("celery_worker_tasks_active", [((each.node,), each.active) for each in workers])
+    yield _family("celery_worker_tasks_active", [((node,), it) for node, it in active.items()])
     for metric, counted in (
         ("cyme_task_events_total", "events"),
         ("cyme_task_events_shed_total", "shed"),

@@ -23,7 +23,7 @@ class Batches:
         self, mailbox: Mailbox, commands: Sequence[PendingCommand], timeout_s: float, wait_s: float
     ) -> None:
         """Do as ``Mailbox.ask``, for commands that all go to the same nodes."""
-        if len(commands) <= 1:
+        if len(commands) <= 1 or commands[0].collects_all:
             mailbox.ask(commands, timeout_s, wait_s)
             return
         first, *others = commands

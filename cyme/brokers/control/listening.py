@@ -49,9 +49,17 @@ def listening(
     if connection.transport.driver_type != "amqp":
         return None
     try:
-        return {node for node in nodes if _has_consumer(connection, f"{node}.{mailbox}")}
+        return {node for node in nodes if _consumers(connection, f"{node}.{mailbox}")}
     except ChannelError:  # this user may not ask
         return None
+
+
+def listeners(connection: Connection, exchange: str, nodes: Sequence[str]) -> dict[str, int]:
+    """Return how many workers share the mailbox of each node name; only RabbitMQ shows that."""
+    try:
+        return {node: _consumers(connection, f"{node}.{exchange}.pidbox") for node in nodes}
+    except ChannelError:  # this user may not ask
+        return {}
 
 
 def _subscribers(channel: Any, mailbox: str) -> int | None:
@@ -62,13 +70,13 @@ def _subscribers(channel: Any, mailbox: str) -> int | None:
         return None
 
 
-def _has_consumer(connection: Connection, queue: str) -> bool:
+def _consumers(connection: Connection, queue: str) -> int:
     try:
         with connection.channel() as channel:
-            return bool(channel.queue_declare(queue, passive=True).consumer_count)
+            return int(channel.queue_declare(queue, passive=True).consumer_count)
     except ResourceLocked:  # an exclusive queue, which ends with its connection
-        return True
+        return 1
     except ChannelError as exc:
         if exc.code != _NOT_FOUND:
             raise
-        return False
+        return 0

@@ -59,6 +59,9 @@ ANSWER_ROUND_TRIPS = 4
 #: This many commands are remembered, because their replies may arrive late.
 ASKED_MAX = 32
 
+#: At most so many workers of one node name are asked.
+NAMESAKES_MAX = 30
+
 
 @dataclass(slots=True)
 class PendingCommand:
@@ -71,7 +74,7 @@ class PendingCommand:
         also: Commands for the same nodes that travel in this one's message (``batches``).
         batching: The nodes whose reply shows that they read ``also``.
         answers: What came back, by node name.
-        repeated: The node names that have answered more than once.
+        repeated: The answers that a later one under the same node name has replaced.
         asked_at: When it was asked (monotonic seconds).
     """
 
@@ -86,7 +89,7 @@ class PendingCommand:
     also: Sequence[PendingCommand] | None = None
     batching: set[str] = field(default_factory=set)
     answers: dict[str, object] = field(default_factory=dict)
-    repeated: set[str] = field(default_factory=set)
+    repeated: dict[str, list[object]] = field(default_factory=dict)
     asked_at: float = field(default_factory=time.monotonic)
 
     @property
@@ -324,7 +327,9 @@ class Mailbox:
         pending = self._asked.get(message.headers.get("ticket", ""))
         if pending is not None and isinstance(body := self._body_of(message), dict):
             nodes = body.keys() if pending.collects_all else body.keys() & pending.nodes
-            pending.repeated |= nodes & pending.answers.keys()
+            for node in nodes & pending.answers.keys():
+                earlier = pending.repeated.get(node, [])
+                pending.repeated[node] = [*earlier, pending.answers[node]][-NAMESAKES_MAX:]
             pending.answers |= {node: body[node] for node in nodes}
             if isinstance(further := body.get(ALSO), list):
                 pending.batching |= nodes

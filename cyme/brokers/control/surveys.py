@@ -42,8 +42,9 @@ from cyme.brokers.connection.serializers import (
     serializer_for,
 )
 from cyme.brokers.control.batches import Batches
-from cyme.brokers.control.listening import listening
+from cyme.brokers.control.listening import listeners, listening
 from cyme.brokers.control.mailbox import (
+    NAMESAKES_MAX,
     Mailbox,
     PendingCommand,
     ReplyNames,
@@ -59,7 +60,7 @@ from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.inspection import Holding
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
-from cyme.models.running_workers import MailboxName, RollCall, WorkerProfile
+from cyme.models.running_workers import MailboxName, Namesakes, RollCall, WorkerProfile
 from cyme.worker_protocol.commands import HELD_COMMAND, OUTCOME_COMMAND
 
 #: A broker has this long to connect and to return the echo, in seconds.
@@ -189,6 +190,24 @@ class CelerySurveys:
             if node in registered.answers
         }
 
+    def namesakes(
+        self, broker: Broker, nodes: Sequence[str], *, timeout_s: float
+    ) -> Mapping[str, Namesakes]:
+        counts: Mapping[str, int] = {}
+        if broker.kind is RABBITMQ:
+            with (
+                temporary_connection(broker, self._name) as connection,
+                answering(broker, BROKER_TIMEOUT_S),
+            ):
+                counts = listeners(connection, broker.options.control_exchange, nodes)
+        # On RabbitMQ, the workers of one name share a queue, and take turns with its commands.
+        turns = min(max([1, *counts.values()]), NAMESAKES_MAX)
+        asked = [
+            PendingCommand("stats", {}, frozenset(nodes), collects_all=True) for _ in range(turns)
+        ]
+        self._ask(broker, asked, timeout_s)
+        return {node: Namesakes(_stats_of(broker, node, asked), counts.get(node)) for node in nodes}
+
     def holdings(
         self,
         broker: Broker,
@@ -289,6 +308,15 @@ def _profile(
         paused_queues=paused_queue_names(queues),
         published_queues=fanout_queue_names(queues) if broker.kind is REDIS else (),
     )
+
+
+def _stats_of(broker: Broker, node: str, asked: Sequence[PendingCommand]) -> list[WorkerProfile]:
+    """Return a profile for each process that has answered ``stats`` under a node name."""
+    answers = (
+        it for each in asked for it in (*each.repeated.get(node, ()), each.answers.get(node))
+    )
+    profiles = [_profile(broker, None, None, each, None) for each in answers if _is_result(each)]
+    return list({(each.announcement.identity, each.pid): each for each in profiles}.values())
 
 
 def _is_result(answer: object) -> TypeGuard[Mapping[str, Any]]:

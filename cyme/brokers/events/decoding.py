@@ -16,6 +16,7 @@ import re
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from datetime import datetime
+from functools import lru_cache, partial
 from typing import Any, Final, TypeVar
 from uuid import UUID
 
@@ -23,11 +24,13 @@ import msgpack
 import msgspec
 
 from cyme.models.celery_versions import VERSION_CHARS_MAX
+from cyme.models.names import worker_id_of
 from cyme.models.running_workers import release_name
 from cyme.models.task_events import (
     CONCLUDED,
     EXPIRED,
     NAME_CHARS_MAX,
+    NO_STATEMENT,
     NODE_CHARS_MAX,
     PLAN_CHARS_MAX,
     QUEUE_CHARS_MAX,
@@ -35,6 +38,7 @@ from cyme.models.task_events import (
     SUCCEEDED,
     UUID_CHARS_MAX,
     Follower,
+    Statement,
     TaskEvent,
     TaskEventKind,
     Usage,
@@ -47,6 +51,7 @@ from cyme.models.task_events import (
 from cyme.text.arguments import EXCEPTION_CHARS_MAX, VALUE_CHARS_MAX, Unmasked
 from cyme.text.decoding import storable
 from cyme.text.values import cut
+from cyme.worker_protocol.additions import STATED_QUEUES_MAX
 from cyme.worker_protocol.commands import (
     DESTINATION_EVENT,
     IGNORED_EVENT,
@@ -72,6 +77,7 @@ READ_EXCEPTION_CHARS_MAX: Final = 3 * EXCEPTION_CHARS_MAX
 
 RETRIES_MAX: Final = 1_000_000
 FOLLOWERS_MAX: Final = 50
+IDENTITY_CHARS_MAX: Final = 32
 USAGE_MAX: Final = 2**50
 ETA_MAX: Final = 2**37  # in the year 6325, so that every reply can write it as a date
 
@@ -90,6 +96,16 @@ _CARRIER: Final = "ExceptionWithTraceback()"
 _RETRY: Final = re.compile(
     r"Retry\(Retry\(\.\.\.\), (.*), (?:None|[-\d.]+|datetime\.datetime\(.*)\)"
 )
+
+
+class _RawStatement(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """A list on the wire, to which later versions may append."""
+
+    identity: str
+    app: str
+    group: str
+    release: str
+    queues: tuple[str, ...]
 
 
 class RawEvent(msgspec.Struct, gc=False):
@@ -123,6 +139,7 @@ class RawEvent(msgspec.Struct, gc=False):
     eta: Any = None
     expired: Any = None
     cyme_app: str = ""
+    cyme_statement: _RawStatement | None = None
     cyme_type: str = ""
     cyme_followers: tuple[tuple[str, str, bool], ...] = ()
     cyme_expected: bool = False
@@ -209,10 +226,10 @@ def events_in(
 
     Args:
         now: Seconds since 1970, UTC.
-        shows_arguments: Takes a worker's node name, and returns whether users may see the arguments
-            of its tasks.
+        shows_arguments: Takes a worker's id, and returns whether users may see the arguments of its
+            tasks.
         on_unreadable: Called with the number of items in a batch that were left out.
-        note_app: Called with a worker's node name and its app, if the message names that.
+        note_app: Called with the id of the message's worker, and the app that it names or none.
 
     Raises:
         ValueError: The message contains something other than events.
@@ -251,10 +268,29 @@ def _events(
     shows_arguments: Callable[[str], bool],
     note_app: Callable[[str, str], None],
 ) -> list[TaskEvent | WorkerEvent]:
-    if batch and batch[0].cyme_app:  # first, because the app decides whether arguments are shown
-        note_app(batch[0].hostname[:NODE_CHARS_MAX], batch[0].cyme_app[:NAME_CHARS_MAX])
-    events = [_event(each, now, text, shows_arguments) for each in batch]
+    if not batch:
+        return []
+    first = batch[0]
+    stated = _statement(first.cyme_statement) if first.cyme_statement else NO_STATEMENT
+    # First, because the app decides whether arguments are shown.
+    note_app(_worker_id(first, stated), stated.app or first.cyme_app[:NAME_CHARS_MAX])
+    events = [_event(each, stated, now, text, shows_arguments) for each in batch]
     return [event for event in events if event is not None]
+
+
+@lru_cache(maxsize=1_024)  # a worker repeats it in each message
+def _statement(raw: _RawStatement) -> Statement:
+    return Statement(
+        identity=raw.identity[:IDENTITY_CHARS_MAX] if raw.identity.isalnum() else "",
+        app=raw.app[:NAME_CHARS_MAX],
+        group=release_name(raw.group),
+        release=release_name(raw.release),
+        queues=tuple(each[:QUEUE_CHARS_MAX] for each in raw.queues[:STATED_QUEUES_MAX]),
+    )
+
+
+def _worker_id(raw: RawEvent, stated: Statement) -> str:
+    return worker_id_of(raw.hostname[:NODE_CHARS_MAX], stated.identity or raw.pid)
 
 
 def _lenient_envelope(data: bytes) -> Any:
@@ -311,7 +347,11 @@ def _read(decode: Callable[[Any], T], data: object) -> T:
 
 
 def _event(
-    raw: RawEvent, now: float, text: Callable[[Any], Any], shows_arguments: Callable[[str], bool]
+    raw: RawEvent,
+    stated: Statement,
+    now: float,
+    text: Callable[[Any], Any],
+    shows_arguments: Callable[[str], bool],
 ) -> TaskEvent | WorkerEvent | None:
     if raw.type == PRIVATE_EVENT:
         raw.type = raw.cyme_type
@@ -320,8 +360,10 @@ def _event(
     kind = _KINDS.get(raw.type)
     at = moment_of(raw.timestamp, now)
     node = raw.hostname[:NODE_CHARS_MAX]
+    if raw.type == RETURNED_EVENT:
+        return _return(raw, at)
     if kind is None:
-        return _return(raw, at) if raw.type == RETURNED_EVENT else _worker_event(raw, node, at)
+        return _worker_event(raw, stated, node, at)
     if not 1 <= len(raw.uuid) <= UUID_CHARS_MAX:
         return None
     event = TaskEvent(
@@ -340,13 +382,15 @@ def _event(
         clock=raw.clock,
         is_expected=raw.cyme_expected,
         kept_alone_bytes=raw.cyme_kept and _usage(None, kept_kib=raw.cyme_kept).kept_bytes,
-        unmasked=_unmasked(raw, kind, text, shows_arguments),
+        unmasked=_unmasked(raw, stated, kind, text, shows_arguments),
+        statement=stated,
     )
     return event if raw.name is None else _named(event, raw, text)
 
 
 def _unmasked(
     raw: RawEvent,
+    stated: Statement,
     kind: TaskEventKind,
     text: Callable[[Any], Any],
     shows_arguments: Callable[[str], bool],
@@ -354,7 +398,7 @@ def _unmasked(
     """Return the texts of an event that users may see; None if it has none."""
     has_arguments = raw.args and raw.name not in {None, QUEUED_URL_TASK}
     has_values = has_arguments or kind is SUCCEEDED
-    is_shown = has_values and shows_arguments(raw.hostname[:NODE_CHARS_MAX])
+    is_shown = has_values and shows_arguments(_worker_id(raw, stated))
     if not (is_shown or raw.exception or raw.expired or raw.traceback):
         return None
     texts = Unmasked()
@@ -452,11 +496,12 @@ def _text(raw: msgspec.Raw, read: Callable[[Any], Any]) -> str:
     return value if isinstance(value, str) else ""
 
 
-def _worker_event(raw: RawEvent, node: str, at: float) -> WorkerEvent | None:
+def _worker_event(raw: RawEvent, stated: Statement, node: str, at: float) -> WorkerEvent | None:
+    event = partial(WorkerEvent, node, at, pid=raw.pid, statement=stated)
     if raw.type == DESTINATION_EVENT and node and raw.queue:
-        return WorkerEvent(node, at, online=True, sends_to=raw.queue[:QUEUE_CHARS_MAX])
+        return event(online=True, sends_to=raw.queue[:QUEUE_CHARS_MAX])
     if raw.type == IGNORED_EVENT and node and raw.uuid:
-        return WorkerEvent(node, at, online=True, ignored=raw.uuid[:UUID_CHARS_MAX])
+        return event(online=True, ignored=raw.uuid[:UUID_CHARS_MAX])
     online = _WORKER_EVENTS.get(raw.type)
     if online is None or not node:
         return None
@@ -465,13 +510,10 @@ def _worker_event(raw: RawEvent, node: str, at: float) -> WorkerEvent | None:
     # Other implementations, such as those for Go or Rust, have versions of their own.
     celery = str(raw.sw_ver)[:VERSION_CHARS_MAX] if raw.sw_ident == "py-celery" else ""
     load = tuple(_positive(each) or 0.0 for each in (raw.loadavg or ())[:3])
-    return WorkerEvent(
-        node,
-        at,
-        online,
+    return event(
+        online=online,
         active=active,
         period_s=_positive(raw.freq),
-        pid=raw.pid,
         release=release,
         load=load,
         is_start=raw.type == "worker-online",

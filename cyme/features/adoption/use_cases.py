@@ -34,7 +34,7 @@ from cyme.features.adoption.rules.steps import (
     after_start,
 )
 from cyme.features.adoption.twins import Twin, Twins, Wish
-from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
+from cyme.features.workers.use_cases import Workers
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.access import Caller, Role, require
 from cyme.models.command_lines import arguments_of
@@ -69,7 +69,7 @@ class Adoptions(UseCases):
     _queues: Queues
     _statuses: InstanceStatuses
     _twins: Twins
-    _unmanaged_workers: UnmanagedWorkers
+    _running_workers: Workers
     _foreign_workers: ForeignWorkers
     _adoption_file: AdoptionFile
 
@@ -183,7 +183,7 @@ class Adoptions(UseCases):
             self._planning.release()
 
     def _workers(self) -> Sequence[ForeignWorker]:
-        is_managed = self._unmanaged_workers.is_managed
+        is_managed = self._running_workers.is_supervised
         return [each for each in self._foreign_workers.find() if not is_managed(each.node)]
 
     def _open(self, process: Process) -> Adoption | None:

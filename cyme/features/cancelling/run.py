@@ -32,7 +32,7 @@ from cyme.features.limits.use_cases import AppLimits
 from cyme.features.sending.use_cases import TASK_ID_CHARS_MAX
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.features.workers.broker_plans import BrokerPlan
-from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
+from cyme.features.workers.use_cases import Workers
 from cyme.greenlets.gather import for_all
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
@@ -74,7 +74,7 @@ class CancelRun(UseCases):
     _limits: AppLimits
     _statuses: InstanceStatuses
     _task_reports: TaskReports
-    _unmanaged_workers: UnmanagedWorkers
+    _workers: Workers
     _telemetry: TaskMonitor
     _cancelled: CancelledTasks
     _surveys: WorkerSurveys
@@ -201,9 +201,8 @@ class CancelRun(UseCases):
             is_of_apps = apps is None or instance.app in apps
             if is_of_apps or self._includes_any(self._find.queues_consumed(instance)):
                 self._nodes[node] = self._find.broker_of(instance)
-        if self._request.uuid is None:
-            self._unmanaged_workers.survey(plan)
-        for worker in self._unmanaged_workers.known_on(plan):
+        is_fresh = self._request.uuid is None
+        for worker in self._workers.unsupervised_on(plan.broker, is_fresh=is_fresh):
             if worker.state is Presence.GONE:
                 continue
             may_be_on_queues = not worker.answers or self._includes_any(worker.queues)

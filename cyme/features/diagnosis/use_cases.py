@@ -44,7 +44,7 @@ from cyme.features.limits.use_cases import AppLimits
 from cyme.features.schedules.rules.timetable import Key, key_of
 from cyme.features.schedules.runs import ScheduleRuns, queue_of
 from cyme.features.vitals.use_cases import Vitals
-from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
+from cyme.features.workers.use_cases import Workers
 from cyme.greenlets.gather import for_all
 from cyme.models.records import Schedule
 from cyme.models.tasks import TaskState
@@ -83,7 +83,7 @@ class Diagnoses(UseCases):
     _subjects: SubjectFinder
     _limits: AppLimits
     _schedule_runs: ScheduleRuns
-    _unmanaged_workers: UnmanagedWorkers
+    _workers: Workers
     _vitals: Vitals
     _queue_monitor: QueueMonitor
 
@@ -188,9 +188,9 @@ class Diagnoses(UseCases):
             of_events = (each for each in brokers.findings if each.cause is Cause.EVENTS_MISSING)
             explained = {name for each in of_events for name in each.instances}
             queues = scope.queues if scope else ()
-            is_watched = self._unmanaged_workers.is_watched_app
+            is_watched = self._workers.is_watched_app
             is_in_scope = scope is None or not scope.apps or any(map(is_watched, scope.apps))
-            if is_in_scope and (unseen := self._unmanaged_workers.blind_spots(explained, queues)):
+            if is_in_scope and (unseen := self._workers.blind_spots(explained, queues)):
                 brokers = replace(brokers, unknown=(*unseen, *brokers.unknown), is_whole=False)
             whole = with_cluster(brokers, gathering.get())
         finally:

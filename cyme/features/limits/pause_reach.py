@@ -56,7 +56,8 @@ class PauseReach(UseCases):
         if not nodes:
             return ""
         profiles = self._surveys.profiles(broker, nodes, timeout_s=min(ANSWER_S, timeout_s))
-        sentences = too_early_for_pauses({node: it.announcement for node, it in profiles.items()})
+        too_early = (node for node, it in profiles.items() if not it.announcement.pauses_tasks)
+        sentences = too_early_for_pauses(sorted(too_early))
         if silent := sorted(set(nodes) - profiles.keys()):
             sentences.append(f"Cyme could not ask {listed(silent)} about the pause.")
         return " ".join(sentences)

@@ -14,7 +14,7 @@ from cyme.brokers.monitor import Brokers
 from cyme.controller.applications import Applications
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, CymeError, InvalidRequest, NotFound, Remedy
-from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
+from cyme.features.workers.use_cases import Workers
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import Broker
 from cyme.peers.remote import remote
@@ -49,7 +49,7 @@ class TaskType:
 class TaskLimits(UseCases):
     _applications: Applications
     _brokers: Brokers
-    _unmanaged_workers: UnmanagedWorkers
+    _workers: Workers
 
     def list(self, app: str, *, timeout_s: float) -> Sequence[TaskType]:
         """Return the tasks of an app's application, with their limits as running workers report."""
@@ -173,9 +173,9 @@ class TaskLimits(UseCases):
 
     def _nodes(self, app: str) -> Mapping[Broker, Sequence[str]]:
         nodes: dict[str, tuple[Broker, list[str]]] = {}
-        if self._unmanaged_workers.is_watched_app(app):
-            broker = self._unmanaged_workers.watched_broker
-            known = self._unmanaged_workers.known_here(broker)
+        if self._workers.is_watched_app(app):
+            broker = self._workers.watched_broker
+            known = self._workers.unsupervised_on(broker)
             if watched := [each.node for each in known if each.app == app and each.answers]:
                 nodes[broker_key(broker)] = broker, watched
         for instance in self._records.instances_of(app):

@@ -20,7 +20,7 @@ from cyme.brokers.surveys import LimitReader
 from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.use_cases import UseCases
 from cyme.features.limits.use_cases import APPS_AT_A_TIME, AppLimits
-from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
+from cyme.features.workers.use_cases import Workers
 from cyme.greenlets.gather import for_all
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.application import Application
@@ -52,7 +52,7 @@ class LineUpkeep(UseCases):
     _limits: AppLimits
     _limit_reader: LimitReader
     _statuses: InstanceStatuses
-    _workers: UnmanagedWorkers
+    _workers: Workers
     _queue_monitor: QueueMonitor
 
     def __post_init__(self) -> None:
@@ -130,7 +130,9 @@ class LineUpkeep(UseCases):
             return queues
         for instance in filter(self._applies_limits, self._records.instances_of(app.name)):
             queues -= {*self._find.queues_consumed(instance), direct_queue(instance.name)}
-        running = [it for it in self._workers.known_here(broker) if it.state is Presence.RUNNING]
+        running = [
+            it for it in self._workers.unsupervised_on(broker) if it.state is Presence.RUNNING
+        ]
         return {
             it for it in queues if not any(each.may_serve_limits(app.name, it) for each in running)
         }

@@ -22,13 +22,13 @@ from cyme.features.limits.rules import (
     with_pause,
     without_pause,
 )
-from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
+from cyme.features.workers.use_cases import Workers
 from cyme.greenlets.gather import Results, for_all
 from cyme.models.access import Caller, Role, require
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.policies import policy_name, value_of
 from cyme.models.records import App, Broker, Policy
-from cyme.models.running_workers import WorkerProfile, limit_warnings
+from cyme.models.running_workers import RunningWorker, limit_warnings
 from cyme.peers.remote import remote
 from cyme.text.words import did_you_mean
 
@@ -72,7 +72,7 @@ class _Reading:
 
 class AppLimits(UseCases):
     _limit_reader: LimitReader
-    _workers: UnmanagedWorkers
+    _workers: Workers
     _merge_stored: Callable[[Broker, float], object]  # with the rules for attached workers
 
     def __post_init__(self) -> None:
@@ -208,8 +208,7 @@ class AppLimits(UseCases):
 
     def unknown_name(self, app: str, task: str) -> str:
         """Return a sentence if watched workers of an app run, and none of them has a task."""
-        profiles = self._workers.watched_profiles(app).values()
-        names = {name for each in profiles for name in each.registered}
+        names = {name for each in self._workers.surveyed(app) for name in each.registered}
         if not names or task in names:
             return ""
         return f"No running worker of {app} has a task named {task!r}.{did_you_mean(task, names)}"
@@ -225,20 +224,18 @@ class AppLimits(UseCases):
                 "on to Celery's default strategy, which celery-batches does not."
             )
         if self._workers.is_watched_app(app):
-            profiles = self._consumers_of(app).items()
-            with_task = {node: it for node, it in profiles if task in it.registered}
+            with_task = {it.node: it for it in self._consumers_of(app) if task in it.registered}
             return " ".join(limit_warnings(app, with_task, self.stored(app, task)))
         return self._find.missing_addition("limits", [app])
 
-    def _consumers_of(self, app: str) -> dict[str, WorkerProfile]:
+    def _consumers_of(self, app: str) -> list[RunningWorker]:
         """Return an app's watched workers, and those without an app that read one of its queues."""
         queues = {each.name for each in self._records.queues_of(app)}
-        without_app = {
-            node: profile
-            for node, profile in self._workers.watched_profiles().items()
-            if not profile.announcement.app and queues.intersection(profile.queues)
-        }
-        return {**self._workers.watched_profiles(app), **without_app}
+        return [
+            each
+            for each in self._workers.surveyed()
+            if each.app == app or (not each.announced_app and queues.intersection(each.queues))
+        ]
 
     def cost_warning(self, app: str, limit: TaskLimit) -> str:
         """Return why a limit is costly on the app's broker; empty if it is not."""

@@ -23,11 +23,12 @@ from cyme.features.cancelling.file import CancelledTasks
 from cyme.features.limits.rules import KIND
 from cyme.features.mirroring.merging import MIRROR_TIMEOUT_S, DocumentMerger, Mirror, can_store
 from cyme.features.watching.stored_pauses import StoredPauses
-from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
+from cyme.features.workers.use_cases import Workers
 from cyme.greenlets.gather import for_all
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.models.records import App, Broker, Policy, Record
+from cyme.models.running_workers import RunningWorker
 from cyme.runtime.timers import timer_s
 from cyme.store.pauses import QUEUE_PAUSE
 from cyme.text.words import counted
@@ -51,7 +52,7 @@ LOG_PERIOD_S: Final = 600.0
 
 
 class Mirroring(UseCases):
-    _workers: UnmanagedWorkers
+    _workers: Workers
     _cancelled: CancelledTasks
     _open_rules: OpenRules
     _pauses: StoredPauses
@@ -175,12 +176,16 @@ class Mirroring(UseCases):
 
     def _announced(self, broker: Broker) -> set[str]:
         """Return the apps whose rules the workers on a broker read."""
-        announcements = self._workers.announcements(broker).values()
-        return {it.app or DEFAULT_APP for it in announcements if RULES_ADDITION in it.additions}
+        readers = (each for each in self._surveyed(broker) if RULES_ADDITION in each.additions)
+        return {each.announced_app or DEFAULT_APP for each in readers}
+
+    def _surveyed(self, broker: Broker) -> list[RunningWorker]:
+        return [each for each in self._workers.recent(broker) if each.runs and each.has_answered]
 
     def _inputs(self, broker: Broker, apps: Sequence[str]) -> object:
         """Return what calls for a merge when it changes. A new worker may have met a loss."""
-        return apps, self._workers.announcements(broker), self._cancelled.moments, self._can_write()
+        workers = {each.id: each.additions for each in self._surveyed(broker)}
+        return apps, workers, self._cancelled.moments, self._can_write()
 
     def _is_due(self, broker: Broker, apps: Sequence[str]) -> bool:
         mirror = self._mirrors[broker]

@@ -23,7 +23,7 @@ from cyme.features.mirroring.entries import (
     task_limit_of,
 )
 from cyme.features.watching.stored_pauses import StoredPauses
-from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
+from cyme.features.workers.use_cases import Workers
 from cyme.greenlets.threads import in_thread
 from cyme.models.access import Caller, Role
 from cyme.models.limits import TaskLimit
@@ -74,7 +74,7 @@ class Mirror:
 class DocumentMerger(UseCases):
     """Each merge skips a document if neither side has changed since the last one."""
 
-    _workers: UnmanagedWorkers
+    _workers: Workers
     _cancelled: CancelledTasks
     _pauses: StoredPauses
 

@@ -15,7 +15,7 @@ from cyme.features.releases.rules import changes, waiting_calls
 from cyme.features.releases.rules.fleet import CodeCheck
 from cyme.features.releases.waiting_messages import SEARCH_TIMEOUT_S, WaitingMessages
 from cyme.features.tasks.use_cases import TaskReports
-from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
+from cyme.features.workers.use_cases import Workers
 from cyme.models.records import App, Release
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.store.scaling import group_scalings_of
@@ -43,14 +43,14 @@ class References(UseCases):
     _limits: AppLimits
     _task_reports: TaskReports
     _waiting_messages: WaitingMessages
-    _unmanaged_workers: UnmanagedWorkers
+    _workers: Workers
 
     def review(self, app: App, release: Release, checks: Collection[CodeCheck]) -> Review:
         every = [each.changes for each in checks]
         consumers = self._consumers(app)
         # Unmanaged workers may take the stranded tasks. A survey takes time, so it comes last.
         if changes.stranded(every, consumers):
-            unmanaged = self._unmanaged_workers.list(timeout_s=SURVEY_TIMEOUT_S)
+            unmanaged = self._workers.unsupervised(timeout_s=SURVEY_TIMEOUT_S)
             their_queues = {queue for each in unmanaged for queue in each.queues}
             consumers = replace(consumers, named=consumers.named | their_queues)
         warnings = (*changes.sentences(every, consumers), *self._of_lost(app, checks))

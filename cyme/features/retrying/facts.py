@@ -14,8 +14,9 @@ from cyme.features.cancelling.file import CancelledTasks
 from cyme.features.retrying import rules
 from cyme.features.tasks.use_cases import SELECTED_MAX, TaskReports
 from cyme.features.workers.broker_plans import BrokerPlan, broker_plans
-from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
+from cyme.features.workers.use_cases import Workers
 from cyme.models.records import Broker
+from cyme.models.running_workers import Ability
 from cyme.models.tasks import KeptDetails, TaskState
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.tasks import TaskMonitor
@@ -40,7 +41,7 @@ class RetryFacts(UseCases):
     _task_reports: TaskReports
     _telemetry: TaskMonitor
     _cancelled: CancelledTasks
-    _workers: UnmanagedWorkers
+    _workers: Workers
 
     # --- tasks -----------------------------------------------------------------------------------
 
@@ -123,9 +124,8 @@ class RetryFacts(UseCases):
         """Return why the workers of the filter's apps keep no messages; empty if they do."""
         apps = task_filter.apps or [each.name for each in self._records.apps()]
         if watched := list(filter(self._workers.is_watched_app, apps)):
-            by_app = map(self._workers.watched_profiles, watched)
-            announced = [each.announcement for by_node in by_app for each in by_node.values()]
-            if not announced or any("failed-tasks" not in each.additions for each in announced):
+            workers = [each for each in self._workers.surveyed() if each.app in watched]
+            if not (workers and all(each.can(Ability.RETRIES) for each in workers)):
                 return _NOT_KEPT_BY_PLAIN
         return self._find.missing_addition("failed-tasks", apps)
 

@@ -13,12 +13,13 @@ from cyme.controller.use_cases import UseCases
 from cyme.controller.workers import ASKABLE
 from cyme.errors import Conflict, NotFound, Remedy
 from cyme.features.tasks.use_cases import TaskReports
-from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
+from cyme.features.workers.use_cases import Workers
 from cyme.greenlets.gather import for_all
 from cyme.models.access import Caller, Role, require
 from cyme.models.inspection import HeldTask
 from cyme.models.pools import pool_named
 from cyme.models.records import Broker, Instance
+from cyme.models.running_workers import Ability
 from cyme.models.stacks import Thread
 from cyme.models.tasks import TaskState
 from cyme.monitoring.seen_workers import WorkerSeen, workers_seen
@@ -60,7 +61,7 @@ class RunningTasks(UseCases):
     _supervisor: Supervision
     _inspections: Inspections
     _read_stacks: ReadStacks
-    _unmanaged_workers: UnmanagedWorkers
+    _workers: Workers
 
     def running(
         self,
@@ -193,10 +194,9 @@ class RunningTasks(UseCases):
 
     def _reported_stack(self, node: str, uuid: str, timeout_s: float) -> TaskStack:
         """Return the stack of a task on a worker whose processes no branch can read."""
-        workers = self._unmanaged_workers
+        workers = self._workers
         advice = "Run 'py-spy dump' on that machine."
-        profile = workers.watched_profiles().get(node)
-        if profile is None or "stacks" not in profile.announcement.additions:
+        if not any(each.node == node and each.can(Ability.STACKS) for each in workers.surveyed()):
             raise Conflict(
                 f"The task runs on {node}, which Cyme does not know as an attached worker, so "
                 f"Cyme cannot read its stack. {advice}"
@@ -223,8 +223,8 @@ class RunningTasks(UseCases):
             return sighting.instance
         if sighting is not None and sighting.state == TaskState.STARTED:
             return sighting.worker or ""
-        for node, profile in self._unmanaged_workers.watched_profiles().items():
-            if uuid in {task.uuid for task in profile.running or ()}:
-                return node
+        for worker in self._workers.surveyed():
+            if uuid in {task.uuid for task in worker.running}:
+                return worker.node
         running = (each for each in self.running() if uuid in {task.uuid for task in each.tasks})
         return next((each.instance for each in running), "")

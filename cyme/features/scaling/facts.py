@@ -21,7 +21,7 @@ from cyme.features.scaling.rules.queues import Claim, Remembered, scaled_to_zero
 from cyme.features.schedules.rules.timetable import recurrence
 from cyme.features.schedules.runs import queue_of
 from cyme.features.tasks.accounts import AccountReports
-from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
+from cyme.features.workers.use_cases import Workers
 from cyme.models.application import Application
 from cyme.models.groups import GROUP, Group, Queues, group_name, sorted_queues
 from cyme.models.names import direct_queue, is_stand_in
@@ -69,7 +69,7 @@ class ScalingFacts(UseCases):
     _limits: AppLimits
     _statuses: InstanceStatuses
     _account_reports: AccountReports
-    _unmanaged_workers: UnmanagedWorkers
+    _workers: Workers
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -384,7 +384,7 @@ class ScalingFacts(UseCases):
     def _unmanaged_of(self, app: App) -> Sequence[RunningWorker]:
         now = self._clock.monotonic()
         if now - self._surveyed_at >= SURVEY_PERIOD_S:
-            of_app = [each for each in self._unmanaged_workers.list() if _works_for(each, app)]
+            of_app = [each for each in self._workers.unsupervised() if _works_for(each, app)]
             live = {each.node: each for each in of_app if each.state != Presence.GONE}
             # A busy worker can miss a survey, so it stays while it answers the scaler.
             answering = {each.node: each for each in self._unmanaged if each.node in self._loads}

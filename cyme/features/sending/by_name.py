@@ -14,7 +14,7 @@ from cyme.controller.applications import Applications
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, InvalidRequest, NotSupported
 from cyme.features.sending.access import check_may_send
-from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
+from cyme.features.workers.use_cases import Workers
 from cyme.greenlets.rate_limit import RateLimit
 from cyme.models.access import Caller, Role, require
 from cyme.models.prepared_tasks import Sending
@@ -54,7 +54,7 @@ class TaskSending(UseCases):
     _applications: Applications
     _telemetry: TaskMonitor
     _gateway: TaskGateway
-    _unmanaged_workers: UnmanagedWorkers
+    _workers: Workers
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -100,7 +100,7 @@ class TaskSending(UseCases):
         self._applications.insist_on(record, timeout_s)
         now = self._clock.wall()
         source = self._applications.source_of(record)
-        is_watched = self._unmanaged_workers.is_watched_app(app)
+        is_watched = self._workers.is_watched_app(app)
         has_usual_queue = is_unchecked or (is_watched and self._records.queue(app, USUAL_QUEUE))
         if source is None and queue is None and has_usual_queue:
             queue = USUAL_QUEUE
@@ -176,9 +176,9 @@ class TaskSending(UseCases):
         if request.is_unchecked and request.queue is not None:
             return undeclared(Queue(app=app.name, name=QueueName(request.queue), stamp=EPOCH_STAMP))
         queue = self._find.destination(app.name, request.queue)
-        if not self._unmanaged_workers.is_watched_app(app.name):
+        if not self._workers.is_watched_app(app.name):
             return queue
-        task_names = self._unmanaged_workers.watched_tasks(self._find.broker_of(app), app.name)
+        task_names = self._workers.watched_tasks(self._find.broker_of(app), app.name)
         _check_among(sorted(task_names), request.name, "no watched worker has the")
         return undeclared(queue)
 

@@ -16,6 +16,7 @@ from math import inf
 from typing import Final
 
 from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
+from cyme.models.running_workers import RunningWorker
 from cyme.models.tasks import WaitingTask
 from cyme.monitoring.reserved import queue_of
 
@@ -113,26 +114,23 @@ def part_at_broker(
     return Part(stage, tasks, None if length is None else max(0, length - len(read)))
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class WorkerFacts:
-    """What is known about one worker.
+def parts_at_worker(
+    worker: RunningWorker,
+    queue: str,
+    known_queues: Collection[str],
+    *,
+    answer: WorkerAnswer | None,
+    seen: Sequence[HeldTask],
+    now: float,
+) -> list[Part]:
+    """Return the tasks of a queue that a worker has. It may hold some of a queue that is paused.
 
-    Attributes:
+    Args:
         answer: Its own answer; None if it gave none.
         seen: Its tasks according to its events.
         now: By its own clock, in seconds since 1970 UTC.
     """
-
-    node: str
-    queues: Collection[str]
-    answer: WorkerAnswer | None
-    seen: Sequence[HeldTask]
-    now: float
-
-
-def parts_at_worker(worker: WorkerFacts, queue: str, known_queues: Collection[str]) -> list[Part]:
-    """Return the tasks of a queue that a worker has. It may hold some of a queue that is paused."""
-    queues_by_id = {each.uuid: each.queue for each in worker.seen}
+    queues_by_id = {each.uuid: each.queue for each in seen}
 
     def queue_of_task(task: HeldTask) -> str:
         named = (queues_by_id.get(task.uuid), task.queue)
@@ -141,26 +139,25 @@ def parts_at_worker(worker: WorkerFacts, queue: str, known_queues: Collection[st
 
     # Celery lists reserved tasks in no order, and the events have that of their arrival.
     arrivals = {uuid: at for at, uuid in enumerate(queues_by_id)}
-    held = sorted(_held_by(worker), key=lambda each: arrivals.get(each.uuid, -1))
+    held = sorted(_held_by(answer, seen), key=lambda each: arrivals.get(each.uuid, -1))
     parts = []
     for holding, stage in _STAGES.items():
         tasks = [each for each in held if each.holding is holding]
-        own = [_task_at(worker, each) for each in tasks if queue_of_task(each) == queue]
+        own = [_task_at(worker, each, now) for each in tasks if queue_of_task(each) == queue]
         # A long answer is cut. The rest counts for the queue that most of its tasks are from.
         by_queue = Counter(map(queue_of_task, tasks))
         likeliest = max(by_queue, key=by_queue.__getitem__, default=min(worker.queues, default=""))
-        unlisted = max(0, _count_of(worker.answer, holding) - len(tasks))
+        unlisted = max(0, _count_of(answer, holding) - len(tasks))
         parts.append(Part(stage, own, unlisted if likeliest == queue else 0))
     return parts
 
 
-def _held_by(worker: WorkerFacts) -> Sequence[HeldTask]:
+def _held_by(answer: WorkerAnswer | None, seen: Sequence[HeldTask]) -> Sequence[HeldTask]:
     """Return all tasks of a worker. Only its events show those that wait for a ``rate_limit``."""
-    answer = worker.answer
     if answer is None:
-        return worker.seen
+        return seen
     listed = {each.uuid for each in answer.tasks}
-    waiting = (each for each in worker.seen if each.holding is Holding.RESERVED)
+    waiting = (each for each in seen if each.holding is Holding.RESERVED)
     limited = (it for it in waiting if it.name in answer.rate_limits and it.uuid not in listed)
     return [*answer.tasks, *limited]
 
@@ -171,7 +168,7 @@ def _count_of(answer: WorkerAnswer | None, holding: Holding) -> int:
     return answer.reserved if holding is Holding.RESERVED else answer.scheduled
 
 
-def _task_at(worker: WorkerFacts, task: HeldTask) -> QueueTask:
+def _task_at(worker: RunningWorker, task: HeldTask, now: float) -> QueueTask:
     has_begun = task.holding is Holding.ACTIVE and task.began_at is not None
     return QueueTask(
         uuid=task.uuid,
@@ -179,7 +176,7 @@ def _task_at(worker: WorkerFacts, task: HeldTask) -> QueueTask:
         stage=_STAGES[task.holding],
         worker=worker.node,
         eta=task.eta,
-        runs_s=max(0.0, worker.now - (task.began_at or 0.0)) if has_begun else None,
+        runs_s=max(0.0, now - (task.began_at or 0.0)) if has_begun else None,
     )
 
 

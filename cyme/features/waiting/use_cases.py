@@ -6,7 +6,7 @@ from there to workers. It changes no message unless an operator asks for a peek.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 from typing import Final
@@ -16,7 +16,6 @@ from cyme.brokers.surveys import LimitReader, Peek, QueueBrowser, WaitingLine
 from cyme.controller.applications import Applications
 from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.use_cases import UseCases
-from cyme.controller.workers import ASKABLE
 from cyme.errors import CymeError, Unavailable
 from cyme.features.cancelling.file import CancelledTasks
 from cyme.features.limits.use_cases import AppLimits
@@ -25,16 +24,16 @@ from cyme.features.waiting.rules import (
     QueueContents,
     QueueTask,
     Stage,
-    WorkerFacts,
     contents_of,
     part_at_broker,
     parts_at_worker,
 )
-from cyme.features.workers.broker_plans import BrokerPlan, broker_plans
-from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
+from cyme.features.workers.broker_plans import broker_plans
+from cyme.features.workers.use_cases import Workers
 from cyme.models.access import Caller, Role, require
 from cyme.models.limits import TaskLimit
 from cyme.models.records import Broker
+from cyme.models.running_workers import RunningWorker
 from cyme.monitoring.queues import QueueMonitor
 from cyme.monitoring.seen_workers import WorkerSeen, workers_seen
 from cyme.monitoring.tasks import TaskMonitor
@@ -58,7 +57,7 @@ class QueueTasks(UseCases):
     _applications: Applications
     _limits: AppLimits
     _statuses: InstanceStatuses
-    _unmanaged_workers: UnmanagedWorkers
+    _workers: Workers
     _telemetry: TaskMonitor
     _queue_monitor: QueueMonitor
     _cancelled: CancelledTasks
@@ -189,14 +188,14 @@ class QueueTasks(UseCases):
 
     def _at_workers(self, broker: Broker, app: str, queue: str, notes: list[str]) -> list[Part]:
         plan = next((each for each in broker_plans(self._context) if each.is_of(broker)), None)
-        queues_by_node = dict(self._workers_of(plan, app, queue)) if plan else {}
-        if plan is None or not queues_by_node:
+        workers = {it.node: it for it in self._workers.on(broker) if _may_have(it, app, queue)}
+        if plan is None or not workers:
             return []
-        asked = sorted(queues_by_node)[:WORKERS_MAX]
+        asked = sorted(workers)[:WORKERS_MAX]
         answers = {}
-        if not self._unmanaged_workers.is_backed_off(broker):
+        if not self._workers.is_backed_off(broker):
             answers = dict(self._inspections.inspect(broker, asked, timeout_s=ANSWER_S).workers)
-        if silent := sorted(queues_by_node.keys() - answers.keys()):
+        if silent := sorted(workers.keys() - answers.keys()):
             notes.append(
                 f"Only events show the tasks of {counted(len(silent), 'worker')} without an "
                 f"answer: {first_few(silent, most=3)}."
@@ -205,30 +204,17 @@ class QueueTasks(UseCases):
         ledgers = self._telemetry.collecting.ledgers().values()
         seen = workers_seen((task for each in ledgers for task in each.recents.held()), now)
         parts = []
-        for node, queues in sorted(queues_by_node.items()):
+        for node, worker in sorted(workers.items()):
             behind_s = max((each.clocks.behind_s(node) for each in ledgers), key=abs, default=0.0)
-            worker = WorkerFacts(
-                node=node,
-                queues=queues,
+            parts += parts_at_worker(
+                worker,
+                queue,
+                plan.queues,
                 answer=answers.get(node),
                 seen=seen.get(node, WorkerSeen()).tasks,
                 now=now - behind_s,
             )
-            parts += parts_at_worker(worker, queue, plan.queues)
         return parts
-
-    def _workers_of(
-        self, plan: BrokerPlan, app: str, queue: str
-    ) -> Iterator[tuple[str, Sequence[str]]]:
-        """Yield the node and the queues of each worker that may have tasks of a queue."""
-        for node, instance in plan.instances.items():
-            queues = self._find.queues_consumed(instance)
-            may_have = instance.app == app or queue in queues
-            if may_have and self._statuses.of(instance).status.state in ASKABLE:
-                yield node, queues
-        for worker in self._unmanaged_workers.known_on(plan):
-            if worker.runs and (worker.app == app or queue in worker.queues):
-                yield worker.node, worker.queues
 
     # --- from events -----------------------------------------------------------------------------
 
@@ -240,6 +226,11 @@ class QueueTasks(UseCases):
             found = self._telemetry.find(held, timeout_s=STEP_S) if held else ()
             sightings = {each.uuid: each for each in found}
         return [_with_sighting(each, sightings.get(each.uuid)) for each in tasks]
+
+
+def _may_have(worker: RunningWorker, app: str, queue: str) -> bool:
+    """A worker may hold tasks of a queue that it has left, as during a pause."""
+    return worker.app == app or queue in worker.queues
 
 
 def _stage_of(line: WaitingLine) -> Stage:

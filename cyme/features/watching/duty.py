@@ -22,13 +22,13 @@ from cyme.errors import BrokerUnavailable, Conflict, CymeError, InvalidRequest
 from cyme.features.watching.groups import StoredGroups
 from cyme.features.watching.pauses import QueuePauses
 from cyme.features.watching.unconsumed import UnconsumedQueues
-from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
+from cyme.features.workers.use_cases import Workers
 from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.models.access import Caller, Role
 from cyme.models.changes import spec_with
 from cyme.models.names import DIRECT_QUEUE_PREFIX
 from cyme.models.records import Broker
-from cyme.models.running_workers import RunningWorker
+from cyme.models.running_workers import Ability, RunningWorker
 from cyme.monitoring.watched_apps import WatchedApps
 from cyme.runtime.timers import timer_s
 from cyme.store.groups import stored_groups
@@ -52,7 +52,8 @@ _CALLER: Final = Caller(Role.ADMIN, "--watch")
 class Watching(UseCases):
     _apps: Apps
     _queues: Queues
-    _unmanaged_workers: UnmanagedWorkers
+    _workers: Workers
+    _survey_if_due: Callable[[], None]
     _brokers: Brokers
     _watched_apps: WatchedApps
     _groups: StoredGroups
@@ -87,19 +88,19 @@ class Watching(UseCases):
     def step(self) -> None:
         self._has_stepped = True
         self.keep_app()
-        workers = self._unmanaged_workers
+        workers = self._workers
         if self.app is None or self._records.app(self.app) is None or not self._can_write():
             return
         try:
             if self._leaders.is_here(workers.watched_broker):
                 # A plain worker lacks its paused queues, and would seem to be of another group.
                 self._knows_pauses = self._knows_pauses or self._catch_up(workers.watched_broker)
-                workers.refresh()
+                self._survey_if_due()
                 self._follow_workers()
                 for each in workers.blind_spots():
                     self._log.warn("Cyme cannot see", each)
                 # A new plain worker gets the command from the survey that finds it.
-                if workers.may_broadcast() and not workers.are_all_attached():
+                if workers.coverage.may_broadcast and not workers.coverage.is_complete:
                     control = self._brokers.control(workers.watched_broker)
                     control.tell_all("enable_events", {}, timeout_s=COMMAND_TIMEOUT_S)
                 for app in self._watched_apps.names():
@@ -122,17 +123,15 @@ class Watching(UseCases):
 
     def nodes(self, app: str) -> list[str]:
         """Return an app's known workers, without waiting."""
-        workers = self._unmanaged_workers.watched_profiles(app).items()
-        return [node for node, each in workers if each.queues]
+        return list(dict.fromkeys(it.node for it in self._workers.surveyed(app) if it.queues))
 
     def check_can_limit(self, app: str) -> None:
         """Raise if workers of an app run, and none of them would apply a limit."""
-        known = self._unmanaged_workers.watched_profiles(app).values()
-        if any("limits" in each.announcement.additions for each in known):
+        if any(each.can(Ability.LIMITS) for each in self._workers.surveyed(app)):
             return
-        surveyed = self._unmanaged_workers.list()
+        surveyed = self._workers.unsupervised()
         workers = [each for each in surveyed if each.app == app and each.runs]
-        if workers and not any("limits" in each.additions for each in workers):
+        if workers and not any(each.can(Ability.LIMITS) for each in workers):
             raise Conflict(
                 f"Cyme only watches {listed([each.node for each in workers])}, and no worker "
                 "announces the addition for limits. Add 'import cyme_worker.attach' to the "
@@ -158,15 +157,15 @@ class Watching(UseCases):
 
     def _follow_workers(self) -> None:
         # Only a survey brings news, and describing a large fleet is costly.
-        inputs = self._unmanaged_workers.surveys, self._watched_apps.broker, self._knows_pauses
+        inputs = self._workers.coverage.surveys, self._watched_apps.broker, self._knows_pauses
         if inputs == self._followed:
             return
         self._followed = inputs
         by_app: dict[str, list[RunningWorker]] = {name: [] for name in self._watched_apps.names()}
-        for worker in self._unmanaged_workers.known_here(self._watched_apps.broker):
+        for worker in self._workers.unsupervised_on(self._watched_apps.broker):
             if worker.runs:
                 by_app.setdefault(worker.app, []).append(worker)
-        if self._unmanaged_workers.surveys:
+        if self._workers.coverage.surveys:
             self._unconsumed.note([each for workers in by_app.values() for each in workers])
         for app, workers in by_app.items():
             try:

@@ -25,11 +25,10 @@ from cyme.controller.queues import Queues
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError
 from cyme.features.watching.stored_pauses import StoredPauses
-from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
+from cyme.features.workers.use_cases import Workers
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import Broker
-from cyme.models.running_workers import Announcement, RunningWorker, reads_pauses
-from cyme.monitoring.roster import WorkerPast
+from cyme.models.running_workers import RunningWorker, reads_pauses
 from cyme.store.pauses import QueuePause, Taking
 from cyme.text.words import does, listed
 
@@ -58,7 +57,7 @@ class _Sent(NamedTuple):
 class QueuePauses(UseCases):
     _queues: Queues
     _pauses: StoredPauses
-    _workers: UnmanagedWorkers
+    _workers: Workers
     _brokers: Brokers
     _merge_stored: Callable[[Broker, float], object]  # with the rules for attached workers
 
@@ -74,7 +73,7 @@ class QueuePauses(UseCases):
             return trouble
         workers = [each for each in self._survey(app) if queue in each.queues]
         trouble = self._keep_now(app) or trouble
-        fleeting = [each.node for each in workers if not self._keeps_tasks(each, queue)]
+        fleeting = [each.node for each in workers if not _keeps_tasks(each, queue)]
         plain = [each.node for each in workers if _is_plain(each) and each.node not in fleeting]
         sentences = []
         if plain:
@@ -105,9 +104,12 @@ class QueuePauses(UseCases):
             due = [each for each in pauses if each.is_paused or each.taken]
             if not due:
                 return
-            pasts = self._workers.present_pasts(self._workers.watched_broker, app)
+            # A command goes to a node name, so its latest worker stands for all that have it.
+            answered = (each for each in self._workers.watched(app) if each.has_answered)
+            in_order = sorted(answered, key=lambda each: (each.runs, each.started_at))
+            by_node = {each.node: each for each in in_order}
             for pause in due:
-                self._keep(app, pause, [each for each in pasts if each.profile])
+                self._keep(app, pause, [by_node[node] for node in sorted(by_node)])
 
     # --- a caller's change -----------------------------------------------------------------------
 
@@ -118,7 +120,7 @@ class QueuePauses(UseCases):
         require(caller, Role.OPERATOR, "pause and resume queues")
         broker = self._find.broker_of(self._find.app(app))
         # Any other app gets its copy in the background, so a broker that is away delays nobody.
-        is_read = self._workers.is_watched_app(app) or bool(self._workers.announcements(broker))
+        is_read = self._is_read(app, broker)
         if is_read:
             with suppress(CymeError):  # an unrelated branch may have changed the pause
                 self._merge_stored(broker, MERGE_TIMEOUT_S)
@@ -134,7 +136,7 @@ class QueuePauses(UseCases):
         """Return the running workers of an app, after a new survey."""
         self._workers.expire(self._workers.watched_broker)
         with suppress(CymeError):  # the change has succeeded anyway
-            return [each for each in self._workers.list() if each.app == app and each.runs]
+            return [each for each in self._workers.unsupervised() if each.app == app and each.runs]
         return []
 
     def _keep_now(self, app: str) -> str:
@@ -145,39 +147,37 @@ class QueuePauses(UseCases):
             return f"Plain workers miss this change until the watch reaches them. {exc.detail}"
         return ""
 
-    def _keeps_tasks(self, worker: RunningWorker, queue: str) -> bool:
-        profile = self._workers.watched_profiles().get(worker.node)
-        return queue in worker.lasting_queues and not (
-            profile and queue in profile.published_queues
-        )
+    def _is_read(self, app: str, broker: Broker) -> bool:
+        """Return whether workers may read the pauses of an app at its broker."""
+        has_readers = any(each.runs and each.has_answered for each in self._workers.recent(broker))
+        return has_readers or self._workers.is_watched_app(app)
 
     # --- plain workers ---------------------------------------------------------------------------
 
-    def _keep(self, app: str, pause: QueuePause, pasts: Sequence[WorkerPast]) -> None:
+    def _keep(self, app: str, pause: QueuePause, workers: Sequence[RunningWorker]) -> None:
         queue = pause.queue
         now = self._clock.wall()
-        taken = _still_taken(pause.taken, pasts)
+        taken = _still_taken(pause.taken, workers)
         sent = self._sent.pop((app, queue), {})
         nodes = []
-        for past in pasts:
-            if past.has_ended or not (past.node in taken or _must_take(app, pause, past)):
+        for worker in workers:
+            if not (worker.runs and (worker.node in taken or _must_take(pause, worker))):
                 continue
-            assert past.profile is not None
-            last = sent.get(past.node) if past.node in taken else None
-            is_settled = last is None or past.asked_at > last.at + SETTLE_S
-            consumes = queue not in past.profile.paused_queues
+            last = sent.get(worker.node) if worker.node in taken else None
+            is_settled = last is None or (worker.asked_at or 0.0) > last.at + SETTLE_S
+            consumes = queue not in worker.paused_queues
             if last is not None and not is_settled:
                 consumes = last.command == _ADD
-                if past.answers:
+                if worker.answers:
                     self._workers.expire(self._workers.watched_broker)
             if pause.is_paused and consumes:
-                taken[past.node] = Taking(pid=past.profile.pid, at=round(now))
-                nodes.append(past.node)
+                taken[worker.node] = Taking(pid=worker.pid, at=round(now))
+                nodes.append(worker.node)
             elif not pause.is_paused and consumes and is_settled:
-                del taken[past.node]
-            elif not pause.is_paused and not consumes and (past.answers or past.is_solo):
-                nodes.append(past.node)
-        taken = _bounded(taken, pause.taken, {each.node for each in pasts if not each.has_ended})
+                del taken[worker.node]
+            elif not pause.is_paused and not consumes and (worker.answers or worker.is_solo):
+                nodes.append(worker.node)
+        taken = _bounded(taken, pause.taken, {each.node for each in workers if each.runs})
         sent = {node: each for node, each in sent.items() if node in taken}
         if taken:
             self._sent[app, queue] = sent
@@ -196,29 +196,29 @@ class QueuePauses(UseCases):
         control.ask(nodes, command, {"queue": queue}, timeout_s=COMMAND_TIMEOUT_S)
 
 
+def _keeps_tasks(worker: RunningWorker, queue: str) -> bool:
+    """Return whether the broker keeps the tasks of a worker's queue while nobody consumes them."""
+    return queue in worker.lasting_queues and queue not in worker.published_queues
+
+
 def _is_plain(worker: RunningWorker) -> bool:
-    announcement = Announcement(worker.announced_app, additions=frozenset(worker.additions))
-    return not reads_pauses(worker.app, announcement)
+    return not reads_pauses(worker.app, worker)
 
 
-def _must_take(app: str, pause: QueuePause, past: WorkerPast) -> bool:
+def _must_take(pause: QueuePause, worker: RunningWorker) -> bool:
     """Return whether a worker consumes from a paused queue until the watch takes that."""
-    profile = past.profile
-    if profile is None or not pause.is_paused or reads_pauses(app, profile.announcement):
-        return False
-    return pause.queue in profile.lasting_queues and pause.queue not in profile.published_queues
+    return pause.is_paused and _is_plain(worker) and _keeps_tasks(worker, pause.queue)
 
 
-def _still_taken(taken: Mapping[str, Taking], pasts: Sequence[WorkerPast]) -> dict[str, Taking]:
+def _still_taken(
+    taken: Mapping[str, Taking], workers: Sequence[RunningWorker]
+) -> dict[str, Taking]:
     """Leave out the processes that have certainly ended. An unknown worker may only be busy."""
     kept = dict(taken)
-    for past in pasts:
-        taking = kept.get(past.node)
-        if taking is None or past.profile is None:
-            continue
-        began_at = past.processes[-1].began_at if past.processes else None
-        if past.left_at is not None or not taking.is_from(past.profile.pid, began_at):
-            del kept[past.node]
+    for worker in (each for each in workers if each.node in taken):
+        began_at = worker.processes[-1].began_at if worker.processes else None
+        if worker.left_at is not None or not taken[worker.node].is_from(worker.pid, began_at):
+            del kept[worker.node]
     return kept
 
 

@@ -16,7 +16,7 @@ from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, DeadlineExceeded
 from cyme.features.limits.per_worker import LIMITS, limits_in
 from cyme.features.watching.rules import arguments_of
-from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
+from cyme.features.workers.use_cases import Workers
 from cyme.models.access import Caller, Role, require
 from cyme.models.inspection import TASKS_MAX, HeldTask, Holding
 
@@ -46,7 +46,7 @@ class WorkerDetails:
 
 
 class WatchedWorkers(UseCases):
-    _unmanaged_workers: UnmanagedWorkers
+    _workers: Workers
     _brokers: Brokers
 
     def details(self, node: str) -> WorkerDetails:
@@ -71,7 +71,7 @@ class WatchedWorkers(UseCases):
 
         A worker that misses one question gets no further ones.
         """
-        control = self._brokers.control(self._unmanaged_workers.watched_broker)
+        control = self._brokers.control(self._workers.watched_broker)
         by_node: dict[str, dict[str, Any]] = {}
         for question in questions:
             if not nodes:
@@ -87,7 +87,7 @@ class WatchedWorkers(UseCases):
         """Broadcast Celery's ``revoke``; a running task gets ``signal``. No queue is searched."""
         require(caller, Role.OPERATOR, "revoke tasks")
         arguments = {"task_id": uuid, "terminate": signal is not None, "signal": signal}
-        control = self._brokers.control(self._unmanaged_workers.watched_broker)
+        control = self._brokers.control(self._workers.watched_broker)
         control.tell_all("revoke", arguments, timeout_s=COMMAND_TIMEOUT_S)
         self._writes.record("tasks.cancelled", caller, f"task {uuid} revoked")
 
@@ -104,9 +104,7 @@ class WatchedWorkers(UseCases):
         self._check(node)
         self._ask(node, "ping", {})  # so that a mistyped name is no success of ``shutdown``
         if command == "shutdown":  # a worker does not answer to it
-            self._brokers.control(self._unmanaged_workers.watched_broker).shutdown(
-                [node], timeout_s=0.0
-            )
+            self._brokers.control(self._workers.watched_broker).shutdown([node], timeout_s=0.0)
             answer = {"ok": "it ends when its running tasks have finished"}
         else:
             answer = _map(self._ask(node, command, arguments, COMMAND_TIMEOUT_S))
@@ -114,13 +112,13 @@ class WatchedWorkers(UseCases):
             raise Conflict(f"The worker {node} refused {command}: {answer['error']}")
         words = " ".join([command, *(f"{name}={value}" for name, value in arguments.items())])
         self._writes.record("worker.controlled", caller, f"{words} sent to {node}", node=node)
-        self._unmanaged_workers.expire(self._unmanaged_workers.watched_broker)
+        self._workers.expire(self._workers.watched_broker)
         return f"{answer.get('ok', '')}{_LATER if command == 'time_limit' else ''}"
 
     def _check(self, node: str) -> None:
-        if not self._unmanaged_workers.is_watched(self._unmanaged_workers.watched_broker):
+        if not self._workers.is_watched(self._workers.watched_broker):
             raise Conflict("This branch watches no workers. Start one with 'cyme watch'.")
-        if self._unmanaged_workers.is_managed(node):
+        if self._workers.is_supervised(node):
             name = node.partition("@")[0]
             raise Conflict(f"{node} is the worker of the instance {name!r}; use that instance.")
 
@@ -135,7 +133,7 @@ class WatchedWorkers(UseCases):
         arguments: Mapping[str, object],
         timeout_s: float = WATCHED_REPLY_TIMEOUT_S,
     ) -> object:
-        control = self._brokers.control(self._unmanaged_workers.watched_broker)
+        control = self._brokers.control(self._workers.watched_broker)
         answers = control.ask([node], command, arguments, timeout_s=timeout_s)
         if node not in answers:
             raise DeadlineExceeded(

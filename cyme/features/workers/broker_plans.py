@@ -9,6 +9,7 @@ from cyme.brokers.keys import NamespaceOf, broker_key, queues_at
 from cyme.controller.use_cases import Context
 from cyme.models.names import DIRECT_QUEUE_PREFIX
 from cyme.models.records import Broker, Instance
+from cyme.models.records.tombstones import is_old
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -64,6 +65,15 @@ def broker_plans(context: Context) -> Sequence[BrokerPlan]:
             plan.queues.setdefault(queue, set()).update(names)
             plan.tasks.update({name: tasks.get(name, frozenset()) for name in names})
     return list(plans.values())
+
+
+def is_of_instance(context: Context, node: str) -> bool:
+    """Return whether a branch has started the worker of a node name."""
+    name, _, branch = node.partition("@")
+    record = context.records.instance_or_tombstone(name)
+    if record is None or is_old(record, context.clock.wall()):
+        return False
+    return branch == record.owner or branch in context.members.ids()
 
 
 def _key(broker: Broker, namespace_of: NamespaceOf) -> object:

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError
-from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
+from cyme.features.workers.use_cases import Workers
 from cyme.models.celery_versions import untested
 from cyme.models.records import App
 from cyme.peers.remote import remote
@@ -16,7 +16,7 @@ _Versions = tuple[tuple[str, str], ...]
 
 
 class CeleryVersions(UseCases):
-    _unmanaged: UnmanagedWorkers
+    _workers: Workers
 
     def doubts(self, app: str, *, timeout_s: float) -> Sequence[str]:
         """Return a warning for each such version. It asks no worker."""
@@ -31,7 +31,7 @@ class CeleryVersions(UseCases):
     @remote(writes=False)
     def celery_versions_here(self, *, app: str, timeout_s: float) -> _Versions:  # noqa: ARG002
         """Return the node name and the version of each unmanaged worker of an app."""
-        workers = self._unmanaged.known_here(self._find.broker_of(self._find.app(app)))
+        workers = self._workers.unsupervised_on(self._find.broker_of(self._find.app(app)))
         own = [each for each in workers if app == each.app or app in each.apps]
         return tuple((each.node, each.celery) for each in own if each.celery)
 
@@ -40,6 +40,6 @@ class CeleryVersions(UseCases):
         for instance in self._records.instances_of(app.name):
             if application := self._find_application(instance, app):
                 yield instance.name, application.celery
-        is_watched = self._unmanaged.is_watched_app(app.name)  # its workers run elsewhere
+        is_watched = self._workers.is_watched_app(app.name)  # its workers run elsewhere
         if not is_watched and (application := self._find_application(None, app)):
             yield "", application.celery

@@ -1,4 +1,4 @@
-"""Use cases that find the workers which no branch has started.
+"""Finds the workers that no branch has started.
 
 The event leader of a broker surveys it. A worker is found by its events or by its answer to a
 ping, because either can be missing: a busy solo worker does not answer, and a worker can be started
@@ -9,26 +9,26 @@ from __future__ import annotations
 
 import logging
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Set
+from collections.abc import Callable, Mapping, Sequence, Set
 from contextlib import suppress
 from itertools import chain
-from math import sqrt
+from math import inf, sqrt
 from typing import Final
 
 from gevent.lock import BoundedSemaphore
 
-from cyme.brokers.keys import broker_key, shares_queues
+from cyme.brokers.keys import broker_key
 from cyme.brokers.surveys import WorkerSurveys
 from cyme.controller.use_cases import UseCases
 from cyme.errors import AWAIT_LOAD, CymeError
-from cyme.features.workers.broker_plans import BrokerPlan, broker_plans
+from cyme.features.workers.broker_plans import BrokerPlan, broker_plans, is_of_instance
+from cyme.features.workers.interfaces import WORKER_SURVEY_TIMEOUT_S
 from cyme.features.workers.watch_coverage import WatchCoverage
 from cyme.features.workers.worker_descriptions import WorkerDescriptions
 from cyme.greenlets.gather import for_all
 from cyme.models.records import Broker
-from cyme.models.records.tombstones import is_old
 from cyme.models.running_workers import (
-    Announcement,
+    Namesakes,
     RollCall,
     RunningWorker,
     WorkerProfile,
@@ -49,7 +49,6 @@ PING_TIMEOUT_S: Final = 0.6
 PROFILE_S: Final = 1.0
 #: The first timeout for a watched worker that has never answered.
 FIRST_PING_S: Final = 1.5
-WORKER_SURVEY_TIMEOUT_S: Final = 6.0
 
 #: A broker is surveyed in the background this often, and sooner when events name a new worker.
 SURVEY_PERIOD_S: Final = 60.0
@@ -71,71 +70,30 @@ CONNECTIONS_AT_A_TIME: Final = 100
 _FIRST_REPORTS: Final = (TaskEventKind.RECEIVED, TaskEventKind.FAILED, TaskEventKind.REVOKED)
 
 #: All workers that answered a broadcast, and the profiles of the unmanaged ones.
-_Answers = tuple[Set[str], Mapping[str, WorkerProfile]]
+_Answers = tuple[RollCall, Mapping[str, WorkerProfile]]
 
 
 class UnmanagedWorkers(UseCases):
+    """The ``WorkerSource`` of the workers that Cyme finds at brokers."""
+
     _telemetry: TaskMonitor
     _surveys: WorkerSurveys
+    _coverage: WatchCoverage
 
     def __post_init__(self) -> None:
         super().__post_init__()
         self._apps = self._telemetry.watched_apps
         self._rosters: dict[Broker, Roster] = {}
-        self._coverage = WatchCoverage()
         self._surveying = BoundedSemaphore()  # one survey of the watched workers at a time
 
-    @property
-    def watched_broker(self) -> Broker:
-        """The broker of the watched workers, with the options of their app."""
-        return self._apps.broker
-
-    @property
-    def surveys(self) -> int:
-        """How many surveys this branch has made of the brokers that it leads."""
-        return sum(each.surveys for each in self._rosters.values())
-
-    def may_broadcast(self) -> bool:
-        """Return whether watched workers are there, and all of them seem to read commands."""
-        return not (self._coverage.is_empty or self._coverage.is_in_doubt)
-
-    def are_all_attached(self) -> bool:
-        """Return whether all watched workers have Cyme's additions, and send events."""
-        return self._coverage.is_complete
-
-    def is_backed_off(self, broker: Broker) -> bool:
-        """Return whether a watched worker on a broker may be unable to read commands."""
-        return self._coverage.is_in_doubt and self.is_watched(broker)
-
-    def blind_spots(
-        self, explained: Collection[str] = (), queues: Collection[str] = ()
-    ) -> Sequence[str]:
-        """Return what Cyme cannot see of the watched workers, and why. See ``WatchCoverage``."""
-        app = self._records.app(self._apps.own or "")
-        if app is None:
-            return ()
-        if any(it.awaits_load for broker, it in self._rosters.items() if self.is_watched(broker)):
-            return ("the watched workers (their application is still loading)",)
-        has_application = app.spec.application_name is not None
-        has_queues = bool(self._records.queues_of(app.name))
-        spots = self._coverage.blind_spots(
-            has_application=has_application,
-            has_queues=has_queues,
-            explained=explained,
-            queues=queues,
-        )
-        return [*spots]
-
-    def list(self, *, timeout_s: float = WORKER_SURVEY_TIMEOUT_S) -> Sequence[RunningWorker]:
-        """Survey all brokers now, and return their unmanaged workers by name."""
+    def ask(self, *, timeout_s: float) -> Sequence[RunningWorker]:
         leaders = self._leaders.of(plan.broker for plan in self._plans())
         workers_by_leader = self._peers.ask_all(
             leaders, self.unmanaged_workers_here, timeout_s=timeout_s
         )
         is_cut = len(workers_by_leader.get(self._peers.here) or ()) >= SENT_MAX
-        found = chain(*workers_by_leader.values(), self._known(self._led()) if is_cut else ())
-        workers = {(each.node, each.broker): each for each in found}
-        return [workers[key] for key in sorted(workers)]
+        found = chain(*workers_by_leader.values(), self._listed(self._led()) if is_cut else ())
+        return list({_key(each): each for each in found}.values())
 
     @remote(writes=False)
     def unmanaged_workers_here(self, *, timeout_s: float) -> tuple[RunningWorker, ...]:
@@ -144,88 +102,27 @@ class UnmanagedWorkers(UseCases):
         asked = self._leaders.asked_about(plan.broker for plan in plans)
         plans = [plan for plan in plans if plan.broker in asked]
         due = [plan for plan in plans if not self._is_large(plan) or self._is_changed(plan)]
-        for_all(due, self.survey, at_once_max=AT_A_TIME, timeout_s=0.9 * timeout_s)
-        return self._known(plans)[:SENT_MAX]
+        for_all(due, self._survey, at_once_max=AT_A_TIME, timeout_s=0.9 * timeout_s)
+        return self._listed(plans)[:SENT_MAX]
 
-    def known_here(self, broker: Broker) -> tuple[RunningWorker, ...]:
-        """Return the unmanaged workers from the latest survey and events, without waiting."""
-        return self._known([plan for plan in self._plans() if plan.is_of(broker)])
+    def listed(self, broker: Broker, *, is_fresh: bool = False) -> Sequence[RunningWorker]:
+        plans = [plan for plan in self._plans() if plan.is_of(broker)]
+        for plan in plans if is_fresh else ():
+            self._survey(plan)
+        return self._listed(plans)
 
-    def announcements(self, broker: Broker) -> Mapping[str, Announcement]:
-        """Return the last announcement of each unmanaged worker on a broker, without waiting."""
-        pasts = (it for plan in self._plans() if plan.is_of(broker) for it in self._present(plan))
-        return {it.node: it.profile.announcement for it in pasts if it.profile and not it.has_ended}
+    def recent(self, broker: Broker, since: float | None) -> Sequence[RunningWorker]:
+        plan = next((each for each in self._plans() if each.is_of(broker)), None)
+        if plan is None:
+            return ()
+        pasts = self._pasts(plan) if since == -inf else self._present(plan, since)
+        return list(map(self._descriptions(plan).of, pasts))
 
-    def is_watched(self, broker: Broker) -> bool:
-        """Return whether the unmanaged workers on a broker count as ordinary ones."""
-        return self._apps.own is not None and shares_queues(
-            broker, self.watched_broker, self._namespace_of
+    def _listed(self, plans: Sequence[BrokerPlan]) -> tuple[RunningWorker, ...]:
+        workers = (
+            it for plan in plans for it in self._descriptions(plan).listed(self._pasts(plan))
         )
-
-    def is_watched_app(self, app: str) -> bool:
-        return app in self._apps
-
-    def watched_apps(self) -> Sequence[str]:
-        return self._apps.names()
-
-    def app_of(self, node: str) -> str:
-        """Return the app of a watched worker."""
-        return self._apps.of_worker(node) or ""
-
-    def watched_on(self, key: str) -> Mapping[str, frozenset[str]]:
-        """Return the queues of each watched worker on the broker of a key, without waiting."""
-        namespace_of = self._namespace_of
-        broker = self.watched_broker
-        if self._apps.own is None or namespace_of(key) != namespace_of(broker_key(broker)):
-            return {}
-        return {node: frozenset(each.queues) for node, each in self.watched_profiles().items()}
-
-    def watched_profiles(self, app: str | None = None) -> Mapping[str, WorkerProfile]:
-        """Return the last answer of each watched worker that has not ended, without waiting."""
-        plans = filter(self._is_of_watched, self._plans())
-        pasts = self._of_app(chain.from_iterable(map(self._present, plans)), app)
-        return {each.node: each.profile for each in pasts if each.profile and not each.has_ended}
-
-    def watched_tasks(self, broker: Broker, app: str | None = None) -> Set[str]:
-        """Return the names of the tasks that the watched workers on a broker have registered."""
-        profiles = (each.profile for each in self.present_pasts(broker, app) if each.answers)
-        return set[str]().union(*{each.registered for each in filter(None, profiles)})
-
-    def watched_pasts(self, broker: Broker, app: str | None = None) -> Sequence[WorkerPast]:
-        """Return the watched workers on a broker, also those that have ended, without waiting."""
-        for plan in self._plans() if self.is_watched(broker) else ():
-            if plan.is_of(broker):
-                pasts = self._unmanaged(self._roster(plan).pasts(self._heard(plan)))
-                return self._of_app(pasts, app)
-        return ()
-
-    def present_pasts(
-        self, broker: Broker, app: str | None = None, *, since: float | None = None
-    ) -> Sequence[WorkerPast]:
-        """Return the same without the departed workers, apart from those seen ``since`` a moment.
-
-        A periodic duty needs no others.
-        """
-        for plan in self._plans() if self.is_watched(broker) else ():
-            if plan.is_of(broker):
-                return self._of_app(self._present(plan, since), app)
-        return ()
-
-    def _of_app(self, pasts: Iterable[WorkerPast], app: str | None) -> Sequence[WorkerPast]:
-        return [each for each in pasts if app is None or self.app_of(each.node) == app]
-
-    def watched_app_on(self, broker: Broker) -> str:
-        """Return the app of the watched workers if they use a broker; else an empty string."""
-        return self._apps.own or "" if self.is_watched(broker) else ""
-
-    @property
-    def has_deaf_worker(self) -> bool:
-        """Whether a watched worker keeps ignoring commands, and may log an error for each."""
-        return bool(self._coverage.deaf)
-
-    def _known(self, plans: Sequence[BrokerPlan]) -> tuple[RunningWorker, ...]:
-        workers = {(each.node, each.broker): each for plan in plans for each in self.known_on(plan)}
-        return tuple(workers.values())[:WORKERS_MAX]
+        return tuple({_key(each): each for each in workers}.values())[:WORKERS_MAX]
 
     def refresh(self) -> None:
         """Survey the brokers whose survey is old, or on which a worker has come or gone."""
@@ -236,20 +133,12 @@ class UnmanagedWorkers(UseCases):
         due = [plan for plan in used if self._is_due(plan)]
         workers = max((len(self._up(plan)) for plan in due), default=0)
         timeout_s = _timeout_s(WORKER_SURVEY_TIMEOUT_S, workers)
-        for_all(due, self.survey, at_once_max=AT_A_TIME, timeout_s=timeout_s)
+        for_all(due, self._survey, at_once_max=AT_A_TIME, timeout_s=timeout_s)
 
     def expire(self, broker: Broker) -> None:
         """Let the next ``refresh`` survey a broker, because one of its workers has changed."""
         if broker in self._rosters:
             self._rosters[broker].expire()
-
-    def is_managed(self, node: str) -> bool:
-        """Return whether a branch has started the worker of a node name."""
-        name, _, branch = node.partition("@")
-        record = self._records.instance_or_tombstone(name)
-        if record is None or is_old(record, self._clock.wall()):
-            return False
-        return branch == record.owner or branch in self._members.ids()
 
     # --- surveys ---------------------------------------------------------------------------------
 
@@ -289,20 +178,22 @@ class UnmanagedWorkers(UseCases):
         """Return whether a command has changed a worker since the latest survey."""
         return self._roster(plan).surveyed_at is None
 
-    def survey(self, plan: BrokerPlan) -> None:
+    def _survey(self, plan: BrokerPlan) -> None:
         """Survey the workers on a broker now. An unreachable broker yields no answers."""
         if not self._is_of_watched(plan):
-            self._survey(plan, self._ask_unmanaged)
+            self._take_answers(plan, self._ask_unmanaged)
             return
         before = self._roster(plan).surveys
         with self._surveying:
             has_waited = self._roster(plan).surveys != before
             if self._is_due(plan) or not (has_waited or self._coverage.is_in_doubt):
-                self._survey(plan, self._ask_watched)
+                self._take_answers(plan, self._ask_watched)
+                self._coverage.awaits_load = self._roster(plan).awaits_load
+                self._coverage.traces = self._roster(plan).traces
 
     def _ask_unmanaged(self, broker: Broker, heard: Set[str]) -> _Answers:
         responders = self._surveys.nodes(broker, wait_s=_timeout_s(PING_TIMEOUT_S, len(heard)))
-        return responders, self._profiles(broker, heard | responders)
+        return RollCall(responders), self._profiles(broker, heard | responders)
 
     def _ask_watched(self, broker: Broker, heard: Set[str]) -> _Answers:
         """Ask with as few commands as possible, because a worker may log an error for each."""
@@ -313,15 +204,11 @@ class UnmanagedWorkers(UseCases):
         call = self._surveys.enable_events(broker, wait_s=_timeout_s(wait_s, len(heard)))
         responders = call.nodes
         profiles = self._with_taken_queues(self._profiles(broker, answered_before | responders))
-        answered = {node for node in responders if not self.is_managed(node)} | profiles.keys()
-        for node, profile in profiles.items():
-            self._apps.note(node, profile.announcement.app)
-        self._compare_counts(broker, call, profiles)
+        answered = {node for node in responders if not self._is_managed(node)} | profiles.keys()
         coverage.note(began_at, heard, answered, profiles)
-        coverage.note_shared(began_at, call.shared & answered)
         if coverage.is_empty or coverage.deaf:
             coverage.note_mailboxes(self._surveys.other_mailboxes(broker))
-        return responders, profiles
+        return call, profiles
 
     def _with_taken_queues(
         self, profiles: Mapping[str, WorkerProfile]
@@ -337,7 +224,11 @@ class UnmanagedWorkers(UseCases):
         return completed
 
     def _compare_counts(
-        self, broker: Broker, call: RollCall, profiles: Mapping[str, WorkerProfile]
+        self,
+        broker: Broker,
+        call: RollCall,
+        profiles: Mapping[str, WorkerProfile],
+        namesakes: Mapping[str, Namesakes],
     ) -> None:
         """Compare the workers' own counts of tasks with their events, which ``call`` enabled."""
         if (collected := self._telemetry.collecting.sink_of(broker_key(broker))) is None:
@@ -346,7 +237,7 @@ class UnmanagedWorkers(UseCases):
         by_node |= dict.fromkeys(call.refusing, Sends.NEVER)
         for node, profile in profiles.items():
             sends = by_node.get(node, Sends.UNKNOWN)
-            if node in call.shared:
+            if _are_several(node, namesakes.get(node, Namesakes()), call):
                 collected.ledger.reconciliation.distrust(node, self._clock.wall())
             elif profile.own_count is not None:
                 is_attached = "refused-messages" in profile.announcement.additions
@@ -355,36 +246,89 @@ class UnmanagedWorkers(UseCases):
                 )
 
     def _profiles(self, broker: Broker, nodes: Set[str]) -> Mapping[str, WorkerProfile]:
-        asked = sorted(node for node in nodes if not self.is_managed(node))[:WORKERS_MAX]
+        asked = sorted(node for node in nodes if not self._is_managed(node))[:WORKERS_MAX]
         timeout_s = _timeout_s(PROFILE_S, len(asked))
         return self._surveys.profiles(broker, asked, timeout_s=timeout_s) if asked else {}
 
-    def _survey(self, plan: BrokerPlan, ask: Callable[[Broker, Set[str]], _Answers]) -> None:
+    def _take_answers(self, plan: BrokerPlan, ask: Callable[[Broker, Set[str]], _Answers]) -> None:
         began_at = self._clock.wall()
         roster = self._roster(plan)
         try:
-            responders, profiles = ask(plan.broker, self._up(plan))
+            call, profiles = ask(plan.broker, self._up(plan))
         except CymeError as exc:
             logger.debug("cannot list the workers on a broker: %s", exc.detail)
             now = self._clock.wall()
             awaits_load = exc.suggests(AWAIT_LOAD)
             roster.note_answers(self._heard(plan), {}, began_at, now, awaits_load=awaits_load)
+            self._coverage.surveys += 1
             return
         roster.note_answers(self._heard(plan), profiles, began_at, self._clock.wall())
-        ledger = self._ledger(plan)
-        for node, profile in profiles.items():
-            ledger.note_queues(node, profile.queues)
-        quiet = [each for each in roster.quiet(self._heard(plan)) if each not in responders]
-        others = len(responders | profiles.keys())
+        self._note_answering(plan)
+        self._coverage.surveys += 1
         with suppress(CymeError):  # the next survey asks again
-            for first in range(0, len(quiet), CONNECTIONS_AT_A_TIME):
-                some = quiet[first : first + CONNECTIONS_AT_A_TIME]
-                connected = self._surveys.connected(plan.broker, some, others=others)
-                roster.note_connections(some, connected, self._clock.wall())
-                others += len(connected or ())
+            namesakes = self._find_namesakes(plan, call, profiles)
+            if self._is_of_watched(plan):
+                self._compare_counts(plan.broker, call, profiles, namesakes)
+            self._look_for_connections(plan, call.nodes | profiles.keys(), namesakes)
         if self._is_of_watched(plan):
             self._follow_idle_queues(plan)
             self._count_deliveries(plan)
+
+    def _note_answering(self, plan: BrokerPlan) -> None:
+        """Pass on the apps and the queues of the workers that have just answered."""
+        ledger = self._ledger(plan)
+        key = self._namespace_of(broker_key(plan.broker))
+        for past in self._present(plan):
+            if past.answers and past.profile is not None:
+                ledger.note_queues(past.id, past.profile.queues)
+                self._apps.note(key, past.id, past.profile.announcement.app)
+
+    def _find_namesakes(
+        self, plan: BrokerPlan, call: RollCall, profiles: Mapping[str, WorkerProfile]
+    ) -> Mapping[str, Namesakes]:
+        """Ask again under the node names that several workers may have. One has answered so far."""
+        roster = self._roster(plan)
+        nodes = sorted(
+            (roster.shared_names(self._heard_lately(plan)) | call.shared) & set(profiles)
+        )
+        by_node = self._surveys.namesakes(plan.broker, nodes, timeout_s=PROFILE_S) if nodes else {}
+        shared = {node: each for node, each in by_node.items() if _are_several(node, each, call)}
+        for node, each in shared.items():
+            roster.note_namesakes(node, profiles[node], each.profiles, self._clock.wall())
+        if shared:
+            self._note_answering(plan)
+            self._coverage.surveys += 1
+        if self._is_of_watched(plan):
+            identified = {node for node, each in shared.items() if _are_identified(each)}
+            self._coverage.note_shared(self._clock.monotonic(), shared.keys(), identified)
+        return by_node
+
+    def _look_for_connections(
+        self, plan: BrokerPlan, answered: Set[str], namesakes: Mapping[str, Namesakes]
+    ) -> None:
+        """Find out which of the quiet workers still have a connection."""
+        roster = self._roster(plan)
+        others = len(answered) + sum(max(0, len(it.profiles) - 1) for it in namesakes.values())
+        # The broker counts these listeners by name. Each of them that has not answered is quiet.
+        spare = {
+            node: each.listeners - max(1, len(each.profiles))
+            for node, each in namesakes.items()
+            if each.listeners is not None
+        }
+        quiet = []
+        for past in roster.quiet(self._heard(plan)):
+            if past.node in spare:
+                connected = [past.id] if spare[past.node] > 0 else []
+                spare[past.node] -= 1
+                roster.note_connections([past.id], connected, self._clock.wall())
+            elif past.node in namesakes or past.node not in answered:
+                quiet.append(past)
+        for first in range(0, len(quiet), CONNECTIONS_AT_A_TIME):
+            some = quiet[first : first + CONNECTIONS_AT_A_TIME]
+            nodes = self._surveys.connected(plan.broker, [it.node for it in some], others=others)
+            ids = None if nodes is None else _first_of_each(nodes, some)
+            roster.note_connections([each.id for each in some], ids, self._clock.wall())
+            others += len(nodes or ())
 
     def _follow_idle_queues(self, plan: BrokerPlan) -> None:
         """A plain worker drops a message that it cannot read, and sends no event for it."""
@@ -415,45 +359,44 @@ class UnmanagedWorkers(UseCases):
         return self._unmanaged(self._roster(plan).present(self._heard_lately(plan, since)))
 
     def _unmanaged(self, pasts: Sequence[WorkerPast]) -> Sequence[WorkerPast]:
-        return [each for each in pasts if each.heard or not self.is_managed(each.node)]
+        return [each for each in pasts if each.heard or not self._is_managed(each.node)]
 
     # --- descriptions ----------------------------------------------------------------------------
 
-    def known_on(self, plan: BrokerPlan) -> Sequence[RunningWorker]:
-        if not (pasts := self._pasts(plan)):
-            return ()
-        descriptions = WorkerDescriptions(
+    def _descriptions(self, plan: BrokerPlan) -> WorkerDescriptions:
+        is_watched = self._apps.is_watched(plan.broker)
+        return WorkerDescriptions(
             plan=plan,
             ledger=self._ledger(plan),
             now=self._clock.wall(),
-            app_of=self.app_of,
-            is_watched=self.is_watched(plan.broker),
+            app_of=lambda worker: self._apps.of_worker(worker) or "",
+            is_watched=is_watched,
             is_large=self._is_large(plan),
-            is_backed_off=self.is_backed_off(plan.broker),
+            is_backed_off=is_watched and self._coverage.is_in_doubt,
             awaits_load=self._roster(plan).awaits_load,
         )
-        return descriptions.of(pasts)
+
+    def _is_managed(self, node: str) -> bool:
+        return is_of_instance(self._context, node)
 
     def _is_of_watched(self, plan: BrokerPlan) -> bool:
-        return self._apps.own is not None and plan.is_of(self.watched_broker)
+        return self._apps.own is not None and plan.is_of(self._apps.broker)
 
     def _up(self, plan: BrokerPlan) -> set[str]:
         return _up_among(self._heard_lately(plan))
 
     def _heard(self, plan: BrokerPlan) -> Mapping[str, HeardWorker]:
-        return self._by_node(plan, self._ledger(plan).workers(self._clock.wall()))
+        return self._by_id(plan, self._ledger(plan).workers(self._clock.wall()))
 
     def _heard_lately(
         self, plan: BrokerPlan, since: float | None = None
     ) -> Mapping[str, HeardWorker]:
-        return self._by_node(plan, self._ledger(plan).present_workers(self._clock.wall(), since))
+        return self._by_id(plan, self._ledger(plan).present_workers(self._clock.wall(), since))
 
-    def _by_node(
-        self, plan: BrokerPlan, workers: Sequence[HeardWorker]
-    ) -> Mapping[str, HeardWorker]:
+    def _by_id(self, plan: BrokerPlan, workers: Sequence[HeardWorker]) -> Mapping[str, HeardWorker]:
         if self._is_of_watched(plan):
             workers = [each for each in workers if not each.only_finishes]
-        return {each.node: each for each in workers if not self.is_managed(each.node)}
+        return {each.id: each for each in workers if not self._is_managed(each.node)}
 
     def _ledger(self, plan: BrokerPlan) -> TaskLedger:
         return self._telemetry.collecting.ledgers().get(broker_key(plan.broker)) or TaskLedger()
@@ -468,6 +411,26 @@ class UnmanagedWorkers(UseCases):
 
     def _led(self) -> Sequence[BrokerPlan]:
         return [plan for plan in self._plans() if self._leaders.is_here(plan.broker)]
+
+
+def _key(worker: RunningWorker) -> tuple[str, str]:
+    return worker.id or worker.node, worker.broker
+
+
+def _are_several(node: str, namesakes: Namesakes, call: RollCall) -> bool:
+    return node in call.shared or max(len(namesakes.profiles), namesakes.listeners or 0) > 1
+
+
+def _are_identified(namesakes: Namesakes) -> bool:
+    """Return whether the events of all these workers can be told apart."""
+    return len(namesakes.profiles) > 1 and all(
+        it.announcement.identity for it in namesakes.profiles
+    )
+
+
+def _first_of_each(nodes: Set[str], pasts: Sequence[WorkerPast]) -> set[str]:
+    """Return the id of the first worker of each of some node names."""
+    return set({each.node: each.id for each in reversed(pasts) if each.node in nodes}.values())
 
 
 def _up_among(heard: Mapping[str, HeardWorker]) -> set[str]:

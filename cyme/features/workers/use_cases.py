@@ -1,35 +1,23 @@
-"""The running workers of apps and their groups, whoever has started them."""
+"""All workers and their groups, whoever has started them."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Mapping, Sequence, Set
 from dataclasses import dataclass
-from typing import Final
+from math import inf
 
+from cyme.brokers.keys import broker_key
 from cyme.controller.results import FreshStatus
-from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.use_cases import UseCases
-from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
-from cyme.models.application import Application
-from cyme.models.groups import Group, group_name
-from cyme.models.names import is_stand_in
-from cyme.models.records import Instance
-from cyme.models.running_workers import Presence, RunningWorker, groups_of
-from cyme.models.status import InstanceState
-from cyme.monitoring.performance.runs import FIRST_CODE
-from cyme.monitoring.performance.worker_releases import release_of
+from cyme.features.workers.broker_plans import is_of_instance
+from cyme.features.workers.instance_workers import InstanceWorkers
+from cyme.features.workers.interfaces import WORKER_SURVEY_TIMEOUT_S, WorkerSource
+from cyme.features.workers.watch_coverage import WatchCoverage
+from cyme.models.groups import Group
+from cyme.models.records import Broker, Instance
+from cyme.models.running_workers import RunningWorker, groups_of
+from cyme.monitoring.watched_apps import WatchedApps
 from cyme.store.groups import stored_groups
-from cyme.store.scaling import mark_of
-from cyme.worker_protocol.additions import ADDITIONS
-
-#: The presence of an instance's worker. In any other state, the instance has no worker.
-_PRESENCES: Final = {
-    InstanceState.RUNNING: Presence.RUNNING,
-    InstanceState.STARTING: Presence.SILENT,
-    InstanceState.UNRESPONSIVE: Presence.SILENT,
-    InstanceState.STOPPING: Presence.SILENT,
-    InstanceState.UNKNOWN: Presence.SILENT,
-}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -42,16 +30,24 @@ class GroupReport:
 
 
 class Workers(UseCases):
-    _statuses: InstanceStatuses
-    _unmanaged_workers: UnmanagedWorkers
+    """The one place where features find workers.
+
+    A list that asks takes about a second. One that has ended is in a list only if tasks failed on
+    it. The other methods know the workers of the brokers that this branch leads, and never wait.
+    """
+
+    _supervised: InstanceWorkers
+    _sources: Sequence[WorkerSource]  # of the workers that others have started
+    _apps: WatchedApps
+    coverage: WatchCoverage
+
+    # --- lists that ask --------------------------------------------------------------------------
 
     def all(self) -> list[RunningWorker]:
-        """Return all workers by name. One that has ended is there only if tasks failed on it."""
-        instances = (it for it in self._records.instances() if not is_stand_in(it.name, it.queues))
-        supervised = (self.of_instance(each, self._statuses.of(each)) for each in instances)
-        workers = [each for each in supervised if each.runs]
-        workers += self._unmanaged_workers.list()
-        return sorted(workers, key=lambda each: each.node)
+        return _by_name([*self._supervised.all(), *self.unsupervised()])
+
+    def unsupervised(self, *, timeout_s: float = WORKER_SURVEY_TIMEOUT_S) -> list[RunningWorker]:
+        return _by_name([it for each in self._sources for it in each.ask(timeout_s=timeout_s)])
 
     def of_app(self, app: str) -> list[RunningWorker]:
         self._find.app(app)
@@ -77,33 +73,117 @@ class Workers(UseCases):
             for name in sorted(groups)
         ]
 
+    # --- the present knowledge -------------------------------------------------------------------
+
+    def on(self, broker: Broker) -> list[RunningWorker]:
+        """Return all workers that run on a broker."""
+        return [*self._supervised.on(broker), *self._running(broker)]
+
+    def unsupervised_on(self, broker: Broker, *, is_fresh: bool = False) -> list[RunningWorker]:
+        """Return the list of one broker. With ``is_fresh``, this branch asks its workers first."""
+        return [it for each in self._sources for it in each.listed(broker, is_fresh=is_fresh)]
+
+    def recent(self, broker: Broker, *, since: float | None = None) -> list[RunningWorker]:
+        """Return the unsupervised workers of a broker, and those that have just ended.
+
+        With ``since``, all that were seen from that moment on are there, for up to an hour. Most of
+        those may have departed, so a periodic duty does without them.
+        """
+        return [it for each in self._sources for it in each.recent(broker, since)]
+
+    def watched(self, app: str | None = None, *, since: float | None = None) -> list[RunningWorker]:
+        """Return the ``recent`` workers of the watched broker, or those of one app."""
+        if self._apps.own is None:
+            return []
+        workers = self.recent(self.watched_broker, since=since)
+        return [each for each in workers if app in (None, each.app)]
+
+    def watched_lately(self, broker: Broker) -> list[RunningWorker]:
+        """Return the workers of the last hour on a broker, if that is watched."""
+        return self.watched(since=-inf) if self.is_watched(broker) else []
+
+    def surveyed(self, app: str | None = None) -> list[RunningWorker]:
+        """Return the watched workers that run and have answered, so they are known in full."""
+        return [each for each in self.watched(app) if each.runs and each.has_answered]
+
+    def if_only_watched(self, app: str) -> list[RunningWorker] | None:
+        """Return the ``surveyed`` workers of an app; None unless others start all its workers."""
+        if app not in self._apps or self._records.instances_of(app):
+            return None
+        return self.surveyed(app)
+
+    def watched_tasks(self, broker: Broker, app: str | None = None) -> Set[str]:
+        """Return the names of the tasks that the watched workers on a broker have registered."""
+        workers = self.watched(app) if self.is_watched(broker) else ()
+        return set[str]().union(*{each.registered for each in workers if each.answers})
+
+    def watched_queues(self, key: str) -> Mapping[str, frozenset[str]]:
+        """Return the queues of the watched workers on the broker of a key, by node name."""
+        if self._namespace_of(key) != self._namespace_of(broker_key(self.watched_broker)):
+            return {}
+        queues: dict[str, frozenset[str]] = {}
+        for each in self.surveyed():
+            queues[each.node] = queues.get(each.node, frozenset()).union(each.queues)
+        return queues
+
     def of_instance(self, instance: Instance, fresh: FreshStatus) -> RunningWorker:
         """Return the worker of an instance. It is gone while the instance has no process."""
-        status = fresh.status
-        spec = self._find.effective(instance)
-        queues = self._find.queues_consumed(instance)
-        app = self._records.app(instance.app)
-        application = self._find_application(instance, app) or Application()
-        missing = dict(application.missing_additions).keys()
-        installed = ADDITIONS.keys() - missing - set(spec.disabled_additions or ())
-        release = release_of(instance.name, self._records.releases_of(instance.app))
-        return RunningWorker(
-            node=instance.node,
-            broker=self._find.broker_of(instance).masked_url,
-            state=_PRESENCES.get(status.state, Presence.GONE),
-            seen_at=fresh.as_of,
-            app=instance.app,
-            apps=(instance.app,),
-            group=group_name(queues),
-            release="" if release == FIRST_CODE else str(release),
-            pool=spec.pool or "",
-            slots=mark_of(self._records, instance).concurrency or spec.max_concurrency,
+        return self._supervised.of_instance(instance, fresh)
+
+    def is_supervised(self, node: str) -> bool:
+        """Return whether a branch has started the worker of a node name."""
+        return is_of_instance(self._context, node)
+
+    def expire(self, broker: Broker) -> None:
+        """Note that a command has changed a worker, so that it is soon asked again."""
+        for each in self._sources:
+            each.expire(broker)
+
+    def _running(self, broker: Broker) -> list[RunningWorker]:
+        return [each for each in self.recent(broker) if each.runs]
+
+    # --- what a watch covers ---------------------------------------------------------------------
+
+    @property
+    def watched_broker(self) -> Broker:
+        """The broker of the watched workers, with the options of their app."""
+        return self._apps.broker
+
+    def is_watched(self, broker: Broker) -> bool:
+        """Return whether the workers that others start on a broker count as ordinary ones."""
+        return self._apps.is_watched(broker)
+
+    def is_watched_app(self, app: str) -> bool:
+        return app in self._apps
+
+    def watched_apps(self) -> Sequence[str]:
+        return self._apps.names()
+
+    def app_of(self, worker: str) -> str:
+        """Return the app of a watched worker, by its id or its node name."""
+        return self._apps.of_worker(worker) or ""
+
+    def is_backed_off(self, broker: Broker) -> bool:
+        """Return whether a watched worker on a broker may be unable to read commands."""
+        return self.coverage.is_in_doubt and self.is_watched(broker)
+
+    def blind_spots(
+        self, explained: Collection[str] = (), queues: Collection[str] = ()
+    ) -> Sequence[str]:
+        """Return what Cyme cannot see of the watched workers, and why. See ``WatchCoverage``."""
+        app = self._records.app(self._apps.own or "")
+        if app is None:
+            return ()
+        if self.coverage.awaits_load:
+            return ("the watched workers (their application is still loading)",)
+        spots = self.coverage.blind_spots(
+            has_application=app.spec.application_name is not None,
+            has_queues=bool(self._records.queues_of(app.name)),
+            explained=explained,
             queues=queues,
-            lasting_queues=queues,
-            pid=status.pids[0] if status.pids else None,
-            additions=tuple(sorted(installed)),
-            missing_additions=tuple(sorted(missing)),
-            celery=application.celery,
-            instance=instance.name,
-            branch=instance.owner,
         )
+        return list(spots)
+
+
+def _by_name(workers: Sequence[RunningWorker]) -> list[RunningWorker]:
+    return sorted(workers, key=lambda each: (each.node, each.broker, each.online_since))

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence, Set
 from typing import Final
 
-from cyme.models.running_workers import MailboxName, WorkerProfile
+from cyme.models.running_workers import MailboxName, QueueTraces, WorkerProfile
 from cyme.runtime.timers import timer_s
 from cyme.text.words import listed
 
@@ -33,9 +33,17 @@ NAMED_MAX: Final = 5
 
 
 class WatchCoverage:
-    """Follows the outcomes of the surveys on one broker."""
+    """Follows the outcomes of the surveys on the watched broker.
+
+    Attributes:
+        surveys: How many surveys this branch has made, of any broker.
+        awaits_load: Whether the last survey was not sent, because an application is still loading.
+    """
 
     def __init__(self) -> None:
+        self.surveys = 0
+        self.awaits_load = False
+        self.traces = QueueTraces()
         self._mailboxes: Sequence[MailboxName] = ()
         self._misses: dict[str, int] = {}
         self._counted_at = float("-inf")
@@ -79,11 +87,13 @@ class WatchCoverage:
         """Note where else on the server workers have listened."""
         self._mailboxes = mailboxes
 
-    def note_shared(self, now: float, nodes: Set[str]) -> None:
-        """Note the node names under which several workers have answered a survey."""
+    def note_shared(self, now: float, nodes: Set[str], identified: Set[str] = frozenset()) -> None:
+        """Note the shared node names. Under the ``identified``, all workers state identities."""
         self._shared_since = {node: self._shared_since.get(node, now) for node in nodes}
         self._shared = sorted(
-            it for it in nodes if now - self._shared_since[it] >= SHARED_NODE_NAME_S_MAX
+            it
+            for it in nodes - identified
+            if now - self._shared_since[it] >= SHARED_NODE_NAME_S_MAX
         )
 
     def forget_others(self, heard: Set[str]) -> None:
@@ -106,6 +116,11 @@ class WatchCoverage:
     def is_in_doubt(self) -> bool:
         """Whether a worker may be unable to read commands."""
         return bool(self.deaf or self._misses.keys() - self._answered)
+
+    @property
+    def may_broadcast(self) -> bool:
+        """Whether watched workers are there, and all of them seem to read commands."""
+        return not (self.is_empty or self.is_in_doubt)
 
     @property
     def is_empty(self) -> bool:

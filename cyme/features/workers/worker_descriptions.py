@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from functools import lru_cache
+from functools import cached_property, lru_cache
+from math import inf
 from typing import Final
 
 from cyme.features.workers.broker_plans import BrokerPlan
 from cyme.models.inspection import HeldTask, Holding
 from cyme.models.names import WATCHED_APP
 from cyme.models.running_workers import Announcement, Presence, RunningWorker, WorkerProfile
+from cyme.models.task_events import Statement
 from cyme.monitoring.roster import WorkerPast
 from cyme.monitoring.seen_workers import WorkerSeen, workers_seen
 from cyme.monitoring.task_stats import TaskLedger
@@ -20,12 +22,12 @@ from cyme.worker_protocol.built_in_tasks import is_built_in
 #: A list has at most this many workers that have ended.
 GONE_MAX: Final = 200
 MISSING_TASKS_MAX: Final = 20
-RUNNING_MAX: Final = 8
 
 #: An answer shows a worker's running tasks for this many seconds, which is the time of a survey.
 FRESH_ANSWER_S: Final = 6.0
 
-_NO_PROFILE: Final = WorkerProfile()
+#: The pools whose modules have other names.
+_POOLS: Final = {"thread": "threads"}
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -33,7 +35,7 @@ class WorkerDescriptions:
     """The circumstances of one broker at one moment.
 
     Attributes:
-        app_of: Returns the app of a watched worker, by its node name.
+        app_of: Returns the app of a watched worker, by its id.
         is_large: Whether its fleet is so large that the last survey may be old.
         is_backed_off: Whether the surveys are rare, because a worker cannot read them.
         awaits_load: Whether the last survey was not sent, because an application is loading.
@@ -48,55 +50,99 @@ class WorkerDescriptions:
     is_backed_off: bool
     awaits_load: bool
 
-    def of(self, pasts: Sequence[WorkerPast]) -> list[RunningWorker]:
-        """Describe workers. One that has ended is kept only as the explanation of failures."""
+    def listed(self, pasts: Sequence[WorkerPast]) -> list[RunningWorker]:
+        """Describe workers for a list. One that has ended is there only to explain failures."""
+        running = [each for each in pasts if not each.has_ended]
         by_worker = self.ledger.counters.by_worker
         failed = {node for node, counts in by_worker.items() if counts.failures}
-        gone = [each for each in pasts if each.node in failed and each.has_ended]
-        gone.sort(key=lambda each: each.seen_at)
-        shown = {each.node for each in gone[-GONE_MAX:]}
-        pasts = [each for each in pasts if each.node in shown or not each.has_ended]
+        failed -= {each.node for each in running}  # failures are counted by node name
+        ended = sorted((each for each in pasts if each.node in failed), key=lambda it: it.seen_at)
+        gone = list({each.node: each for each in ended}.values())[-GONE_MAX:]
         if self.is_large:
             by_node = workers_seen(self.ledger.recents.held(), self.now)
-            pasts = [self._with_reported_tasks(it, by_node.get(it.node)) for it in pasts]
-        return [self._described(each) for each in pasts]
+            running = [self._with_reported_tasks(it, by_node.get(it.node)) for it in running]
+        pasts = sorted([*running, *gone], key=lambda each: each.id)
+        return [self.of(each).in_brief() for each in pasts]
 
-    def _described(self, past: WorkerPast) -> RunningWorker:
+    def of(self, past: WorkerPast) -> RunningWorker:
+        """Describe a worker, as it last was if it has ended."""
         plan = self.plan
         state = past.presence(self.now)
-        profile = past.profile if past.profile and state is not Presence.GONE else _NO_PROFILE
+        stated = past.statement
+        profile = past.profile or _stated_profile(stated)
         announced = profile.announcement
         heard = past.heard if past.heard is not None and past.heard.is_up else None
+        mixed_at = past.heard.mixed_at if past.heard else -inf
         counts = self.ledger.counters.by_worker.get(past.node)
         running = self._running(past, profile, state)
         shared = tuple(queue for queue in profile.queues if queue in plan.queues)
         apps = sorted({app for queue in shared for app in plan.queues[queue]})
-        app = self.app_of(past.node) if self.is_watched else _app_among(apps, announced)
-        tasks_of_apps = tuple(frozenset(plan.tasks[each]) for each in apps)
-        return replace(
-            past.as_worker(profile, app, self.now),
-            broker=plan.broker.masked_url,
-            apps=tuple(apps),
+        app = self.app_of(past.id) if self.is_watched else _app_among(apps, announced)
+        tasks_of_apps = tuple(frozenset(plan.tasks[each]) for each in apps if past.profile)
+        return RunningWorker(
+            id=past.id,
+            node=past.node,
+            broker=self._broker_url,
+            state=state,
+            app=app,
+            group=past.group,
+            release=past.release,
+            is_identified=bool(stated.identity),
+            is_watched=self.is_watched,
+            # Its life.
+            seen_at=past.seen_at,
+            began_at=past.began_at,
+            asked_at=past.asked_at if past.profile else None,
+            left_at=past.left_at,
+            is_lost=past.is_lost,
+            is_quiet=past.is_quiet,
+            is_unasked=self.awaits_load,
+            processes=past.processes,
+            deaths=past.deaths,
+            mixed_at=mixed_at if mixed_at > -inf else None,
+            # Its settings.
+            pool=_POOLS.get(profile.pool, profile.pool),
+            slots=profile.slots,
+            pid=profile.pid,
+            uptime_s=profile.uptime_s,
+            queues=profile.queues,
+            lasting_queues=profile.lasting_queues if self.is_watched else (),
+            paused_queues=profile.paused_queues,
+            published_queues=profile.published_queues,
             shared_queues=shared,
+            apps=tuple(apps),
+            registered=profile.registered,
             missing_tasks=_missing(tasks_of_apps, profile.registered),
+            celery=announced.celery or (heard.celery if heard else ""),
+            # Its additions.
+            announced_app=announced.app,
+            announced_release=announced.release,
+            expected_app=app if self.is_watched and _has_other_limits(announced, app) else "",
+            additions=_sorted(announced.additions),
+            missing_additions=profile.missing_additions,
+            broker_faults=profile.broker_faults,
+            pauses_tasks=announced.pauses_tasks,
+            # Its work.
+            taken=profile.taken,
             failures={} if counts is None else dict(counts.failures),
             sends_events=self._sends_events(past, profile),
-            is_watched=self.is_watched,
+            is_heard=heard is not None and heard.is_heard,
+            active=heard.active if heard else None,
             busy=None if running is None else len(running),
-            running=() if running is None else tuple(running[:RUNNING_MAX]),
-            lasting_queues=profile.lasting_queues if self.is_watched else (),
+            running=tuple(running or ()),
             load=heard.load if heard else (),
-            is_unasked=self.awaits_load,
-            expected_app=app if self.is_watched and _has_other_limits(announced, app) else "",
-            celery=announced.celery or (heard.celery if heard else ""),
         )
+
+    @cached_property
+    def _broker_url(self) -> str:
+        return self.plan.broker.masked_url
 
     def _running(
         self, past: WorkerPast, profile: WorkerProfile, state: Presence
     ) -> list[HeldTask] | None:
         """Return the running tasks, the oldest first; None if they may have ended long ago."""
         is_old = self.is_backed_off and self.now - past.asked_at > FRESH_ANSWER_S
-        if profile.running is None or is_old or state is Presence.SILENT:
+        if profile.running is None or is_old or state is not Presence.RUNNING:
             return None
         return sorted(profile.running, key=lambda task: task.began_at or 0.0)
 
@@ -123,6 +169,19 @@ class WorkerDescriptions:
             older = [it for it in past.profile.running or () if not ledger.recents.find(it.uuid)]
             running = (*begun, *older[: max(0, past.heard.active - len(begun))])
         return past._replace(profile=replace(past.profile, running=running))
+
+
+def _stated_profile(stated: Statement) -> WorkerProfile:
+    """Return what is known of a worker before its first answer."""
+    announcement = Announcement(app=stated.app, release=stated.release, group=stated.group)
+    return WorkerProfile(
+        queues=stated.queues, lasting_queues=stated.queues, announcement=announcement
+    )
+
+
+@lru_cache(maxsize=32)  # most workers of a fleet have the same additions
+def _sorted(additions: frozenset[str]) -> tuple[str, ...]:
+    return tuple(sorted(additions))
 
 
 def _app_among(apps: Sequence[str], announced: Announcement) -> str:

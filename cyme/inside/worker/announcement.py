@@ -1,4 +1,4 @@
-"""Reports a worker's app, group, release and additions, and why it lacks the other additions."""
+"""Reports who a worker is, which additions it has, and why it lacks the others."""
 
 from __future__ import annotations
 
@@ -16,6 +16,8 @@ from cyme.worker_protocol.additions import (
     DISABLED_KEY,
     GROUP_VARIABLE,
     MISSING_KEY,
+    STATED_QUEUES_MAX,
+    WORKER_DIRECT,
     described,
 )
 
@@ -25,6 +27,17 @@ logger = logging.getLogger(__name__)
 def attached_app() -> str:
     """Return the app of this worker if it is attached. An instance may only inherit the name."""
     return "" if "CYME_WORKER" in os.environ else os.environ.get(APP_VARIABLE, "")
+
+
+def statement(app: Any, points: Points) -> list[object]:
+    """Return what a worker states with its events. Its queues are those that outlive it."""
+    queues = app.amqp.queues.consume_from.values()
+    shared = (each.name for each in queues if not (each.auto_delete or each.exclusive))
+    lasting = sorted(name for name in shared if not name.endswith(WORKER_DIRECT))
+    if len(lasting) > STATED_QUEUES_MAX:  # some of them would name another group
+        lasting = []
+    group = os.environ.get(GROUP_VARIABLE, "")
+    return [points.identity, attached_app(), group, points.release, lasting]
 
 
 class Additions:
@@ -72,6 +85,7 @@ class Announcement(bootsteps.StartStopStep):  # type: ignore[misc]
         disabled = [name for name in additions.missing if name in additions.disabled]
         missing = {**additions.missing, **self.points.faults}
         announcement = {
+            "identity": self.points.identity,
             "app": os.environ.get(APP_VARIABLE, ""),
             "group": os.environ.get(GROUP_VARIABLE, ""),
             "release": self.points.release,

@@ -57,6 +57,8 @@ class Points:
         self.refusals: dict[str, str] = {}
         #: The release of the worker's code; empty if it is unknown.
         self.release = ""
+        #: What its events state as the identity of this process; empty while they state none.
+        self.identity = ""
         #: Whether the last command of a branch came from one before 0.7.
         self.has_earlier_branch = False
 

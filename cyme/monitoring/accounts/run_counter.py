@@ -9,7 +9,14 @@ from functools import partial
 from typing import Final
 
 from cyme.models.latest import Latest
-from cyme.models.task_events import LOST, RETRIED, SUCCEEDED, TaskEventKind, unregistered_name
+from cyme.models.task_events import (
+    LOST,
+    RETRIED,
+    SUCCEEDED,
+    TaskEvent,
+    TaskEventKind,
+    unregistered_name,
+)
 from cyme.monitoring.accounts.endings import ENDINGS, ending_of_event
 from cyme.monitoring.accounts.parents import Origin
 from cyme.monitoring.accounts.record import FINAL_ERRORS_MAX, Accounts
@@ -28,9 +35,6 @@ from cyme.store.records import RecordStore
 
 _COUNTED: Final = ENDINGS | {TaskEventKind.REVOKED}
 
-#: The node name and the pid of a worker.
-_Process = tuple[str, int | None]
-
 
 @dataclass(eq=False, repr=False)
 class RunCounter:
@@ -43,33 +47,33 @@ class RunCounter:
     def __post_init__(self) -> None:
         self._work = WorkCounter(self.accounts)
         #: A worker keeps the release of its first event, while the records go on to the next one.
-        self._releases: Latest[_Process, tuple[str, int | None]] = Latest(WORKERS_MAX)
+        self._releases: Latest[str, tuple[str, int | None]] = Latest(WORKERS_MAX)
         #: A task counts once for a worker, however often Celery reports its retry or its failure.
         self._unsuccessful: Latest[tuple[str, str, int, bool], None] = Latest(FINAL_ERRORS_MAX)
 
     def take(self, reported: Reported, now: float, *, is_biased: bool) -> None:
         task, event = reported[0]
-        process = event.node, event.pid
-        if process not in self._releases or event.kind is LOST:  # that event has no pid
-            self._releases[process] = self._present_release(event.node)
+        worker = _worker_of(task, event)
+        if worker not in self._releases:
+            self._releases[worker] = self._present_release(worker)
         if event.kind not in _COUNTED and not task.arrives_with(event):
             return
         label = task.release_of(event)
-        app, release = self._release_of(process, label)
+        app, release = self._release_of(worker, label)
         if release is not None:
             self._count(reported, app, release, now, is_biased=is_biased)
             return
         for task, event in reported:
             enter = partial(self._count, [(copy(task), event)], is_biased=is_biased)
-            self.attached_runs.put_off(UnnumberedRun(event.node, app, label, now, enter))
+            self.attached_runs.put_off(UnnumberedRun(worker, app, label, now, enter))
 
     def take_ignored(self, task: SeenTask, now: float) -> None:
         if not task.name:
             return
-        enter = partial(self._count_ignored, task.name, task.worker)
-        app, release = self._release_of((task.worker, task.pid), task.release)
+        enter = partial(self._count_ignored, task.name, task.worker_id)
+        app, release = self._release_of(task.worker_id, task.release)
         if release is None:
-            self.attached_runs.put_off(UnnumberedRun(task.worker, app, task.release, now, enter))
+            self.attached_runs.put_off(UnnumberedRun(task.worker_id, app, task.release, now, enter))
         else:
             enter(app, release, now)
 
@@ -78,7 +82,7 @@ class RunCounter:
     ) -> None:
         first, first_event = reported[0]
         if not is_biased:  # without the successes, all tasks would seem to fail
-            group = self.attached_runs.group_of(first_event.node)
+            group = self.attached_runs.group_of(_worker_of(first, first_event))
             origin = Origin(Series(app, first.name, release), group)
             self._count_endings(reported, origin, now)
             self._work.take(reported, origin, now)
@@ -121,24 +125,28 @@ class RunCounter:
             else:
                 account.count_for_worker(worker, release, Interval(now, now, count, failed=count))
 
-    def _count_ignored(self, name: str, node: str, app: str, release: int, now: float) -> None:
-        origin = Origin(Series(app, name, release), self.attached_runs.group_of(node))
+    def _count_ignored(self, name: str, worker: str, app: str, release: int, now: float) -> None:
+        origin = Origin(Series(app, name, release), self.attached_runs.group_of(worker))
         self.accounts.add_work(origin, Work(ignored=1), now)
 
-    def _release_of(self, process: _Process, label: str) -> tuple[str, int | None]:
+    def _release_of(self, worker: str, label: str) -> tuple[str, int | None]:
         """Return the app and the release of a worker; no release while that is not known."""
-        node, _ = process
-        app, release = self._releases.get(process) or self._present_release(node)
+        app, release = self._releases.get(worker) or self._present_release(worker)
         if release is not None:
             return app, release
-        app = self.locate(node).app or app  # it may have answered since
-        return app, self.attached_runs.number_of(node, app, label)
+        app = self.locate(worker).app or app  # it may have answered since
+        return app, self.attached_runs.number_of(worker, app, label)
 
-    def _present_release(self, node: str) -> tuple[str, int | None]:
+    def _present_release(self, worker: str) -> tuple[str, int | None]:
         """Return the app and the release of a worker. A watched worker names its own release."""
-        where = self.locate(node)
+        where = self.locate(worker)
         if where.app is None:
             return "", FIRST_CODE
         if where.instance is None:
             return where.app, None
         return where.app, release_of(where.instance, self.records.releases_of(where.app))
+
+
+def _worker_of(task: SeenTask, event: TaskEvent) -> str:
+    """Return the id of the worker of a run. The event of a loss has only its node name."""
+    return (event.kind is LOST and task.worker_id) or event.worker_id

@@ -17,12 +17,14 @@ from msgspec import Struct, structs
 
 from cyme.models.task_events import (
     CONCLUDED,
+    NO_STATEMENT,
     RECEIVED,
     RETRIED,
     SENT,
     STARTED,
     SUCCEEDED,
     Follower,
+    Statement,
     TaskEvent,
     TaskEventKind,
     Try,
@@ -95,7 +97,9 @@ class TaskRecord(Struct, gc=False):
     followers: tuple[Follower, ...] = ()
     # The attempt that sets its state.
     worker: str = ""
+    worker_id: str = ""
     pid: int | None = None
+    statement: Statement = NO_STATEMENT
     release: str = ""
     has_eta: bool = False
     sent_at: float | None = None
@@ -179,7 +183,9 @@ def _take_last(record: TaskRecord, event: TaskEvent) -> None:
     record.kind = event.kind
     record.at = event.at
     record.worker = event.node
+    record.worker_id = event.worker_id
     record.pid = event.pid
+    record.statement = event.statement
     record.release = event.release
     if event.kind in OVER:
         record.ended_at = event.at
@@ -194,6 +200,8 @@ def _take_last(record: TaskRecord, event: TaskEvent) -> None:
 
 def _take_present(record: TaskRecord, attempt: HeardAttempt) -> None:
     _take_last(record, attempt.last)
+    if record.kind in CONCLUDED:  # such an event has only the node name
+        record.worker_id = attempt.first.worker_id
     record.release = attempt.release
     record.due_at = attempt.due_at
     if message := attempt.receipt or attempt.sent:
@@ -365,7 +373,8 @@ def events_behind(record: TaskRecord) -> tuple[list[TaskEvent], list[Notice], Pa
 
 
 def _as_event(record: TaskRecord, kind: TaskEventKind, at: float) -> TaskEvent:
-    event = TaskEvent(kind, record.uuid, record.worker, at, pid=record.pid, release=record.release)
+    of_worker = {name: getattr(record, name) for name in _OF_WORKER}
+    event = TaskEvent(kind, record.uuid, record.worker, at, **of_worker)
     if kind is record.kind:
         event = structs.replace(event, **{name: getattr(record, name) for name in _OF_LAST})
     if kind in CONCLUDED:  # its time is not that of the worker
@@ -379,9 +388,11 @@ def _as_event(record: TaskRecord, kind: TaskEventKind, at: float) -> TaskEvent:
 
 _SHARED: Final = set(TaskRecord.__struct_fields__) & set(TaskEvent.__struct_fields__)
 
-#: The fields that a record has from its last event, and those that it has from its first ones.
+#: The fields that a record has from its worker, from its last event and from its first ones.
+_OF_WORKER: Final = ("pid", "release", "statement")
 _OF_LAST: Final = ("runtime_s", "usage", "result", "exception", "traceback")
 _OF_CALL: Final = _SHARED - {
-    *("kind", "uuid", "at", "pid", "release", "returned", "deaths"),
+    *("kind", "uuid", "at", "returned", "deaths"),
+    *_OF_WORKER,
     *_OF_LAST,
 }

@@ -20,7 +20,7 @@ UNNUMBERED_S: Final = 20.0
 class UnnumberedRun(NamedTuple):
     """``enter`` takes the app, the number of the release, and the time."""
 
-    node: str
+    worker_id: str
     app: str  # as far as it is known
     label: str  # from its worker's heartbeats; empty without any
     at: float
@@ -41,9 +41,9 @@ class AttachedRuns:
         self._numbers: Mapping[str, Mapping[str, int]] = {}
         self._waiting: deque[UnnumberedRun] = deque()
 
-    def number_of(self, node: str, app: str, label: str) -> int | None:
+    def number_of(self, worker_id: str, app: str, label: str) -> int | None:
         """Return the release of a worker; None while that is not known."""
-        worker = self._workers.get(node)
+        worker = self._workers.get(worker_id)
         if worker is None:  # it may be of another app, which has a release of the same name
             return None if label or any(self._numbers.values()) else FIRST_CODE
         if worker.app != app:
@@ -52,9 +52,9 @@ class AttachedRuns:
             return FIRST_CODE
         return self._numbers.get(app, {}).get(label or worker.label)
 
-    def group_of(self, node: str) -> str:
+    def group_of(self, worker_id: str) -> str:
         """Return the group of a worker; empty while that is not known."""
-        worker = self._workers.get(node)
+        worker = self._workers.get(worker_id)
         return "" if worker is None else worker.group
 
     def put_off(self, run: UnnumberedRun) -> None:
@@ -66,14 +66,14 @@ class AttachedRuns:
     def learn(
         self, workers: Mapping[str, Announced], numbers: Mapping[str, Mapping[str, int]], now: float
     ) -> None:
-        """Take the workers by their node names, and for each app the number of each label."""
+        """Take the workers by their ids, and for each app the number of each label."""
         self._workers = workers
         self._numbers = numbers
         waiting = self._waiting
         self._waiting = deque()
         for run in waiting:
-            app = workers[run.node].app if run.node in workers else run.app
-            number = self.number_of(run.node, app, run.label)
+            app = workers[run.worker_id].app if run.worker_id in workers else run.app
+            number = self.number_of(run.worker_id, app, run.label)
             if number is None and 0 <= now - run.at < UNNUMBERED_S:
                 self._waiting.append(run)
             else:  # a worker that finishes its last tasks may have left the list

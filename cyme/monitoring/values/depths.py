@@ -31,7 +31,7 @@ class ArgumentDepths:
 
     def note(self, broker: Broker, event: WorkerEvent) -> None:
         is_ending = event.deep_s is not None and event.deep_s < DEEP_S / 2
-        if is_ending and event.online and self._shows_arguments(event.node):
+        if is_ending and event.online and self._shows_arguments(event.worker_id):
             self._due[broker, event.node] = None
             for on_due in self._listeners:
                 on_due()

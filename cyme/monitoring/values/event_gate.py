@@ -29,7 +29,7 @@ class EventGate:
     """Turns the ``unmasked`` texts of events into their fields.
 
     Args:
-        mask_of: Returns the mask for the events of a node.
+        mask_of: Returns the mask for the events of a worker, by its id.
     """
 
     def __init__(self, mask_of: Callable[[str], ArgumentMask]) -> None:
@@ -42,9 +42,9 @@ class EventGate:
         masks: dict[str, ArgumentMask] = {}
         for at, event in enumerate(events):
             if isinstance(event, TaskEvent) and event.unmasked is not None:
-                if event.node not in masks:
-                    masks[event.node] = self._mask_of(event.node)
-                texts = self._opened(event, event.unmasked, masks[event.node])
+                if event.worker_id not in masks:
+                    masks[event.worker_id] = self._mask_of(event.worker_id)
+                texts = self._opened(event, event.unmasked, masks[event.worker_id])
                 passed[at] = event.with_texts(texts)
         return passed
 

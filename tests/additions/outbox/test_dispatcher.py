@@ -70,6 +70,7 @@ def test_a_monitor_gets_the_message_that_celery_sends(scene, worker, kind):
         ((key, body),) = scene.received()
         (event,) = body if key == "task.multi" else [body]
         (sent,) = scene.messages
+        event.pop("cyme_statement", None)  # monitors ignore a field that they do not know
         fields = {**event, "clock": type(event["clock"]), "timestamp": type(event["timestamp"])}
         return key, fields, sent.headers, sent.content_type, sent.properties["delivery_mode"]
 
@@ -85,6 +86,7 @@ def test_a_monitor_gets_the_message_that_celery_sends(scene, worker, kind):
 @pytest.mark.parametrize(("marker", "named"), [(None, ["shop", None]), ("/w1", [None, None])])
 def test_each_message_of_an_attached_worker_names_its_app_once(scene, monkeypatch, marker, named):
     monkeypatch.setenv("CYME_APP", "shop")
+    monkeypatch.setenv("CYME_GROUP", "jobs")
     monkeypatch.delenv("CYME_WORKER", raising=False)
     scene.worker.install(addition.install, batches.install)
     scene.worker.start()
@@ -97,6 +99,10 @@ def test_each_message_of_an_attached_worker_names_its_app_once(scene, monkeypatc
     scene.send("task-started", uuid="t1")
     [(_, events)] = scene.received()
     assert [each.get("cyme_app") for each in events] == named
+    identity = scene.worker.points.identity
+    statement = [identity, named[0] or "", "jobs", "", ["celery"]]
+    assert identity
+    assert [each.get("cyme_statement") for each in events] == [statement, None]
 
 
 def test_a_busy_worker_sends_all_its_events_in_order_and_in_batches(scene):

@@ -13,7 +13,7 @@ import pytest
 
 from cyme.brokers.control.surveys import CelerySurveys
 from cyme.errors import AWAIT_LOAD, BrokerUnavailable
-from cyme.features.workers.unmanaged_workers import WORKER_SURVEY_TIMEOUT_S
+from cyme.features.workers.interfaces import WORKER_SURVEY_TIMEOUT_S
 from cyme.models.records import Broker, BrokerOptions
 from tests.launches import unique
 from tests.waiting import eventually
@@ -53,6 +53,18 @@ def test_a_silent_worker_is_connected_until_it_ends(url):
         os.kill(process.pid, signal.SIGSTOP)
         assert connected() == {"w@box"}
     eventually(lambda: connected() == set())
+
+
+@pytest.mark.long
+def test_each_worker_of_a_shared_name_reports_its_statistics(url):
+    broker, surveys = own(url), CelerySurveys("test")
+
+    def pids():
+        namesakes = surveys.namesakes(broker, ["w@box"], timeout_s=1.0)["w@box"]
+        return {each.pid for each in namesakes.profiles}
+
+    with worker(broker) as first, worker(broker) as second:
+        eventually(lambda: pids() == {first.pid, second.pid})
 
 
 @pytest.mark.redis

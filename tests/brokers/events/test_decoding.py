@@ -58,6 +58,21 @@ def test_an_event_is_read_without_what_the_task_was_called_with():
     assert "hush" not in repr(event)
 
 
+@pytest.mark.parametrize(
+    ("statement", "worker_id", "release"),
+    [
+        (["a1", "shop", "jobs", "v2", ["mail"]], "w1@b1#a1", "v2"),
+        (["a1", "shop", "jobs", "v2", ["mail"], "of a later version"], "w1@b1#a1", "v2"),
+        (["a1"], "w1@b1#7", ""),
+        (None, "w1@b1#7", ""),
+    ],
+)
+def test_the_statement_of_a_message_holds_for_all_its_events(statement, worker_id, release):
+    event = RECEIVED | {"pid": 7}
+    events = events_in(json.dumps([event | {"cyme_statement": statement}, event]), None, NOW)
+    assert [(it.worker_id, it.statement.release) for it in events] == [(worker_id, release)] * 2
+
+
 def test_the_app_of_a_message_is_known_before_its_arguments_are_read():
     apps = {}
     body = json.dumps([RECEIVED | {"cyme_app": "shop"}, RECEIVED])

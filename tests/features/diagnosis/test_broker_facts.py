@@ -158,7 +158,7 @@ def test_only_present_watched_workers_of_the_queue_are_asked(shop, gather):
 
 def test_the_tasks_of_applications_and_of_workers_are_known(shop, gather):
     shop.has_application(Application(tasks=("a", "b", "c")))
-    shop.service.unmanaged_workers.watched_tasks = lambda _broker: {"b", "d"}
+    shop.service.running_workers.watched_tasks = lambda _broker: {"b", "d"}
     shop.inspections.answers["w1@b1"] = replace(IDLE, registered=("c", "e"))
     facts = gather()
     assert (facts.known_tasks, facts.sizes) == (set("abcde"), {"shop": 1})
@@ -202,7 +202,7 @@ def test_unmanaged_workers_of_the_queue_and_beats_on_this_machine_are_found(shop
         stranger("watched@h", "orders", is_watched=True, uptime_s=30.0),
         stranger("beat@h", "mail", pid=5, uptime_s=30.0, seen_at=NOW - 4),
     ]
-    shop.service.unmanaged_workers.known_here = lambda _broker: workers
+    shop.service.running_workers.unsupervised_on = lambda _broker: workers
     shop.machine.runs_beat = lambda pid, uptime_s: (pid, uptime_s) == (5, 34)
     facts = gather("orders")
     assert (facts.unmanaged, facts.beats) == ((workers[0],), {"beat@h"})

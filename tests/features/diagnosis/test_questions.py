@@ -100,7 +100,7 @@ def test_each_broker_without_an_answer_is_a_gap(shop, diagnoses, leader):
 
 
 def test_workers_that_cannot_be_seen_are_a_gap(shop, diagnoses):
-    shop.service.unmanaged_workers.blind_spots = lambda *_: ["other workers"]
+    shop.service.running_workers.blind_spots = lambda *_: ["other workers"]
     found = diagnoses.why()
     assert (found.unknown, found.is_whole) == (("other workers",), False)
 

@@ -46,7 +46,7 @@ def server(shop, monkeypatch):
 @pytest.fixture
 def finder(shop, server):
     return QueueFactFinder(
-        shop.context, shop.queue_monitor, shop.inspections, shop.service.unmanaged_workers
+        shop.context, shop.queue_monitor, shop.inspections, shop.service.running_workers
     )
 
 

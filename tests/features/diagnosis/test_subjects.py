@@ -29,7 +29,7 @@ from tests.features.shop import IDLE, RABBIT, past, stranger
 )
 def test_a_name_stands_for_its_queues(shop, subject, expected):
     workers = [stranger("a@h", "a"), stranger("b@h", "mail", "foreign"), stranger("c@h", "c")]
-    shop.service.unmanaged_workers.list = lambda: workers
+    shop.service.running_workers.unsupervised = lambda: workers
     shop.watch(past("ended@h", "mail"), past("idle@h"))
     assert [(each.queues, each.instances) for each in shop.subjects.named(subject)] == expected
 

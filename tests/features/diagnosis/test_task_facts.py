@@ -208,7 +208,7 @@ def usage(shop):
 @pytest.fixture
 def limits(shop, usage):
     it = shop.service
-    return LimitFactFinder(shop.context, it.limits, it.statuses, it.telemetry, it.unmanaged_workers)
+    return LimitFactFinder(shop.context, it.limits, it.statuses, it.telemetry, it.running_workers)
 
 
 def limits_of(limits, subject="", among=None, *, is_id=False):
@@ -244,12 +244,12 @@ def test_an_attached_worker_may_serve_the_queue_behind_a_limit(shop, limits, usa
     usage.return_value = [LimitUsage(task="pay", waiting={"mail": 4, "x": 1, "orders": 1})]
     shop.operator.queues.pause("shop", "mail")
     attached = [stranger("x@h", is_watched=True, state=Presence.SILENT)]
-    workers = shop.service.unmanaged_workers
-    stub(workers, "known_here", return_value=attached * is_known_here)
-    stub(workers, "list", return_value=attached)
+    workers = shop.service.running_workers
+    stub(workers, "unsupervised_on", return_value=attached * is_known_here)
+    stub(workers, "unsupervised", return_value=attached)
     [facts] = limits_of(limits)
     assert (facts.consumed, facts.paused) == ({"orders", "dq.w1", "x"}, {"mail"})
-    assert workers.list.called is not is_known_here
+    assert workers.unsupervised.called is not is_known_here
 
 
 def test_a_limit_shows_how_its_line_grows_and_what_ended_in_the_last_minute(shop, limits, usage):

@@ -1,18 +1,19 @@
 """Limits are created, changed and deleted, with a warning if they may not do what is meant."""
 
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
 from cyme.brokers.surveys import LimitReader
 from cyme.errors import BrokerRefused, BrokerUnavailable, NotFound, NotSupported, TooLarge
 from cyme.features.limits import use_cases
-from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
+from cyme.features.workers.use_cases import Workers
 from cyme.models.application import Application
 from cyme.models.branches import BranchInfo
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.records import Broker
-from cyme.models.running_workers import Announcement, WorkerProfile
+from cyme.models.running_workers import RunningWorker
 from tests.controller.house import House
 from tests.doubles import double
 
@@ -110,22 +111,22 @@ def test_a_limit_that_may_miss_its_task_has_a_warning(house, limits):
 
 
 def test_a_watched_worker_that_has_the_task_and_ignores_limits_is_named(house, reader):
-    profiles = {"w1@box": WorkerProfile(registered=("pay",)), "w2@box": WorkerProfile()}
-    workers = double(UnmanagedWorkers, watched_profiles=lambda _app=None: profiles)
+    with_task = RunningWorker(node="w1@box", app="shop", registered=("pay",))
+    workers = double(Workers)
+    workers.surveyed.return_value = [with_task, RunningWorker(node="w2@box", app="shop")]
     warning = use_cases.AppLimits(house.service.context, reader, workers, lambda *_: None).warning
     assert warning("shop", "pay").startswith("w1@box ignores the limit")
 
 
 def test_a_plain_worker_on_a_queue_of_the_app_is_named_too(house, reader):
     house.operator.queues.put("shop", "orders")
-    billing = Announcement("billing")
-    profiles = {
-        "plain@box": WorkerProfile(registered=("pay",), queues=("orders",)),
-        "elsewhere@box": WorkerProfile(registered=("pay",), queues=("mails",)),
-        "other@box": WorkerProfile(registered=("pay",), queues=("orders",), announcement=billing),
-    }
-    workers = double(UnmanagedWorkers)
-    workers.watched_profiles.side_effect = lambda app=None: {} if app else profiles
+    worker = partial(RunningWorker, registered=("pay",))
+    workers = double(Workers)
+    workers.surveyed.return_value = [
+        worker(node="plain@box", queues=("orders",)),
+        worker(node="elsewhere@box", queues=("mails",)),
+        worker(node="other@box", queues=("orders",), announced_app="billing"),
+    ]
     warning = use_cases.AppLimits(house.service.context, reader, workers, lambda *_: None).warning
     assert warning("shop", "pay").startswith("plain@box ignores the limit")
 

@@ -63,7 +63,7 @@ def test_an_instance_without_the_addition_serves_no_line(shop):
 )
 def test_only_an_attached_worker_that_answers_serves_a_line(shop, state, additions, is_back):
     worker = stranger("x@h", "mail", state=state, additions=additions, announced_app="shop")
-    stub(shop.service.unmanaged_workers, "known_here", return_value=[worker])
+    stub(shop.service.running_workers, "unsupervised_on", return_value=[worker])
     step(shop)
     assert ("mail" in step(shop)) is is_back
 

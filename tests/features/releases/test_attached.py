@@ -65,8 +65,8 @@ class Platform:
             for node, profile in self.workers.items():
                 self.workers[node] = replace(profile, uptime_s=profile.uptime_s + STEP_S)
                 self._work(node, profile, self.house.clock.wall())
-            self.service.unmanaged_workers.expire(BROKER)
-            self.service.unmanaged_workers.list()
+            self.service.running_workers.expire(BROKER)
+            self.service.running_workers.unsupervised()
             self.service.watching.step()
             self.service.attached_releases.step()
             gevent.idle()  # a diagnosis runs beside the steps

@@ -13,19 +13,20 @@ from cyme.features.releases.attached.stranded_queues import StrandedQueues
 from cyme.features.releases.attached.use_cases import VERDICT_POLL_S, Verdicts
 from cyme.features.releases.attached.writer import GroupReleaseWriter
 from cyme.features.releases.inquiries import Inquiries
-from cyme.features.releases.rules.noticing import REPLACED_S, AttachedWorker
+from cyme.features.releases.rules.noticing import REPLACED_S
 from cyme.features.releases.rules.verdicts import Judgement
 from cyme.features.releases.trial_tasks import TrialTasks
 from cyme.features.releases.writer import ReleaseWriter
-from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
+from cyme.features.workers.use_cases import Workers
+from cyme.features.workers.watch_coverage import WatchCoverage
 from cyme.models.records import ReleaseState
 from cyme.models.releases import Verdict
 from cyme.models.releases.groups import GroupRelease
+from cyme.models.running_workers import Presence, RunningWorker
 from cyme.monitoring.collector import Collecting
 from cyme.monitoring.heard_workers import HeardWorker
 from cyme.monitoring.performance.attached_runs import Announced, AttachedRuns
 from cyme.monitoring.queues import QueueMonitor
-from cyme.monitoring.roster import WorkerPast
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.store.group_releases import group_release_name, stored_histories
@@ -33,7 +34,9 @@ from tests.controller.house import BROKER
 from tests.doubles import double, recorder
 from tests.features.shop import NOW
 
-WORKER = AttachedWorker(node="w@h", label="v1", began_at=NOW, group="a")
+WORKER = RunningWorker(
+    id="w@h", node="w@h", state=Presence.RUNNING, release="v1", began_at=NOW, group="a"
+)
 
 
 def reach(shop, label, number, **more):
@@ -58,8 +61,8 @@ def facts(shop):
 
 @pytest.fixture
 def watched():
-    nobody = {"present_pasts.return_value": ()}
-    return double(UnmanagedWorkers, watched_broker=BROKER, watched_apps=lambda: ["shop"], **nobody)
+    nobody = {"watched.return_value": (), "coverage": WatchCoverage()}
+    return double(Workers, watched_broker=BROKER, watched_apps=lambda: ["shop"], **nobody)
 
 
 @pytest.fixture
@@ -101,13 +104,15 @@ def test_the_runs_of_a_new_release_get_its_number_at_once(step, telemetry):
 def test_steps_are_skipped_until_a_worker_may_name_a_release(
     shop, facts, step, watched, telemetry, news
 ):
-    facts.workers = lambda _apps: {"shop": [replace(WORKER, label="")]}
-    watched.surveys = 1
+    facts.workers = lambda _apps: {"shop": [replace(WORKER, release="")]}
+    watched.coverage.surveys = 1
     step()
     telemetry.attached_runs.learn.reset_mock()
-    watched.surveys += news == "survey"
+    watched.coverage.surveys += news == "survey"
     shop.clock.advance(duty.NOTICE_PERIOD_S_MAX if news == "time" else 1.0)
-    heard = HeardWorker("w@h", True, True, 0, NOW, release="v1" if news == "heartbeat" else "")
+    heard = HeardWorker(
+        "w@h", "w@h", True, True, 0, NOW, release="v1" if news == "heartbeat" else ""
+    )
     telemetry.collecting.ledgers.return_value = {
         "key": double(TaskLedger, present_workers=lambda _now: [heard])
     }
@@ -206,8 +211,7 @@ def test_a_final_verdict_comes_at_once_with_its_reason(shop, wait, changes, verd
 
 
 def test_an_absent_release_is_suspect_if_a_worker_has_announced_it(wait, watched):
-    heard = HeardWorker("job@h", False, False, 0, NOW, release="v2")
-    watched.present_pasts.return_value = [WorkerPast("job@h", heard)]
+    watched.watched.return_value = [RunningWorker(node="job@h", release="v2")]
     assert (wait("v2").is_suspect, wait("v3").is_suspect) == (True, False)
 
 

@@ -12,27 +12,28 @@ from cyme.features.releases.attached import facts as module
 from cyme.features.releases.attached.facts import AttachedFacts
 from cyme.features.releases.rules.attached_trial import START_MARGIN_S
 from cyme.features.releases.rules.errors import RECONNECT_S
-from cyme.features.releases.rules.noticing import AttachedWorker
 from cyme.features.releases.rules.task_comparison import Comparison
 from cyme.features.releases.rules.task_sides import EARLIER_S
 from cyme.models.records import ReleaseState
 from cyme.models.releases.groups import GroupRelease
-from cyme.models.running_workers import Announcement, WorkerProfile
+from cyme.models.running_workers import Announcement, Life, Presence, WorkerProfile
+from cyme.models.task_events import Statement
 from cyme.monitoring.accounts.parents import Origin
 from cyme.monitoring.accounts.worker_counts import Interval
 from cyme.monitoring.heard_workers import HeardWorker
 from cyme.monitoring.performance.runs import Series
-from cyme.monitoring.roster import Life, WorkerPast
+from cyme.monitoring.roster import WorkerPast
 from cyme.monitoring.vitals import TaskSighting
 from tests.doubles import double, recorder
 from tests.features.shop import NOW
 from tests.rules.releases.sides import took
+from tests.rules.releases.test_attached import pod
 
 BEGAN = NOW - 100
 TRIAL = GroupRelease(group="a", label="v2", number=2, began_at=BEGAN)
 PROFILE = WorkerProfile(announcement=Announcement("shop", "v2"))
-OLD = AttachedWorker(node="old@h", label="v1", began_at=BEGAN - 2 * EARLIER_S, group="a")
-NEW = AttachedWorker(node="new@h", label="v2", began_at=BEGAN, group="a")
+OLD = pod("v1", BEGAN - 2 * EARLIER_S, node="old@h", group="a")
+NEW = pod("v2", BEGAN, node="new@h", group="a")
 
 
 class History(list):
@@ -69,7 +70,7 @@ def facts(shop, history, brokers):
     it = shop.service
     return AttachedFacts(
         shop.context,
-        it.unmanaged_workers,
+        it.running_workers,
         it.account_reports,
         history,
         it.missing_periods,
@@ -107,42 +108,48 @@ def compared(facts, release, compare):
 def heard(ago_s, **more):
     usual = {"is_up": True, "is_heard": True, "active": 0, "beats": True, "release": "v2"}
     return HeardWorker(
-        node="w@h", seen_at=NOW, began_at=NOW - ago_s, overdue_at=inf, **usual | more
+        id="w@h", node="w@h", seen_at=NOW, began_at=NOW - ago_s, overdue_at=inf, **usual | more
     )
+
+
+JOB = Statement("a1", "shop", "reports", "v2", ("reports",))
 
 
 @pytest.mark.parametrize(
     ("past", "expected"),
     [
-        ({}, {}),
-        ({"answers": False}, {"silent_s": 30}),
-        ({"answers": False, "heard": heard(30)}, {}),
+        ({}, {"release": "v2", "started_at": NOW - 30, "runs": True}),
+        ({"answers": False}, {"is_quiet": True, "seen_at": NOW - 30}),
+        ({"answers": False, "heard": heard(30)}, {"is_quiet": False}),
         ({"answers": False, "profile": replace(PROFILE, pool="solo")}, {"is_solo": True}),
-        ({"heard": heard(30, release="v3")}, {"label": "v3"}),
-        ({"heard": heard(30, left_at=NOW)}, {"ended_at": NOW}),
+        ({"heard": heard(30, release="v3")}, {"release": "v3"}),
+        ({"heard": heard(30, left_at=NOW)}, {"runs": False, "seen_at": NOW}),
         (
             {"heard": heard(30), "processes": (Life(1, 2), Life(3, 4), Life(5, NOW))},
-            {"began_at": 5},
+            {"started_at": 5},
         ),
-        ({"heard": heard(30), "processes": (Life(5, NOW - 30),)}, {"began_at": 5}),
-        ({"heard": heard(30), "processes": (Life(5, NOW - 31),)}, {}),
-        ({"profile": None, "heard": heard(30)}, {"is_solo": True}),
+        ({"heard": heard(30), "processes": (Life(5, NOW - 30),)}, {"started_at": 5}),
+        ({"heard": heard(30), "processes": (Life(5, NOW - 31),)}, {"started_at": NOW - 30}),
+        ({"profile": None, "heard": heard(30)}, {"has_answered": False, "group": ""}),
         ({"profile": None, "heard": heard(30, release="")}, None),
         ({"profile": None, "heard": heard(module.FIRST_ANSWER_S)}, None),
         ({"profile": None, "heard": heard(1)}, None),
         (
+            {"profile": None, "heard": heard(1, statement=JOB)},
+            {"group": "reports", "lasting_queues": ("reports",)},
+        ),
+        (
             {"profile": None, "heard": heard(0), "misses": 1, "missed_at": NOW},
-            {"is_solo": True, "began_at": NOW, "ended_at": NOW, "is_lost": True, "crashes": (NOW,)},
+            {"is_lost": True, "deaths": (Life(NOW, NOW),)},
         ),
     ],
 )
 def test_answers_and_events_together_describe_a_worker(shop, facts, past, expected):
-    shop.watch(WorkerPast("w@h", profile=PROFILE, asked_at=NOW - 30, answers=True)._replace(**past))
-    usual = AttachedWorker(node="w@h", label="v2", began_at=NOW - 30)
-    shop.service.unmanaged_workers.app_of = lambda _node: "shop"
-    assert facts.workers(["shop"])["shop"] == (
-        [] if expected is None else [replace(usual, **expected)]
-    )
+    usual = WorkerPast("w@h", "w@h", profile=PROFILE, asked_at=NOW - 30, answers=True)
+    shop.watch(usual._replace(**past))
+    workers = facts.workers(["shop"])["shop"]
+    found = [{name: getattr(each, name) for name in expected or ()} for each in workers]
+    assert found == ([] if expected is None else [expected])
 
 
 @pytest.mark.parametrize(
@@ -178,7 +185,7 @@ def test_each_running_task_counts_for_the_code_that_runs_it(history, compared, p
     history.add("old", NOW, worker="old@h", release="v1")
     history.add("rejected", NOW, worker="bad@h")
     history.add("forgotten", BEGAN - 2 * EARLIER_S, worker="old@h")
-    others = replace(NEW, node="b@h", group="b"), replace(OLD, node="bad@h", label="v0")
+    others = replace(NEW, node="b@h", group="b"), replace(OLD, node="bad@h", release="v0")
     assert compared(OLD, NEW, *others) == [["pay"], ["old"]]
 
 
@@ -189,9 +196,8 @@ def test_the_old_workers_matter_only_beside_a_slow_task(history, compared, pay):
 
 
 def test_among_several_apps_a_worker_counts_only_once_it_has_answered(shop, facts):
-    shop.watch(WorkerPast("w@h", heard=heard(30)))
-    shop.service.unmanaged_workers.app_of = lambda _node: "shop"
-    shop.service.unmanaged_workers.watched_app_on = lambda _broker: "shop"
+    shop.watch(WorkerPast("w@h", "w@h", heard=heard(30)))
+    shop.service.running_workers.app_of = lambda _worker: "shop"
     assert facts.workers(["shop", "blog"]) == {"shop": [], "blog": []}
 
 
@@ -214,7 +220,7 @@ def test_a_task_runs_no_longer_than_its_process(history, compared):
     history.add("own", BEGAN - START_MARGIN_S, "STARTED")
     history.add("of-the-predecessor", BEGAN - START_MARGIN_S - 1, "STARTED")
     assert compared()[0] == ["own"]
-    assert compared(replace(NEW, ended_at=NOW))[0] == []
+    assert compared(replace(NEW, state=Presence.GONE))[0] == []
 
 
 @pytest.mark.parametrize(("back_s", "ended"), [(None, 3), (50, 1)])
@@ -247,7 +253,9 @@ def test_the_worker_that_runs_a_hung_task_is_asked(
     compare.return_value = Comparison(hung="the group a", hung_task="pay")
     control = brokers.control.return_value
     control.stats.side_effect, control.ask.return_value = [stats], {"new@h": []}
-    workers = [replace(NEW, node=node, is_solo=is_solo) for node in ("a@h", "z@h", "new@h")]
+    workers = [
+        replace(NEW, node=node, pool="solo" if is_solo else "") for node in ("a@h", "z@h", "new@h")
+    ]
     accounts = facts.accounts("shop", [TRIAL])
     assert bool(facts.compared(TRIAL, release, workers, accounts).hung) is is_hung
     assert control.stats.call_args.args == ("new@h",)

@@ -1,15 +1,16 @@
 """Which failed tasks a retry may take, and on which brokers it looks for them."""
 
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
 from cyme.brokers.task_interfaces import FailedTask
 from cyme.features.retrying.facts import RetryFacts, Selection
 from cyme.features.tasks.use_cases import SELECTED_MAX, TaskReports
-from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
+from cyme.features.workers.use_cases import Workers
 from cyme.models.records import Broker
-from cyme.models.running_workers import Announcement, WorkerProfile
+from cyme.models.running_workers import Announcement, RunningWorker
 from cyme.models.tasks import KeptDetails
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
@@ -29,7 +30,7 @@ def reports():
 
 @pytest.fixture
 def workers():
-    return double(UnmanagedWorkers, is_watched_app=lambda app: app == "shop")
+    return double(Workers, is_watched_app=lambda app: app == "shop")
 
 
 @pytest.fixture
@@ -87,8 +88,8 @@ def test_a_task_that_fails_during_a_retry_is_not_part_of_it(facts, reports):
     [([], True), ([KEEPING, Announcement()], True), ([KEEPING], False)],
 )
 def test_a_plain_worker_explains_why_a_message_is_missing(facts, workers, announced, is_explained):
-    profiles = [WorkerProfile(announcement=each) for each in announced]
-    workers.watched_profiles.return_value = dict(enumerate(profiles))
+    worker = partial(RunningWorker, node="w@h", app="shop")
+    workers.surveyed.return_value = [worker(additions=tuple(each.additions)) for each in announced]
     assert ("A plain worker" in facts.why_not_kept(EVERY)) is is_explained
     assert facts.why_not_kept(TaskFilter(apps=("blog",))) == ""
 

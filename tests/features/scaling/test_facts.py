@@ -40,7 +40,7 @@ ORDERS, MAIL, BOTH = ("orders",), ("mail",), ("mail", "orders")
 def facts(shop):
     it = shop.service
     return ScalingFacts(
-        shop.context, it.limits, it.statuses, it.account_reports, it.unmanaged_workers
+        shop.context, it.limits, it.statuses, it.account_reports, it.running_workers
     )
 
 
@@ -229,7 +229,7 @@ def unmanaged(name, queues=ORDERS, **more):
 
 
 def test_advice_counts_the_workers_of_another_program(shop, look):
-    shop.service.unmanaged_workers.list = lambda: [
+    shop.service.running_workers.unsupervised = lambda: [
         unmanaged("busy", state=Presence.SILENT),
         unmanaged("surveyed", slots=2),
         unmanaged("missing"),
@@ -271,7 +271,7 @@ def depths(shop, facts):
     shop.load.queues["mail"] = 9
 
     def by_name(*workers, **asked):
-        shop.service.unmanaged_workers.list = lambda: workers
+        shop.service.running_workers.unsupervised = lambda: workers
         shop.clock.advance(SURVEY_PERIOD_S)
         question = replace(ADVISED, **asked)
         found = facts.groups(shop.records.app("shop"), question, shop.load, with_outcomes=())
@@ -322,7 +322,7 @@ def test_a_group_that_a_rollout_has_left_behind_takes_no_backlog(shop, depths):
 def test_a_worker_that_was_just_replaced_does_not_shrink_its_group(shop, look, others):
     for name in ("old", "new"):
         workers = [watched(each, MAIL, state=Presence.RUNNING) for each in (*others, name)]
-        shop.service.unmanaged_workers.list = lambda workers=workers: workers
+        shop.service.running_workers.unsupervised = lambda workers=workers: workers
         shop.load.workers = dict.fromkeys((*others, name), WorkerLoad(slots=2))
         assert {it.name for it in look(ADVISED)[MAIL].workers} == {it.node for it in workers}
 
@@ -332,7 +332,7 @@ def test_a_worker_without_an_answer_stays_and_is_full_only_with_a_backlog(
     shop, look, depth, active
 ):
     worker = watched("slow", MAIL, state=Presence.RUNNING, slots=50)
-    shop.service.unmanaged_workers.list = lambda: [worker]
+    shop.service.running_workers.unsupervised = lambda: [worker]
     shop.load.queues["mail"] = depth
     group = look(ADVISED)[MAIL]
     assert ([each.active for each in group.workers], group.new_slots) == ([active], 50)
@@ -340,7 +340,7 @@ def test_a_worker_without_an_answer_stays_and_is_full_only_with_a_backlog(
 
 def test_a_worker_that_misses_the_next_survey_stays_while_it_answers(shop, look):
     surveys = [[unmanaged("a"), unmanaged("b", state=Presence.SILENT)], [unmanaged("c")]]
-    stub(shop.service.unmanaged_workers, "list", side_effect=surveys)
+    stub(shop.service.running_workers, "unsupervised", side_effect=surveys)
     shop.load.workers = {"a": WorkerLoad(), "c": WorkerLoad()}
     for passed_s, last in ((0, "b@h"), (SURVEY_PERIOD_S - 1, "b@h"), (1, "c@h")):
         shop.clock.advance(passed_s)

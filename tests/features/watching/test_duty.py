@@ -108,7 +108,7 @@ def test_an_announced_app_gets_the_key_prefix_back_that_a_caller_has_reset(fleet
         fleet.admin.apps.put(app, {"extra_config": None})
     watching.keep_app()
     assert fleet.records.app("billing").spec.extra_config == prefix
-    assert fleet.unmanaged.app_of("bills@h") == "billing"
+    assert fleet.running_workers.app_of("bills@h") == "billing"
 
 
 def test_a_deleted_app_returns_only_with_a_worker(fleet):
@@ -166,7 +166,7 @@ def test_no_command_is_sent_without_the_duty_or_the_need(
     watching.app = None if case == "no watch" else watching.app
     leaders = type(fleet.service.context.leaders)
     monkeypatch.setattr(leaders, "is_here", lambda *_: case != "not leading")
-    monkeypatch.setattr(fleet.unmanaged, "are_all_attached", lambda: case == "attached")
+    monkeypatch.setattr(type(fleet.running_workers.coverage), "is_complete", case == "attached")
     if case == "deaf":
         fleet.beats("deaf@pod")
     step(fleet)
@@ -198,7 +198,7 @@ def test_blind_spots_and_errors_are_logged_except_an_outage(
     fleet, tell_all, monkeypatch, caplog, error, is_logged
 ):
     join(fleet, NODE, "orders")
-    monkeypatch.setattr(fleet.unmanaged, "blind_spots", lambda: ["another mailbox"])
+    monkeypatch.setattr(fleet.running_workers, "blind_spots", lambda: ["another mailbox"])
     tell_all.side_effect = error("It failed.")
     step(fleet)
     assert ("another mailbox" in caplog.text, "It failed." in caplog.text) == (True, is_logged)

@@ -6,7 +6,7 @@ from cyme.brokers.interfaces import Control
 from cyme.brokers.monitor import Brokers
 from cyme.errors import Conflict, DeadlineExceeded
 from cyme.features.watching.use_cases import WatchedWorkers
-from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
+from cyme.features.workers.use_cases import Workers
 from cyme.models.inspection import TASKS_MAX
 from tests.controller.house import OPERATOR
 from tests.doubles import double
@@ -27,7 +27,7 @@ def control(answers):
 
 @pytest.fixture
 def workers(shop, control):
-    known = double(UnmanagedWorkers, is_managed="w1@b1".__eq__)
+    known = double(Workers, is_supervised="w1@b1".__eq__)
     return WatchedWorkers(shop.context, known, double(Brokers, control=lambda _broker: control))
 
 

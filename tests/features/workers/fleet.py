@@ -17,7 +17,7 @@ class Fleet(House):
 
     def __init__(self, watched_app, **parts):
         super().__init__(BranchInfo(id=BranchId("b1")), watched_app=watched_app, **parts)
-        self.unmanaged = self.service.unmanaged_workers
+        self.running_workers = self.service.running_workers
         self.declare()
         self.service.telemetry.collecting.judge()
         self.clock.advance(100.0)
@@ -42,16 +42,16 @@ class Fleet(House):
         self.listeners.deliver(BROKER, event)
 
     def listed(self):
-        return {each.node: each for each in self.unmanaged.list()}
+        return {each.node: each for each in self.running_workers.unsupervised()}
 
     def remembered(self):
-        return {each.node: each for each in self.unmanaged.known_here(BROKER)}
+        return {each.node: each for each in self.running_workers.unsupervised_on(BROKER)}
 
     def surveys_after(self, seconds):
         """Let time pass, and return whether the branch then surveys by itself."""
         before = self.surveys.pings
         self.clock.advance(seconds)
-        self.unmanaged.refresh()
+        self.service.unmanaged_workers.refresh()
         return self.surveys.pings > before
 
 

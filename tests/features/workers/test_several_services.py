@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from cyme.brokers.keys import broker_key
 from cyme.brokers.task_interfaces import FailedTask
 from cyme.features.tasks.use_cases import SELECTED_MAX
 from cyme.features.workers.broker_plans import broker_plans
@@ -46,8 +47,8 @@ def test_a_waiting_task_belongs_to_the_app_of_its_queue(both):
 
 
 def test_each_app_has_the_task_names_of_its_own_workers(both):
-    assert both.unmanaged.watched_tasks(BROKER, "shop") == {"sell"}
-    assert both.unmanaged.watched_tasks(BROKER, "billing") == {"charge"}
+    assert both.running_workers.watched_tasks(BROKER, "shop") == {"sell"}
+    assert both.running_workers.watched_tasks(BROKER, "billing") == {"charge"}
 
 
 def test_a_kept_message_names_its_app_also_in_a_queue_that_both_have(both):
@@ -77,14 +78,14 @@ def test_the_list_has_instances_beside_the_other_workers(both):
         ("w1@b1", "blog", "posts", "w1"),
     ]
     assert (workers[-1].slots, workers[-1].pool, workers[-1].pid) == (3, "prefork", 7)
-    assert both.unmanaged.watched_apps() == ["billing", "shop"]
+    assert both.running_workers.watched_apps() == ["billing", "shop"]
 
 
 def test_workers_announce_only_so_many_apps(watched, monkeypatch):
     monkeypatch.setattr(watched_apps, "ANNOUNCED_MAX", 1)
     apps = watched.service.telemetry.watched_apps
-    apps.note("a@pod", "first")
-    apps.note("b@pod", "second")
+    apps.note(broker_key(BROKER), "a@pod", "first")
+    apps.note(broker_key(BROKER), "b@pod", "second")
     assert (apps.of_worker("a@pod"), apps.of_worker("b@pod")) == ("first", "shop")
 
 
@@ -103,7 +104,7 @@ def test_an_announced_app_reaches_the_broker_as_the_watch_or_does_not_exist(
     broker = Broker(BROKER.url, BrokerOptions(**options))
     monkeypatch.setattr(watched_apps.WatchedApps, "broker", broker)
     apps = watched.service.telemetry.watched_apps
-    apps.note("bills@pod", "billing")
+    apps.note(broker_key(BROKER), "bills@pod", "billing")
     assert apps.of_worker("bills@pod") == ("billing" if is_reachable else "shop")
     if is_reachable:
         watched.admin.apps.put("billing", apps.broker_parameters())

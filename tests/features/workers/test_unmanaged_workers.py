@@ -23,7 +23,7 @@ def town():
 
 
 def listed(town):
-    return {each.node: each for each in town["b1"].service.unmanaged_workers.list()}
+    return {each.node: each for each in town["b1"].service.running_workers.unsupervised()}
 
 
 def test_a_worker_that_answers_is_compared_with_the_apps_of_its_queues(town):
@@ -73,7 +73,7 @@ def test_the_leader_surveys_once_a_minute_and_when_a_new_worker_is_heard(town):
     leader.surveys.workers["new@box"] = WorkerProfile(queues=("orders",))
     leader.listeners.deliver(BROKER, WorkerEvent("new@box", leader.clock.wall(), online=True))
     refresh()
-    (known,) = leader.service.unmanaged_workers.known_here(BROKER)
+    (known,) = leader.service.running_workers.unsupervised_on(BROKER)
     assert (known.queues, leader.surveys.pings) == (("orders",), 2)
     leader.clock.advance(60.0)
     refresh()

@@ -48,6 +48,10 @@ def test_a_watched_worker_is_described_by_its_answer_and_its_events(watched):
         group="orders",
         release="v7",
         began_at=watched.clock.wall(),
+        id=NODE,
+        asked_at=watched.clock.wall(),
+        is_heard=True,
+        active=0,
         **answer,
     )
 
@@ -125,7 +129,7 @@ def test_the_leader_lists_more_workers_than_it_sends_to_another_branch(unwatched
     for node in ("a@pod", "b@pod", "c@pod"):
         unwatched.joins(node)
     assert list(unwatched.listed()) == ["a@pod", "b@pod", "c@pod"]
-    assert len(unwatched.unmanaged.unmanaged_workers_here(timeout_s=30.0)) == 2
+    assert len(unwatched.service.unmanaged_workers.unmanaged_workers_here(timeout_s=30.0)) == 2
 
 
 def test_a_worker_that_only_finishes_its_last_task_is_not_watched(watched):
@@ -143,31 +147,29 @@ def test_only_living_workers_on_the_watched_broker_have_queues_and_tasks(watched
     watched.surveys_after(60.0)
 
     def reported(broker):
-        workers = watched.unmanaged
+        workers = watched.running_workers
         return (
-            workers.watched_app_on(broker),
-            workers.watched_on(broker_key(broker)),
+            workers.watched_queues(broker_key(broker)),
             workers.watched_tasks(broker),
-            workers.announcements(broker),
-            [each.node for each in workers.watched_pasts(broker)],
+            {each.node: each.announced_release for each in workers.recent(broker) if each.answers},
+            [each.node for each in workers.watched_lately(broker)],
             workers.is_backed_off(broker),
         )
 
     assert reported(BROKER) == (
-        "shop",
         {NODE: {"orders"}},
         {"mail"},
-        {NODE: ATTACHED},
+        {NODE: "v7"},
         [NODE, "deaf@pod", "ended@pod"],
         True,
     )
     for other in (ELSEWHERE, Broker("amqp://127.0.0.1")):
-        assert reported(other) == ("", {}, set(), {}, [], False)
+        assert reported(other) == ({}, set(), {}, [], False)
 
 
 def test_a_departed_worker_is_left_out_until_its_name_returns(watched):
     def present():
-        return [each.node for each in watched.unmanaged.present_pasts(BROKER)]
+        return [each.node for each in watched.running_workers.watched()]
 
     watched.joins()
     watched.joins("stays@pod")
@@ -178,32 +180,34 @@ def test_a_departed_worker_is_left_out_until_its_name_returns(watched):
     assert present() == [NODE, "stays@pod", "without-heartbeats@pod"]
     watched.surveys_after(1.0)
     assert present() == ["stays@pod", "without-heartbeats@pod"]
-    assert len(watched.unmanaged.watched_pasts(BROKER)) == 3
-    left_at = watched.unmanaged.watched_pasts(BROKER)[0].left_at
-    assert len(watched.unmanaged.present_pasts(BROKER, since=left_at)) == 3
-    assert len(watched.unmanaged.present_pasts(BROKER, since=left_at + 1)) == 2
+    assert len(watched.running_workers.watched_lately(BROKER)) == 3
+    left_at = watched.running_workers.watched_lately(BROKER)[0].left_at
+    assert len(watched.running_workers.watched(since=left_at)) == 3
+    assert len(watched.running_workers.watched(since=left_at + 1)) == 2
     watched.beats()
     assert NODE in present()
 
 
 def test_a_branch_that_watches_nothing_has_no_watched_workers(unwatched):
     unwatched.joins(queues=("orders",), lasting_queues=("orders",))
-    workers, listed = unwatched.unmanaged, unwatched.listed()[NODE]
+    workers, listed = unwatched.running_workers, unwatched.listed()[NODE]
     assert (listed.is_watched, listed.lasting_queues) == (False, ())
-    assert (workers.watched_on(broker_key(BROKER)), workers.watched_profiles()) == ({}, {})
+    assert (workers.watched_queues(broker_key(BROKER)), workers.surveyed()) == ({}, [])
     assert (workers.blind_spots(), workers.watched_broker) == ((), BROKER)
 
 
 def test_the_watched_broker_is_that_of_the_watched_app(watched):
     watched.admin.apps.put("shop", {"broker": ELSEWHERE})
-    assert watched.unmanaged.watched_broker == ELSEWHERE
-    assert list(filter(watched.unmanaged.is_watched_app, ("blog", "shop", "wiki"))) == ["shop"]
+    assert watched.running_workers.watched_broker == ELSEWHERE
+    assert list(filter(watched.running_workers.is_watched_app, ("blog", "shop", "wiki"))) == [
+        "shop"
+    ]
 
 
 def test_the_worker_of_an_instance_is_managed_until_long_after_its_deletion(unwatched):
     def managed():
         nodes = ("w1@a-laptop", "w1@b1", "w1@b2", "w1@laptop", "w2@b1")
-        return list(filter(unwatched.unmanaged.is_managed, nodes))
+        return list(filter(unwatched.running_workers.is_supervised, nodes))
 
     unwatched.put("w1")
     unwatched.give_away("w1", "b2")
@@ -220,7 +224,7 @@ def test_workers_that_cannot_be_asked_stay_in_the_list(watched, is_loading):
     stub(watched.surveys, "enable_events", side_effect=error)
     worker = watched.listed()[NODE]
     assert (worker.state, worker.is_unasked) == ("silent", is_loading)
-    assert ("still loading" in "".join(watched.unmanaged.blind_spots())) is is_loading
+    assert ("still loading" in "".join(watched.running_workers.blind_spots())) is is_loading
 
 
 # --- large fleets --------------------------------------------------------------------------------
@@ -265,7 +269,7 @@ def test_the_tasks_of_a_large_fleet_are_unknown_after_a_gap_in_its_events(large)
 
 def test_a_large_fleet_is_surveyed_for_a_list_after_a_command_has_changed_it(large):
     large.answers(running=())
-    large.unmanaged.expire(ELSEWHERE)
+    large.running_workers.expire(ELSEWHERE)
     assert running(large) == ["older", "newer"]
-    large.unmanaged.expire(BROKER)
+    large.running_workers.expire(BROKER)
     assert running(large) == []

@@ -33,7 +33,10 @@ def test_a_broker_without_queues_is_surveyed_only_once_a_worker_is_heard(unwatch
 def test_plain_watched_workers_are_surveyed_often(watched):
     watched.joins()
     assert has_period(watched, WATCH_SURVEY_PERIOD_S)
-    assert (watched.unmanaged.may_broadcast(), watched.unmanaged.are_all_attached()) == (
+    assert (
+        watched.running_workers.coverage.may_broadcast,
+        watched.workers.coverage.is_complete,
+    ) == (
         True,
         False,
     )
@@ -44,7 +47,7 @@ def test_attached_workers_are_surveyed_rarely(watched):
     watched.put("w1")
     watched.joins("w1@b1")
     assert has_period(watched, SURVEY_PERIOD_S)
-    assert watched.unmanaged.are_all_attached()
+    assert watched.running_workers.coverage.is_complete
 
 
 def test_attached_workers_without_heartbeats_are_surveyed_often(watched):
@@ -95,16 +98,16 @@ def test_concurrent_requests_share_one_survey_of_the_watched_workers(watched):
 
 
 def test_a_worker_that_ignores_commands_gets_no_more_for_a_list(watched):
-    workers = watched.unmanaged
+    workers = watched.running_workers
     watched.beats()
     watched.surveys.mailboxes = [MailboxName("", "shop")]
     watched.listed()
     watched.listed()
-    assert (watched.surveys.pings, workers.may_broadcast()) == (1, False)
-    assert not workers.has_deaf_worker
+    assert (watched.surveys.pings, workers.coverage.may_broadcast) == (1, False)
+    assert not workers.coverage.deaf
     assert watched.surveys_after(5.0)
     (blind_spot,) = workers.blind_spots()
-    assert workers.has_deaf_worker
+    assert workers.coverage.deaf
     assert "server with --control-exchange 'shop'. Name their application" in blind_spot
 
 
@@ -122,14 +125,14 @@ def test_a_worker_that_finishes_a_task_after_its_shutdown_need_not_answer(watche
     watched.leaves()
     watched.reports("succeeded")
     watched.listed()
-    assert not watched.unmanaged.is_backed_off(BROKER)
+    assert not watched.running_workers.is_backed_off(BROKER)
 
 
 def test_without_any_worker_the_other_mailboxes_are_named(watched):
     watched.surveys.mailboxes = [MailboxName("shop:", "celery")]
     watched.listed()
-    assert "--key-prefix 'shop:'" in "".join(watched.unmanaged.blind_spots())
-    assert not watched.unmanaged.may_broadcast()
+    assert "--key-prefix 'shop:'" in "".join(watched.running_workers.blind_spots())
+    assert not watched.running_workers.coverage.may_broadcast
 
 
 def test_a_shared_name_is_a_blind_spot_unless_it_is_that_of_an_instance(watched):
@@ -139,7 +142,7 @@ def test_a_shared_name_is_a_blind_spot_unless_it_is_that_of_an_instance(watched)
     stub(watched.surveys, "enable_events", return_value=RollCall(shared | {"single@pod"}, shared))
     for _ in range(2):
         watched.surveys_after(SURVEY_PERIOD_S)
-    (blind_spot,) = watched.unmanaged.blind_spots()
+    (blind_spot,) = watched.running_workers.blind_spots()
     assert blind_spot.startswith(f"the state of {NODE}, as several")
 
 
@@ -173,8 +176,7 @@ def test_a_message_has_vanished_if_it_passed_a_queue_whose_workers_did_nothing(w
     watched.surveys.passing = {"orders"}
     for _ in range(3):
         watched.listed()
-    (past,) = watched.unmanaged.watched_pasts(BROKER)
-    assert past.vanished == {"orders": (watched.clock.wall(),)}
+    assert watched.running_workers.coverage.traces.vanished == {"orders": (watched.clock.wall(),)}
 
 
 def test_the_deliveries_that_no_worker_has_reported_are_counted(watched):
@@ -184,8 +186,7 @@ def test_the_deliveries_that_no_worker_has_reported_are_counted(watched):
     watched.reports("received", "c", queue="")
     watched.surveys.delivered = 10
     watched.listed()
-    (past,) = watched.unmanaged.watched_pasts(BROKER)
-    assert [each.surplus for each in past.deliveries] == [7]
+    assert [each.surplus for each in watched.running_workers.coverage.traces.deliveries] == [7]
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,6 @@ from cyme.features.diagnosis.rules.case import Case
 from cyme.features.diagnosis.rules.findings import Cause
 from cyme.features.diagnosis.rules.inputs import NameFacts, QueueFacts, QueueProgress
 from cyme.features.diagnosis.rules.unreported import messages_vanish
-from cyme.features.diagnosis.rules.watched import watched_workers
 from cyme.models.broker import REDIS
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.monitoring.roster import Roster
@@ -44,18 +43,18 @@ def test_messages_that_a_worker_reports_or_may_have_taken_have_not_vanished():
 def test_a_worker_that_has_ended_takes_no_message_but_one_that_has_worked_may_have():
     watch = Watch().start("c@a").start("c@b").wait(30)
     roster, heard = watch.roster, watch.heard()
-    roster.note_answers(heard, {"c@a": roster.pasts(heard)[0].profile}, watch.now, watch.now)
-    roster.note_connections(["c@b"], set(), watch.now + 1)
+    roster.note_answers(heard, {"c@a": roster.known(heard)[0].profile}, watch.now, watch.now)
+    roster.note_connections(["c@b#1"], set(), watch.now + 1)
     roster.note_work(heard, {})
     assert roster.note_work(heard, {}) == {"orders"}
     assert not roster.note_work(heard, {"c@a": 1})
     roster.note_passed({"orders"}, watch.now)
-    assert not roster.pasts(heard)[0].vanished
+    assert not roster.traces.vanished
 
 
 def test_queues_that_the_broker_does_not_tell_apart_have_one_finding():
     watch = passes(Watch().start("c@a").wait(30), 3)
-    (worker,) = watched_workers("shop", watch.roster.pasts(watch.heard()), {}, {}, watch.now)
+    (worker,) = watch.facts()
     both = dict.fromkeys(("mail", "orders"), worker.vanished["orders"])
     worker = replace(worker, queues=frozenset(both), vanished=both)
     queues = tuple(QueueFacts(name=each, depth=0) for each in both)

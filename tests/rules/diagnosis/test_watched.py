@@ -11,6 +11,7 @@ from cyme.features.diagnosis.rules.findings import Cause
 from cyme.features.diagnosis.rules.inputs import DoubledSchedule, QueueProgress, WorkerFacts
 from cyme.features.diagnosis.rules.seen import stranded
 from cyme.features.diagnosis.rules.watched import (
+    Signs,
     leaving,
     left_behind,
     most_doubtful_first,
@@ -28,6 +29,7 @@ from cyme.monitoring.task_stats import TaskLedger
 from cyme.worker_protocol.additions import ADDITIONS
 from tests.rules.diagnosis.builders import NOW, facts, supervised, unrun, watched
 from tests.rules.diagnosis.test_diagnosis import STUCK
+from tests.rules.monitoring.described import described
 
 
 class Watch:
@@ -56,14 +58,16 @@ class Watch:
         return self
 
     def heard(self):
-        return {each.node: each for each in self.ledger.workers(self.now)}
+        return {each.id: each for each in self.ledger.workers(self.now)}
 
     def answering(self):
         return self.started.keys() - self.silent
 
     def wait(self, seconds):
         queues = ("orders",)
-        profile = WorkerProfile(queues=queues, lasting_queues=queues, slots=1, pool=self.pool)
+        profile = WorkerProfile(
+            queues=queues, lasting_queues=queues, slots=1, pool=self.pool, pid=1
+        )
         for _ in range(seconds // 5):
             self.now += 5
             for node in self.answering():
@@ -75,15 +79,27 @@ class Watch:
                 for it in self.answering()
             }
             self.roster.note_answers(self.heard(), up, self.now, self.now)
-            self.roster.note_connections(self.roster.quiet(self.heard()), self.started, self.now)
+            quiet = self.roster.quiet(self.heard())
+            connected = [each.id for each in quiet if each.node in self.started]
+            self.roster.note_connections([each.id for each in quiet], connected, self.now)
         return self
 
+    def workers(self):
+        return described(self.roster.known(self.heard()), self.now)
+
+    def signs(self, answers=()):
+        tasks = self.ledger.recents
+        by_node = workers_seen(tasks, self.now)
+        return Signs.of(self.workers(), dict(answers), tasks, by_node, self.now)
+
+    def facts(self, answers=(), dropped=()):
+        signs = self.signs(answers)
+        return watched_workers(self.workers(), signs, self.now, dropped, self.roster.traces)
+
     def why(self, depth=0, **more):
-        pasts = self.roster.pasts(self.heard())
-        asked = self.answering() & {each.node for each in pasts if each.profile}
+        asked = self.answering() & {each.node for each in self.workers() if each.has_answered}
         answers = dict.fromkeys(asked, WorkerAnswer(queues=("orders",), slots=1))
-        by_node = workers_seen(self.ledger.recents, self.now)
-        workers = watched_workers("shop", pasts, answers, by_node, self.now)
+        workers = self.facts(answers)
         known = facts(*workers, depth=depth, kind=REDIS, watched_apps=frozenset({"shop"}), **more)
         return diagnose(replace(known, now=self.now))
 
@@ -170,8 +186,8 @@ def test_the_end_of_the_last_worker_is_explained():
 
 def test_a_worker_has_time_to_return_its_tasks_after_its_shutdown():
     watch = Watch().start("c@a").start("c@b").wait(10).end("c@a")
-    pasts = watch.roster.pasts(watch.heard())
-    assert [list(leaving(pasts, {}, watch.now + each, {})) for each in (30, 90)] == [["c@a"], []]
+    known = watch.workers(), watch.signs()
+    assert [list(leaving(*known, watch.now + each, {})) for each in (30, 90)] == [["c@a"], []]
 
 
 def test_a_worker_that_has_left_no_queue_behind_is_forgotten():
@@ -189,12 +205,12 @@ def test_the_roster_asks_for_a_survey_when_a_worker_comes_or_goes():
     watch = Watch(beats=False)
     assert watch.roster.has_news({}, NOW)
     watch.start("c@old").wait(5).end("c@old").wait(4000)
-    assert watch.roster.pasts({}) == []
+    assert watch.roster.known({}) == []
     watch.beats = True
     watch.start("c@a").wait(5)
     assert [watch.roster.has_news(watch.heard(), watch.now + it) for it in (1, 8)] == [False, True]
     watch.roster.note_answers({}, {"c@b": WorkerProfile()}, watch.now, watch.now)
-    assert watch.roster.pasts({})[1].deaths == ()
+    assert watch.roster.known({})[1].deaths == ()
 
 
 _NEEDS_INSTANCE = re.compile(
@@ -217,7 +233,7 @@ def test_workers_that_answer_in_turns_under_one_name_have_not_restarted():
     starts = watch.started["c@a"], watch.now - 30
     for number in range(8):
         watch.started["c@a"] = starts[number % 2]
-        assert not watch.wait(5).roster.pasts({})[0].deaths
+        assert not watch.wait(5).roster.known({})[0].deaths
 
 
 def verdict(watch, **more):
@@ -255,11 +271,11 @@ def with_task():
 
 
 def account(watch, *, acks_late=True, task="", **longest_s):
-    pasts, tasks, now = watch.roster.pasts(watch.heard()), watch.ledger.recents, watch.now
+    workers, tasks, now = watch.workers(), watch.ledger.recents, watch.now
     kept = (DeliveredTask(uuid="t1", name="mail", queue="orders", delivered_at=NOW),) * acks_late
-    left = tuple(left_behind(pasts, tasks, Inspection(unacknowledged=kept), now))
+    left = tuple(left_behind(workers, tasks, Inspection(unacknowledged=kept), now))
     waits = stranded(kept, tasks, now, str, {each.uuid for each in left})
-    may_return = any(leaving(pasts, workers_seen(tasks, now), now, longest_s))
+    may_return = any(leaving(workers, watch.signs(), now, longest_s))
     return watch.why(
         left=left, stranded=() if may_return else waits, longest_s=longest_s, task=task
     )
@@ -327,29 +343,29 @@ def test_another_cluster_is_not_called_a_beat():
 
 def test_a_shutdown_that_the_ledger_has_forgotten_does_not_become_a_death():
     watch = Watch().start("c@a").start("c@b").wait(10).end("c@a").wait(5)
-    watch.roster.pasts(watch.heard())
-    assert [(each.node, each.heard) for each in watch.roster.pasts({})] == [("c@b", None)]
+    watch.roster.known(watch.heard())
+    assert [(each.node, each.heard) for each in watch.roster.known({})] == [("c@b", None)]
 
 
 def test_the_roster_keeps_only_the_latest_of_the_workers_without_events(monkeypatch):
     monkeypatch.setattr(roster, "WORKERS_MAX", 1)
     watch = Watch(beats=False).start("c@b").wait(5).end("c@b").start("c@a").wait(5)
-    assert [each.node for each in watch.roster.pasts({})] == ["c@a"]
+    assert [each.node for each in watch.roster.known({})] == ["c@a"]
 
 
 def test_a_silent_worker_is_asked_first_and_an_idle_one_only_if_tasks_wait():
     watch = Watch().start("a@idle").start("b@busy").start("c@silent").wait(5)
     watch.silent.add("c@silent")
     watch.wait(10).ledger.take(TaskEvent(TaskEventKind.STARTED, "t", "b@busy", NOW), watch.now)
-    known = watch.roster.pasts(watch.heard()), workers_seen(watch.ledger.recents, watch.now)
-    assert most_doubtful_first(*known, set(), watch.now) == ["c@silent", "b@busy", "a@idle"]
-    assert most_doubtful_first(*known, {"orders"}, watch.now) == ["c@silent", "a@idle", "b@busy"]
+    known = watch.workers(), workers_seen(watch.ledger.recents, watch.now)
+    assert most_doubtful_first(*known, set()) == ["c@silent", "b@busy", "a@idle"]
+    assert most_doubtful_first(*known, {"orders"}) == ["c@silent", "a@idle", "b@busy"]
 
 
 @pytest.mark.parametrize("beats", [True, False])
 def test_the_heartbeats_of_a_worker_that_was_not_asked_are_evidence(beats):
     watch = Watch(beats=beats).start("c@a").wait(30)
-    (worker,) = watched_workers("shop", watch.roster.pasts(watch.heard()), {}, {}, watch.now)
+    (worker,) = watch.facts()
     known = facts(replace(worker, is_asked=False), depth=0, watched_apps=frozenset({"shop"}))
     assert is_well(diagnose(known)) == beats
 
@@ -357,16 +373,16 @@ def test_the_heartbeats_of_a_worker_that_was_not_asked_are_evidence(beats):
 @pytest.mark.parametrize(("reason", "deaths"), [("rows-dropped", 1), ("events-dropped", 0)])
 def test_a_worker_has_not_died_if_its_shutdown_may_have_been_dropped(reason, deaths):
     watch = Watch().start("c@a").wait(10).end("c@a", is_killed=True).start("c@b").wait(20)
-    pasts, dropped = watch.roster.pasts(watch.heard()), [Span(NOW + 11, NOW + 13, reason)]
-    (heir,) = watched_workers("shop", pasts, {}, {}, watch.now, dropped)
+    dropped = [Span(NOW + 11, NOW + 13, reason)]
+    (heir,) = watch.facts(dropped=dropped)
     assert heir.failures == deaths
 
 
 @pytest.mark.parametrize("reason", ["events-lost", "events-delayed", "not-recorded"])
 def test_a_worker_that_ends_while_its_events_are_missing_is_not_said_to_have_died(reason):
     watch = Watch().start("c@a").wait(10).end("c@a", is_killed=True).wait(60)
-    pasts, dropped = watch.roster.pasts(watch.heard()), [Span(NOW + 5, NOW + 13, reason)]
-    (ended,) = watched_workers("shop", pasts, {}, {}, watch.now, dropped)
+    dropped = [Span(NOW + 5, NOW + 13, reason)]
+    (ended,) = watch.facts(dropped=dropped)
     assert "without a shutdown" not in ended.reason
     assert not diagnose(facts(ended, depth=0, watched_apps=frozenset({"shop"}))).findings
     assert diagnose(facts(ended, depth=5, watched_apps=frozenset({"shop"}))).findings

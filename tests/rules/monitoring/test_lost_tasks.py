@@ -2,7 +2,7 @@ import pytest
 
 from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent, why_returned
 from cyme.monitoring.attempts.heard import WHY_LOST
-from cyme.monitoring.heard_workers import PERIODS_MISSED_MAX, PIDS_MAX
+from cyme.monitoring.heard_workers import PERIODS_MISSED_MAX
 from cyme.monitoring.lost_tasks import ORDER_MARGIN_S, end_of, is_left
 from cyme.monitoring.task_stats import TaskLedger
 
@@ -115,14 +115,14 @@ def test_what_was_concluded_is_counted_once():
         ([beat()], [], SILENCE_S, False),
         ([beat()], [(1, beat())], SILENCE_S, False),
         ([beat()], [(1, beat())], SILENCE_S + 1, True),
-        ([beat()], [(3, beat(8))], 4.0, True),
-        ([beat()], [(1, beat(8))], 4.0, False),
-        ([beat(8), beat()], [(3, beat(8))], 4.0, False),
+        ([beat()], [(3, beat(8))], SILENCE_S, True),
+        ([beat()], [(3, beat(8))], 4.0, False),
+        ([beat(8), beat()], [(3, beat(8))], SILENCE_S, False),
         ([beat()], [(1, beat(online=False))], SILENCE_S + 1, False),
     ],
     ids=[
         *("a busy solo worker is silent", "it was heard of lately", "it fell silent"),
-        *("another process has its name", "that may have come first", "two share a name"),
+        *("another process has its name", "it may run beside that", "two share a name"),
         "it took its leave, and may finish the task",
     ],
 )
@@ -140,7 +140,7 @@ def test_a_worker_that_was_killed_before_its_next_heartbeat_has_left_once_its_co
 
 
 def test_a_worker_that_took_its_leave_starts_nothing():
-    ledger = ledger_of((0, task_event("received")), (1, beat(online=False)))
+    ledger = ledger_of((0, task_event("received", pid=7)), (1, beat(online=False)))
     assert not ledger.has_left(only(ledger), NOW + 2)
     assert ledger.has_left(only(ledger), NOW + SILENCE_S + 1)
 
@@ -149,10 +149,3 @@ def test_a_worker_that_was_forgotten_reports_nothing():
     ledger = ledger_of((0, task_event("started")))
     ledger.forget(NOW + 1e6)
     assert not ledger.has_left(only(ledger), NOW + 1e6)
-
-
-def test_processes_of_a_name_are_remembered_within_a_bound():
-    ledger = ledger_of(*((float(pid), beat(pid)) for pid in range(PIDS_MAX + 2)))
-    ledger.take(task_event("started"), NOW)
-    ledger.take(beat(0), NOW + 99)
-    assert ledger.has_left(only(ledger), NOW + 99)

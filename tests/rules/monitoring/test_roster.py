@@ -43,8 +43,8 @@ def test_a_worker_is_present_until_it_has_departed_and_does_not_answer():
 def test_the_events_of_a_worker_name_its_release_before_its_answer_names_its_group():
     ledger = TaskLedger()
     ledger.take(WorkerEvent("a@pod", 10.0, online=True, release="v7"), 10.0)
-    past = WorkerPast("a@pod", heard=ledger.workers(10.0)[0])
+    past = WorkerPast("a@pod", "a@pod", heard=ledger.workers(10.0)[0])
     assert (past.release, past.group) == ("v7", "")
     profile = WorkerProfile(lasting_queues=("mail",), announcement=Announcement(release="v8"))
-    past = WorkerPast("a@pod", profile=profile)
+    past = WorkerPast("a@pod", "a@pod", profile=profile)
     assert (past.release, past.group) == ("v8", "mail")

@@ -159,7 +159,7 @@ def test_a_worker_that_has_tasks_and_reports_none_is_not_heard():
         *((task_event("started"), True), (busy, True), (again, False)),
     ):
         ledger.take(event, NOW)
-        assert [each.is_heard for each in ledger.workers(NOW)] == [is_heard], event
+        assert ledger.workers(NOW)[-1].is_heard is is_heard, event
 
 
 def test_a_worker_that_takes_its_leave_is_down_and_works_on_nothing():

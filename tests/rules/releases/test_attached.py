@@ -8,13 +8,12 @@ from cyme.features.diagnosis.rules.observations import failed_release
 from cyme.features.releases.rules.attached_trial import next_step
 from cyme.features.releases.rules.blame import Health
 from cyme.features.releases.rules.errors import ErrorVerdict
-from cyme.features.releases.rules.noticing import AttachedWorker
 from cyme.features.releases.rules.task_comparison import Comparison, Tally
 from cyme.models import releases
 from cyme.models.records import EPOCH_STAMP, App, ReleaseState
 from cyme.models.releases.attached import is_cut_short
 from cyme.models.releases.groups import GroupRelease
-from cyme.models.running_workers import release_name
+from cyme.models.running_workers import Life, Presence, RunningWorker, release_name
 from cyme.monitoring.performance.attached_runs import (
     UNNUMBERED_MAX,
     Announced,
@@ -33,14 +32,22 @@ def record(number, label, state="done", **fields):
     return release(number, after=None, label=label, state=ReleaseState(state), **times, **fields)
 
 
-def pod(label, began_at=200.0, **fields):
+def pod(label, began_at=200.0, *, queues=("celery",), ended_at=None, crashes=(), **fields):
     usual = {
         "node": f"{label}@{began_at:g}",
         "group": "celery",
-        "queues": ("celery",),
         "registered": ("pay",),
+        "state": Presence.RUNNING if ended_at is None else Presence.GONE,
+        "asked_at": began_at,
+        "seen_at": ended_at or began_at,
     }
-    return AttachedWorker(label=label, began_at=began_at, **usual | fields)
+    return RunningWorker(
+        release=label,
+        began_at=began_at,
+        lasting_queues=queues,
+        deaths=tuple(Life(each, each + 1) for each in crashes),
+        **usual | fields,
+    )
 
 
 V1, ON_TRIAL = record(1, "v1", has_passed=True), record(2, "v2", "first")
@@ -76,7 +83,13 @@ TRIALS = {
     "an error": ([NEW], RAISING, 1, "failed", "pay raised"),
     "an error of ended workers": ([pod("v2", ended_at=201)], RAISING, 30, "failed", "pay raised"),
     "a hang": ([NEW], replace(BUSY, fault="hangs"), 30, "failed", "release 2 (v2) hangs"),
-    "silence": ([pod("v2", silent_s=40)], BUSY, 50, "failed", "has not answered"),
+    "silence": (
+        [pod("v2", state=Presence.SILENT, is_quiet=True, seen_at=210)],
+        BUSY,
+        50,
+        "failed",
+        "has not answered",
+    ),
     "two crashes": ([pod("v2", crashes=(200, 205))], BUSY, 20, "failed", "2 times"),
     "crashes of earlier code": ([pod("v2", crashes=(100, 150))], BUSY, 20, "good", ""),
     "a lost machine": ([NEW, *KILLED], BUSY, 120, "good", "1 doubt"),

@@ -53,7 +53,7 @@ EXCUSES = {
     "its worker has come": {"workers": [NEW, pod("v2", 230, group="m", queues=("mailz",))]},
     "its group is scaled to zero": {"groups": {"m": ("mailz",)}},
     "another app reads it": {"foreign": {"mailz"}},
-    "all its workers were stopped": {"workers": [replace(NEW, queues=("mailz",), ended_at=201)]},
+    "all its workers were stopped": {"workers": [pod("v2", queues=("mailz",), ended_at=201)]},
     "earlier code sends to it": {"sends": SENDS | {Send("mailz", NEW.node, "v1"): 150.0}},
     "another group sends to it": {"sends": {Send("mailz", "other@pod", "v2"): SENT_AT}},
     "the watch is too young to know": {"watched_since": 190.0},
@@ -86,7 +86,7 @@ def test_a_failed_release_does_not_excuse_the_next():
 
 @pytest.mark.parametrize(("ended_at", "verdict"), [(SENT_AT, "failed"), (SENT_AT + 1, "pending")])
 def test_a_group_answers_for_a_queue_that_it_has_left(ended_at, verdict):
-    old = replace(OLD, queues=("celery", "mailz"), ended_at=ended_at)
+    old = pod("v1", 100, queues=("celery", "mailz"), ended_at=ended_at)
     assert step([UNREAD] * 2, workers=[old, NEW], sends={}).verdict == verdict
 
 

@@ -2,12 +2,12 @@
 
 from cyme.features.waiting.rules import (
     Stage,
-    WorkerFacts,
     contents_of,
     part_at_broker,
     parts_at_worker,
 )
 from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
+from cyme.models.running_workers import RunningWorker
 from cyme.models.tasks import WaitingTask
 
 
@@ -20,8 +20,8 @@ def held(uuid, holding=Holding.RESERVED, queue="mail", name="send", **more):
 
 
 def at_worker(answer, seen=(), queues=("mail", "sms"), queue="mail"):
-    worker = WorkerFacts(node="w@a", queues=queues, answer=answer, seen=seen, now=100.0)
-    return parts_at_worker(worker, queue, {"mail", "sms"})
+    worker = RunningWorker(node="w@a", queues=queues)
+    return parts_at_worker(worker, queue, {"mail", "sms"}, answer=answer, seen=seen, now=100.0)
 
 
 def listed(parts, most=10):

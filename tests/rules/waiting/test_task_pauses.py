@@ -11,7 +11,7 @@ from cyme.features.diagnosis.rules.limits import LimitFacts, Rise, with_limits
 from cyme.features.limits.rules import PAUSED_VALUES_MAX, with_pause, without_pause, workers_file
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.limits import LimitUsage, TaskLimit
-from cyme.models.running_workers import Announcement, WorkerProfile, limit_warnings
+from cyme.models.running_workers import RunningWorker, limit_warnings
 from cyme.worker_protocol.limits.definitions import Limit, key_of
 
 CALL = TaskLimit(task="call", at_once=2, rate="9/m")
@@ -70,13 +70,12 @@ def test_the_paused_values_have_a_bound():
 
 
 def test_the_workers_that_ignore_a_pause_are_named():
-    attached = Announcement("shop", additions=frozenset({"limits", "rules"}))
-    announced = {
-        "plain": Announcement(),
-        "old": attached,
-        "new": replace(attached, pauses_tasks=True),
+    old = RunningWorker(node="old", announced_app="shop", additions=("limits", "rules"))
+    workers = {
+        "plain": RunningWorker(node="plain"),
+        "old": old,
+        "new": replace(old, node="new", pauses_tasks=True),
     }
-    workers = {node: WorkerProfile(announcement=each) for node, each in announced.items()}
     paused = TaskLimit(task="call", is_paused=True)
     plain, old = limit_warnings("shop", workers, paused)
     assert plain.startswith("plain ignores the pause, because")

@@ -43,27 +43,27 @@ from cyme.features.diagnosis.rules.inputs import (
 )
 from cyme.features.diagnosis.rules.silence import BLIND_S
 from cyme.features.diagnosis.rules.watched import (
+    Signs,
     leaving,
     left_behind,
     most_doubtful_first,
-    watched_queues,
+    queues_by_node,
     watched_workers,
 )
 from cyme.features.reachability.brokers import BrokerContacts
 from cyme.features.tasks.use_cases import TaskReports
-from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
+from cyme.features.workers.use_cases import Workers
 from cyme.models.alerts import Alert
 from cyme.models.inspection import Failure, Inspection, RedisInfo
 from cyme.models.latest import Latest
 from cyme.models.names import direct_queue
 from cyme.models.records import Broker, Instance
-from cyme.models.running_workers import Presence, RunningWorker
+from cyme.models.running_workers import RunningWorker
 from cyme.models.stacks import Thread
 from cyme.models.status import InstanceState
 from cyme.monitoring.collector import LISTENERS_MAX
 from cyme.monitoring.missing_periods import ANY_BROKER
 from cyme.monitoring.recent_tasks import SeenTask
-from cyme.monitoring.roster import WorkerPast
 from cyme.monitoring.seen_workers import WorkerSeen, per_minute, workers_seen
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.tasks import TaskMonitor
@@ -104,7 +104,7 @@ class BrokerFactFinder(UseCases):
     _event_facts: EventFactFinder
     _statuses: InstanceStatuses
     _task_reports: TaskReports
-    _unmanaged_workers: UnmanagedWorkers
+    _workers: Workers
     _telemetry: TaskMonitor
     _machine: Machine
     _inspections: Inspections
@@ -234,29 +234,31 @@ class BrokerFactFinder(UseCases):
         by_node = workers_seen(tasks, now)
         heard = {each.node for each in ledger.present_workers(now) if each.is_heard}
         workers = [self._worker(asked, each, inspection, by_node, heard) for each in instances]
-        pasts = self._unmanaged_workers.watched_pasts(asked.broker)
-        ended = {it.node for it in pasts if it.is_lost and it.node not in inspection.workers}
+        watched = self._workers.watched_lately(asked.broker)
+        ended = {it.node for it in watched if it.is_lost and it.node not in inspection.workers}
+        ended -= {each.node for each in watched if each.runs}
         stopped = {each.instance for each in workers if each.state is InstanceState.STOPPED}
         self._event_facts.note_ended(
             asked, ended | {each.node for each in instances if each.name in stopped}
         )
         drops = [it for it in self._telemetry.drops(0.0) if it.broker in {ANY_BROKER, asked.key}]
         unheard = [*drops, *self._event_facts.outages(asked)]
-        pasts_by_app = self._by_app(asked.broker, pasts)
-        for app, of_app in pasts_by_app.items():
-            workers += watched_workers(app, of_app, inspection.workers, by_node, now, unheard)
+        signs = Signs.of(watched, inspection.workers, tasks, by_node, now)
+        by_app = self._by_app(asked.broker, watched)
+        for of_app in by_app.values():
+            workers += watched_workers(of_app, signs, now, unheard, self._workers.coverage.traces)
         workers = [replace(each, is_asked=each.instance not in unasked) for each in workers]
         apps = asked.apps
         name_of = asked.name_of
-        left = {each.uuid: each for each in left_behind(pasts, tasks, inspection, now)}
+        left = {each.uuid: each for each in left_behind(watched, tasks, inspection, now)}
         stranded = seen.stranded(inspection.unacknowledged, tasks, now, name_of, left)
         longest_s = seen.longest_runtimes(tasks)
-        returning = set(leaving(pasts, by_node, now, longest_s))
+        returning = set(leaving(watched, signs, now, longest_s))
         known_tasks = self._known_tasks(asked, workers)
         doubled = tuple(self._outcome_facts.doubled(asked, apps, tasks))
         # Describing a large fleet is costly, and ``workers`` has the watched ones already.
-        needs_others = doubled or not self._unmanaged_workers.is_watched(asked.broker)
-        others = self._unmanaged_workers.known_here(asked.broker) if needs_others else ()
+        needs_others = doubled or not self._workers.is_watched(asked.broker)
+        others = self._workers.unsupervised_on(asked.broker) if needs_others else ()
         unmanaged = [
             each for each in others if not each.is_watched and asked.includes_any(each.queues)
         ]
@@ -270,7 +272,7 @@ class BrokerFactFinder(UseCases):
             missed_at=ledger.missed_at,
             dropped=tuple(each for each in drops if now - each.until < LATELY_S),
             dropped_at=max((each.until for each in drops if each.lacks_events), default=-inf),
-            lacking_queues=_lacking_queues(ledger, pasts, instances, workers, now),
+            lacking_queues=_lacking_queues(ledger, watched, instances, workers, now),
             rabbitmq_version=inspection.rabbitmq_version,
             queues=tuple(_with_done(asked, queues, workers, by_node, now)),
             instances=asked.instances,
@@ -293,20 +295,21 @@ class BrokerFactFinder(UseCases):
             parents=seen.parents(tasks),
             known_tasks=known_tasks,
             unmanaged=tuple(unmanaged),
-            watched_apps=frozenset(pasts_by_app),
+            watched_apps=frozenset(by_app),
             beats=frozenset(each.node for each in others if self._runs_beat(each)),
             has_schedules=any(map(self._records.has_schedules, apps)),
             periodic=self._outcome_facts.periodic(apps),
             doubled=doubled,
         )
 
-    def _by_app(self, broker: Broker, pasts: Iterable[WorkerPast]) -> dict[str, list[WorkerPast]]:
+    def _by_app(
+        self, broker: Broker, watched: Iterable[RunningWorker]
+    ) -> dict[str, list[RunningWorker]]:
         """Return the workers of each app that is watched on a broker. An app may have none."""
-        workers = self._unmanaged_workers
-        apps = workers.watched_apps() if workers.is_watched(broker) else ()
-        by_app: dict[str, list[WorkerPast]] = {app: [] for app in apps}
-        for past in pasts:
-            by_app.setdefault(workers.app_of(past.node), []).append(past)
+        apps = self._workers.watched_apps() if self._workers.is_watched(broker) else ()
+        by_app: dict[str, list[RunningWorker]] = {app: [] for app in apps}
+        for each in watched:
+            by_app.setdefault(each.app, []).append(each)
         # The advice for watched workers does not fit the findings about instances.
         return {app: of_app for app, of_app in by_app.items() if of_app or not self._has_own(app)}
 
@@ -318,7 +321,7 @@ class BrokerFactFinder(UseCases):
         apps = filter(None, map(self._records.app, asked.apps))
         applications = filter(None, (self._find_application(None, each) for each in apps))
         names = {name for each in applications for name in each.tasks}
-        names |= self._unmanaged_workers.watched_tasks(asked.broker)
+        names |= self._workers.watched_tasks(asked.broker)
         names |= set[str]().union(*{each.registered for each in workers})
         return frozenset(names)
 
@@ -377,20 +380,19 @@ class BrokerFactFinder(UseCases):
 
     def _watched_to_ask(self, asked: Asked, ledger: TaskLedger) -> list[str]:
         """Return the watched workers that can read a question. The others log an error for each."""
-        if self._unmanaged_workers.has_deaf_worker:
+        if self._workers.coverage.deaf:
             return []
         now = self._clock.wall()
-        pasts = self._unmanaged_workers.watched_pasts(asked.broker)
-        present = [it for it in pasts if it.profile and it.presence(now) is not Presence.GONE]
-        concerned = [each for each in present if asked.concerns(each.node)]
+        surveyed = (each for each in self._workers.surveyed() if each.node in asked.watched)
+        concerned = [each for each in surveyed if asked.concerns(each.node)]
         by_node = workers_seen(ledger.recents.held(), now)
-        return most_doubtful_first(concerned, by_node, self._queue_facts.backlogged(), now)
+        return most_doubtful_first(concerned, by_node, self._queue_facts.backlogged())
 
     def _inspect(
         self, asked: Asked, instances: Iterable[Instance], watched: Sequence[str]
     ) -> tuple[Inspection, Broker]:
         """Inspect workers with their own broker settings; also return the broker of a failure."""
-        nodes = {self._unmanaged_workers.watched_broker: list(watched)} if watched else {}
+        nodes = {self._workers.watched_broker: list(watched)} if watched else {}
         for each in instances:
             nodes.setdefault(self._find.broker_of(each), []).append(each.node)
         if not nodes:
@@ -469,14 +471,14 @@ def _unasked(workers: int, most: int) -> Iterator[str]:
 
 def _lacking_queues(
     ledger: TaskLedger,
-    pasts: Sequence[WorkerPast],
+    watched: Sequence[RunningWorker],
     instances: Sequence[Instance],
     workers: Sequence[WorkerFacts],
     now: float,
 ) -> frozenset[str]:
     """Return the queues of the workers whose events are missing; none unless all are known."""
     by_name = {each.instance: each.queues for each in workers}
-    by_node = {each.node: watched_queues(each) for each in pasts}
+    by_node = queues_by_node(watched)
     by_node |= {each.node: by_name[each.name] for each in instances}
     nodes = ledger.reconciliation.lacking_since(now - BLIND_S)
     queues = [by_node.get(each, frozenset()) for each in nodes]

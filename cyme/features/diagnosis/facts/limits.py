@@ -13,7 +13,7 @@ from cyme.errors import BrokerRefused
 from cyme.features.diagnosis.rules.case import MINUTE_S
 from cyme.features.diagnosis.rules.limits import LimitFacts, Rise
 from cyme.features.limits.use_cases import AppLimits
-from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
+from cyme.features.workers.use_cases import Workers
 from cyme.models.latest import Latest
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.names import direct_queue
@@ -31,7 +31,7 @@ class LimitFactFinder(UseCases):
     _limits: AppLimits
     _statuses: InstanceStatuses
     _telemetry: TaskMonitor
-    _workers: UnmanagedWorkers
+    _workers: Workers
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -72,10 +72,10 @@ class LimitFactFinder(UseCases):
                 of_app = [LimitUsage(task=each.task) for each in self._limits.in_effect(name)]
             consumed = self._consumed(name)
             if app and (rest := {it for each in of_app for it in each.waiting} - consumed - paused):
-                known = self._workers.known_here(self._find.broker_of(app))
+                known = self._workers.unsupervised_on(self._find.broker_of(app))
                 consumed |= _served(name, rest, known)
                 if not rest <= consumed:  # a worker may be new, or known only to the event leader
-                    consumed |= _served(name, rest, self._workers.list(timeout_s=timeout_s))
+                    consumed |= _served(name, rest, self._workers.unsupervised(timeout_s=timeout_s))
             for usage in of_app:
                 if usage.task not in limits:
                     continue

@@ -19,7 +19,7 @@ from cyme.features.diagnosis.facts.question import Asked
 from cyme.features.diagnosis.rules.abandoned import REMEMBERED_MAX, StrayPasts, Strays
 from cyme.features.diagnosis.rules.consuming import slips
 from cyme.features.diagnosis.rules.inputs import QueueFacts
-from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
+from cyme.features.workers.use_cases import Workers
 from cyme.models.broker import PolicyLoss
 from cyme.models.inspection import DEFAULT_QUEUE, StrayQueue, StraySearch
 from cyme.models.latest import Latest
@@ -60,7 +60,7 @@ class QueueFactFinder(UseCases):
 
     _queue_monitor: QueueMonitor
     _inspections: Inspections
-    _unmanaged_workers: UnmanagedWorkers
+    _workers: Workers
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -147,7 +147,7 @@ class QueueFactFinder(UseCases):
         for each in strays:
             if each.location or asked.broker.kind.logs_missing_queues or each.name in remembered:
                 self._remember(asked, each.name)
-        if asked.queues is None and self._unmanaged_workers.is_watched(asked.broker):
+        if asked.queues is None and self._workers.is_watched(asked.broker):
             self._list_strays(asked, strays, ledger)
         pasts = self._pasts[asked.place] = self._pasts.get(asked.place) or StrayPasts()
         now = self._clock.wall()
@@ -155,7 +155,7 @@ class QueueFactFinder(UseCases):
 
     def _list_strays(self, asked: Asked, strays: Iterable[StrayQueue], ledger: TaskLedger) -> None:
         """Add them to the lists of a watch, which learns all other queues from their workers."""
-        own_app = self._unmanaged_workers.app_of("")
+        own_app = self._workers.app_of("")
         names = (each.name for each in strays if not each.location and not each.has_workers)
         apps = {name: (self._sender(asked, ledger, name) or own_app,) for name in names}
         self._queue_monitor.watch_strays(asked.broker, apps)
@@ -201,8 +201,8 @@ class QueueFactFinder(UseCases):
     def _sender(self, asked: Asked, ledger: TaskLedger, queue: str) -> str:
         node, _ = ledger.destinations.get(queue, ("", 0.0))
         instance = self._records.instance_or_tombstone(node.partition("@")[0])
-        if node and instance is None and self._unmanaged_workers.is_watched(asked.broker):
-            return self._unmanaged_workers.app_of(node)
+        if node and instance is None and self._workers.is_watched(asked.broker):
+            return self._workers.app_of(node)
         return instance.app if instance and self._records.app(instance.app) else ""
 
     def _remember(self, asked: Asked, name: str) -> None:

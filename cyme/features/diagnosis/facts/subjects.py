@@ -10,10 +10,10 @@ from cyme.brokers.keys import Access, queues_at, shares_queues
 from cyme.controller.use_cases import UseCases
 from cyme.features.diagnosis.facts.question import Asked
 from cyme.features.diagnosis.rules.scope import Scope
-from cyme.features.diagnosis.rules.watched import watched_queues
+from cyme.features.diagnosis.rules.watched import queues_by_node
 from cyme.features.running_tasks.use_cases import RunningTasks
 from cyme.features.tasks.use_cases import TaskReports
-from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
+from cyme.features.workers.use_cases import Workers
 from cyme.models.names import direct_queue
 from cyme.models.records import App, BranchId, Broker, Instance, Schedule
 from cyme.monitoring.queue_plan import BrokerQueues
@@ -31,7 +31,7 @@ _NAMED_MAX: Final = 20
 class SubjectFinder(UseCases):
     _running_tasks: RunningTasks
     _task_reports: TaskReports
-    _unmanaged_workers: UnmanagedWorkers
+    _workers: Workers
 
     # --- what a subject names -------------------------------------------------------------------
 
@@ -50,7 +50,7 @@ class SubjectFinder(UseCases):
 
     def _of_node(self, node: str) -> list[Asked] | None:
         """Return the questions about a worker that Cyme did not start; None if there is none."""
-        workers = [each for each in self._unmanaged_workers.list() if each.node == node]
+        workers = [each for each in self._workers.unsupervised() if each.node == node]
         if queues := frozenset(name for each in workers for name in each.queues):
             return self.wherever(queues, workers[0].app if len(workers) == 1 else None)
         # A watched worker may have ended, or have no queue left.
@@ -177,7 +177,7 @@ class SubjectFinder(UseCases):
         return questions
 
     def _watched_on(self, broker: Broker) -> dict[str, frozenset[str]]:
-        return {it.node: watched_queues(it) for it in self._unmanaged_workers.watched_pasts(broker)}
+        return queues_by_node(self._workers.watched_lately(broker))
 
     def _consumers_elsewhere(
         self,

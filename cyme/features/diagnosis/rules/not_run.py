@@ -163,7 +163,7 @@ def _expired(facts: Facts, worker: WorkerFacts, tasks: Sequence[UnrunTask]) -> F
         Cause.TASKS_EXPIRED,
         worker,
         tasks,
-        f"{worker.instance} discards {tasks[0].name or 'messages'}: the tasks expire before the "
+        f"{tasks[0].instance} discards {tasks[0].name or 'messages'}: the tasks expire before the "
         "worker can start them.",
         evidence=(_count(tasks, "expired"),),
         remedy=more_slots(facts, tasks[0].queue) or worker.remedy(RemedyAction.DESCRIBE_INSTANCE),
@@ -187,7 +187,7 @@ def _broken(facts: Facts, worker: WorkerFacts, tasks: Sequence[UnrunTask]) -> Fi
         tasks,
         f"{why_not_sent(task)} It raised {in_short(task.exception)}.",
         evidence=(
-            Evidence(f"{task.uuid} raised {task.exception} on {worker.instance}", task.at_s),
+            Evidence(f"{task.uuid} raised {task.exception} on {task.instance}", task.at_s),
             *([_count(tasks, "failed in this way")] if len(tasks) > 1 else []),
         ),
         remedy=Remedy(RemedyAction.CONTINUE, app=worker.app, task=task.uuid, tasks=uuids),

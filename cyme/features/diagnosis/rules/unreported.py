@@ -31,8 +31,8 @@ from cyme.features.diagnosis.rules.inputs import Facts, NameFacts, TroubledTask,
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.features.diagnosis.rules.rule import Doubt, Question
 from cyme.models.inspection import HeldTask, Holding
+from cyme.models.running_workers import Deliveries
 from cyme.monitoring.baselines import FACTOR
-from cyme.monitoring.roster import Deliveries
 from cyme.text.words import counted, duration, fine_duration, listed
 
 #: So many surveys must find messages vanished. One may fall between a delivery and its event.

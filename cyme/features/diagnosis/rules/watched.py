@@ -1,6 +1,6 @@
 """Describes the workers of ``cyme watch`` with the same facts as the workers of instances.
 
-A supervisor reports the state and the failures of an instance. For a watched worker, its past does.
+A supervisor reports the state and the failures of an instance. For other workers, their lives do.
 
 Laws:
 
@@ -19,8 +19,8 @@ from bisect import bisect_right, insort_left
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import replace
 from math import inf
-from operator import itemgetter
-from typing import Final
+from operator import attrgetter, itemgetter
+from typing import Final, NamedTuple
 
 from cyme.features.diagnosis.rules.consuming import SETTLED_S
 from cyme.features.diagnosis.rules.findings import LATELY_S
@@ -35,14 +35,13 @@ from cyme.features.diagnosis.rules.restarts import has_just_died, keeps_dying
 from cyme.features.diagnosis.rules.rule import Doubt, Note
 from cyme.features.diagnosis.rules.slots import UNKNOWN_S
 from cyme.models.inspection import HeldTask, Inspection, WorkerAnswer
-from cyme.models.running_workers import Presence, WorkerProfile
+from cyme.models.running_workers import Life, QueueTraces, RunningWorker
 from cyme.models.status import InstanceState
 from cyme.models.task_events import TaskEventKind
 from cyme.monitoring.lost_tasks import ORDER_MARGIN_S
 from cyme.monitoring.missing_periods import Reason, Span
 from cyme.monitoring.recent_tasks import SeenTask
-from cyme.monitoring.roster import Life, WorkerPast
-from cyme.monitoring.seen_workers import WorkerSeen
+from cyme.monitoring.seen_workers import WorkerSeen, workers_seen
 from cyme.text.words import duration
 
 #: The successor of a worker may take this many seconds more than ``SETTLED_S`` to appear.
@@ -51,64 +50,106 @@ SUCCESSOR_DELAY_S: Final = 10.0
 #: A shutdown may take this many seconds after the last task.
 USUAL_SHUTDOWN_S_MAX: Final = 60.0
 
-_NO_PROFILE: Final = WorkerProfile()
+_NO_TRACES: Final = QueueTraces()
 _DIED: Final = "has ended without a shutdown, or has lost the broker"
 _ENDED_UNHEARD: Final = "has ended or lost the broker, and its last events are missing"
 _GONE: Final = frozenset(InstanceState) - {InstanceState.RUNNING, InstanceState.STARTING}
 
 
-def watched_queues(past: WorkerPast, answer: WorkerAnswer | None = None) -> frozenset[str]:
+class Signs(NamedTuple):
+    """The answers to the diagnosis itself and the task events of workers, both by their ids."""
+
+    answers: Mapping[str, WorkerAnswer]
+    events: Mapping[str, WorkerSeen]
+
+    @classmethod
+    def of(
+        cls,
+        workers: Sequence[RunningWorker],
+        answers: Mapping[str, WorkerAnswer],
+        tasks: Iterable[SeenTask],
+        by_node: Mapping[str, WorkerSeen],
+        now: float,
+    ) -> Signs:
+        """Sort the signs of node names. An answer may be from any worker that runs under one."""
+        namesakes: dict[str, list[RunningWorker]] = {}
+        for each in workers:
+            namesakes.setdefault(each.node, []).append(each)
+        of_shared = (each for each in tasks if len(namesakes.get(each.worker, ())) > 1)
+        events = dict(workers_seen(of_shared, now, attrgetter("worker_id")))
+        own_answers = {}
+        for node, all_of_name in namesakes.items():
+            latest = max(all_of_name, key=lambda each: (each.runs, each.online_since))
+            if node in answers and sum(each.runs for each in all_of_name) <= 1:
+                own_answers[latest.id] = answers[node]
+            if node in by_node and len(all_of_name) == 1:
+                events[latest.id] = by_node[node]
+        return cls(own_answers, events)
+
+    def events_of(self, worker: RunningWorker) -> WorkerSeen:
+        return self.events.get(worker.id) or WorkerSeen()
+
+
+def watched_queues(worker: RunningWorker, answer: WorkerAnswer | None = None) -> frozenset[str]:
     """Return the queues of a worker that outlive it."""
-    profile = past.profile or _NO_PROFILE
-    own = set(profile.queues) - set(profile.lasting_queues)
-    return frozenset((answer or profile).queues) - own
+    own = set(worker.queues) - set(worker.lasting_queues)
+    return frozenset((answer or worker).queues) - own
+
+
+def queues_by_node(workers: Sequence[RunningWorker]) -> dict[str, frozenset[str]]:
+    """Return those queues for each node name: of its running workers, or else of its last one."""
+    queues = {it.node: watched_queues(it) for it in sorted(workers, key=attrgetter("seen_at"))}
+    running = [each for each in workers if each.runs]
+    queues |= {each.node: frozenset() for each in running if each.queues}
+    for each in running:
+        queues[each.node] |= watched_queues(each)
+    return queues
 
 
 def most_doubtful_first(
-    pasts: Iterable[WorkerPast], by_node: Mapping[str, WorkerSeen], backlogged: Set[str], now: float
+    workers: Iterable[RunningWorker], by_node: Mapping[str, WorkerSeen], backlogged: Set[str]
 ) -> list[str]:
     """Return node names in the order in which a diagnosis needs answers, if it cannot ask all."""
 
-    def rank(past: WorkerPast) -> tuple[bool, float]:
-        is_heard = past.heard is not None and past.heard.is_heard
-        began = [it.began_at for it in by_node.get(past.node, WorkerSeen()).tasks if it.began_at]
+    def rank(worker: RunningWorker) -> tuple[bool, float]:
+        began = [it.began_at for it in by_node.get(worker.node, WorkerSeen()).tasks if it.began_at]
         # An idle worker needs an explanation only if tasks wait for it.
-        if_idle = inf if backlogged.isdisjoint(watched_queues(past)) else -inf
-        return is_heard and past.presence(now) is Presence.RUNNING, min(began, default=if_idle)
+        if_idle = inf if backlogged.isdisjoint(watched_queues(worker)) else -inf
+        return worker.is_heard and worker.answers, min(began, default=if_idle)
 
-    return [each.node for each in sorted(pasts, key=rank)]
+    return list(dict.fromkeys(each.node for each in sorted(workers, key=rank)))
 
 
 def watched_workers(
-    app: str,
-    pasts: Sequence[WorkerPast],
-    answers: Mapping[str, WorkerAnswer],
-    by_node: Mapping[str, WorkerSeen],
+    workers: Sequence[RunningWorker],
+    signs: Signs,
     now: float,
     dropped: Sequence[Span] = (),
+    traces: QueueTraces = _NO_TRACES,
 ) -> Iterator[WorkerFacts]:
-    """Yield the facts of the workers. ``answers`` are those to the diagnosis itself."""
-    families = _families(pasts)
+    """Yield the facts of the workers of one app."""
+    answers = signs.answers
+    families = _families(workers)
     # Most workers may have ended, and of those only the latest of each family is described.
-    heirs = {family[-1].node for family in families}
-    facts_by_node = {
-        it.node: _facts(app, it, answers.get(it.node), by_node.get(it.node, WorkerSeen()), now)
-        for it in pasts
-        if it.node in heirs or it.node in answers or not it.has_ended
+    heirs = {family[-1].id for family in families}
+    facts_by_id = {
+        it.id: _facts(it, signs, traces, now)
+        for it in workers
+        if it.id in heirs or it.id in answers or it.runs
     }
-    for past in (it for it in pasts if it.is_lost and it.node in heirs and it.node not in answers):
-        if _may_have_left(Life(past.began_at, past.seen_at), dropped):
-            facts_by_node[past.node] = _ended_unheard(facts_by_node[past.node])
-    served = {name for each in facts_by_node.values() if each.runs for name in each.queues}
+    for lost in (it for it in workers if it.is_lost and it.id in heirs and it.id not in answers):
+        if _may_have_left(Life(lost.online_since, lost.seen_at), dropped):
+            facts_by_id[lost.id] = _ended_unheard(facts_by_id[lost.id])
+    served = {name for each in facts_by_id.values() if each.runs for name in each.queues}
     for family in families:
-        *others, heir = (facts_by_node[it.node] for it in family if it.node in facts_by_node)
+        *others, heir = (facts_by_id[it.id] for it in family if it.id in facts_by_id)
         lives = [life for each in family for life in each.deaths if now - life.ended_at < LATELY_S]
         lives = [life for life in lives if not _may_have_left(life, dropped)]
         deaths_s = tuple(now - each.ended_at for each in reversed(_in_a_row(lives)))
         heir = replace(
             heir,
             queues=heir.queues
-            or frozenset().union(*(watched_queues(it, answers.get(it.node)) for it in family)),
+            or frozenset().union(*(watched_queues(it, answers.get(it.id)) for it in family)),
             deaths_s=deaths_s,
             failures=len(deaths_s),
             failure=f"it {_DIED}" if deaths_s else "",
@@ -123,8 +164,8 @@ def watched_workers(
 
 
 def leaving(
-    pasts: Sequence[WorkerPast],
-    by_node: Mapping[str, WorkerSeen],
+    workers: Sequence[RunningWorker],
+    signs: Signs,
     now: float,
     longest_s: Mapping[str, float],
 ) -> Iterator[str]:
@@ -137,34 +178,34 @@ def leaving(
         limit_s = LONGER_THAN_ALL * longest_s[task.name] if task.name in longest_s else UNKNOWN_S
         return task.began_at is not None and now - task.began_at < limit_s
 
-    for past in pasts:
-        runs = any(map(may_run, by_node.get(past.node, WorkerSeen()).tasks))
-        if past.left_at is not None and (runs or now - past.seen_at < USUAL_SHUTDOWN_S_MAX):
-            yield past.node
+    for worker in workers:
+        runs = any(map(may_run, signs.events_of(worker).tasks))
+        if worker.left_at is not None and (runs or now - worker.seen_at < USUAL_SHUTDOWN_S_MAX):
+            yield worker.node
 
 
 def left_behind(
-    pasts: Sequence[WorkerPast], tasks: Iterable[SeenTask], inspection: Inspection, now: float
+    workers: Sequence[RunningWorker], tasks: Iterable[SeenTask], inspection: Inspection, now: float
 ) -> Iterator[LeftTask]:
     """Yield the tasks that began in a process which is gone, and that have no outcome."""
-    by_node = {each.node: each for each in pasts}
+    known = {each.node: each for each in workers} | {each.id: each for each in workers}
     unacknowledged = {each.uuid for each in inspection.unacknowledged}
     for task in (each for each in tasks if not each.is_ignored):
-        past = by_node.get(task.worker)
-        if past is None or task.kind not in {TaskEventKind.STARTED, TaskEventKind.LOST}:
+        worker = known.get(task.worker_id) or known.get(task.worker)
+        if worker is None or task.kind not in {TaskEventKind.STARTED, TaskEventKind.LOST}:
             continue
-        # A container returns with the same name and pid. Only its uptime shows that.
+        # A plain container returns with the same name and pid. Only its uptime shows that.
         ends = [
-            it.began_at for it in past.processes if it.began_at > task.heard_at + ORDER_MARGIN_S
+            it.began_at for it in worker.processes if it.began_at > task.heard_at + ORDER_MARGIN_S
         ]
         ends += [task.at] if task.kind is TaskEventKind.LOST else []
-        if ends or past.presence(now) is Presence.GONE:
+        if ends or not worker.runs:
             yield LeftTask(
                 uuid=task.uuid,
                 name=task.name,
                 instance=task.worker,
-                at_s=max(0.0, now - min(ends, default=past.seen_at)),
-                may_run=not (ends or past.is_lost),
+                at_s=max(0.0, now - min(ends, default=worker.seen_at)),
+                may_run=not (ends or worker.is_lost),
                 is_unacknowledged=task.uuid in unacknowledged,
             )
 
@@ -190,22 +231,22 @@ def last_seen(task: LeftTask) -> str:
     )
 
 
-def _families(pasts: Sequence[WorkerPast]) -> list[list[WorkerPast]]:
+def _families(workers: Sequence[RunningWorker]) -> list[list[RunningWorker]]:
     """Group workers by their queues, the latest last.
 
-    One that has never answered joins the worker that had ended last when it began.
+    One whose queues are not known joins the worker that had ended last when it began.
     """
-    families: dict[frozenset[str], list[WorkerPast]] = {}
+    families: dict[frozenset[str], list[RunningWorker]] = {}
     ends: list[tuple[float, frozenset[str]]] = []
-    for past in sorted(pasts, key=lambda each: each.began_at):
-        key = watched_queues(past)
-        if past.profile is None:
-            before = bisect_right(ends, past.began_at, key=itemgetter(0))
-            if before and past.began_at - ends[before - 1][0] < LATELY_S:
+    for worker in sorted(workers, key=lambda each: each.online_since):
+        key = watched_queues(worker)
+        if not (worker.has_answered or key):
+            before = bisect_right(ends, worker.online_since, key=itemgetter(0))
+            if before and worker.online_since - ends[before - 1][0] < LATELY_S:
                 key = ends[before - 1][1]
-        families.setdefault(key, []).append(past)
-        if past.has_ended:
-            insort_left(ends, (past.left_at or past.seen_at, key), key=itemgetter(0))
+        families.setdefault(key, []).append(worker)
+        if not worker.runs:
+            insort_left(ends, (worker.left_at or worker.seen_at, key), key=itemgetter(0))
     return list(families.values())
 
 
@@ -226,54 +267,51 @@ def _in_a_row(lives: Sequence[Life]) -> list[Life]:
     return row
 
 
-def _facts(
-    app: str, past: WorkerPast, answer: WorkerAnswer | None, events: WorkerSeen, now: float
-) -> WorkerFacts:
-    profile = past.profile or _NO_PROFILE
-    additions = profile.announcement.additions
+def _facts(model: RunningWorker, signs: Signs, traces: QueueTraces, now: float) -> WorkerFacts:
+    answer = signs.answers.get(model.id)
+    events = signs.events_of(model)
     worker = WorkerFacts(
-        model=past.as_worker(profile, app, now),
+        model=model,
         has_known_settings=False,
-        keeps_messages=answer.keeps_messages if answer else "reliable-fetch" in additions,
-        queues=watched_queues(past, answer),
-        state_s=max(0.0, now - past.began_at),
+        keeps_messages=answer.keeps_messages if answer else "reliable-fetch" in model.additions,
+        queues=watched_queues(model, answer),
+        state_s=max(0.0, now - model.online_since),
         loading_s=SUCCESSOR_DELAY_S,
         answer=answer,
-        is_heard=past.heard is not None and past.heard.is_heard,
+        is_heard=model.is_heard,
         seen=tuple(events.tasks),
         took_s=None if events.took_at is None else max(0.0, now - events.took_at),
         done_lately=sum(map(len, events.done.values())),
-        vanished=past.vanished,
-        unvisited=past.unvisited,
-        deliveries=past.deliveries,
+        **(traces if model.has_answered else _NO_TRACES)._asdict(),
     )
     if answer is not None:
         return worker
-    if past.presence(now) is Presence.GONE:
-        return _ended(worker, past, now)
-    if past.is_solo:
-        task = HeldTask(uuid="", name=UNREPORTED, began_at=past.seen_at, is_acknowledged=True)
-        is_reported = worker.active and "event-batches" in additions
+    if not model.runs:
+        return _ended(worker, now)
+    if model.is_solo:
+        task = HeldTask(uuid="", name=UNREPORTED, began_at=model.seen_at, is_acknowledged=True)
+        is_reported = worker.active and "event-batches" in model.additions
         return replace(
             worker,
-            model=replace(worker.model, slots=1),
+            model=replace(model, slots=1),
             is_silent=True,
             seen=worker.seen if is_reported else (task,),
         )
-    if past.profile is None and worker.state_s < SETTLED_S:
+    if not model.has_answered and worker.state_s < SETTLED_S:
         return replace(worker, state=InstanceState.STARTING, reason="has not answered yet")
     return worker
 
 
-def _ended(worker: WorkerFacts, past: WorkerPast, now: float) -> WorkerFacts:
-    ended_s = max(0.0, now - (past.left_at or past.seen_at))
+def _ended(worker: WorkerFacts, now: float) -> WorkerFacts:
+    model = worker.model
+    ended_s = max(0.0, now - (model.left_at or model.seen_at))
     state = InstanceState.STOPPED
-    reason = _DIED if past.is_lost else "has shut down"
+    reason = _DIED if model.is_lost else "has shut down"
     if ended_s < SETTLED_S + SUCCESSOR_DELAY_S:
         state = InstanceState.STOPPING
-    elif past.is_lost and ended_s < LATELY_S:
+    elif model.is_lost and ended_s < LATELY_S:
         state = InstanceState.UNRESPONSIVE
-    if worker.active and not past.is_lost:
+    if worker.active and not model.is_lost:
         reason = f"is shutting down, and waits for {worker.active[0].name} to end"
     return replace(worker, state=state, state_s=ended_s, reason=reason)
 

@@ -20,18 +20,19 @@ from cyme.features.releases.attached.writer import GroupReleaseWriter
 from cyme.features.releases.inquiries import Inquiries
 from cyme.features.releases.rules.attached_trial import as_release, next_step, reopened, workers_of
 from cyme.features.releases.rules.group_queues import QueueUse
-from cyme.features.releases.rules.noticing import REPLACED_S, AttachedWorker, Change, Observation
+from cyme.features.releases.rules.noticing import REPLACED_S, Change, Observation
 from cyme.features.releases.rules.rollout import DOUBTS_MAX
 from cyme.features.releases.rules.verdicts import AppVerdicts
 from cyme.features.releases.trial_tasks import TrialTasks
 from cyme.features.releases.writer import ReleaseWriter
-from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
+from cyme.features.workers.use_cases import Workers
 from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.models import releases
 from cyme.models.groups import GROUPS_MAX
 from cyme.models.records import App, Release, ReleaseKind
 from cyme.models.releases import OPEN, PLATFORM, RolloutOptions, Verdict, labelled
 from cyme.models.releases.groups import GroupRelease, on_trial_in
+from cyme.models.running_workers import RunningWorker
 from cyme.monitoring.accounts.record import Account
 from cyme.monitoring.performance.attached_runs import Announced
 from cyme.monitoring.queues import QueueMonitor
@@ -62,7 +63,7 @@ class AttachedReleases(UseCases):
     _group_writer: GroupReleaseWriter
     _trial_tasks: TrialTasks
     _inquiries: Inquiries
-    _unmanaged_workers: UnmanagedWorkers
+    _workers: Workers
     _telemetry: TaskMonitor
     _queue_monitor: QueueMonitor
 
@@ -84,19 +85,19 @@ class AttachedReleases(UseCases):
         return self._occupied_at.get(app, {})
 
     def step(self) -> None:
-        apps = self._unmanaged_workers.watched_apps()
+        apps = self._workers.watched_apps()
         if not apps or self._can_skip(apps):
             return
         self._stepped_at = self._clock.monotonic()
-        self._surveys = self._unmanaged_workers.surveys
+        self._surveys = self._workers.coverage.surveys
         by_app = dict(self._attached_facts.workers(apps))
         count = sum(map(len, by_app.values()))
         pause_s = NOTICE_PERIOD_S_EACH * count
         self._pause_s = min(max(NOTICE_PERIOD_S, pause_s), NOTICE_PERIOD_S_MAX)
         for name, workers in by_app.items():
             if self._records.instances_of(name):  # the releases of such an app are Cyme's own
-                by_app[name] = [replace(each, label="") for each in workers]
-        broker = self._unmanaged_workers.watched_broker
+                by_app[name] = [replace(each, release="") for each in workers]
+        broker = self._workers.watched_broker
         is_able = self._leaders.is_here(broker) and self._can_write()
         self._number_runs(by_app)
         self._note_occupied(by_app)
@@ -118,7 +119,7 @@ class AttachedReleases(UseCases):
     def _can_skip(self, apps: Collection[str]) -> bool:
         """Return whether no worker has ever named a release, and the last step is still true."""
         is_old = self._clock.monotonic() - self._stepped_at + self._pause_s > NOTICE_PERIOD_S_MAX
-        if is_old or self._surveys != self._unmanaged_workers.surveys:
+        if is_old or self._surveys != self._workers.coverage.surveys:
             return False
         if any(each.label for app in apps for each in self._records.releases_of(app)):
             return False
@@ -130,16 +131,16 @@ class AttachedReleases(UseCases):
     def _seen_s(self) -> float:
         return self._clock.monotonic() - self._blind_at
 
-    def _number_runs(self, by_app: Mapping[str, Sequence[AttachedWorker]]) -> None:
+    def _number_runs(self, by_app: Mapping[str, Sequence[RunningWorker]]) -> None:
         announced: dict[str, Announced] = {}
         numbers = {}
         for app, workers in by_app.items():
-            announced |= {it.node: Announced(app, it.label, it.group) for it in workers}
+            announced |= {it.id: Announced(app, it.release, it.group) for it in workers}
             oldest_first = reversed(self._records.releases_of(app))
             numbers[app] = {each.label: each.number for each in oldest_first if each.label}
         self._telemetry.attached_runs.learn(announced, numbers, self._clock.wall())
 
-    def _note_occupied(self, by_app: Mapping[str, Sequence[AttachedWorker]]) -> None:
+    def _note_occupied(self, by_app: Mapping[str, Sequence[RunningWorker]]) -> None:
         now = self._clock.wall()
         earlier = self._occupied_at
         self._occupied_at = {}
@@ -151,7 +152,7 @@ class AttachedReleases(UseCases):
     def _labelled(self, app: App) -> list[Release]:
         return [each for each in self._release_writer.all(app.name) if each.label]
 
-    def _follow(self, app: App, workers: Sequence[AttachedWorker], *, judges: bool) -> None:
+    def _follow(self, app: App, workers: Sequence[RunningWorker], *, judges: bool) -> None:
         if judges:
             self._reopen(app, workers)
         trials = on_trial_in(stored_histories(self._records, app.name))
@@ -169,7 +170,7 @@ class AttachedReleases(UseCases):
         else:
             self._inquiries.forget_groups(app.name)
 
-    def _reopen(self, app: App, workers: Sequence[AttachedWorker]) -> None:
+    def _reopen(self, app: App, workers: Sequence[RunningWorker]) -> None:
         """Put each release on trial again that has since left a queue in which tasks wait."""
         now = self._clock.wall()
         latest = (history[0] for history in stored_histories(self._records, app.name).values())
@@ -184,25 +185,25 @@ class AttachedReleases(UseCases):
             if record and runs and filled & use.scope_of(release, now).left:
                 self._group_writer.take_step(app, record, release, reopened(release))
 
-    def _filled_and_unread(self, app: App, workers: Sequence[AttachedWorker]) -> set[str]:
-        broker = self._unmanaged_workers.watched_broker
-        read = {queue for each in workers if each.runs for queue in each.queues}
+    def _filled_and_unread(self, app: App, workers: Sequence[RunningWorker]) -> set[str]:
+        broker = self._workers.watched_broker
+        read = {queue for each in workers if each.runs for queue in each.lasting_queues}
         unread = {each.name for each in self._records.queues_of(app.name)} - read
         polls = {name: self._queue_monitor.polled(broker, name)[-1:] for name in unread}
         return {name for name, last in polls.items() if any(depth for _, depth in last)}
 
-    def _drop_joined(self, app: App, workers: Sequence[AttachedWorker]) -> set[str]:
+    def _drop_joined(self, app: App, workers: Sequence[RunningWorker]) -> set[str]:
         """Delete the good verdicts on workers that have answered since, and return their labels."""
         without_group = stored_histories(self._records, app.name).get("", ())
         good = [each for each in without_group if each.verdict is Verdict.GOOD]
-        grouped = {each.label for each in workers if each.group}
+        grouped = {each.release for each in workers if each.group}
         joined = [it for it in good if it.label in grouped and not workers_of(it, workers)]
         for each in joined:
             self._group_writer.delete(app, each)
         return {each.label for each in joined}
 
-    def _next_change(self, app: App, workers: Sequence[AttachedWorker]) -> Change | None:
-        if not any(each.label for each in workers):
+    def _next_change(self, app: App, workers: Sequence[RunningWorker]) -> Change | None:
+        if not any(each.release for each in workers):
             return None
         running = releases.current(app, self._records.release(app.name))
         blank = self._release_writer.new(
@@ -222,7 +223,7 @@ class AttachedReleases(UseCases):
         self,
         app: App,
         trial: GroupRelease,
-        workers: Sequence[AttachedWorker],
+        workers: Sequence[RunningWorker],
         accounts: Sequence[Account] | None,
     ) -> None:
         record = labelled(self._labelled(app), trial.label)
@@ -253,7 +254,7 @@ class AttachedReleases(UseCases):
             self._review_passed(app, record, workers)
         self._group_writer.take_step(app, record, trial, replace(step, replaces=scope.replaces))
 
-    def _review_passed(self, app: App, record: Release, workers: Sequence[AttachedWorker]) -> None:
+    def _review_passed(self, app: App, record: Release, workers: Sequence[RunningWorker]) -> None:
         """Look again at the groups that have passed, before the last trial of a release ends."""
         histories = stored_histories(self._records, app.name).values()
         reached = [latest for latest, *_ in histories if latest.label == record.label]
@@ -268,12 +269,12 @@ class AttachedReleases(UseCases):
             step = replace(passed, doubts=doubts[:DOUBTS_MAX])
             self._group_writer.take_step(app, record, passed, step)
 
-    def _queue_use(self, app: App, workers: Sequence[AttachedWorker]) -> QueueUse:
-        key = broker_key(self._unmanaged_workers.watched_broker)
+    def _queue_use(self, app: App, workers: Sequence[RunningWorker]) -> QueueUse:
+        key = broker_key(self._workers.watched_broker)
         ledger = self._telemetry.collecting.ledgers().get(key)
         histories = stored_histories(self._records, app.name)
         releases_so_far = (each for history in histories.values() for each in history)
-        others = set(self._unmanaged_workers.watched_apps()) - {app.name}
+        others = set(self._workers.watched_apps()) - {app.name}
         return QueueUse(
             workers=workers,
             groups={name: it.queues for name, it in stored_groups(self._records, app.name).items()},

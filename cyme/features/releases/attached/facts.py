@@ -13,7 +13,11 @@ from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError
 from cyme.features.releases.facts import tasks_hang
 from cyme.features.releases.rules import errors
-from cyme.features.releases.rules.attached_trial import START_MARGIN_S, workers_of
+from cyme.features.releases.rules.attached_trial import (
+    START_MARGIN_S,
+    answers_when_busy,
+    workers_of,
+)
 from cyme.features.releases.rules.dropped_events import despite
 from cyme.features.releases.rules.group_errors import (
     GroupRuns,
@@ -21,7 +25,7 @@ from cyme.features.releases.rules.group_errors import (
     judged_in_group,
     sides_in_group,
 )
-from cyme.features.releases.rules.noticing import REPLACED_S, RESTARTED_S, AttachedWorker
+from cyme.features.releases.rules.noticing import REPLACED_S, RESTARTED_S
 from cyme.features.releases.rules.task_comparison import Comparison, TrialWork, compare
 from cyme.features.releases.rules.task_sides import EARLIER_S
 from cyme.features.releases.running import run_of, running_tasks
@@ -29,17 +33,15 @@ from cyme.features.releases.trial_tasks import CONFIRM_TIMEOUT_S, DETAILED_S
 from cyme.features.tasks.accounts import AccountReports
 from cyme.features.tasks.missing_periods import MissingPeriods
 from cyme.features.tasks.use_cases import TaskReports
-from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
-from cyme.models.groups import sorted_queues
+from cyme.features.workers.use_cases import Workers
 from cyme.models.records import Release
 from cyme.models.releases.groups import GroupRelease, group_title, on_trial_in
 from cyme.models.releases.outages import Outages, ages_s
-from cyme.models.running_workers import Presence, WorkerProfile
+from cyme.models.running_workers import RunningWorker
 from cyme.monitoring.accounts.record import Account
 from cyme.monitoring.accounts.samples import Sides
 from cyme.monitoring.heard_workers import DEPARTED_AFTER_S
 from cyme.monitoring.missing_periods import within
-from cyme.monitoring.roster import WorkerPast
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.vitals import TaskSighting
@@ -62,7 +64,7 @@ class _Memory:
 
 
 class AttachedFacts(UseCases):
-    _unmanaged_workers: UnmanagedWorkers
+    _workers: Workers
     _account_reports: AccountReports
     _task_reports: TaskReports
     _missing_periods: MissingPeriods
@@ -75,13 +77,12 @@ class AttachedFacts(UseCases):
         self._occupied: Mapping[str, Collection[str]] = {}  # the groups with workers, by app
         self._started_at = self._clock.monotonic()
 
-    def workers(self, apps: Collection[str]) -> Mapping[str, list[AttachedWorker]]:
+    def workers(self, apps: Collection[str]) -> Mapping[str, list[RunningWorker]]:
         """Return the workers of all watched apps, the oldest first. Never waits.
 
         They have shown whether they name a release. One that has left is there only for a short
         time, or while its group is on trial.
         """
-        watched = self._unmanaged_workers
         now = self._clock.wall()
         began_at = {
             (app, trial.group): trial.began_at
@@ -91,26 +92,21 @@ class AttachedFacts(UseCases):
         self._memories = {key: it for key, it in self._memories.items() if key in began_at}
         forgotten_at = min([now - RESTARTED_S, now - DEPARTED_AFTER_S, *began_at.values()])
         # The events of a worker may lack its app, and it then seems to be of the watch's own.
-        uncertain = watched.watched_app_on(watched.watched_broker) if len(apps) > 1 else None
-        by_app: dict[str, list[AttachedWorker]] = {app: [] for app in apps}
-        since = forgotten_at if began_at else None
-        for past in watched.present_pasts(watched.watched_broker, since=since):
-            if past.has_ended and past.seen_at < forgotten_at:
-                continue
-            app = watched.app_of(past.node)
-            if app not in by_app or (app == uncertain and past.profile is None):
-                continue
-            if past.has_ended and not _matters(past, began_at.get((app, past.group), inf), now):
-                continue
-            if worker := _worker(past, app, now):
-                by_app[app].append(worker)
+        uncertain = self._workers.app_of("") if len(apps) > 1 else ""
+        by_app: dict[str, list[RunningWorker]] = {app: [] for app in apps}
+        for each in self._workers.watched(since=forgotten_at if began_at else None):
+            trial_began_at = began_at.get((each.app, each.group), inf)
+            matters = each.runs or _matters(each, trial_began_at, now)
+            if matters and each.app in by_app and _is_known(each, uncertain, now):
+                is_own = each.announced_app in ("", each.app)
+                by_app[each.app].append(each if is_own else replace(each, release=""))
         self._occupied = {app: {it.group for it in own} for app, own in by_app.items()}
-        return {app: sorted(own, key=lambda each: each.began_at) for app, own in by_app.items()}
+        return {app: sorted(own, key=lambda each: each.started_at) for app, own in by_app.items()}
 
     def groups(self, app: str) -> dict[str, bool]:
         """Return whether each group of an app has a worker, or had one a moment ago."""
         stored = stored_groups(self._records, app)
-        is_leader = self._leaders.is_here(self._unmanaged_workers.watched_broker)
+        is_leader = self._leaders.is_here(self._workers.watched_broker)
         has_looked = self._clock.monotonic() - self._started_at >= REPLACED_S
         # A branch that cannot know the workers assumes that they run.
         occupied = self._occupied.get(app, ()) if is_leader and has_looked else stored
@@ -118,7 +114,7 @@ class AttachedFacts(UseCases):
 
     def broker_back_s(self) -> float:
         """Return the time since the broker's last outage: 0 during one, infinity without any."""
-        broker = self._unmanaged_workers.watched_broker
+        broker = self._workers.watched_broker
         if self._brokers.view_of(broker).up is False:
             return 0.0
         back_s = self._brokers.back_s(broker)
@@ -128,7 +124,7 @@ class AttachedFacts(UseCases):
         return listened_s if back_s is None else min(back_s, listened_s)
 
     def _outages_s(self, now: float) -> Outages:
-        broker = self._unmanaged_workers.watched_broker
+        broker = self._workers.watched_broker
         ledger = self._telemetry.collecting.ledgers().get(broker_key(broker))
         of_events = () if ledger is None else ages_s(ledger.outages, now)
         return (*self._brokers.outages_s(broker), *of_events)
@@ -142,7 +138,7 @@ class AttachedFacts(UseCases):
         self,
         trial: GroupRelease,
         record: Release,
-        workers: Sequence[AttachedWorker],
+        workers: Sequence[RunningWorker],
         accounts: Sequence[Account] | None,
     ) -> Comparison:
         """Compare the tasks of a group's new workers with the earlier tasks of that group."""
@@ -194,9 +190,7 @@ class AttachedFacts(UseCases):
             memory = self._memories[app, trial.group] = _Memory(identity)
         return memory
 
-    def _group_runs(
-        self, app: str, trial: GroupRelease, new: Sequence[AttachedWorker]
-    ) -> GroupRuns:
+    def _group_runs(self, app: str, trial: GroupRelease, new: Sequence[RunningWorker]) -> GroupRuns:
         stored = self._records.releases_of(app)
         return GroupRuns(
             group=trial.group,
@@ -208,25 +202,27 @@ class AttachedFacts(UseCases):
         )
 
     def _old_workers(
-        self, app: str, trial: GroupRelease, workers: Sequence[AttachedWorker]
-    ) -> list[AttachedWorker]:
+        self, app: str, trial: GroupRelease, workers: Sequence[RunningWorker]
+    ) -> list[RunningWorker]:
         labels = {"", *(each.label for each in self._earlier_code(app, trial))}
-        return [each for each in workers if each.group == trial.group and each.label in labels]
+        return [each for each in workers if each.group == trial.group and each.release in labels]
 
     def _running(
-        self, app: str, trial: GroupRelease, workers: Sequence[AttachedWorker]
+        self, app: str, trial: GroupRelease, workers: Sequence[RunningWorker]
     ) -> list[TaskSighting]:
         """Return the running tasks, without those that only seem to go on in an ended process."""
-        by_node = {each.node: each for each in workers[-NODES_MAX:]}
+        by_node: dict[str, list[RunningWorker]] = {}
+        for each in workers[-NODES_MAX:]:
+            by_node.setdefault(each.node, []).append(each)
         wanted = TaskFilter(apps=(app,), workers=tuple(by_node), since=trial.began_at - EARLIER_S)
         tasks = running_tasks(self._task_reports, wanted, self._clock.wall())
-        return [each for each in tasks if _may_run(by_node[each.worker], each)]
+        return [it for it in tasks if any(_may_run(each, it) for each in by_node[it.worker])]
 
     def _confirmed(
         self,
         tasks: Comparison,
         running: Sequence[TaskSighting],
-        new: Sequence[AttachedWorker],
+        new: Sequence[RunningWorker],
         memory: _Memory,
     ) -> Comparison:
         """Report tasks as hung only if their worker confirms it. Until then they are undecided."""
@@ -237,11 +233,11 @@ class AttachedFacts(UseCases):
         hangs = None
         with suppress(CymeError):
             hangs = tasks_hang(
-                self._brokers.control(self._unmanaged_workers.watched_broker),
+                self._brokers.control(self._workers.watched_broker),
                 worker.node,
                 tasks.hung_task,
                 self._clock,
-                answers_when_busy=not worker.is_solo,
+                answers_when_busy=answers_when_busy(worker),
                 timeout_s=CONFIRM_TIMEOUT_S,
             )
         if hangs is False:
@@ -256,40 +252,22 @@ def _has_past(accounts: Sequence[Account], runs: GroupRuns) -> bool:
     return bool(runs.names) or any(each.runs and each.release in runs.earlier for each in periods)
 
 
-def _matters(ended: WorkerPast, trial_began_at: float, now: float) -> bool:
+def _matters(ended: RunningWorker, trial_began_at: float, now: float) -> bool:
     """Return whether a worker that has ended may return, or was there during its group's trial."""
     kept_s = max(RESTARTED_S, DEPARTED_AFTER_S) if ended.is_lost else DEPARTED_AFTER_S
     return ended.seen_at >= min(trial_began_at, now - kept_s)
 
 
-def _may_run(worker: AttachedWorker, task: TaskSighting) -> bool:
-    is_own = worker.node == task.worker and task.at >= worker.began_at - START_MARGIN_S
+def _may_run(worker: RunningWorker, task: TaskSighting) -> bool:
+    is_own = worker.node == task.worker and task.at >= worker.started_at - START_MARGIN_S
     # A platform may give a new worker the node name of the one that it replaces.
-    return is_own and worker.runs and task.release in (None, worker.label)
+    return is_own and worker.runs and task.release in (None, worker.release)
 
 
-def _worker(past: WorkerPast, app: str, now: float) -> AttachedWorker | None:
-    profile = past.profile or WorkerProfile()
-    label = past.release
-    # Only an answer names its app. A worker that crashes or blocks at once never gives one.
-    has_had_time = now - past.began_at > FIRST_ANSWER_S or past.deaths
-    if past.profile is None and not (label and has_had_time):
-        return None
-    # The events of a worker that is older than this branch do not show its start.
-    has_uptime = past.processes and past.processes[-1].ended_at >= past.began_at
-    is_silent = past.profile and not past.is_solo and past.presence(now) is Presence.SILENT
-    is_silent = is_silent and past.is_quiet
-    return AttachedWorker(
-        node=past.node,
-        label=label if profile.announcement.app in ("", app) else "",
-        began_at=past.processes[-1].began_at if has_uptime else past.began_at,
-        group=past.group,
-        queues=sorted_queues(profile.lasting_queues),
-        registered=profile.registered,
-        is_solo=past.is_solo or past.profile is None,
-        silent_s=now - past.seen_at if is_silent else 0.0,
-        ended_at=past.seen_at if past.has_ended else None,
-        is_lost=past.is_lost,
-        crashes=tuple(each.began_at for each in past.deaths),
-        mixed_at=past.heard.mixed_at if past.heard else -inf,
-    )
+def _is_known(worker: RunningWorker, uncertain_app: str, now: float) -> bool:
+    """Return whether a worker has shown its group and its release, or will not do so any more."""
+    if worker.has_answered or worker.is_identified:
+        return True
+    # A worker that crashes or blocks at once never answers.
+    has_had_time = now - worker.online_since > FIRST_ANSWER_S or worker.deaths
+    return bool(worker.release and has_had_time) and worker.app != uncertain_app

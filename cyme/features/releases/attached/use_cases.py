@@ -14,7 +14,7 @@ from cyme.features.releases.attached.stranded_queues import StrandedQueues
 from cyme.features.releases.rules.report import named
 from cyme.features.releases.rules.verdicts import AppVerdicts, Judgement
 from cyme.features.releases.writer import ReleaseWriter
-from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
+from cyme.features.workers.use_cases import Workers
 from cyme.models.releases import Verdict
 from cyme.store.group_releases import stored_histories
 
@@ -24,7 +24,7 @@ VERDICT_POLL_S: Final = 0.5
 class Verdicts(UseCases):
     _attached_facts: AttachedFacts
     _release_writer: ReleaseWriter
-    _unmanaged_workers: UnmanagedWorkers
+    _workers: Workers
     _attached_releases: AttachedReleases
     _stranded_queues: StrandedQueues
 
@@ -46,9 +46,7 @@ class Verdicts(UseCases):
         """A worker whose trial has not begun may be of the group that seems to have none."""
         if judgement.verdict is not Verdict.ABSENT or judgement.number is not None:
             return judgement
-        watched = self._unmanaged_workers
-        pasts = watched.present_pasts(watched.watched_broker, app)
-        is_announced = any(each.release == label for each in pasts)
+        is_announced = any(each.release == label for each in self._workers.watched(app))
         return replace(judgement, is_suspect=judgement.is_suspect or is_announced)
 
     def _verdicts(self, app: str, label: str) -> AppVerdicts:
@@ -69,16 +67,16 @@ class Verdicts(UseCases):
     def _why_absent(self, app: str, label: str) -> str:
         if self._records.instances_of(app):
             return f"Cyme runs workers of {app} itself, so 'cyme deploy' judges its releases"
-        if not self._unmanaged_workers.is_watched_app(app):
+        if not self._workers.is_watched_app(app):
             return f"no worker has announced it, and this branch does not watch {app}"
-        workers = self._attached_facts.workers(self._unmanaged_workers.watched_apps())
+        workers = self._attached_facts.workers(self._workers.watched_apps())
         running = [each for each in workers.get(app, ()) if each.runs]
-        if any(each.label == label for each in running):
+        if any(each.release == label for each in running):
             return "a worker has announced it, but Cyme has not begun its trial"
         notes = ["no worker has announced it"]
-        if labels := named(each.label for each in running if each.label):
+        if labels := named(each.release for each in running if each.release):
             notes.append(f"the workers run {labels}")
-        if unnamed := named(each.node for each in running if not each.label):
+        if unnamed := named(each.node for each in running if not each.release):
             how = f"a worker needs 'import cyme_worker.attach', CYME_RELEASE and CYME_APP={app}"
             notes.append(f"Cyme cannot tell the release of {unnamed} ({how})")
         return "; ".join(notes)

@@ -14,19 +14,21 @@ Laws:
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
 from math import inf
 
 from cyme.features.releases.rules.blame import Health
 from cyme.features.releases.rules.fleet import BranchReport, Fleet
-from cyme.features.releases.rules.noticing import AttachedWorker
+from cyme.features.releases.rules.noticing import is_gone
 from cyme.features.releases.rules.report import named
 from cyme.features.releases.rules.rollout import Rollout
 from cyme.features.releases.rules.task_comparison import Comparison
 from cyme.models.records import BranchId, Release, ReleaseKind, ReleaseState
 from cyme.models.releases import Verdict, verdict_of
 from cyme.models.releases.groups import GroupRelease, group_title
+from cyme.models.running_workers import Presence, RunningWorker
 from cyme.models.workers import WorkerProgress
 from cyme.text.words import counted
 
@@ -37,7 +39,7 @@ START_MARGIN_S = 5.0
 def next_step(
     trial: GroupRelease,
     record: Release,
-    workers: Sequence[AttachedWorker],
+    workers: Sequence[RunningWorker],
     tasks: Comparison,
     health: Health,
     *,
@@ -53,10 +55,10 @@ def next_step(
     new = workers_of(trial, workers)
     since = max(trial.began_at - START_MARGIN_S, back_at)
     shared = _shared_names(trial, workers)
-    has_crashed = any(at >= since for each in new if each.group for at in each.crashes)
+    has_crashed = any(_crashes(each, since) for each in new if each.group)
     is_suspect = bool(shared or has_crashed or health.has_stranded_tasks or _has_errors(tasks))
     has_time_left = watched_s < trial.watch_s
-    if all(each.is_gone(now) for each in new) and not tasks.errors.fault:
+    if all(is_gone(each, now) for each in new) and not tasks.errors.fault:
         has_left_tasks = not (tasks.ended or health.filled_queues.isdisjoint(trial.queues))
         noted = replace(trial, is_suspect=is_suspect or has_left_tasks or not new)
         return noted if has_time_left else _without_workers(noted, now)
@@ -112,10 +114,10 @@ def _without_workers(trial: GroupRelease, now: float) -> GroupRelease:
     return replace(ended, reason=reason, waits_for="")
 
 
-def _shared_names(trial: GroupRelease, workers: Sequence[AttachedWorker]) -> list[str]:
-    """Return the node names under which both the new and other code have run during a trial."""
-    own = (each for each in workers if each.group == trial.group or each.label == trial.label)
-    return [each.node for each in own if each.mixed_at >= trial.began_at]
+def _shared_names(trial: GroupRelease, workers: Sequence[RunningWorker]) -> list[str]:
+    """Return the node names under which Cyme cannot tell the new code from other code."""
+    own = (each for each in workers if each.group == trial.group or each.release == trial.label)
+    return [each.node for each in own if (each.mixed_at or -inf) >= trial.began_at]
 
 
 def _despite_shared(step: GroupRelease, shared: Sequence[str], tasks: Comparison) -> GroupRelease:
@@ -124,7 +126,7 @@ def _despite_shared(step: GroupRelease, shared: Sequence[str], tasks: Comparison
         return step
     reason = (
         f"workers of two releases shared the node name {named(shared)}, so Cyme cannot tell their "
-        "tasks apart. Give each worker its own name, as with -n NAME@%h"
+        "tasks apart. Upgrade cyme-worker, or give each worker its own name, as with -n NAME@%h"
     )
     return replace(step, verdict=Verdict.UNKNOWN, reason=reason, is_suspect=True)
 
@@ -155,9 +157,9 @@ def as_release(trial: GroupRelease, record: Release) -> Release:
     )
 
 
-def workers_of(trial: GroupRelease, workers: Sequence[AttachedWorker]) -> list[AttachedWorker]:
+def workers_of(trial: GroupRelease, workers: Sequence[RunningWorker]) -> list[RunningWorker]:
     """Return the workers on trial, without those of an earlier trial of the same name."""
-    own = (each for each in workers if each.label == trial.label and each.group == trial.group)
+    own = (each for each in workers if each.release == trial.label and each.group == trial.group)
     return [each for each in own if each.ended_at is None or each.ended_at >= trial.began_at]
 
 
@@ -171,16 +173,33 @@ def _awaited_tasks(trial: GroupRelease, tasks: Comparison) -> str:
     return f"{title} has not run {named(tally.awaited)} yet; {longest}"
 
 
+def _crashes(worker: RunningWorker, since: float) -> int:
+    return sum(life.began_at >= since for life in worker.deaths)
+
+
+def _silent_s(worker: RunningWorker, now: float) -> float:
+    """Return for how long a worker has given no sign, although it would while it is busy."""
+    is_silent = worker.state is Presence.SILENT and worker.is_quiet
+    return now - worker.seen_at if is_silent and answers_when_busy(worker) else 0.0
+
+
+def answers_when_busy(worker: RunningWorker) -> bool:
+    return worker.has_answered and not worker.is_solo
+
+
 def _progress(
-    title: str, group: Sequence[AttachedWorker], since: float, watched_s: float, now: float
+    title: str, group: Sequence[RunningWorker], since: float, watched_s: float, now: float
 ) -> WorkerProgress:
-    crashes = {it.node: sum(at >= since for at in it.crashes) for it in group}
+    crashes: Counter[str] = Counter()
+    for each in group:
+        crashes[each.node] += _crashes(each, since)
     running = [each for each in group if each.runs]
     # A machine that fails ends several workers once. Some platforms name each restart anew.
     failures = max(crashes.values()) if running else sum(crashes.values())
     crashed = named(node for node, count in crashes.items() if count)
-    silent_s = min((each.silent_s for each in running), default=0.0)
-    began_at = min((at for each in group for at in (each.began_at, *each.crashes)), default=now)
+    silent_s = min((_silent_s(each, now) for each in running), default=0.0)
+    earlier = (life.began_at for each in group for life in each.deaths)
+    began_at = min((*(each.started_at for each in group), *earlier), default=now)
     return WorkerProgress(
         instance=title,
         is_current=not silent_s,
@@ -194,8 +213,8 @@ def _progress(
 def _with_missing_tasks(
     tasks: Comparison,
     trial: GroupRelease,
-    new: Sequence[AttachedWorker],
-    workers: Sequence[AttachedWorker],
+    new: Sequence[RunningWorker],
+    workers: Sequence[RunningWorker],
 ) -> Comparison:
     """Add a doubt about earlier tasks that the new workers would discard."""
     if not any(each.registered for each in new):

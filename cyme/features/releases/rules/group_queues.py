@@ -24,9 +24,9 @@ from typing import Final
 
 from cyme.features.releases.rules.attached_trial import workers_of
 from cyme.features.releases.rules.blame import GroupScope
-from cyme.features.releases.rules.noticing import AttachedWorker
 from cyme.models.groups import group_name
 from cyme.models.releases.groups import GroupRelease, Histories
+from cyme.models.running_workers import RunningWorker
 from cyme.monitoring.task_stats import Send
 from cyme.runtime.timers import timer_s
 
@@ -50,7 +50,7 @@ class QueueUse:
         occupied_at: When each group last had a worker, if this branch has seen one.
     """
 
-    workers: Sequence[AttachedWorker]
+    workers: Sequence[RunningWorker]
     groups: Mapping[str, Collection[str]]
     foreign: Set[str]
     sends: Mapping[Send, float]
@@ -67,7 +67,7 @@ class QueueUse:
         left_at = self._left(trial, replaces)
         changed_at = self._added(trial, sent_at) | left_at
         readers = (*new, *(each for each in self.workers if each.runs))
-        read = {queue for each in readers for queue in each.queues}
+        read = {queue for each in readers for queue in each.lasting_queues}
         read.update(self._of_other_groups({trial.group, *replaces, *self._former(replaces)}))
         # Workers that have not answered may read any queue.
         unread = frozenset(changed_at.keys() - read - self.foreign if trial.group else ())
@@ -109,11 +109,11 @@ class QueueUse:
         reached = {name for name, it in self.histories.items() if it[0].label == trial.label}
         return self.groups.keys() - reached - {trial.group}
 
-    def _replaced(self, trial: GroupRelease, new: Sequence[AttachedWorker]) -> tuple[str, ...]:
+    def _replaced(self, trial: GroupRelease, new: Sequence[RunningWorker]) -> tuple[str, ...]:
         # A release that follows a failed one may have the same fault.
         failed = takewhile(lambda each: not each.is_kept, self._earlier(trial))
         names = {name for each in (trial, *failed) for name in each.replaces}
-        before = sum(it.group == trial.group and it.label != trial.label for it in self.workers)
+        before = sum(it.group == trial.group and it.release != trial.label for it in self.workers)
         has_grown = 0 < before < sum(each.runs for each in new)
         if trial.group and (has_grown or self._is_new(trial)):
             since = trial.began_at - READER_DUE_S
@@ -125,7 +125,7 @@ class QueueUse:
         """A group may have had workers until this branch began to look."""
         return self.occupied_at.get(group, self.watched_since)
 
-    def _leaving(self, trial: GroupRelease, new: Sequence[AttachedWorker]) -> frozenset[str]:
+    def _leaving(self, trial: GroupRelease, new: Sequence[RunningWorker]) -> frozenset[str]:
         """Return the queues that lose their last reader when the earlier workers stop."""
         if not (trial.group and new):
             return frozenset()
@@ -135,8 +135,10 @@ class QueueUse:
             own.update(it for it in unnamed if not set(self.groups[it]).isdisjoint(trial.queues))
         running = [each for each in self.workers if each.runs]
         staying = (*new, *(each for each in running if each.group not in own))
-        read = {queue for each in staying for queue in each.queues} | self._of_other_groups(own)
-        return frozenset({queue for each in running for queue in each.queues} - read - self.foreign)
+        read = {queue for each in staying for queue in each.lasting_queues}
+        read |= self._of_other_groups(own)
+        read_now = {queue for each in running for queue in each.lasting_queues}
+        return frozenset(read_now - read - self.foreign)
 
     def _first_sent_at(self, trial: GroupRelease, nodes: Collection[str]) -> dict[str, float]:
         first_at: dict[str, float] = {}
@@ -156,7 +158,7 @@ class QueueUse:
     def _left(self, trial: GroupRelease, replaces: Collection[str]) -> dict[str, float]:
         """Return when the last of the group's earlier workers has ended that read each queue."""
         own = (each for each in self.workers if each.group == trial.group)
-        ends = [(each.ended_at, each.queues) for each in own if each.ended_at is not None]
+        ends = [(each.seen_at, each.lasting_queues) for each in own if not each.runs]
         ends += [(self._last_worker_at(name), tuple(self.groups[name])) for name in replaces]
         # Those workers may have ended long ago, or have passed their node names on.
         kept = [each for each in self._earlier(trial) if each.is_kept]

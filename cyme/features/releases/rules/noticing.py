@@ -7,7 +7,7 @@ Laws:
 * The platform has rolled a group back when all workers of its latest name are gone, and workers of
   an earlier name have started. Only that gives the app a record of a rollback.
 * If the earlier workers have merely gone on, the group returns to their name after the trial.
-* A node name that two releases share is no evidence of either.
+* Workers that Cyme cannot tell apart are no evidence of either of their releases.
 * A name that has failed or was taken back gets another trial when it is rolled out again. A worker
   that restarts after a crash is no such rollout.
 * A name has one record, however many groups it reaches, until all groups have left it.
@@ -17,14 +17,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from math import inf
 from typing import Final
 
-from cyme.models.groups import Queues, group_name
+from cyme.models.groups import group_name, sorted_queues
 from cyme.models.names import as_name
 from cyme.models.records import Release, ReleaseKind, ReleaseState
 from cyme.models.releases import OPEN, Verdict, is_baseline, labelled, verdict_of
 from cyme.models.releases.groups import GroupRelease, Histories, named_in
+from cyme.models.running_workers import RunningWorker
 from cyme.monitoring.performance.worker_releases import rejected
 from cyme.runtime.timers import timer_s
 
@@ -36,30 +36,10 @@ RESTARTED_S: Final = timer_s(330.0)
 _FIRST: Final = "it is the first release that Cyme has seen, so there is none to compare it with"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class AttachedWorker:
-    """A watched worker, which may have ended. Moments are seconds since 1970 UTC."""
-
-    node: str
-    label: str  # empty if it names no release
-    began_at: float
-    group: str = ""  # empty until it has answered, as are its queues
-    queues: Queues = ()
-    registered: tuple[str, ...] = ()
-    is_solo: bool = False
-    silent_s: float = 0.0
-    ended_at: float | None = None
-    is_lost: bool = False  # whether it has ended without a shutdown
-    crashes: tuple[float, ...] = ()  # when those of its processes began that ended so
-    mixed_at: float = -inf  # when workers of two releases last shared its node name
-
-    @property
-    def runs(self) -> bool:
-        return self.ended_at is None
-
-    def is_gone(self, now: float) -> bool:
-        pause_s = RESTARTED_S if self.is_lost else REPLACED_S
-        return self.ended_at is not None and now - self.ended_at >= pause_s
+def is_gone(worker: RunningWorker, now: float) -> bool:
+    """Return whether a worker has ended so long ago that its platform will not replace it."""
+    pause_s = RESTARTED_S if worker.is_lost else REPLACED_S
+    return not worker.runs and now - worker.seen_at >= pause_s
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,12 +71,12 @@ class Observation:
     blank: Release
     latest_first: Sequence[Release]  # the records that have a label
     histories: Histories
-    workers: Sequence[AttachedWorker]  # the oldest first
+    workers: Sequence[RunningWorker]  # the oldest first
     now: float
 
     def arrival(self) -> Change | None:
         """Return the next release that has reached a group; None if the workers show none."""
-        changes = (self._arrival_of(each) for each in self.workers if each.label)
+        changes = (self._arrival_of(each) for each in self.workers if each.release)
         return next(filter(None, changes), None)
 
     def rollback(self) -> Change | None:
@@ -106,31 +86,31 @@ class Observation:
 
     # --- arrivals --------------------------------------------------------------------------------
 
-    def _arrival_of(self, worker: AttachedWorker) -> Change | None:
+    def _arrival_of(self, worker: RunningWorker) -> Change | None:
         history = self.histories.get(worker.group, ())
-        if known := named_in(history, worker.label):
+        if known := named_in(history, worker.release):
             return self._trial(worker) if self._is_next_attempt(worker, known) else None
-        record = labelled(self.latest_first, worker.label)
+        record = labelled(self.latest_first, worker.release)
         if not worker.group and record is not None and record.state not in OPEN:
             # It is most likely one more worker of a group that has the release.
             return self._trial(worker) if self._may_be_job(worker, record) else None
         if not history:
             return self._in_new_group(worker, record)
-        is_forgotten = worker.began_at < history[-1].began_at
+        is_forgotten = worker.started_at < history[-1].began_at
         return None if is_forgotten else self._trial(worker)
 
-    def _may_be_job(self, worker: AttachedWorker, record: Release) -> bool:
+    def _may_be_job(self, worker: RunningWorker, record: Release) -> bool:
         """Return whether a worker that has ended unasked may be of a group that lacks its name."""
         if worker.runs or record is not self.latest_first[0] or is_baseline(record):
             return False
-        return any(each.label != worker.label for each in self._without_workers())
+        return any(each.label != worker.release for each in self._without_workers())
 
     def _without_workers(self) -> list[GroupRelease]:
         """Return the latest release of each known group in which no worker runs."""
         occupied = {"", *(each.group for each in self.workers if each.runs)}
         return [history[0] for group, history in self.histories.items() if group not in occupied]
 
-    def _is_next_attempt(self, worker: AttachedWorker, known: GroupRelease) -> bool:
+    def _is_next_attempt(self, worker: RunningWorker, known: GroupRelease) -> bool:
         latest = self.histories[worker.group][0]
         if known.is_kept or latest.is_on_trial:
             return False
@@ -138,12 +118,14 @@ class Observation:
         since = max(known.ended_at, latest.reached_at)
         if known.is_taken_back and known is not latest:
             since -= REPLACED_S  # a rollback is noticed that much later
-        is_fresh = worker.runs and not worker.crashes and worker.began_at > since
+        namesakes = (each for each in self.workers if each.node == worker.node)
+        has_crashed = any(each.deaths for each in namesakes if each.release == worker.release)
+        is_fresh = worker.runs and not has_crashed and worker.started_at > since
         return is_fresh and not still_rolls_out
 
-    def _in_new_group(self, worker: AttachedWorker, record: Release | None) -> Change | None:
+    def _in_new_group(self, worker: RunningWorker, record: Release | None) -> Change | None:
         if record is None:
-            if self.latest_first and worker.began_at > self.latest_first[-1].updated_at:
+            if self.latest_first and worker.started_at > self.latest_first[-1].updated_at:
                 return self._trial(worker)
             if not worker.runs:
                 return None
@@ -153,17 +135,17 @@ class Observation:
             return self._trial(worker)
         return Change(self._untried(worker, record)) if worker.runs else None
 
-    def _is_covered(self, worker: AttachedWorker, record: Release) -> bool:
+    def _is_covered(self, worker: RunningWorker, record: Release) -> bool:
         """Return whether the verdict of a record also stands for a group that is new to Cyme."""
         if is_baseline(record):
             return True
         # A branch of 0.5 has judged the workers that ran then, and has stored no groups.
-        known = (named_in(history, worker.label) for history in self.histories.values())
+        known = (named_in(history, worker.release) for history in self.histories.values())
         was_judged_by_groups = any(each.watch_s for each in filter(None, known))
         stored_at = (history[-1].reached_at for history in self.histories.values())
-        return not was_judged_by_groups and worker.began_at <= min(stored_at, default=self.now)
+        return not was_judged_by_groups and worker.started_at <= min(stored_at, default=self.now)
 
-    def _untried(self, worker: AttachedWorker, record: Release) -> GroupRelease:
+    def _untried(self, worker: RunningWorker, record: Release) -> GroupRelease:
         is_first = is_baseline(record) and not record.undoes
         return replace(
             self._reached(worker, record),
@@ -173,8 +155,8 @@ class Observation:
             doubts=() if is_first else record.doubts or (),
         )
 
-    def _trial(self, worker: AttachedWorker) -> Change:
-        known = labelled(self.latest_first, worker.label)
+    def _trial(self, worker: RunningWorker) -> Change:
+        known = labelled(self.latest_first, worker.release)
         joins = known is not None and not self._has_been_left(known, worker)
         record = known if known is not None and joins else self._record(worker)
         reached = replace(self._reached(worker, record), reason=f"{worker.node} runs it first")
@@ -182,31 +164,31 @@ class Observation:
         left = self._taken_back(latest) if latest is not None and latest.is_on_trial else None
         return Change(reached, left, None if joins else record)
 
-    def _has_been_left(self, record: Release, new: AttachedWorker) -> bool:
+    def _has_been_left(self, record: Release, new: RunningWorker) -> bool:
         """Return whether an attempt to roll a name out is over, also in all other groups."""
         if record.state in OPEN or record.number not in rejected(self.latest_first):
             return False
-        running = {each.group for each in self.workers if each.runs and each.label == new.label}
-        known = (named_in(self.histories.get(it, ()), new.label) for it in running - {new.group})
+        running = {each.group for each in self.workers if each.runs and each.release == new.release}
+        known = (named_in(self.histories.get(it, ()), new.release) for it in running - {new.group})
         return all(each.is_taken_back for each in filter(None, known))
 
-    def _record(self, worker: AttachedWorker) -> Release:
+    def _record(self, worker: RunningWorker) -> Release:
         return replace(
             self.blank,
-            label=worker.label,
-            created_at=worker.began_at,
+            label=worker.release,
+            created_at=worker.started_at,
             tried=(as_name(worker.node),),
             state=ReleaseState.FIRST,
             reason=f"{worker.node} runs it first",
         )
 
-    def _reached(self, worker: AttachedWorker, record: Release) -> GroupRelease:
+    def _reached(self, worker: RunningWorker, record: Release) -> GroupRelease:
         return GroupRelease(
             group=worker.group,
-            label=worker.label,
+            label=worker.release,
             number=record.number,
-            queues=worker.queues,
-            began_at=worker.began_at,
+            queues=sorted_queues(worker.lasting_queues),
+            began_at=worker.started_at,
             reached_at=self._after_all_of(worker.group),
         )
 
@@ -218,22 +200,23 @@ class Observation:
     # --- rollbacks -------------------------------------------------------------------------------
 
     def _rollback_of(self, latest: GroupRelease) -> Change | None:
-        own = [each for each in self.workers if each.label == latest.label]
-        if any(each.group == latest.group and not each.is_gone(self.now) for each in own):
+        own = [each for each in self.workers if each.release == latest.label]
+        if any(each.group == latest.group and not is_gone(each, self.now) for each in own):
             return None
-        remains = any(not each.is_gone(self.now) for each in own)
+        remains = any(not is_gone(each, self.now) for each in own)
         # Workers that never answered may be the short-lived ones of a group that has none now.
         may_be_jobs = not latest.group and bool(self._without_workers())
         if may_be_jobs and self.now - max(latest.began_at, latest.ended_at) < RESTARTED_S:
             return None
         for worker in reversed(self.workers):
-            has_started = worker.began_at > latest.began_at and not may_be_jobs
-            if self.now - worker.mixed_at < REPLACED_S or (latest.is_on_trial and not has_started):
+            has_started = worker.started_at > latest.began_at and not may_be_jobs
+            is_mixed = worker.mixed_at is not None and self.now - worker.mixed_at < REPLACED_S
+            if is_mixed or (latest.is_on_trial and not has_started):
                 continue
             history = self.histories.get(worker.group, ())
             # Another group can only take over with the release that it runs.
             earlier = named_in(
-                history if worker.group == latest.group else history[:1], worker.label
+                history if worker.group == latest.group else history[:1], worker.release
             )
             if earlier is not None and _has_taken_over(worker, earlier, latest):
                 reached_at = self._after_all_of(worker.group)
@@ -268,7 +251,7 @@ class Observation:
         )
 
 
-def _has_taken_over(worker: AttachedWorker, own: GroupRelease, ended: GroupRelease) -> bool:
+def _has_taken_over(worker: RunningWorker, own: GroupRelease, ended: GroupRelease) -> bool:
     """Return whether a worker with the release ``own`` does the job of one that has ended."""
     if not worker.runs or own.label == ended.label:
         return False
@@ -280,6 +263,6 @@ def _has_taken_over(worker: AttachedWorker, own: GroupRelease, ended: GroupRelea
         return True
     # A group without a name of its own becomes another one when a rollout changes its queues.
     are_unnamed = all(each.group == group_name(each.queues) for each in (own, ended))
-    shares_a_queue = not set(ended.queues).isdisjoint(worker.queues)
-    has_returned = worker.began_at > ended.began_at and own.number < ended.number
+    shares_a_queue = not set(ended.queues).isdisjoint(worker.lasting_queues)
+    has_returned = worker.started_at > ended.began_at and own.number < ended.number
     return are_unnamed and shares_a_queue and has_returned and ended.verdict is Verdict.FAILED

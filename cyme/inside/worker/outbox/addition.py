@@ -47,6 +47,9 @@ START_EVENT_WAIT_S = 0.02
 #: Among greenlets, ``task-received`` waits this many seconds, to travel with ``task-started``.
 RECEIPT_WAIT_S = 0.005
 
+#: An identity is random, because containers have the same pids. It only tells namesakes apart.
+IDENTITY_BYTES = 6
+
 
 def install(hooks: Hooks) -> None:
     with hooks.app.connection_for_read() as connection:  # it is not opened
@@ -86,6 +89,7 @@ class _Start:
             groups=None if consumer.controller.task_events else ["worker"],
         )
         dispatcher.connection = None  # or the consumer would keep it alive
+        self._points.identity = self._points.identity or os.urandom(IDENTITY_BYTES).hex()
         wait_for_copies = self._outbox.wait_for_copies
         life = self._points.life
         self._outbox.events = [

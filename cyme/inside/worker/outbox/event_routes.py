@@ -11,14 +11,14 @@ from amqp.exceptions import AccessRefused
 from kombu import Producer, serialization
 from kombu.exceptions import EncodeError
 
-from cyme.inside.worker.announcement import attached_app
+from cyme.inside.worker.announcement import attached_app, statement
 from cyme.inside.worker.hooks import Points
 from cyme.inside.worker.outbox.backlog import Item, first_within
 from cyme.inside.worker.outbox.connection import BrokerRoute, Routing, TooLarge
 from cyme.inside.worker.outbox.events import event_of, is_of_task, with_short_texts
 from cyme.inside.worker.redis_pools import pipelined
 from cyme.inside.worker.storage.unread_events import UnreadEvents
-from cyme.worker_protocol.additions import APP_FIELD
+from cyme.worker_protocol.additions import APP_FIELD, STATEMENT_FIELD
 from cyme.worker_protocol.commands import PRIVATE_EVENT, TYPES_AT_BROKER
 
 #: The bound of a batch, unless it is one event. Monitors decode a message in one piece.
@@ -52,6 +52,7 @@ class EventsToBroker(BrokerRoute):
         self._in_doubt: set[int] = set()  # RabbitMQ may have had these items already
         self._unread = UnreadEvents()
         self._app_name = attached_app()
+        self._statement = statement(dispatcher.app, points)
 
     def open(self) -> None:
         super().open()
@@ -134,9 +135,10 @@ class EventsToBroker(BrokerRoute):
         """Return the routing key and the body of each message."""
         kind = events[0]["type"]
         is_list = self._sends_lists and (is_of_task(kind) or kind in _OWN_TYPES)
-        # A watch that has just started needs the app before the worker has answered.
-        if self._app_name:
-            for each in events[:1] if is_list else events:
+        # A worker may end before it is asked, and others may answer under its node name.
+        for each in events[:1] if is_list else events:
+            each[STATEMENT_FIELD] = self._statement
+            if self._app_name:
                 each[APP_FIELD] = self._app_name
         if is_list:
             return [(BATCH_KEY, events)]

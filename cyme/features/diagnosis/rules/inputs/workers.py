@@ -9,11 +9,10 @@ from functools import cached_property
 
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
-from cyme.models.running_workers import RunningWorker
+from cyme.models.running_workers import Deliveries, RunningWorker
 from cyme.models.status import InstanceState
 from cyme.monitoring.reconciliation import Shortfall
 from cyme.monitoring.reserved import reserved_by_queue
-from cyme.monitoring.roster import Deliveries
 
 
 @dataclass(frozen=True, kw_only=True)
