@@ -41,7 +41,7 @@ class ReportingArea:
         self.running_workers = Workers(
             context,
             InstanceWorkers(context, statuses),
-            (self.unmanaged_workers, *parts.worker_sources),
+            (*parts.worker_sources, self.unmanaged_workers),
             telemetry.watched_apps,
             coverage,
         )

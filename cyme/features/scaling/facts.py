@@ -385,10 +385,10 @@ class ScalingFacts(UseCases):
         now = self._clock.monotonic()
         if now - self._surveyed_at >= SURVEY_PERIOD_S:
             of_app = [each for each in self._workers.unsupervised() if _works_for(each, app)]
-            live = {each.node: each for each in of_app if each.state != Presence.GONE}
+            live = [each for each in of_app if each.runs]
             # A busy worker can miss a survey, so it stays while it answers the scaler.
-            answering = {each.node: each for each in self._unmanaged if each.node in self._loads}
-            self._unmanaged = list((answering | live).values())
+            missed = self._loads.keys() - {each.node for each in live}
+            self._unmanaged = [*(each for each in self._unmanaged if each.node in missed), *live]
             self._surveyed_at = now
         return self._unmanaged
 

@@ -13,7 +13,7 @@ WORKER_SURVEY_TIMEOUT_S: Final = 6.0
 
 
 class WorkerSource(Protocol):
-    """Knows some workers. No two sources report the same worker."""
+    """Knows some workers. Each has the id that its events have (``worker_id_of``)."""
 
     def ask(self, *, timeout_s: float) -> Sequence[RunningWorker]:
         """Return its workers in the whole cluster as they are now, each ``in_brief``."""

@@ -188,8 +188,8 @@ class UnmanagedWorkers(UseCases):
             has_waited = self._roster(plan).surveys != before
             if self._is_due(plan) or not (has_waited or self._coverage.is_in_doubt):
                 self._take_answers(plan, self._ask_watched)
-                self._coverage.awaits_load = self._roster(plan).awaits_load
-                self._coverage.traces = self._roster(plan).traces
+                roster = self._roster(plan)
+                self._coverage.note_outcome(roster.traces, awaits_load=roster.awaits_load)
 
     def _ask_unmanaged(self, broker: Broker, heard: Set[str]) -> _Answers:
         responders = self._surveys.nodes(broker, wait_s=_timeout_s(PING_TIMEOUT_S, len(heard)))
@@ -260,11 +260,11 @@ class UnmanagedWorkers(UseCases):
             now = self._clock.wall()
             awaits_load = exc.suggests(AWAIT_LOAD)
             roster.note_answers(self._heard(plan), {}, began_at, now, awaits_load=awaits_load)
-            self._coverage.surveys += 1
+            self._coverage.count_survey()
             return
         roster.note_answers(self._heard(plan), profiles, began_at, self._clock.wall())
         self._note_answering(plan)
-        self._coverage.surveys += 1
+        self._coverage.count_survey()
         with suppress(CymeError):  # the next survey asks again
             namesakes = self._find_namesakes(plan, call, profiles)
             if self._is_of_watched(plan):
@@ -297,7 +297,7 @@ class UnmanagedWorkers(UseCases):
             roster.note_namesakes(node, profiles[node], each.profiles, self._clock.wall())
         if shared:
             self._note_answering(plan)
-            self._coverage.surveys += 1
+            self._coverage.count_survey()
         if self._is_of_watched(plan):
             identified = {node for node, each in shared.items() if _are_identified(each)}
             self._coverage.note_shared(self._clock.monotonic(), shared.keys(), identified)

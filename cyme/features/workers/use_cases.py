@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence, Set
+from collections.abc import Collection, Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass
+from itertools import chain
 from math import inf
 
 from cyme.brokers.keys import broker_key
@@ -47,7 +48,7 @@ class Workers(UseCases):
         return _by_name([*self._supervised.all(), *self.unsupervised()])
 
     def unsupervised(self, *, timeout_s: float = WORKER_SURVEY_TIMEOUT_S) -> list[RunningWorker]:
-        return _by_name([it for each in self._sources for it in each.ask(timeout_s=timeout_s)])
+        return _by_name(_joined(each.ask(timeout_s=timeout_s) for each in self._sources))
 
     def of_app(self, app: str) -> list[RunningWorker]:
         self._find.app(app)
@@ -81,7 +82,7 @@ class Workers(UseCases):
 
     def unsupervised_on(self, broker: Broker, *, is_fresh: bool = False) -> list[RunningWorker]:
         """Return the list of one broker. With ``is_fresh``, this branch asks its workers first."""
-        return [it for each in self._sources for it in each.listed(broker, is_fresh=is_fresh)]
+        return _joined(each.listed(broker, is_fresh=is_fresh) for each in self._sources)
 
     def recent(self, broker: Broker, *, since: float | None = None) -> list[RunningWorker]:
         """Return the unsupervised workers of a broker, and those that have just ended.
@@ -89,7 +90,7 @@ class Workers(UseCases):
         With ``since``, all that were seen from that moment on are there, for up to an hour. Most of
         those may have departed, so a periodic duty does without them.
         """
-        return [it for each in self._sources for it in each.recent(broker, since)]
+        return _joined(each.recent(broker, since) for each in self._sources)
 
     def watched(self, app: str | None = None, *, since: float | None = None) -> list[RunningWorker]:
         """Return the ``recent`` workers of the watched broker, or those of one app."""
@@ -183,6 +184,14 @@ class Workers(UseCases):
             queues=queues,
         )
         return list(spots)
+
+
+def _joined(by_source: Iterable[Sequence[RunningWorker]]) -> list[RunningWorker]:
+    """Join the workers of the sources. The first source that knows a worker describes it."""
+    workers: dict[tuple[str, str], RunningWorker] = {}
+    for each in chain.from_iterable(by_source):
+        workers.setdefault((each.id or each.node, each.broker), each)
+    return list(workers.values())
 
 
 def _by_name(workers: Sequence[RunningWorker]) -> list[RunningWorker]:

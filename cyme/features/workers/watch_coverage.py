@@ -83,6 +83,14 @@ class WatchCoverage:
         self._is_attached_fleet = bool(attached) and profiles.keys() == heard == answered
         self._are_all_attached = self._is_attached_fleet and attached == heard
 
+    def count_survey(self) -> None:
+        self.surveys += 1
+
+    def note_outcome(self, traces: QueueTraces, *, awaits_load: bool) -> None:
+        """Note what a survey has found at the queues, and whether it could be sent."""
+        self.traces = traces
+        self.awaits_load = awaits_load
+
     def note_mailboxes(self, mailboxes: Sequence[MailboxName]) -> None:
         """Note where else on the server workers have listened."""
         self._mailboxes = mailboxes

@@ -105,10 +105,10 @@ def test_steps_are_skipped_until_a_worker_may_name_a_release(
     shop, facts, step, watched, telemetry, news
 ):
     facts.workers = lambda _apps: {"shop": [replace(WORKER, release="")]}
-    watched.coverage.surveys = 1
     step()
     telemetry.attached_runs.learn.reset_mock()
-    watched.coverage.surveys += news == "survey"
+    if news == "survey":
+        watched.coverage.count_survey()
     shop.clock.advance(duty.NOTICE_PERIOD_S_MAX if news == "time" else 1.0)
     heard = HeardWorker(
         "w@h", "w@h", True, True, 0, NOW, release="v1" if news == "heartbeat" else ""

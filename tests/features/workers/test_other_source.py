@@ -123,7 +123,7 @@ def test_one_that_keeps_dying_is_a_finding(scene):
 
 def test_they_count_for_the_wanted_workers(scene):
     reply = get(scene, "/shop/wanted/?wait_under=10s").json
-    assert [(each["name"], each["current"]) for each in reply["groups"]] == [("orders", 1)]
+    assert [(each["name"], each["workers"]) for each in reply["groups"]] == [("orders", 1)]
 
 
 def test_they_are_up_in_the_metrics_before_their_first_task(scene):

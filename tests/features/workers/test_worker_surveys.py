@@ -35,7 +35,7 @@ def test_plain_watched_workers_are_surveyed_often(watched):
     assert has_period(watched, WATCH_SURVEY_PERIOD_S)
     assert (
         watched.running_workers.coverage.may_broadcast,
-        watched.workers.coverage.is_complete,
+        watched.running_workers.coverage.is_complete,
     ) == (
         True,
         False,

@@ -115,9 +115,9 @@ def test_what_was_concluded_is_counted_once():
         ([beat()], [], SILENCE_S, False),
         ([beat()], [(1, beat())], SILENCE_S, False),
         ([beat()], [(1, beat())], SILENCE_S + 1, True),
-        ([beat()], [(3, beat(8))], SILENCE_S, True),
+        ([beat()], [(3, beat(8))], SILENCE_S + 1, True),
         ([beat()], [(3, beat(8))], 4.0, False),
-        ([beat(8), beat()], [(3, beat(8))], SILENCE_S, False),
+        ([beat(8), beat()], [(3, beat(8))], SILENCE_S + 1, False),
         ([beat()], [(1, beat(online=False))], SILENCE_S + 1, False),
     ],
     ids=[
@@ -129,7 +129,8 @@ def test_what_was_concluded_is_counted_once():
 def test_a_worker_that_no_branch_knows_has_left_where_its_events_leave_no_doubt(
     before, after, now_s, has_left
 ):
-    ledger = ledger_of(*((0.0, event) for event in before), (0.0, task_event("started")), *after)
+    started = task_event("started", pid=7)
+    ledger = ledger_of(*((0.0, event) for event in before), (0.0, started), *after)
     assert ledger.has_left(only(ledger), NOW + now_s) is has_left
 
 
