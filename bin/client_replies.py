@@ -144,8 +144,8 @@ class Module:
         return name
 
     def _declaration(self, name: str, reply: type[Struct]) -> Iterator[str]:
-        base = reply.__bases__[0]
-        if base.__name__ in REPLIES[self._name]:
+        listed = (each for each in reply.__mro__[1:] if each.__name__ in REPLIES[self._name])
+        if base := next(listed, None):
             yield f"class {name}({self.add(base)}):"
             inherited = fields_of(base)
         else:

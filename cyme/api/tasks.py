@@ -11,6 +11,12 @@ import falcon
 import msgspec
 
 from cyme.api.history.missing_periods import note_missing_periods
+from cyme.api.history.task_fields import (
+    chosen_values,
+    hidden_from_viewers,
+    with_fields,
+    with_filters,
+)
 from cyme.api.inputs import Flag, Since, Text, Texts, moment_meant, whole
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.replies import reply
@@ -21,6 +27,7 @@ from cyme.models.access import Clearance, Role, require
 from cyme.models.task_ids import origin_hint
 from cyme.models.tasks import TaskOutcome, TaskState
 from cyme.monitoring.attempts.attempt import Attempt
+from cyme.monitoring.attempts.fields import Shown
 from cyme.monitoring.task_filter import (
     CURED,
     LIMIT_MAX,
@@ -36,10 +43,6 @@ from cyme.text.masking import masked_text, masked_value
 from cyme.text.words import listed
 
 WAIT_S_MAX = 600.0
-
-#: The fields of a listed task that viewers cannot see, and those of a single task.
-_VALUES = ("args", "kwargs", "result")
-_FOR_OPERATORS = ("traceback", *_VALUES)
 
 _NOT_FOR_VIEWERS = "Viewers do not see the arguments and results of tasks."
 
@@ -88,6 +91,13 @@ class SeenTaskParameters(TaskFilterParameters, kw_only=True):
     """Filters for tasks, including a ``failure`` from ``GET /cluster/failures/``."""
 
     failure: Text | None = None
+
+
+_Filters = with_filters(SeenTaskParameters)
+
+
+class ListedTaskParameters(_Filters):  # type: ignore[misc, valid-type]
+    """Filters for a list of tasks, including a ``failure`` from ``GET /cluster/failures/``."""
 
 
 class ArgumentSearchParameters(msgspec.Struct, kw_only=True):
@@ -146,36 +156,16 @@ class TaskResultReply(msgspec.Struct, frozen=True):
     note: str | msgspec.UnsetType = msgspec.UNSET
 
 
-class SeenTaskReply(msgspec.Struct, frozen=True, kw_only=True):
+_Listed = with_fields(Shown.IN_LISTS)
+
+
+class SeenTaskReply(_Listed):  # type: ignore[misc, valid-type]
     """A task as its events show it. Unreported fields are null.
 
     ``due_at`` is its ETA, or the time of its retry. Its wait counts from then. ``args``, ``kwargs``
     and ``result`` are texts as Celery writes them, with their secrets masked. Only operators see
     them, and only if the app had ``show_arguments`` when the task ran.
     """
-
-    uuid: str
-    name: str
-    app: str | None
-    instance: str | None
-    queue: str | None
-    state: str
-    at: datetime
-    runtime_s: float | None
-    exception: str | None
-    url: str | None
-    worker: str
-    release: str | None
-    retries: int
-    sent_at: datetime | None
-    due_at: datetime | None
-    received_at: datetime | None
-    started_at: datetime | None
-    ended_at: datetime | None
-    returned: str | None
-    args: str | None
-    kwargs: str | None
-    result: str | None
 
 
 class ProgressReply(msgspec.Struct, frozen=True, kw_only=True):
@@ -224,7 +214,10 @@ class AttemptReply(msgspec.Struct, frozen=True, kw_only=True):
     next_at: datetime | None
 
 
-class TaskDetailsReply(SeenTaskReply, frozen=True, kw_only=True):
+_Detailed = with_fields(Shown.ALONE, SeenTaskReply)
+
+
+class TaskDetailsReply(_Detailed, frozen=True, kw_only=True):  # type: ignore[misc, valid-type, call-arg]
     """All known details of a task.
 
     ``siblings`` are the members of its group, or the tasks with the same parent. ``workflow`` are
@@ -239,16 +232,10 @@ class TaskDetailsReply(SeenTaskReply, frozen=True, kw_only=True):
     attempts: Sequence[AttemptReply]
     are_attempts_whole: bool
     waited_s: float | None
-    cpu_s: float | None
-    peak_bytes: int | None
-    kept_bytes: int | None
-    root: str | None
-    parent: str | None
     children: Sequence[ChildReply]
     siblings: ProgressReply | None
     workflow: WorkflowProgressReply
     is_workflow_whole: bool
-    traceback: str | None
     arguments_note: str | None
     result_note: str | None
 
@@ -285,7 +272,7 @@ class TasksResource(Resource):
             raise StillWaiting(task, outcome.state, wait_s)
         return result_reply(task, shown_outcome(req, self._service, app, outcome))
 
-    @operation("List recent tasks", "GET /cluster/tasks", takes=SeenTaskParameters)
+    @operation("List recent tasks", "GET /cluster/tasks", takes=ListedTaskParameters)
     def list_seen(self, req: ApiRequest) -> Sequence[SeenTaskReply]:
         """List the tasks that workers reported, the newest first; ``Link`` has the next page."""
         selection = wanted_tasks(req, self._service)
@@ -296,7 +283,7 @@ class TasksResource(Resource):
             req.resp.append_link(f"/cluster/tasks/{query}", "next")
         if late or not page.tasks or self._service.task_reports.absent_branches():
             note_missing_periods(req, self._service, selection, without=late)
-        hidden = {} if req.caller.sees_values else dict.fromkeys(_VALUES)
+        hidden = {} if req.caller.sees_values else hidden_from_viewers(SeenTaskReply)
         return [reply(SeenTaskReply, each, **hidden) for each in page.tasks]
 
     @operation("Count the recorded tasks", "GET /cluster/tasks/count", takes=TaskFilterParameters)
@@ -330,7 +317,7 @@ class TasksResource(Resource):
     def show_seen(self, req: ApiRequest, task: str) -> TaskDetailsReply:
         seen = self._service.task_reports.find(task)
         relatives = self._service.workflows.relatives(seen)
-        hidden = {} if req.caller.sees_values else dict.fromkeys(_FOR_OPERATORS)
+        hidden = {} if req.caller.sees_values else hidden_from_viewers(TaskDetailsReply)
         attempts, are_whole = self._service.task_reports.attempts(seen)
         return reply(
             TaskDetailsReply,
@@ -438,6 +425,7 @@ def task_filter(given: Mapping[str, Any], now: float) -> TaskFilter:
         since=moment_meant(given.get("since"), now),
         until=moment_meant(given.get("until"), now),
         cursor=given.get("cursor"),
+        fields=chosen_values(given),
     )
 
 

@@ -33,13 +33,14 @@ from cyme.models.task_events import (
     TaskEvent,
     TaskEventKind,
     Try,
-    Usage,
 )
 from cyme.monitoring.attempts.attempt import Attempt
+from cyme.monitoring.attempts.fields import Scope
 from cyme.monitoring.attempts.heard import HeardAttempt, Notice, Topic
 from cyme.monitoring.attempts.joining import attempts_of, decisive
 from cyme.monitoring.attempts.record import (
     NO_PAST,
+    UNMEASURED,
     Past,
     TaskRecord,
     events_behind,
@@ -51,7 +52,7 @@ from cyme.monitoring.attempts.record import (
 )
 from cyme.monitoring.attempts.states import OVER, STATES
 from cyme.monitoring.successes import Success
-from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.vitals import FIELDS, FOR_LOOKUPS, TaskSighting, fields_of
 
 #: Maximum numbers of unfinished and of finished tasks. The least recently updated task is evicted.
 OPEN_MAX: Final = 50_000
@@ -64,12 +65,18 @@ EVENTS_MAX: Final = 64
 NOTICES_MAX: Final = 16
 
 #: The fields of a ``TaskSighting`` that describe one try, without a try.
-_NO_TRY: Final[dict[str, Any]] = dict.fromkeys(
-    ("due_at", "received_at", "started_at", "ended_at", "runtime_s", "exception", "place")
-) | dict.fromkeys(Usage.__struct_fields__)
+_NO_TRY: Final[dict[str, Any]] = dict.fromkeys(fields_of(Scope.BEGINNING, Scope.OUTCOME))
+
+#: The fields that a ``TaskSighting`` has from the record's field of the same name.
+_RECORDED: Final = [name for name in FIELDS if name in TaskRecord.__struct_fields__]
+_LISTED: Final = [name for name in _RECORDED if name not in FOR_LOOKUPS]
+_listed: Final = attrgetter(*_LISTED)
+_for_lookups: Final = attrgetter(*FOR_LOOKUPS)
 
 #: After these events, a worker has the task.
 _HELD: Final = frozenset({RECEIVED, STARTED})
+
+_ERRORS: Final = frozenset({FAILED, RETRIED})
 
 #: These may be reported twice for one attempt, with different times.
 _REPEATED: Final = frozenset({FAILED, TaskEventKind.REQUEUED})
@@ -123,13 +130,13 @@ class SeenTask(TaskRecord, Struct, eq=False, gc=False):
     def take(self, event: TaskEvent) -> bool:
         """Add an event, and return whether it is news. A repetition is none."""
         self.is_joined = False
+        if event.traceback:
+            event = structs.replace(event, traceback=_shared(event.traceback))
         if not self.events and not self.notices and take_step(self, event):
             return True
         self._keep_events()
         if any(each.at == event.at and _is_same(each, event) for each in self.events):
             return False
-        if event.traceback:
-            event = structs.replace(event, traceback=_shared(event.traceback))
         self.events += (event,)
         self._derive()
         kind = event.kind
@@ -158,7 +165,7 @@ class SeenTask(TaskRecord, Struct, eq=False, gc=False):
         return structs.replace(self, attempts=(), attempts_before=(), active_on="", uncounted=())
 
     def _keep_events(self) -> None:
-        """Leave the path of a simple success, or go on after a handover."""
+        """Leave the path of ``take_step``, or go on after a handover."""
         if not self.events:
             events, notices, self.past = events_behind(self)
             self.events = tuple(events)
@@ -202,11 +209,31 @@ class SeenTask(TaskRecord, Struct, eq=False, gc=False):
             return _arrivals(self.attempts) > _arrivals(self.attempts_before)
         return (self.is_joined or event.kind is RECEIVED) and bool(self.name)
 
-    def changed_attempts(self) -> list[Attempt]:
+    def changed_attempts(self, event: TaskEvent) -> Sequence[Attempt]:
         """Return the attempts that the history must store after its latest event."""
-        before = _stored(self.attempts_before)
-        begun = {each.at for each in before}
-        return [each for each in _stored(self.attempts, begun) if each not in before]
+        if not self.events:
+            return () if event.kind not in _ERRORS else (self._only_attempt(),)
+        before = _unshown(self.attempts_before)
+        begun = {each.began_at for each, _ in before}
+        changed = [each for each in _unshown(self.attempts, begun) if each not in before]
+        if not changed:
+            return []
+        firsts = [attempt.first for attempt, _ in changed]
+        stored = [each.stored(following) for each, following in before if each.first in firsts]
+        latest = (each.stored(following) for each, following in changed)
+        return [each for each in latest if each is not None and each not in stored]
+
+    def _only_attempt(self) -> Attempt:
+        return Attempt(
+            uuid=self.uuid,
+            state=self.state,
+            started_at=self.started_at,
+            ended_at=self.at,
+            worker=self.worker,
+            release=self.release or None,
+            exception=self.exception or None,
+            traceback=self.traceback or None,
+        )
 
     def attempt_of(self, event: TaskEvent) -> HeardAttempt | None:
         """Return the attempt of one of its events; None if its own fields describe that."""
@@ -242,41 +269,28 @@ class SeenTask(TaskRecord, Struct, eq=False, gc=False):
 
     def sighting(self, *, app: str | None = None, instance: str | None = None) -> TaskSighting:
         """Return the task as a ``TaskSighting``."""
-        sighting = TaskSighting(
-            uuid=self.uuid,
-            name=self.name,
-            app=self.app or app,
-            instance=instance,
-            worker=self.worker,
-            queue=self.queue or None,
-            state=self.state,
-            at=self.at,
-            sent_at=self.sent_at,
-            received_at=self.received_at,
-            started_at=self.started_at,
-            ended_at=self.ended_at,
-            runtime_s=self.runtime_s,
-            exception=self.exception or None,
-            retries=self.retries,
-            url=self.url or None,
-            root=self.root or None,
-            parent=self.parent or None,
-            group=self.group or None,
-            resent_at=self.resent_at,
-            release=self.release or None,
-            args=self.args or None,
-            kwargs=self.kwargs or None,
-            result=None if self.url else self.result or None,  # a response may contain secrets
-            place=self.place or None,
-            returned=self.returned or None,
-            cpu_s=self.usage.cpu_s,
-            peak_bytes=self.usage.peak_bytes,
-            kept_bytes=self.usage.kept_bytes,
-            due_at=None if self.due_at == self.sent_at else self.due_at,
-        )
-        return (
-            replace(sighting, sent_at=self.resent_at, **_NO_TRY) if self.waits_again else sighting
-        )
+        values = zip(_LISTED, _listed(self), strict=True)
+        seen = TaskSighting(**{name: it for name, it in values if it is not None and it != ""})
+        seen.app = self.app or app
+        seen.instance = instance
+        seen.state = self.state
+        if (usage := self.usage) is not UNMEASURED:
+            seen.cpu_s = usage.cpu_s
+            seen.peak_bytes = usage.peak_bytes
+            seen.kept_bytes = usage.kept_bytes
+        if self.url:  # a response may contain secrets
+            seen.result = None
+        if self.due_at == self.sent_at:
+            seen.due_at = None
+        return replace(seen, sent_at=self.resent_at, **_NO_TRY) if self.waits_again else seen
+
+    def with_details(self, seen: TaskSighting) -> TaskSighting:
+        """Add to its sighting what only a lookup by id has."""
+        values = _for_lookups(self)
+        if not any(values):
+            return seen
+        details = {name: it for name, it in zip(FOR_LOOKUPS, values, strict=True) if it}
+        return replace(seen, **details | ({} if seen.exception else {"traceback": None}))
 
 
 def _is_same(one: TaskEvent, other: TaskEvent) -> bool:
@@ -300,16 +314,19 @@ def _arrivals(attempts: Sequence[HeardAttempt]) -> int:
     return sum(each.is_arrival(before) for before, each in pairs)
 
 
-def _stored(attempts: Sequence[HeardAttempt], begun: Container[float] = ()) -> list[Attempt]:
-    """Return the attempts that a task's row does not show whole, or that began at ``begun``."""
-    if not attempts:
-        return []
-    last = attempts[-1]
-    stored = [each.stored(following) for each, following in pairwise(attempts)]
-    is_in_row = last.kind in {STARTED, SUCCEEDED} and last is decisive(attempts)
-    if not is_in_row or last.began_at in begun:
-        stored.append(last.stored(None))
-    return [each for each in stored if each is not None]
+def _unshown(
+    attempts: Sequence[HeardAttempt], begun: Container[float] = ()
+) -> list[tuple[HeardAttempt, HeardAttempt | None]]:
+    """Return the attempts that a task's row does not show whole, each with the following one.
+
+    An attempt that began at one of ``begun`` is stored already, and so must stay up to date.
+    """
+    pairs: list[tuple[HeardAttempt, HeardAttempt | None]] = list(pairwise(attempts))
+    for last in attempts[-1:]:
+        is_in_row = last.kind in {RECEIVED, STARTED, SUCCEEDED} and last is decisive(attempts)
+        if not is_in_row or last.began_at in begun:
+            pairs.append((last, None))
+    return pairs
 
 
 _likeness: Final = attrgetter("name", "queue", "app", "worker_id")

@@ -15,7 +15,7 @@ from cyme.errors import InvalidRequest
 from cyme.monitoring.attempts.states import STATES
 from cyme.monitoring.positions import POSITION_MAX, first_position, position_of
 from cyme.monitoring.recent_tasks import SeenTask
-from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.vitals import FIELDS, TaskSighting
 
 LIMIT_MAX: Final = 500
 
@@ -32,9 +32,6 @@ CURED: Final = "CURED"
 ID_PART_CHARS_MIN: Final = 8
 
 _ADDRESS: Final = re.compile(r"[\w.+'-]+@[\w-]+(?:\.[\w-]+)+")
-
-#: The fields of a filter that match an attribute of a task. The attributes lack the plural ``s``.
-_PLURALS: Final = ("states", "names", "queues", "workers", "releases")
 
 _BY_WORD: Final = {
     **{state.lower(): state for state in STATES.values()},
@@ -60,6 +57,7 @@ class TaskFilter:
         failure: The id of a group of failures. ``TaskReports`` applies it; ``matcher`` does not.
         cursor: The position of the last task of the previous page, from ``position_of``.
         due_after: Its ETA is later than this time.
+        fields: Further fields, each with its allowed values. Only lists use them.
     """
 
     apps: tuple[str, ...] | None = None
@@ -79,6 +77,15 @@ class TaskFilter:
     in_arguments: bool = False
     failure: str | None = None
     due_after: float | None = None
+    fields: tuple[tuple[str, tuple[str, ...]], ...] = ()
+
+    def choices(self) -> dict[str, tuple[str, ...]]:
+        """Return the values that some fields of a task must have one of, by the field."""
+        named = ((name, it.filter) for name, it in FIELDS.items() if isinstance(it.filter, str))
+        choices = {name: getattr(self, plural) for name, plural in named}
+        # A later release may filter by a field that no task has here.
+        choices |= dict(each if each[0] in FIELDS else ("name", ()) for each in self.fields)
+        return {name: values for name, values in choices.items() if values is not None}
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,9 +143,9 @@ def matcher(
         has_succeeded = matcher(replace(wanted, states=("SUCCESS",)), locate)
         return lambda task: bool(task.exception) and has_succeeded(task)
     checks: list[Callable[[Any], bool]] = [
-        partial(_is_one_of, attrgetter(field.removesuffix("s")), frozenset(values))
-        for field in _PLURALS
-        if (values := getattr(wanted, field)) is not None
+        partial(_is_one_of, attrgetter(name), frozenset(values))
+        for name, values in wanted.choices().items()
+        if name not in {"app", "instance"}  # the worker of a task in memory gives these
     ]
     if (apps := wanted.apps) is not None:
         checks.append(lambda task: (task.app or locate(_worker_of(task)).app) in apps)

@@ -17,21 +17,19 @@ from typing import Final
 import msgspec
 
 from cyme.models.tasks import TaskState
+from cyme.monitoring.attempts.fields import Scope
 from cyme.monitoring.positions import position_of
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_filter import NOWHERE, TaskFilter, matcher
-from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.vitals import TaskSighting, fields_of
 
 #: Maximum number of tasks, and of bytes, that another branch accepts in one reply.
 PAGE_MAX: Final = 1_000
 BYTES_MAX: Final = 600_000
 
 #: The fields that only the first events of a task contain: those of all its tries, and of one.
-_OF_CALL: Final = (
-    *("name", "queue", "app", "sent_at", "url", "root", "parent", "group", "args", "kwargs"),
-    *("plan", "outer_group", "tries", "returned"),
-)
-_REPORTED_FIRST: Final = (*_OF_CALL, "instance", "received_at", "started_at", "due_at")
+_OF_CALL: Final = fields_of(Scope.CALL)
+_REPORTED_FIRST: Final = (*fields_of(Scope.CALL, Scope.BEGINNING), "instance")
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(tuple[TaskSighting, ...]).decode
@@ -117,7 +115,12 @@ def found_tasks(tasks: Sequence[TaskSighting], *, is_whole: bool) -> FoundTasks:
 def task_list(parts: Iterable[FoundTasks], wanted: TaskFilter) -> TaskList:
     """Return one page of matching tasks from the results of several branches."""
     # Branches of earlier versions do not know these filters, so apply them again.
-    newer = TaskFilter(releases=wanted.releases, group=wanted.group, due_after=wanted.due_after)
+    newer = TaskFilter(
+        releases=wanted.releases,
+        group=wanted.group,
+        due_after=wanted.due_after,
+        fields=wanted.fields,
+    )
     matches = matcher(newer, lambda _node: NOWHERE)
     latest: dict[str, tuple[int, TaskSighting]] = {}
     whole_to = 0

@@ -6,12 +6,13 @@ An unknown value is None, never 0.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field, fields, replace
+from dataclasses import MISSING, dataclass, field, fields, replace
 
 from cyme.errors import FailureKind
 from cyme.models.alerts import Alert
 from cyme.models.branches import BranchVitals
 from cyme.models.workers import EarlierWorker
+from cyme.monitoring.attempts.fields import Kind, Scope, Shown, declarations_of, declared
 
 #: The memory of this many processes of a worker is listed; all are counted.
 LISTED_PROCESSES_MAX = 64
@@ -169,11 +170,17 @@ class TaskTotals:
 
 NO_TASKS = TaskTotals()
 
+_CALL = Scope.CALL
+_BEGINNING = Scope.BEGINNING
+_OUTCOME = Scope.OUTCOME
+_LISTS = Shown.IN_LISTS
+_ALONE = Shown.ALONE
+
 
 # No code changes one. It is not frozen, because that takes much longer to create for each task.
 @dataclass(unsafe_hash=True, slots=True, kw_only=True)
 class TaskSighting:
-    """A task as its events show it.
+    """A task as its events show it. The declaration of a field gives its row, reply and filter.
 
     Attributes:
         name: Its name; empty if no event with the name was seen.
@@ -205,40 +212,52 @@ class TaskSighting:
             or the time of its retry.
     """
 
-    uuid: str
-    name: str = ""
-    app: str | None = None
-    instance: str | None = None
-    worker: str = ""
-    queue: str | None = None
-    state: str = "PENDING"
-    at: float = 0.0
-    sent_at: float | None = None
-    received_at: float | None = None
-    started_at: float | None = None
-    ended_at: float | None = None
-    runtime_s: float | None = None
-    exception: str | None = None
-    retries: int = 0
-    url: str | None = None
-    root: str | None = None
-    parent: str | None = None
-    group: str | None = None
-    resent_at: float | None = None
-    release: str | None = None
-    traceback: str | None = None
-    args: str | None = None
-    kwargs: str | None = None
-    place: str | None = None
-    plan: str | None = None
-    outer_group: str | None = None
-    tries: tuple[tuple[float, float, float, str], ...] = ()
-    returned: str | None = None
-    cpu_s: float | None = None
-    peak_bytes: int | None = None
-    kept_bytes: int | None = None
-    due_at: float | None = None
-    result: str | None = None
+    uuid: str = declared(MISSING, Kind.ID, "uuid", shown=_LISTS)
+    name: str = declared("", Kind.LABEL, "name", _CALL, _LISTS, filter="names")
+    app: str | None = declared(None, Kind.LABEL, "app", _CALL, _LISTS, filter="apps")
+    instance: str | None = declared(None, Kind.LABEL, "instance", shown=_LISTS, filter="instances")
+    worker: str = declared("", Kind.LABEL, "worker", shown=_LISTS, filter="workers")
+    queue: str | None = declared(None, Kind.LABEL, "queue", _CALL, _LISTS, filter="queues")
+    state: str = declared("PENDING", Kind.LABEL, "state", shown=_LISTS, filter="states")
+    at: float = declared(0.0, Kind.MOMENT, shown=_LISTS)
+    sent_at: float | None = declared(None, Kind.MOMENT, "sent", _CALL, _LISTS)
+    received_at: float | None = declared(None, Kind.MOMENT, "received", _BEGINNING, _LISTS)
+    started_at: float | None = declared(None, Kind.MOMENT, "started", _BEGINNING, _LISTS)
+    ended_at: float | None = declared(None, Kind.MOMENT, scope=_OUTCOME, shown=_LISTS)
+    runtime_s: float | None = declared(None, Kind.SECONDS, "run_us", _OUTCOME, _LISTS)
+    exception: str | None = declared(None, Kind.SHARED_TEXT, "exception", _OUTCOME, _LISTS)
+    retries: int = declared(0, Kind.COUNT, "retries", shown=_LISTS)
+    url: str | None = declared(None, Kind.SHARED_TEXT, "url", _CALL, _LISTS)
+    root: str | None = declared(None, Kind.ID, "root", _CALL, _ALONE)
+    parent: str | None = declared(None, Kind.ID, "parent", _CALL, _ALONE)
+    group: str | None = declared(None, Kind.ID, "in_group", _CALL)
+    resent_at: float | None = declared(None, Kind.MOMENT)
+    release: str | None = declared(None, Kind.LABEL, "release", shown=_LISTS, filter="releases")
+    traceback: str | None = declared(
+        None,
+        Kind.SHARED_TEXT,
+        "traceback",
+        _OUTCOME,
+        _ALONE,
+        is_for_operators=True,
+        is_for_lookups=True,
+    )
+    args: str | None = declared(None, Kind.TEXT, "args", _CALL, _LISTS, is_for_operators=True)
+    kwargs: str | None = declared(None, Kind.TEXT, "kwargs", _CALL, _LISTS, is_for_operators=True)
+    place: str | None = declared(None, scope=_OUTCOME)
+    plan: str | None = declared(None, Kind.TEXT, "plan", _CALL, is_for_lookups=True)
+    outer_group: str | None = declared(None, Kind.ID, "outer_group", _CALL, is_for_lookups=True)
+    tries: tuple[tuple[float, float, float, str], ...] = declared(
+        (), Kind.ROWS, "tries", _CALL, is_for_lookups=True
+    )
+    returned: str | None = declared(None, Kind.TEXT, "returned", _CALL, _LISTS)
+    cpu_s: float | None = declared(None, Kind.SECONDS, "cpu_us", _OUTCOME, _ALONE)
+    peak_bytes: int | None = declared(None, Kind.BYTES, "peak_kib", _OUTCOME, _ALONE)
+    kept_bytes: int | None = declared(None, Kind.BYTES, "kept_kib", _OUTCOME, _ALONE)
+    due_at: float | None = declared(None, Kind.MOMENT, scope=_BEGINNING, shown=_LISTS)
+    result: str | None = declared(
+        None, Kind.TEXT, "result", _OUTCOME, _LISTS, is_for_operators=True
+    )
 
     @property
     def waited_s(self) -> float | None:
@@ -247,6 +266,17 @@ class TaskSighting:
         if since is None or self.started_at is None:
             return None
         return round(max(0.0, self.started_at - since), 6)
+
+
+FIELDS = declarations_of(TaskSighting)
+
+
+def fields_of(*scopes: Scope) -> tuple[str, ...]:
+    return tuple(name for name, each in FIELDS.items() if each.scope in scopes)
+
+
+#: The fields that only a lookup by id has.
+FOR_LOOKUPS = tuple(name for name, each in FIELDS.items() if each.is_for_lookups)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -18,23 +18,23 @@ class SeenTaskInfo(TypedInfo):
     name: str
     app: str | None
     instance: str | None
+    worker: str
     queue: str | None
     state: str
     at: str
-    runtime_s: float | None
-    exception: str | None
-    url: str | None
-    worker: str
-    release: str | None
-    retries: int
     sent_at: str | None
-    due_at: str | None
     received_at: str | None
     started_at: str | None
     ended_at: str | None
-    returned: str | None
+    runtime_s: float | None
+    exception: str | None
+    retries: int
+    url: str | None
+    release: str | None
     args: str | None
     kwargs: str | None
+    returned: str | None
+    due_at: str | None
     result: str | None
 
 
@@ -96,19 +96,19 @@ class TaskDetailsInfo(SeenTaskInfo):
     the history of a branch could not be read.
     """
 
-    attempts: Sequence[AttemptInfo]
-    are_attempts_whole: bool
-    waited_s: float | None
+    root: str | None
+    parent: str | None
+    traceback: str | None
     cpu_s: float | None
     peak_bytes: int | None
     kept_bytes: int | None
-    root: str | None
-    parent: str | None
+    attempts: Sequence[AttemptInfo]
+    are_attempts_whole: bool
+    waited_s: float | None
     children: Sequence[ChildInfo]
     siblings: ProgressInfo | None
     workflow: WorkflowProgressInfo
     is_workflow_whole: bool
-    traceback: str | None
     arguments_note: str | None
     result_note: str | None
 

@@ -17,6 +17,7 @@ from msgspec import Struct, structs
 
 from cyme.models.task_events import (
     CONCLUDED,
+    FAILED,
     NO_STATEMENT,
     RECEIVED,
     RETRIED,
@@ -42,7 +43,7 @@ TRIES_MAX: Final = 10
 #: The workers of a broadcast queue receive their copies of a task within this many seconds.
 BROADCAST_S: Final = 5.0
 
-_UNMEASURED: Final = Usage()
+UNMEASURED: Final = Usage()
 
 
 class Past(Struct, frozen=True, gc=False):
@@ -109,7 +110,7 @@ class TaskRecord(Struct, gc=False):
     ended_at: float | None = None
     ignored_start: float | None = None
     runtime_s: float | None = None
-    usage: Usage = _UNMEASURED
+    usage: Usage = UNMEASURED
     result: str = ""
     exception: str = ""
     traceback: str = ""
@@ -190,7 +191,7 @@ def _take_last(record: TaskRecord, event: TaskEvent) -> None:
     if event.kind in OVER:
         record.ended_at = event.at
     record.runtime_s = event.runtime_s
-    record.usage = event.usage or _UNMEASURED
+    record.usage = event.usage or UNMEASURED
     record.result = event.result
     record.exception = event.exception
     if event.traceback:
@@ -286,11 +287,11 @@ def _past_in(record: TaskRecord) -> Past:
     return Past(*(getattr(record, name) for name in Past.__struct_fields__))
 
 
-# --- a task that simply succeeds ----------------------------------------------------------------
+# --- a task with one attempt --------------------------------------------------------------------
 
 
 def take_step(record: TaskRecord, event: TaskEvent) -> bool:
-    """Take an event if it is the next step to a success at the first try; else return False."""
+    """Take an event if it is the next step of a first attempt; else return False."""
     kind = event.kind
     if kind is SENT or kind is RECEIVED:
         if event.retries or event.has_eta or event.eta or record.retries:
@@ -304,6 +305,8 @@ def take_step(record: TaskRecord, event: TaskEvent) -> bool:
         record.starts += 1
     elif kind is SUCCEEDED:
         record.successes += 1
+    elif kind is FAILED or kind is RETRIED:
+        record.followers = event.followers
     else:
         return False
     _take_call(record, event)

@@ -14,7 +14,7 @@ from typing import Any, Final
 from cyme.monitoring.attempts.attempt import ATTEMPTS_MAX, Attempt, Cause
 from cyme.monitoring.attempts.timeline import attempts_in
 from cyme.monitoring.history import rows
-from cyme.monitoring.history.schema import packed_id, text_id
+from cyme.monitoring.history.columns import packed_id, text_id
 from cyme.monitoring.history.search import reading
 from cyme.monitoring.positions import first_position
 

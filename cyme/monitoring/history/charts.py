@@ -10,7 +10,7 @@ from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any, Final
 
-from cyme.monitoring.history.schema import DUE
+from cyme.monitoring.history.columns import DUE
 from cyme.monitoring.history.search import reading
 from cyme.monitoring.periods import ROWS_MAX, Minutes, PeriodFigures, QueuePeak
 from cyme.monitoring.positions import ID_BITS

@@ -13,7 +13,8 @@ from pathlib import Path
 from typing import Final
 
 from cyme.models.task_events import WAITS, cause_in, location_in
-from cyme.monitoring.history.schema import COLUMNS, IS_RETRIED, sighting
+from cyme.monitoring.history.columns import COLUMNS, sighting
+from cyme.monitoring.history.schema import IS_RETRIED
 from cyme.monitoring.history.search import conditions_of, reading
 from cyme.monitoring.task_filter import (
     COUNTED_MAX,

@@ -179,8 +179,8 @@ class TaskHistory:
         """Queue a task for writing after one of its events."""
         if self.writer is None:
             return
-        if task.attempts and event is not None:
-            for attempt in task.changed_attempts():
+        if event is not None and not task.is_joined:
+            for attempt in task.changed_attempts(event):
                 self.note_attempt(replace(attempt, app=self.sighting(task).app))
         if task.is_unlisted:
             if event is not None and event.kind in {SENT, SUCCEEDED}:
@@ -336,18 +336,7 @@ class TaskHistory:
         self.note_loss(Span(since, batch.now, Reason.WRITE_REFUSED.value))
 
     def _row(self, waiting: _Unwritten) -> TaskSighting:
-        task = waiting.task
-        seen = self.sighting(task)
-        traceback = task.traceback if seen.exception else ""
-        if not (traceback or task.plan or task.outer_group or task.tries):
-            return seen
-        return replace(
-            seen,
-            traceback=traceback or None,
-            plan=task.plan or None,
-            outer_group=task.outer_group or None,
-            tries=task.tries,
-        )
+        return waiting.task.with_details(self.sighting(waiting.task))
 
     # --- reading --------------------------------------------------------------------------------
 

@@ -22,7 +22,7 @@ from typing import Any, Final
 
 import msgspec
 
-from cyme.monitoring.history.schema import COLUMNS, sighting
+from cyme.monitoring.history.columns import COLUMNS, sighting
 from cyme.monitoring.history.search import reading
 from cyme.monitoring.performance import spans
 from cyme.monitoring.performance.runs import Run, Series, earlier_run

@@ -20,8 +20,16 @@ from operator import attrgetter
 from typing import Any, Final
 
 from cyme.monitoring.history.charts import MINUTE_S, MINUTES
-from cyme.monitoring.history.schema import COLUMNS, DETAILS, ms_before, packed_id, sighting, text_id
-from cyme.monitoring.performance.runs import RUN_S_MAX, Run
+from cyme.monitoring.history.columns import (
+    COLUMNS,
+    DETAILS,
+    columns_of,
+    ms_before,
+    packed_id,
+    sighting,
+    text_id,
+)
+from cyme.monitoring.performance.runs import Run
 from cyme.monitoring.positions import ID_BITS, first_position, moment_at, position_of
 from cyme.monitoring.task_lists import completed, lacks_beginning
 from cyme.monitoring.vitals import TaskSighting
@@ -40,16 +48,6 @@ Minute = tuple[int | float | str, ...]
 
 #: The values that a task shares with other tasks.
 _labels_of: Final = attrgetter("name", "queue", "worker", "instance", "app", "state", "release")
-
-#: In the order of ``_row``.
-_TASK_COLUMNS: Final = (
-    *("position", "uuid", "labels", "sent", "received", "started", "run_us", "retries"),
-    *("exception", "traceback", "url", "root", "parent", "args", "kwargs", "in_group"),
-    *("outer_group", "plan", "tries", "returned", "cpu_us", "peak_kib", "kept_kib", "result"),
-)
-
-_POSITION: Final = _TASK_COLUMNS.index("position")
-_UUID: Final = _TASK_COLUMNS.index("uuid")
 
 _LABELS: Final = 'name, queue, worker, instance, app, state, "release"'
 _INSERT_LABELS: Final = f"INSERT OR IGNORE INTO labels ({_LABELS}) VALUES {{}}"
@@ -106,10 +104,13 @@ def write(db: sqlite3.Connection, tasks: Sequence[TaskSighting]) -> None:
     labels = list(map(_labels_of, whole))
     ids = _label_ids(db, list(set(labels)))
     write_texts(db, _texts_of(whole))
-    rows = [_row(task, ids[key]) for task, key in zip(whole, labels, strict=True)]
-    uncounted = _place(db, rows)
-    _insert(db, rows)
-    _write_due_times(db, rows, whole)
+    columns = columns_of(whole)
+    columns["labels"] = list(map(ids.__getitem__, labels))
+    positions = columns["position"] = [position_of(task.at, task.uuid) for task in whole]
+    uncounted = _place(db, positions, columns.get("uuid", ()))
+    rows = list(zip(*columns.values(), strict=True))
+    execute(db, f"INSERT OR REPLACE INTO tasks ({', '.join(columns)}) VALUES {{}}", rows)
+    _write_due_times(db, positions, whole)
     db.execute(_COUNT, (json.dumps(uncounted),))
 
 
@@ -124,12 +125,12 @@ def _texts_of(tasks: Sequence[TaskSighting]) -> list[tuple[str | None, float]]:
 
 
 def _write_due_times(
-    db: sqlite3.Connection, rows: Sequence[list[Any]], tasks: Sequence[TaskSighting]
+    db: sqlite3.Connection, positions: Sequence[int], tasks: Sequence[TaskSighting]
 ) -> None:
     due = []
-    for row, task in zip(rows, tasks, strict=True):
+    for position, task in zip(positions, tasks, strict=True):
         if task.due_at:
-            due.append((row[_POSITION], ms_before(task.at, task.due_at)))
+            due.append((position, ms_before(task.at, task.due_at)))
     execute(db, "INSERT OR REPLACE INTO due_times VALUES {}", due)
 
 
@@ -173,15 +174,6 @@ def _sums_ms(runs: Sequence[Run], measure: str) -> tuple[int, float, float]:
     return len(values), 1000 * sum(values), 1000 * max(values, default=0)
 
 
-def _insert(db: sqlite3.Connection, rows: Sequence[list[Any]]) -> None:
-    """Insert tasks without the columns that none of them has, because each null takes time."""
-    transposed = zip(*rows, strict=True)
-    columns = zip(_TASK_COLUMNS, transposed, strict=False)  # there may be no rows
-    used = {name: values for name, values in columns if values.count(None) < len(rows)}
-    narrow_rows = list(zip(*used.values(), strict=True))
-    execute(db, f"INSERT OR REPLACE INTO tasks ({', '.join(used)}) VALUES {{}}", narrow_rows)
-
-
 def execute(db: sqlite3.Connection, statement: str, rows: Sequence[Sequence[object]]) -> list[Any]:
     """Execute a statement with many rows in place of its ``{}``, and return its results.
 
@@ -216,24 +208,25 @@ def _label_ids(db: sqlite3.Connection, labels: Sequence[Any]) -> dict[object, in
     return ids
 
 
-def _place(db: sqlite3.Connection, rows: Sequence[list[Any]]) -> list[int]:
+def _place(db: sqlite3.Connection, positions: list[int], uuids: Sequence[bytes | str]) -> list[int]:
     """Give each row a position that no other task has; return those that are not counted yet."""
     owners: dict[int, bytes | str] = {}
     placed = set()
     counted = set()
+    rows: Sequence[int] = range(len(positions))
     while rows:
-        wanted = json.dumps([row[_POSITION] for row in rows])
+        wanted = json.dumps([positions[row] for row in rows])
         for position, uuid, has_ended in db.execute(_OWNERS, (wanted,)):
             owners[position] = uuid
             if has_ended:
                 counted.add(position)
         displaced = []
         for row in rows:
-            owner = owners.setdefault(row[_POSITION], row[_UUID])
-            if owner == row[_UUID]:
-                placed.add(row[_POSITION])
+            owner = owners.setdefault(positions[row], uuids[row])
+            if owner == uuids[row]:
+                placed.add(positions[row])
             else:
-                row[_POSITION] += 1 << ID_BITS  # one millisecond
+                positions[row] += 1 << ID_BITS  # one millisecond
                 displaced.append(row)
         rows = displaced
     return sorted(placed - counted)
@@ -245,37 +238,6 @@ def catch_up(db: sqlite3.Connection) -> None:
     if latest is not None:
         first = int(moment_at(latest) // MINUTE_S) - MINUTES_OPEN
         db.execute(_CATCH_UP, (first_position(first * MINUTE_S),))
-
-
-def _row(task: TaskSighting, labels: int) -> list[Any]:
-    at = task.at
-    outer_group = None if task.outer_group == task.group else task.outer_group
-    return [
-        position_of(at, task.uuid),
-        packed_id(task.uuid),
-        labels,
-        ms_before(at, task.sent_at),
-        ms_before(at, task.received_at),
-        ms_before(at, task.started_at),
-        None if task.runtime_s is None else round(min(task.runtime_s, RUN_S_MAX) * 1e6),
-        task.retries or None,
-        text_id(task.exception),
-        text_id(task.traceback),
-        text_id(task.url),
-        packed_id(task.root) if task.root else None,
-        packed_id(task.parent) if task.parent else None,
-        task.args,
-        task.kwargs,
-        packed_id(task.group) if task.group else None,
-        packed_id(outer_group) if outer_group else None,
-        task.plan,
-        json.dumps(task.tries) if task.tries else None,
-        task.returned,
-        None if task.cpu_s is None else round(task.cpu_s * 1e6),
-        None if task.peak_bytes is None else task.peak_bytes // 1024,
-        None if task.kept_bytes is None else task.kept_bytes // 1024,
-        task.result,
-    ]
 
 
 def _with_open_rows(db: sqlite3.Connection, uuids: Sequence[str]) -> set[str]:

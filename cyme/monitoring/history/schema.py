@@ -1,4 +1,4 @@
-"""The tables of the history, how its file is opened, and how a task is stored.
+"""The tables of the history, and how its file is opened. ``columns`` stores a task in them.
 
 A task is a row of small numbers. Values that many tasks share are stored once: names, queues,
 workers and states in ``labels``, and long texts in ``texts`` by their hash. The key of a task is
@@ -9,18 +9,15 @@ from __future__ import annotations
 
 import json
 import logging
-import re
 import sqlite3
 from collections.abc import Sequence
 from contextlib import closing
-from hashlib import blake2b
 from pathlib import Path
 from typing import Any, Final
 
-from cyme.models.task_events import Try, location_in
-from cyme.models.tasks import TaskState
+from cyme.monitoring.history.columns import TYPES, UNDER_WAY, id_text, packed_id, tries_in
 from cyme.monitoring.positions import moment_at
-from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.vitals import FIELDS
 from cyme.monitoring.workflows import WorkflowTask
 
 logger = logging.getLogger(__name__)
@@ -187,8 +184,8 @@ CREATE TABLE IF NOT EXISTS word_parts (
 CREATE TABLE IF NOT EXISTS vocabulary (word TEXT PRIMARY KEY, last INTEGER) WITHOUT ROWID;
 """
 
-#: Later columns of ``tasks``, likewise.
-_ADDED_COLUMNS: Final = {"result": "TEXT", "is_indexed": "INTEGER"}
+#: The columns that ``tasks`` gets if it lacks them, likewise.
+_ADDED_COLUMNS: Final = TYPES | {"is_indexed": "INTEGER"}
 
 
 def connect(path: Path) -> sqlite3.Connection:
@@ -290,40 +287,18 @@ def _prepare(db: sqlite3.Connection) -> None:
     for name, kind_of_column in _ADDED_COLUMNS.items():
         if name not in present:
             db.execute(f"ALTER TABLE tasks ADD COLUMN {name} {kind_of_column}")
+    for column in (each.column for each in FIELDS.values() if each.filter is True):
+        index = f"tasks_by_{column} ON tasks ({column}) WHERE {column} IS NOT NULL"
+        db.execute(f"CREATE INDEX IF NOT EXISTS {index}")
 
 
-# --- how a task is written and read -------------------------------------------------------------
-
-DUE: Final = "(SELECT due FROM due_times WHERE task = tasks.position)"
-
-#: The columns of a task as ``sighting`` reads them; ``DETAILS`` follow for a single task.
-COLUMNS: Final = f"""
-    tasks.position, tasks.uuid, labels.name, labels.queue, labels.worker, labels.instance,
-    labels.app, labels.state, labels."release", sent, received, started, run_us, retries,
-    (SELECT text FROM texts WHERE id = tasks.exception), (SELECT text FROM texts WHERE id = url),
-    root, parent, in_group, (SELECT text FROM texts WHERE id = traceback), returned,
-    cpu_us, peak_kib, kept_kib, {DUE}, args, kwargs, result
-"""
-DETAILS: Final = "plan, outer_group, tries"
+# --- ids and workflows --------------------------------------------------------------------------
 
 #: The columns of a task as ``workflow_task`` reads them.
 WORKFLOW_COLUMNS: Final = """
     position, uuid, name, state, app, instance, root, parent, in_group, outer_group, plan, sent,
     received, started, retries, (SELECT text FROM texts WHERE id = tasks.exception), tries
 """
-
-_HASH_BYTES: Final = 8
-
-_UUID: Final = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
-
-#: A task in one of these states may still change.
-_UNDER_WAY: Final = frozenset(state.value for state in TaskState if not state.is_final)
-
-
-def packed_id(uuid: str) -> bytes | str:
-    """Return the stored form of an id: 16 bytes if it is a UUID in Celery's format."""
-    return bytes.fromhex(uuid.replace("-", "")) if _UUID.fullmatch(uuid) else uuid
-
 
 #: Selects the stored ids from the two parameters that ``listed_ids`` returns.
 LISTED_IDS: Final = """
@@ -342,75 +317,6 @@ def listed_ids(uuids: Sequence[str]) -> tuple[bytes, str]:
             listed.append(len(joined) + 1)
             joined += packed
     return bytes(joined), json.dumps(listed)
-
-
-def id_text(kept: bytes | str) -> str:
-    """Return the id that ``packed_id`` packed."""
-    if isinstance(kept, str):
-        return kept
-    text = kept.hex()  # several times as fast as ``UUID``
-    return f"{text[:8]}-{text[8:12]}-{text[12:16]}-{text[16:20]}-{text[20:]}"
-
-
-def text_id(text: str | None) -> int | None:
-    """Return the key of a text, or None if the text is empty or None."""
-    if not text:
-        return None
-    digest = blake2b(text.encode("utf-8", "replace"), digest_size=_HASH_BYTES).digest()
-    return int.from_bytes(digest, signed=True)
-
-
-def ms_before(at: float, moment: float | None) -> int | None:
-    """Return how many milliseconds ``moment`` was before ``at``, or None without a moment."""
-    return None if moment is None else round((at - moment) * 1000)
-
-
-def sighting(row: Sequence[Any]) -> TaskSighting:
-    """Return the task of a row of ``COLUMNS``, with or without ``DETAILS``."""
-    position, uuid, name, queue, worker, instance, app, state, release, *rest = row
-    sent, received, started, run_us, retries, exception, url, root, parent, group, *details = rest
-    at = moment_at(position)
-
-    def moment(before_ms: int | None) -> float | None:
-        return None if before_ms is None else at - before_ms / 1000
-
-    frames, returned, cpu_us, peak_kib, kept_kib, due, args, kwargs, result, *of_one = details
-    plan, outer_group, tries = of_one or (None,) * 3
-    return TaskSighting(
-        uuid=id_text(uuid),
-        name=name,
-        app=app or None,
-        instance=instance or None,
-        worker=worker,
-        queue=queue or None,
-        state=state,
-        at=at,
-        sent_at=moment(sent),
-        received_at=moment(received),
-        started_at=moment(started),
-        ended_at=None if state in _UNDER_WAY else at,
-        runtime_s=None if run_us is None else run_us / 1e6,
-        exception=exception,
-        retries=retries or 0,
-        url=url,
-        root=None if root is None else id_text(root),
-        parent=None if parent in (None, uuid) else id_text(parent),
-        group=None if group is None else id_text(group),
-        release=release or None,
-        place=location_in(frames or "") or None,
-        traceback=frames if of_one else None,
-        args=args,
-        kwargs=kwargs,
-        plan=plan,
-        outer_group=None if outer_group is None else id_text(outer_group),
-        tries=_tries_in(tries),
-        returned=returned,
-        cpu_s=None if cpu_us is None else cpu_us / 1e6,
-        peak_bytes=None if peak_kib is None else peak_kib * 1024,
-        kept_bytes=None if kept_kib is None else kept_kib * 1024,
-        due_at=moment(due),
-        result=result,
-    )
 
 
 def workflow_task(row: Sequence[Any]) -> WorkflowTask:
@@ -433,12 +339,8 @@ def workflow_task(row: Sequence[Any]) -> WorkflowTask:
         sent_at=None if sent is None else at - sent / 1000,
         received_at=None if received is None else at - received / 1000,
         started_at=None if started is None else at - started / 1000,
-        ended_at=None if state in _UNDER_WAY else at,
+        ended_at=None if state in UNDER_WAY else at,
         retries=retries or 0,
         exception=exception or "",
-        tries=_tries_in(tries),
+        tries=tries_in(tries),
     )
-
-
-def _tries_in(text: str | None) -> tuple[Try, ...]:
-    return tuple(map(tuple, json.loads(text))) if text else ()

@@ -18,8 +18,9 @@ from heapq import heappush, heapreplace
 from pathlib import Path
 from typing import Final
 
+from cyme.monitoring.attempts.fields import Kind
 from cyme.monitoring.history import schema, words
-from cyme.monitoring.history.schema import COLUMNS, DETAILS, packed_id, sighting
+from cyme.monitoring.history.columns import COLUMNS, DETAILS, packed_id, selected, sighting
 from cyme.monitoring.positions import ID_BITS, moment_at
 from cyme.monitoring.task_filter import (
     COUNTED_MAX,
@@ -31,7 +32,7 @@ from cyme.monitoring.task_filter import (
     is_number_in_arguments,
     is_simple_text,
 )
-from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.vitals import FIELDS, TaskSighting
 from cyme.monitoring.workflows import Ties, WorkflowTask
 
 #: Number of newest rows that are scanned before the indexes are used. A text search scans fewer,
@@ -48,9 +49,6 @@ _STEPS: Final = 20_000
 #: CROSS JOIN makes ``tasks`` the outer table. Otherwise SQLite would sort all tasks of some labels.
 _FROM: Final = "FROM tasks CROSS JOIN labels ON labels.id = tasks.labels"
 _FROM_LABELS: Final = "FROM labels CROSS JOIN tasks ON labels.id = tasks.labels"
-
-#: The fields of a filter that are columns of ``labels``. The column names lack the plural ``s``.
-_LABELS: Final = ("names", "queues", "workers", "instances", "apps", "states", "releases")
 
 #: The fields of a filter that select few tasks, and their conditions. None of them scans the tasks.
 _RELATED: Final = {
@@ -232,14 +230,12 @@ class _Search:
         self._from, self._until = bounds_of(wanted)
         self._values = _values_of(wanted)
         has_labels = []
-        for field in _LABELS:
-            choices = getattr(wanted, field)
-            if choices is not None:
-                column = field.removesuffix("s")
-                self._values[column] = json.dumps(choices)
-                has_labels.append(f"{column} IN (SELECT value FROM json_each(:{column}))")
-        self._has_labels = " AND ".join(has_labels) or "true"
         related = [each for field, each in _RELATED.items() if getattr(wanted, field) is not None]
+        for name, choices in wanted.choices().items():
+            self._values[name] = json.dumps(choices)
+            conditions = has_labels if FIELDS[name].kind is Kind.LABEL else related
+            conditions.append(f"{selected(name)} IN (SELECT value FROM json_each(:{name}))")
+        self._has_labels = " AND ".join(has_labels) or "true"
         self._is_related = bool(related)
         #: All conditions but the text and the time.
         self._chosen = " AND ".join([*related, *has_labels]) or "true"

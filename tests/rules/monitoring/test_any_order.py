@@ -134,7 +134,7 @@ def attempts_after(events):
     recents, stored, arrivals = RecentTasks(), {}, 0
     for event in events:
         if task := recents.take(event):
-            stored |= {each.at: each for each in task.changed_attempts()}
+            stored |= {each.at: each for each in task.changed_attempts(event)}
             arrivals += task.arrives_with(event)
     return timeline(recents.find(ID).sighting(), stored.values()), arrivals
 

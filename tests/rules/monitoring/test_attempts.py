@@ -31,7 +31,7 @@ def story(*steps):
         if isinstance(step, Attempt):
             recents.set_resent("u", step.next_at)
         else:
-            changed = recents.take(step).changed_attempts()
+            changed = recents.take(step).changed_attempts(step)
         for record in changed:
             records[record.is_operators_note, record.at] = record  # as the history stores them
     task = recents.find("u")

@@ -1,0 +1,155 @@
+"""Turns tasks into the columns of their rows and back, as the declarations of their fields say."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Mapping, Sequence
+from hashlib import blake2b
+from operator import attrgetter
+from typing import Any, Final, NamedTuple
+
+from cyme.models.task_events import Try, location_in
+from cyme.models.tasks import TaskState
+from cyme.monitoring.attempts.fields import Field, Kind
+from cyme.monitoring.performance.runs import RUN_S_MAX
+from cyme.monitoring.positions import moment_at
+from cyme.monitoring.vitals import FIELDS, TaskSighting
+
+_HASH_BYTES: Final = 8
+
+_UUID: Final = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
+
+#: A task in one of these states may still change.
+UNDER_WAY: Final = frozenset(state.value for state in TaskState if not state.is_final)
+
+
+def packed_id(uuid: str) -> bytes | str:
+    """Return the stored form of an id: 16 bytes if it is a UUID in Celery's format."""
+    return bytes.fromhex(uuid.replace("-", "")) if _UUID.fullmatch(uuid) else uuid
+
+
+def id_text(kept: bytes | str) -> str:
+    """Return the id that ``packed_id`` packed."""
+    if isinstance(kept, str):
+        return kept
+    text = kept.hex()  # several times as fast as ``UUID``
+    return f"{text[:8]}-{text[8:12]}-{text[12:16]}-{text[16:20]}-{text[20:]}"
+
+
+def text_id(text: str | None) -> int | None:
+    """Return the key of a text, or None if the text is empty or None."""
+    if not text:
+        return None
+    digest = blake2b(text.encode("utf-8", "replace"), digest_size=_HASH_BYTES).digest()
+    return int.from_bytes(digest, signed=True)
+
+
+def ms_before(at: float, moment: float | None) -> int | None:
+    """Return how many milliseconds ``moment`` was before ``at``, or None without a moment."""
+    return None if moment is None else round((at - moment) * 1000)
+
+
+def tries_in(text: str | None) -> tuple[Try, ...]:
+    return tuple(map(tuple, json.loads(text))) if text else ()
+
+
+class _Storage(NamedTuple):
+    """How a kind of value is stored. None stays None, and so does a value without a function."""
+
+    type: str
+    write: Callable[[Any], object] | None = None
+    read: Callable[[Any], object] | None = None
+    select: str = "tasks.{}"
+
+
+_STORAGES: Final[Mapping[Kind, _Storage]] = {
+    Kind.TEXT: _Storage("TEXT"),
+    Kind.COUNT: _Storage("INTEGER", lambda count: count or None),
+    Kind.ID: _Storage("BLOB", lambda uuid: packed_id(uuid) if uuid else None, id_text),
+    Kind.MOMENT: _Storage("INTEGER"),  # milliseconds before the moment of the row's position
+    Kind.SECONDS: _Storage(
+        "INTEGER", lambda seconds: round(min(seconds, RUN_S_MAX) * 1e6), lambda us: us / 1e6
+    ),
+    Kind.BYTES: _Storage("INTEGER", lambda size: size // 1024, lambda kib: kib * 1024),
+    Kind.ROWS: _Storage("TEXT", lambda rows: json.dumps(rows) if rows else None, tries_in),
+    Kind.LABEL: _Storage("TEXT", select='labels."{}"'),
+    Kind.SHARED_TEXT: _Storage(
+        "INTEGER", text_id, select="(SELECT text FROM texts WHERE id = tasks.{})"
+    ),
+}
+
+_STORED: Final = {name: each for name, each in FIELDS.items() if each.column}
+_IN_TASKS: Final = {name: each for name, each in _STORED.items() if each.kind is not Kind.LABEL}
+
+#: The type of each column of ``tasks`` that stores a field.
+TYPES: Final = {each.column: _STORAGES[each.kind].type for each in _IN_TASKS.values()}
+
+
+def selected(name: str) -> str:
+    """Return the SQL expression of a stored field."""
+    return _STORAGES[_STORED[name].kind].select.format(_STORED[name].column)
+
+
+# --- writing ------------------------------------------------------------------------------------
+
+
+def columns_of(tasks: Sequence[TaskSighting]) -> dict[str, list[Any]]:
+    """Return the values of ``tasks`` by column, without the columns that have only nulls.
+
+    Each null takes time in a statement, and most tasks have few of the fields.
+    """
+    columns = {}
+    for name, declaration in _IN_TASKS.items():
+        values = list(map(attrgetter(name), tasks))
+        if name == "outer_group":  # null stands for the group itself
+            values = [None if it.outer_group == it.group else it.outer_group for it in tasks]
+        if values.count(None) < len(values):
+            values = _written(declaration, values, tasks)
+        if values.count(None) < len(values):
+            columns[declaration.column] = values
+    return columns
+
+
+def _written(declaration: Field, values: list[Any], tasks: Sequence[TaskSighting]) -> list[Any]:
+    if declaration.kind is Kind.MOMENT:
+        pairs = zip(tasks, values, strict=True)
+        return [None if at is None else round((task.at - at) * 1000) for task, at in pairs]
+    write = _STORAGES[declaration.kind].write
+    return values if write is None else [None if it is None else write(it) for it in values]
+
+
+# --- reading ------------------------------------------------------------------------------------
+
+DUE: Final = "(SELECT due FROM due_times WHERE task = tasks.position)"
+
+# A list needs the traceback for the place of a failure.
+_LISTED: Final = [name for name, it in _STORED.items() if not it.is_for_lookups] + ["traceback"]
+_DETAILED: Final = [name for name in _STORED if name not in _LISTED]
+
+#: The columns of a task as ``sighting`` reads them; ``DETAILS`` follow for a single task.
+COLUMNS: Final = ", ".join(["tasks.position", DUE, *map(selected, _LISTED)])
+DETAILS: Final = ", ".join(map(selected, _DETAILED))
+
+_READ: Final = [
+    (name, FIELDS[name].kind is Kind.MOMENT, _STORAGES[FIELDS[name].kind].read)
+    for name in ("due_at", *_LISTED, *_DETAILED)
+]
+
+
+def sighting(row: Sequence[Any]) -> TaskSighting:
+    """Return the task of a row of ``COLUMNS``, with or without ``DETAILS``."""
+    at = moment_at(row[0])
+    values: dict[str, Any] = {}
+    for (name, is_moment, read), value in zip(_READ, row[1:], strict=False):
+        if value is None or value == "":
+            continue
+        values[name] = at - value / 1000 if is_moment else read(value) if read else value
+    task = TaskSighting(at=at, **values)
+    task.ended_at = None if task.state in UNDER_WAY else at
+    task.place = location_in(task.traceback or "") or None
+    if task.parent == task.uuid:  # an earlier release has stored that for a retry
+        task.parent = None
+    if len(row) <= len(_READ):
+        task.traceback = None
+    return task
