@@ -6,7 +6,7 @@ import sqlite3
 from contextlib import closing
 from typing import Final
 
-#: The first version with ``ON CONFLICT DO UPDATE``. No statement may need a later one.
+#: The first version that can update a row in an insert. No statement may need a later one.
 LEAST_VERSION: Final = (3, 24)
 
 #: No statement may have more parameters. It is the limit of the versions before 3.32.

@@ -278,6 +278,12 @@ def test_a_cancel_with_an_unknown_selection_cancels_nothing(branch, seen):
     assert branch.client.post("/cluster/tasks/cancel/?selection=x").status_code == 400
 
 
+def test_cured_only_filters_lists(branch):
+    assert branch.client.get("/cluster/tasks/?state=cured").json == []
+    assert branch.client.get("/cluster/tasks/?state=cured,failed").status_code == 400
+    assert "only filters lists" in branch.client.post("/cluster/tasks/retry/?state=cured").text
+
+
 def test_scheduled_tasks_are_listed_and_counted_beside_their_own_state(branch, seen):
     for uuid, eta in (("due", WALL_S - 60), ("later", WALL_S + 600)):
         received = TaskEvent(TaskEventKind.RECEIVED, uuid, "w1@branch1", WALL_S, "mail", eta=eta)

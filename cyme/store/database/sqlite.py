@@ -191,7 +191,7 @@ class Sqlite(Backend):
 
 
 def _copy(db: peewee.Database, path: Path) -> None:
-    """``VACUUM INTO`` would need SQLite 3.27."""
+    """Copy with the backup API, because the statement for that needs SQLite 3.27."""
     source: Any = db.connection()  # type: ignore[no-untyped-call]  # untyped in peewee
     with closing(sqlite3.connect(path)) as copy:
         source.backup(copy)

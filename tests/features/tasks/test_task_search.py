@@ -6,7 +6,7 @@ from cyme.errors import NotSupported
 from cyme.monitoring import task_lists
 from cyme.monitoring.history import history as keeping
 from cyme.monitoring.task_charts import ChartFilter
-from cyme.monitoring.task_filter import TaskFilter
+from cyme.monitoring.task_filter import CURED, TaskFilter
 from cyme.testing import WALL_S
 from tests.controller.house import BROKER
 from tests.controller.town import Town
@@ -197,3 +197,21 @@ def test_a_task_is_shown_with_those_around_it(town):
     assert [task.uuid for task in relatives.children] == ["a", "b"]
     siblings = other.service.workflows.relatives(reports.find("b")).siblings
     assert (siblings.total, siblings.failed) == (2, 1)
+
+
+def test_every_branch_finds_and_counts_a_cured_task_with_its_error(town):
+    listening = hear(town, 1)
+    listening.listeners.deliver(
+        BROKER,
+        task_event("received", "c", 2, name="add", queue="q"),
+        task_event("retried", "c", 3, exception="DoesNotExist()"),
+        task_event("received", "c", 4, name="add", queue="q", retries=1),
+        task_event("succeeded", "c", 5, runtime_s=0.5),
+    )
+    listening.service.telemetry.history.write()
+    wanted = TaskFilter(states=(CURED,), text="DoesNot")
+    for house in town:
+        reports = house.service.task_reports
+        (task,) = reports.recent(wanted)
+        assert (task.uuid, task.state, task.exception) == ("c", "SUCCESS", "DoesNotExist()")
+        assert reports.count(wanted).count == 1
