@@ -18,6 +18,7 @@ from cyme.features.cancelling.use_cases import CANCEL_TIMEOUT_S
 from cyme.features.limits.per_worker import LIMITS, TaskType
 from cyme.features.retrying.use_cases import RATE_DEFAULT
 from cyme.features.tasks.use_cases import SELECTED_MAX
+from cyme.models.access import Role
 
 Count = Annotated[int, whole(1, SELECTED_MAX)]
 Rate = Annotated[
@@ -76,8 +77,20 @@ class TaskSentReply(Struct, frozen=True):
     uuid: str
 
 
+class ChosenTaskReply(Struct, frozen=True, kw_only=True):
+    """A task that an action takes, with the beginning of its masked arguments."""
+
+    uuid: str
+    name: str
+    args: str | None
+    kwargs: str | None
+
+
 class TaskRetryReply(Struct, frozen=True, kw_only=True):
-    """The progress of a retry on one broker. ``not_kept`` is known only at its end."""
+    """The progress of a retry on one broker. ``not_kept`` is known only at its end.
+
+    ``tasks`` are the first 50 that a dry run would send. Viewers do not see them.
+    """
 
     id: str
     branch: str
@@ -99,6 +112,7 @@ class TaskRetryReply(Struct, frozen=True, kw_only=True):
     in_chord: int
     cancelled: int
     gave_way: int
+    tasks: Sequence[ChosenTaskReply]
 
 
 class RetriedReply(Struct, frozen=True):
@@ -115,7 +129,8 @@ class CancelledReply(Struct, frozen=True, kw_only=True):
     and ``missed`` ones ran while the cancel was on its way. ``unread`` messages in RabbitMQ were
     not counted, and are cancelled if they match. At most ``out_of_reach`` more tasks may match and
     run. ``unreached`` are brokers that did not answer. ``warnings`` explain all of that.
-    ``selection`` names the tasks that the dry run of a search has counted.
+    ``selection`` names the tasks that the dry run of a search has counted. ``tasks`` are the
+    first 50 that it takes.
     """
 
     count: int
@@ -128,6 +143,7 @@ class CancelledReply(Struct, frozen=True, kw_only=True):
     is_complete: bool
     warnings: Sequence[str]
     selection: str | None
+    tasks: Sequence[ChosenTaskReply]
 
 
 class TaskTypeReply(Struct, frozen=True, kw_only=True):
@@ -190,7 +206,9 @@ class TaskActionsResource(Resource):
     def list_retries(self, req: ApiRequest) -> Sequence[TaskRetryReply]:
         """List the latest retries of all branches, the newest first."""
         retries = self._service.task_retries.retries()
-        return [reply(TaskRetryReply, each) for each in retries if each.is_for(req.caller)]
+        hidden = {} if req.caller.role >= Role.OPERATOR else {"tasks": ()}
+        own = (each for each in retries if each.is_for(req.caller))
+        return [reply(TaskRetryReply, each, **hidden) for each in own]
 
     @operation(
         "Run failed tasks again",

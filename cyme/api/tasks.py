@@ -22,6 +22,7 @@ from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.replies import reply
 from cyme.api.scopes.queue_apps import QueueApps
 from cyme.errors import InvalidRequest
+from cyme.features.tasks import reach
 from cyme.http.problems import StillWaiting
 from cyme.models.access import Clearance, Role, require
 from cyme.models.task_ids import origin_hint
@@ -68,7 +69,8 @@ class TaskFilterParameters(msgspec.Struct, kw_only=True):
 
     ``since`` and ``until`` apply to the task's latest event. With ``arguments``, an operator's
     ``q`` also searches the recorded arguments and results. That is the default for reading tasks.
-    A retry or a cancel must ask for it.
+    A retry or a cancel must ask for it. The same goes for ``deep``, with which ``q`` reads nested
+    and long arguments, and ``order=4711`` matches by key.
     """
 
     app: Texts | None = None
@@ -83,6 +85,7 @@ class TaskFilterParameters(msgspec.Struct, kw_only=True):
     until: Since | None = None
     q: Text | None = None
     arguments: Flag | None = None
+    deep: Flag | None = None
     cursor: Cursor | None = None
     limit: Annotated[int, whole(1, LIMIT_MAX)] = 50
 
@@ -101,20 +104,28 @@ class ListedTaskParameters(_Filters):  # type: ignore[misc, valid-type]
 
 
 class ArgumentSearchParameters(msgspec.Struct, kw_only=True):
-    """The apps to report on; by default, all."""
+    """The tasks to report on; by default, all."""
 
     app: Texts | None = None
+    queue: Texts | None = None
+    name: Texts | None = None
+    since: Since | None = None
+    until: Since | None = None
 
 
 class ArgumentSearchReply(msgspec.Struct, frozen=True, kw_only=True):
     """What the caller's search for an argument cannot find. ``note`` explains it, or is null.
 
     ``unrecorded_apps`` have tasks whose arguments are not stored, for lack of ``show_arguments``.
+    ``cut_note`` names the tasks whose arguments are stored in part, and ``waiting_note`` the queues
+    whose messages no list searches.
     """
 
     may_search: bool
     unrecorded_apps: Sequence[str]
     note: str | None
+    cut_note: str | None = None
+    waiting_note: str | None = None
 
 
 class TaskCountReply(msgspec.Struct, frozen=True):
@@ -311,7 +322,16 @@ class TasksResource(Resource):
         takes=ArgumentSearchParameters,
     )
     def show_argument_search(self, req: ApiRequest) -> ArgumentSearchReply:
-        return _argument_search(req, self._service)
+        search = _argument_search(req, self._service)
+        if not search.may_search:
+            return search
+        wanted = task_filter({**req.given, "limit": LIMIT_MAX}, self._service.events.now())
+        queues = self._service.vitals.cluster().queues
+        return msgspec.structs.replace(
+            search,
+            cut_note=reach.note_on_gaps(self._service.task_reports.with_gaps(wanted)),
+            waiting_note=reach.note_on_waiting(wanted, queues),
+        )
 
     @operation("Show a recent task", "GET /cluster/tasks/{task}")
     def show_seen(self, req: ApiRequest, task: str) -> TaskDetailsReply:
@@ -372,16 +392,19 @@ def wanted_tasks(req: ApiRequest, service: Service) -> TaskFilter:
     if of_lists and req.method not in {"GET", "HEAD"}:
         word = "scheduled" if selection.due_after else "cured"
         raise InvalidRequest.of("state", f"{word} only filters lists; name the tasks by their ids")
+    is_list = req.method in {"GET", "HEAD"}
+    is_deep = req.given.get("deep")
     is_asked = req.given.get("arguments")
     if is_asked is None:
-        is_asked = req.method in {"GET", "HEAD"}
+        is_asked = is_list or is_deep
     if not (selection.text and is_asked):
         return selection
     search = _argument_search(req, service)
     if search.note is not None:
         req.resp.set_header(ARGUMENTS_HEADER, search.note)
     is_useful = search.may_search and service.task_reports.keeps_arguments()
-    return replace(selection, in_arguments=is_useful)
+    is_deep = is_list if is_deep is None else is_deep
+    return replace(selection, in_arguments=is_useful, is_deep=is_deep, is_wide=is_list and is_deep)
 
 
 def _argument_search(req: ApiRequest, service: Service) -> ArgumentSearchReply:

@@ -28,8 +28,16 @@ class TaskFilters(TypedDict, total=False):
     until: Moment
     q: str | None
     arguments: bool | None
+    deep: bool | None
     cursor: int | None
     limit: int | None
+
+
+class SearchedTasks(TypedDict, total=False):
+    queue: Names
+    name: Names
+    since: Moment
+    until: Moment
 
 
 class EventFilters(TypedDict, total=False):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import datetime
 from typing import Unpack
 
-from cyme.client.arguments import TaskFilters
+from cyme.client.arguments import SearchedTasks, TaskFilters
 from cyme.client.calls import Calls, list_of, object_of
 from cyme.client.messages import path_of
 from cyme.client.replies.tasks import (
@@ -79,11 +79,12 @@ class TaskMethods:
         """Return the ``count`` of the matching tasks, and a ``note`` on those it may miss."""
         return self._calls.read(MatchCountInfo, "GET", "/cluster/tasks/count/", query=filters)
 
-    def argument_search(self, *, app: str | None = None) -> ArgumentSearchInfo:
-        """Return the ``unrecorded_apps``, whose tasks ``q`` cannot find by an argument."""
-        return self._calls.read(
-            ArgumentSearchInfo, "GET", "/cluster/tasks/arguments/", query={"app": app}
-        )
+    def argument_search(
+        self, *, app: str | None = None, **filters: Unpack[SearchedTasks]
+    ) -> ArgumentSearchInfo:
+        """Return what ``q`` cannot find: ``unrecorded_apps``, cut arguments and waiting tasks."""
+        query = {"app": app, **filters}
+        return self._calls.read(ArgumentSearchInfo, "GET", "/cluster/tasks/arguments/", query=query)
 
     def task(self, uuid: str) -> TaskDetailsInfo:
         """Return the details of a task and its ``attempts``, as recorded from its events."""

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from functools import lru_cache, partial
+from functools import partial
 from operator import attrgetter
 from typing import Any, Final
 
@@ -15,6 +14,7 @@ from cyme.errors import InvalidRequest
 from cyme.monitoring.attempts.states import STATES
 from cyme.monitoring.positions import POSITION_MAX, first_position, position_of
 from cyme.monitoring.recent_tasks import SeenTask
+from cyme.monitoring.values.matching import has_gap, has_part, has_text, has_value
 from cyme.monitoring.vitals import FIELDS, TaskSighting
 
 LIMIT_MAX: Final = 500
@@ -31,7 +31,6 @@ CURED: Final = "CURED"
 #: A search of arguments finds a task by a part of its id only from this length on.
 ID_PART_CHARS_MIN: Final = 8
 
-_ADDRESS: Final = re.compile(r"[\w.+'-]+@[\w-]+(?:\.[\w-]+)+")
 
 _BY_WORD: Final = {
     **{state.lower(): state for state in STATES.values()},
@@ -47,8 +46,8 @@ class TaskFilter:
         apps: The task's app must be one of these. A task with an unknown app does not match.
         text: Text that must occur in the id, the name, the URL, the queue, the worker, its release
             or the exception, ignoring case. For a task that ended long ago, an id must be complete.
-        in_arguments: Whether ``text`` may also be in the arguments and the result. ``has_text``
-            then defines a match in these, the URL and the exception.
+        in_arguments: Whether ``text`` may also be in the arguments and the result. ``is_in_texts``
+            defines a match in these, the URL and the exception.
         limit: The maximum number of tasks, 1 to ``LIMIT_MAX``.
         workers: Celery's node names of the workers that have the task, or had it last.
         since: Its latest event was at this time or later, in seconds since 1970 UTC.
@@ -58,6 +57,8 @@ class TaskFilter:
         cursor: The position of the last task of the previous page, from ``position_of``.
         due_after: Its ETA is later than this time.
         fields: Further fields, each with its allowed values. Only lists use them.
+        is_deep: Whether ``text`` is a deep search, and ``is_wide`` a wide one (``matching``).
+        has_gap: Whether a part of its arguments must be missing.
     """
 
     apps: tuple[str, ...] | None = None
@@ -78,6 +79,9 @@ class TaskFilter:
     failure: str | None = None
     due_after: float | None = None
     fields: tuple[tuple[str, tuple[str, ...]], ...] = ()
+    is_deep: bool = False
+    is_wide: bool = False
+    has_gap: bool = False
 
     def choices(self) -> dict[str, tuple[str, ...]]:
         """Return the values that some fields of a task must have one of, by the field."""
@@ -160,6 +164,8 @@ def matcher(
     if wanted.since is not None or wanted.until is not None or wanted.cursor is not None:
         first, end = bounds_of(wanted)
         checks.append(lambda task: first <= position_of(task.at, task.uuid) < end)
+    if wanted.has_gap:
+        checks.append(lambda task: has_gap(task.args, task.kwargs))
     if wanted.text:
         checks.append(partial(_contains, wanted))
     return lambda task: all(check(task) for check in checks)
@@ -183,55 +189,44 @@ def _is_one_of(value_of: Callable[[Any], object], values: frozenset[str], task: 
 
 def _contains(wanted: TaskFilter, task: SeenTask | TaskSighting) -> bool:
     text = (wanted.text or "").lower()
-    labels: list[str | None] = [task.name, task.queue]
-    if not is_number_in_arguments(wanted):
-        labels += task.worker, task.release
-    if not wanted.in_arguments or len(text) >= min(ID_PART_CHARS_MIN, len(task.uuid)):
-        labels.append(task.uuid)
-    if any(text in each.lower() for each in labels if each):
+    if any(text in each.lower() for each in (task.name, task.queue) if each):
         return True
-    texts = [task.exception, task.url]
-    if not wanted.in_arguments:
-        return any(has_part(text, each) for each in texts if each)
-    texts += task.args, task.kwargs, task.result
-    return has_text(text, "\n".join(filter(None, texts)))
+    if not is_number_in_arguments(wanted) and is_on_worker(text, task.worker, task.release):
+        return True
+    return _is_in_id(wanted, task.uuid) or is_in_texts(
+        wanted, task.exception, task.url, task.args, task.kwargs, task.result
+    )
+
+
+def _is_in_id(wanted: TaskFilter, uuid: str) -> bool:
+    text = (wanted.text or "").lower()
+    if len(text) >= min(ID_PART_CHARS_MIN, len(uuid)):
+        return uuid.lower().startswith(text) or has_part(text, uuid)
+    return (wanted.is_wide or not wanted.in_arguments) and has_part(text, uuid)
+
+
+def is_on_worker(text: str, worker: str | None, release: str | None) -> bool:
+    return any(has_part(text, each) for each in (worker, release) if each)
+
+
+def is_in_texts(
+    wanted: TaskFilter,
+    exception: str | None,
+    url: str | None,
+    args: str | None,
+    kwargs: str | None,
+    result: str | None,
+) -> bool:
+    """Return whether the text of a filter is in the texts of a task."""
+    text = wanted.text or ""
+    has = has_part if wanted.is_wide or not wanted.in_arguments else has_text
+    if any(has(text, each) for each in (exception, url) if each):
+        return True
+    return wanted.in_arguments and has_value(
+        text, args or "", kwargs or "", result or "", is_deep=wanted.is_deep, is_wide=wanted.is_wide
+    )
 
 
 def is_number_in_arguments(wanted: TaskFilter) -> bool:
     """Return whether a filter asks for a number, which workers and releases contain by chance."""
-    return wanted.in_arguments and (wanted.text or "").isdecimal()
-
-
-def has_part(text: str, whole: str) -> bool:
-    return folded(text) in folded(whole)
-
-
-def has_text(text: str, whole: str) -> bool:
-    """Return whether a text occurs, in any case.
-
-    A number must be whole: 471 is not in 4711. So must an e-mail address.
-    """
-    return _pattern(text).search(folded(whole)) is not None
-
-
-def folded(text: str) -> str:
-    """Return a text in lower case. Unlike ``lower``, it treats a letter the same everywhere."""
-    return text.lower().replace(
-        "\N{GREEK SMALL LETTER FINAL SIGMA}", "\N{GREEK SMALL LETTER SIGMA}"
-    )
-
-
-@lru_cache(maxsize=16)
-def _pattern(text: str) -> re.Pattern[str]:
-    before = "(?<![0-9])" if re.match("[0-9]", text[:1]) else ""
-    after = "(?![0-9])" if re.match("[0-9]", text[-1:]) else ""
-    if _ADDRESS.fullmatch(text):
-        before = r"(?<![\w.+-])"
-        after = r"(?!\.?[\w-])"
-    # Celery writes an apostrophe with a backslash.
-    return re.compile(before + re.escape(folded(text)).replace("'", r"\\?'") + after)
-
-
-def is_simple_text(text: str) -> bool:
-    """Return whether a match of ``has_text`` depends only on ASCII letters and on digits."""
-    return text.isascii() and "'" not in text and not _ADDRESS.fullmatch(text)
+    return wanted.in_arguments and not wanted.is_wide and (wanted.text or "").isdecimal()

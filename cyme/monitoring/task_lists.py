@@ -120,6 +120,7 @@ def task_list(parts: Iterable[FoundTasks], wanted: TaskFilter) -> TaskList:
         group=wanted.group,
         due_after=wanted.due_after,
         fields=wanted.fields,
+        has_gap=wanted.has_gap,
     )
     matches = matcher(newer, lambda _node: NOWHERE)
     latest: dict[str, tuple[int, TaskSighting]] = {}

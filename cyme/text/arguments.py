@@ -125,10 +125,9 @@ class ArgumentMask:
             case str() if self._may_have_secrets(value):
                 # Reading a long text would block the event loop, so its end is dropped first.
                 return self._text(values.cut(value, chars_max), frozenset(), is_literal=False)
-            case {"value": _} if any(self._is_name(each) for each in value.values()):
-                return self._entries({**value, "value": MASK}, chars_max)
             case Mapping():
-                return self._entries(value, chars_max)
+                is_field = "value" in value and any(map(self._is_name, value.values()))
+                return self._entries({**value, "value": MASK} if is_field else value, chars_max)
             case [name, str(), *rest] if self._is_name(name):
                 return [name, MASK, *(self.opened_json(each, chars_max) for each in rest)]
             case list() | tuple():

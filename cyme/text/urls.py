@@ -141,7 +141,7 @@ def may_have_secrets(text: str) -> bool:
 
 def secrets_within(text: str) -> set[str]:
     """Return the secrets that ``masked_in`` hides."""
-    secrets = set()
+    secrets: set[str] = set()
     if "://" in text:
         secrets.update(it[0][len(it[1]) + 1 : -1] for it in _PASSWORD_IN_TEXT.finditer(text))
     if "=" in text:

@@ -161,12 +161,17 @@ def _values_among(parts: Sequence[Node], key: str, text: str) -> Iterator[str]:
 
 
 def down_to(depth_max: int, text: str) -> str:
-    """Return a text with a gap for the content of each group that is nested more deeply."""
-    gaps = (
-        (parts[0].start, parts[-1].end, CUT)
-        for parts, depth in groups_in(read(text))
-        if depth == depth_max + 1
-    )
+    """Return a text with a gap for each deeper group. As in Celery, a call stays whole."""
+    gaps: list[Change] = []
+    waiting = [(read(text), 0)]
+    while waiting:
+        parts, depth = waiting.pop()
+        for at, node in enumerate(parts):
+            is_call = at > 0 and parts[at - 1].kind is WORD
+            if node.parts and not is_call and depth < depth_max:
+                waiting.append((list(node.parts), depth + 1))
+            elif node.parts and not is_call:
+                gaps.append((node.parts[0].start, node.parts[-1].end, CUT))
     return changed(text, gaps)
 
 

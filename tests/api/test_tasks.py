@@ -265,6 +265,18 @@ def test_only_operators_see_and_search_arguments_and_results(branch, seen):
     assert details["result_note"].startswith("Viewers")
 
 
+def test_the_masked_result_hides_what_only_a_reveal_shows(branch):
+    task = branch.tasks.new_id()
+    branch.closed.put("/foo/", headers=ADMIN)
+    result = {"user": "ann", "token": "hush"}
+    branch.tasks.outcomes[task] = TaskOutcome(state=TaskState.SUCCESS, result=result)
+    shown = branch.closed.get(f"/foo/query/{task}/masked/", headers=OPERATOR).json
+    assert (shown["result"], shown["is_masked"]) == ({"user": "ann", "token": "********"}, True)
+    reveal = f"/foo/query/{task}/reveal/"
+    assert branch.closed.post(reveal, headers=VIEWER).status_code == 403
+    assert branch.closed.post(reveal, headers=OPERATOR).json["result"] == result
+
+
 def test_only_an_administrator_changes_which_keys_are_masked(branch):
     branch.closed.put("/foo/?masked_keys=iban", headers=ADMIN)
     assert branch.closed.put("/foo/?masked_keys=", headers=OPERATOR).status_code == 403

@@ -11,7 +11,7 @@ from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.testing import WALL_S
 from cyme.testing.tasks import FakeFailedTasks
 from cyme.text.arguments import Unmasked
-from tests.api.branch import ADMIN
+from tests.api.branch import ADMIN, VIEWER
 from tests.client.cluster import transport
 
 
@@ -93,6 +93,36 @@ def test_a_cancel_by_a_search_counts_the_tasks_whose_arguments_are_cut(cli, bran
     ]
     ran = cli("cancel -a foo -q ann --arguments --yes")
     assert "The arguments of 1 other task are cut" in ran.out + ran.err
+
+
+def test_a_cancel_lists_its_tasks_and_matches_by_key_only_on_request(cli, branch, failed):
+    branch.closed.put("/foo/?show_arguments=true", headers=ADMIN)
+    branch.browser.tasks = [
+        OpenTask("d", "ship", "orders", unmasked=Unmasked("()", "{'order': 4711, 'jwt': 'x'}")),
+        OpenTask("e", "ship", "orders", unmasked=Unmasked("()", "{'order': 1, 'amount': 4711}")),
+    ]
+    plain = cli("cancel -a foo -q order=4711 --arguments --dry-run")
+    assert plain.out.startswith("0 tasks")
+    assert "Left out: 1 task" in plain.err
+    deep = cli("cancel -a foo -q order=4711 --deep --dry-run")
+    assert deep.out.startswith("1 task")
+    assert "d  ship  {'order': 4711, 'jwt': '********'}\n" in deep.err
+    assert "needs -q" in cli("cancel -a foo --deep", code=2).err
+
+
+def test_a_retry_lists_its_tasks_and_a_search_names_those_that_are_cut(cli, branch, failed):
+    branch.closed.put("/foo/?show_arguments=true", headers=ADMIN)
+    for uuid, args in (("a", "([[[4711]]],)"), ("b", "([[[...]]],)")):
+        event = TaskEvent(
+            TaskEventKind.RECEIVED, uuid, "w1@branch1", WALL_S - 1, "shop.add", args=args
+        )
+        branch.send_task_events("foo", event)
+    assert "Left out: 1 task" in cli("retry -q 4711 --arguments --dry-run").err
+    assert "a  shop.add  ([[[4711]]],)\n" in cli("retry -q 4711 --deep --dry-run").err
+    assert "The arguments of 1 task are cut" in cli("get tasks -q 4711").err
+    listed = branch.closed.get("/cluster/tasks/retry/", headers=VIEWER)
+    assert len(listed.json) == 2
+    assert "[[[" not in listed.text
 
 
 def test_cancels_tasks(cli, branch, failed):

@@ -20,8 +20,8 @@ from cyme.cli.reading.history import read_audit, read_missing_periods
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.reading.tasks import (
     OTHER_HARM,
+    note_reach_of_search,
     note_unknown_queues,
-    note_unsearched_arguments,
     read_other_harm,
 )
 from cyme.cli.session import Session
@@ -152,7 +152,7 @@ def get(
     if kind is kinds.EVENTS and (row_filter.limit or 0) > EVENTS_MAX:
         raise BadUsage(f"--limit is at most {EVENTS_MAX} for events.")
     if row_filter.text and kind in {kinds.TASKS, kinds.FAILURES}:
-        note_unsearched_arguments(session)
+        note_reach_of_search(session, row_filter)
     if follow:
         if kind is kinds.AUDIT:
             raise BadUsage("The audit record cannot be watched; 'cyme events -f' shows changes.")

@@ -31,6 +31,7 @@ from cyme.cli.options import (
 )
 from cyme.cli.parameters import json_or_text
 from cyme.cli.printing import print_data, print_rows
+from cyme.cli.reading.task_values import list_taken
 from cyme.cli.reading.tasks import note_unsearched_arguments
 from cyme.cli.session import Session, present
 from cyme.cli.text import figures
@@ -170,9 +171,10 @@ _FILTERS = together(
         "Whether -q searches arguments and results.  [default: only on a terminal, without --yes]",
         default=None,
     ),
+    option("--deep", "Let -q read nested and long arguments too, and match KEY=VALUE by key."),
     since("tasks", verb="Choose"),
     until("tasks", verb="Choose"),
-    option("--dry-run", "Only count the tasks."),
+    option("--dry-run", "Only count and list the tasks."),
 )
 
 
@@ -181,7 +183,7 @@ def _chosen(
 ) -> dict[str, Any]:
     """Return the given filters. Refuse a mix of filters and task ids."""
     is_all = filters["is_all"]
-    chosen = present({**filters, "is_all": None, "arguments": None})
+    chosen = present({**filters, "is_all": None, "arguments": None, "deep": None})
     if uuids and (chosen or is_all):
         raise BadUsage("Name tasks, or choose them by options, but not both.")
     if uuids and dry_run:
@@ -194,7 +196,11 @@ def _chosen(
     if uuids:
         return {}
     session.check_app()
-    if chosen.get("q") and _searches_arguments(session, filters["arguments"]):
+    if filters["deep"] and (not chosen.get("q") or filters["arguments"] is False):
+        raise BadUsage("--deep searches arguments, so it needs -q and excludes --no-arguments.")
+    if filters["deep"]:
+        chosen["deep"] = True
+    if chosen.get("q") and (filters["deep"] or _searches_arguments(session, filters["arguments"])):
         chosen["arguments"] = True
         note_unsearched_arguments(session)
     return present({"app": session.app, **chosen})
@@ -265,9 +271,10 @@ def retry(
         warn_of_ignored("rate")
         return each_of(session, uuids, again)
     dry = _ended(session, session.patient_client.retry_tasks(dry_run=True, **chosen))
+    count = sum(each.kept for each in dry)
+    list_taken(session, [task for each in dry for task in each.tasks or ()], count)
     if dry_run:
         return _print_retries(session, dry)
-    count = sum(each.kept for each in dry)
     in_chord = sum(each.in_chord for each in dry)
     chords = f" ({in_chord} without their chord's callback)"
     session.confirm(
@@ -404,6 +411,7 @@ exits with 8 if it cannot reach or end a task, and explains why.""",
     cyme cancel 0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa --terminate
     cyme cancel -a shop --name shop.tasks.remind --dry-run
     cyme cancel -q 4711                         the unfinished tasks of one order
+    cyme cancel -q order=4711 --deep            only those with that number under that key
     """,
 )
 @_TASKS
@@ -434,9 +442,12 @@ def cancel(
             forecast = matching(dry_run=True)
             most = forecast.count + forecast.unread
             bound = "up to " if forecast.unread else ""
+            list_taken(session, forecast.tasks or (), forecast.count)
             session.confirm(f"Cancel {bound}{counted(most, 'task')}", most)
             chosen["selection"] = forecast.selection
         results.append(matching(dry_run=dry_run))
+        if dry_run or session.given.yes:
+            list_taken(session, results[0].tasks or (), results[0].count)
         # The count is the command's result, unless another format has it.
         report = session.out if session.given.output is None else session.info
         report(_cancelled(results[0], dry_run=dry_run, terminate=terminate))

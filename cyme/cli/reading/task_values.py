@@ -1,13 +1,13 @@
-"""The arguments and the result of a task, as ``cyme describe task`` shows them."""
+"""The arguments and the result of a task, as the commands show them."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from cyme.cli.session import Session
 from cyme.client.errors import ClientError
-from cyme.client.replies.tasks import TaskDetailsInfo
+from cyme.client.replies.tasks import ChosenTaskInfo, TaskDetailsInfo
 
 #: The fields that ``explained`` shows in place of the unknown values.
 NOTES = ("arguments_note", "result_note")
@@ -34,3 +34,12 @@ def _kept(session: Session, task: TaskDetailsInfo) -> dict[str, str]:
     if whole.note:
         session.warn(whole.note)
     return {"args": whole.args, "kwargs": whole.kwargs}
+
+
+def list_taken(session: Session, tasks: Sequence[ChosenTaskInfo], count: int) -> None:
+    """List the tasks of an action. They are no result, which scripts read from the output."""
+    for task in tasks:
+        arguments = (each for each in (task.args, task.kwargs) if each not in {None, "()", "{}"})
+        session.info("  ".join(filter(None, (task.uuid, task.name, *arguments))))
+    if tasks and count > len(tasks):
+        session.info(f"... and {count - len(tasks)} more.")

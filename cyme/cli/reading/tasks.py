@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import time
 from contextlib import suppress
 from typing import TYPE_CHECKING
@@ -28,6 +29,8 @@ _WORKFLOWS_S = 3.0
 #: The states that are shown beside the failures, and how many of their latest tasks.
 OTHER_HARM = {"lost": "Lost with their workers", "cured": "Cured by a retry"}
 _OTHER_HARM_MAX = 2_000
+
+_SEARCHED = ("queue", "name", "since", "until")
 
 
 def read_tasks(session: Session, row_filter: RowFilter) -> list[SeenTaskInfo]:
@@ -89,6 +92,20 @@ def note_unsearched_arguments(session: Session) -> None:
     with suppress(InvalidRequest, NotFound, NotSupported):  # an earlier Cyme
         if note := session.patient_client.argument_search(app=session.app).note:
             session.warn(note)
+
+
+def note_reach_of_search(session: Session, row_filter: RowFilter) -> None:
+    """Warn of all that a list of tasks has not searched."""
+    with suppress(InvalidRequest, NotFound, NotSupported):  # an earlier Cyme
+        filters = {name: getattr(row_filter, name) for name in _SEARCHED}
+        search = session.patient_client.argument_search(app=session.app, **filters)
+        for note in filter(None, (search.note, search.cut_note)):
+            session.warn(note)
+        if search.waiting_note:
+            line = f"cyme cancel -q {shlex.quote(row_filter.text or '')} --deep --dry-run"
+            session.warn(f"{search.waiting_note} This lists those that match: {line}")
+        return
+    note_unsearched_arguments(session)
 
 
 def note_unknown_queues(session: Session, row_filter: RowFilter) -> None:

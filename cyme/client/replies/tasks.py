@@ -133,11 +133,15 @@ class ArgumentSearchInfo(TypedInfo):
     """What the caller's search for an argument cannot find. ``note`` explains it, or is null.
 
     ``unrecorded_apps`` have tasks whose arguments are not stored, for lack of ``show_arguments``.
+    ``cut_note`` names the tasks whose arguments are stored in part, and ``waiting_note`` the queues
+    whose messages no list searches.
     """
 
     may_search: bool
     unrecorded_apps: Sequence[str]
     note: str | None
+    cut_note: str | None
+    waiting_note: str | None
 
 
 class FailureGroupInfo(TypedInfo):
@@ -170,6 +174,15 @@ class FailuresInfo(TypedInfo):
     is_complete: bool
 
 
+class ChosenTaskInfo(TypedInfo):
+    """A task that an action takes, with the beginning of its masked arguments."""
+
+    uuid: str
+    name: str
+    args: str | None
+    kwargs: str | None
+
+
 class CancelledInfo(TypedInfo):
     """The result of a cancel, or with ``dry_run`` its forecast.
 
@@ -177,7 +190,8 @@ class CancelledInfo(TypedInfo):
     and ``missed`` ones ran while the cancel was on its way. ``unread`` messages in RabbitMQ were
     not counted, and are cancelled if they match. At most ``out_of_reach`` more tasks may match and
     run. ``unreached`` are brokers that did not answer. ``warnings`` explain all of that.
-    ``selection`` names the tasks that the dry run of a search has counted.
+    ``selection`` names the tasks that the dry run of a search has counted. ``tasks`` are the
+    first 50 that it takes.
     """
 
     count: int
@@ -190,6 +204,7 @@ class CancelledInfo(TypedInfo):
     is_complete: bool = True
     warnings: Sequence[str]
     selection: str | None
+    tasks: Sequence[ChosenTaskInfo]
 
 
 class TaskNowInfo(TypedInfo):
@@ -320,7 +335,10 @@ class WorkflowListInfo(TypedInfo):
 
 
 class TaskRetryInfo(TypedInfo):
-    """The progress of a retry on one broker. ``not_kept`` is known only at its end."""
+    """The progress of a retry on one broker. ``not_kept`` is known only at its end.
+
+    ``tasks`` are the first 50 that a dry run would send. Viewers do not see them.
+    """
 
     id: str
     branch: str
@@ -342,6 +360,7 @@ class TaskRetryInfo(TypedInfo):
     in_chord: int = 0
     cancelled: int = 0
     gave_way: int
+    tasks: Sequence[ChosenTaskInfo]
 
 
 class ContinuedInfo(TypedInfo):

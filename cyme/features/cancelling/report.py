@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from cyme.features.tasks.reach import LISTED_MAX, ChosenTask
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Cancelled:
@@ -22,6 +24,7 @@ class Cancelled:
         is_complete: Whether all matching tasks are cancelled, and ended if that was requested.
         warnings: Sentences that explain why the cancel is incomplete, and other notes.
         selection: Names the tasks that a dry run of a search has counted.
+        tasks: The first of the tasks that it takes.
     """
 
     count: int = 0
@@ -34,6 +37,7 @@ class Cancelled:
     is_complete: bool = True
     warnings: tuple[str, ...] = ()
     selection: str | None = None
+    tasks: tuple[ChosenTask, ...] = ()
 
 
 def combined(parts: Iterable[Cancelled]) -> Cancelled:
@@ -49,6 +53,7 @@ def combined(parts: Iterable[Cancelled]) -> Cancelled:
         unreached=tuple(sorted({broker for each in every for broker in each.unreached})),
         is_complete=all(each.is_complete for each in every),
         warnings=tuple(dict.fromkeys(warning for each in every for warning in each.warnings)),
+        tasks=tuple(task for each in every for task in each.tasks)[:LISTED_MAX],
     )
 
 

@@ -13,6 +13,7 @@ import math
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import replace
+from itertools import islice
 from typing import Final, TypeVar
 
 import gevent
@@ -30,6 +31,7 @@ from cyme.features.cancelling.tally import caveats, tally
 from cyme.features.cancelling.waiting import WaitingTasks
 from cyme.features.limits.use_cases import AppLimits
 from cyme.features.sending.use_cases import TASK_ID_CHARS_MAX
+from cyme.features.tasks.reach import LISTED_MAX, note_on_deeper
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.features.workers.broker_plans import BrokerPlan
 from cyme.features.workers.use_cases import Workers
@@ -129,6 +131,8 @@ class CancelRun(UseCases):
                 passes.close()
         outcomes = self._await_terminations(matches, outcomes)
         counts = tally(self._request, matches, self._holdings, outcomes)
+        ending = (each for each in matches.values() if request.terminate or not each.task.runs)
+        counts = replace(counts, tasks=tuple(map(search.described, islice(ending, LISTED_MAX))))
         self._report_left_out(search)
         unread = self._waiting.unread_report()
         return combined([counts, unread, *self._reports, *self._of_workers()])
@@ -388,6 +392,8 @@ class CancelRun(UseCases):
             self._reports.append(
                 shortfall(f"Not cancelled: {counted(ambiguous, 'waiting task')}. {why}", ambiguous)
             )
+        if search.deeper:
+            self._reports.append(remark(note_on_deeper(len(search.deeper))))
         if cut := len(search.cut):
             tasks = counted(cut, "other task")
             self._reports.append(

@@ -14,14 +14,15 @@ from collections.abc import Callable, Collection, Container, Iterable, Mapping
 from dataclasses import KW_ONLY, dataclass, field, replace
 from typing import NamedTuple
 
+from cyme.features.tasks.reach import ChosenTask, taken
 from cyme.features.tasks.use_cases import SELECTED_MAX
 from cyme.features.workers.broker_plans import BrokerPlan
 from cyme.models.open_tasks import Holdings, OpenTask
 from cyme.models.tasks import TaskState
 from cyme.monitoring.task_filter import NOWHERE, TaskFilter, WorkerLocation, matcher
+from cyme.monitoring.values.matching import has_gap
 from cyme.monitoring.vitals import TaskSighting
 from cyme.text.arguments import Unmasked
-from cyme.text.values import CUT
 
 _IN_QUEUES = frozenset({TaskState.PENDING, TaskState.RETRY})
 
@@ -92,6 +93,8 @@ class CancelSearch:
         task_filter = self.request.wanted
         self._is_timed = task_filter.since is not None or task_filter.until is not None
         self._fits = matcher(replace(timeless(task_filter), apps=None, group=None), self.locate)
+        deep = replace(timeless(task_filter), apps=None, group=None, is_deep=True)
+        self._fits_deep = matcher(deep, self.locate)
         self._is_in_time = matcher(
             TaskFilter(since=task_filter.since, until=task_filter.until), lambda _: NOWHERE
         )
@@ -99,6 +102,7 @@ class CancelSearch:
         self.undated: set[str] = set()
         self.ambiguous: set[str] = set()
         self.cut: set[str] = set()  # those whose arguments may have the text after their cut
+        self.deeper: set[str] = set()  # those that only a deep search would take
         self.still_waiting: set[str] = set()
         self._seen: set[str] = set()
 
@@ -125,6 +129,15 @@ class CancelSearch:
             for each in self.by_events.values()
             if each.uuid not in self._seen and self._is_in_time(each)
         ]
+
+    def described(self, match: Match) -> ChosenTask:
+        """Return a match with the arguments that an operator may read."""
+        task = match.task
+        heard = self.by_events.get(task.uuid) or self.heard_of(task.uuid)
+        if heard is not None and (heard.args or heard.kwargs):
+            return taken(replace(heard, name=task.name))
+        args, kwargs = self.shown_arguments(self._apps_of(task, match.node), task.unmasked)
+        return taken(TaskSighting(uuid=task.uuid, name=task.name, args=args, kwargs=kwargs))
 
     def was_cancelled(self, uuid: str) -> bool:
         """Return whether an earlier request has cancelled an id."""
@@ -156,14 +169,16 @@ class CancelSearch:
         if apps is not None and self._apps_of(task, node).isdisjoint(apps):
             return False
         if not self._fits(sighting):
-            if self._may_fit_uncut(sighting):
+            if self.request.wanted.in_arguments and self._fits_deep(sighting):
+                self.deeper.add(task.uuid)
+            elif self._may_fit_uncut(sighting):
                 self.cut.add(task.uuid)
             return False
         return self._passes_time_range(sighting) and self._passes_confinement(task, node)
 
     def _may_fit_uncut(self, sighting: TaskSighting) -> bool:
         wanted = self.request.wanted
-        if not wanted.in_arguments or CUT not in f"{sighting.args}{sighting.kwargs}":
+        if not wanted.in_arguments or not has_gap(sighting.args, sighting.kwargs):
             return False
         return self._fits(replace(sighting, args=wanted.text))
 

@@ -12,6 +12,7 @@ from cyme.brokers.task_interfaces import FailedTask
 from cyme.controller.use_cases import UseCases
 from cyme.features.cancelling.file import CancelledTasks
 from cyme.features.retrying import rules
+from cyme.features.tasks.reach import ChosenTask, note_on_deeper, taken
 from cyme.features.tasks.use_cases import SELECTED_MAX, TaskReports
 from cyme.features.workers.broker_plans import BrokerPlan, broker_plans
 from cyme.features.workers.use_cases import Workers
@@ -54,8 +55,20 @@ class RetryFacts(UseCases):
         return Selection(
             uuids={each.uuid for each in failed} - cancelled,
             cancelled=len(cancelled),
-            note=rules.note_on_limit(len(failed), min(task_filter.limit, SELECTED_MAX)),
+            note=rules.note_on_limit(len(failed), min(task_filter.limit, SELECTED_MAX))
+            or self._note_on_deeper(replace(task_filter, states=states), failed),
         )
+
+    def _note_on_deeper(self, wanted: TaskFilter, failed: Sequence[TaskSighting]) -> str:
+        if wanted.is_deep or not (wanted.in_arguments and wanted.states):
+            return ""
+        deep = {each.uuid for each in self._task_reports.matching(replace(wanted, is_deep=True))}
+        return note_on_deeper(len(deep - {each.uuid for each in failed}))
+
+    def described(self, uuids: Sequence[str]) -> tuple[ChosenTask, ...]:
+        """Return tasks with their names and arguments, as far as events have reported them."""
+        seen = self._task_reports.sightings(uuids) if uuids else {}
+        return tuple(taken(seen[each]) if each in seen else ChosenTask(uuid=each) for each in uuids)
 
     def _is_cancelled(self, uuid: str, group: str | None) -> bool:
         return uuid in self._cancelled or group in self._cancelled

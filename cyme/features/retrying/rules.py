@@ -16,6 +16,7 @@ from enum import StrEnum
 from typing import Final
 
 from cyme.errors import Conflict
+from cyme.features.tasks.reach import ChosenTask
 from cyme.models.access import Caller
 from cyme.models.tasks import KeptDetails, TaskState
 from cyme.monitoring.task_filter import TaskFilter, WorkerLocation, matcher
@@ -69,6 +70,7 @@ class TaskRetry:
     cancelled: int = 0  # tasks that match and were cancelled; they are left out
     gave_way: int = 0  # those of ``not_kept`` whose copies are known to have given way
     app: str = ""  # the only app whose tasks it sends; empty for several, and from Cyme 0.5
+    tasks: tuple[ChosenTask, ...] = ()  # the first of those that a dry run would send
 
     def is_for(self, caller: Caller) -> bool:
         """Return whether a caller may see and stop it."""

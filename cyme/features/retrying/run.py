@@ -96,6 +96,10 @@ class RetryRun:
     def kept(self) -> int:
         return len(self._seen) - len(self._vanished)
 
+    def first_kept(self, count: int) -> list[str]:
+        """Return the ids of the first selected tasks that were found at the broker."""
+        return list(islice(self._seen, count))
+
     @property
     def sent(self) -> int:
         in_this_pass = 0 if self._pass is None else len(self._pass.sent)

@@ -28,6 +28,7 @@ from cyme.features.retrying import rules
 from cyme.features.retrying.facts import RetryFacts
 from cyme.features.retrying.rules import RetryState, TaskRetry
 from cyme.features.retrying.run import RetryRun
+from cyme.features.tasks.reach import LISTED_MAX
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import BranchId, Broker
 from cyme.models.tasks import KeptDetails
@@ -385,6 +386,9 @@ class TaskRetries(UseCases):
                 # Afterwards no message would be left that has the callback of a chord.
                 run.note_awaited(self._chords.reopen_for(run.details(), is_dry_run=retry.dry_run))
             run.run()
+            if retry.dry_run:
+                tasks = self._facts.described(run.first_kept(LISTED_MAX))
+                self._retries[retry.id] = replace(self._retries[retry.id], tasks=tasks)
             in_doubt = rules.note_on_doubt(sorted(run.in_doubt - run.selected))
             state = RetryState.DONE
             reason = f"{reason} {in_doubt}".strip()

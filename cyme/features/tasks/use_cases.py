@@ -20,6 +20,7 @@ from cyme.controller.use_cases import UseCases
 from cyme.errors import NotFound, NotSupported, Unavailable
 from cyme.events.event import Event, EventFilter
 from cyme.events.feed import Feed
+from cyme.features.tasks.reach import GAPS_COUNTED_MAX
 from cyme.models.records import App, BranchId, Instance
 from cyme.models.tasks import TaskState
 from cyme.monitoring.attempts.attempt import Attempt
@@ -217,6 +218,12 @@ class TaskReports(UseCases):
         self, filters: tuple[TaskFilter, ...], *, timeout_s: float
     ) -> tuple[TaskCount, ...]:
         return tuple(self._telemetry.counts(filters, timeout_s=timeout_s))
+
+    def with_gaps(self, wanted: TaskFilter) -> list[TaskSighting]:
+        """Return the newest tasks of a filter whose arguments are recorded only in part."""
+        if not self.keeps_arguments():
+            return []
+        return list(self.page(replace(wanted, has_gap=True, limit=GAPS_COUNTED_MAX)).tasks)
 
     def keeps_arguments(self) -> bool:
         """Return whether any task's arguments are recorded."""

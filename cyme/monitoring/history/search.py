@@ -13,7 +13,7 @@ import sqlite3
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
-from functools import cached_property
+from functools import cached_property, partial
 from heapq import heappush, heapreplace
 from pathlib import Path
 from typing import Final
@@ -27,11 +27,11 @@ from cyme.monitoring.task_filter import (
     TaskCount,
     TaskFilter,
     bounds_of,
-    has_part,
-    has_text,
+    is_in_texts,
     is_number_in_arguments,
-    is_simple_text,
+    is_on_worker,
 )
+from cyme.monitoring.values.matching import has_part, is_simple_text, key_and_value
 from cyme.monitoring.vitals import FIELDS, TaskSighting
 from cyme.monitoring.workflows import Ties, WorkflowTask
 
@@ -59,7 +59,8 @@ _RELATED: Final = {
 
 _LIKE: Final = "LIKE :text ESCAPE '\\'"
 _NAMES_FIT: Final = f"name {_LIKE} OR queue {_LIKE}"
-_WORKERS_FIT: Final = f"worker {_LIKE} OR labels.release {_LIKE}"
+_WORKERS_FIT: Final = f"(worker {_LIKE} OR labels.release {_LIKE})"
+_WORKERS_HAVE_NUMBER: Final = f"({_WORKERS_FIT} AND is_on_worker(:plain, worker, labels.release))"
 
 #: LIKE filters the rows first, because the exact tests are slow.
 _LOOSE: Final = "LIKE :loose ESCAPE '\\'"
@@ -71,17 +72,25 @@ _MAY_FIT: Final = f"args {_LOOSE} OR kwargs {_LOOSE} OR result {_LOOSE} OR {_TEX
 
 #: A search without arguments finds any part of an exception or a URL, so it needs no words.
 _TEXTS_FIT: Final = f"""
-SELECT id FROM texts WHERE text {_LOOSE} AND (:text = :loose OR has_part(:plain, text))
+SELECT id FROM texts WHERE text {_LOOSE} AND (
+    (:text = :loose AND (NOT :is_number OR lower(' ' || text || ' ') GLOB :sure))
+    OR has_part(:plain, text)
+)
 """
 _PUBLIC_FITS: Final = f"""position IN (
     SELECT position FROM tasks WHERE exception IN ({_TEXTS_FIT})
     UNION ALL SELECT position FROM tasks WHERE url IN ({_TEXTS_FIT})
 )"""
 
-#: ``has_text`` in SQL, because each call of Python waits for its global lock. SQLite knows the
+#: SQL decides where it can, because each call of Python waits for its global lock. SQLite knows the
 #: cases of ASCII letters only.
-_HAS_SIMPLE: Final = "lower(' ' || {} || ' ') GLOB :glob"
-_HAS_OTHER: Final = "has_text(:plain, {})"
+_HAS: Final = "lower(' ' || {} || ' ') GLOB :{}"
+_ERROR: Final = "(SELECT text FROM texts WHERE id = tasks.exception)"
+_URL: Final = "(SELECT text FROM texts WHERE id = tasks.url)"
+_IS_IN_TEXTS: Final = f"is_in_texts({_ERROR}, {_URL}, args, kwargs, result)"
+
+#: Digits between two of these are in no UUID and in no decimal.
+_NO_DIGIT: Final = "[^0-9a-f.-]"
 
 #: The fraction of a search's time that the reading of texts may take.
 _TEXTS_PART: Final = 0.7
@@ -201,15 +210,33 @@ def _glob(text: str) -> str:
     return f"*{before}{escaped}{after}*"
 
 
+def _escaped(text: str) -> str:
+    return text.replace("\\", "\\\\").replace("%", "\\%").replace("_", "\\_")
+
+
+def _texts_fit(wanted: TaskFilter) -> str:
+    """Return the condition for the rows whose texts match a search of arguments."""
+    text = wanted.text or ""
+    if not is_simple_text(text) or (wanted.is_deep and key_and_value(text)):
+        return f"(({_MAY_FIT}) AND {_IS_IN_TEXTS})"
+    surely = _HAS.format(words.WHOLE_TEXT if wanted.is_deep else _ERROR, "sure")
+    has = _HAS.format(words.WHOLE_TEXT, "glob")
+    return f"(({_MAY_FIT}) AND {has} AND ({surely} OR {_IS_IN_TEXTS}))"
+
+
 def _values_of(wanted: TaskFilter) -> dict[str, object]:
     """Return the values that the conditions name, apart from labels and times."""
     text = wanted.text or ""
-    escaped = text.replace("\\", "\\\\").replace("%", "\\%").replace("_", "\\_")
+    entry = key_and_value(text) if wanted.is_deep and wanted.in_arguments else None
+    escaped = "%".join(map(_escaped, entry or [text]))
     # LIKE knows the cases of ASCII letters only, so any other letter becomes a wildcard.
     loose = "".join(each if each.isascii() else "_" for each in escaped)
     loose = loose.replace("'", "%'")
+    is_number = text.isdecimal()
     return {
-        "text": f"%{escaped}%",
+        "is_number": is_number,
+        "sure": f"*{_NO_DIGIT}{text}{_NO_DIGIT}*" if is_number else _glob(text),
+        "text": f"%{_escaped(text)}%",
         "loose": f"%{loose}%",
         "glob": _glob(text),
         "due": 1000 * (wanted.due_after or 0),
@@ -223,7 +250,8 @@ def _values_of(wanted: TaskFilter) -> dict[str, object]:
 class _Search:
     def __init__(self, db: sqlite3.Connection, wanted: TaskFilter, limit: int) -> None:
         self._db = db
-        db.create_function("has_text", 2, has_text, deterministic=True)
+        db.create_function("is_in_texts", 5, partial(is_in_texts, wanted))
+        db.create_function("is_on_worker", 3, is_on_worker, deterministic=True)
         db.create_function("has_part", 2, has_part, deterministic=True)
         self._wanted = wanted
         self._limit = limit
@@ -236,19 +264,22 @@ class _Search:
             conditions = has_labels if FIELDS[name].kind is Kind.LABEL else related
             conditions.append(f"{selected(name)} IN (SELECT value FROM json_each(:{name}))")
         self._has_labels = " AND ".join(has_labels) or "true"
+        if wanted.has_gap:
+            related.append(words.WITH_GAP)
         self._is_related = bool(related)
         #: All conditions but the text and the time.
         self._chosen = " AND ".join([*related, *has_labels]) or "true"
+        workers_fit = _WORKERS_HAVE_NUMBER if self._values["is_number"] else _WORKERS_FIT
         has_no_worker = is_number_in_arguments(wanted)
-        self._labels_fit = f"({_NAMES_FIT} OR {'false' if has_no_worker else _WORKERS_FIT})"
-        has = _HAS_SIMPLE if is_simple_text(wanted.text or "") else _HAS_OTHER
-        whole_fits = f"(({_MAY_FIT}) AND {has.format(words.WHOLE_TEXT)})"
-        self._texts_fit = whole_fits if wanted.in_arguments else _PUBLIC_FITS
+        self._labels_fit = f"({_NAMES_FIT} OR {'false' if has_no_worker else workers_fit})"
+        self._texts_fit = _texts_fit(wanted) if wanted.in_arguments else _PUBLIC_FITS
 
     def conditions(self) -> tuple[str, dict[str, object]]:
         if not self._wanted.text:
             return self._chosen, self._values
         fits = f"{self._labels_fit} OR uuid = :uuid OR {self._texts_fit}"
+        if self._wanted.is_wide and self._wanted.in_arguments:
+            fits += f" OR {_PUBLIC_FITS}"
         return f"{self._chosen} AND ({fits})", self._values
 
     def positions(self) -> list[int]:
@@ -286,9 +317,13 @@ class _Search:
         """Return the parts of the index, and a condition for the rows that they lack."""
         if not self._wanted.in_arguments:
             return [_PUBLIC_FITS]
+        # Words are found inside longer ones anyway, so only digits at an edge need this.
+        text = self._wanted.text or ""
+        needs_parts = self._wanted.is_wide and (text[0].isdecimal() or text[-1].isdecimal())
+        parts = [_PUBLIC_FITS] if needs_parts else []
         if self._is_related or not words.has_fts5():
-            return [words.HAS_TEXT]
-        return [*words.parts(self._db), words.UNINDEXED]
+            return [*parts, words.HAS_TEXT]
+        return [*words.parts(self._db), *parts, words.UNINDEXED]
 
     def _matching_in(self, source: words.Part | str, first: int) -> Iterator[list[int]]:
         """Yield the newest matches of a source, in portions, so that a timeout loses few."""

@@ -24,7 +24,7 @@ from functools import cache
 from typing import Final, NamedTuple
 
 from cyme.monitoring.positions import POSITION_MAX, moment_at
-from cyme.monitoring.task_filter import folded
+from cyme.monitoring.values.matching import folded
 
 #: A full history has about this many parts. In a quiet one, a part covers this share of its age.
 PARTS: Final = 32
@@ -52,6 +52,9 @@ coalesce((SELECT text FROM texts WHERE id = tasks.exception), '') || char(10)
 
 HAS_TEXT: Final = "coalesce(args, kwargs, result, exception, url) IS NOT NULL"
 UNINDEXED: Final = f"is_indexed IS NULL AND {HAS_TEXT}"
+
+#: The rows whose arguments have a gap. They have an index, so that a search can name them.
+WITH_GAP: Final = "(instr(args, '...') OR instr(kwargs, '...'))"
 
 _TERM: Final = re.compile(r"[0-9]+|[^\W0-9_]+")
 
@@ -110,6 +113,7 @@ class WordWriter:
         """Index the tasks that were just added, and some earlier ones."""
         # Not among the tables, because a large file would keep the branch from starting.
         db.execute(f"CREATE INDEX IF NOT EXISTS unindexed ON tasks (position) WHERE {UNINDEXED}")
+        db.execute(f"CREATE INDEX IF NOT EXISTS with_gap ON tasks (position) WHERE {WITH_GAP}")
         if not has_fts5():
             return
         chars_max = max(PART_CHARS_MIN, bytes_max // PARTS)

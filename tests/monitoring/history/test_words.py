@@ -18,8 +18,10 @@ VALUES = [
     *('say "OR"', "near", "J\xf6rg", "\u039f\u0394\u039f\u03a3", "\u5c71\u7530\u4e2d\u6751", "a_b"),
 ]
 VALUES += ["joann@example.com", "ann@example.com.au", "o'neil"]
+VALUES += [4711.5, "5d0e8b3a-62cf-4711-a0b8-3f9c2e7d5a60", "HTTP 503", {"order": 4711}, [[[471]]]]
 SEARCHED = [
-    *VALUES,
+    *(each for each in VALUES if isinstance(each, str)),
+    *("order=4711", "order=471", "HTTP 5", "4711.5", "42"),
     "'ann'",
     "nn@exam",
     "J\xd6RG",
@@ -29,6 +31,13 @@ SEARCHED = [
     "*",
     '"',
     "1', '",
+]
+FILTERS = [
+    {},
+    {"states": ("FAILURE",), "until": NOW + 200},
+    {"in_arguments": False},
+    {"is_deep": True},
+    {"is_deep": True, "is_wide": True},
 ]
 
 
@@ -52,7 +61,7 @@ def unindexed(history):
 
 def any_task(chance, number):
     def text():
-        return chance.choice([None, saferepr(tuple(chance.sample(VALUES, 2)))])
+        return chance.choice([None, saferepr(tuple(chance.sample(VALUES, 2)), maxlevels=9)])
 
     state = chance.choice(["SUCCESS", "FAILURE"])
     texts = {name: text() for name in ("args", "kwargs", "result", "exception")}
@@ -71,7 +80,7 @@ def test_the_file_finds_what_memory_finds(tmp_path, monkeypatch, has_fts5):
         latest |= {each.uuid: each for each in tasks}
     assert (len(rows(history, "SELECT * FROM word_parts")) > 1) is has_fts5
     for text in SEARCHED:
-        for more in ({}, {"states": ("FAILURE",), "until": NOW + 200}, {"in_arguments": False}):
+        for more in FILTERS:
             wanted = replace(TaskFilter(text=text, in_arguments=True), **more)
             matches = matcher(wanted, lambda _: NOWHERE)
             # Only memory finds a task by a part of its id.
@@ -103,6 +112,15 @@ def test_a_number_is_not_found_in_a_longer_one_or_by_chance(tmp_path):
     assert found(history, "42") == [own]
     matches = matcher(TaskFilter(text="42", in_arguments=True), lambda _: NOWHERE)
     assert list(filter(matches, [own, *others])) == [own]
+
+
+def test_the_tasks_whose_arguments_have_gaps_are_found_by_an_index(tmp_path):
+    cut = task(1, kwargs="{'a': [...]}")
+    history = writer(tmp_path)
+    history.write([cut, order(2), task(3, result="'...'")], NOW)
+    assert search.search(history.path, TaskFilter(has_gap=True), 10, 30.0) == [cut]
+    query = f"SELECT position FROM tasks WHERE {words.WITH_GAP} AND position < 9 ORDER BY 1 DESC"
+    assert "with_gap" in str(rows(history, f"EXPLAIN QUERY PLAN {query}"))
 
 
 def test_pages_reach_every_match_although_each_has_its_own_exception(tmp_path):

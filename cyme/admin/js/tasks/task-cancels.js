@@ -3,7 +3,9 @@
    await cancelMany(context, filters)    -> true if tasks were cancelled */
 
 import { confirm } from "../widgets/dialog.js";
+import { h } from "../dom.js";
 import { plural } from "../format.js";
+import { takenTasks } from "./taken-tasks.js";
 import { toast } from "../toast.js";
 
 export async function cancelMany(
@@ -21,7 +23,12 @@ export async function cancelMany(
   }
   const isSure = await confirm({
     title: `Cancel ${found.unread ? "up to " : ""}${plural(most, "task")}?`,
-    body: `These are the waiting tasks with “${filters.q}”. Workers discard them. ${notes}`.trim(),
+    body: h(
+      "div",
+      { class: "form" },
+      h("p", {}, `These are the waiting tasks with “${filters.q}”. Workers discard them. ${notes}`.trim()),
+      takenTasks(found.tasks, found.count),
+    ),
     action: "Cancel the tasks",
     dismiss: "Keep them",
     danger: true,

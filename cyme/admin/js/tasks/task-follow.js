@@ -224,7 +224,11 @@ export class TaskFollow {
       title: "Show it without masks. The audit records that.",
       run: () => this.#reveal(),
     });
-    fill(this.outcome, lacksError ? this.#failure() : hasOutcome(result) && resultView(result), result.is_masked && reveal);
+    fill(
+      this.outcome,
+      lacksError ? this.#failure() : hasOutcome(result) && resultView(result),
+      result.is_masked && reveal,
+    );
   }
 
   async #reveal() {

@@ -7,6 +7,7 @@ import { h, write } from "../dom.js";
 import { count, duration, plural } from "../format.js";
 import { button, meter } from "../parts.js";
 import { IN_CHORD } from "./task-actions.js";
+import { takenTasks } from "./taken-tasks.js";
 import { toast } from "../toast.js";
 
 const POLL_MS = 1_000;
@@ -49,7 +50,7 @@ export async function retryMany(/** @type {Context} */ { api }, /** @type {Filte
   const begun = await openDialog({
     title: `Run ${plural(found.kept, "task")} again?`,
     size: "small",
-    body: h("div", { class: "form" }, h("p", {}, words), rate.node, lasting),
+    body: h("div", { class: "form" }, h("p", {}, words), takenTasks(found.tasks, found.kept), rate.node, lasting),
     actions: [
       { label: "Cancel" },
       { label: `Run ${count(found.kept)} again`, kind: "primary", run: start, fields: { rate } },
@@ -103,6 +104,7 @@ function sumOf(/** @type {Schema.TaskRetryReply[]} */ retries) {
   const sum = (/** @type {NumberField<Schema.TaskRetryReply>} */ member) =>
     retries.reduce((all, each) => all + (each[member] ?? 0), 0);
   return {
+    tasks: retries.flatMap((each) => each.tasks),
     kept: sum("kept"),
     sent: sum("sent"),
     succeeded: sum("succeeded"),

@@ -1,10 +1,13 @@
 /* The tasks that wait in queues. No event has reported most of them, so the list of tasks lacks them.
 
    const queues = filledQueues(live, filters)      those that have messages, the fullest first
-   inQueuesNotice(context, queues) */
+   inQueuesNotice(context, queues)
+   unsearchedQueues(context, note, filters) */
 
-import { count } from "../../format.js";
-import { link, notice } from "../../parts.js";
+import { fill, h } from "../../dom.js";
+import { count, plural } from "../../format.js";
+import { button, link, notice } from "../../parts.js";
+import { takenTasks } from "../../tasks/taken-tasks.js";
 
 const NAMED_MAX = 5;
 
@@ -27,5 +30,26 @@ export function inQueuesNotice(/** @type {Context} */ { href }, /** @type {Schem
       queues.length > NAMED_MAX && [", and ", link("more", href("queues", { waiting: 1 }))],
       ".",
     ],
+  });
+}
+
+/** Offers to search the messages. The dry run of a cancel does that, and changes nothing. */
+export function unsearchedQueues(
+  /** @type {Context} */ { api, session },
+  /** @type {string} */ note,
+  /** @type {Record<string, string>} */ { q, app, queue, name },
+) {
+  const found = h("div", { role: "status" });
+  const search = async () => {
+    const query = { q, app, queue, name, deep: true, dry_run: true };
+    const waiting = await api.post(api.path("cluster", "tasks", "cancel"), { query });
+    const unread = waiting.unread ? ` ${plural(waiting.unread, "message was", "messages were")} not read.` : "";
+    const words = `${plural(waiting.count, "waiting task matches", "waiting tasks match")}.${unread}`;
+    fill(found, h("p", {}, words), takenTasks(waiting.tasks, waiting.count));
+  };
+  return notice({
+    kind: "info",
+    body: [h("p", {}, note), found],
+    actions: session.may("operator") ? [button("Search the waiting tasks", { small: true, run: search })] : [],
   });
 }

@@ -19,7 +19,7 @@ import { isFinal } from "../../tasks/task-view.js";
 import { queueUrl } from "../../tasks/url-form.js";
 import { loaded, waiting } from "../../widgets/waiting.js";
 import { GROUPED, failureGroups } from "./failures.js";
-import { filledQueues, inQueuesNotice } from "./in-queues.js";
+import { filledQueues, inQueuesNotice, unsearchedQueues } from "./in-queues.js";
 import { taskNames } from "./names.js";
 import { privateArguments } from "./private-arguments.js";
 import { taskTable } from "./table.js";
@@ -141,6 +141,7 @@ class TaskList {
       ],
     });
     this.privacy = h("div", { class: "trouble" });
+    this.reach = h("div", { class: "trouble" });
     this.queueNote = h("div", { class: "trouble" });
     this.total = h("span", { role: "status" });
     this.older = button("Show older tasks", { small: true, run: () => this.#showOlder() });
@@ -149,6 +150,7 @@ class TaskList {
     this.list = panel(
       { title: "Task list", note: this.total, flush: true, actions: [this.retry, this.cancel, this.pause] },
       this.trouble,
+      this.reach,
       this.queueNote,
       this.gaps.node,
       this.table.node,
@@ -234,12 +236,18 @@ class TaskList {
   /** An order's number may look like the id of a task, so only a match by id needs no explanation. */
   async #explainSearch() {
     const { api, signal } = this.context;
-    const { q, app } = this.filters;
+    const { q, app, queue, name } = this.filters;
     const asks = q && !this.rows.some((row) => row.uuid === q);
+    const query = { app, queue, name, ...this.#times() };
     // The task list reports an error.
-    const search = asks && (await api.get("/cluster/tasks/arguments/", { query: { app }, signal }).catch(() => null));
+    const search = asks && (await api.get("/cluster/tasks/arguments/", { query, signal }).catch(() => null));
     if (q !== this.filters.q || app !== this.filters.app) return;
     refill(this.privacy, search, () => [search && privateArguments(this.context, search)]);
+    const waiting = !isFinal(this.filters.state) && search?.waiting_note;
+    refill(this.reach, [search?.cut_note, waiting, this.filters], () => [
+      waiting && unsearchedQueues(this.context, waiting, this.filters),
+      search?.cut_note && notice({ kind: "info", body: search.cut_note }),
+    ]);
   }
 
   #nothing() {
@@ -327,7 +335,7 @@ class TaskList {
       this.opensMatch = false;
       fill(this.trouble);
       this.#show([], page);
-      if (first?.uuid === this.filters.q) void this.#explainSearch();
+      if (first?.uuid === this.filters.q || (isThorough && this.looks > 1)) void this.#explainSearch();
       if (!this.next) write(this.total, `${plural(this.rows.length, "task")}, newest first`);
       else if (failure) write(this.total, "The tasks of this group, newest first");
       else if (isThorough) {
@@ -411,13 +419,17 @@ class TaskList {
   }
 
   async #retry(failure = this.filters.failure) {
-    await retryMany(this.context, { ...this.filters, failure, arguments: true, ...this.#times() }, this.#period());
+    await retryMany(
+      this.context,
+      { ...this.filters, failure, arguments: true, deep: true, ...this.#times() },
+      this.#period(),
+    );
     this.#lookAnew();
   }
 
   async #cancel() {
     const { failure: _, ...filters } = this.filters;
-    if (await cancelMany(this.context, { ...filters, arguments: true, ...this.#times() })) this.#lookAnew();
+    if (await cancelMany(this.context, { ...filters, arguments: true, deep: true, ...this.#times() })) this.#lookAnew();
   }
 
   async #send(how) {

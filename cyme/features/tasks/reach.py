@@ -1,0 +1,72 @@
+"""Says what a search of arguments has not read, and what an action by a filter takes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from cyme.monitoring.task_filter import TaskFilter
+from cyme.monitoring.vitals import QueueVitals, TaskSighting
+from cyme.text.values import cut
+from cyme.text.words import counted, first_few
+
+#: A search counts at most this many tasks whose arguments have gaps.
+GAPS_COUNTED_MAX: Final = 100
+
+#: An action lists this many of its tasks, with this many characters of their arguments.
+LISTED_MAX: Final = 50
+LISTED_CHARS_MAX: Final = 200
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ChosenTask:
+    """A task that a cancel or a retry takes. Its arguments are masked, or None if not shown."""
+
+    uuid: str
+    name: str = ""
+    args: str | None = None
+    kwargs: str | None = None
+
+
+def taken(task: TaskSighting) -> ChosenTask:
+    return ChosenTask(
+        uuid=task.uuid,
+        name=task.name,
+        args=cut(task.args or "", LISTED_CHARS_MAX) or None,
+        kwargs=cut(task.kwargs or "", LISTED_CHARS_MAX) or None,
+    )
+
+
+def note_on_gaps(tasks: Sequence[TaskSighting]) -> str | None:
+    if not tasks:
+        return None
+    at_least = "at least " if len(tasks) >= GAPS_COUNTED_MAX else ""
+    names = first_few(sorted({each.name for each in tasks}), most=3)
+    return (
+        f"The arguments of {at_least}{counted(len(tasks), 'task')} are cut or nested too deeply, "
+        f"so a search reads them only in part: {names}."
+    )
+
+
+def note_on_waiting(wanted: TaskFilter, queues: Iterable[QueueVitals]) -> str | None:
+    filled = {
+        each.name
+        for each in queues
+        if each.app and each.depth
+        if each.app in (wanted.apps or [each.app]) and each.name in (wanted.queues or [each.name])
+    }
+    if not filled:
+        return None
+    names = first_few(sorted(filled), most=3)
+    return f"A list does not search the tasks that wait in queues: {names}."
+
+
+def note_on_deeper(count: int) -> str:
+    """Return a sentence about the tasks that only a deep search finds; empty for none."""
+    if not count:
+        return ""
+    return (
+        f"Left out: {counted(count, 'task')} with the text under that key, or in nested or long "
+        "arguments. Add --deep, or deep=true, to take such tasks too."
+    )
