@@ -288,6 +288,11 @@ class RunningWorker:
         return None if self.runs else self.seen_at
 
     @property
+    def was_missed(self) -> bool:
+        """Whether it has stated who it is, and has shut down before any survey, as a Job may."""
+        return self.is_identified and not (self.runs or self.is_lost or self.has_answered)
+
+    @property
     def is_supervised(self) -> bool:
         """Whether a branch polls it, and starts it again when it ends."""
         return self.instance is not None
@@ -370,10 +375,10 @@ class RunningWorker:
 
 
 def groups_of(workers: Iterable[RunningWorker], now: float) -> dict[str, Group]:
-    """Return the groups that the running workers of one app form, by their names."""
+    """Return the groups that the running or missed workers of one app form, by their names."""
     members: dict[str, list[RunningWorker]] = {}
     for worker in sorted(workers, key=lambda each: each.began_at or 0.0):
-        if worker.group and worker.runs:
+        if worker.group and (worker.runs or worker.was_missed):
             members.setdefault(worker.group, []).append(worker)
     return {name: _group(oldest_first, now) for name, oldest_first in members.items()}
 

@@ -167,6 +167,9 @@ class Watching(UseCases):
                 by_app.setdefault(worker.app, []).append(worker)
         if self._workers.coverage.surveys:
             self._unconsumed.note([each for workers in by_app.values() for each in workers])
+        for worker in (each for each in self._workers.watched() if each.was_missed):
+            if worker.group not in stored_groups(self._records, worker.app):
+                by_app.setdefault(worker.app, []).append(worker)
         for app, workers in by_app.items():
             try:
                 self._keep_announced(app, has_workers=bool(workers))

@@ -13,7 +13,7 @@ from cyme.models.inspection import StrayQueue, WorkerAnswer
 from cyme.models.records import ReleaseKind
 from cyme.models.releases import Verdict
 from cyme.models.running_workers import Announcement, WorkerProfile
-from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
+from cyme.models.task_events import Statement, TaskEvent, TaskEventKind, WorkerEvent
 from cyme.monitoring.heard_workers import DEPARTED_AFTER_S
 from cyme.store.group_releases import foremost_release
 from tests.controller.house import BROKER, House
@@ -246,6 +246,19 @@ def test_a_group_is_scaled_to_zero_only_while_its_queue_is_empty(platform, depth
     platform.house.queue_monitor.depths["celery"] = depth
     judgement = platform.judgement("v2", group="celery")
     assert (judgement.verdict, judgement.is_suspect) == (Verdict.ABSENT, is_suspect)
+
+
+def test_a_job_that_no_survey_has_found_leaves_its_group_at_zero(platform):
+    stated = Statement("job1", "shop", "reports", "v1", ("reports",))
+    now = platform.house.clock.wall()
+    platform.deliver(WorkerEvent("job@pod", now, online=True, is_start=True, statement=stated))
+    platform.deliver(WorkerEvent("job@pod", now + 1, online=False, statement=stated))
+    platform.run(60)
+    judgement = platform.judgement("v2", group="reports")
+    assert [(it.name, it.has_workers) for it in judgement.groups] == [("reports", False)]
+    assert not judgement.is_suspect
+    platform.house.queue_monitor.depths["reports"] = 1
+    assert platform.judgement("v2", group="reports").is_suspect
 
 
 def test_tasks_that_another_group_takes_do_not_wait_for_one_at_zero(platform):

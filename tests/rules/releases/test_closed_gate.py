@@ -121,12 +121,21 @@ def test_a_queue_that_only_earlier_workers_read_is_a_doubt():
 # --- trials without a verdict --------------------------------------------------------------------
 
 ENDED = pod("v2", ended_at=201.0)
+JOBS = [ENDED, pod("v2", 220, ended_at=221.0)]
 SHARING = pod("v2", mixed_at=210.0)
 EXCUSED = replace(BUSY, errors=ErrorVerdict(excused=("KeyError",)))
 RECOVERS = replace(BUSY, errors=replace(DOUBTED.errors, succeeded=frozenset({"pay"})))
 ENDINGS = {
     "no task": ([NEW], Comparison(), "unknown", False),
     "scaled to zero": ([ENDED], BUSY, "unknown", False),
+    "Jobs between two tasks": (JOBS, BUSY, "good", False),
+    "Jobs without a task": (JOBS, Comparison(), "unknown", False),
+    "Jobs that earlier ones follow": (
+        [*JOBS, pod("v1", 250, ended_at=251)],
+        BUSY,
+        "unknown",
+        False,
+    ),
     "gone with errors": ([ENDED], DOUBTED, "unknown", True),
     "gone after a crash": ([pod("v2", **CRASHED)], BUSY, "unknown", True),
     "lost from sight": ([], BUSY, "unknown", True),

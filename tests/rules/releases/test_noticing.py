@@ -67,6 +67,24 @@ SIGHTS = {
     "the oldest is the first": ([], [], [OLD, pod("v2")], "v1 unknown deploy unknown"),
     "a first one that has ended": ([], [], [ENDED], None),
     "the first in another group": ([FIRST], [had(1)], [mail("v1", 390)], "v1 unknown"),
+    "an earlier Job has come and gone": (
+        [record(2, "v2", "failed"), V1],
+        [had(1), had(2, "failed")],
+        [pod("v1", 380, ended_at=381)],
+        "v1 good for failed rollback good",
+    ),
+    "an earlier worker has stopped late": (
+        [record(2, "v2", "failed"), V1],
+        [had(1), had(2, "failed")],
+        [pod("v1", 100, ended_at=381)],
+        None,
+    ),
+    "a Job that no survey has found": (
+        [FIRST],
+        [had(1)],
+        [mail("v1", ended_at=390, is_identified=True, asked_at=None)],
+        "v1 unknown",
+    ),
     "its worker has ended": ([FIRST], [had(1)], [mail("v1", ended_at=390)], None),
     "another image from the start": (
         [FIRST],

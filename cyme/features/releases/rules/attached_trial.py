@@ -7,6 +7,7 @@ Laws:
 
 * No trial passes while tasks wait in a queue that its group has left. A group that drops a queue is
   watched for the whole time, so that tasks can arrive there.
+* Workers that come and go, as those of Jobs do, are judged also while none of them runs.
 * No trial passes while its diagnosis has not settled, however long that takes.
 * A trial that ends without a verdict is *suspect* if it has shown signs of harm, or if Cyme has
   lost its workers or their runs. No option lets such a release pass.
@@ -58,7 +59,8 @@ def next_step(
     has_crashed = any(_crashes(each, since) for each in new if each.group)
     is_suspect = bool(shared or has_crashed or health.has_stranded_tasks or _has_errors(tasks))
     has_time_left = watched_s < trial.watch_s
-    if all(is_gone(each, now) for each in new) and not tasks.errors.fault:
+    are_jobs = bool(tasks.ended) and _come_and_go(trial, new, workers)
+    if all(is_gone(each, now) for each in new) and not (tasks.errors.fault or are_jobs):
         has_left_tasks = not (tasks.ended or health.filled_queues.isdisjoint(trial.queues))
         noted = replace(trial, is_suspect=is_suspect or has_left_tasks or not new)
         return noted if has_time_left else _without_workers(noted, now)
@@ -73,7 +75,7 @@ def next_step(
     )
     rollout = _Trial(as_release(trial, record), fleet)
     is_held = health.has_stranded_tasks or (has_time_left and (health.dropped_queues or shared))
-    step = rollout.step(may_pass=any(each.runs for each in new) and not is_held)
+    step = rollout.step(may_pass=(are_jobs or any(each.runs for each in new)) and not is_held)
     verdict = verdict_of(step)
     waits_for = rollout.waits_for
     if not (waits_for or verdict.is_final):
@@ -101,6 +103,17 @@ def next_step(
 def reopened(release: GroupRelease) -> GroupRelease:
     """Return a release that is on trial again, because tasks wait in a queue that it has left."""
     return replace(release, verdict=Verdict.PENDING, ended_at=0.0, doubts=(), is_suspect=True)
+
+
+def _come_and_go(
+    trial: GroupRelease, new: Sequence[RunningWorker], workers: Sequence[RunningWorker]
+) -> bool:
+    """Return whether the workers on trial start anew after their shutdowns, and no others do."""
+    shutdowns = (each.seen_at for each in new if not (each.runs or each.is_lost))
+    latest_start = max((each.started_at for each in new), default=-inf)
+    others = (it for it in workers if it.group == trial.group and it.release != trial.label)
+    is_replaced = any(each.runs or each.started_at > latest_start for each in others)
+    return min(shutdowns, default=inf) < latest_start and not is_replaced
 
 
 def _has_errors(tasks: Comparison) -> bool:

@@ -124,16 +124,17 @@ class Observation:
         return is_fresh and not still_rolls_out
 
     def _in_new_group(self, worker: RunningWorker, record: Release | None) -> Change | None:
+        shows_group = worker.runs or worker.was_missed
         if record is None:
             if self.latest_first and worker.started_at > self.latest_first[-1].updated_at:
                 return self._trial(worker)
-            if not worker.runs:
+            if not shows_group:
                 return None
             first = replace(self._record(worker), state=ReleaseState.DONE, reason=_FIRST, tried=())
             return Change(self._untried(worker, first), record=first)
         if record.state in OPEN or not self._is_covered(worker, record):
             return self._trial(worker)
-        return Change(self._untried(worker, record)) if worker.runs else None
+        return Change(self._untried(worker, record)) if shows_group else None
 
     def _is_covered(self, worker: RunningWorker, record: Release) -> bool:
         """Return whether the verdict of a record also stands for a group that is new to Cyme."""
@@ -253,7 +254,13 @@ class Observation:
 
 def _has_taken_over(worker: RunningWorker, own: GroupRelease, ended: GroupRelease) -> bool:
     """Return whether a worker with the release ``own`` does the job of one that has ended."""
-    if not worker.runs or own.label == ended.label:
+    # The worker of a Job may begin and end between two looks.
+    is_later_job = (
+        worker.group == ended.group
+        and not (worker.is_lost or ended.is_on_trial)
+        and worker.started_at > ended.ended_at
+    )
+    if not (worker.runs or is_later_job) or own.label == ended.label:
         return False
     if worker.group == ended.group:
         return own.verdict in (Verdict.GOOD, Verdict.UNKNOWN)
