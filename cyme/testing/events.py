@@ -27,9 +27,11 @@ class FakeEventListeners:
         return FakeEventListener(self, broker.url, sink)
 
     def deliver(self, broker: Broker, *events: TaskEvent | WorkerEvent) -> None:
-        """Deliver events to the broker's sink, if it has one."""
+        """Deliver the events of one message to the broker's sink, if it has one."""
         sink = self.listening.get(broker.url)
         if sink is not None:
+            for each in (it for it in events[:1] if it.statement.app):
+                sink.note_app(each.worker_id, each.statement.app)
             sink.take([_as_decoded(it) if isinstance(it, TaskEvent) else it for it in events])
 
 

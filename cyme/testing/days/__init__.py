@@ -8,6 +8,8 @@ A day is frozen data without a clock, so real workers and a simulation can both 
 
 The same arguments give the same day. Each part has its own stream of random numbers, so a new or
 overridden part changes only what depends on it. Times count in seconds from the start of the day.
+
+``weeks`` generates several groups of workers, and a week of their rollouts.
 """
 
 from cyme.testing.days.day import SHORT_DAY_S, Day, generate

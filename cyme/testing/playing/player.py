@@ -13,14 +13,14 @@ from itertools import count
 from typing import Any, cast
 
 from cyme.application.launch_options import HEARTBEAT_INTERVAL_S
-from cyme.models.task_events import EXPIRED, TaskEvent, Usage, WorkerEvent, why_returned
+from cyme.models.task_events import EXPIRED, Statement, TaskEvent, Usage, WorkerEvent, why_returned
 from cyme.models.task_events import TaskEventKind as Kind
 from cyme.testing.days import Day, ErrorKind, Fault, FaultKind, Job
 from cyme.testing.days.chance import stream
 from cyme.testing.playing.code import Code, Discard, Fate, fate_of
 from cyme.testing.playing.defects import Defect, Planted, Run
 from cyme.testing.playing.deliveries import Delivery, Stage, exception_of, traceback_of
-from cyme.testing.playing.scene import Message, Scene, Worker, label_of
+from cyme.testing.playing.scene import APP, Message, Scene, Worker, label_of
 from cyme.testing.playing.virtual_time import VirtualClock
 from cyme.worker_protocol.sessions.returns import ENDED
 
@@ -244,14 +244,16 @@ class Player(Scene):
         now = self.clock.wall()
         worker.clock += 1
         about = (kind, message.uuid, worker.node, now)
-        self._emit(worker, TaskEvent(*about, pid=worker.pid, clock=worker.clock, **fields))
+        fields |= {"pid": worker.pid, "clock": worker.clock, "statement": worker.statement}
+        self._emit(worker, TaskEvent(*about, **fields))
 
     def _announce(self, worker: Worker, *, is_start: bool = False) -> None:
-        state = worker.is_up, len(worker.active), HEARTBEAT_INTERVAL_S, worker.pid, worker.label
-        self._emit(worker, WorkerEvent(worker.node, self.clock.wall(), *state, is_start=is_start))
+        state = {"active": len(worker.active), "period_s": HEARTBEAT_INTERVAL_S}
+        self._notify(worker, online=worker.is_up, release=worker.label, is_start=is_start, **state)
 
-    def _notify(self, worker: Worker, **fields: Any) -> None:
-        self._emit(worker, WorkerEvent(worker.node, self.clock.wall(), online=True, **fields))
+    def _notify(self, worker: Worker, *, online: bool = True, **fields: Any) -> None:
+        fields |= {"pid": worker.pid, "statement": worker.statement}
+        self._emit(worker, WorkerEvent(worker.node, self.clock.wall(), online, **fields))
 
     def _name_destination(self, worker: Worker, queue: str) -> None:
         if self.clock.now_s >= worker.named_queues.get(queue, -math.inf) + DESTINATION_S:
@@ -299,6 +301,9 @@ class Player(Scene):
             label=label_of(self.wanted[instance]) if self.setup.is_attached else "",
             failures=failures,
         )
+        if worker.label:
+            queues = self.queues_of(worker)
+            worker.statement = Statement(f"{worker.pid:x}", APP, "", worker.label, queues)
         self._soon(START_S, self._come_up, worker)
 
     def _come_up(self, worker: Worker) -> None:

@@ -206,7 +206,10 @@ class SceneBroker(FakeInspections):
         return Inspection(workers={each.node: self._answer(each) for each in workers})
 
     def answering(self, nodes: Sequence[str], timeout_s: float) -> list[Worker]:
-        """Wait for the broker and for the workers. A blocked one answers when its task ends."""
+        """Wait for the broker and for the workers. A blocked one answers when its task ends.
+
+        The order changes, so a caller that keeps one answer for a node name gets any of them.
+        """
         scene = self._scene
         deadline = scene.clock.now_s + timeout_s
         asked = [each for each in scene.workers.values() if each.node in nodes]
@@ -215,7 +218,7 @@ class SceneBroker(FakeInspections):
             found = [each for each in asked if each.is_up and blocks.get(each) not in each.active]
             is_late = scene.clock.now_s >= deadline
             if scene.broker.up and (is_late or len(found) == len(asked)):
-                return found
+                return self._scene.shuffled(found)
             if is_late:
                 raise BrokerUnavailable(f"The broker {scene.address.masked_url} does not answer.")
             gevent.sleep(LOOK_S)

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from cyme.brokers.interfaces import BrokerView
 from cyme.models.records import BranchId, Broker
 from cyme.models.releases.outages import Outages, begun, ended
+from cyme.models.task_events import NO_STATEMENT, Statement
 from cyme.testing.days import Setup
+from cyme.testing.days.chance import stream
 from cyme.testing.events import FakeEventListeners
 from cyme.testing.playing.virtual_time import VirtualClock
 
@@ -48,9 +50,8 @@ class Worker:
     workdir: str
     started_at: float
     label: str = ""  # the release that it announces, if it is attached
-    app: str = APP  # likewise its app and its group
-    group: str = ""
     host: str = ""  # that of its node name, if a platform has chosen one
+    statement: Statement = NO_STATEMENT  # what its events state, if it is attached
     up_at: float | None = None  # since when it answers
     stopped_at: float | None = None  # since when it takes no more tasks
     failures: int = 0  # of the workers before it with the same code
@@ -99,6 +100,7 @@ class Scene(ABC):
         self.earlier: list[Worker] = []
         self.wanted = {f"w{number}": workdir_of(0) for number in range(setup.workers)}
         self.on_failure: list[Callable[[str], object]] = []
+        self._order_of_answers = stream(0, "answers")
 
     @abstractmethod
     def start(self) -> None:
@@ -124,6 +126,9 @@ class Scene(ABC):
 
     def queues_of(self, worker: Worker) -> tuple[str, ...]:
         return self.of(worker).setup.queue_names
+
+    def shuffled(self, workers: Sequence[Worker]) -> list[Worker]:
+        return self._order_of_answers.sample(workers, len(workers))
 
     def is_blocked(self, worker: Worker) -> bool:
         """Return whether a task keeps a worker from fetching and from answering."""

@@ -1,13 +1,13 @@
 """What a watch learns when it asks the attached workers of a scene."""
 
-# ruff: noqa: ARG002 - the ports decide the signatures
-
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping, Sequence, Set
+from dataclasses import replace
 
 from cyme.models.records import Broker
-from cyme.models.running_workers import Announcement, WorkerProfile
+from cyme.models.running_workers import Announcement, Namesakes, RollCall, WorkerProfile
 from cyme.testing.playing.ports import SceneBroker, held_tasks
 from cyme.testing.playing.scene import Scene, Worker
 from cyme.testing.surveys import FakeSurveys
@@ -21,12 +21,41 @@ class SceneSurveys(FakeSurveys):
         self._broker = broker
 
     def nodes(self, broker: Broker, *, wait_s: float) -> frozenset[str]:
+        return self.enable_events(broker, wait_s=wait_s).nodes
+
+    def enable_events(self, broker: Broker, *, wait_s: float) -> RollCall:
         every = [each.node for each in self._scene.at(broker).workers.values()]
-        return frozenset(it.node for it in self._broker.control(broker).answering(every, wait_s))
+        answers = Counter(it.node for it in self._broker.control(broker).answering(every, wait_s))
+        if self._scene.setup.is_amqp:  # The workers of one name take turns with its commands.
+            return RollCall(frozenset(answers))
+        return RollCall(frozenset(answers), frozenset(it for it in answers if answers[it] > 1))
 
     def connected(self, broker: Broker, nodes: Sequence[str], *, others: int) -> Set[str]:
-        running = {each.node for each in self._scene.at(broker).workers.values() if each.up_at}
-        return running.intersection(nodes)
+        listeners = self._listeners(broker)
+        if self._scene.setup.is_amqp:
+            return listeners.keys() & nodes
+        return set(nodes[: max(0, listeners.total() - others)])  # Redis only counts them.
+
+    def namesakes(
+        self, broker: Broker, nodes: Sequence[str], *, timeout_s: float
+    ) -> Mapping[str, Namesakes]:
+        counts = self._listeners(broker) if self._scene.setup.is_amqp else Counter()
+        workers = self._broker.control(broker).answering(nodes, timeout_s)
+        return {
+            node: Namesakes(
+                [self._stats(it) for it in workers if it.node == node], counts.get(node)
+            )
+            for node in nodes
+        }
+
+    def _listeners(self, broker: Broker) -> Counter[str]:
+        scene = self._scene.at(broker)
+        workers = scene.workers.values()
+        return Counter(each.node for each in workers if each.is_up or scene.is_blocked(each))
+
+    def _stats(self, worker: Worker) -> WorkerProfile:
+        profile = self._profile(worker)
+        return replace(profile, queues=(), lasting_queues=(), registered=(), running=None)
 
     def profiles(
         self, broker: Broker, nodes: Sequence[str], *, timeout_s: float
@@ -37,6 +66,7 @@ class SceneSurveys(FakeSurveys):
     def _profile(self, worker: Worker) -> WorkerProfile:
         scene = self._scene.of(worker)
         setup = scene.setup
+        stated = worker.statement
         held = held_tasks(worker, setup)
         return WorkerProfile(
             queues=scene.queues_of(worker),
@@ -49,6 +79,10 @@ class SceneSurveys(FakeSurveys):
             taken=worker.begun.total(),
             running=tuple(each for each in held if each.uuid in worker.active),
             announcement=Announcement(
-                worker.app, worker.label, frozenset(ADDITIONS), group=worker.group
+                app=stated.app,
+                release=stated.release,
+                additions=frozenset(ADDITIONS),
+                group=stated.group,
+                identity=stated.identity,
             ),
         )
