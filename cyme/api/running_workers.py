@@ -23,6 +23,7 @@ class WorkerFilter(msgspec.Struct, kw_only=True):
 class RunningWorkerReply(UnmanagedWorkerReply, frozen=True, kw_only=True):
     """A worker; it is ``running``, ``silent`` or ``gone``.
 
+    Several workers may have one ``node``, and ``id`` tells those of a broker apart.
     It runs for an ``instance`` on a ``branch``, or both are null and something else has started
     it. ``app``, ``group``, ``release`` and ``pool`` are empty if they are not known. ``abilities``
     names what Cyme can do with it: ``limits``, ``retries``, ``stacks``, ``commands``, ``logs`` and
@@ -40,6 +41,7 @@ class RunningWorkerReply(UnmanagedWorkerReply, frozen=True, kw_only=True):
     celery: str
     began_at: datetime | None
     failed: int
+    id: str
 
 
 class WorkerGroupReply(msgspec.Struct, frozen=True, kw_only=True):

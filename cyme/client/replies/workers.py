@@ -211,6 +211,7 @@ class UnmanagedWorkerInfo(TypedInfo):
 class RunningWorkerInfo(UnmanagedWorkerInfo):
     """A worker; it is ``running``, ``silent`` or ``gone``.
 
+    Several workers may have one ``node``, and ``id`` tells those of a broker apart.
     It runs for an ``instance`` on a ``branch``, or both are null and something else has started
     it. ``app``, ``group``, ``release`` and ``pool`` are empty if they are not known. ``abilities``
     names what Cyme can do with it: ``limits``, ``retries``, ``stacks``, ``commands``, ``logs`` and
@@ -228,6 +229,7 @@ class RunningWorkerInfo(UnmanagedWorkerInfo):
     celery: str
     began_at: str | None
     failed: int
+    id: str
 
 
 class WorkerGroupInfo(TypedInfo):

@@ -68,7 +68,7 @@ export function workerTable(/** @type {Context} */ { go, href, live }, /** @type
   ];
   return shortTable({
     label,
-    key: (row) => `${row.node} ${row.broker}`,
+    key: (row) => `${row.id || row.node} ${row.broker}`,
     columns,
     open: (row) => go(address(row)),
     tone: (row) => (row.problems.length ? "warn" : ""),
