@@ -6,9 +6,9 @@ from cyme.testing.days.weeks import WORKLOADS, Flaw, Strategy, generate_week
 from cyme.testing.playing.weeks.pipeline import play
 
 
-def mistakes_in(week, caplog):
+def mistakes_in(week, caplog, tell=id):
     """A duty that fails only logs its error, and its silence must not count as right."""
-    mistakes = play(week)
+    mistakes = play(week, tell)
     return mistakes + [each.getMessage() for each in caplog.records if each.levelname == "ERROR"]
 
 
@@ -27,7 +27,9 @@ def test_a_week_has_each_flaw_with_each_strategy_in_each_watched_workload():
 def test_the_watches_are_right_in_the_first_minutes_of_a_week(caplog):
     week = generate_week(3, length_s=960)
     assert [each.flaw for each in week.rollouts] == [Flaw.NONE, Flaw.RAISES]
-    assert mistakes_in(week, caplog) == []
+    answers = []
+    assert mistakes_in(week, caplog, answers.append) == []
+    assert not [each for each in answers if "celery@worker" in each or "celery@web" in each]
 
 
 @pytest.mark.soak

@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from cyme.features.diagnosis.rules.additions import additions_missing
+from cyme.features.diagnosis.rules.backlog import Backlog
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.findings import Cause
 from cyme.features.diagnosis.rules.inputs import DoubledSchedule, QueueProgress, WorkerFacts
@@ -15,6 +16,7 @@ from cyme.features.diagnosis.rules.watched import (
     leaving,
     left_behind,
     most_doubtful_first,
+    names_of_several,
     watched_workers,
 )
 from cyme.models.broker import REDIS
@@ -184,6 +186,17 @@ def test_the_end_of_the_last_worker_is_explained():
     assert found.reason.startswith("c@b has ended without a shutdown")
 
 
+@pytest.mark.parametrize(
+    ("jobs", "waited_s", "is_found"), [(3, 20, False), (3, 90, True), (2, 20, True)]
+)
+def test_a_queue_of_jobs_has_a_minute_for_its_next_worker(jobs, waited_s, is_found):
+    watch = Watch()
+    for number in range(jobs):
+        watch.start(f"c@{number}").wait(5).end(f"c@{number}").wait(40)
+    progress = {"orders": QueueProgress(backlog=Backlog().after(watch.now - waited_s, 5))}
+    assert bool(watch.why(5, progress=progress).findings) is is_found
+
+
 def test_a_worker_has_time_to_return_its_tasks_after_its_shutdown():
     watch = Watch().start("c@a").start("c@b").wait(10).end("c@a")
     known = watch.workers(), watch.signs()
@@ -234,6 +247,14 @@ def test_workers_that_answer_in_turns_under_one_name_have_not_restarted():
     for number in range(8):
         watch.started["c@a"] = starts[number % 2]
         assert not watch.wait(5).roster.known({})[0].deaths
+
+
+@pytest.mark.parametrize("is_identified", [True, False])
+def test_events_stand_for_the_answers_of_namesakes_that_state_who_they_are(is_identified):
+    (worker,) = Watch().start("c@a").wait(10).workers()
+    worker = replace(worker, is_identified=is_identified)
+    assert not names_of_several([worker])
+    assert bool(names_of_several([worker, worker])) is is_identified
 
 
 def verdict(watch, **more):

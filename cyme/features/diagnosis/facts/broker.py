@@ -47,6 +47,7 @@ from cyme.features.diagnosis.rules.watched import (
     leaving,
     left_behind,
     most_doubtful_first,
+    names_of_several,
     queues_by_node,
     watched_workers,
 )
@@ -247,7 +248,11 @@ class BrokerFactFinder(UseCases):
         by_app = self._by_app(asked.broker, watched)
         for of_app in by_app.values():
             workers += watched_workers(of_app, signs, now, unheard, self._workers.coverage.traces)
-        workers = [replace(each, is_asked=each.instance not in unasked) for each in workers]
+        shared = names_of_several(watched)
+        workers = [
+            replace(each, is_asked=each.instance not in unasked and each.instance not in shared)
+            for each in workers
+        ]
         apps = asked.apps
         name_of = asked.name_of
         left = {each.uuid: each for each in left_behind(watched, tasks, inspection, now)}

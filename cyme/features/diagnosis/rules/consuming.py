@@ -23,7 +23,7 @@ _ALIKE: Final = 0.75
 #: A worker learns of a new queue within this many seconds.
 SETTLED_S: Final = 20.0
 
-#: The scaler wakes an app that has no worker within this many seconds.
+#: The scaler or a platform wakes an app that has no worker within this many seconds.
 WAKE_S: Final = 60.0
 
 #: For each state in which an instance does not run, a description and the remedy. If instances are
@@ -146,8 +146,8 @@ def not_running(case: Case) -> Verdict:
     is_served = case.queue.consumers or case.unmanaged or any(map(_is_coming, case.workers))
     if not case.queue.depth or is_served:
         return None
-    if case.may_grow and (case.queue.oldest_s or 0.0) < WAKE_S:
-        return f"the scaler starts a worker for {case.queue.name}"
+    if waking := _waking(case):
+        return waking
     if not any(each.model.is_supervised for each in case.workers):
         return _no_watched_worker(case)
     worst = min(case.workers, key=lambda each: list(_DOWN).index(each.state))
@@ -161,6 +161,16 @@ def not_running(case: Case) -> Verdict:
         evidence=(*finding.evidence, *case.evidence()),
         instances=names(case.workers),
     )
+
+
+def _waking(case: Case) -> str:
+    """Describe who will start a worker for the queue, or return an empty string."""
+    if case.may_grow and (case.queue.oldest_s or 0.0) < WAKE_S:
+        return f"the scaler starts a worker for {case.queue.name}"
+    is_in_time = min(case.ended_s, case.backlog_s) < WAKE_S
+    if is_in_time and any(each.is_on_demand for each in case.workers):
+        return f"the platform starts workers for {case.queue.name} when tasks wait"
+    return ""
 
 
 def _is_coming(worker: WorkerFacts) -> bool:

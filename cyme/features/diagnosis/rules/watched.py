@@ -16,6 +16,7 @@ Laws:
 from __future__ import annotations
 
 from bisect import bisect_right, insort_left
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import replace
 from math import inf
@@ -52,6 +53,9 @@ USUAL_SHUTDOWN_S_MAX: Final = 60.0
 
 _NO_TRACES: Final = QueueTraces()
 _DIED: Final = "has ended without a shutdown, or has lost the broker"
+#: A platform starts workers on demand if this many have shut down in a row, within ``LATELY_S``.
+ON_DEMAND_MIN: Final = 3
+
 _ENDED_UNHEARD: Final = "has ended or lost the broker, and its last events are missing"
 _GONE: Final = frozenset(InstanceState) - {InstanceState.RUNNING, InstanceState.STARTING}
 
@@ -88,6 +92,12 @@ class Signs(NamedTuple):
 
     def events_of(self, worker: RunningWorker) -> WorkerSeen:
         return self.events.get(worker.id) or WorkerSeen()
+
+
+def names_of_several(workers: Iterable[RunningWorker]) -> set[str]:
+    """Return the node names whose workers only their events tell apart, and no answer does."""
+    counts = Counter(each.node for each in workers if each.runs and each.is_identified)
+    return {node for node, count in counts.items() if count > 1}
 
 
 def watched_queues(worker: RunningWorker, answer: WorkerAnswer | None = None) -> frozenset[str]:
@@ -151,6 +161,7 @@ def watched_workers(
             queues=heir.queues
             or frozenset().union(*(watched_queues(it, answers.get(it.id)) for it in family)),
             deaths_s=deaths_s,
+            is_on_demand=_are_on_demand(family, now),
             failures=len(deaths_s),
             failure=f"it {_DIED}" if deaths_s else "",
         )
@@ -248,6 +259,11 @@ def _families(workers: Sequence[RunningWorker]) -> list[list[RunningWorker]]:
         if not worker.runs:
             insort_left(ends, (worker.left_at or worker.seen_at, key), key=itemgetter(0))
     return list(families.values())
+
+
+def _are_on_demand(family: Sequence[RunningWorker], now: float) -> bool:
+    ended = (it for it in family if not (it.runs or it.is_lost) and now - it.seen_at < LATELY_S)
+    return len(_in_a_row([Life(it.online_since, it.seen_at) for it in ended])) >= ON_DEMAND_MIN
 
 
 def _may_have_left(life: Life, dropped: Iterable[Span]) -> bool:

@@ -24,6 +24,7 @@ class WorkerFacts:
         has_known_settings: Whether Cyme has read the settings of its application.
         earlier: The names of the watched workers that it has replaced.
         deaths_s: How long ago it or they ended without a shutdown, in seconds; the latest first.
+        is_on_demand: Whether they have shut down one after the other lately, as Jobs do.
         vanished: By queue, when messages were found to have left it while no worker took a task.
         unvisited: The queues that no message is known to have reached lately, while it was idle.
         deliveries: The counts of its broker's server at the last surveys, the latest last.
@@ -75,6 +76,7 @@ class WorkerFacts:
     has_known_settings: bool = True
     earlier: frozenset[str] = frozenset()
     deaths_s: tuple[float, ...] = ()
+    is_on_demand: bool = False
     vanished: Mapping[str, tuple[float, ...]] = field(default_factory=dict)
     unvisited: Set[str] = frozenset()
     deliveries: tuple[Deliveries, ...] = ()
