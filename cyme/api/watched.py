@@ -18,7 +18,7 @@ from cyme.text.words import listed
 
 #: These create nothing, except that any method queues a URL.
 _HARMLESS = frozenset({"GET", "HEAD", "DELETE"})
-_CHANGEABLE = frozenset({"", "limits", "queues", "schedules", "tasks"})
+_CHANGEABLE = frozenset({"", "limits", "query", "queues", "schedules", "tasks"})
 
 
 class WatchedAppGuard:

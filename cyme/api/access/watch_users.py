@@ -22,6 +22,7 @@ _OPEN = (
     *("/{app}/groups", "/{app}/limits", "/{app}/queues", "/{app}/schedules", "/{app}/tasks"),
     *("/cluster/tasks", "/cluster/workflows", "/cluster/unmanaged-workers", "/cluster/mutes"),
     *("/cluster/alert-targets", "/cluster/trial", "/cluster/comparison"),
+    "/{app}/query",  # the reveal of a result
     "/api/",  # the routes of ``cyme flower``
 )
 

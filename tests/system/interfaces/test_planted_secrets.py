@@ -195,6 +195,7 @@ def test_no_planted_secret_is_found(room, scene):
     assert "<hidden>" in texts[f"/api/workers?refresh=1&workername={NODE}"]
     assert "61007" in texts[f"/cluster/tasks/{tasks['failed']}/?"]
     assert "no account has ********" in texts[f"/cluster/tasks/{tasks['failed']}/?"]
+    assert '"jwt":"********"' in texts[f"/watched/query/{tasks['issued']}/masked/?timeout=0"]
     assert watch.get(f"/cluster/tasks/?q={SECRET}") == []
 
     def has_sent(path, text):
@@ -209,5 +210,5 @@ def test_no_planted_secret_is_found(room, scene):
     assert [name for name, text in texts.items() if SECRET.lower() in text.lower()] == []
 
     reveal = f"/watched/query/{tasks['issued']}/reveal/"
-    assert watch.get(reveal, "POST")["result"]["jwt"] == f"{SECRET}-word"
+    assert f"{SECRET}-word" in watch.ask(reveal, "POST")[1]
     eventually(lambda: reveal in watch.ask("/cluster/audit/")[1], 30)
