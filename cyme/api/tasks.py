@@ -176,6 +176,9 @@ class SeenTaskReply(_Listed):  # type: ignore[misc, valid-type]
     ``due_at`` is its ETA, or the time of its retry. Its wait counts from then. ``args``, ``kwargs``
     and ``result`` are texts as Celery writes them, with their secrets masked. Only operators see
     them, and only if the app had ``show_arguments`` when the task ran.
+
+    ``own_state`` is the last state that the task has reported with ``update_state`` or
+    ``send_event``. ``progress`` has the fields of that report, under the rule for ``result``.
     """
 
 

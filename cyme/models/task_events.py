@@ -184,6 +184,20 @@ class TaskEvent(Struct, frozen=True, gc=False):
         )
 
 
+class OwnState(Struct, frozen=True, gc=False):
+    """A state that a task has reported itself.
+
+    Attributes:
+        event_type: The type that it gave to ``send_event``; empty for ``update_state``.
+        unmasked: Its fields or its ``meta``, in the place of a result.
+    """
+
+    uuid: str
+    state: str
+    event_type: str
+    unmasked: Unmasked
+
+
 @dataclass(frozen=True, slots=True)
 class WorkerEvent:
     """A worker's heartbeat, its notice that it goes online or offline, or one of Cyme's notices."""
@@ -205,6 +219,7 @@ class WorkerEvent:
     #: How many more seconds it reports arguments in their full depth; None if it cannot.
     deep_s: float | None = None
     statement: Statement = NO_STATEMENT
+    own_state: OwnState | None = None  # a notice that reports nothing else
 
     @property
     def worker_id(self) -> str:

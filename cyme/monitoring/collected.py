@@ -14,7 +14,7 @@ from cyme.models.clock import Clock
 from cyme.models.inspection import OwnCount
 from cyme.models.latest import Latest
 from cyme.models.records import Broker
-from cyme.models.task_events import REFUSALS, TaskEvent, WorkerEvent, exception_class
+from cyme.models.task_events import REFUSALS, OwnState, TaskEvent, WorkerEvent, exception_class
 from cyme.monitoring.history.history import TaskHistory
 from cyme.monitoring.missing_periods import IN_FLIGHT_S, Outage, Reason, Span
 from cyme.monitoring.performance.runs import ENDS
@@ -165,6 +165,8 @@ class Collected:
                 self.note_depth(self.broker, each)
                 if each.ignored and not is_biased:
                     self._enter_ignored(each.ignored, now)
+                if each.own_state is not None and not is_biased:
+                    self._enter_own_state(each, each.own_state)
             elif is_biased:
                 for success in each:
                     ledger.note_skipped(success, now)
@@ -180,6 +182,26 @@ class Collected:
         if task is not None and task.is_ignored:
             self.record_ignored(task, now)
 
+    def _enter_own_state(self, event: WorkerEvent, reported: OwnState) -> None:
+        self._take_back(reported.uuid)
+        task = self.ledger.recents.find(reported.uuid)
+        progress = ""
+        # Without the receipt, the gate does not know the secrets of the task's arguments.
+        if task and task.received_at is not None and self.shows_arguments(task.worker_id):
+            progress = self._gate.progress_of(reported, task.worker_id)
+        self.ledger.take_own_state(event, reported, progress)
+        if task and not task.is_unlisted:
+            self.history.note(task)
+
+    def _take_back(self, uuid: str) -> None:
+        for aside in (self._doubted, self._adopted):
+            if uuid in aside:
+                self.ledger.recents.adopt(aside.pop(uuid))
+        # A busy ledger forgets a finished task before the history has written it.
+        waiting = self.history.unwritten_task(uuid)
+        if waiting and waiting.is_over and waiting.retries and not self.ledger.recents.find(uuid):
+            self.ledger.recents.adopt(waiting)
+
     def _enter_successes(self, successes: Sequence[Success], now: float, omits_rows: bool) -> None:
         tasks = self.ledger.take_successes(successes, now)
         for task in tasks if omits_rows else ():
@@ -194,9 +216,7 @@ class Collected:
                     follow(task, event)
 
     def _enter_event(self, event: TaskEvent, now: float, is_biased: bool) -> None:
-        for aside in (self._doubted, self._adopted):
-            if event.uuid in aside:
-                self.ledger.recents.adopt(aside.pop(event.uuid))
+        self._take_back(event.uuid)
         if task := self.ledger.take(event, now):
             self.record([(task, event)], now, is_biased)
             for follow in self.followers:

@@ -146,8 +146,10 @@ class SeenTask(TaskRecord, Struct, eq=False, gc=False):
 
     def take_notices(self, *notices: Notice) -> None:
         self._keep_events()
-        new = [each for each in notices if each not in self.notices]
-        self.notices = (*self.notices, *new)[-NOTICES_MAX:]
+        known = sorted({*self.notices, *notices}, key=attrgetter("at", "node", "state"))
+        states = {each.node: each for each in known if each.topic is Topic.STATE}  # the latest
+        kept = (it for it in known if it.topic is not Topic.STATE or it is states[it.node])
+        self.notices = tuple(kept)[-NOTICES_MAX:]
         self._derive()
 
     def note_resent(self, at: float | None) -> None:
@@ -205,7 +207,7 @@ class SeenTask(TaskRecord, Struct, eq=False, gc=False):
 
     def arrives_with(self, event: TaskEvent) -> bool:
         """Return whether its latest event shows a new message: no retry and no redelivery."""
-        if self.events:
+        if self.events and not self.is_joined:
             return _arrivals(self.attempts) > _arrivals(self.attempts_before)
         return (self.is_joined or event.kind is RECEIVED) and bool(self.name)
 
@@ -289,8 +291,10 @@ class SeenTask(TaskRecord, Struct, eq=False, gc=False):
         values = _for_lookups(self)
         if not any(values):
             return seen
-        details = {name: it for name, it in zip(FOR_LOOKUPS, values, strict=True) if it}
-        return replace(seen, **details | ({} if seen.exception else {"traceback": None}))
+        details: dict[str, Any] = {n: it for n, it in zip(FOR_LOOKUPS, values, strict=True) if it}
+        if not seen.exception:  # it waits again
+            details.pop("traceback", None)
+        return replace(seen, **details)
 
 
 def _is_same(one: TaskEvent, other: TaskEvent) -> bool:
@@ -353,6 +357,8 @@ class RecentTasks:
         self._ended: OrderedDict[str, SeenTask] = OrderedDict()
         self._queued: OrderedDict[str, None] = OrderedDict()  # the open ones that were only sent
         self._heard = 0
+        #: A task sends its own events at once, and its worker may send the receipt in a batch.
+        self._early: Latest[str, Notice] = Latest(ENDED_MAX)
         self.has_overflowed = False
         self.awaited: Latest[str, None] = Latest(OPEN_MAX)
 
@@ -363,6 +369,8 @@ class RecentTasks:
         """Apply an event and return its updated task, or None if the event is a duplicate."""
         existing = self._open.pop(event.uuid, None) or self._ended.pop(event.uuid, None)
         task = existing or SeenTask(event.uuid, SENT)
+        if self._early and existing is None:
+            self._add_early_notice(task)
         is_news = task.take(event)
         if is_news:
             self.awaited.pop(task.uuid, None)
@@ -377,11 +385,26 @@ class RecentTasks:
             take_step(task, *sent)
         take_run(task, receipt, start, end)
         task.uncounted = tuple(events)
+        if self._early:
+            self._add_early_notice(task)
         task.heard_at = now
         if self.awaited:
             self.awaited.pop(task.uuid, None)
         self._keep(task)
         return task
+
+    def take_notice(self, uuid: str, notice: Notice) -> SeenTask | None:
+        """Apply a notice and return its task; None if no event of that task has come yet."""
+        task = self.find(uuid)
+        if task is not None:
+            task.take_notices(notice)
+        elif uuid not in self._early or self._early[uuid].at < notice.at:
+            self._early[uuid] = notice
+        return task
+
+    def _add_early_notice(self, task: SeenTask) -> None:
+        if notice := self._early.pop(task.uuid, None):
+            task.take_notices(notice)
 
     def remove_open(self) -> list[SeenTask]:
         """Remove the unfinished tasks, and return them."""

@@ -373,6 +373,8 @@ class Reconciliation:
         """Count events as they arrive, also those that the ledger will skip."""
         for event in events:
             if isinstance(event, WorkerEvent):
+                if event.own_state is not None:  # a process of the pool may have sent it
+                    continue
                 account = self._account(event.node, event.pid, now)
                 # The last heartbeat of a process may come after the first of its successor.
                 if event.started is not None and event.online:

@@ -80,7 +80,8 @@ class Successes:
                 released = min(released_max, len(waiting))
                 released_max -= released
                 yield from self.release(released)
-                yield from waiting.pop(event.ignored, ())
+                own = event.own_state
+                yield from waiting.pop(event.ignored if own is None else own.uuid, ())
                 yield event
                 continue
             uuid = event.uuid

@@ -31,6 +31,9 @@ BYTES_MAX: Final = 600_000
 _OF_CALL: Final = fields_of(Scope.CALL)
 _REPORTED_FIRST: Final = (*fields_of(Scope.CALL, Scope.BEGINNING), "instance")
 
+_UNFINISHED: Final = frozenset({"RECEIVED", "STARTED", "RETRY"})
+_FINISHED: Final = frozenset({"SUCCESS", "FAILURE", "REVOKED"})
+
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(tuple[TaskSighting, ...]).decode
 
@@ -68,8 +71,23 @@ def lacks_beginning(task: TaskSighting | SeenTask) -> bool:
     return not task.name or (task.sent_at is None and task.received_at is None)
 
 
+def is_outdated(task: TaskSighting, other: TaskSighting) -> bool:
+    """Return whether a record shows an attempt before the retry that has ended in another record.
+
+    That happens if a worker is heard so late that the task has left the memory of the branch.
+    """
+    if task.state not in _UNFINISHED or other.state not in _FINISHED or not other.retries:
+        return False
+    began_at = task.received_at or task.started_at or other.at
+    # The sending of a retry has raised the count of the attempt before it.
+    is_earlier = task.retries < other.retries + (task.state == TaskState.RETRY)
+    return is_earlier and began_at <= other.at and task.name in {"", other.name}
+
+
 def completed(task: TaskSighting, earlier: TaskSighting) -> TaskSighting:
     """Fill in a task's fields from an earlier record, if its first events were missed."""
+    if is_outdated(task, earlier):
+        return earlier
     names = _missed_fields(task, earlier)
     merged = {name: getattr(task, name) or getattr(earlier, name) for name in names}
     return replace(task, **merged) if merged else task

@@ -29,6 +29,7 @@ from cyme.models.task_events import (
     SENT,
     STARTED,
     SUCCEEDED,
+    OwnState,
     TaskEvent,
     TaskEventKind,
     WorkerEvent,
@@ -51,6 +52,7 @@ NAMES_MAX: Final = 200
 QUEUES_MAX: Final = 200
 EXCEPTIONS_MAX: Final = 50
 SENDS_MAX: Final = 10_000
+OWN_EVENTS_MAX: Final = 1_000
 
 #: Maximum number of histograms of one kind.
 RUNTIME_ROWS_MAX: Final = 1_000
@@ -96,6 +98,7 @@ class TaskLedger:
         destinations: The queues that workers send tasks to. Each has the first such worker, and
             the time of the latest notice.
         sends: When each worker first named each of those queues.
+        own_events: The events that tasks have sent themselves, by node, task name and type.
     """
 
     def __init__(self) -> None:
@@ -113,6 +116,7 @@ class TaskLedger:
         self.usage: dict[str, UsageCounters] = {}  # by name
         self.destinations: Latest[str, tuple[str, float]] = Latest(QUEUES_MAX)
         self.sends: Latest[Send, float] = Latest(SENDS_MAX)
+        self.own_events: Latest[tuple[str, str, str], int] = Latest(OWN_EVENTS_MAX)
         self.clocks = WorkerClocks(WORKERS_MAX)
         self.reconciliation = Reconciliation()
         self._series = TaskSeries()
@@ -227,6 +231,14 @@ class TaskLedger:
             self.outcomes.take_successes(some, now)
         return tasks
 
+    def take_own_state(self, event: WorkerEvent, reported: OwnState, progress: str) -> None:
+        """Record a state that a task has reported itself. ``progress`` is masked."""
+        notice = Notice(Topic.STATE, event.node, event.at, state=reported.state, progress=progress)
+        task = self.recents.take_notice(reported.uuid, notice)
+        if reported.event_type:
+            key = event.node, task.name if task else "", reported.event_type
+            self.own_events[key] = self.own_events.get(key, 0) + 1
+
     def remove_open_tasks(self) -> list[SeenTask]:
         """Remove and return the unfinished tasks, because their ends may have been dropped."""
         tasks = self.recents.remove_open()
@@ -312,9 +324,11 @@ class TaskLedger:
             send = Send(queue, event.node, sender.release if sender else event.statement.release)
             self.sends[send] = self.sends.get(send, now)
             return
+        if event.own_state is not None:  # ``take_own_state`` gets it after the gate for secrets
+            return
         if event.ignored:
-            if task := self.recents.find(event.ignored):
-                task.take_notices(Notice(Topic.IGNORED, event.node, event.at))
+            notice = Notice(Topic.IGNORED, event.node, event.at)
+            if task := self.recents.take_notice(event.ignored, notice):
                 self._record_activity(task)
             return
         if event.is_start:  # in a container, another process may have that pid, and other queues

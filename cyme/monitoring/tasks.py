@@ -40,7 +40,7 @@ from cyme.monitoring.positions import first_position, position_of
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_feed import TaskFeed, TaskPulling
 from cyme.monitoring.task_filter import TaskCount, TaskFilter, WorkerLocation, matcher
-from cyme.monitoring.task_lists import completed, lacks_beginning
+from cyme.monitoring.task_lists import completed, is_outdated, lacks_beginning
 from cyme.monitoring.values.depths import ArgumentDepths
 from cyme.monitoring.vitals import QueueVitals, TaskSighting
 from cyme.monitoring.watched_apps import WatchedApps
@@ -322,7 +322,9 @@ class TaskMonitor:
             for row in self.queries.find(list(joined), timeout_s=timeout_s):
                 task = completed(joined[row.uuid], row)
                 # Only a lookup by id has these.
-                joined[row.uuid] = replace(task, plan=None, outer_group=None, tries=())
+                joined[row.uuid] = replace(
+                    task, traceback=None, plan=None, outer_group=None, tries=()
+                )
         return joined
 
     def counts(self, filters: Sequence[TaskFilter], *, timeout_s: float) -> list[TaskCount]:
@@ -423,7 +425,8 @@ class TaskMonitor:
                 written = sightings.get(seen.uuid)
                 # On a tie the written record wins, because it has more fields. Its time is rounded,
                 # so compare positions.
-                if written is None or first_position(written.at) < first_position(latest.at):
+                is_newer = not written or first_position(written.at) < first_position(latest.at)
+                if is_newer or (written and is_outdated(written, latest)):
                     sightings[seen.uuid] = completed(latest, written or latest)
         return list(sightings.values())
 

@@ -210,6 +210,7 @@ class TaskSighting:
         cpu_s: As in ``Usage``, like ``peak_bytes`` and ``kept_bytes``, for its last run.
         due_at: When its last try could start at the earliest, if that is not ``sent_at``: its ETA,
             or the time of its retry.
+        own_state: The last state that this try has reported itself, and ``progress`` its fields.
     """
 
     uuid: str = declared(MISSING, Kind.ID, "uuid", shown=_LISTS)
@@ -257,6 +258,10 @@ class TaskSighting:
     due_at: float | None = declared(None, Kind.MOMENT, scope=_BEGINNING, shown=_LISTS)
     result: str | None = declared(
         None, Kind.TEXT, "result", _OUTCOME, _LISTS, is_for_operators=True
+    )
+    own_state: str | None = declared(None, Kind.TEXT, "own_state", _OUTCOME, _LISTS, filter=True)
+    progress: str | None = declared(
+        None, Kind.TEXT, "progress", _OUTCOME, _LISTS, is_for_operators=True
     )
 
     @property

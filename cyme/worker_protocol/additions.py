@@ -58,6 +58,7 @@ ADDITIONS = {
     "handover": "a successor starts only after the last task of this worker",
     "limits": "the worker ignores limits",
     "local-channel": "a worker on a relayed broker, such as SQS, cannot be supervised",
+    "own-states": "a task's record lacks the states that it sets with update_state",
     "pause": "only a running watch keeps an attached worker from a paused queue",
     "probes": "the probes of an attached worker fail",
     "qos": "an attached worker may fail to consume from a quorum queue",

@@ -42,6 +42,9 @@ DESTINATION_EVENT = "cyme-destination"
 #: The event for a task that has raised ``Ignore``, as ``self.replace`` does. Celery sends none.
 IGNORED_EVENT = "task-ignored"
 
+#: The event for a state that a task has set with ``update_state``. Celery sends none.
+OWN_STATE_EVENT = "cyme-own-state"
+
 #: The event of a task that a worker has received and then moved to the line of a limit.
 PARKED_EVENT = "task-parked"
 

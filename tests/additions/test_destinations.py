@@ -101,7 +101,7 @@ def test_a_worker_without_events_on_its_broker_names_none(app, named, monkeypatc
 
 
 def test_an_event_that_fails_does_not_fail_the_sender(app, monkeypatch, caplog):
-    monkeypatch.setattr(destinations.NamePipe, "write", lambda *_: 1 / 0)
+    monkeypatch.setattr(destinations.LinePipe, "write", lambda *_: 1 / 0)
     install(app)
     assert app.send_task("mail", queue="a", task_id="1").id == "1"
     assert "ZeroDivisionError" in caplog.text
@@ -122,7 +122,7 @@ def test_the_event_adds_no_task_and_no_worker_to_any_monitor(app, named):
 
 
 def test_a_full_pipe_keeps_no_task_waiting():
-    pipe = destinations.NamePipe()
+    pipe = destinations.LinePipe()
     for number in range(2_000):
         pipe.write(f"{number:099}")
     names = pipe.read()

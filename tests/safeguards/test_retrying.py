@@ -143,6 +143,12 @@ def test_a_retry_of_one_task_stops_at_its_message(house, kept):
     assert [each.id for each in kept.kept] == ["b"]
 
 
+def test_a_retry_by_filter_leaves_a_task_that_has_succeeded_since_it_was_selected(house, kept):
+    retry = run_of(house, "a", "b", unreported=lambda _: {}, has_succeeded=lambda uuid: uuid == "a")
+    retry.run()
+    assert (kept.resent, retry.succeeded) == (["b"], {"a"})
+
+
 def test_a_task_that_events_have_selected_is_not_in_doubt(house):
     retry = run_of(house, "a", unreported=lambda tasks: {each.id: False for each in tasks})
     retry.run()

@@ -104,6 +104,9 @@ class FlowerCollector:
                 bounds = [*map(str, row.runtimes.bounds), "+Inf"]
                 buckets = list(zip(bounds, row.runtimes.up_to(), strict=True))
                 runtimes.add_metric(labels, buckets, row.runtimes.total)
+        ledgers = self._service.telemetry.collecting.ledgers().values()
+        for own, count in sum((Counter(it.own_events) for it in ledgers), Counter()).items():
+            events.add_metric(own, count)
         yield from (events, runtimes)
 
     def _of_held_tasks(self, core: Any, workers: Mapping[str, WorkerGauges]) -> Iterator[Any]:

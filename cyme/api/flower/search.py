@@ -18,6 +18,9 @@ import msgspec
 
 from cyme.monitoring.vitals import TaskSighting
 
+#: In these states, a task may show a state of its own.
+HELD: Final = ("RECEIVED", "STARTED")
+
 _FIELDS: Final = ("name", "state", "worker", "args", "kwargs", "result")
 
 #: These limits are Flower's.
@@ -91,7 +94,7 @@ def _term(token: str) -> Test:
     if not colon or field not in _FIELDS:
         return _containing(("uuid", *_FIELDS), text)
     if field == "state" and value:
-        return lambda task: task.state.casefold() == value
+        return lambda task: state_of(task).casefold() == value
     if field == "kwargs" and "=" in value:
         key, _, item = value.partition("=")
         return partial(_has_argument, key.strip(), item.strip())
@@ -126,3 +129,8 @@ def json_of(written: str) -> object:
         return msgspec.json.decode(msgspec.json.encode(value_of(written)))
     except (TypeError, ValueError):
         return written
+
+
+def state_of(task: TaskSighting) -> str:
+    """Return a state as Flower shows it. A task's own one lasts until its attempt ends."""
+    return task.own_state if task.own_state and task.state in HELD else task.state

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import heapq
-from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from functools import partial
@@ -19,6 +18,7 @@ from cyme.api.operations import ApiRequest, operation
 from cyme.errors import NotFound
 from cyme.features.tasks.use_cases import SELECTED_MAX
 from cyme.models.tasks import TaskState
+from cyme.monitoring.attempts.states import STATES
 from cyme.monitoring.task_charts import STEPS_MIN, ChartFilter
 from cyme.monitoring.task_filter import LIMIT_MAX, TaskFilter
 from cyme.monitoring.vitals import TaskSighting
@@ -27,7 +27,7 @@ from cyme.service.service import Service
 #: The keys that a list can be sorted by. A task without the value comes first.
 _SORT_KEYS: Final[Mapping[str, Callable[[TaskSighting], Any]]] = {
     "name": lambda task: task.name.casefold(),
-    "state": lambda task: task.state,
+    "state": search.state_of,
     "received": lambda task: task.received_at or 0.0,
     "started": lambda task: task.started_at or 0.0,
 }
@@ -105,9 +105,7 @@ class FlowerTasksResource:
         # Only a lookup by id has the traceback.
         failed = [task.uuid for task in tasks if task.exception][:LIMIT_MAX]
         details = self._service.task_reports.sightings(failed) if failed else {}
-        children = defaultdict(list)
-        for task in tasks:
-            children[task.parent].append(task.uuid)
+        children = self._service.workflows.children_of(tasks)
         return {
             it.uuid: _shown(details.get(it.uuid, it), children.get(it.uuid, ())) for it in tasks
         }
@@ -119,7 +117,7 @@ class FlowerTasksResource:
         except NotFound:
             raise refusal(404, f"Unknown task '{task}'") from None
         children = self._service.workflows.relatives(seen).children
-        return _shown(seen, [each.uuid for each in children])
+        return _shown(seen, sorted(each.uuid for each in children))
 
     @operation("List the names of the tasks that were seen", "GET /api/task/types", takes=None)
     def list_types(self, req: ApiRequest) -> Mapping[str, Sequence[str]]:
@@ -140,10 +138,12 @@ def _filter_of(given: Arguments, limit: int) -> TaskFilter:
         return None if value is None or value == "All" else (value,)
 
     states = one("state")
+    is_own = states is not None and states[0].upper() not in STATES.values()
     return TaskFilter(
         workers=one("workername"),
         names=one("taskname"),
-        states=states and (states[0].upper(),),
+        states=search.HELD if is_own else states and (states[0].upper(),),
+        fields=(("own_state", (*states, states[0].upper())),) if states and is_own else (),
         since=_moment(given, "received_start"),  # no task is received after its latest event
         limit=limit,
     )
@@ -154,6 +154,8 @@ def _tests_of(given: Arguments) -> list[search.Test]:
     tests: list[search.Test] = []
     if query := given.text("search"):
         tests.append(search.compiled(query))
+    if (given.text("state") or "").upper() in search.HELD:
+        tests.append(lambda task: search.state_of(task) == task.state)
     if start := _moment(given, "received_start"):
         tests.append(lambda task: (task.received_at or start) >= start)
     if end := _moment(given, "received_end"):
@@ -204,7 +206,7 @@ def _shown(task: TaskSighting, children: Sequence[str]) -> FlowerTask:
     shown = FlowerTask(
         uuid=task.uuid,
         name=task.name or None,
-        state=task.state,
+        state=search.state_of(task),
         worker=task.worker or None,
         args=task.args,
         kwargs=task.kwargs,

@@ -23,6 +23,7 @@ from uuid import UUID
 import msgpack
 import msgspec
 
+from cyme.brokers.events.own_states import own_fields, own_state
 from cyme.models.celery_versions import VERSION_CHARS_MAX
 from cyme.models.names import worker_id_of
 from cyme.models.running_workers import release_name
@@ -38,6 +39,7 @@ from cyme.models.task_events import (
     SUCCEEDED,
     UUID_CHARS_MAX,
     Follower,
+    OwnState,
     Statement,
     TaskEvent,
     TaskEventKind,
@@ -55,6 +57,7 @@ from cyme.worker_protocol.additions import STATED_QUEUES_MAX
 from cyme.worker_protocol.commands import (
     DESTINATION_EVENT,
     IGNORED_EVENT,
+    OWN_STATE_EVENT,
     PRIVATE_EVENT,
     RETURNED_EVENT,
     TYPES_AT_BROKER,
@@ -141,6 +144,8 @@ class RawEvent(msgspec.Struct, gc=False):
     cyme_app: str = ""
     cyme_statement: _RawStatement | None = None
     cyme_type: str = ""
+    cyme_state: str = ""
+    cyme_fields: str = ""  # the decoder fills it in
     cyme_followers: tuple[tuple[str, str, bool], ...] = ()
     cyme_expected: bool = False
     cyme_plan: str = ""
@@ -243,6 +248,9 @@ def events_in(
     decode, text = _MSGPACK if is_packed else _JSON
     with suppress(ValueError):  # the strict decoder is quick, and nearly all messages pass it
         batch = _batch_of(_read(decode, data))
+        # A task sends each of its own events in a message of its own.
+        if len(batch) == 1 and _is_own_type(batch[0].type) and len(data) <= TEXT_CHARS_MAX:
+            batch[0].cyme_fields = own_fields(_read(text, data))
         events = _events(batch[:BATCH_MAX], now, text, shows_arguments, note_app)
         if _ZERO_BYTE not in (msgspec.json.encode(events) if is_packed else data):
             if len(batch) > BATCH_MAX:
@@ -362,6 +370,9 @@ def _event(
     node = raw.hostname[:NODE_CHARS_MAX]
     if raw.type == RETURNED_EVENT:
         return _return(raw, at)
+    if kind is None and (raw.type == OWN_STATE_EVENT or _is_own_type(raw.type)):
+        state = _own_state(raw, text)
+        return None if state is None else WorkerEvent(node, at, online=True, own_state=state)
     if kind is None:
         return _worker_event(raw, stated, node, at)
     if not 1 <= len(raw.uuid) <= UUID_CHARS_MAX:
@@ -386,6 +397,16 @@ def _event(
         statement=stated,
     )
     return event if raw.name is None else _named(event, raw, text)
+
+
+def _is_own_type(name: str) -> bool:
+    return name not in _KINDS and name.startswith("task-") and name not in TYPES_AT_BROKER
+
+
+def _own_state(raw: RawEvent, text: Callable[[Any], Any]) -> OwnState | None:
+    if raw.type == OWN_STATE_EVENT:
+        return own_state(raw.uuid, raw.cyme_state, _text(raw.result, text))
+    return own_state(raw.uuid, raw.type.partition("-")[2].upper(), raw.cyme_fields, raw.type)
 
 
 def _unmasked(

@@ -103,6 +103,22 @@ class WorkflowFacts(UseCases):
 
         return {key: self._follow([key], TASKS_MAX, tasks_of) for key in keys if every.is_whole}
 
+    def with_roots(
+        self, roots: Sequence[str], *, limit: int, timeout_s: float
+    ) -> list[WorkflowTask]:
+        """Return the tasks below some roots that the branches report in time."""
+        deadline = self._deadlines.after(timeout_s)
+
+        def of_branch(branch: BranchId) -> list[WorkflowTask]:
+            tasks: list[WorkflowTask] = []
+            for first in range(0, len(roots), TIES_MAX):
+                ties = Ties(roots=tuple(roots[first : first + TIES_MAX]))
+                tasks += self._tasks_of(branch, ties, limit - len(tasks), deadline)
+            return tasks
+
+        parts = for_all(set(self._telemetry.copies.needed()), of_branch, timeout_s=timeout_s)
+        return [task for part in parts.values() for task in part]
+
     def _gather(
         self, uuids: Sequence[str], limit: int, timeout_s: float, among: Iterable[BranchId] | None
     ) -> Gathered:

@@ -106,6 +106,16 @@ class Workflows(UseCases):
         own = gathered.tasks.setdefault(task.uuid, workflow_task(task, task.app, task.instance))
         return relatives_of(own, list(gathered.tasks.values()), is_whole=gathered.is_whole)
 
+    def children_of(self, tasks: Sequence[TaskSighting]) -> dict[str, list[str]]:
+        """Return the sorted ids of the tasks that each of some tasks has sent."""
+        roots = list({task.root or task.uuid for task in tasks})
+        tied = self._facts.with_roots(roots, limit=SELECTED_MAX, timeout_s=WORKFLOW_TIMEOUT_S)
+        children: dict[str, list[str]] = {}
+        pairs = {(it.uuid, it.parent) for it in tied} | {(it.uuid, it.parent or "") for it in tasks}
+        for uuid, parent in sorted(pairs):
+            children.setdefault(parent, []).append(uuid)
+        return children
+
     def _shape(self, uuid: str) -> tuple[Shape, bool]:
         gathered = self._facts.gather(uuid, limit=SELECTED_MAX, timeout_s=WORKFLOW_TIMEOUT_S)
         if not gathered.tasks:

@@ -115,6 +115,7 @@ ALL = (
         "destinations",
         ({"celery.app.amqp": "_create_task_sender send_task_message"},),
     ),
+    Addition("own-states", "own_states"),
     Addition("event-outbox", "outbox.addition", ({_REDIS: "conn_or_acquire"},), parts="outbox"),
     Addition("event-batches", "outbox.batches"),
     Addition(

@@ -14,7 +14,6 @@ from __future__ import annotations
 import logging
 import os
 import time
-from contextlib import suppress
 from functools import partial
 from math import inf
 from typing import Any
@@ -22,7 +21,7 @@ from typing import Any
 from cyme.inside.worker.error_texts import error_text
 from cyme.inside.worker.hooks import Hooks
 from cyme.inside.worker.life.happenings import Happening
-from cyme.inside.worker.native_threads import native
+from cyme.inside.worker.life.pipe_reports import LinePipe, PipeReports
 from cyme.worker_protocol import local_channel
 from cyme.worker_protocol.commands import DESTINATION_EVENT
 
@@ -32,19 +31,19 @@ logger = logging.getLogger(__name__)
 DESTINATION_REPORT_PERIOD_S = 30.0
 QUEUES_MAX = 20
 
-#: The main process reads the pipe this often, in seconds.
-PIPE_READ_PERIOD_S = 2.0
-_PIPE_BYTES = 64 * 1024
-
 
 def install(hooks: Hooks) -> None:
     app = hooks.app
     worker = hooks.worker
     if local_channel.VARIABLE in os.environ or not worker.task_events:
         return  # a branch searches a relayed broker for no queues
-    pipe = NamePipe()
-    reports = Reports(pipe)
-    hooks.on(Happening.CONSUMING, reports.start)
+    pipe = LinePipe()
+    reports = PipeReports(pipe, _send_names)
+
+    def start(consumer: Any) -> None:
+        reports.start(consumer)  # an error belongs to the addition whose module is in its traceback
+
+    hooks.on(Happening.CONSUMING, start)
     hooks.on(Happening.CONSUMER_STOPPED, reports.stop)
     send = _Destinations(app, pipe).send
     # Celery builds its sender for the first task, from the settings of that moment.
@@ -54,52 +53,13 @@ def install(hooks: Hooks) -> None:
         hooks.wrap(app.amqp, "_create_task_sender", lambda create: partial(send, create()))
 
 
-class NamePipe:
-    """Carries lines of text from any process of the worker. Neither of its ends waits."""
-
-    def __init__(self) -> None:
-        self._reading, self._writing = os.pipe()
-        os.set_blocking(self._reading, False)
-        os.set_blocking(self._writing, False)
-
-    def write(self, name: str) -> None:
-        with suppress(BlockingIOError):
-            native(os, "write")(self._writing, f"{name}\n".encode())  # eventlet's would wait
-
-    def read(self) -> list[str]:
-        """Return each name that was written since the last call, once."""
-        try:
-            data = native(os, "read")(self._reading, _PIPE_BYTES)
-        except BlockingIOError:
-            return []
-        return list(dict.fromkeys(data.decode(errors="replace").splitlines()))
-
-
-class Reports:
-    """Sends an event for each name in the pipe."""
-
-    def __init__(self, pipe: NamePipe) -> None:
-        self._pipe = pipe
-        self._consumer: Any = None
-        self._timer_entry: Any = None
-
-    def start(self, consumer: Any) -> None:
-        self._consumer = consumer
-        self._timer_entry = consumer.timer.call_repeatedly(PIPE_READ_PERIOD_S, self._report)
-
-    def stop(self) -> None:
-        if self._timer_entry is not None:
-            self._timer_entry.cancel()
-            self._timer_entry = None
-            self._report()
-
-    def _report(self) -> None:
-        for name in self._pipe.read():
-            self._consumer.event_dispatcher.send(DESTINATION_EVENT, queue=name)
+def _send_names(dispatcher: Any, names: list[str]) -> None:
+    for name in names:
+        dispatcher.send(DESTINATION_EVENT, queue=name)
 
 
 class _Destinations:
-    def __init__(self, app: Any, pipe: NamePipe) -> None:
+    def __init__(self, app: Any, pipe: LinePipe) -> None:
         self._app = app
         self._pipe = pipe
         self._named: set[str] = set()

@@ -31,6 +31,7 @@ class Topic(StrEnum):
 
     IGNORED = "ignored"  # the task has raised ``Ignore``
     RESENT = "resent"  # an operator has sent it again
+    STATE = "state"  # the task has reported a state of its own
 
 
 class Notice(Struct, frozen=True, gc=False):
@@ -45,6 +46,8 @@ class Notice(Struct, frozen=True, gc=False):
     node: str
     at: float
     resent_at: float | None = None
+    state: str = ""
+    progress: str = ""
 
 
 class HeardAttempt(Struct, gc=False):
@@ -57,6 +60,7 @@ class HeardAttempt(Struct, gc=False):
         end: The end that its worker has reported.
         fate: The conclusion or the report that its worker has ended.
         returned: The latest such report.
+        own_state: The latest state that the task has reported itself.
         cause: What has started it; None for the first attempt.
         due_at: When it could start at the earliest, if that is known.
     """
@@ -69,6 +73,7 @@ class HeardAttempt(Struct, gc=False):
     end: TaskEvent | None = None
     fate: TaskEvent | None = None
     returned: TaskEvent | None = None
+    own_state: Notice | None = None
     is_ignored: bool = False
     resent_at: float | None = None
     cause: Cause | None = None

@@ -142,6 +142,8 @@ def _add_notice(attempts: Sequence[HeardAttempt], notice: Notice) -> None:
     if notice.topic is Topic.RESENT:
         for each in begun:
             each.resent_at = each.resent_at or notice.resent_at
+    elif notice.topic is Topic.STATE and begun:
+        begun[-1].own_state = notice
     elif started := [it for it in begun if it.start and it.start.at <= notice.at]:
         started[-1].is_ignored = True
 

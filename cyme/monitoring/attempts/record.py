@@ -115,6 +115,8 @@ class TaskRecord(Struct, gc=False):
     exception: str = ""
     traceback: str = ""
     place: str = ""
+    own_state: str = ""
+    progress: str = ""
     waits_again: bool = False
     # All attempts.
     retries: int = 0
@@ -210,6 +212,9 @@ def _take_present(record: TaskRecord, attempt: HeardAttempt) -> None:
     if record.kind is not TaskEventKind.REQUEUED:
         record.received_at = attempt.receipt.at if attempt.receipt else None
         record.started_at = attempt.start.at if attempt.start else None
+    if attempt.own_state is not None:
+        record.own_state = attempt.own_state.state
+        record.progress = attempt.own_state.progress
     if attempt.is_ignored:
         record.ignored_start = record.started_at
 

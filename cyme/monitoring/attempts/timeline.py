@@ -87,10 +87,17 @@ def _is_near(one: float | None, other: float | None) -> bool:
 def _add(attempts: list[Attempt], part: Attempt) -> None:
     for place, known in enumerate(attempts):
         has_same_end = known.state == part.state and _is_near(known.ended_at, part.ended_at)
-        if has_same_end or _is_near(known.started_at, part.started_at):
+        is_split = _are_halves(known, part) or _are_halves(part, known)
+        if has_same_end or is_split or _is_near(known.started_at, part.started_at):
             attempts[place] = _joined(known, part)
             return
     attempts.append(part)
+
+
+def _are_halves(begun: Attempt, ended: Attempt) -> bool:
+    """The end of a retried attempt may be heard after the branch has forgotten its start."""
+    is_alike = begun.state == ended.state == _RETRY and begun.worker == ended.worker
+    return is_alike and begun.ended_at is None and ended.started_at is None
 
 
 def _joined(known: Attempt, part: Attempt) -> Attempt:

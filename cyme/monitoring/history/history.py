@@ -344,6 +344,10 @@ class TaskHistory:
         """Return the tasks that have had an event since they were last written."""
         return [each.task for each in self._unwritten.values()]
 
+    def unwritten_task(self, uuid: str) -> SeenTask | None:
+        waiting = self._unwritten.get(uuid)
+        return None if waiting is None else waiting.task
+
     def unwritten_rows(self, uuids: Iterable[str]) -> list[TaskSighting]:
         """Return the rows that wait to be written for some tasks."""
         return [self._row(self._unwritten[uuid]) for uuid in uuids if uuid in self._unwritten]

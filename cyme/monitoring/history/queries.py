@@ -104,7 +104,8 @@ class HistoryQueries:
             Unavailable: None is found, and a file did not answer in time.
         """
         waiting = self._history.unwritten_rows(uuids)
-        whole = {task.uuid for task in waiting if not lacks_beginning(task)}
+        # The file may have the end of the retry that such a record still waits for.
+        whole = {it.uuid for it in waiting if not (lacks_beginning(it) or it.state == "RETRY")}
         rest = [uuid for uuid in uuids if uuid not in whole]
         if not rest:
             return waiting

@@ -3,7 +3,7 @@
 Laws:
 
 * a task has one row, and later data replaces earlier data. An event of a task that memory has
-  forgotten erases nothing;
+  forgotten erases nothing, and a late attempt does not replace the retry that has followed it;
 * each end of a task is added once to the figures of its minute, so a retry does not change them;
 * of two tasks with one position, the second is stored a millisecond later.
 """
@@ -31,7 +31,7 @@ from cyme.monitoring.history.columns import (
 )
 from cyme.monitoring.performance.runs import Run
 from cyme.monitoring.positions import ID_BITS, first_position, moment_at, position_of
-from cyme.monitoring.task_lists import completed, lacks_beginning
+from cyme.monitoring.task_lists import completed, is_outdated, lacks_beginning
 from cyme.monitoring.vitals import TaskSighting
 from cyme.runtime.sqlite_library import PARAMETERS_MAX
 
@@ -100,7 +100,8 @@ WHERE state NOT IN ('SUCCESS', 'FAILURE')
 
 def write(db: sqlite3.Connection, tasks: Sequence[TaskSighting]) -> None:
     begun = _with_open_rows(db, [task.uuid for task in tasks if task.sent_at is None])
-    whole = [_with_known(db, task, has_open_row=task.uuid in begun) for task in tasks]
+    joined = (_with_known(db, task, has_open_row=task.uuid in begun) for task in tasks)
+    whole = [task for task in joined if task is not None]
     labels = list(map(_labels_of, whole))
     ids = _label_ids(db, list(set(labels)))
     write_texts(db, _texts_of(whole))
@@ -249,13 +250,17 @@ def _with_open_rows(db: sqlite3.Connection, uuids: Sequence[str]) -> set[str]:
     return {uuids[number] for number in numbers}
 
 
-def _with_known(db: sqlite3.Connection, task: TaskSighting, *, has_open_row: bool) -> TaskSighting:
-    """Fill the missing fields of a task from its earlier row."""
+def _with_known(
+    db: sqlite3.Connection, task: TaskSighting, *, has_open_row: bool
+) -> TaskSighting | None:
+    """Fill the missing fields of a task from its earlier row; None if that row is to stay."""
     lacks_traceback = task.exception and not task.traceback
-    is_partial = has_open_row or lacks_traceback or lacks_beginning(task)
+    is_partial = has_open_row or lacks_traceback or lacks_beginning(task) or task.state == "RETRY"
     earlier = known(db, task.uuid) if is_partial else None
     if earlier is None:
         return task
+    if is_outdated(task, earlier):
+        return None
     if earlier.exception == task.exception:
         task = replace(task, traceback=task.traceback or earlier.traceback)
     return completed(task, earlier)

@@ -257,7 +257,7 @@ class _Search:
         self._limit = limit
         self._from, self._until = bounds_of(wanted)
         self._values = _values_of(wanted)
-        has_labels = []
+        has_labels: list[str] = []
         related = [each for field, each in _RELATED.items() if getattr(wanted, field) is not None]
         for name, choices in wanted.choices().items():
             self._values[name] = json.dumps(choices)

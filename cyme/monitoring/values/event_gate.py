@@ -10,7 +10,14 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from cyme.models.latest import Latest
-from cyme.models.task_events import FAILED, SUCCEEDED, TaskEvent, WorkerEvent, exception_class
+from cyme.models.task_events import (
+    FAILED,
+    SUCCEEDED,
+    OwnState,
+    TaskEvent,
+    WorkerEvent,
+    exception_class,
+)
 from cyme.text.arguments import ArgumentMask, Masked, Unmasked
 from cyme.text.urls import MASK
 
@@ -47,6 +54,12 @@ class EventGate:
                 texts = self._opened(event, event.unmasked, masks[event.worker_id])
                 passed[at] = event.with_texts(texts)
         return passed
+
+    def progress_of(self, reported: OwnState, worker_id: str) -> str:
+        """Return the progress of a task whose receipt has passed. It may repeat an argument."""
+        hidden = self._open.get(reported.uuid) or self._ended.get(reported.uuid, _NONE)
+        texts = _without_messages(reported.unmasked) if hidden is _UNKNOWN else reported.unmasked
+        return self._mask_of(worker_id).opened(texts, hidden - _UNKNOWN).result
 
     def note_adopted(self, uuid: str, arguments: str) -> None:
         """Note the masked arguments of a task that a former leader has handed over."""

@@ -1,8 +1,11 @@
 """Flower's lists of tasks and its metrics. A story compares them with those of the real Flower."""
 
+import json
+
 import pytest
 
 from cyme.api.flower.search import BadQuery, compiled
+from cyme.brokers.events.decoding import events_in
 from cyme.models.task_events import RECEIVED, STARTED, SUCCEEDED, TaskEvent, WorkerEvent
 from cyme.monitoring.heard_workers import WORKER_KEPT_S
 from cyme.monitoring.vitals import TaskSighting
@@ -73,3 +76,39 @@ def test_a_silent_worker_stays_offline_until_it_is_purged(flower, branch):
         ledger.forget(branch.clock.wall())
     assert offline in keeping.get("/metrics").text
     assert "w@pod" not in purging.get("/metrics").text
+
+
+def report(branch, uuid, **fields):
+    """Have a task send the event ``task-progress`` from a process of the pool."""
+    now = branch.clock.wall()
+    event = {"type": "task-progress", "uuid": uuid, "hostname": "w@pod", "pid": 9, "timestamp": now}
+    branch.send_task_events("watched", *events_in(json.dumps(event | fields), None, now))
+
+
+def test_a_task_has_its_own_state_until_it_ends(flower, branch):
+    client = flower(is_api_open=True)
+    now = branch.clock.wall()
+    for uuid in "ab":
+        receipt = TaskEvent(RECEIVED, uuid, "w@pod", now - 2, name="pay")
+        branch.send_task_events("watched", receipt, TaskEvent(STARTED, uuid, "w@pod", now - 1))
+    report(branch, "a", done=3)
+    assert client.get("/api/task/info/a").json["state"] == "PROGRESS"
+    for query, uuids in (("state=PROGRESS", ["a"]), ("state=STARTED", ["b"]), ("state=ODD", [])):
+        assert list(client.get(f"/api/tasks?{query}").json) == uuids
+    counted = 'flower_events_total{task="pay",type="task-progress",worker="w@pod"} 1.0'
+    assert counted in client.get("/metrics").text
+    branch.send_task_events("watched", TaskEvent(SUCCEEDED, "a", "w@pod", now + 1))
+    assert client.get("/api/task/info/a").json["state"] == "SUCCESS"
+
+
+def test_the_children_of_a_task_do_not_depend_on_the_filter(flower, branch):
+    client = flower(is_api_open=True)
+    now = branch.clock.wall()
+    branch.send_task_events(
+        "watched",
+        TaskEvent(RECEIVED, "a", "w@pod", now, name="order"),
+        TaskEvent(RECEIVED, "b", "w@pod", now, name="pay", root="a", parent="a"),
+        TaskEvent(RECEIVED, "c", "w@pod", now, name="mail", root="a", parent="b"),
+    )
+    for name, uuid, children in (("order", "a", ["b"]), ("pay", "b", ["c"]), ("mail", "c", [])):
+        assert client.get(f"/api/tasks?taskname={name}").json[uuid]["children"] == children

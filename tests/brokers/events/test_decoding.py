@@ -179,8 +179,16 @@ def test_a_retry_has_the_same_exception_in_every_pool(exception, when):
         assert event.exception == exception
 
 
+def test_an_event_that_a_task_has_invented_is_a_state_of_its_own():
+    sent = {"type": "task-progress", "uuid": "u1", "hostname": "w1@b1", "pid": 9, "done": 3}
+    (event,) = events_in(json.dumps(sent), None, NOW)
+    own = event.own_state
+    assert (own.uuid, own.state, own.unmasked.result) == ("u1", "PROGRESS", "{'done': 3}")
+    assert (event.node, event.pid) == ("w1@b1", None), "the pid is not that of a worker"
+
+
 def test_what_is_not_known_or_makes_no_sense_is_left_out():
-    for odd in ({"type": "task-custom"}, {"type": "proj-thing"}, {"uuid": ""}, {"uuid": "u" * 256}):
+    for odd in ({"type": "task-<b>"}, {"type": "proj-thing"}, {"uuid": ""}, {"uuid": "u" * 256}):
         assert events_of({**RECEIVED, **odd}) == []
     (event,) = events_of({**RECEIVED, "runtime": -1, "retries": -7, "timestamp": 1e300})
     assert (event.runtime_s, event.retries, event.at) == (None, 0, NOW)

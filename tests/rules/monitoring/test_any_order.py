@@ -1,5 +1,6 @@
 """The record of a task and its counts depend only on the set of its events."""
 
+from itertools import permutations
 from random import Random
 from uuid import UUID
 
@@ -7,13 +8,14 @@ import msgspec
 import pytest
 from msgspec import structs
 
-from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
+from cyme.models.task_events import OwnState, TaskEvent, TaskEventKind, Usage, WorkerEvent
 from cyme.monitoring.attempts.joining import attempts_of
 from cyme.monitoring.attempts.record import TaskRecord, record_of
 from cyme.monitoring.attempts.timeline import timeline
 from cyme.monitoring.recent_tasks import EVENTS_MAX, HEARD_ATTEMPTS_MAX, RecentTasks, SeenTask
 from cyme.monitoring.successes import Successes
 from cyme.monitoring.task_stats import TaskLedger
+from cyme.text.arguments import Unmasked
 
 ID = str(UUID(int=7, version=4))
 ENDS = {"succeeded": "SUCCESS", "failed": "FAILURE", "revoked": "REVOKED", "": "STARTED"}
@@ -217,3 +219,74 @@ def test_a_task_keeps_few_events_and_still_counts_all_its_deliveries():
     flooded = seen(*run("a", 1), *(event("sent", "web", at) for at in range(500)))
     assert (flooded.state, flooded.sent_at) == ("STARTED", 499)
     assert len(flooded.events) <= EVENTS_MAX + 1
+
+
+@pytest.mark.parametrize("end", [None, "succeeded"])
+def test_the_latest_own_state_of_an_attempt_counts_wherever_it_arrives(end):
+    reports = [
+        WorkerEvent("a", at, online=True, own_state=OwnState(ID, state, "task-step", Unmasked()))
+        for at, state in ((2.5, "WRITING"), (2.2, "READING"))
+    ]
+    for order in permutations([*reports, run("a", 1, end)]):
+        ledger = TaskLedger()
+        for each in order:
+            if isinstance(each, WorkerEvent):
+                ledger.take(each, 1.0)
+                ledger.take_own_state(each, each.own_state, "")
+            elif end:
+                ledger.take_successes([list(each)], 1.0)
+            else:
+                assert [ledger.take(it, 1.0).arrives_with(it) for it in each] == [True, False]
+        task = ledger.recents.find(ID)
+        assert (task.own_state, task.state) == ("WRITING", ENDS[end or ""])
+        assert sum(ledger.own_events.values()) == len(reports)
+    task.take(event("received", "b", 9, retries=1))
+    assert task.sighting().own_state is None
+
+
+def test_a_late_end_keeps_the_release_of_its_own_worker():
+    late = event("retried", "a", 9, release="v1", exception="E()")
+    task = seen(*run("a", 1), event("received", "b", 5, retries=1, release="v2"), late)
+    assert (task.release, task.release_of(late)) == ("v2", "v1")
+
+
+def test_only_a_lookup_has_the_traceback_and_only_while_the_task_has_its_error():
+    task = seen(*run("a", 1), event("failed", "a", 3, exception="E()", traceback="  in mail"))
+    assert task.sighting().traceback is None
+    assert task.with_details(task.sighting()).traceback == "  in mail"
+    task.note_resent(9.0)
+    assert task.with_details(task.sighting()).traceback is None
+    plain = seen(*run("a", 1))
+    assert plain.with_details(plain.sighting()) == plain.sighting()
+
+
+def test_an_earlier_release_hands_over_that_a_task_has_raised_ignore():
+    task = SeenTask(ID, TaskEventKind.STARTED, 2, worker="a", started_at=2, ignored_start=2)
+    task.take(event("sent", "web", 0, name="mail", eta=1))
+    assert (task.is_ignored, task.name) == (True, "mail")
+
+
+def test_a_sighting_has_the_usage_and_never_the_response_of_a_queued_url():
+    receipt = event("received", "a", 1, name="hook", url="http://h/")
+    end = event("succeeded", "a", 3, result="'secret'", usage=Usage(0.5, 2048, 1024))
+    found = seen(receipt, event("started", "a", 2), end).sighting()
+    assert (found.cpu_s, found.peak_bytes, found.kept_bytes) == (0.5, 2048, 1024)
+    assert found.result is None
+
+
+def test_a_second_conclusion_keeps_the_first_and_an_unknown_event_has_no_attempt():
+    task = seen(*run("a", 1), event("lost", "a", 8), event("lost", "a", 9))
+    assert (task.state, task.at) == ("LOST", 8)
+    assert task.attempt_of(event("lost", "a", 9)) is None
+
+
+def test_a_notice_waits_for_its_own_task_and_opens_no_account_of_a_worker():
+    ledger = TaskLedger()
+    state = OwnState("other", "READING", "", Unmasked())
+    report = WorkerEvent("a", 2.5, online=True, own_state=state)
+    ledger.reconciliation.take([report], 1.0)
+    ledger.take_own_state(report, state, "")
+    for each in run("a", 1):
+        ledger.take(each, 1.0)
+    assert (ledger.recents.find(ID).own_state, dict(ledger.own_events)) == ("", {})
+    assert not ledger.reconciliation._accounts

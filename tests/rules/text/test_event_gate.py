@@ -1,4 +1,12 @@
-from cyme.models.task_events import FAILED, RECEIVED, SUCCEEDED, TaskEvent, WorkerEvent
+from cyme.models.task_events import (
+    FAILED,
+    RECEIVED,
+    SUCCEEDED,
+    OwnState,
+    TaskEvent,
+    TaskEventKind,
+    WorkerEvent,
+)
 from cyme.monitoring.values.event_gate import EventGate
 from cyme.text.arguments import ArgumentMask, Unmasked
 
@@ -43,3 +51,13 @@ def test_the_receipt_of_a_retry_shows_a_new_leader_the_secrets():
     gate.note_adopted("id", "(){'iban': '********'}")
     passed(gate, RECEIVED, args="()", kwargs="{'iban': 'DE12'}")
     assert passed(gate, FAILED, exception="E('no DE12')").exception == "E('no ********')"
+
+
+def test_progress_does_not_repeat_a_secret_of_the_arguments():
+    gate = EventGate(lambda _worker: ArgumentMask())
+    secret = Unmasked(kwargs="{'password': 'hunter22'}")
+    gate.passed([TaskEvent(TaskEventKind.RECEIVED, "u", "w", 1.0, unmasked=secret)])
+    gate.note_adopted("adopted", "{'password': '********'}")
+    for uuid, shown in (("u", "{'step': '********'}"), ("adopted", "'********'")):
+        reported = OwnState(uuid, "PROGRESS", "", Unmasked(result="{'step': 'hunter22'}"))
+        assert gate.progress_of(reported, "w") == shown

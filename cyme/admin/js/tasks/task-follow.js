@@ -174,6 +174,8 @@ export class TaskFollow {
         ["Last event", time(seen.at)],
         seen.runtime_s === null || seen.runtime_s === undefined ? null : ["Took", duration(seen.runtime_s)],
         ...usageFacts(seen),
+        seen.own_state ? ["Own state", seen.own_state] : null,
+        seen.progress ? ["Progress", h("span", { class: "mono wrap-anywhere" }, seen.progress)] : null,
         seen.retries ? ["Retries", seen.retries] : null,
         seen.returned ? ["Redelivered because", seen.returned] : null,
       );
