@@ -23,6 +23,7 @@ from cyme.controller.use_cases import UseCases
 from cyme.errors import AWAIT_LOAD, CymeError
 from cyme.features.workers.broker_plans import BrokerPlan, broker_plans, is_of_instance
 from cyme.features.workers.interfaces import WORKER_SURVEY_TIMEOUT_S
+from cyme.features.workers.kept_descriptions import KeptDescriptions
 from cyme.features.workers.watch_coverage import WatchCoverage
 from cyme.features.workers.worker_descriptions import WorkerDescriptions
 from cyme.greenlets.gather import for_all
@@ -84,6 +85,7 @@ class UnmanagedWorkers(UseCases):
         super().__post_init__()
         self._apps = self._telemetry.watched_apps
         self._rosters: dict[Broker, Roster] = {}
+        self._kept: dict[Broker, KeptDescriptions] = {}
         self._surveying = BoundedSemaphore()  # one survey of the watched workers at a time
 
     def ask(self, *, timeout_s: float) -> Sequence[RunningWorker]:
@@ -116,7 +118,11 @@ class UnmanagedWorkers(UseCases):
         if plan is None:
             return ()
         pasts = self._pasts(plan) if since == -inf else self._present(plan, since)
-        return list(map(self._descriptions(plan).of, pasts))
+        describe = self._descriptions(plan).of
+        if not self._is_large(plan):
+            return list(map(describe, pasts))
+        kept = self._kept.setdefault(plan.broker, KeptDescriptions())
+        return kept.of(pasts, describe, self._clock.monotonic())
 
     def _listed(self, plans: Sequence[BrokerPlan]) -> tuple[RunningWorker, ...]:
         workers = (
@@ -129,6 +135,7 @@ class UnmanagedWorkers(UseCases):
         plans = self._led()
         brokers = {plan.broker for plan in plans}
         self._rosters = {each: it for each, it in self._rosters.items() if each in brokers}
+        self._kept = {each: it for each, it in self._kept.items() if each in brokers}
         used = (it for it in plans if it.queues or self._is_of_watched(it) or self._present(it))
         due = [plan for plan in used if self._is_due(plan)]
         workers = max((len(self._up(plan)) for plan in due), default=0)

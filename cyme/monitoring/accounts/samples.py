@@ -129,7 +129,7 @@ class Samples:
 
 def samples_of(records: Sequence[Account], sides: Sides) -> Iterator[Samples]:
     """Yield the samples for each task and each kind of error that it has raised on a release."""
-    for record in records:
+    for record in (each for each in records if kinds_in(sides.new(each))):
         others = [each for each in records if each is not record]
         task = _Task(record, others, sides)
         for key in sorted(task.raised):
