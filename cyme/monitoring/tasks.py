@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, deque
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Set
+from collections.abc import Callable, Collection, Iterable, Sequence, Set
 from contextlib import suppress
 from dataclasses import replace
 from heapq import nlargest, nsmallest
@@ -48,7 +48,8 @@ from cyme.monitoring.workflows import Lead, Leads, Tally, Ties, WorkflowTask, ke
 from cyme.peers.peers import Peers
 from cyme.peers.remote import remote
 from cyme.store.records import RecordStore
-from cyme.text.arguments import ArgumentMask, Unmasked, keys_in
+from cyme.text.arguments import VALUE_CHARS_MAX, ArgumentMask, Unmasked, keys_in
+from cyme.text.values import cut
 
 #: Maximum number of sent tasks that wait to be reported. The oldest are dropped first.
 WAITING_MAX: Final = 2_000
@@ -259,12 +260,15 @@ class TaskMonitor:
         args, kwargs = self.shown_arguments([app], task.unmasked)
         return replace(task, args=args or None, kwargs=kwargs or None, unmasked=None)
 
-    def shown_answer(self, node: str, values: Mapping[str, object]) -> dict[str, object]:
-        """Return the arguments in a worker's answer as an operator may read them."""
+    def shown_answer(self, node: str, args: object, kwargs: object) -> dict[str, object]:
+        """Return the arguments in a worker's answer, values or texts, as they are shown."""
         if not self._shows_arguments(node):
-            return dict.fromkeys(values)
+            return {"args": None, "kwargs": None}
         mask = self._mask_of_worker(node)
-        return {name: mask.opened_json(each) for name, each in values.items()}
+        if isinstance(args, str) and isinstance(kwargs, str):
+            shown = mask.opened(Unmasked(cut(args, VALUE_CHARS_MAX), cut(kwargs, VALUE_CHARS_MAX)))
+            return {"args": shown.args, "kwargs": shown.kwargs}
+        return {"args": mask.opened_json(args), "kwargs": mask.opened_json(kwargs)}
 
     def _specs_of(self, app: str | None, instance: str | None) -> list[WorkerSpec]:
         records = (self._records.instance(instance or ""), self._records.app(app or ""))

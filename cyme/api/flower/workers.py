@@ -79,17 +79,18 @@ class FlowerWorkersResource:
         }
 
     def _held_task(self, node: str, task: dict[str, Any]) -> dict[str, object]:
-        """Return a task of a worker's answer with the arguments that its receipt has shown.
+        """Return a task of a worker's answer without its secrets.
 
-        The answer itself has the real values, also those that a sender's ``argsrepr`` hides.
+        A running task has texts. A waiting one has its real values, also those that a sender's
+        ``argsrepr`` hides. So the arguments of its receipt replace them.
         """
         if isinstance(task.get("request"), dict):  # a scheduled one
             return task | {"request": self._held_task(node, task["request"])}
-        seen = self._service.telemetry.seen(str(task.get("id")))
-        if seen is not None and seen.args:
+        telemetry = self._service.telemetry
+        seen = telemetry.seen(str(task.get("id")))
+        if seen is not None and seen.args and not isinstance(task.get("args"), str):
             return task | {"args": json_of(seen.args), "kwargs": json_of(seen.kwargs)}
-        arguments = {"args": task.get("args"), "kwargs": task.get("kwargs")}
-        return task | self._service.telemetry.shown_answer(node, arguments)
+        return task | telemetry.shown_answer(node, task.get("args"), task.get("kwargs"))
 
     @operation("Show the lengths of the queues", "GET /api/queues/length", takes=None)
     def show_lengths(self, req: ApiRequest) -> Reply:

@@ -9,6 +9,8 @@ from cyme.brokers.events.decoding import events_in
 from cyme.models.task_events import RECEIVED, STARTED, SUCCEEDED, TaskEvent, WorkerEvent
 from cyme.monitoring.heard_workers import WORKER_KEPT_S
 from cyme.monitoring.vitals import TaskSighting
+from tests.api.branch import ADMIN
+from tests.api.test_watched_workers import NODE
 
 TASK = TaskSighting(
     uuid="id-1", name="shop.Pay", state="SUCCESS", args="('a \"b\" (c)',)", kwargs="{'user': 71}"
@@ -112,3 +114,22 @@ def test_the_children_of_a_task_do_not_depend_on_the_filter(flower, branch):
     )
     for name, uuid, children in (("order", "a", ["b"]), ("pay", "b", ["c"]), ("mail", "c", [])):
         assert client.get(f"/api/tasks?taskname={name}").json[uuid]["children"] == children
+
+
+def test_the_tasks_that_a_worker_holds_show_no_secrets(flower, branch):
+    def held():
+        reply = client.get(f"/api/workers?refresh=1&workername={NODE}").json[NODE]
+        tasks = (*reply["active"], *reply["reserved"], reply["scheduled"][0]["request"])
+        return [(each["args"], each["kwargs"]) for each in tasks]
+
+    client = flower(is_api_open=True)
+    branch.controls.answers |= {
+        "active": {NODE: [{"id": "a", "args": "(1,)", "kwargs": "{'cvv': 123}"}]},
+        "reserved": {NODE: [{"id": "b", "args": [1], "kwargs": {"cvv": 123}}]},
+        "scheduled": {NODE: [{"request": {"id": "c", "args": ["hush"], "kwargs": {}}}]},
+    }
+    assert held() == [(None, None)] * 3
+    branch.closed.put("/watched/?show_arguments=true", headers=ADMIN)
+    receipt = TaskEvent(RECEIVED, "c", NODE, branch.clock.wall(), "pay", args="<card>", kwargs="{}")
+    branch.send_task_events("watched", receipt)
+    assert held() == [("(1,)", "{'cvv': '********'}"), ([1], {"cvv": "********"}), ("<card>", {})]

@@ -52,6 +52,7 @@ def test_no_part_of_a_secret_is_left_wherever_the_text_ends(write, key):
         ("([('Authorization', 'Bearer x')], 7)", "([('Authorization', '********')], 7)"),
         ("{'name': 'password', 'value': 'x'}", "{'name': 'password', 'value': '********'}"),
         ("<hidden>", "<hidden>"),
+        ("('redis://:x@host',)", "('redis://:********@host',)"),
         ("""'a' for [('token', 'x')]""", """'a' for [('token', '********')]"""),
         ("{'jwt': 'x', 'card_cvv': 123}", "{'jwt': '********', 'card_cvv': '********'}"),
         ("{'max_tokens': 512, 'tokensUsed': 3}", "{'max_tokens': 512, 'tokensUsed': 3}"),
@@ -141,6 +142,11 @@ def test_a_traceback_keeps_its_places_and_its_code():
     traceback = frame.format("'hush'") + "OSError: password=hush\n" + frame.format("given")
     shown = ArgumentMask().opened(Unmasked(traceback=traceback), frozenset({"shop"})).traceback
     assert shown == traceback.replace("hush", "********")
+
+
+def test_a_key_in_a_traceback_without_a_value_changes_nothing():
+    traceback = '  File "keys.py", line 1, in f\n    read(token)'
+    assert ArgumentMask().opened(Unmasked(traceback=traceback)).traceback == traceback
 
 
 def test_a_value_of_json_is_masked_by_the_same_rules():
