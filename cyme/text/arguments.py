@@ -285,6 +285,14 @@ class ArgumentMask:
         return masked_in(shown, may_be_cut=is_cut) if may_have_secrets(shown) else shown
 
 
+def arguments_in(headers: Mapping[str, object], chars_max: int = VALUE_CHARS_MAX) -> Unmasked:
+    """Return the arguments of a message as its sender has written them into its headers."""
+    return Unmasked(
+        args=values.cut(str(headers.get("argsrepr") or ""), chars_max),
+        kwargs=values.cut(str(headers.get("kwargsrepr") or ""), chars_max),
+    )
+
+
 def keys_in(text: str | None) -> tuple[str, ...]:
     """Return the keys that the parameter ``masked_keys`` names."""
     return tuple(filter(None, map(str.strip, (text or "").split(","))))

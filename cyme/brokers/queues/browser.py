@@ -34,11 +34,11 @@ from cyme.brokers.connection.connections import (
 from cyme.brokers.queues.copies import Copier
 from cyme.brokers.queues.readers import sent_at, waiting_task
 from cyme.brokers.surveys import Peek, QueuePass
-from cyme.brokers.tasks.kept_arguments import short_arguments
 from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.open_tasks import OpenTask
 from cyme.models.records import Broker
 from cyme.models.tasks import WaitingTask
+from cyme.text.arguments import arguments_in
 from cyme.worker_protocol.rabbitmq import differences, is_absent
 
 CONNECT_TIMEOUT_S: Final = 5.0
@@ -478,7 +478,7 @@ def _task(
         tuple(each for each in groups if isinstance(each, str)),
         sent_at=sent_at(headers),
         is_retry=bool(fields.get("retries")),
-        unmasked=short_arguments(headers),
+        unmasked=arguments_in(headers),
     )
 
 

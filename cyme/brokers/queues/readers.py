@@ -26,10 +26,10 @@ from cyme.brokers.connection.redis_lists import (
 )
 from cyme.brokers.interfaces import MISSING, QueueStatus
 from cyme.brokers.moments import moment_of
-from cyme.brokers.tasks.kept_arguments import short_arguments
 from cyme.errors import FailureKind
 from cyme.models.broker import RABBITMQ, REDIS, BrokerKind
 from cyme.models.tasks import SENT_AT_HEADER, WaitingTask
+from cyme.text.arguments import arguments_in
 from cyme.worker_protocol.depths import depth_of
 from cyme.worker_protocol.rabbitmq import is_absent
 from cyme.worker_protocol.redis import evaluate
@@ -170,7 +170,7 @@ def waiting_task(headers: Mapping[str, Any], properties: Mapping[str, Any]) -> W
         eta=moment_of(headers.get("eta")),
         expires=moment_of(headers.get("expires")),
         retries=retries if isinstance(retries, int) else 0,
-        unmasked=short_arguments(headers),
+        unmasked=arguments_in(headers),
     )
 
 

@@ -8,8 +8,7 @@ from typing import Any, Final, NamedTuple
 from kombu.utils.json import loads
 
 from cyme.greenlets.late_import import late_import
-from cyme.text.arguments import VALUE_CHARS_MAX, Unmasked
-from cyme.text.values import cut
+from cyme.text.arguments import Unmasked, arguments_in
 from cyme.worker_protocol.arguments import HEADER_CHARS_MAX, is_same_text
 
 #: Decoding a larger body would block the event loop.
@@ -28,15 +27,8 @@ class Arguments(NamedTuple):
     why_not_whole: str = ""
 
 
-def short_arguments(headers: Mapping[str, Any], chars_max: int = VALUE_CHARS_MAX) -> Unmasked:
-    return Unmasked(
-        args=cut(str(headers.get("argsrepr") or ""), chars_max),
-        kwargs=cut(str(headers.get("kwargsrepr") or ""), chars_max),
-    )
-
-
 def whole_arguments(headers: Mapping[str, Any], body: bytes) -> Arguments:
-    described = short_arguments(headers, BODY_BYTES_MAX)
+    described = arguments_in(headers, BODY_BYTES_MAX)
     if len(body) > BODY_BYTES_MAX:
         return Arguments(described, _TOO_LARGE)
     match _decoded(body):

@@ -6,8 +6,9 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-from cyme.brokers.tasks.kept_arguments import short_arguments, whole_arguments
+from cyme.brokers.tasks.kept_arguments import whole_arguments
 from cyme.models.tasks import KeptChord, KeptDetails
+from cyme.text.arguments import arguments_in
 
 
 def kept_details(
@@ -21,7 +22,7 @@ def kept_details(
     """Return the details; workers of release 0.1 noted neither their name nor the chord."""
     is_in_chord = about.get("is_in_chord")
     by_default_exchange = "" if route.get("exchange") else route.get("routing_key") or ""
-    texts, why = whole_arguments(headers, body) if is_whole else (short_arguments(headers), "")
+    texts, why = whole_arguments(headers, body) if is_whole else (arguments_in(headers), "")
     return KeptDetails(
         name=str(headers.get("shadow") or headers.get("task") or ""),
         queue=str(about.get("queue") or by_default_exchange),

@@ -7,7 +7,7 @@ from celery.utils.saferepr import saferepr
 from cyme.monitoring.task_filter import NOWHERE, TaskFilter, matcher
 from cyme.monitoring.values.matching import is_simple_text
 from cyme.monitoring.vitals import TaskSighting
-from cyme.text.arguments import ArgumentMask, Unmasked, keys_in
+from cyme.text.arguments import ArgumentMask, Unmasked, arguments_in, keys_in
 
 SECRETS = [
     "hush",
@@ -146,7 +146,8 @@ def test_a_traceback_keeps_its_places_and_its_code():
 
 def test_a_key_in_a_traceback_without_a_value_changes_nothing():
     traceback = '  File "keys.py", line 1, in f\n    read(token)'
-    assert ArgumentMask().opened(Unmasked(traceback=traceback)).traceback == traceback
+    mask = ArgumentMask(secrets=["of-the-database"])
+    assert mask.opened(Unmasked(traceback=traceback)).traceback == traceback
 
 
 def test_a_value_of_json_is_masked_by_the_same_rules():
@@ -159,6 +160,10 @@ def test_a_value_of_json_is_masked_by_the_same_rules():
     }
     shown = json.dumps(ArgumentMask().opened_json(value))
     assert shown == json.dumps(value).replace('["hush"]', '"hush"').replace("hush", "********")
+
+
+def test_the_headers_of_a_message_have_its_arguments():
+    assert arguments_in({"argsrepr": "(1, 2, 3)"}, 7) == Unmasked("(1, ...", "")
 
 
 def test_unmasked_texts_show_in_no_log():
