@@ -158,6 +158,11 @@ def test_one_worker_differs_from_the_others_until_it_is_restarted(how, reason):
     assert Cause.WORKER_DIFFERS not in {each.cause for each in broker.findings()}
 
 
+def test_a_worker_that_is_only_somewhat_slower_than_the_others_does_not_differ():
+    broker = Broker().run("." * 30, run_s=1.0).run("." * 10, on="w2", run_s=2.5)
+    assert broker.reason() == ""
+
+
 @pytest.mark.parametrize("is_new", [True, False])
 def test_a_flood_is_limited_so_that_other_tasks_pass(is_new):
     broker = Broker()

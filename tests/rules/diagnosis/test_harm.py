@@ -11,6 +11,7 @@ from cyme.features.diagnosis.rules.inputs import LeftTask
 from cyme.models.alerts import AlertKind
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.monitoring.outcomes import CASUALTIES_MAX, RETURN_S
+from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_stats import TaskLedger
 from tests.rules.diagnosis.builders import worker
 from tests.rules.diagnosis.test_deviations import GROWS, Broker
@@ -105,6 +106,16 @@ def test_a_task_that_the_broker_still_has_is_not_lost(has_returned):
     if has_returned:
         broker.add_event("received", uuid, on="w2")
     assert not broker.run(".", after_s=RETURN_S).findings(left=left, workers=CRASHED)
+
+
+def test_a_lost_task_that_succeeds_in_one_batch_of_events_is_lost_no_longer():
+    broker = Broker()
+    uuid = ended(broker, "lost")
+    outcomes = broker.ledger.outcomes
+    outcomes.take(broker.ledger.recents.find(uuid), TaskEventKind.LOST, broker.now + 9)
+    assert broker.mail.casualties[uuid].at == broker.now
+    outcomes.take_successes([SeenTask(uuid, TaskEventKind.SUCCEEDED, name="mail")], broker.now)
+    assert not broker.mail.casualties
 
 
 def test_a_mass_loss_says_that_its_count_is_cut():

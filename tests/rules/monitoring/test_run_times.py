@@ -6,6 +6,7 @@ from statistics import geometric_mean
 import msgspec
 import pytest
 
+from cyme.monitoring.accounts.record import Account
 from cyme.monitoring.accounts.work import Work
 from cyme.monitoring.baselines import Baseline
 from cyme.monitoring.performance import run_times
@@ -68,3 +69,11 @@ def test_a_mean_that_a_few_runs_have_raised_is_no_slower_task():
     assert found.checked(before, RunTimes.of([2.0] * 20)) is found
     assert found.checked(before, RunTimes.of([1.0] * 19 + [21.0])) is None
     assert both.checked(before, before).changes == (larger,)
+
+
+def test_an_account_has_the_run_times_of_a_span():
+    account = Account("shop", "pay")
+    for at, run_s in ((10.0, 9.0), (20.0, 0.5), (30.0, 9.0)):
+        [period] = account.counters(at, 0, "")
+        period.work.count_success(run_s, None)
+    assert account.run_times(15.0, 30.0).typical_s == pytest.approx(0.5)

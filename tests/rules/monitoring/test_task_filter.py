@@ -5,6 +5,7 @@ from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.monitoring.positions import position_of
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_filter import (
+    CURED,
     NOWHERE,
     TaskCount,
     TaskFilter,
@@ -14,6 +15,7 @@ from cyme.monitoring.task_filter import (
     matcher,
     state_of,
 )
+from tests.monitoring.history.tasks import task as written
 
 LOCATIONS = {"w1@b1": WorkerLocation(instance="w1", app="shop", branch="b1")}
 
@@ -118,3 +120,10 @@ def test_a_task_is_also_scheduled_until_its_eta(now, states):
 
 def test_a_sum_of_counts_is_exact_only_if_each_is():
     assert TaskCount(1) + TaskCount(2, is_exact=False) == TaskCount(3, is_exact=False)
+
+
+def test_a_cured_task_is_a_success_that_comes_with_an_error():
+    matches = matcher(TaskFilter(states=(CURED,)), lambda _node: NOWHERE)
+    assert matches(written(1, exception="OSError()"))
+    assert not matches(written(2))
+    assert not matches(written(3, state="FAILURE", exception="OSError()"))
