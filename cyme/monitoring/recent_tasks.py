@@ -37,7 +37,7 @@ from cyme.models.task_events import (
 from cyme.monitoring.attempts.attempt import Attempt
 from cyme.monitoring.attempts.fields import Scope
 from cyme.monitoring.attempts.heard import HeardAttempt, Notice, Topic
-from cyme.monitoring.attempts.joining import attempts_of, decisive
+from cyme.monitoring.attempts.joining import attempts_of, decisive, with_step
 from cyme.monitoring.attempts.record import (
     NO_PAST,
     UNMEASURED,
@@ -138,6 +138,11 @@ class SeenTask(TaskRecord, Struct, eq=False, gc=False):
         if any(each.at == event.at and _is_same(each, event) for each in self.events):
             return False
         self.events += (event,)
+        attempts = None if self.notices else with_step(self.attempts, event)
+        if attempts and take_step(self, event):
+            self.attempts_before = self.attempts
+            self.attempts = attempts
+            return True
         self._derive()
         kind = event.kind
         if kind in _REPEATED and event.after is None:

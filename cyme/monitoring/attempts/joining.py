@@ -12,7 +12,8 @@ Laws:
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from itertools import groupby
+from copy import copy
+from itertools import groupby, pairwise
 from math import inf
 from operator import attrgetter
 from typing import Final
@@ -55,6 +56,19 @@ def attempts_of(events: Sequence[TaskEvent], notices: Sequence[Notice] = ()) -> 
         attempts = _in_order(attempts)
     _link(attempts, sendings_in(events))
     return attempts
+
+
+def with_step(attempts: Sequence[HeardAttempt], event: TaskEvent) -> list[HeardAttempt] | None:
+    """Return what ``attempts_of`` would, if an event only continues the last of plain retries."""
+    if not attempts or (event.kind is not STARTED and event.kind not in _RUN_ENDS):
+        return None
+    for each, following in pairwise(attempts):
+        is_whole = each.start and each.end and each.end.kind is RETRIED and each.end.at < event.at
+        if not is_whole or each.retries >= following.retries:
+            return None
+    last = copy(attempts[-1])
+    _add(last, event)
+    return [*attempts[:-1], last]
 
 
 def sendings_in(events: Iterable[TaskEvent]) -> list[TaskEvent]:

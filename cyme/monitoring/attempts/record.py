@@ -296,7 +296,7 @@ def _past_in(record: TaskRecord) -> Past:
 
 
 def take_step(record: TaskRecord, event: TaskEvent) -> bool:
-    """Take an event if it is the next step of a first attempt; else return False."""
+    """Take an event if it is plainly the next step of the present attempt; else return False."""
     kind = event.kind
     if kind is SENT or kind is RECEIVED:
         if event.retries or event.has_eta or event.eta or record.retries:
@@ -311,7 +311,7 @@ def take_step(record: TaskRecord, event: TaskEvent) -> bool:
     elif kind is SUCCEEDED:
         record.successes += 1
     elif kind is FAILED or kind is RETRIED:
-        record.followers = event.followers
+        record.followers = event.followers or record.followers
     else:
         return False
     _take_call(record, event)

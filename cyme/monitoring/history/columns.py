@@ -82,6 +82,11 @@ _STORAGES: Final[Mapping[Kind, _Storage]] = {
 _STORED: Final = {name: each for name, each in FIELDS.items() if each.column}
 _IN_TASKS: Final = {name: each for name, each in _STORED.items() if each.kind is not Kind.LABEL}
 
+_stored_values: Final = attrgetter(*_IN_TASKS)
+
+#: Zero is a value of these kinds. An empty value of any other kind is stored as null.
+_MEASURES: Final = frozenset({Kind.MOMENT, Kind.SECONDS, Kind.BYTES})
+
 #: The type of each column of ``tasks`` that stores a field.
 TYPES: Final = {each.column: _STORAGES[each.kind].type for each in _IN_TASKS.values()}
 
@@ -94,24 +99,27 @@ def selected(name: str) -> str:
 # --- writing ------------------------------------------------------------------------------------
 
 
-def columns_of(tasks: Sequence[TaskSighting]) -> dict[str, list[Any]]:
+def columns_of(tasks: Sequence[TaskSighting]) -> dict[str, Sequence[Any]]:
     """Return the values of ``tasks`` by column, without the columns that have only nulls.
 
     Each null takes time in a statement, and most tasks have few of the fields.
     """
     columns = {}
-    for name, declaration in _IN_TASKS.items():
-        values = list(map(attrgetter(name), tasks))
+    by_field = zip(*map(_stored_values, tasks), strict=True)
+    for (name, declaration), values in zip(_IN_TASKS.items(), by_field, strict=False):
+        if not any(values) and (declaration.kind not in _MEASURES or set(values) == {None}):
+            continue
         if name == "outer_group":  # null stands for the group itself
-            values = [None if it.outer_group == it.group else it.outer_group for it in tasks]
-        if values.count(None) < len(values):
-            values = _written(declaration, values, tasks)
-        if values.count(None) < len(values):
-            columns[declaration.column] = values
+            own = [None if it.outer_group == it.group else it.outer_group for it in tasks]
+            columns[declaration.column] = _written(declaration, own, tasks)
+        else:
+            columns[declaration.column] = _written(declaration, values, tasks)
     return columns
 
 
-def _written(declaration: Field, values: list[Any], tasks: Sequence[TaskSighting]) -> list[Any]:
+def _written(
+    declaration: Field, values: Sequence[Any], tasks: Sequence[TaskSighting]
+) -> Sequence[Any]:
     if declaration.kind is Kind.MOMENT:
         pairs = zip(tasks, values, strict=True)
         return [None if at is None else round((task.at - at) * 1000) for task, at in pairs]

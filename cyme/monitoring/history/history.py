@@ -307,7 +307,7 @@ class TaskHistory:
             self._spans_at = now
 
         def write() -> None:
-            batch.tasks = list(map(self._row, tasks))
+            batch.tasks = self._rows(tasks)
             batch.minutes = unlisted_minutes(unlisted)
             store.write(batch)
 
@@ -335,8 +335,17 @@ class TaskHistory:
         since = min(times, default=batch.now) - IN_FLIGHT_S
         self.note_loss(Span(since, batch.now, Reason.WRITE_REFUSED.value))
 
-    def _row(self, waiting: _Unwritten) -> TaskSighting:
-        return waiting.task.with_details(self.sighting(waiting.task))
+    def _rows(self, waiting: Iterable[_Unwritten]) -> list[TaskSighting]:
+        rows = []
+        located: dict[tuple[str, str, str], TaskSighting] = {}  # few workers have many tasks
+        for task in (each.task for each in waiting):
+            key = task.worker_id, task.worker, task.app
+            if (alike := located.get(key)) is None:
+                seen = located[key] = self.sighting(task)
+            else:
+                seen = task.sighting(app=alike.app, instance=alike.instance)
+            rows.append(task.with_details(seen))
+        return rows
 
     # --- reading --------------------------------------------------------------------------------
 
@@ -350,7 +359,7 @@ class TaskHistory:
 
     def unwritten_rows(self, uuids: Iterable[str]) -> list[TaskSighting]:
         """Return the rows that wait to be written for some tasks."""
-        return [self._row(self._unwritten[uuid]) for uuid in uuids if uuid in self._unwritten]
+        return self._rows(self._unwritten[uuid] for uuid in uuids if uuid in self._unwritten)
 
     def unwritten_attempts(self, uuid: str) -> list[Attempt]:
         """Return the records of a task's attempts that wait to be written, the latest first."""

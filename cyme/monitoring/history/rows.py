@@ -107,7 +107,8 @@ def write(db: sqlite3.Connection, tasks: Sequence[TaskSighting]) -> None:
     write_texts(db, _texts_of(whole))
     columns = columns_of(whole)
     columns["labels"] = list(map(ids.__getitem__, labels))
-    positions = columns["position"] = [position_of(task.at, task.uuid) for task in whole]
+    positions = [position_of(task.at, task.uuid) for task in whole]
+    columns["position"] = positions
     uncounted = _place(db, positions, columns.get("uuid", ()))
     rows = list(zip(*columns.values(), strict=True))
     execute(db, f"INSERT OR REPLACE INTO tasks ({', '.join(columns)}) VALUES {{}}", rows)
