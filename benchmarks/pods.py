@@ -26,6 +26,8 @@ from cyme.models.records import Broker
 
 #: Celery's period of heartbeats, in seconds.
 HEARTBEAT_S = 2.0
+#: Each container has its own namespace. A watch joins events and answers by this pid.
+PID = 1
 STEP_S = 0.02
 DEPARTURES_A_STEP = 8
 
@@ -116,7 +118,7 @@ class Pods:
         self._send(node, f"worker-{kind}", freq=HEARTBEAT_S, active=0, loadavg=[0, 0, 0], **fields)
 
     def _send(self, node: str, kind: str, /, **fields: object) -> None:
-        common = {"type": kind, "hostname": node, "timestamp": time.time(), "pid": 1, "clock": 1}
+        common = {"type": kind, "hostname": node, "timestamp": time.time(), "pid": PID, "clock": 1}
         self._publish(common | fields, self._events.name, kind.replace("-", "."), hostname=node)
 
     def _publish(self, body: object, exchange: str, key: str, **headers: str) -> None:
@@ -150,7 +152,7 @@ class Pods:
                 return self._names
             case "stats":
                 began_at = self._began_at[self._release(number)]
-                return real | {"uptime": int(time.time() - began_at)}
+                return real | {"pid": PID, "uptime": int(time.time() - began_at)}
         return real
 
 

@@ -86,10 +86,11 @@ def _watch(run: Run, fleet: Fleet) -> None:
     (app,) = client.all()
 
     def is_on_trial() -> bool:
-        latest = client.get(app).releases.all()[0]
-        return latest.label == "next" and latest.ended_at is None
+        groups = client.get(app).releases.verdict("next").groups
+        on_trial = [each for each in groups if each.name and each.verdict == "pending"]
+        return len(on_trial) == min(fleet.queues, fleet.live // 10)
 
-    run.wait_until(is_on_trial, "a trial begins")
+    run.wait_until(is_on_trial, "the trials begin", period_s=1.0)
     time.sleep(10.0)  # the watch asks the new workers who they are
     run.add("the same during a trial, %", percent(TRIAL_S) - heartbeats)
     if not is_on_trial():
