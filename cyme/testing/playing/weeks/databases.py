@@ -9,7 +9,7 @@ from cyme.brokers.task_interfaces import EventSink
 from cyme.models.records import Broker
 from cyme.models.task_events import TaskEvent, WorkerEvent
 from cyme.testing.events import FakeEventListener, FakeEventListeners
-from cyme.testing.playing.scene import BROKER, RABBITMQ, Scene, Worker
+from cyme.testing.playing.scene import Scene, Worker
 from cyme.testing.playing.weeks.pods import Containers
 
 
@@ -73,13 +73,9 @@ def connected(every: Sequence[Containers]) -> Database:
     subscribers = Subscribers()
     for each in every:
         each.listeners = subscribers
-        each.address = _address(each.workload.database, is_amqp=each.setup.is_amqp)
+        if number := each.workload.database:  # The last character of the URL names the first one.
+            each.address = Broker(f"{each.address.url[:-1]}{number}")
     numbers = sorted({each.workload.database for each in every})
     first, *others = (Database(number, every) for number in numbers)
     first.others = {each.address.url: each for each in others}
     return first
-
-
-def _address(database: int, *, is_amqp: bool) -> Broker:
-    first = RABBITMQ if is_amqp else BROKER
-    return Broker(f"{first.url[:-1]}{database}") if database else first
