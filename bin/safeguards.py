@@ -28,7 +28,8 @@ SOURCES = (
     "cyme/cluster/secret.py", "cyme/features/joining/*.py", "cyme/features/rotation/*.py",
     # masks and private files
     "cyme/branch/setup/wiping.py", "cyme/store/app_secrets.py", "cyme/store/files.py",
-    "cyme/text/arguments.py", "cyme/text/masking.py",
+    "cyme/monitoring/values/event_gate.py", "cyme/text/arguments.py", "cyme/text/masking.py",
+    "cyme/text/values.py",
     # other users, and exec
     "cyme/api/deploys/commands.py", "cyme/features/shipping/invocations.py",
     "cyme/features/shipping/one_off/*.py", "cyme/features/shipping/rules/one_off.py",

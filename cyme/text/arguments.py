@@ -109,8 +109,10 @@ class ArgumentMask:
             kwargs = kwargs and self._without_keyed(kwargs, found)
             if found:
                 hidden |= _spellings(found)
-            args = args and self._without_known(args, hidden)
-            kwargs = kwargs and self._without_known(kwargs, hidden)
+            # Another argument may equal a short one by chance, and a search must still find it.
+            long = [each for each in hidden if len(each) >= INSIDE_WORDS_CHARS_MIN]
+            args = args and self._without_known(args, long)
+            kwargs = kwargs and self._without_known(kwargs, long)
             result = result and self._text(result, hidden)
             exception = exception and self._text(exception, hidden, is_literal=False)
             traceback = traceback and "\n".join(self._lines(traceback, hidden))
@@ -343,7 +345,7 @@ def _spellings(secrets: Collection[str]) -> set[str]:
 
 
 def _without(secret: str, text: str) -> str:
-    if len(secret) >= INSIDE_WORDS_CHARS_MIN and not secret.isdecimal():
+    if len(secret) >= INSIDE_WORDS_CHARS_MIN:
         return text.replace(secret, MASK)
     return re.sub(rf"(?<![^\W_])(?<!\d\.){re.escape(secret)}(?![^\W_]|\.\d)", MASK, text)
 

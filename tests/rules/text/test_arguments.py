@@ -62,7 +62,11 @@ def test_no_part_of_a_secret_is_left_wherever_the_text_ends(write, key):
         ("('the token has expired: again',)", "('the token has expired: again',)"),
         ("{('token', 1): 2}", "{('token', 1): 2}"),
         ("token=x) and y", "token='********') and y"),
-        ("{'token': 'hush', 'to': 'a hush'}", "{'token': '********', 'to': 'a ********'}"),
+        (
+            "{'token': 'hush-hush', 'to': 'a hush-hush'}",
+            "{'token': '********', 'to': 'a ********'}",
+        ),
+        ("{'token': 4711, 'order': 4711}", "{'token': '********', 'order': 4711}"),
         ("('a " * 9 + "token=x", "('a " * 6 + "('********'"),
     ],
 )
@@ -111,6 +115,7 @@ def test_a_long_argument_is_kept_as_far_as_celery_has_it():
         ({"credentials": {"key": "hush"}}, "hush"),
         ({"url": "redis://:hush@host"}, "hush"),
         ({"url": "http://host/?sig=hush"}, "hush"),
+        ({"path": "/pay?sig=hush"}, "hush"),
     ],
 )
 def test_a_secret_of_the_arguments_is_masked_in_all_other_texts(given, repeated):
