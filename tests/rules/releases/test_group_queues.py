@@ -90,9 +90,10 @@ def test_a_group_answers_for_a_queue_that_it_has_left(ended_at, verdict):
     assert step([UNREAD] * 2, workers=[old, NEW], sends={}).verdict == verdict
 
 
-def test_waiting_tasks_without_a_finding_delay_a_rollout_and_end_as_a_doubt():
+def test_waiting_tasks_without_a_finding_keep_a_rollout_pending():
     assert step([WAITING]).verdict == "pending"
-    assert step([WAITING], now=500.0).doubts == ("no worker consumes from mailz yet",)
+    late = step([WAITING], now=500.0)
+    assert (late.verdict, late.waits_for) == ("pending", "no worker consumes from mailz yet")
     assert step([Diagnosis()]).verdict == "good"
 
 
