@@ -21,12 +21,14 @@ from cyme.models.prepared_tasks import BeatEntry, BeatSchedule
 from cyme.models.stacks import Thread
 from cyme.models.task_events import Follower, TaskEvent, TaskEventKind
 from cyme.monitoring.accounts.samples import Sides
+from cyme.monitoring.outcomes import RETURN_S
 from cyme.monitoring.reconciliation import Shortfall
 from cyme.testing import WALL_S
 from tests.alert_targets import alert_target
 from tests.api.branch import ADMIN, BRANCH_ID
 from tests.rules.diagnosis.builders import HOUR_S, NOW, counted, facts, rising, scheduled, worker
 from tests.rules.diagnosis.test_deviations import GROWS, Broker
+from tests.rules.diagnosis.test_harm import CRASHED, dying, ended
 from tests.rules.diagnosis.test_lost_work import DONE, HELD, REVOKED, Shop, revokes
 from tests.rules.diagnosis.test_open_workflows import IN_CHAIN, part
 from tests.rules.diagnosis.test_progress import NAMED, behind
@@ -72,6 +74,10 @@ def of_deviations():
     yield from usual(after_s=9.0).run("." * 200, after_s=0.3, name="export").findings(**GROWS)
     yield from usual(wait_s=0.5).run("." * 100, 1.0, wait_s=90.0).findings(depth=90, queue=steady)
     yield from stopped.findings(of_names={"beat_period_s": 60.0})
+    yield from dying(3, every_s=5.0).findings()
+    bereft = usual()
+    ended(bereft, "lost")
+    yield from bereft.run("." * 5, after_s=RETURN_S).findings(workers=CRASHED)
 
 
 def of_lost_work():

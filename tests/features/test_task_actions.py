@@ -56,10 +56,10 @@ def failed_ago(kept, seconds):
     kept.kept = [replace(each, failed_at=WALL_S - seconds) for each in kept.kept]
 
 
-def send_events(town, *events):
+def send_events(town, *events, after_s=0):
     """Have a worker tell of tasks, whoever listens."""
     for number, (uuid, kind) in enumerate(events):
-        event = TaskEvent(kind, uuid, "w1@b2", WALL_S + number, name="shop.charge")
+        event = TaskEvent(kind, uuid, "w1@b2", WALL_S + after_s + number, name="shop.charge")
         for house in town:
             house.listeners.deliver(BROKER, event)
 
@@ -317,7 +317,7 @@ def test_the_result_of_an_earlier_run_is_none_of_the_next_one(town):
     assert state() is TaskState.FAILURE
     town["b1"].operator.retries_by_id.retry(uuid)
     assert state() is TaskState.PENDING
-    send_events(town, (uuid, TaskEventKind.STARTED))
+    send_events(town, (uuid, TaskEventKind.STARTED), after_s=1)
     assert state() is TaskState.STARTED
 
 

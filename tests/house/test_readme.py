@@ -55,7 +55,7 @@ FOREIGN_FLAGS = {
     *("--no-color", "--skip-checks"),  # of celery
     *(f"--{name.replace('_', '-')}" for name in FLOWER_OPTIONS),
     *(f"--{name.partition('_')[0]}" for name in FLOWER_OPTIONS),  # a flag ends at an underscore
-    "--from-env-file",  # of kubectl
+    *("--from-env-file", "--replicas"),  # of kubectl
     "--skip-serve-logs",  # of Airflow
     *("--property", "--sync", "--unit", "--value"),  # of systemctl and journalctl
     *("--full-path", "--path", "--venv"),  # of Poetry and Pipenv
