@@ -139,7 +139,6 @@ def task_list(parts: Iterable[FoundTasks], wanted: TaskFilter) -> TaskList:
         due_after=wanted.due_after,
         fields=wanted.fields,
         has_gap=wanted.has_gap,
-        has_gap=wanted.has_gap,
     )
     matches = matcher(newer, lambda _node: NOWHERE)
     latest: dict[str, tuple[int, TaskSighting]] = {}
