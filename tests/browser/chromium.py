@@ -121,7 +121,7 @@ class Watch:
         if response.request.method != "GET":
             return False
         if response.status == 504:  # the task's result is not there yet
-            return "/wait/?timeout=" in response.url
+            return "/masked/?timeout=" in response.url
         # A screen may refresh between the deletion of its subject and the step to another screen.
         return response.status == 404 and response.url.startswith(tuple(self._deleted))
 

@@ -82,7 +82,7 @@ def test_an_order_is_found_by_its_number(branch, open_page, axe):
     expect(page.locator(".task-values")).to_contain_text("470012")
 
     log_in(page, branch, "viewer")
-    page.watch.allow("reply: GET .*/wait/.*: 403")  # type: ignore[attr-defined]
+    page.watch.allow("reply: GET .*/masked/.*: 403")  # type: ignore[attr-defined]
     page.evaluate(GO, "/admin/tasks?q=470012")
     expect(page.get_by_text("Viewers cannot search arguments")).to_be_visible()
     expect(page.get_by_text("No task matches")).to_be_visible()

@@ -57,7 +57,7 @@ def test_a_name_has_its_releases_and_leads_to_its_runs(week, open_page, axe):
     expect(schedule).to_have_attribute("href", "/admin/schedules/shop/export")
     assert barriers(page, axe) == []
 
-    page.route("**/wait/*", lambda route: route.fulfill(json={"state": "SUCCESS"}))
+    page.route("**/masked/*", lambda route: route.fulfill(json={"state": "SUCCESS"}))
     region(page, "Runs with the most memory").get_by_role("link").first.click()
     expect(page.locator(".task-story")).to_contain_text(re.compile(r"Peak memory3\d\d MB"))
     page.locator(".task-story").get_by_role("link", name="shop.orders.export").click()

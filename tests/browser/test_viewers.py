@@ -60,7 +60,7 @@ def test_a_viewer_follows_a_task_whose_result_is_not_shown(workshop, open_page):
     asked = []
     page = open_page(workshop, "/admin/about")
     log_in(page, workshop, "viewer")
-    page.watch.allow("reply: GET .*/wait/.*: 403")  # type: ignore[attr-defined]
+    page.watch.allow("reply: GET .*/masked/.*: 403")  # type: ignore[attr-defined]
     page.route("**/cluster/tasks/?q=*", lambda route: asked.append(route))  # noqa: PLW0108 - Playwright wants a function
     page.route(f"**/cluster/tasks/{uuid}/", lambda route: route.fulfill(json=seen))
     page.evaluate(GO, f"/admin/tasks/hidden/{uuid}")
