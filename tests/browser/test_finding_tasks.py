@@ -103,3 +103,21 @@ def test_the_filter_counts_the_states_and_finds_a_scheduled_task(branch, open_pa
     expect(tasks.locator(".badge")).to_have_text(["scheduled"])
     tasks.get_by_role("link", name="shop.charge").click()
     expect(page.locator(".task-state")).to_have_text("scheduled")
+
+
+@pytest.mark.rare
+@pytest.mark.timeout(240)
+def test_a_search_offers_the_waiting_tasks_and_a_cancel_lists_them(branch, open_page):
+    branch.put("/shop/", show_arguments=True)
+    branch.put("/shop/queues/later/")
+    for order in (52_001, 52_002):
+        body = json.dumps({"name": "shop.charge", "kwargs": {"order": order}, "queue": "later"})
+        headers = {"Content-Type": "application/json"}
+        branch.ask("POST", "/shop/tasks/", body=body.encode(), headers=headers)
+    eventually(lambda: branch.member("/cluster/tasks/arguments/", "waiting_note"), 60)
+    page = open_page(branch, "/admin/tasks?q=order%3D52002")
+    press(page, "Search the waiting tasks")
+    expect(page.get_by_text("1 waiting task matches")).to_be_visible(timeout=WORKER_MS)
+    press(page, "Cancel waiting tasks")
+    listed = dialog(page, "Cancel 1 task").get_by_role("listitem")
+    expect(listed).to_have_text([re.compile("shop.charge .*52002")], timeout=WORKER_MS)
