@@ -198,7 +198,8 @@ class ArgumentMask:
         changes: list[Change] = []
         for secret, quote in self._secrets_in(text, values.read(text), "'" * is_literal, 0):
             found.update(_contents(text, secret))
-            changes.append((secret[0].start, secret[-1].end, f"{quote}{MASK}{quote}"))
+            end = values.end_of(secret[-1], text)
+            changes.append((secret[0].start, end, f"{quote}{MASK}{quote}"))
         return values.changed(text, changes)
 
     def _without_strings(self, code: str) -> str:

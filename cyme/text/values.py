@@ -113,6 +113,15 @@ def _closing(quote: str) -> re.Pattern[str]:
     return re.compile(rf"(?<!\\){re.escape(quote)}{_AFTER_STRING}")
 
 
+def end_of(node: Node, text: str) -> int:
+    """Return where a value ends. A stray quote before a string can make that seem to end early."""
+    is_open = node.kind is STRING and node.inside[1] == node.end
+    if not is_open or text.endswith(CUT, 0, node.end):
+        return node.end
+    closing = _closing(node.quote).search(text, node.end)
+    return node.end if closing is None else closing.end()
+
+
 def groups_in(nodes: Sequence[Node]) -> Iterator[tuple[Sequence[Node], int]]:
     """Yield some nodes and then the parts of all groups among them, each with its depth."""
     waiting = [(nodes, 0)]

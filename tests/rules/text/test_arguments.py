@@ -213,3 +213,10 @@ def test_a_search_without_arguments_finds_a_part_of_a_number_in_an_exception():
 def test_only_a_simple_text_can_be_matched_without_python():
     texts = ("order 4711", "o'neil", "ann@example.com", "J\xf6rg")
     assert list(map(is_simple_text, texts)) == [True, False, False, False]
+
+
+@pytest.mark.parametrize("write", [saferepr, repr])
+def test_a_stray_quote_before_a_secret_leaves_no_part_of_it(write):
+    sentence = """it's "hi" for User(token='a "hush", hush') and more"""
+    assert "hush" not in masked(write((f'say "hi" for {sentence}',)))
+    assert "hush" not in masked(write((json.dumps({"b": f'say "hi" for {sentence}'}),)))
