@@ -13,17 +13,17 @@ from __future__ import annotations
 import json
 import math
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from contextlib import suppress
 from datetime import datetime
 from functools import lru_cache, partial
 from typing import Any, Final, TypeVar
-from uuid import UUID
 
 import msgpack
 import msgspec
 
 from cyme.brokers.events.own_states import own_fields, own_state
+from cyme.brokers.events.raw_events import RawEvent, RawStatement, salvaged
 from cyme.models.celery_versions import VERSION_CHARS_MAX
 from cyme.models.names import worker_id_of
 from cyme.models.running_workers import release_name
@@ -86,7 +86,6 @@ ETA_MAX: Final = 2**37  # in the year 6325, so that every reply can write it as 
 
 _MSGPACK_TYPE: Final = "application/x-msgpack"
 _ZERO_BYTE: Final = b"\\u0000"
-_IDS: Final = ("uuid", "root_id", "parent_id", "group_id")
 
 _KINDS: Final = {f"task-{kind}": kind for kind in TaskEventKind if kind not in CONCLUDED}
 _OWN_TYPES: Final = {at_broker: own for own, at_broker in TYPES_AT_BROKER.items()}
@@ -99,65 +98,6 @@ _CARRIER: Final = "ExceptionWithTraceback()"
 _RETRY: Final = re.compile(
     r"Retry\(Retry\(\.\.\.\), (.*), (?:None|[-\d.]+|datetime\.datetime\(.*)\)"
 )
-
-
-class _RawStatement(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A list on the wire, to which later versions may append."""
-
-    identity: str
-    app: str
-    group: str
-    release: str
-    queues: tuple[str, ...]
-
-
-class RawEvent(msgspec.Struct, gc=False):
-    """An event on the wire, with only the fields that Cyme reads."""
-
-    type: str
-    hostname: str = ""
-    timestamp: float = 0.0
-    uuid: str = ""
-    name: str | None = None
-    queue: str | None = None
-    runtime: float | None = None
-    exception: str | None = None
-    retries: int | None = None
-    root_id: str | None = None
-    parent_id: str | None = None
-    group_id: str | None = None
-    traceback: str | None = None
-    args: msgspec.Raw = msgspec.Raw()
-    kwargs: msgspec.Raw = msgspec.Raw()
-    result: msgspec.Raw = msgspec.Raw()
-    cyme_args: msgspec.Raw = msgspec.Raw()
-    cyme_kwargs: msgspec.Raw = msgspec.Raw()
-    active: int | None = None
-    freq: float | None = None
-    pid: int | None = None
-    clock: int = 0
-    processed: int | None = None
-    loadavg: tuple[float, ...] | None = None
-    release: str | None = None
-    eta: Any = None
-    expired: Any = None
-    cyme_app: str = ""
-    cyme_statement: _RawStatement | None = None
-    cyme_type: str = ""
-    cyme_state: str = ""
-    cyme_fields: str = ""  # the decoder fills it in
-    cyme_followers: tuple[tuple[str, str, bool], ...] = ()
-    cyme_expected: bool = False
-    cyme_plan: str = ""
-    cyme_outer_group: str = ""
-    cyme_usage: tuple[int | None, ...] = ()
-    cyme_kept: int | None = None
-    cyme_deep_until: float | None = None
-    worker: Any = None
-    reason: Any = None
-    deaths: Any = None
-    sw_ident: Any = None
-    sw_ver: Any = None
 
 
 class _Properties(msgspec.Struct):
@@ -257,12 +197,12 @@ def events_in(
                 on_unreadable(len(batch) - BATCH_MAX)
             return events
     items = _batch_of(_read(_lenient_msgpack if is_packed else _lenient_json, data))
-    salvaged = list(filter(None, map(_salvaged, items[:BATCH_MAX])))
-    if not salvaged:
+    saved = list(filter(None, map(salvaged, items[:BATCH_MAX])))
+    if not saved:
         raise ValueError("a message without events")
-    if len(salvaged) < len(items):
-        on_unreadable(len(items) - len(salvaged))
-    return _events(salvaged, now, _JSON[1], shows_arguments, note_app)
+    if len(saved) < len(items):
+        on_unreadable(len(items) - len(saved))
+    return _events(saved, now, _JSON[1], shows_arguments, note_app)
 
 
 def _batch_of(decoded: T | list[T]) -> list[T]:
@@ -287,7 +227,7 @@ def _events(
 
 
 @lru_cache(maxsize=1_024)  # a worker repeats it in each message
-def _statement(raw: _RawStatement) -> Statement:
+def _statement(raw: RawStatement) -> Statement:
     return Statement(
         identity=raw.identity[:IDENTITY_CHARS_MAX] if raw.identity.isalnum() else "",
         app=raw.app[:NAME_CHARS_MAX],
@@ -314,36 +254,6 @@ def _lenient_msgpack(data: bytes) -> Any:
         return storable(msgpack.unpackb(data, unicode_errors="replace"), TEXT_CHARS_MAX)
     except ValueError as exc:
         raise ValueError("a message that is no MessagePack") from exc
-
-
-def _salvaged(item: object) -> RawEvent | None:
-    """Return an event without its fields of a wrong type; None if the item is no event."""
-    if not isinstance(item, dict) or not isinstance(item.get("type"), str):
-        return None
-    fields = {name: item[name] for name in RawEvent.__struct_fields__ if name in item}
-    fields |= {name: _id_text(fields[name]) for name in _IDS if name in fields}
-    if raw := _converted(fields):
-        return raw
-    kind = {"type": item["type"]}
-    return _converted({name: it for name, it in fields.items() if _converted({name: it} | kind)})
-
-
-def _converted(fields: Mapping[str, object]) -> RawEvent | None:
-    try:
-        return msgspec.json.decode(msgspec.json.encode(fields), type=RawEvent)
-    except (ValueError, TypeError, RecursionError):
-        return None
-
-
-def _id_text(value: object) -> object:
-    """Return an id as a text. A sender may choose a number, or a UUID as Kombu encodes it."""
-    match value:
-        case int():
-            return str(value)
-        case {"__type__": "uuid", "__value__": {"hex": str(digits)}}:
-            with suppress(ValueError):
-                return str(UUID(digits))
-    return value
 
 
 def _read(decode: Callable[[Any], T], data: object) -> T:
