@@ -77,7 +77,10 @@ def test_the_app_of_a_message_is_known_before_its_arguments_are_read():
     apps = {}
     body = json.dumps([RECEIVED | {"cyme_app": "shop"}, RECEIVED])
     events = events_in(body, None, NOW, lambda node: node in apps, note_app=apps.__setitem__)
-    assert (apps, [each.unmasked.args for each in events]) == ({"w1@b1": "shop"}, ["('hush',)"] * 2)
+    assert (apps, [each.unmasked.args for each in events]) == (
+        {"w1@b1#4711": "shop"},
+        ["('hush',)"] * 2,
+    )
 
 
 @pytest.mark.parametrize(
@@ -131,12 +134,12 @@ def test_only_of_a_queued_url_it_is_reported_what_it_is(name):
 
 def test_arguments_are_read_where_somebody_may_see_them():
     sent = json.dumps({**RECEIVED, "args": "(1,)", "kwargs": repr({"x": "y" * 9_999})})
-    (event,) = events_in(sent, None, NOW, lambda node: node == "w1@b1")
+    (event,) = events_in(sent, None, NOW, lambda worker: worker == "w1@b1#4711")
     assert event.unmasked.args == "(1,)"
     assert event.unmasked.kwargs.startswith("{'x': 'yyy")
     assert len(event.unmasked.kwargs) == VALUE_CHARS_MAX
     assert (event.args, event.kwargs) == ("", ""), "only the gate fills these"
-    (hidden,) = events_in(sent, None, NOW, lambda node: node == "w2@b1")
+    (hidden,) = events_in(sent, None, NOW, lambda worker: worker == "w1@b1#1")
     assert hidden.unmasked is None
 
 
