@@ -12,7 +12,7 @@ from cyme.api.inputs import Delay, Expiry, Flag, JsonList, JsonObject, Moment, T
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.replies import path_of, reply
 from cyme.api.scopes.queue_apps import QueueApps
-from cyme.api.tasks import SeenTaskParameters, TaskFilterParameters, wanted_tasks
+from cyme.api.tasks import ChosenTaskParameters, TaskFilterParameters, wanted_tasks
 from cyme.errors import InvalidRequest
 from cyme.features.cancelling.use_cases import CANCEL_TIMEOUT_S
 from cyme.features.limits.per_worker import LIMITS, TaskType
@@ -40,7 +40,7 @@ class SendParameters(Struct, kw_only=True):
     priority: Annotated[int, whole(0, 255)] | None = None
 
 
-class RetryParameters(SeenTaskParameters, kw_only=True):
+class RetryParameters(ChosenTaskParameters, kw_only=True):
     """The failed tasks to run again, and how many to send per second."""
 
     limit: Count = SELECTED_MAX

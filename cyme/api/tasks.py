@@ -90,16 +90,16 @@ class TaskFilterParameters(msgspec.Struct, kw_only=True):
     limit: Annotated[int, whole(1, LIMIT_MAX)] = 50
 
 
-class SeenTaskParameters(TaskFilterParameters, kw_only=True):
+class ChosenTaskParameters(TaskFilterParameters, kw_only=True):
     """Filters for tasks, including a ``failure`` from ``GET /cluster/failures/``."""
 
     failure: Text | None = None
 
 
-_Filters = with_filters(SeenTaskParameters)
+_Filters = with_filters(ChosenTaskParameters)
 
 
-class ListedTaskParameters(_Filters):  # type: ignore[misc, valid-type]
+class SeenTaskParameters(_Filters):  # type: ignore[misc, valid-type]
     """Filters for a list of tasks, including a ``failure`` from ``GET /cluster/failures/``."""
 
 
@@ -286,7 +286,7 @@ class TasksResource(Resource):
             raise StillWaiting(task, outcome.state, wait_s)
         return result_reply(task, shown_outcome(req, self._service, app, outcome))
 
-    @operation("List recent tasks", "GET /cluster/tasks", takes=ListedTaskParameters)
+    @operation("List recent tasks", "GET /cluster/tasks", takes=SeenTaskParameters)
     def list_seen(self, req: ApiRequest) -> Sequence[SeenTaskReply]:
         """List the tasks that workers reported, the newest first; ``Link`` has the next page."""
         selection = wanted_tasks(req, self._service)

@@ -322,7 +322,7 @@ class RunningWorker:
     def is_attached(self) -> bool:
         """Whether it has more than the one addition of ``cyme.inside.keep_failed_tasks``."""
         additions = {*self.additions, *self.missing_additions}
-        return not self.is_supervised and bool(additions - {"failed-tasks"})
+        return not self.is_supervised and (self.is_identified or bool(additions - {"failed-tasks"}))
 
     def may_serve_limits(self, app: str, queue: str) -> bool:
         """Return whether it may take the tasks of a queue that wait for a limit of an app."""

@@ -249,9 +249,9 @@ class Collected:
             self.ledger.reconciliation.take_answer(node, count, sends, self.clock.wall())
             self._record_losses()
 
-    def note_ended(self, nodes: Collection[str]) -> None:
+    def note_ended(self, workers: Collection[str]) -> None:
         """Stop waiting for the events that some workers have taken with them."""
-        self.ledger.note_ended(nodes, self.clock.wall())
+        self.ledger.note_ended(workers, self.clock.wall())
         self._record_losses()
 
     def _record_losses(self) -> None:

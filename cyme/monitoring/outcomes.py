@@ -115,7 +115,7 @@ class NameOutcomes:
 class WorkerRuns:
     """The latest run times of a name in one process of a worker, the newest last."""
 
-    pid: int | None
+    worker_id: str
     at: float = 0.0
     runs_s: array[float] = field(default_factory=lambda: array("f"))
 
@@ -253,8 +253,8 @@ class Outcomes:
     def _add_runs(self, task: SeenTask, runs_s: Sequence[float], now: float) -> None:
         key = task.name, task.queue, task.worker
         runs = self.by_worker.get(key)
-        if runs is None or runs.pid != task.pid:  # a restart may have cured the worker
-            runs = self.by_worker[key] = WorkerRuns(task.pid)
+        if runs is None or runs.worker_id != task.worker_id:  # a restart may have cured the worker
+            runs = self.by_worker[key] = WorkerRuns(task.worker_id)
         self.by_worker.move_to_end(key)
         runs.at = now
         runs.runs_s.extend(runs_s)

@@ -420,6 +420,7 @@ class RecentTasks:
 
     def adopt(self, task: SeenTask) -> None:
         """Continue with the state that another branch has built."""
+        task.worker_id = task.worker_id or task.worker  # an earlier release knows only the name
         self._open.pop(task.uuid, None)
         self._ended.pop(task.uuid, None)
         self._keep(task)

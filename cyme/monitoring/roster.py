@@ -7,7 +7,7 @@ Laws:
 * a worker keeps the queues of its last answer until it gives another. Until its first answer, it
   has those that it states with its events;
 * only the answer to ``stats`` shows which worker of a shared node name it is from. So each of them
-  has the queues that it states, or else the queues of all, and the registered tasks of all;
+  has the queues that it states, or else all that none states, and the registered tasks of all;
 * silence alone does not end a worker, because a solo worker is silent while it runs a task. A
   worker has ended if it has announced that, or if the broker has lost its connection;
 * a worker that reconnects has not restarted. Its uptime shows the difference;
@@ -176,6 +176,7 @@ class Roster:
         self.answers = 0
         self.awaits_load = False
         self._known: dict[str, WorkerPast] = {}
+        self._of_plain: dict[str, WorkerProfile] = {}  # what the plain ones of a shared name have
         self._surveyed: Set[str] = frozenset()
         self._work: dict[str, object] = {}
         self._vanished: dict[str, tuple[float, ...]] = {}
@@ -227,6 +228,7 @@ class Roster:
     ) -> None:
         """Note a survey. ``profiles`` has one answer for each node name."""
         self.awaits_load = awaits_load
+        self._of_plain = {node: it for node, it in self._of_plain.items() if node in profiles}
         self.answers = len(profiles)
         self.surveyed_at = began_at
         self.surveys = self.surveys + 1
@@ -264,13 +266,17 @@ class Roster:
     ) -> None:
         """Note the workers that have answered ``stats`` under one name, after ``note_answers``."""
         authors = [(self._author(node, each), each) for each in (answer, *stats)]
-        earlier = [past.profile for past, _ in authors if past.profile is not None]
-        of_all = _joined([answer, *earlier])
+        answers = [answer, *(past.profile for past, _ in authors if past.profile is not None)]
+        answers.append(self._of_plain.get(node, answer))
+        of_all = _joined(answers)
+        stated = {frozenset(past.statement.queues) for past, _ in authors}
+        unstated = [each for each in answers if frozenset(each.lasting_queues) not in stated]
+        of_plain = self._of_plain[node] = _joined(unstated or [answer])
         for past, own in authors:
             profile = replace(
                 own,
-                queues=past.statement.queues or of_all.queues,
-                lasting_queues=past.statement.queues or of_all.lasting_queues,
+                queues=past.statement.queues or of_plain.queues,
+                lasting_queues=past.statement.queues or of_plain.lasting_queues,
                 registered=of_all.registered,
                 paused_queues=answer.paused_queues,
                 published_queues=answer.published_queues,

@@ -135,7 +135,7 @@ class TaskFeed:
         return TaskPage(events=events, cursor=(self._seq, 0), left_out=left_out)
 
     def _event_of(self, task: SeenTask, event: TaskEvent) -> Event:
-        where = self._locate(task.worker_id or task.worker)
+        where = self._locate(task.worker_id)
         data: dict[str, object] = {
             "uuid": task.uuid,
             "name": task.name,

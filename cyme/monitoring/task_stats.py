@@ -20,6 +20,7 @@ from typing import Final, NamedTuple
 from msgspec import structs
 
 from cyme.models.latest import Latest
+from cyme.models.names import node_of
 from cyme.models.releases.outages import Outages, begun, ended
 from cyme.models.task_events import (
     CONCLUDED,
@@ -160,11 +161,17 @@ class TaskLedger:
         self.note_gap(now)
         self.reconciliation.begin(now)
 
-    def note_ended(self, nodes: Collection[str], now: float) -> None:
-        """Record that some workers have lost their connections, which no event shows."""
-        self.reconciliation.note_ended(nodes, now)
-        for node in nodes:
-            self._gone_at[node] = now
+    def note_ended(self, workers: Collection[str], now: float) -> None:
+        """Record that some workers have lost their connections, which no event shows.
+
+        Args:
+            workers: Their ids. A node name stands for its latest worker.
+        """
+        records = [each for each in map(self._workers.find, workers) if each is not None]
+        followed = {each.id for each in records if each.is_followed}
+        self.reconciliation.note_ended({node_of(it) for it in workers if it not in followed}, now)
+        for each in records:
+            self._gone_at[each.id] = now
 
     def note_queues(self, worker_id: str, queues: Sequence[str]) -> None:
         """Record the queues that a worker has just named in an answer."""
@@ -377,17 +384,18 @@ class TaskLedger:
 
     def has_left(self, task: SeenTask, now: float) -> bool:
         """Return whether the events prove that the worker that had a task has ended."""
-        worker = self._workers.find(task.worker_id or task.worker)
+        worker = self._workers.find(task.worker_id)
         if worker is None:
             return False
         if worker.is_replaced(now):
             return True
-        if not worker.is_silent(now):
+        has_gone = self._gone_at.get(worker.id, 0.0) > max(task.heard_at, worker.seen_at)
+        if not worker.is_silent(now) and (worker.heartbeat_at or not has_gone):
             return False
         if not worker.online:  # it went offline, but may still finish its running tasks
             return task.kind is RECEIVED
         # A solo worker is silent as long as it runs a task.
-        return max(worker.heartbeat_at, self._gone_at.get(task.worker, 0.0)) > task.heard_at
+        return has_gone or worker.heartbeat_at > task.heard_at
 
     # --- results --------------------------------------------------------------------------------
 

@@ -385,7 +385,7 @@ class TaskMonitor:
         ]
 
     def _in_workflow(self, task: SeenTask) -> WorkflowTask:
-        where = self.locate(task.worker_id or task.worker)
+        where = self.locate(task.worker_id)
         return workflow_task(task, where.app, where.instance)
 
     def _newer_than_written(self) -> dict[str, SeenTask]:
@@ -440,7 +440,7 @@ class TaskMonitor:
         return next((task for task in tasks if task is not None), None)
 
     def sighting(self, task: SeenTask) -> TaskSighting:
-        where = self.locate(task.worker_id or task.worker)
+        where = self.locate(task.worker_id)
         return task.sighting(app=where.app, instance=where.instance)
 
     def locate(self, worker: str) -> WorkerLocation:

@@ -5,6 +5,7 @@ Laws:
 * a worker belongs to the app that it announces, if that app uses the worker's broker;
 * any other worker of the watched broker belongs to the watch's own app. One of another broker
   belongs to the app that uses that broker, and to none if several do;
+* a node name that the workers of several apps share belongs to none of them;
 * an app that the watch creates reaches the broker as the watch does, but has no application.
 """
 
@@ -36,6 +37,9 @@ ANNOUNCED_MAX: Final = 100
 #: The apps of this many workers are remembered. The tasks of a worker outlive it in memory.
 NODES_MAX: Final = 5 * WORKERS_MAX
 
+#: The app of a node name follows from this many of its latest workers.
+NAMESAKES_MAX: Final = 8
+
 
 class _Claim(NamedTuple):
     """The app that a worker names, if any, and the key of the broker where it runs."""
@@ -65,8 +69,8 @@ class WatchedApps:
         self._find_application = find_application
         self._namespace_of = namespace_of
         self._default_broker = default_broker
-        #: By the id of a worker, and by its node name for those who know only that.
-        self._claims: Latest[str, _Claim] = Latest(2 * NODES_MAX)
+        self._claims: Latest[str, _Claim] = Latest(NODES_MAX)  # by the id of a worker
+        self._ids_by_node: Latest[str, tuple[str, ...]] = Latest(NODES_MAX)
         self._apps_elsewhere: dict[str, list[str]] = {}  # by the namespace of another broker
         # Each task event asks for its app, so an announced name is judged only in ``review``.
         self._is_accepted: dict[str, bool] = {}
@@ -85,14 +89,17 @@ class WatchedApps:
         """Note the app that a message names. A worker of Cyme 0.5 names it only in an answer."""
         if self.own is None or (not app and worker in self._claims):
             return
-        if app or key in self._apps_elsewhere or node_of(worker) in self._claims:
+        if app or key in self._apps_elsewhere or node_of(worker) in self._ids_by_node:
             self.note(key, worker, app)
 
     def note(self, key: str, worker: str, app: str) -> None:
         """Note the app that a worker on the broker of a key announces; empty for none."""
         if self.own is None:
             return
-        self._claims[worker] = self._claims[node_of(worker)] = _Claim(app, key)
+        if worker not in self._claims:
+            earlier = self._ids_by_node.get(node_of(worker), ())
+            self._ids_by_node[node_of(worker)] = (*earlier, worker)[-NAMESAKES_MAX:]
+        self._claims[worker] = _Claim(app, key)
         is_new = bool(app) and app not in self._is_accepted
         if is_new and len(self._is_accepted) < ANNOUNCED_MAX and key not in self._apps_elsewhere:
             self._is_accepted[app] = self._accepts(app)
@@ -127,9 +134,13 @@ class WatchedApps:
 
     def of_worker(self, worker: str) -> str | None:
         """Return the app of a worker that no branch has started, by its id or its node name."""
-        claim = self._claims.get(worker) or self._claims.get(node_of(worker))
-        if claim is None:
-            return self.own
+        if claim := self._claims.get(worker):
+            return self._app_of(claim)
+        claims = map(self._claims.get, self._ids_by_node.get(node_of(worker), ()))
+        apps = {self._app_of(each) for each in claims if each} or {self.own}
+        return apps.pop() if len(apps) == 1 else None
+
+    def _app_of(self, claim: _Claim) -> str | None:
         if (apps := self._apps_elsewhere.get(claim.key)) is None:
             return claim.app if self._is_accepted.get(claim.app) else self.own
         if claim.app in apps:

@@ -9,6 +9,9 @@ import re
 #: Celery's default of ``argsrepr_maxsize`` and ``kwargsrepr_maxsize``.
 HEADER_CHARS_MAX = 1024
 
+#: The addition with which a worker can report the full depth.
+DEEP_ADDITION = "deep-arguments"
+
 #: The command that makes a worker report the full depth, for ``DEEP_S`` seconds.
 DEEP_COMMAND = "cyme_deep_arguments"
 DEEP_S = 600.0

@@ -10,7 +10,7 @@ import pytest
 
 from cyme.api.inputs import size
 from cyme.api.parameters import Parameters
-from cyme.api.tasks import SeenTaskParameters
+from cyme.api.tasks import ChosenTaskParameters
 from cyme.client import App, Apps, Instance, Instances, Queue, Schedule, Schedules
 from cyme.client.arguments import TaskFilters
 from cyme.errors import InvalidRequest
@@ -45,7 +45,7 @@ def test_the_client_has_typed_arguments_for_queues_schedules_and_filters():
     assert arguments_of(Queue.update) - {"self", "if_match"} == PARAMETERS["queue"].keys()
     assert arguments_of(Schedule.update) - {"self", "if_match"} == PARAMETERS["schedule"].keys()
     assert arguments_of(Schedules.add) >= PARAMETERS["schedule"].keys()
-    assert get_type_hints(TaskFilters).keys() == set(SeenTaskParameters.__struct_fields__)
+    assert get_type_hints(TaskFilters).keys() == set(ChosenTaskParameters.__struct_fields__)
 
 
 @pytest.mark.parametrize("parameter", NUMBERS, ids=lambda each: each.name)

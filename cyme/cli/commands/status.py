@@ -148,7 +148,7 @@ def _cluster(session: Session) -> _Status:
         instances=dict(
             Counter(_state(row, is_well=row.name not in bad_names) for row in instances)
         ),
-        unmanaged_workers={row.node: row.state for row in others},
+        unmanaged_workers=_states_by_name(others),
         waiting=diagnosis.waiting,
         depth=diagnosis.depth,
         reserved=diagnosis.reserved,
@@ -178,6 +178,17 @@ def _diagnosis(session: Session) -> DiagnosisInfo:
     except Unavailable as exc:
         return DiagnosisInfo({"is_whole": False, "unknown": [exc.detail]})
     return diagnosis
+
+
+def _states_by_name(workers: Sequence[UnmanagedWorkerInfo]) -> dict[str, str]:
+    """Return the state of each worker. The further ones of a node name get a number."""
+    counts: Counter[str] = Counter()
+    states = {}
+    for row in workers:
+        counts[row.node] += 1
+        name = row.node if counts[row.node] == 1 else f"{row.node} ({counts[row.node]})"
+        states[name] = row.state
+    return states
 
 
 def _is_note(branch: BranchInfo) -> bool:

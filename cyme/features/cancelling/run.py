@@ -396,8 +396,10 @@ class CancelRun(UseCases):
             self._reports.append(remark(note_on_deeper(len(search.deeper))))
         if cut := len(search.cut):
             tasks = counted(cut, "other task")
+            # A released line keeps its exit code.
+            report = shortfall if self._request.wanted.is_deep else remark
             self._reports.append(
-                remark(f"The arguments of {tasks} are cut, and the search has not read the rest.")
+                report(f"The arguments of {tasks} are cut, and the search has not read the rest.")
             )
         if self._request.lasting_id is None:
             self._reports += self._waiting.take_unreadable()

@@ -10,7 +10,8 @@ at the broker only for an instance or a task that it sends, so these records cha
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import replace
 from typing import Final
 
 from cyme.brokers.monitor import Brokers
@@ -167,9 +168,8 @@ class Watching(UseCases):
                 by_app.setdefault(worker.app, []).append(worker)
         if self._workers.coverage.surveys:
             self._unconsumed.note([each for workers in by_app.values() for each in workers])
-        for worker in (each for each in self._workers.watched() if each.was_missed):
-            if worker.group not in stored_groups(self._records, worker.app):
-                by_app.setdefault(worker.app, []).append(worker)
+        for worker in self._missed():
+            by_app.setdefault(worker.app, []).append(worker)
         for app, workers in by_app.items():
             try:
                 self._keep_announced(app, has_workers=bool(workers))
@@ -179,6 +179,19 @@ class Watching(UseCases):
             except CymeError as exc:
                 self._followed = None
                 self._log.warn(f"cannot watch the workers of {app}", exc.detail)
+
+    def _missed(self) -> Iterator[RunningWorker]:
+        """Yield the newest worker of each group if no survey has found it, and it brings news."""
+        oldest_first = sorted(
+            self._workers.watched(), key=lambda each: (each.runs, each.started_at)
+        )
+        newest = {(each.app, each.group): each for each in oldest_first}
+        for worker in (each for each in newest.values() if each.was_missed):
+            stored = stored_groups(self._records, worker.app).get(worker.group)
+            if stored is None:
+                yield worker
+            elif stored.release != worker.release:
+                yield replace(worker, pool=stored.pool, slots=stored.slots)
 
     def _keep_announced(self, name: str, *, has_workers: bool) -> None:
         """Create an app that workers announce, and let it follow the watch's way to the broker."""

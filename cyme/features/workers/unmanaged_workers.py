@@ -42,6 +42,7 @@ from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.peers.remote import remote
 from cyme.store.pauses import stored_pauses, with_taken_queue
+from cyme.worker_protocol.arguments import DEEP_ADDITION
 
 logger = logging.getLogger(__name__)
 
@@ -289,6 +290,9 @@ class UnmanagedWorkers(UseCases):
             if past.answers and past.profile is not None:
                 ledger.note_queues(past.id, past.profile.queues)
                 self._apps.note(key, past.id, past.profile.announcement.app)
+                beats = past.heard is not None and past.heard.beats
+                if DEEP_ADDITION in past.profile.announcement.additions and not beats:
+                    self._telemetry.depths.note_quiet(plan.broker, past.id, self._clock.wall())
 
     def _find_namesakes(
         self, plan: BrokerPlan, call: RollCall, profiles: Mapping[str, WorkerProfile]

@@ -11,6 +11,7 @@ from kombu import Queue
 from kombu.asynchronous import Hub
 
 from cyme.inside.worker import control, refused_messages
+from cyme.inside.worker.life.happenings import Happening
 from cyme.inside.worker.outbox import addition, batches, connection, event_routes
 from cyme.inside.worker.outbox.addition import BATCH_WAIT_S, BUSY_EVENTS, START_EVENT_WAIT_S
 from cyme.inside.worker.storage.unread_events import UnreadEvents
@@ -103,6 +104,17 @@ def test_each_message_of_an_attached_worker_names_its_app_once(scene, monkeypatc
     statement = [identity, named[0] or "", "jobs", "", ["celery"]]
     assert identity
     assert [each.get("cyme_statement") for each in events] == [statement, None]
+
+
+@pytest.mark.parametrize("beats", [False, True])
+def test_a_worker_without_heartbeats_announces_its_shutdown_only_to_branches(scene, beats):
+    scene.start(has_event_loop=False)
+    if beats:
+        scene.send("worker-online")
+        scene.received()
+    scene.worker.points.life.announce(Happening.STOPPING, scene.worker)
+    sent = [(key, body["cyme_type"]) for key, body in scene.received()]
+    assert sent == ([] if beats else [("cyme.private", "worker-offline")])
 
 
 def test_a_busy_worker_sends_all_its_events_in_order_and_in_batches(scene):

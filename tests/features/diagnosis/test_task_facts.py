@@ -155,7 +155,14 @@ def ticks(new_id=lambda _at: uuid4(), worker="w1@b1", moments=None):
     moments = moments or [NOW - 60 * each for each in range(4)]
     about = {"name": "tick", "queue": "orders", "worker": worker}
     return [
-        SeenTask(str(new_id(at)), TaskEventKind.RECEIVED, received_at=at, **about) for at in moments
+        SeenTask(
+            str(new_id(at)),
+            TaskEventKind.RECEIVED,
+            received_at=at,
+            worker_id=about["worker"],
+            **about,
+        )
+        for at in moments
     ]
 
 

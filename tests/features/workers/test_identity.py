@@ -9,6 +9,7 @@ from cyme.brokers.keys import broker_key
 from cyme.models.records import Broker
 from cyme.models.running_workers import Announcement, Namesakes, Presence, WorkerProfile
 from cyme.monitoring.task_filter import TaskFilter
+from cyme.worker_protocol.arguments import DEEP_ADDITION, DEEP_S
 from tests.controller.house import BROKER
 from tests.features.workers.fleet import NODE
 
@@ -38,7 +39,16 @@ def profile(statement=None, pid=1, queue="orders"):
 
 
 def fails(fleet, uuid, **who):
-    send(fleet, "task-received", uuid=uuid, name="pay", args="(1,)", kwargs="{}", **who)
+    send(
+        fleet,
+        "task-received",
+        uuid=uuid,
+        name="pay",
+        queue="bills",
+        args="(1,)",
+        kwargs="{}",
+        **who,
+    )
     send(fleet, "task-failed", uuid=uuid, exception="KeyError()", **who)
 
 
@@ -155,3 +165,77 @@ def test_a_task_on_another_database_is_not_the_watch_s(watched, apps, statement,
     fails(watched, "bill", stated=statement, broker=OTHER_DATABASE)
     (task,) = watched.service.task_reports.recent(TaskFilter())
     assert task.app == expected
+
+
+def test_a_finding_stays_with_the_app_of_its_tasks_whoever_was_heard_last(watched):
+    for statement in (SHOP, BILLING):
+        send(watched, "worker-online", stated=statement)
+    watched.surveys.workers[NODE] = profile(SHOP)
+    watched.surveys.others[NODE] = [profile(BILLING)]
+    watched.service.watching.step()
+    for number in range(16):
+        watched.clock.advance(5.0)
+        fails(watched, f"bill{number}", stated=BILLING)
+        watched.service.attached_releases.step()
+    for last in (SHOP, BILLING):
+        send(watched, "worker-heartbeat", stated=last)
+        findings = watched.service.diagnoses.why().findings
+        assert [(each.app, each.name) for each in findings] == [("billing", "pay")]
+
+
+def test_a_node_name_of_two_apps_belongs_to_neither(watched):
+    locate = watched.service.telemetry.locate
+    send(watched, "worker-online", stated=BILLING)
+    assert locate(NODE).app == "billing"
+    send(watched, "worker-online", stated=SHOP)
+    assert locate(NODE).app is None
+
+
+def test_a_plain_namesake_does_not_get_the_queues_of_an_attached_one(watched):
+    send(watched, "worker-online", stated=BILLING)
+    for answer in (profile(queue="mail"), profile(queue="bills")):
+        watched.surveys.workers[NODE] = answer
+        watched.surveys.others[NODE] = [profile(BILLING)]
+        watched.surveys_after(60.0)
+        send(watched, "worker-heartbeat", stated=BILLING)
+        watched.surveys.workers[NODE] = profile(BILLING, queue="bills")
+        watched.surveys.others[NODE] = [profile()]
+        watched.surveys_after(60.0)
+        queues = {each.app: each.queues for each in watched.running_workers.watched()}
+        assert queues == {"shop": ("mail",), "billing": ("bills",)}
+
+
+def test_a_group_of_jobs_has_the_release_of_its_latest_worker(watched):
+    for identity, release in (("a1", "v1"), ("b2", "v2")):
+        job = stated(identity, release=release, queue="reports", group="jobs")
+        fails(watched, identity, stated=job)
+        send(watched, "cyme-private", stated=job, cyme_type="worker-offline")
+        watched.clock.advance(5.0)
+        watched.running_workers.expire(BROKER)
+        watched.service.watching.step()
+    (report,) = watched.running_workers.groups("shop")
+    assert (report.group.name, report.group.release, report.workers) == ("jobs", "v2", [])
+
+
+def test_the_task_of_a_killed_worker_without_heartbeats_is_left_at_once(watched):
+    watched.surveys.workers[NODE] = profile(SHOP)
+    watched.service.watching.step()
+    send(watched, "task-started", uuid="slow", stated=SHOP)
+    watched.clock.advance(10.0)
+    successor = profile(stated("b2"))
+    watched.surveys.workers[NODE] = successor
+    watched.surveys_after(20.0)
+    watched.service.diagnoses.why()
+    ledger = watched.service.telemetry.collecting.sink_of(broker_key(BROKER)).ledger
+    assert ledger.has_left(ledger.recents.find("slow"), watched.clock.wall())
+
+
+def test_a_worker_without_heartbeats_is_asked_for_whole_arguments_in_good_time(watched):
+    watched.admin.apps.put("shop", {"show_arguments": True})
+    additions = frozenset({DEEP_ADDITION})
+    watched.answers(announcement=Announcement("shop", additions=additions, identity="a1"))
+    asked = []
+    for pause_s in (0.0, DEEP_S / 4, DEEP_S / 4):
+        watched.surveys_after(pause_s)
+        asked.append(watched.service.telemetry.depths.pop_due())
+    assert asked == [{BROKER: [NODE]}, {}, {BROKER: [NODE]}]

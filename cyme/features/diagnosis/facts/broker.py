@@ -236,8 +236,8 @@ class BrokerFactFinder(UseCases):
         heard = {each.node for each in ledger.present_workers(now) if each.is_heard}
         workers = [self._worker(asked, each, inspection, by_node, heard) for each in instances]
         watched = self._workers.watched_lately(asked.broker)
-        ended = {it.node for it in watched if it.is_lost and it.node not in inspection.workers}
-        ended -= {each.node for each in watched if each.runs}
+        replying = inspection.workers.keys() - {each.node for each in watched if each.runs}
+        ended = {each.id for each in watched if each.is_lost and each.node not in replying}
         stopped = {each.instance for each in workers if each.state is InstanceState.STOPPED}
         self._event_facts.note_ended(
             asked, ended | {each.node for each in instances if each.name in stopped}

@@ -37,9 +37,9 @@ class EventFactFinder(UseCases):
             if answer.own_count is not None:
                 collected.compare(node, answer.own_count, self._sends(by_node.get(node)))
 
-    def note_ended(self, asked: Asked, nodes: Collection[str]) -> None:
+    def note_ended(self, asked: Asked, workers: Collection[str]) -> None:
         if (collected := self._telemetry.collecting.sink_of(asked.key)) is not None:
-            collected.note_ended(nodes)
+            collected.note_ended(workers)
 
     def outages(self, asked: Asked) -> list[Span]:
         """Return the latest periods in which this branch had no connection for events."""

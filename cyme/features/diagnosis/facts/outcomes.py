@@ -74,7 +74,7 @@ class OutcomeFactFinder(UseCases):
             latest = stats.latest or stats.last
             if latest is None or not concerns(asked.name_of(latest.worker), latest.queue):
                 continue
-            app = locate(latest.worker).app or ""
+            app = locate(latest.worker_id).app or ""
             errors = self._telemetry.accounts.of(app, name)
             nodes = {node for kind in errors.kinds.values() for node in kind.workers}
             yield NameFacts(
@@ -113,18 +113,21 @@ class OutcomeFactFinder(UseCases):
         concerns = _filter(asked)
         telemetry = self._telemetry
 
+        def app_of(task: UnrunTask) -> str:
+            seen, _ = outcomes.not_run[task.uuid]
+            return telemetry.locate(seen.worker_id).app or ""
+
         @cache
-        def is_usual(name: str, worker: str) -> bool:
-            return fails_now_and_then(
-                telemetry.accounts.of(telemetry.locate(worker).app or "", name)
-            )
+        def is_usual(app: str, name: str) -> bool:
+            return fails_now_and_then(telemetry.accounts.of(app, name))
 
         return tuple(
             replace(
                 each,
                 queue=asked.queue_of(each.instance, each.queue),
                 exception=self._masked(each.exception, each.instance),
-                is_usual=is_usual(each.name, each.instance),
+                app=app_of(each),
+                is_usual=is_usual(app_of(each), each.name),
             )
             for each in unrun(outcomes, self._clock.wall(), asked.name_of)
             if concerns(each.instance, each.queue)
@@ -192,7 +195,7 @@ class OutcomeFactFinder(UseCases):
         locate = cache(self._telemetry.locate)
         for (app, name), period_s in self._beat_periods(apps, single=True).items():
             # Another app with the same code has a beat of its own.
-            of_app = (each for each in by_name.get(name, ()) if locate(each.worker).app == app)
+            of_app = (each for each in by_name.get(name, ()) if locate(each.worker_id).app == app)
             if (beats := beats_behind(of_app, period_s, now)) > 1:
                 yield DoubledSchedule(app=app, task=name, period_s=period_s, beats=beats)
 
@@ -209,7 +212,7 @@ class OutcomeFactFinder(UseCases):
             return False  # any period can be found among so many
         own = {run_id(it, at) for it in alike for at in last_due(it, now, 3 * BEATS_MAX)}
         others = [each for each in tasks if each.uuid not in own]
-        is_of_app = any(self._telemetry.locate(it.worker).app == schedule.app for it in others)
+        is_of_app = any(self._telemetry.locate(it.worker_id).app == schedule.app for it in others)
         return is_of_app and beats_behind(others, period_s, now, RUN_VERSION) > 0
 
     def _masked(self, text: str, instance: str) -> str:
@@ -259,7 +262,7 @@ def _runs_by_name(
     runs: dict[str, list[RunsOnWorker]] = {}
     for (name, queue, node), each in outcomes.by_worker.items():
         if now - each.at < RUNS_S:
-            where = locate(node)
+            where = locate(each.worker_id)
             on_worker = RunsOnWorker(
                 worker=where.instance or node,
                 app=where.app or "",

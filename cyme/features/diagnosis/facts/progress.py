@@ -46,7 +46,9 @@ class ProgressFactFinder(UseCases):
         """Return the facts of a broker with those of its progress."""
         ledger = self._telemetry.collecting.ledgers().get(asked.key) or TaskLedger()
         locate = cache(self._telemetry.locate)
-        tasks = [it for it in ledger.recents if asked.may_concern(locate(it.worker).app or it.app)]
+        tasks = [
+            it for it in ledger.recents if asked.may_concern(locate(it.worker_id).app or it.app)
+        ]
         tasks = ledger.clocks.tasks(tasks)
         complete_s = piles.complete_s(facts, ledger.recents)
         polled = partial(self._queue_monitor.polled, asked.broker)
@@ -101,7 +103,7 @@ class ProgressFactFinder(UseCases):
     def _due_steps(self, tasks: Sequence[SeenTask], now: float) -> tuple[DueStep, ...]:
         locate = cache(self._telemetry.locate)
         steps = (
-            workflow_task(each, locate(each.worker).app, None)
+            workflow_task(each, locate(each.worker_id).app, None)
             for each in tasks
             if each.plan or each.root or each.parent or each.group
         )

@@ -39,6 +39,12 @@ _NO_TASK: Final = ("they are not valid tasks", "Find the program that publishes 
 def not_run(facts: Facts) -> Iterator[Finding]:
     """Yield a finding for each name and reason; the tasks of unmanaged workers have their own."""
     workers = {name: each for each in facts.workers for name in each.names}
+    of_apps = {(each.app, name): each for each in facts.workers for name in each.names}
+
+    def worker_of(task: UnrunTask) -> WorkerFacts:
+        """Workers of several apps may share a node name."""
+        return of_apps.get((task.app, task.instance)) or workers[task.instance]
+
     alike: dict[tuple[str, str, str], list[UnrunTask]] = {}
     for task in facts.not_run:
         if task.is_open:  # its worker may be gone by now
@@ -46,12 +52,10 @@ def not_run(facts: Facts) -> Iterator[Finding]:
             gone = RunningWorker(node=task.instance, app=app)
             workers.setdefault(task.instance, WorkerFacts(model=gone))
         if (task.is_open or task.at_s < LATELY_S) and task.instance in workers:
-            alike.setdefault((workers[task.instance].app, task.name, _refusal(task)), []).append(
-                task
-            )
+            alike.setdefault((worker_of(task).app, task.name, _refusal(task)), []).append(task)
     for (_, _, kind), tasks in alike.items():
         rule = {"NotRegistered": _unknown, EXPIRED: _expired, "": _broken}.get(kind, _refused)
-        if finding := rule(facts, workers[tasks[0].instance], tasks):
+        if finding := rule(facts, worker_of(tasks[0]), tasks):
             yield finding
 
 

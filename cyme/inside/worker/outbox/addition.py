@@ -24,6 +24,7 @@ from celery.worker.consumer import Events
 
 from cyme.inside.worker.error_texts import error_text
 from cyme.inside.worker.hooks import Hooks, Points
+from cyme.inside.worker.life.happenings import Happening
 from cyme.inside.worker.native_threads import has_greenlets
 from cyme.inside.worker.outbox.backlog import Backlog, Item
 from cyme.inside.worker.outbox.event_routes import EventsToBroker, EventsToFiles
@@ -32,6 +33,7 @@ from cyme.inside.worker.outbox.outbox import Outbox, outbox_of
 from cyme.inside.worker.outbox.sender import Route, Sender
 from cyme.inside.worker.spool import EventSpool
 from cyme.worker_protocol import local_channel
+from cyme.worker_protocol.commands import PRIVATE_EVENT
 
 logger = logging.getLogger(__name__)
 
@@ -50,6 +52,8 @@ RECEIPT_WAIT_S = 0.005
 #: An identity is random, because containers have the same pids. It only tells namesakes apart.
 IDENTITY_BYTES = 6
 
+_OFFLINE = "worker-offline"
+
 
 def install(hooks: Hooks) -> None:
     with hooks.app.connection_for_read() as connection:  # it is not opened
@@ -60,6 +64,7 @@ def install(hooks: Hooks) -> None:
             outbox_of(hooks), hooks.points, driver, can_tasks_block=hooks.can_tasks_block
         )
         hooks.wrap(Events, "start", start.on_connected)
+        hooks.on(Happening.STOPPING, start.on_stopping)
 
 
 class _Start:
@@ -72,6 +77,13 @@ class _Start:
         self._points = points
         self._driver = driver
         self._can_tasks_block = can_tasks_block
+        self._dispatcher: OutboxDispatcher | None = None
+
+    def on_stopping(self, _worker: Any) -> None:
+        """Without heartbeats, Celery announces no shutdown, which would then look like a death."""
+        dispatcher = self._dispatcher
+        if dispatcher is not None and not dispatcher.cyme_timing.has_beaten:
+            dispatcher.cyme_timing.put(dispatcher.event_of(PRIVATE_EVENT, cyme_type=_OFFLINE))
 
     def on_connected(self, _original: Any, _step: Any, consumer: Any) -> None:
         if consumer.event_dispatcher is None:
@@ -99,6 +111,7 @@ class _Start:
             for route in self._routes(consumer, dispatcher)
         ]
         dispatcher.cyme_timing = Timing(self._outbox, can_tasks_block=self._can_tasks_block)
+        self._dispatcher = dispatcher
         return dispatcher
 
     def _routes(self, consumer: Any, dispatcher: Any) -> list[Route]:
@@ -127,10 +140,12 @@ class OutboxDispatcher(EventDispatcher):  # type: ignore[misc]
         if not self.enabled or (self.groups and group_from(type) not in self.groups):
             return
         clock = None if blind else self.clock.forward()
-        event = Event(
-            type, hostname=self.hostname, utcoffset=utcoffset(), pid=self.pid, clock=clock, **fields
-        )
-        self.cyme_timing.put(event)
+        self.cyme_timing.put(self.event_of(type, clock=clock, **fields))
+
+    def event_of(self, kind: str, /, **fields: Any) -> dict[str, Any]:
+        usual = {"hostname": self.hostname, "utcoffset": utcoffset(), "pid": self.pid}
+        event: dict[str, Any] = Event(kind, **usual, **fields)
+        return event
 
 
 class Timing:
@@ -143,11 +158,13 @@ class Timing:
         self._moments = deque([-inf], maxlen=BUSY_EVENTS)
         self._heartbeat: Item | None = None
         self._is_offline = False
+        self.has_beaten = False
 
     def put(self, event: dict[str, Any]) -> None:
         kind = event["type"]
-        if kind in {"worker-online", "worker-offline"}:
-            self._is_offline = kind == "worker-offline"
+        if kind in {"worker-online", _OFFLINE}:
+            self.has_beaten = True
+            self._is_offline = kind == _OFFLINE
         elif kind == "worker-heartbeat" and self._is_offline:
             return  # gevent's timer fires once more, and the shutdown would then look like a crash
         senders = self._outbox.events

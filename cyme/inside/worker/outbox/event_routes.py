@@ -77,7 +77,7 @@ class EventsToBroker(BrokerRoute):
     def _event_of(self, item: Item) -> dict[str, Any]:
         """Return an event with the type that it has at the broker."""
         event = event_of(item)
-        if self._points.has_earlier_branch:
+        if self._points.has_earlier_branch or item.kind == PRIVATE_EVENT:
             return event
         if item.number in self._in_doubt or "cyme_type" in event:
             return {**event, "type": PRIVATE_EVENT, "cyme_type": item.kind}

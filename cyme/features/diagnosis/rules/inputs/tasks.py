@@ -70,6 +70,7 @@ class UnrunTask(TroubledTask):
         succeeded_since: How many tasks of its name have succeeded since.
         is_usual: Whether tasks of its name fail now and then anyway.
         is_open: Whether it has been a finding, and its workflow has not gone on since.
+        app: That of its worker; empty if it is not known.
     """
 
     exception: str = ""
@@ -78,6 +79,7 @@ class UnrunTask(TroubledTask):
     succeeded_since: int = 0
     is_usual: bool = False
     is_open: bool = False
+    app: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
