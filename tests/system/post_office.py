@@ -93,11 +93,19 @@ class PostOffice:
 
     def cyme(self, line, code=0):
         """Run the command, and return what it prints."""
+        ran = self._run(line, code)
+        return " ".join((ran.out + ran.err).split())
+
+    def result(self, line):
+        """Run the command, and return what a script reads from it."""
+        return self._run(line, 0).out.strip()
+
+    def _run(self, line, code):
         env = {"CYME_URL": self.branch.url, "CYME_TOKEN": self.branch.admin_token}
         with patch.dict(os.environ, env):
             ran = Cyme()(*line.split(), code=None)
         assert ran.code == code, (ran, self.branch.log.read_text()[-3000:])
-        return " ".join((ran.out + ran.err).split())
+        return ran
 
     @contextmanager
     def stopped(self):

@@ -41,13 +41,14 @@ def test_waiting_tasks_are_cancelled_and_later_ones_run(open_post, broker):
 
     forecast = post.cyme("cancel -a post --name post.mail --dry-run")
     if broker == "redis":
-        assert forecast == "1205 tasks would be cancelled."
+        assert forecast.startswith("1205 tasks would be cancelled. ")
+        assert forecast.endswith(" post.mail ... and 1155 more.")
     else:
         assert "8 tasks would be cancelled" in forecast
         assert f"Up to 1199 messages in {post.queue} may match too" in forecast
         assert "1208 tasks would be cancelled" in post.cyme("cancel -a post --dry-run")
-    assert post.cyme("cancel -a post --name post.mail --yes") == "1205 tasks are cancelled."
-    assert post.cyme("cancel -a post --name post.mail --yes") == "0 tasks are cancelled."
+    assert post.result("cancel -a post --name post.mail --yes") == "1205 tasks are cancelled."
+    assert post.result("cancel -a post --name post.mail --yes") == "0 tasks are cancelled."
     eventually(lambda: len(post.tasks("state=REVOKED&name=post.mail")) >= 8)
     post.send("mail", "later")
     release(post)
@@ -58,7 +59,7 @@ def test_waiting_tasks_are_cancelled_and_later_ones_run(open_post, broker):
 
     with post.stopped():
         post.send("mail", "offline")
-        assert post.cyme(f"cancel --queue {post.queue} --yes") == "1 task is cancelled."
+        assert post.result(f"cancel --queue {post.queue} --yes") == "1 task is cancelled."
         post.send("mail", "latest")
     eventually(lambda: post.runs("mail") == ["later", "latest"], 30)
 
@@ -97,7 +98,7 @@ def test_a_cancel_costs_a_quorum_queue_no_message(open_post, delivery_limit):
         eventually(lambda: declare(post.queue, passive=True).message_count == 3)
         by_name = "cancel -a post --name post.stamp --yes"
         if delivery_limit:
-            printed = [post.cyme(by_name) for _ in range(3)]
+            printed = [post.result(by_name) for _ in range(3)]
             assert printed == ["1 task is cancelled.", *["0 tasks are cancelled."] * 2]
         else:
             assert f"not cancelled: 3 messages in {post.queue}." in post.cyme(by_name, code=8)
@@ -131,7 +132,7 @@ def test_every_pool_discards_waiting_tasks_and_says_whether_it_ended_one(open_po
     for number in range(10):
         post.send("mail", number)
     if pool == "gevent":
-        printed = post.cyme("cancel -a post --terminate --yes")
+        printed = post.result("cancel -a post --terminate --yes")
         assert printed == "11 tasks are cancelled. 1 of them had started and was ended."
     else:
         printed = post.cyme("cancel -a post --terminate --yes", code=8)
@@ -167,7 +168,7 @@ def test_hundreds_of_tasks_that_wait_for_a_slot_of_a_grown_pool_are_discarded(op
     for number in range(600):
         post.send("mail", number, eta=eta)
     eventually(lambda: post.branch.get("/cluster/tasks/running/")[0]["reserved"] > 0, 30)
-    assert post.cyme("cancel -a post --name post.mail --yes") == "600 tasks are cancelled."
+    assert post.result("cancel -a post --name post.mail --yes") == "600 tasks are cancelled."
     release(post, "a")
     block(post, "d")
     assert post.runs("mail") == []
@@ -181,7 +182,7 @@ def test_hundreds_of_prefetched_tasks_are_discarded_without_exhausting_the_stack
     for number in range(800):
         post.send("mail", number)
     eventually(lambda: len(post.tasks("state=RECEIVED")) == 500, 30)
-    assert post.cyme("cancel -a post --name post.mail --yes") == "800 tasks are cancelled."
+    assert post.result("cancel -a post --name post.mail --yes") == "800 tasks are cancelled."
     log = post.branch.workers_directory / "w1" / "worker.log"
     eventually(lambda: log.read_text().count("Discarding revoked task") == 800, 30)
     release(post)

@@ -45,7 +45,7 @@ def test_waiting_tasks_are_shown_explained_cancelled_and_released(open_post, bro
     assert 'cyme_limit_waiting{app="post",name="post.sort"} 5.0' in metrics
     assert "acme-ltd" not in metrics + post.cyme("get limits -o json") + post.branch.log.read_text()
 
-    assert post.cyme("cancel -a post --state PENDING --yes") == "5 tasks are cancelled."
+    assert post.result("cancel -a post --state PENDING --yes") == "5 tasks are cancelled."
     post.send("sort", "acme-ltd")
     eventually(lambda: figures() == (1, 6, 0), 30)
     (post.place / "acme-ltd").touch()
