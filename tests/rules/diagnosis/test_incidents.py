@@ -49,7 +49,7 @@ def behind(limit, run_s, in_use=1, counts=(10, 40, 70)):
 
 
 def due(seconds):
-    step = DueStep(name="total", after="t1", after_name="part", due_s=seconds)
+    step = DueStep(name="total", after="t1", after_name="part", app="shop", due_s=seconds)
     return facts(worker(), depth=0, due_steps=(step,))
 
 
@@ -65,6 +65,11 @@ def test_work_that_has_just_stopped_is_not_well(known, missing):
     found = diagnose(known)
     assert (found.stuck, found.is_whole) == (False, False)
     assert missing in " ".join(found.unknown)
+
+
+def test_a_diagnosis_names_the_app_whose_step_will_soon_be_a_finding():
+    assert diagnose(due(30.0)).late_steps_of == ("shop",)
+    assert diagnose(due(8.0)).late_steps_of == diagnose(standing(30.0)).late_steps_of == ()
 
 
 @pytest.mark.parametrize("known", [standing(8.0), behind(ONE, 8.0, counts=(15,)), due(8.0)])

@@ -66,6 +66,16 @@ def test_the_first_restart_waits_for_a_whole_diagnosis_but_not_for_ever():
     assert undated == Health(unchecked=("whether this finding is new: It is stuck",))
 
 
+def test_a_deploy_waits_until_a_late_step_of_its_workflows_follows_or_is_a_finding():
+    late = replace(GAP, late_steps_of=("shop",))
+    assert health(last(), [late] * 4, BUSY).is_unsettled
+    assert health(last(), [late, Diagnosis()], BUSY).is_unsettled
+    assert not health(last(), [late] * 4, BUSY, is_late=True).is_unsettled
+    assert not health(last(), [replace(GAP, late_steps_of=("other",))] * 4, BUSY).is_unsettled
+    known = known_findings([found(Cause.WORKFLOW_STALLED)])
+    assert not health(last(known_findings=known), [late] * 4, BUSY).is_unsettled
+
+
 def test_a_diagnosis_that_is_not_whole_clears_nothing():
     assert health(first(), [Diagnosis(), *[GAP] * 3], BUSY).is_unsettled
     assert health(first(), [found(), GAP, found()], BUSY).fault

@@ -176,7 +176,7 @@ def diagnose(facts: Facts) -> Diagnosis:
 
 def _summed_up(facts: Facts, made: Sequence[Statement]) -> Diagnosis:
     findings = tuple(each for each in made if isinstance(each, Finding))
-    doubts = [each.text for each in made if isinstance(each, Doubt)]
+    doubts = [each for each in made if isinstance(each, Doubt)]
     questions = [each for each in made if isinstance(each, Question)]
     notes = [each for each in made if isinstance(each, Note)]
     if findings:  # they usually answer the questions, and they take the place of the notes
@@ -190,13 +190,14 @@ def _summed_up(facts: Facts, made: Sequence[Statement]) -> Diagnosis:
         ruled_out=tuple(each.text for each in made if isinstance(each, RuledOut)),
         unknown=(
             *facts.gaps,
-            *filter(None, doubts),
+            *(each.text for each in doubts if each.text),
             *silence.dropped_periods(facts),
             *asked,
             *consuming.unread(facts.queues),
         ),
         state=" ".join((*states, *additions.additions_disabled(facts))),
         is_whole=not doubts,
+        late_steps_of=tuple(each.late_step_of for each in doubts if each.late_step_of),
         notes=tuple(each.text for each in notes),
         basis=sum((each.counts for each in questions), _basis(facts)),
     )

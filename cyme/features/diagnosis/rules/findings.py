@@ -228,6 +228,7 @@ class Diagnosis:
         ruled_out: Sentences that rule out causes.
         unknown: The facts that could not be determined, and why.
         is_whole: Whether the evidence covers everything in its scope.
+        late_steps_of: The apps in which a step of a workflow is due, and will soon be a finding.
         depth: The messages in the queues that it is about.
         reserved: The tasks of these queues that workers have taken and not begun.
         backlogs: The sum of both for each queue in which tasks wait.
@@ -240,6 +241,7 @@ class Diagnosis:
     unknown: tuple[str, ...] = ()
     state: str = ""
     is_whole: bool = True
+    late_steps_of: tuple[str, ...] = ()
     depth: int = 0
     reserved: int = 0
     backlogs: tuple[tuple[str, int], ...] = ()
@@ -326,6 +328,7 @@ def together(parts: Iterable[Diagnosis]) -> Diagnosis:
         unknown=tuple(dict.fromkeys(text for part in every for text in part.unknown)),
         state=" ".join(dict.fromkeys(part.state for part in every if part.state)),
         is_whole=all(part.is_whole for part in every),
+        late_steps_of=tuple(app for part in every for app in part.late_steps_of),
         depth=sum(part.depth for part in every),
         reserved=sum(part.reserved for part in every),
         backlogs=tuple(each for part in every for each in part.backlogs),

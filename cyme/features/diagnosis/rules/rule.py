@@ -16,6 +16,7 @@ class Doubt:
     """Evidence that is missing, so that Cyme cannot tell whether all is well."""
 
     text: str
+    late_step_of: str = ""  # the app, if the doubt is about a step of a workflow
 
 
 @dataclass(frozen=True, slots=True)

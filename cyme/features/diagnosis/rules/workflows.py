@@ -87,7 +87,7 @@ def pausing_workflows(facts: Facts) -> Iterator[Doubt]:
     step = max(late, key=lambda each: each.due_s, default=None)
     if step and is_empty and not _may_be_under_way(facts, step):
         due = f"{step.name or 'a group'} has been due for {duration(step.due_s)}"
-        yield Doubt(f"whether a workflow goes on ({due}; {ASK_AGAIN})")
+        yield Doubt(f"whether a workflow goes on ({due}; {ASK_AGAIN})", late_step_of=step.app)
 
 
 def is_overdue(facts: Facts, step: DueStep) -> bool:

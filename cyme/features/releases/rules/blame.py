@@ -18,6 +18,8 @@ Laws:
   questions only add to the load.
 * After the trial, such a gap delays a deploy only if there is a reason to look: the check of the
   code has warned, or a finding of the release has not been seen to close.
+* A late step of a workflow delays it too, because a trial may end before that step is a finding.
+  An app whose workflows stalled before the release always has such a step, so it is not delayed.
 * One message that a worker refuses may be a stranger's. The comparison of errors judges it.
 * A platform also kills workers, and leaves queues without any. So in its rollout a finding needs
   evidence that ties it to the group's new code, which ``GroupScope`` has.
@@ -163,6 +165,13 @@ def _needs_another(diagnoses: Sequence[Diagnosis]) -> bool:
     return 0 < len(gaps) < TRIES_MAX
 
 
+def _has_new_late_step(release: Release, diagnoses: Sequence[Diagnosis]) -> bool:
+    """One diagnosis may miss the step, because it could be among the tasks that wait just then."""
+    known = release.known_findings or ()
+    has_stalled_before = any(key.startswith(Cause.WORKFLOW_STALLED) for key in known)
+    return not has_stalled_before and any(release.app in each.late_steps_of for each in diagnoses)
+
+
 def _key(finding: Finding) -> str:
     return " ".join((finding.cause, finding.queue, *subjects_of(finding)))[:KEY_CHARS_MAX]
 
@@ -192,6 +201,7 @@ def health(
     has_time_to_look = is_looking and not is_late
     may_wait = is_suspected or has_time_to_look
     awaits_whole_diagnosis = may_wait and _needs_another(diagnoses)
+    awaits_step = not is_late and _has_new_late_step(release, diagnoses)
 
     faults = (_fault(release, each) for each in brought if _key(each) in repeated)
     gaps = () if latest.is_whole else latest.unknown or ("all of the app",)
@@ -202,7 +212,7 @@ def health(
     )
     return Health(
         fault=next(faults, ""),
-        is_unsettled=bool(brought) or awaits_whole_diagnosis,
+        is_unsettled=bool(brought) or awaits_whole_diagnosis or awaits_step,
         waiting=latest.waiting,
         is_piling_up=latest.waiting > min(each.waiting for each in diagnoses),
         others=tuple(each.reason for each in new if each not in brought and _key(each) in repeated),
