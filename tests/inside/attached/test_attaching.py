@@ -80,8 +80,10 @@ def test_the_small_wheel_attaches_a_worker_without_the_other(url, tmp_path, site
     with attached_worker(url, tmp_path, option, code=code, **variables) as worker:
         worker.send("note", "a")
         worker.await_line("ran a")
-        assert announcement(worker.ask("stats")) == Announcement(
-            "shop", "v7", ATTACHED, celery.__version__, pauses_tasks=True
+        announced = announcement(worker.ask("stats"))
+        assert announced.identity
+        assert announced == Announcement(
+            "shop", "v7", ATTACHED, celery.__version__, "", True, announced.identity
         )
         assert worker.get("/ready") == 200
         assert worker.probe("ready", package="cyme_worker").returncode == 0

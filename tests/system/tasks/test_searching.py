@@ -25,7 +25,8 @@ def test_the_tasks_of_one_customer_are_read_retried_and_cancelled(post):
     long = post.send("mail", label, "surplus")
     hidden = post.send("mail", "hush", "surplus", argsrepr="(<card>,)")
     eventually(lambda: failed() == 4, 30)
-    assert {each["uuid"] for each in post.tasks("q=42")} == {own, long}
+    # A list finds any part of an exception, so also "fail on 1042". The retry below does not.
+    assert {each["uuid"] for each in post.tasks("q=42")} == {own, long, other}
     assert "(1042,)" in post.cyme("get tasks -q 1042")
 
     path = f"/cluster/tasks/{hidden}/arguments/"
