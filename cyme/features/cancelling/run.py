@@ -212,6 +212,8 @@ class CancelRun(UseCases):
             may_be_on_queues = not worker.answers or self._includes_any(worker.queues)
             if may_be_on_queues or worker.node in with_matches:
                 self._nodes[worker.node] = plan.broker
+                if worker.is_identified and worker.asked_at is None:
+                    continue  # it has Cyme, and only a survey will name its additions
                 if "cancel" not in worker.additions:
                     self._plain.add(worker.node)
                 if not {"cancel", RULES_ADDITION}.issubset(worker.additions):

@@ -22,6 +22,7 @@ APP = """
 from celery import Celery
 app = Celery(broker={url!r})
 app.conf.update(control_exchange={name!r}, task_default_queue={name!r})
+app.conf.control_queue_exclusive = False  # otherwise RabbitMQ refuses a second worker of one name
 app.worker_main(["worker", "-Psolo", "-nw@box", "--without-mingle", "--without-gossip"])
 """
 

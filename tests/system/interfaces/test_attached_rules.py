@@ -32,6 +32,9 @@ class Watch:
     def rows(self, *words):
         return Cyme().data("--url", self.branch.url, "get", *words)["items"]
 
+    def await_survey(self):
+        eventually(lambda: any(each["slots"] for each in self.rows("unmanaged-workers")), 60)
+
     def limits(self):
         return [(each["at_once"], each["in_use"], each["waiting"]) for each in self.rows("limits")]
 
@@ -42,7 +45,7 @@ def test_rules_outlast_their_branch_and_a_loss_at_the_broker(start_branch, room,
     with attached_worker(url, room) as first:
         first.send("wait")
         first.await_line("waits")
-        eventually(lambda: old.rows("queues"), 60)
+        old.await_survey()
         assert "ignore" not in old.cyme("limit", "wait", "-a", "watched", "--rate", "9/s").err
         assert "restarted" not in old.cyme("cancel", "unwanted").err
         old.branch.stop()
@@ -67,9 +70,9 @@ def test_rules_outlast_their_branch_and_a_loss_at_the_broker(start_branch, room,
 def test_an_attached_worker_ends_and_repeats_tasks(start_branch, room, empty_broker_url):
     watch = Watch(start_branch, empty_broker_url, "one")
     with attached_worker(empty_broker_url, room, code=PAYING) as worker:
-        eventually(lambda: watch.rows("queues"), 60)
         running = worker.send("wait")
         worker.await_line("waits")
+        eventually(lambda: watch.rows("unmanaged-workers"), 60)  # it need not have answered yet
         watch.cyme("cancel", running, "--terminate")
         later = {"task": "note", "args": ["last"], "kwargs": {}, "immutable": True}
         later["options"] = {"queue": worker.queue, "task_id": "last"}
@@ -97,7 +100,7 @@ def test_a_plain_worker_runs_the_line_of_a_killed_one(start_branch, room, empty_
 def test_a_watch_of_plain_workers_stores_no_rule(start_branch, room, empty_broker_url):
     watch = Watch(start_branch, empty_broker_url, "one")
     with attached_worker(empty_broker_url, room, code=""), open_store(empty_broker_url) as store:
-        eventually(lambda: watch.rows("queues"), 60)
+        watch.await_survey()
         assert "attach" in watch.cyme("limit", "wait", "-a", "watched", "--rate=1", code=5).err
         assert "until it is restarted" in watch.cyme("cancel", "unwanted").err
         assert not store.exists("cyme.rules.cancelled")

@@ -116,7 +116,7 @@ def test_a_worker_of_an_own_command_is_watched(start_branch, room, redis_url):
         code = ("--watch-command", "./shop-server celery worker", "--watch-python", PYTHON)
         branch = start_branch("--watch", *code, "--workdir", str(room))
         client = Client(branch.url, token=branch.admin_token)
-        eventually(lambda: branch.get("/watched/queues/"), WAIT_S)
+        eventually(lambda: any(each.slots for each in client.unmanaged_workers()), WAIT_S)
         assert greeting(client.get("watched")) == "hello"
         assert [each.node for each in client.unmanaged_workers()] == ["own@box"]
         assert lives(log_server(room, own.pid))
