@@ -2,9 +2,18 @@
 
 from dataclasses import replace
 
-from cyme.application.settings import Origin, doubts, left_to_do, settings_in_use, soft_shutdown_s
+from cyme.application.settings import (
+    Origin,
+    SettingInUse,
+    as_reported,
+    doubts,
+    left_to_do,
+    settings_in_use,
+    soft_shutdown_s,
+)
 from cyme.models.application import Application
 from cyme.models.records import Broker, BrokerOptions, WorkerSpec
+from cyme.models.running_workers import RunningWorker
 from tests.rules import records
 
 DEFAULT = Broker("redis://127.0.0.1:7000/0")
@@ -134,3 +143,14 @@ def test_a_soft_shutdown_is_set_by_the_application_or_in_cyme():
     for given, seconds in (("30", 30), ("none", 0)):
         spec = WorkerSpec(extra_config=f"worker_soft_shutdown_timeout={given}")
         assert soft_shutdown_s(spec, None) == seconds
+
+
+def test_watched_workers_report_their_own_pool_and_concurrency():
+    names = ("worker_pool", "worker_concurrency", "task_acks_late")
+    settings = [SettingInUse(name=each, value="1", origin=Origin.DEFAULT) for each in names]
+    workers = [RunningWorker(node="w", slots=each) for each in (16, 8, None)]
+    assert [(each.value, each.origin) for each in as_reported(settings, workers)] == [
+        (None, Origin.WORKERS),
+        ("8, 16", Origin.WORKERS),
+        ("1", Origin.DEFAULT),
+    ]

@@ -2,8 +2,9 @@
 
 from dataclasses import replace
 
+from cyme.models.inspection import HeldTask
 from cyme.models.running_workers import (
-    Announcement,
+    RUNNING_MAX,
     Presence,
     RunningWorker,
     ignoring_limits,
@@ -13,6 +14,10 @@ from cyme.models.running_workers import (
 
 def worker(state=Presence.RUNNING, **fields):
     return RunningWorker(node="celery@box", broker="redis://", state=state, seen_at=0.0, **fields)
+
+
+def announcing(app="", additions=()):
+    return worker(announced_app=app, additions=tuple(additions))
 
 
 def test_a_worker_on_its_own_queues_has_no_problem():
@@ -45,11 +50,11 @@ def test_the_limits_of_the_survey_are_named():
 def test_workers_that_ignore_a_limit_are_named_by_reason():
     both = frozenset({"limits", "rules"})
     workers = {
-        "a": Announcement(),
-        "b": Announcement("shop", additions=both - {"rules"}),
-        "c": Announcement(additions=both),
-        "d": Announcement("shop", additions=both),
-        "e": Announcement(),
+        "a": announcing(),
+        "b": announcing("shop", additions=both - {"rules"}),
+        "c": announcing(additions=both),
+        "d": announcing("shop", additions=both),
+        "e": announcing(),
     }
     named = [each.partition(" ignore")[0] for each in ignoring_limits("shop", workers)]
     assert named == ["a and e", "b", "c"]
@@ -75,8 +80,22 @@ def test_a_worker_that_only_keeps_failed_tasks_is_not_attached():
 
 def test_a_worker_reads_the_pauses_of_its_own_app_with_both_additions():
     both = frozenset({"pause", "rules"})
-    assert reads_pauses("shop", Announcement("shop", additions=both))
-    assert reads_pauses("watched", Announcement(additions=both))
-    assert not reads_pauses("shop", Announcement(additions=both))
-    assert not reads_pauses("shop", Announcement("shop", additions=both - {"pause"}))
-    assert not reads_pauses("shop", Announcement("shop", additions=both - {"rules"}))
+    assert reads_pauses("shop", announcing("shop", additions=both))
+    assert reads_pauses("watched", announcing(additions=both))
+    assert not reads_pauses("shop", announcing(additions=both))
+    assert not reads_pauses("shop", announcing("shop", additions=both - {"pause"}))
+    assert not reads_pauses("shop", announcing("shop", additions=both - {"rules"}))
+
+
+def test_a_list_has_a_few_tasks_of_a_running_worker_and_less_of_an_ended_one():
+    tasks = tuple(HeldTask(uuid=str(number), name="mail") for number in range(RUNNING_MAX + 1))
+    busy = worker(running=tasks, registered=("mail",), queues=("mails",), app="shop")
+    assert busy.in_brief() == replace(busy, running=tasks[:-1], registered=())
+    assert replace(busy, state=Presence.GONE).in_brief() == worker(Presence.GONE, app="shop")
+
+
+def test_a_worker_is_online_if_it_answers_or_sends_events():
+    assert worker().is_online
+    assert worker(Presence.SILENT, active=0).is_online
+    assert not worker(Presence.SILENT).is_online
+    assert not worker(Presence.GONE, active=0).is_online

@@ -7,7 +7,7 @@ from cyme.features.diagnosis.rules.findings import Cause
 from cyme.features.diagnosis.rules.inputs import TroubledTask
 from cyme.features.diagnosis.rules.limits import LimitFacts
 from cyme.models.limits import LimitUsage, TaskLimit
-from cyme.models.running_workers import WorkerProfile, limit_warnings
+from cyme.models.running_workers import RunningWorker, limit_warnings
 from tests.rules.diagnosis.builders import facts, worker
 
 DENIED = "ACCESS_REFUSED - configure access to queue 'cyme.x' refused for user 'nar'"
@@ -62,9 +62,9 @@ def test_only_what_celery_lacks_is_offered_to_be_disabled():
 
 def test_the_warning_of_a_limit_names_the_permission():
     workers = {
-        "a": WorkerProfile(broker_faults={"limits": DENIED, "rules": DENIED}),
-        "b": WorkerProfile(broker_faults={"rules": DENIED}),
-        "c": WorkerProfile(),
+        "a": RunningWorker(node="a", broker_faults={"limits": DENIED, "rules": DENIED}),
+        "b": RunningWorker(node="b", broker_faults={"rules": DENIED}),
+        "c": RunningWorker(node="c"),
     }
     held, unread, plain = limit_warnings("shop", workers)
     assert held == f"a cannot start limited tasks, for lack of a permission: {DENIED}."

@@ -1,0 +1,64 @@
+"""Workers that share a node name keep their own events, answers and queues."""
+
+from cyme.features.diagnosis.rules.watched import queues_by_node
+from cyme.models.running_workers import Announcement, Presence, RunningWorker, WorkerProfile
+from cyme.models.task_events import Statement, WorkerEvent
+from cyme.monitoring.heard_workers import OVERTAKEN_S, WorkerRecords
+from cyme.monitoring.roster import Roster
+from cyme.monitoring.task_stats import TaskLedger
+
+NODE = "celery@pod"
+
+
+def heartbeat(identity, *queues):
+    statement = Statement(identity, release=f"v-{identity}", queues=queues)
+    return WorkerEvent(NODE, 0.0, online=True, statement=statement)
+
+
+def test_only_a_late_event_shows_that_a_worker_runs_beside_its_successor():
+    records = WorkerRecords()
+    old = records.sender_of(heartbeat("a"), 0.0)
+    new = records.sender_of(heartbeat("b"), 10.0)
+    assert (old.release, new.release) == ("v-a", "v-b")
+    records.sender_of(heartbeat("a"), 10.0 + OVERTAKEN_S)
+    assert (old.shares_name, new.shares_name) == (False, False)
+    records.sender_of(heartbeat("a"), 11.0 + OVERTAKEN_S)
+    assert (old.shares_name, new.shares_name) == (True, True)
+
+
+def test_a_worker_with_an_identity_stays_the_same_when_it_reconnects():
+    record = WorkerRecords().sender_of(heartbeat("a"), 0.0)
+    record.record_start(5.0)
+    assert (record.release, record.breaks, record.began_at) == ("v-a", (), 5.0)
+
+
+def test_a_plain_worker_does_not_get_the_queues_that_its_namesake_states():
+    ledger = TaskLedger()
+    ledger.take(heartbeat("a", "mails"), 10.0)
+    ledger.take(WorkerEvent(NODE, 10.0, online=True, pid=7), 10.0)
+    heard = {each.id: each for each in ledger.workers(10.0)}
+    attached = WorkerProfile(announcement=Announcement(identity="a"), slots=2)
+    plain = WorkerProfile(pid=7, slots=4)
+    answer = WorkerProfile(pid=7, queues=("bills",), lasting_queues=("bills",), registered=("pay",))
+    roster = Roster()
+    roster.note_answers(heard, {NODE: answer}, 10.0, 11.0)
+    assert roster.shared_names(heard) == {NODE}
+
+    roster.note_namesakes(NODE, answer, [attached, plain], 12.0)
+    profiles = {each.id: each.profile for each in roster.present(heard)}
+    assert {name: (it.queues, it.slots, it.registered) for name, it in profiles.items()} == {
+        f"{NODE}#a": (("mails",), 2, ("pay",)),
+        f"{NODE}#7": (("bills",), 4, ("pay",)),
+    }
+    assert roster.shared_names(heard) == set()
+
+
+def test_a_node_name_has_the_queues_of_its_running_workers_or_else_of_its_last_one():
+    def worker(queue, seen_at, state=Presence.GONE):
+        queues = {"queues": (queue,), "lasting_queues": (queue,)}
+        return RunningWorker(node=NODE, state=state, seen_at=seen_at, **queues)
+
+    ended = [worker("last", 9.0), worker("first", 1.0)]
+    running = [worker(each, 5.0, Presence.RUNNING) for each in ("mails", "bills")]
+    assert queues_by_node(ended) == {NODE: {"last"}}
+    assert queues_by_node(ended + running) == {NODE: {"mails", "bills"}}
