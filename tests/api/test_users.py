@@ -137,7 +137,7 @@ OPEN_TO_USERS = {
     *(f"/{{app}}/limits/{{name}}{verb}" for verb in ("", "/pause", "/resume")),
     *(f"/{{app}}/schedules/{{name}}{verb}" for verb in ("", "/pause", "/resume", "/run")),
     *(f"/{{app}}/queues/{{name}}{verb}" for verb in ("", "/pause", "/resume", "/peek", "/purge")),
-    *("/{app}/queues", "/cluster/mutes", "/cluster/mutes/{name}"),
+    *("/{app}/queues", "/{app}/query/{task}/reveal", "/cluster/mutes", "/cluster/mutes/{name}"),
     *(f"/cluster/tasks/{verb}" for verb in ("retry", "cancel", "{task}/retry", "{task}/cancel")),
     *("/cluster/workflows/{task}/continue", "/cluster/unmanaged-workers/{node}/control"),
     *("/cluster/alert-targets/{name}/test", "/cluster/trial", "/cluster/comparison"),
