@@ -223,7 +223,7 @@ def is_in_texts(
     if any(has(text, each) for each in (exception, url) if each):
         return True
     return wanted.in_arguments and has_value(
-        text, args or "", kwargs or "", result or "", is_deep=wanted.is_deep, is_wide=wanted.is_wide
+        text, args or "", kwargs or "", result or "", is_deep=wanted.is_deep
     )
 
 

@@ -6,7 +6,7 @@ search       what it reads
 plain        The arguments as far as Cyme 0.6 has kept them. A retry or a cancel searches like this
              by default, so that a script takes no more tasks after an upgrade.
 deep         All that is kept. ``order=4711`` also matches by key.
-wide         Also any part of an error, a URL or an address. Only lists search like this.
+wide         Also any part of an error or a URL. Only lists search like this.
 ===========  ======================================================================================
 
 In none of them are the digits inside a UUID or a decimal a number.
@@ -45,20 +45,18 @@ def has_part(text: str, whole: str) -> bool:
     return folded(text) in _searched(text, whole)
 
 
-def has_text(text: str, whole: str, *, is_wide: bool = False) -> bool:
+def has_text(text: str, whole: str) -> bool:
     """Return whether a text occurs, in any case.
 
-    A number must be whole: 471 is not in 4711. So must an e-mail address, unless ``is_wide``.
+    A number must be whole: 471 is not in 4711. So must an e-mail address.
     """
-    return _pattern(text, is_wide=is_wide).search(_searched(text, whole)) is not None
+    return _pattern(text).search(_searched(text, whole)) is not None
 
 
-def has_value(
-    text: str, args: str, kwargs: str, result: str, *, is_deep: bool, is_wide: bool
-) -> bool:
+def has_value(text: str, args: str, kwargs: str, result: str, *, is_deep: bool) -> bool:
     """Return whether the arguments or the result of a task have a text."""
-    if has_text(text, f"{args}\n{kwargs}\n{result}", is_wide=is_wide):
-        return is_deep or has_text(text, _plain(args, kwargs, result), is_wide=is_wide)
+    if has_text(text, f"{args}\n{kwargs}\n{result}"):
+        return is_deep or has_text(text, _plain(args, kwargs, result))
     entry = key_and_value(text) if is_deep else None
     return entry is not None and any(_has_entry(*entry, each) for each in (args, kwargs, result))
 
@@ -116,10 +114,10 @@ def _first(chars_max: int, text: str) -> str:
 
 
 @lru_cache(maxsize=16)
-def _pattern(text: str, *, is_wide: bool) -> re.Pattern[str]:
+def _pattern(text: str) -> re.Pattern[str]:
     before = "(?<![0-9])" if re.match("[0-9]", text[:1]) else ""
     after = "(?![0-9])" if re.match("[0-9]", text[-1:]) else ""
-    if _ADDRESS.fullmatch(text) and not is_wide:
+    if _ADDRESS.fullmatch(text):
         before = r"(?<![\w.+-])"
         after = r"(?!\.?[\w-])"
     # Celery writes an apostrophe with a backslash.

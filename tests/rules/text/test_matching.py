@@ -46,7 +46,7 @@ def test_digits_inside_a_uuid_or_a_decimal_are_not_that_number(field, value):
         ("order=4711", {"args": "('/pay?order=4711',)"}, ALL),
         ("HTTP 5", {"exception": "OSError('HTTP 503')"}, {LIST}),
         ("42", {"worker": "w42@host"}, {LIST}),
-        ("ann@example.com", {"args": "('joann@example.com',)"}, {LIST}),
+        ("ann@example.com", {"args": "('joann@example.com',)"}, set()),
         ("12345678", {"uuid": "12345678" + UUID[8:]}, ALL),
     ],
 )
