@@ -32,7 +32,7 @@ def test_a_search_for_an_order_names_the_switch_that_it_needs(shop, person):
 def test_find_why_the_mail_of_an_order_was_not_sent(shop, recording, person):
     order, markup = new_order(), "<img src=x onerror=alert(1)>=1+1"
     shop.fail_mail(new_order(), "unknown")
-    shop.fail_mail(order, note=markup, password="hunter2-hunter2", text="word " * 400 + "the end")
+    shop.fail_mail(order, note=markup, password="hunter2-hunter2", text="word " * 999 + "the end")
     search(person, order)
     expect(rows(person)).to_have_count(1)
     person.reads("the mailbox is full", rows(person))
