@@ -141,7 +141,7 @@ def test_a_worker_without_cyme_is_inspected_and_controlled(start_branch, room, e
 
     options = ("--autoscale", "1,1", "-E", "--logfile", "plain.log")
     with plain_worker(room, url, WITHOUT_CYME, options) as worker:
-        eventually(lambda: data("get", "queues")["items"], 90)
+        eventually(lambda: "orders" in str(data("get", "queues")["items"]), 90)
         assert send("add", "2", "3", "--wait") == "5"
         assert "did you mean add?" in cyme("send", "watched", "ad", "--queue=orders", code=2).err
         if url.startswith("amqp"):  # Cyme would create the queue with the wrong options
