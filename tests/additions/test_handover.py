@@ -20,6 +20,7 @@ from kombu.transport import redis as kombu_redis
 from cyme.inside.other_user import MARKER
 from cyme.inside.worker import finishing, handover, rabbitmq
 from cyme.inside.worker.connections import taken_messages
+from cyme.inside.worker.life.happenings import Happening
 from tests.doubles import double, recorder, stub
 
 
@@ -179,3 +180,42 @@ def test_a_task_whose_greenlet_exists_either_begins_or_goes_back(worker, monkeyp
         gate.admit(request)
     handover.give_back_waiting(worker)
     assert (gate.admit(request), worker.queued()) == (is_first, [] if is_first else ["t1"])
+
+
+def kill_the_running_task(worker):
+    """Cancel it, and report what Celery's pools report of a killed greenlet."""
+    (request,) = state.active_requests
+    stub(worker.pool, "terminate_job")
+    request._apply_result = None
+    request.cancel(worker.pool, emit_retry=False)
+    request.on_success((False, None, None))
+
+
+@pytest.fixture
+def green(worker, monkeypatch):
+    """A pool of greenlets runs a task with late acknowledgement."""
+    monkeypatch.setattr(worker.pool_cls, "is_green", True)
+    worker.app.tasks["pay"].acks_late = True
+    worker.start(handover.install)
+    worker.receive("t1")
+    worker.begin()
+    return worker
+
+
+def test_a_greenlet_that_a_cold_stop_kills_is_no_success_and_keeps_its_message(green):
+    green.announce(Happening.ASKED_TO_STOP)
+    kill_the_running_task(green)
+    assert green.unacknowledged() == ["t1"]
+    assert green.events.of("task-succeeded") == []
+
+
+def test_a_greenlet_that_ends_during_a_stop_is_acknowledged(green):
+    green.announce(Happening.ASKED_TO_STOP)
+    green.pool.finish()
+    assert green.unacknowledged() == []
+    assert [each["uuid"] for each in green.events.of("task-succeeded")] == ["t1"]
+
+
+def test_celery_settles_a_greenlet_that_is_cancelled_without_a_stop(green):
+    kill_the_running_task(green)
+    assert green.unacknowledged() == []

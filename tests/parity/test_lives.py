@@ -138,6 +138,6 @@ def test_a_worker_goes_on_as_a_plain_one_does(tmp_path, happening, pool, broker,
         assert (stats[MISSING_KEY], stats.get(KEEPS_KEY, False)) == ({}, broker == "redis")
         assert stats["cyme_outbox"]["dropped_events"] == 0
         runs, plain_runs = (side.ledger().count("held") for side in (cyme, plain))
-        if (happening, pool, broker) == (lives.cold_stop, "gevent", "rabbitmq") and not runs:
-            pytest.xfail("QUIT ends the running task under Cyme, and a plain worker finishes it")
         assert min(plain_runs, 1) <= runs <= max(plain_runs, 1)
+        if happening is lives.cold_stop:
+            assert runs == 1, "a plain pool of greenlets can lose the task"

@@ -11,6 +11,9 @@ All three are given up here, so that another worker of the same name can start. 
 last: once it is gone, the branch may start the successor.
 
 From then on ``cyme.inside.worker.finishing`` reports on the tasks that are left.
+
+A cold stop kills the tasks that still run. Celery takes a killed greenlet for a success and
+acknowledges its message. Here the message stays unacknowledged, as in a prefork pool.
 """
 
 from __future__ import annotations
@@ -24,6 +27,7 @@ from queue import Empty
 from typing import Any
 
 from celery.worker import state
+from celery.worker.request import Request
 
 from cyme.inside.other_user import has_branch
 from cyme.inside.worker.deliveries import queue_of
@@ -39,6 +43,9 @@ logger = logging.getLogger(__name__)
 def install(hooks: Hooks) -> None:
     if hooks.pool_class.is_green:
         hooks.before_start(_Greenlets())
+        hooks.wrap(Request, "cancel", partial(_cancel, hooks.life))
+        hooks.wrap(Request, "acknowledge", _acknowledge_unless_killed)
+        hooks.on_event(["task-succeeded"], _has_succeeded)
     hooks.on(Happening.STOPPING, give_back_waiting)
     hooks.on(Happening.DRAINING, partial(release_files, hooks.life))
 
@@ -49,6 +56,22 @@ class _Greenlets(Gate):
     def admit(self, request: Any) -> bool:
         request.cyme_may_begin = getattr(request, "cyme_may_begin", True)
         return bool(request.cyme_may_begin)
+
+
+def _cancel(life: Life, cancel: Any, request: Any, *args: Any, **kwargs: Any) -> Any:
+    request.cyme_is_killed = life.is_asked_to_stop  # a lost connection cancels tasks too
+    return cancel(request, *args, **kwargs)
+
+
+def _acknowledge_unless_killed(acknowledge: Any, request: Any) -> None:
+    if not getattr(request, "cyme_is_killed", False):
+        acknowledge(request)
+
+
+def _has_succeeded(request: Any, fields: dict[str, Any]) -> bool:
+    """Return False for the event of a killed greenlet, which has no runtime."""
+    is_killed = getattr(request, "cyme_is_killed", False)
+    return not is_killed or fields.get("runtime") is not None
 
 
 def give_back_waiting(worker: Any) -> None:
