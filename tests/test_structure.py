@@ -39,7 +39,7 @@ def test_only_the_adapters_know_a_broker_by_name():
     adapters = ("brokers/", "inside/", "worker_protocol/")
     assert {each for each in found if not each.startswith(adapters)} == {
         "models/broker.py",  # the table of kinds
-        "models/parameters.py",  # the schemes that a URL may have
+        "models/parameters/schemes.py",  # the schemes that a URL may have
         "branch/logs.py",  # the loggers of libraries
     }
 

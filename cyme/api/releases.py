@@ -24,7 +24,7 @@ from cyme.errors import InvalidRequest
 from cyme.models import releases
 from cyme.models.access import Caller, Clearance, Role
 from cyme.models.changes import what_changed
-from cyme.models.parameters import role_needed
+from cyme.models.parameters.roles import role_needed
 from cyme.models.records import Broker, Release, ReleaseKind, ReleaseState, Revision
 from cyme.models.releases import (
     OPEN,

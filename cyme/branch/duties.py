@@ -91,7 +91,7 @@ def make_duties(
         clock=base.clock,
         leads=service.leads_events_of,
         heard_since=heard_since,
-        find=service.telemetry.seen,
+        find=service.telemetry.known.seen,
         task_of=service.application_runs.task_of,
         queues=queues.known,
     )

@@ -56,7 +56,7 @@ def warn_of_pause(session: Session, app: str, queue: str) -> None:
 
 def warn_of_limit(session: Session, app: str, shown: str, what: str = "the limit") -> None:
     """Name the workers that ignore a limit, unless the branch's warning has ``shown`` them."""
-    from cyme.models.running_workers import ignoring_limits  # noqa: PLC0415 - heavy
+    from cyme.models.limit_warnings import ignoring_limits  # noqa: PLC0415 - heavy
 
     workers = {row.node: _worker(row) for row in _of_app(session, app)}
     for sentence in ignoring_limits(app, workers, what):

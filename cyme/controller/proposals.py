@@ -22,7 +22,8 @@ from cyme.models.branches import BranchInfo
 from cyme.models.changes import instance_spec_with, spec_with, what_changed
 from cyme.models.declarations import checked_declaration
 from cyme.models.names import DIRECT_QUEUE_PREFIX, check_name
-from cyme.models.parameters import check_changes, check_spec, role_needed
+from cyme.models.parameters import check_changes, check_spec
+from cyme.models.parameters.roles import role_needed
 from cyme.models.records import (
     EPOCH_STAMP,
     App,

@@ -89,7 +89,7 @@ class Parameter:
     usual: str = ""  # describes the value that applies while the parameter is not set
     group: str = ""  # its section in the page's form; the form omits a parameter without one
     effect: Effect = Effect.LIVE
-    #: The lowest role that may change it. Some values need more, see ``parameters.role_needed``.
+    #: The lowest role that may change it. Some values need more, see ``parameters.roles``.
     role: Role = Role.OPERATOR
     is_secret: bool = False  # whether it may contain a secret
 

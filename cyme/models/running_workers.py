@@ -11,11 +11,10 @@ from msgspec import Struct, field
 
 from cyme.models.groups import LAST_WORKERS_MAX, Group, sorted_queues
 from cyme.models.inspection import HeldTask, OwnCount
-from cyme.models.limits import TaskLimit
 from cyme.models.names import WATCHED_APP
 from cyme.models.pools import pool_named
 from cyme.models.task_events import REFUSALS
-from cyme.text.words import counted, does, first_few
+from cyme.text.words import counted, first_few
 from cyme.values import replace
 from cyme.worker_protocol.additions import LIMITS_ADDITION, PAUSE_ADDITION, RULES_ADDITION
 
@@ -326,7 +325,7 @@ class RunningWorker(Struct, frozen=True, kw_only=True):
         """Return whether it may take the tasks of a queue that wait for a limit of an app."""
         if not self.queues:
             return self.is_watched and self.state is Presence.SILENT  # it has never answered
-        return queue in self.queues and not _why_unlimited(app, self)
+        return queue in self.queues and not why_unlimited(app, self)
 
     @property
     def discarded(self) -> int:
@@ -342,7 +341,9 @@ class RunningWorker(Struct, frozen=True, kw_only=True):
     def _silence(self) -> str:
         if self.is_unasked:
             return "Cyme has not asked it, because its application is still loading."
-        return f"It does not answer{'' if self.queues else ', so its queues are not known'}."
+        if not self.queues:
+            return "It does not answer, so its queues are not known."
+        return "It does not answer."
 
     @property
     def problems(self) -> tuple[str, ...]:
@@ -350,26 +351,31 @@ class RunningWorker(Struct, frozen=True, kw_only=True):
         by_count = sorted(self.failures, key=lambda name: -self.failures[name])
         refusals = [name for name in by_count if name in REFUSALS]
         errors = [name for name in by_count if name not in REFUSALS]
-        sentences = (
-            refusals and f"It discarded {counted(self.discarded, 'message')} ({_named(refusals)}).",
-            self.missing_tasks
-            and f"It consumes from {_named(self.shared_queues)} and discards the tasks that it "
-            f"has not registered: {_named(self.missing_tasks)}.",
-            errors
-            and not self.is_watched
-            and f"{counted(self.failed, 'task')} failed on it ({_named(errors)}).",
-            self.state is Presence.SILENT and self._silence,
-            self.missing_additions and f"It lacks the addition {_named(self.missing_additions)}.",
-            bool(self.expected_app)
-            and f"Its CYME_APP is not {self.expected_app}, so it ignores the limits of that app.",
-            self.shared_queues
-            and self.sends_events is False
-            and (
+        sentences = []
+        if refusals:
+            messages = counted(self.discarded, "message")
+            sentences.append(f"It discarded {messages} ({_named(refusals)}).")
+        if self.missing_tasks:
+            sentences.append(
+                f"It consumes from {_named(self.shared_queues)} and discards the tasks that it "
+                f"has not registered: {_named(self.missing_tasks)}."
+            )
+        if errors and not self.is_watched:
+            sentences.append(f"{counted(self.failed, 'task')} failed on it ({_named(errors)}).")
+        if self.state is Presence.SILENT:
+            sentences.append(self._silence)
+        if self.missing_additions:
+            sentences.append(f"It lacks the addition {_named(self.missing_additions)}.")
+        if self.expected_app:
+            sentences.append(
+                f"Its CYME_APP is not {self.expected_app}, so it ignores the limits of that app."
+            )
+        if self.shared_queues and self.sends_events is False:
+            sentences.append(
                 "It sends no task events, so its tasks and their failures are missing from the "
                 "task list."
-            ),
-        )
-        return tuple(each for each in sentences if isinstance(each, str))
+            )
+        return tuple(sentences)
 
 
 def groups_of(workers: Iterable[RunningWorker], now: float) -> dict[str, Group]:
@@ -401,60 +407,14 @@ class MailboxName(NamedTuple):
     exchange: str
 
 
-_WITHOUT_PERMISSION = {
-    LIMITS_ADDITION: "cannot start limited tasks",
-    RULES_ADDITION: "cannot read new or changed limits",
-}
-
-
 def reads_pauses(app: str, worker: RunningWorker) -> bool:
     """Return whether a worker follows the pauses of an app by itself, also while no branch runs."""
     has_additions = {PAUSE_ADDITION, RULES_ADDITION}.issubset(worker.additions)
     return has_additions and (worker.announced_app or WATCHED_APP) == app
 
 
-def ignoring_limits(
-    app: str, workers: Mapping[str, RunningWorker], what: str = "the limit"
-) -> list[str]:
-    """Return sentences that name the workers which ignore the limits of an app."""
-    nodes_by_reason: dict[str, list[str]] = {}
-    for node in sorted(workers):
-        if reason := _why_unlimited(app, workers[node]):
-            nodes_by_reason.setdefault(reason, []).append(node)
-    return [
-        f"{does(nodes, 'ignore')} {what}, because {reason}"
-        for reason, nodes in nodes_by_reason.items()
-    ]
-
-
-def limit_warnings(
-    app: str, workers: Mapping[str, RunningWorker], limit: TaskLimit | None = None
-) -> list[str]:
-    """Return sentences that name the workers which lack a permission for limits, or ignore them."""
-    sentences = []
-    others = dict(workers)
-    for addition, effect in _WITHOUT_PERMISSION.items():
-        if nodes := sorted(node for node, it in others.items() if it.broker_faults.get(addition)):
-            error = others[nodes[0]].broker_faults[addition]
-            sentences.append(f"{_named(nodes)} {effect}, for lack of a permission: {error}.")
-            others = {node: it for node, it in others.items() if node not in nodes}
-    if limit is None or not limit.has_pause:
-        return [*sentences, *ignoring_limits(app, others)]
-    what = "the pause" if limit.is_removed else "the pause and the limit"
-    limited = (node for node, it in others.items() if not _why_unlimited(app, it))
-    too_early = sorted(node for node in limited if not others[node].pauses_tasks)
-    return [*sentences, *ignoring_limits(app, others, what), *too_early_for_pauses(too_early)]
-
-
-def too_early_for_pauses(nodes: Sequence[str]) -> list[str]:
-    """Return a sentence that names the workers whose Cyme knows no pause of a task, if any."""
-    if not nodes:
-        return []
-    effect = f"{does(nodes, 'ignore')} the pause, and may also run the tasks that wait behind it."
-    return [f"{effect} A worker needs Cyme 0.6 for a pause: upgrade it, and restart it."]
-
-
-def _why_unlimited(app: str, worker: RunningWorker) -> str:
+def why_unlimited(app: str, worker: RunningWorker) -> str:
+    """Return why a worker ignores the limits of an app; empty if it follows them."""
     if not worker.can(Ability.LIMITS):
         return (
             "it needs Cyme's addition for limits. 'import cyme_worker.attach' gives that to a "

@@ -64,7 +64,7 @@ class LostTasks(PeriodicTask):
         clock: Clock,
         workers: LocalWorkers,
         late_tasks: LateTasks,
-        find: Callable[..., Sequence[TaskSighting]],  # as ``TaskMonitor.find``
+        find: Callable[..., Sequence[TaskSighting]],  # as ``KnownTasks.find``
     ) -> None:
         self.collecting = collecting
         self.records = records

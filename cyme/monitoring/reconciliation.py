@@ -185,33 +185,56 @@ class _Account(Struct):
             self._take_report(check)
 
     def take_answer(self, answer: OwnCount, sends: Sends, listened_s: float, now: float) -> None:
-        earlier = self.answer
-        if earlier and (answer.count < earlier.count or answer.uptime_s < earlier.uptime_s):
-            # A survey and a diagnosis may hand in their answers out of order. A process that is
-            # older than the last answer is no new one.
-            age_s = now - self.answered_at
-            if age_s < _ANSWER_S and answer.uptime_s > age_s + CONFIRM_S:
+        if self._goes_back(answer):
+            if self._is_overtaken(answer, now):
                 return
             self.restart()
-            earlier = None
+        earlier = self.answer
         self.answer = answer
         self.is_mute = (self.is_mute or sends is Sends.NEVER) and not self.sends_events
         if self.is_mute:
-            if answer.count > (earlier.count if earlier else 0):
-                since = self.answered_at if earlier else now - min(answer.uptime_s, listened_s)
-                self.losses.append(Span(since, now, Reason.EVENTS_OFF.value))
-            self.answered_at = now
-            return
+            self._note_mute_runs(answer, earlier, listened_s, now)
+        else:
+            self._compare(answer, earlier, sends, listened_s, now)
+        self.answered_at = now
+
+    def _goes_back(self, answer: OwnCount) -> bool:
+        earlier = self.answer
+        if earlier is None:
+            return False
+        return answer.count < earlier.count or answer.uptime_s < earlier.uptime_s
+
+    def _is_overtaken(self, answer: OwnCount, now: float) -> bool:
+        """Return whether a survey and a diagnosis have handed in their answers out of order.
+
+        A process that is older than the last answer is no new one.
+        """
+        age_s = now - self.answered_at
+        return age_s < _ANSWER_S and answer.uptime_s > age_s + CONFIRM_S
+
+    def _note_mute_runs(
+        self, answer: OwnCount, earlier: OwnCount | None, listened_s: float, now: float
+    ) -> None:
+        if earlier is None:
+            has_run = answer.count > 0
+            since = now - min(answer.uptime_s, listened_s)
+        else:
+            has_run = answer.count > earlier.count
+            since = self.answered_at
+        if has_run:
+            self.losses.append(Span(since, now, Reason.EVENTS_OFF.value))
+
+    def _compare(
+        self,
+        answer: OwnCount,
+        earlier: OwnCount | None,
+        sends: Sends,
+        listened_s: float,
+        now: float,
+    ) -> None:
         outbox = answer.outbox or _NO_OUTBOX
-        is_recent = now - self.start_at < _ANSWER_S
-        check = _Check(
-            at=now,
-            clock=answer.clock,
-            deficit=answer.count - self.starts,
-            overtaken=max(0, self.start_clock - answer.clock) if is_recent else 0,
-            unordered=answer.unordered,
-            waiting=outbox.waiting_events,
-        )
+        before = (earlier and earlier.outbox) or _NO_OUTBOX
+        check = self._check_of(answer, outbox, now)
         is_new = answer.uptime_s + IN_FLIGHT_S < listened_s
         has_events = self.sends_events or outbox.waiting_events or outbox.dropped_events
         if not self.is_compared and (has_events or sends is not Sends.UNKNOWN):
@@ -219,7 +242,6 @@ class _Account(Struct):
             self.balanced_at = now - answer.uptime_s if is_new else now
             self.excused = 0 if is_new else inf
             check.is_early = sends is not Sends.FROM_START
-        before = (earlier and earlier.outbox) or _NO_OUTBOX
         if self.is_compared:
             since = min(self.balanced_at, self.answered_at if earlier else inf)
             if (earlier or is_new) and outbox.dropped_events > before.dropped_events:
@@ -227,7 +249,17 @@ class _Account(Struct):
             self._take_report(check)
             self._follow_delay(outbox, since, now)
         self._follow_copies(outbox, before, now)
-        self.answered_at = now
+
+    def _check_of(self, answer: OwnCount, outbox: OutboxReport, now: float) -> _Check:
+        is_recent = now - self.start_at < _ANSWER_S
+        return _Check(
+            at=now,
+            clock=answer.clock,
+            deficit=answer.count - self.starts,
+            overtaken=max(0, self.start_clock - answer.clock) if is_recent else 0,
+            unordered=answer.unordered,
+            waiting=outbox.waiting_events,
+        )
 
     def restart(self) -> None:
         """Begin again, because another process has the same name and pid, as in containers."""
@@ -438,7 +470,8 @@ class Reconciliation:
 
     def lacking_since(self, moment: float) -> set[str]:
         """Return the workers whose events wait, or were lost after a moment."""
-        return {key[0] for key, it in self._accounts.items() if it.delay or it.lost_at > moment}
+        accounts = self._accounts.items()
+        return {node for (node, _), it in accounts if it.delay or it.lost_at > moment}
 
     def has_overdue(self, for_s: float, now: float, *, since: float = -inf) -> bool:
         """Return whether the starts of some worker have been overdue for a number of seconds.
@@ -450,7 +483,7 @@ class Reconciliation:
 
     def shortfalls(self, now: float) -> dict[str, Shortfall]:
         """Return what is missing of the latest process of each worker that has answered."""
-        answered = [(key[0], it) for key, it in self._accounts.items() if it.answer is not None]
+        answered = [(node, it) for (node, _), it in self._accounts.items() if it.answer]
         latest = dict(sorted(answered, key=lambda each: each[1].answered_at))
         return {node: each.shortfall(now) for node, each in latest.items()}
 

@@ -151,7 +151,7 @@ class TaskArea:
             clock=parts.clock,
             workers=LocalWorkers(parts.supervisor.task_holders, parts.supervisor.uptimes),
             late_tasks=self.tasks.late,
-            find=core.telemetry.find,
+            find=core.telemetry.known.find,
         )
 
     def remote_targets(self) -> list[object]:

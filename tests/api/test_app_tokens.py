@@ -145,7 +145,7 @@ def test_no_route_reaches_an_instance_or_a_task_of_another_app(branch, client):
 
 
 def test_a_slow_history_opens_no_result_of_another_app(branch, client):
-    stub(branch.service.telemetry, "find", side_effect=Unavailable("The history is slow."))
+    stub(branch.service.telemetry.known, "find", side_effect=Unavailable("The history is slow."))
     for question in ("state", "result", "wait"):
         reply = client.get(f"/shop/query/payroll-task/{question}/", headers=CI)
         assert (reply.status_code, reply.headers["Retry-After"]) == (503, "2")

@@ -4,7 +4,7 @@ import functools
 from contextlib import contextmanager
 
 from cyme.errors import CymeError, DeadlineExceeded, OwnerUnreachable
-from cyme.hosting.cluster.codec import calls
+from cyme.hosting.cluster.codec import call_errors, calls
 from cyme.models.branches import BranchInfo
 from cyme.models.records import BranchId
 from cyme.peers.remote import CALLS
@@ -60,7 +60,7 @@ class Town:
         try:
             result = self[branch].peers.perform(call, given, timeout_s=TIMEOUT_S)
         except CymeError as exc:
-            raise calls.decode_error(calls.encode_error(exc)) from None
+            raise call_errors.decode_error(call_errors.encode_error(exc)) from None
         return calls.decode(calls.encode(result), described.returns)
 
     def gossip(self):

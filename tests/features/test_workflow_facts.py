@@ -6,6 +6,7 @@ from cyme.features.workflows import facts
 from cyme.monitoring.history.copying.copies import HistoryCopies
 from cyme.monitoring.positions import position_of
 from cyme.monitoring.tasks import TaskMonitor
+from cyme.monitoring.tasks.known import KnownTasks
 from cyme.monitoring.workflows import Ties, WorkflowTask
 from tests.doubles import double
 from tests.rules.workflows.tasks import plan, task
@@ -23,7 +24,7 @@ def knowing(house, *tasks):
 
     telemetry = double(
         TaskMonitor,
-        tied=tied,
+        known=double(KnownTasks, tied=tied),
         copies=double(HistoryCopies, needed=lambda: ["b1", "b2"], has_several_volumes=bool),
     )
     house.peers.serve(made := facts.WorkflowFacts(house.service.context, None, telemetry))

@@ -7,12 +7,9 @@ from hypothesis import strategies as st
 from cyme.application.specs import effective_spec
 from cyme.errors import InvalidRequest
 from cyme.models.access import Role
-from cyme.models.parameters import (
-    BROKER_SCHEMES,
-    check_changes,
-    check_spec,
-    role_needed,
-)
+from cyme.models.parameters import check_changes, check_spec
+from cyme.models.parameters.roles import role_needed
+from cyme.models.parameters.schemes import BROKER_SCHEMES
 from cyme.models.pools import pool_name
 from cyme.models.records import Broker, WorkerSpec
 from tests.rules import records

@@ -1,13 +1,8 @@
 """The problems of a worker that Cyme does not manage are put into sentences."""
 
 from cyme.models.inspection import HeldTask
-from cyme.models.running_workers import (
-    RUNNING_MAX,
-    Presence,
-    RunningWorker,
-    ignoring_limits,
-    reads_pauses,
-)
+from cyme.models.limit_warnings import ignoring_limits
+from cyme.models.running_workers import RUNNING_MAX, Presence, RunningWorker, reads_pauses
 from cyme.values import replace
 
 

@@ -87,10 +87,10 @@ class FlowerWorkersResource:
         if isinstance(task.get("request"), dict):  # a scheduled one
             return task | {"request": self._held_task(node, task["request"])}
         telemetry = self._service.telemetry
-        seen = telemetry.seen(str(task.get("id")))
+        seen = telemetry.known.seen(str(task.get("id")))
         if seen is not None and seen.args and not isinstance(task.get("args"), str):
             return task | {"args": json_of(seen.args), "kwargs": json_of(seen.kwargs)}
-        return task | telemetry.shown_answer(node, task.get("args"), task.get("kwargs"))
+        return task | telemetry.values.shown_answer(node, task.get("args"), task.get("kwargs"))
 
     @operation("Show the lengths of the queues", "GET /api/queues/length", takes=None)
     def show_lengths(self, req: ApiRequest) -> Reply:

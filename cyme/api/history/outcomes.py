@@ -36,7 +36,7 @@ class OutcomesResource(Resource):
         if not outcome.state.is_final:
             raise StillWaiting(task, outcome.state, wait_s)
         seen = self._service.task_reports.sighting(task)
-        mask = self._service.telemetry.mask_of(app, seen.instance if seen else None)
+        mask = self._service.telemetry.values.mask_of(app, seen.instance if seen else None)
         shown = masked_outcome(outcome, seen, mask)
         fields = msgspec.structs.asdict(result_reply(task, shown))
         return MaskedResultReply(

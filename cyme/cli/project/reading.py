@@ -36,7 +36,7 @@ from cyme.cli.project.workers import Workers, options_of, together, workers_of
 from cyme.importing.files import Format
 from cyme.importing.workers import is_declarable
 from cyme.models.command_lines import WORKER
-from cyme.models.parameters import SAFE_BROKER_SCHEMES
+from cyme.models.parameters.schemes import SAFE_BROKER_SCHEMES
 from cyme.text.masking import masked_text, secrets_of
 from cyme.text.stages import Stage, stage_of
 from cyme.text.words import first_few

@@ -172,7 +172,7 @@ class CancelRun(UseCases):
         sightings += self._failed_and_returning()
 
         def heard_of(uuid: str) -> TaskSighting | None:
-            seen = self._telemetry.seen(uuid)
+            seen = self._telemetry.known.seen(uuid)
             return None if seen is None else self._telemetry.sighting(seen)
 
         return CancelSearch(
@@ -182,7 +182,7 @@ class CancelRun(UseCases):
             cancelled=self._cancelled,
             heard_of=heard_of,
             locate=self._telemetry.locate,
-            shown_arguments=self._telemetry.shown_arguments,
+            shown_arguments=self._telemetry.values.shown_arguments,
         )
 
     def _failed_and_returning(self) -> list[TaskSighting]:

@@ -12,8 +12,8 @@ from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.use_cases import Context, UseCases
 from cyme.controller.workers import ASKABLE
 from cyme.errors import CymeError
+from cyme.models.limit_warnings import too_early_for_pauses
 from cyme.models.limits import TaskLimit
-from cyme.models.running_workers import too_early_for_pauses
 from cyme.peers.remote import remote
 from cyme.text.words import does, listed
 

@@ -26,10 +26,11 @@ from cyme.features.limits.rules import (
 from cyme.features.workers.use_cases import Workers
 from cyme.greenlets.gather import Results, for_all
 from cyme.models.access import Caller, Role, require
+from cyme.models.limit_warnings import limit_warnings
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.policies import policy_name, value_of
 from cyme.models.records import App, Broker, Policy
-from cyme.models.running_workers import RunningWorker, limit_warnings
+from cyme.models.running_workers import RunningWorker
 from cyme.peers.remote import remote
 from cyme.text.words import did_you_mean
 from cyme.values import replace

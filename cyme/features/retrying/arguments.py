@@ -52,7 +52,7 @@ class KeptArguments(UseCases):
         """Raises ``Conflict`` if the task's app shows no arguments, or no message is kept."""
         require(caller, Role.OPERATOR, "read the arguments of a task")
         seen = self._task_reports.find(uuid)
-        if seen.app is None or not self._telemetry.shows_arguments(seen.app, seen.instance):
+        if seen.app is None or not self._telemetry.values.shows_arguments(seen.app, seen.instance):
             raise Conflict(
                 "The app of this task does not show arguments. An administrator can change that "
                 f"with 'cyme set app {seen.app or 'APP'} show_arguments=true'."
@@ -92,7 +92,8 @@ class KeptArguments(UseCases):
             return None
         is_cut = max(len(texts.args), len(texts.kwargs)) > WHOLE_CHARS_MAX
         read = Unmasked(cut(texts.args, WHOLE_CHARS_MAX), cut(texts.kwargs, WHOLE_CHARS_MAX))
-        shown = self._telemetry.mask_of(app, instance).opened(read, chars_max=WHOLE_CHARS_MAX)
+        mask = self._telemetry.values.mask_of(app, instance)
+        shown = mask.opened(read, chars_max=WHOLE_CHARS_MAX)
         return WholeArguments(
             args=shown.args,
             kwargs=shown.kwargs,

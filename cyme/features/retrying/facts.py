@@ -134,7 +134,7 @@ class RetryFacts(UseCases):
             details,
             apps=apps,
             locate=self._telemetry.locate,
-            arguments=self._telemetry.shown_arguments(apps, details.unmasked),
+            arguments=self._telemetry.values.shown_arguments(apps, details.unmasked),
         )
 
     def has_succeeded(self, uuid: str) -> bool:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence, Set
 from contextlib import suppress
 from math import inf
@@ -18,6 +17,14 @@ from cyme.features.limits.use_cases import AppLimits
 from cyme.features.scaling.question import Question
 from cyme.features.scaling.rules.inputs import GroupLoad, Outcome, Phase, Worker
 from cyme.features.scaling.rules.queues import Claim, Remembered, scaled_to_zero, shares
+from cyme.features.scaling.unmanaged import (
+    group_of,
+    id_of,
+    namesakes_among,
+    queues_of,
+    unmanaged_in,
+    works_for,
+)
 from cyme.features.schedules.rules.timetable import recurrence
 from cyme.features.schedules.runs import queue_of
 from cyme.features.tasks.accounts import AccountReports
@@ -138,7 +145,7 @@ class ScalingFacts(UseCases):
         groups = self._measure(app, question, probe, with_outcomes)
         # A platform may have replaced a worker since the last survey.
         silent = {it.name for each in groups for it in each.workers if it.load is None}
-        has_lost = any(_id_of(it) in silent for it in self._unmanaged if self._shows_load(it))
+        has_lost = any(id_of(it) in silent for it in self._unmanaged if self._shows_load(it))
         if question.is_advice and has_lost and surveyed_at == self._surveyed_at:
             self._surveyed_at = -inf
             groups = self._measure(app, question, probe, with_outcomes)
@@ -166,7 +173,7 @@ class ScalingFacts(UseCases):
         instances = [each for group in members.values() for each in group]
         self._restarts = {each.name: self._restarts.get(each.name, 0) for each in instances}
         surveyed = self._unmanaged_of(app) if question.is_advice else ()
-        unmanaged = [each for each in surveyed if question.advises(_queues_of(each))]
+        unmanaged = [each for each in surveyed if question.advises(queues_of(each))]
         elsewhere = self._groups_elsewhere(app, unmanaged, question)
         claims = self._claims(app, members, elsewhere, unmanaged, question)
         names = [each.queues for each in claims]
@@ -174,12 +181,7 @@ class ScalingFacts(UseCases):
 
         depths = self._depths(probe, unpaused, instances)
         calm_s = min(question.bounds_of(each).calm_s for each in [(), *names])
-        # An answer under a shared node name may be from any worker, even one of another app.
-        namesakes = [each for each in unmanaged if each.id in self._namesakes]
-        unique = [each for each in unmanaged if each.id not in self._namesakes]
-        loads = self._ask(probe, instances, unique, calm_s)
-        by_id = {_id_of(each): loads[each.node] for each in unique if each.node in loads}
-        by_id |= self._workers.loads(self._find.broker_of(app), namesakes)
+        loads, by_id = self._loads_of(app, probe, instances, unmanaged, calm_s)
         due = self._due_queues(app, names)
         try:
             limited = self._limits.usage(app.name, timeout_s=QUEUES_TIMEOUT_S)
@@ -198,7 +200,7 @@ class ScalingFacts(UseCases):
             asked = question.about(queues)
             of_instances = () if is_named else members.get(queues, ())
             workers = [self._worker(app, each, loads, depths, asked) for each in of_instances]
-            workers += _unmanaged_in(claim.name, unmanaged, by_id, sum(own.values()))
+            workers += unmanaged_in(claim.name, unmanaged, by_id, sum(own.values()))
             _, new_slots = self._slots(app, self.model(app, queues), asked)
             if claim.name in elsewhere:  # another program adds workers like its own
                 last_slots = workers[-1].slots_max if workers else elsewhere[claim.name].slots
@@ -235,8 +237,8 @@ class ScalingFacts(UseCases):
         """Return the groups that another program scales, also those that have no worker now."""
         running = {}
         for each in sorted(unmanaged, key=lambda each: each.began_at or 0.0):
-            name = _group_of(each)
-            running[name] = Group(name=name, queues=_queues_of(each), slots=each.slots)
+            name = group_of(each)
+            running[name] = Group(name=name, queues=queues_of(each), slots=each.slots)
         remembered = [
             Remembered(group, record.created_at)
             for record in self._records.policies_of(app.name, GROUP)
@@ -266,7 +268,7 @@ class ScalingFacts(UseCases):
         covered = {queue for queues in known.values() for queue in queues}
         for queue in sorted(question.queues - covered):
             known.setdefault(queue, (queue,))
-        unattended = elsewhere.keys() - map(_group_of, unmanaged) - question.groups
+        unattended = elsewhere.keys() - map(group_of, unmanaged) - question.groups
         return [
             Claim(name, queues, not question.advises(queues), name not in unattended)
             for name, queues in known.items()
@@ -290,6 +292,23 @@ class ScalingFacts(UseCases):
         return self.is_releasing(app) or self._phase(instance) is Phase.STARTING
 
     # --- workers --------------------------------------------------------------------------------
+
+    def _loads_of(
+        self,
+        app: App,
+        probe: LoadProbe,
+        instances: Sequence[Instance],
+        unmanaged: Sequence[RunningWorker],
+        calm_s: float,
+    ) -> tuple[Mapping[str, WorkerLoad], Mapping[str, WorkerLoad]]:
+        """Return the loads of workers by their node names, and those of unmanaged ones by ids."""
+        # An answer under a shared node name may be from any worker, even one of another app.
+        namesakes = [each for each in unmanaged if each.id in self._namesakes]
+        unique = [each for each in unmanaged if each.id not in self._namesakes]
+        by_node = self._ask(probe, instances, unique, calm_s)
+        by_id = {id_of(each): by_node[each.node] for each in unique if each.node in by_node}
+        by_id |= self._workers.loads(self._find.broker_of(app), namesakes)
+        return by_node, by_id
 
     def _ask(
         self,
@@ -402,8 +421,8 @@ class ScalingFacts(UseCases):
         now = self._clock.monotonic()
         if now - self._surveyed_at >= SURVEY_PERIOD_S:
             of_all = [each for each in self._workers.unsupervised() if each.runs]
-            live = [each for each in of_all if _works_for(each, app)]
-            self._namesakes = _namesakes_among(of_all)
+            live = [each for each in of_all if works_for(each, app)]
+            self._namesakes = namesakes_among(of_all)
             shared = {each.node for each in of_all if each.id in self._namesakes}
             # A busy worker can miss a survey, so it stays while it answers the scaler.
             missed = self._loads.keys() - {each.node for each in live} - shared
@@ -440,44 +459,5 @@ class ScalingFacts(UseCases):
         )
 
 
-def _id_of(worker: RunningWorker) -> str:
-    """A branch before 0.7 lists its workers without ids."""
-    return worker.id or worker.node
-
-
-def _namesakes_among(workers: Sequence[RunningWorker]) -> set[str]:
-    counts = Counter((each.node, each.broker) for each in workers)
-    return {each.id for each in workers if counts[each.node, each.broker] > 1}
-
-
-def _works_for(worker: RunningWorker, app: App) -> bool:
-    """A worker whose app is not known works for each app whose queues it consumes from."""
-    return worker.app == app.name if worker.app else app.name in worker.apps
-
-
-def _queues_of(worker: RunningWorker) -> Queues:
-    """Return the queues that count for a worker. Only a watch reads which of them are lasting."""
-    return sorted_queues(worker.lasting_queues or worker.shared_queues)
-
-
-def _group_of(worker: RunningWorker) -> str:
-    return worker.group if worker.lasting_queues else group_name(worker.shared_queues)
-
-
 def _sets_concurrency(given: WorkerSpec, application: Application) -> bool:
     return any((given.max_concurrency, application.concurrency, *application.autoscale))
-
-
-def _unmanaged_in(
-    group: str, unmanaged: Iterable[RunningWorker], loads: Mapping[str, WorkerLoad], depth: int
-) -> list[Worker]:
-    """Return the unmanaged workers of a group. One without an answer may be too busy for it."""
-    own = (each for each in unmanaged if _group_of(each) == group)
-    return [_unmanaged_worker(each, loads.get(_id_of(each)), depth) for each in own]
-
-
-def _unmanaged_worker(worker: RunningWorker, load: WorkerLoad | None, depth: int) -> Worker:
-    slots = (load.slots if load else None) or worker.slots or 1
-    # All slots of a silent worker count as busy. Without a backlog, it may as well be stopping.
-    usable = slots if load or depth else 1
-    return Worker(name=_id_of(worker), slots_min=usable, slots_max=slots, is_added=True, load=load)

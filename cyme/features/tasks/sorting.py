@@ -45,7 +45,7 @@ class TaskSorting(UseCases):
         self, wanted: TaskFilter, order: TaskOrder, *, timeout_s: float
     ) -> FoundTasks:
         limit = min(max(0, wanted.limit), LIMIT_MAX)
-        tasks = self._telemetry.first(wanted, order, limit, timeout_s=timeout_s)
+        tasks = self._telemetry.known.first(wanted, order, limit, timeout_s=timeout_s)
         return found_tasks(tasks, is_whole=len(tasks) < limit)
 
     def _newest_at_old_branch(

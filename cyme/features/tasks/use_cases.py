@@ -207,13 +207,13 @@ class TaskReports(UseCases):
 
     @remote(writes=False)
     def count_tasks_here(self, wanted: TaskFilter, *, timeout_s: float) -> TaskCount:
-        return self._telemetry.counts([wanted], timeout_s=timeout_s)[0]
+        return self._telemetry.known.counts([wanted], timeout_s=timeout_s)[0]
 
     @remote(writes=False)
     def task_counts_here(
         self, filters: tuple[TaskFilter, ...], *, timeout_s: float
     ) -> tuple[TaskCount, ...]:
-        return tuple(self._telemetry.counts(filters, timeout_s=timeout_s))
+        return tuple(self._telemetry.known.counts(filters, timeout_s=timeout_s))
 
     def with_gaps(self, wanted: TaskFilter) -> list[TaskSighting]:
         """Return the newest tasks of a filter whose arguments are recorded only in part."""
@@ -230,7 +230,7 @@ class TaskReports(UseCases):
         """Return a sentence on why the history lacks the arguments or the result of a task."""
         if task.url:
             return "The history has only the address of a queued URL."
-        if task.app and not self._telemetry.shows_arguments(task.app, task.instance):
+        if task.app and not self._telemetry.values.shows_arguments(task.app, task.instance):
             return (
                 f"Cyme does not record the arguments and results of {task.app}. 'cyme set app "
                 f"{task.app} show_arguments=true' records those of new tasks."
@@ -285,7 +285,7 @@ class TaskReports(UseCases):
         Finished tasks are known for as long as the history keeps them.
         """
         limit = min(max(0, limit), PAGE_MAX)
-        sightings = self._telemetry.search(wanted, limit, timeout_s=timeout_s)
+        sightings = self._telemetry.known.search(wanted, limit, timeout_s=timeout_s)
         return found_tasks(sightings, is_whole=len(sightings) < limit)
 
     def _find_at_old_branch(
@@ -367,11 +367,11 @@ class TaskReports(UseCases):
     def task_sightings_here(
         self, uuids: tuple[str, ...], *, timeout_s: float
     ) -> tuple[TaskSighting, ...]:
-        return tuple(self._telemetry.find(uuids, timeout_s=timeout_s))
+        return tuple(self._telemetry.known.find(uuids, timeout_s=timeout_s))
 
     @remote(writes=False)
     def task_sighting_here(self, uuid: str, *, timeout_s: float) -> TaskSighting | None:
-        return next(iter(self._telemetry.find((uuid,), timeout_s=timeout_s)), None)
+        return next(iter(self._telemetry.known.find((uuid,), timeout_s=timeout_s)), None)
 
     def attempts(self, task: TaskSighting) -> tuple[list[Attempt], bool]:
         """Return the attempts of a task, and whether all histories could be read."""
@@ -424,7 +424,7 @@ class TaskReports(UseCases):
         }
         for name in sorted(set(names) - runtimes_by_name.keys())[:LOOKED_UP_NAMES_MAX]:
             task_filter = TaskFilter(names=(name,), states=("SUCCESS",))
-            successes = self._telemetry.search(
+            successes = self._telemetry.known.search(
                 task_filter, LOOKED_UP_TASKS_MAX, timeout_s=LOOK_UP_S
             )
             runtimes = [each.runtime_s for each in successes if each.runtime_s is not None]

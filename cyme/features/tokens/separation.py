@@ -13,7 +13,7 @@ from cyme.errors import Forbidden
 from cyme.models.access import Role
 from cyme.models.bundles import is_in_bundle
 from cyme.models.changes import what_changed
-from cyme.models.parameters import role_needed
+from cyme.models.parameters.roles import role_needed
 from cyme.models.worker_spec import WorkerSpec
 
 #: The branch itself opens these URLs, and some of them name files or modules.

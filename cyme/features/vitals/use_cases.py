@@ -258,7 +258,7 @@ class Vitals(UseCases):
             return tuple(replace(each, args=None, kwargs=None) for each in tasks)
         # A leader of an earlier Cyme has not masked them.
         answered = (replace(it, unmasked=Unmasked(it.args or "", it.kwargs or "")) for it in tasks)
-        return tuple(self._telemetry.shown_waiting(app, each) for each in answered)
+        return tuple(self._telemetry.values.shown_waiting(app, each) for each in answered)
 
     @remote(writes=False)
     def waiting_tasks_here(
@@ -266,7 +266,7 @@ class Vitals(UseCases):
     ) -> tuple[WaitingTask, ...]:
         broker = self._reached(broker, app, queue, timeout_s)
         tasks = self._queue_monitor.waiting(broker, queue, count=count, timeout_s=timeout_s)
-        return tuple(self._telemetry.shown_waiting(app, each) for each in tasks)
+        return tuple(self._telemetry.values.shown_waiting(app, each) for each in tasks)
 
     def storage(self, app: str, *, timeout_s: float) -> BrokerStorage:
         """Return what Cyme keeps at an app's broker. Without an answer, the note has the reason."""

@@ -124,7 +124,8 @@ class QueueTasks(UseCases):
         )
 
     def _as_shown(self, app: str, task: QueueTask) -> QueueTask:
-        if not self._telemetry.shows_arguments(app):  # its events may be from before the change
+        # Its events may be from a time in which arguments were shown.
+        if not self._telemetry.values.shows_arguments(app):
             task = replace(task, args=None, kwargs=None)
         return replace(task, is_cancelled=task.uuid in self._cancelled)
 
@@ -156,7 +157,7 @@ class QueueTasks(UseCases):
         peek = self._read(broker, app, limits, names, count, may_take)
         notes += peek.unreadable.values()
         shown = {
-            name: [self._telemetry.shown_waiting(app, each) for each in tasks]
+            name: [self._telemetry.values.shown_waiting(app, each) for each in tasks]
             for name, tasks in peek.tasks.items()
         }
         return [
@@ -238,7 +239,7 @@ class QueueTasks(UseCases):
         held = [each.uuid for each in tasks if each.worker]
         sightings: Mapping[str, TaskSighting] = {}
         with suppress(Unavailable):  # the list is still right without these details
-            found = self._telemetry.find(held, timeout_s=STEP_S) if held else ()
+            found = self._telemetry.known.find(held, timeout_s=STEP_S) if held else ()
             sightings = {each.uuid: each for each in found}
         return [_with_sighting(each, sightings.get(each.uuid)) for each in tasks]
 

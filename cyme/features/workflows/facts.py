@@ -194,7 +194,7 @@ class WorkflowFacts(UseCases):
     ) -> WorkflowPage:
         """Return the tasks after a position. One that changes meanwhile moves to a later page."""
         limit = min(max(1, limit), TASKS_MAX)
-        tasks, last = self._telemetry.tied(ties, cursor, limit, timeout_s=timeout_s)
+        tasks, last = self._telemetry.known.tied(ties, cursor, limit, timeout_s=timeout_s)
         while len(packed := _encode(tasks)) > BYTES_MAX:
             tasks = tasks[: len(tasks) // 2]
             last = position_of(tasks[-1].at, tasks[-1].uuid)

@@ -156,11 +156,11 @@ class WorkflowLists(UseCases):
     ) -> Leads:
         """Return the newest matching task of each key; ``only_open`` skips most ended workflows."""
         wanted = replace(wanted, limit=min(max(1, wanted.limit), LIMIT_MAX))
-        return self._telemetry.leads(wanted, only_open=only_open, timeout_s=timeout_s)
+        return self._telemetry.known.leads(wanted, only_open=only_open, timeout_s=timeout_s)
 
     @remote(writes=False)
     def workflow_tally_here(self, ties: Ties, *, timeout_s: float) -> tuple[Tally, ...]:
-        return tuple(self._telemetry.tally(ties, timeout_s=timeout_s))
+        return tuple(self._telemetry.known.tally(ties, timeout_s=timeout_s))
 
     def _ask_old_branch(
         self, branch: BranchId, *, wanted: TaskFilter, timeout_s: float, **_only_open: bool

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 import gevent
 
 from cyme.errors import DeadlineExceeded, OwnerUnreachable, WorkerStartFailed
-from cyme.hosting.cluster.codec import calls
+from cyme.hosting.cluster.codec import call_errors, calls
 from cyme.hosting.cluster.driver import Driver
 from cyme.hosting.cluster.protocol.actions import Settle
 from cyme.models.branches import BranchInfo, ClusterView
@@ -268,7 +268,7 @@ def _outcome(branch: str, call: str, settled: Settle) -> object:
             doubt = " The request may or may not have been carried out: check before you try again."
         raise OwnerUnreachable(f"Branch {branch!r} cannot be reached: {settled.why}.{doubt}")
     if not settled.ok:
-        raise calls.decode_error(settled.value)
+        raise call_errors.decode_error(settled.value)
     return calls.decode(settled.value, described.returns)
 
 

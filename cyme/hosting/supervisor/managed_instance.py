@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from enum import StrEnum
 from math import inf
+from typing import NamedTuple
 
 from gevent import Greenlet
 from msgspec import Struct, field
@@ -83,6 +84,14 @@ class MemorySample(Struct, frozen=True):
     resident_bytes: int  # the sum of the resident sizes at that time
 
 
+class ProcessorTime(NamedTuple):
+    """How much processor time some workers had used at a moment."""
+
+    processes: tuple[Process, ...]
+    at: float
+    cpu_s: float
+
+
 class ManagedInstance(Struct, kw_only=True, eq=False):
     """One instance that the supervisor manages; moments are monotonic seconds."""
 
@@ -143,10 +152,8 @@ class ManagedInstance(Struct, kw_only=True, eq=False):
     leaving: Mapping[Process, ProcessStatus] = field(default_factory=dict)  # ``Memory.leaving``
     answer: PollAnswer | None = None  # until the rules have seen it
     slots: int | None = None  # the concurrency that its worker reported
-    #: Its workers, earlier ones included, and when they had used how much processor time.
-    cpu_time: tuple[tuple[Process, ...], float, float] | None = None
-    #: Its present worker, that worker's processor time, and when the time last grew.
-    worked: tuple[Process, float, float] | None = None
+    cpu_time: ProcessorTime | None = None  # of its workers, earlier ones included
+    worked: ProcessorTime | None = None  # of its present worker, when that time last grew
     cpu: float | None = None  # processors that it used lately, once that is known
     last_sample: MemorySample | None = None  # it may be that of an earlier worker
     #: ``WorkerProgress.overflow`` for the latest launches, by their digests.
@@ -252,9 +259,7 @@ class ManagedInstance(Struct, kw_only=True, eq=False):
             self.leaving = {each: workers.observe(each) for each in earlier}
         if status is None or process is None:
             return before is not None
-        worked = self.worked
-        if worked is None or worked[0] != process or status.cpu_s >= worked[1] + WORK_CPU_S:
-            self.worked = process, status.cpu_s, now
+        self._note_work(ProcessorTime((process,), now, status.cpu_s))
         self._measure({process: status, **self.leaving}, now)
         return (
             before is None
@@ -263,17 +268,23 @@ class ManagedInstance(Struct, kw_only=True, eq=False):
             or before.is_stopping is not status.is_stopping
         )
 
+    def _note_work(self, latest: ProcessorTime) -> None:
+        before = self.worked
+        is_other_worker = before is not None and before.processes != latest.processes
+        if before is None or is_other_worker or latest.cpu_s >= before.cpu_s + WORK_CPU_S:
+            self.worked = latest
+
     def _measure(self, workers: Mapping[Process, ProcessStatus], now: float) -> None:
         cpu_s = sum(status.cpu_s for status in workers.values())
-        latest = (tuple(workers), now, cpu_s)
+        latest = ProcessorTime(tuple(workers), now, cpu_s)
         before = self.cpu_time
-        if before is None or before[0] != latest[0]:
+        if before is None or before.processes != latest.processes:
             self.cpu_time = latest
             self.cpu = None
-        elif (passed_s := now - before[1]) >= CPU_WINDOW_S_MIN:
+        elif (passed_s := now - before.at) >= CPU_WINDOW_S_MIN:
             # The time of an unreaped child is lost when it exits, so the sum may fall.
             self.cpu_time = latest
-            self.cpu = max(0.0, cpu_s - before[2]) / passed_s
+            self.cpu = max(0.0, cpu_s - before.cpu_s) / passed_s
 
     def observed(self, workers: Workers, view: BrokerView, now: float) -> ObservedState:
         """Return the observed state. The log is read if the worker is gone or slow to start."""
@@ -352,11 +363,10 @@ class ManagedInstance(Struct, kw_only=True, eq=False):
         (change, why) = self._change()
         if why:
             reason += f"; {why}"
-        elif reason == ANSWERS and (count := len(self.memory.leaving)):
-            workers = (
-                "an earlier worker finishes" if count == 1 else f"{count} earlier workers finish"
-            )
-            reason += f"; {workers} tasks"
+        elif reason == ANSWERS and len(self.memory.leaving) == 1:
+            reason += "; an earlier worker finishes tasks"
+        elif reason == ANSWERS and self.memory.leaving:
+            reason += f"; {len(self.memory.leaving)} earlier workers finish tasks"
         if self.why_cold and self.memory.state in (InstanceState.STARTING, InstanceState.RUNNING):
             reason += f"; {COLD_START}: {self.why_cold}"
         return InstanceStatus(
@@ -382,7 +392,8 @@ class ManagedInstance(Struct, kw_only=True, eq=False):
             return ChangeState.BLOCKED, f"{NOT_TAKEN_UP}: {NO_SUCCESSOR}: {self.obstacle}"
         if self.waits_for_broker:
             return ChangeState.DELAYED, "it restarts when its broker answers"
-        return ChangeState.QUEUED if self.waits_for else ChangeState.NONE, ""
+        change = ChangeState.QUEUED if self.waits_for else ChangeState.NONE
+        return change, ""
 
     def vitals(self) -> InstanceVitals:
         status = self.process_status

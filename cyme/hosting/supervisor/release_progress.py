@@ -45,7 +45,7 @@ def progress_of(
         silent_since = memory.since
     status = managed.process_status
     finishing = status.finishing.tasks if status and status.finishing else ()
-    is_idle = managed.worked is not None and now - managed.worked[2] >= IDLE_AFTER_S
+    is_idle = managed.worked is not None and now - managed.worked.at >= IDLE_AFTER_S
     return WorkerProgress(
         instance=managed.name,
         is_current=is_new and is_running,

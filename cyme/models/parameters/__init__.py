@@ -11,11 +11,9 @@ import re
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import cast
-from urllib.parse import parse_qsl, urlsplit
 
 from cyme.errors import Fault, InvalidRequest
 from cyme.models import bundles
-from cyme.models.access import Role
 from cyme.models.application import Application
 from cyme.models.fields import (
     PATH_CHARS_MAX,
@@ -27,6 +25,11 @@ from cyme.models.fields import (
 )
 from cyme.models.labels import read_labels
 from cyme.models.names import DIRECT_QUEUE_PREFIX, check_name
+from cyme.models.parameters.schemes import (
+    BROKER_SCHEMES,
+    OTHER_BACKEND_SCHEMES,
+    SAFE_BACKEND_SCHEMES,
+)
 from cyme.models.pools import pool_named
 from cyme.models.records import Broker, WorkerSpec
 from cyme.models.worker_options import (
@@ -47,19 +50,6 @@ ENV_VARIABLES_MAX = 256
 ENV_CHARS_MAX = 32_768
 QUEUES_PER_INSTANCE_MAX = 256
 
-#: Broker schemes that connect over the network and only store messages.
-SAFE_BROKER_SCHEMES = frozenset({
-    "amqp", "amqps", "gcpubsub", "librabbitmq", "mongodb", "pyamqp", "qpid", "redis", "rediss",
-    "sentinel",
-})  # fmt: skip
-
-#: Broker schemes that may use files, or the credentials of the machine.
-OTHER_BROKER_SCHEMES = frozenset({
-    "azureservicebus", "azurestoragequeues", "confluentkafka", "consul", "etcd", "filesystem",
-    "kafka", "pgmq", "pyro", "slmq", "sqla", "sqlalchemy", "sqs", "zookeeper",
-})  # fmt: skip
-
-BROKER_SCHEMES = SAFE_BROKER_SCHEMES | OTHER_BROKER_SCHEMES
 
 #: Brokers on which no worker can run, each with the reason.
 _UNUSABLE_BROKERS = {
@@ -70,21 +60,6 @@ _UNUSABLE_BROKERS = {
     ),
 }
 
-#: Result backends that only store the data that they get, or store nothing.
-SAFE_BACKEND_SCHEMES = frozenset({"disabled", "redis", "rediss", "rpc", "sentinel"})
-
-#: Result backends that unpickle stored data or write files.
-OTHER_BACKEND_SCHEMES = frozenset({
-    "arangodb", "azureblockblob", "cache", "cassandra", "consul", "cosmosdbsql", "couchbase",
-    "couchdb", "database", "db", "dynamodb", "elasticsearch", "file", "gs", "mongodb", "s3",
-})  # fmt: skip
-
-#: Query options of a broker or backend URL that name neither code nor files. Celery passes all
-#: options to the client's classes, which import some, such as ``credential_provider``.
-SAFE_URL_OPTIONS = frozenset({
-    "db", "health_check_interval", "heartbeat", "master_name", "retry_on_timeout",
-    "socket_keepalive", "ssl", "ssl_cert_reqs", "ssl_check_hostname",
-})  # fmt: skip
 
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*\Z")
 _VARIABLE_PATTERN = re.compile(r"[A-Za-z_*][A-Za-z0-9_*]*\Z")
@@ -205,55 +180,6 @@ def check_options(spec: WorkerSpec, application: Application | None) -> None:
 def uncontrolled(url: str) -> str:
     """Return why workers cannot be managed over a broker, empty if they can."""
     return next(filter(None, map(_UNUSABLE_BROKERS.get, _schemes(url))), "")
-
-
-def role_needed(changes: Mapping[str, object]) -> tuple[Role, str]:
-    """Return the lowest role that may make the changes, and the reason."""
-    reasons = sorted(
-        name
-        for name, each in WORKER_PARAMETERS.items()
-        if each.role is Role.ADMIN and name in changes
-    )
-    for name, read in (("arguments", read_arguments), ("extra_config", read_settings)):
-        text = changes.get(name)
-        if isinstance(text, str):
-            reasons += [f"{item} in {name}" for item in read(text).admin_only]
-    broker = changes.get("broker")
-    backend = changes.get("result_backend")
-    if isinstance(broker, Broker):
-        reasons += _unsafe_in_urls("broker", broker.url, SAFE_BROKER_SCHEMES)
-    if isinstance(backend, str):
-        reasons += _unsafe_in_urls("result_backend", backend, SAFE_BACKEND_SCHEMES)
-    if not reasons and changes.get("show_arguments"):
-        return Role.ADMIN, "show the arguments of tasks, which may contain secrets,"
-    if not reasons and "masked_keys" in changes:
-        return Role.ADMIN, "choose which arguments of tasks are masked,"
-    if not reasons:
-        return Role.OPERATOR, ""
-    listed = ", ".join(reasons)
-    return Role.ADMIN, f"set {listed}, which chooses what code runs or what files are used,"
-
-
-def _unsafe_in_urls(parameter: str, text: str, safe: frozenset[str]) -> list[str]:
-    """Return the parts of broker or result backend URLs that only an administrator may set."""
-    reasons = [reason for url in urls_in(text) for reason in _unsafe_in_url(parameter, url, safe)]
-    return list(dict.fromkeys(reasons))
-
-
-def _unsafe_in_url(parameter: str, url: str, safe: frozenset[str]) -> list[str]:
-    kind = url.partition("://")[0].lower()
-    parts = urlsplit(url)
-    reasons = []
-    if kind not in safe:
-        # No scheme with a '+' is safe: redis+socket names a file on this machine.
-        reasons.append(f"a {parameter} of the kind {kind}")
-    if "%" in parts.netloc.rpartition("@")[2]:
-        # Kombu decodes the host, and follows it if the result is another URL.
-        reasons.append(f"a {parameter} whose host is percent-encoded")
-    given = {name for name, _ in parse_qsl(parts.query, keep_blank_values=True)}
-    unsafe = sorted(given - SAFE_URL_OPTIONS)
-    reasons += [f"{name!r} in the URL of {parameter}" for name in unsafe]
-    return reasons
 
 
 # --- one parameter each --------------------------------------------------------------------------

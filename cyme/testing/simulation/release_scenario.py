@@ -133,9 +133,9 @@ class ReleaseScenario:
         owners = random.choices(names, k=random.choice((1, 2, 3, 3)))
         self._instances = [_instance(number, owner) for number, owner in enumerate(owners)]
         self._is_skewed = random.random() < _SKEWED
+        skew_s_max = _SKEW_S if self._is_skewed else 0.0
         self._branches = {
-            name: _Branch(name, self._is_skewed * random.uniform(0, _SKEW_S), self._instances)
-            for name in names
+            name: _Branch(name, random.uniform(0, skew_s_max), self._instances) for name in names
         }
         self._ranked = list(self._branches.values())
         self._under_way: list[tuple[_Branch, _Branch, Record]] = []
@@ -188,9 +188,9 @@ class ReleaseScenario:
         under_way = self._under_way
         for _ in range(min(3, len(under_way))):
             index = int(chance() * len(under_way))
-            sender, receiver, record = (
-                under_way[index] if chance() < _DOUBLED else under_way.pop(index)
-            )
+            sender, receiver, record = under_way[index]
+            if chance() >= _DOUBLED:
+                del under_way[index]
             if chance() >= _LOST and _reaches(sender, receiver):
                 self._receive(receiver, record)
 
@@ -394,7 +394,8 @@ class ReleaseScenario:
 
     def _check_end(self, app: App, release: Release) -> None:
         expected = release.before.spec if releases.is_blocked(release) else app.spec
-        if expected != spec_of(behaviour_of(expected), int(tag_of(expected).partition("-")[2])):
+        request_number = int(tag_of(expected).partition("-")[2])
+        if expected != spec_of(behaviour_of(expected), request_number):
             raise Violation("no worker keeps half a release", f"the app has {expected}")
         for branch in self._ranked:
             if (branch.known_app, branch.latest) != (app, release):

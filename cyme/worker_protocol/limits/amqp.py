@@ -209,12 +209,8 @@ class AmqpSession:
             if line not in busy and now - use.used_at > LINE_IDLE_S_MAX:
                 self._messages.basic_cancel(self._uses.pop(line).tag)
         self._streams = {key: each for key, each in self._streams.items() if each.until > now}
-        for moments, kept_s in (
-            (self._declared_at, LINE_IDLE_S_MAX),
-            (self._unused_since, UNUSED_S),
-        ):
-            for each in [each for each, at in moments.items() if now - at > kept_s]:
-                del moments[each]  # type: ignore[arg-type]
+        _forget_before(now - LINE_IDLE_S_MAX, self._declared_at)
+        _forget_before(now - UNUSED_S, self._unused_since)
 
     # Only workers of Cyme 0.2 call these three.
 
@@ -439,10 +435,14 @@ class AmqpSession:
             return False
         del self._unused_since[line]
         with self._joined(f"{line.limit}.closing"):
-            is_unused = not self._count(users) and not any(self._declare(line.name)[1:])
+            is_unused = not self._count(users) and self._is_idle(line)
             if is_unused:
                 self._counters.queue_delete(line.name, if_unused=True, if_empty=True)
         return is_unused
+
+    def _is_idle(self, line: Line) -> bool:
+        queue = self._declare(line.name)
+        return not queue.message_count and not queue.consumer_count
 
     # Queues and messages
 
@@ -463,6 +463,12 @@ class AmqpSession:
         if self._publisher.returned:
             self._declare(queue)  # somebody has deleted it
         return stored == [True]
+
+
+def _forget_before(oldest: float, moments: dict[Any, float]) -> None:
+    for key, at in list(moments.items()):
+        if at < oldest:
+            del moments[key]
 
 
 def list_of(limit: str) -> str:

@@ -11,7 +11,7 @@ from gevent.event import Event
 
 from cyme.brokers.events import amqp, intake, listeners
 from cyme.brokers.events import redis as subscription
-from cyme.brokers.events.decoding import READ_EXCEPTION_CHARS_MAX
+from cyme.brokers.events.conversion import READ_EXCEPTION_CHARS_MAX
 from cyme.brokers.events.intake import Intake
 from cyme.brokers.events.listeners import CeleryEventListener
 from cyme.brokers.events.time_slices import TimeSlices

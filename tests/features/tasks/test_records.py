@@ -56,7 +56,7 @@ def progress(after_s, **fields):
 def test_progress_passes_the_gate_and_is_stored(town, monkeypatch, is_shown, is_early, shown):
     house, other = collector(town)
     telemetry = house.service.telemetry
-    monkeypatch.setattr(telemetry, "shows_arguments", lambda *_: is_shown)
+    monkeypatch.setattr(telemetry.values, "shows_arguments", lambda *_: is_shown)
     receipt, start, end = attempt("w1@b1", 0, "failed", 9)
     receipt = structs.replace(receipt, unmasked=Unmasked(kwargs="{'password': 'hunter22'}"))
     reports = [*progress(3, done=2, note="hunter22"), *progress(2, done=1)]

@@ -69,7 +69,7 @@ def test_a_failure_that_the_next_leader_saw_succeed_is_no_longer_listed(shop):
 
 def test_a_single_branch_searches_its_tasks_only_once(unwatched):
     unwatched.reports("failed", name="add")
-    look_up = stub(unwatched.service.telemetry, "find", return_value=[])
+    look_up = stub(unwatched.service.telemetry.known, "find", return_value=[])
     assert pages(unwatched, states=("FAILURE",)) == [["a"]]
     look_up.assert_not_called()
 
@@ -97,14 +97,14 @@ def test_a_task_of_a_silent_branch_is_not_reported_as_unknown(shop, fault):
 
 def test_a_branch_that_was_slow_is_asked_once_more_for_a_task(shop):
     telemetry = hear(shop, 1).service.telemetry
-    found = telemetry.find(["u1"], timeout_s=5.0)
-    stub(telemetry, "find", side_effect=[DeadlineExceeded("The request timed out."), found])
+    found = telemetry.known.find(["u1"], timeout_s=5.0)
+    stub(telemetry.known, "find", side_effect=[DeadlineExceeded("The request timed out."), found])
     assert collector(shop)[1].service.task_reports.find("u1").state == "SUCCESS"
 
 
 def test_a_branch_that_is_too_old_for_a_search_by_id_is_not_waited_for(shop):
     leader, other = collector(shop)
-    stub(leader.service.telemetry, "find", side_effect=NotSupported("It lacks the call."))
+    stub(leader.service.telemetry.known, "find", side_effect=NotSupported("It lacks the call."))
     with pytest.raises(NotFound):
         other.service.task_reports.find("u1")
 

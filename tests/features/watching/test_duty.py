@@ -88,8 +88,8 @@ def test_the_first_tasks_of_an_announced_app_keep_their_arguments_like_later_one
     telemetry = fleet.service.telemetry
     telemetry.watched_apps.note("", "bills@h", "billing")
     assert fleet.records.app("billing") is None
-    assert telemetry.shows_arguments("billing") is is_shown
-    assert not telemetry.shows_arguments("unannounced")
+    assert telemetry.values.shows_arguments("billing") is is_shown
+    assert not telemetry.values.shows_arguments("unannounced")
     fleet.stop()
 
 

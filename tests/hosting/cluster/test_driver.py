@@ -11,7 +11,8 @@ from cyme.events.log import Journal
 from cyme.greenlets.rate_limit import RateLimit
 from cyme.hosting.cluster.clock_differences import AGE_S_MAX
 from cyme.hosting.cluster.codec import wire
-from cyme.hosting.cluster.codec.calls import decode_error, encode
+from cyme.hosting.cluster.codec.call_errors import decode_error
+from cyme.hosting.cluster.codec.calls import encode
 from cyme.hosting.cluster.driver import (
     HEARTBEATS_MISSING_AFTER_S,
     WRITES_MAX,

@@ -17,13 +17,13 @@ from cyme.errors import (
     ProtocolError,
     Remedy,
 )
-from cyme.hosting.cluster.codec.calls import (
+from cyme.hosting.cluster.codec.call_errors import (
     FAULT_CHARS_MAX,
     FAULTS_MAX,
-    VALUE_BYTES_MAX,
     decode_error,
     encode_error,
 )
+from cyme.hosting.cluster.codec.calls import VALUE_BYTES_MAX
 from cyme.hosting.cluster.codec.rows import DURATION_S_MAX
 from cyme.hosting.cluster.codec.wire import packed
 from tests.hosting.cluster.messages import many

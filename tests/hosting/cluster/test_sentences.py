@@ -5,7 +5,8 @@ import pytest
 
 from cyme.errors import CannotContinue, Conflict
 from cyme.features.workflows.rules import continuing
-from cyme.hosting.cluster.codec.calls import decode, decode_error, encode, encode_error
+from cyme.hosting.cluster.codec.call_errors import decode_error, encode_error
+from cyme.hosting.cluster.codec.calls import decode, encode
 from cyme.models.status import ChangeState, InstanceState, InstanceStatus
 
 WORKS = "its worker is running a task and answers when that ends"

@@ -4,8 +4,9 @@ from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.findings import Cause
 from cyme.features.diagnosis.rules.inputs import TroubledTask
 from cyme.features.diagnosis.rules.limits import LimitFacts
+from cyme.models.limit_warnings import limit_warnings
 from cyme.models.limits import LimitUsage, TaskLimit
-from cyme.models.running_workers import RunningWorker, limit_warnings
+from cyme.models.running_workers import RunningWorker
 from cyme.values import replace
 from tests.rules.diagnosis.builders import facts, worker
 

@@ -279,7 +279,7 @@ def test_a_task_whose_end_another_branch_took_is_neither_running_nor_lost(tmp_pa
             leader.clock.advance(after_s)
             leader.service.lost_tasks.poll()
             assert [each.service.task_reports.find("u1").state for each in town] == ["SUCCESS"] * 2
-        assert leader.service.telemetry.seen("u1") is None
+        assert leader.service.telemetry.known.seen("u1") is None
         history.stop(5)
 
 

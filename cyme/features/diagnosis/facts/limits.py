@@ -99,7 +99,7 @@ class LimitFactFinder(UseCases):
         if subject in waiting:
             return replace(facts, usage=replace(facts.usage, waiting={subject: waiting[subject]}))
         instance = records.instance(subject)
-        task = self._telemetry.seen(subject)
+        task = self._telemetry.known.seen(subject)
         schedule = records.schedule(facts.app, subject.removeprefix(f"{facts.app}/"))
         names = {subject}  # of the tasks that the subject may mean
         if schedule is not None:

@@ -1,4 +1,4 @@
-"""Serializes the arguments, results and errors of calls between branches.
+"""Serializes the arguments and results of calls between branches.
 
 The decoder is given the type to expect, so the data never selects code to run. The format is
 MessagePack. A map whose only key begins with a single ``$`` is a tagged value:
@@ -14,9 +14,7 @@ that begins with ``$`` is escaped with a second ``$``.
 
 from __future__ import annotations
 
-import logging
 import math
-import secrets
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from enum import Enum
@@ -26,17 +24,9 @@ from typing import Any, Literal, NewType, TypeVar, Union, get_args, get_origin, 
 
 import msgpack
 
-from cyme import errors
 from cyme.errors import (
-    CymeError,
-    Fault,
-    InvalidRequest,
-    NotFound,
-    NotOwner,
     ProtocolError,
-    Remedy,
     TooLarge,
-    Unavailable,
 )
 from cyme.hosting.cluster.codec.messages import (
     APP,
@@ -48,45 +38,26 @@ from cyme.hosting.cluster.codec.messages import (
     QUEUE,
     RELEASE,
     SCHEDULE,
-    SHORT_CHARS_MAX,
     SPEC,
     STAMP,
-    WORDS_CHARS_MAX,
     plain,
 )
 from cyme.hosting.cluster.codec.rows import (
     DEPTH_MAX,
-    DURATION_S_MAX,
     ELEMENTS_MAX,
-    WHOLE_MAX,
     RowFormat,
     converted,
     count_elements,
     decoded,
-    listed,
-    pair,
-    real,
-    text,
-    whole,
 )
 from cyme.hosting.cluster.codec.wire import packed
 from cyme.models.records import Broker
-from cyme.peers.sentences import class_of, completed
-from cyme.values import astuple, field_names, has_fields
-
-logger = logging.getLogger(__name__)
+from cyme.peers.sentences import completed
+from cyme.values import field_names, has_fields
 
 #: The maximum size of a value. It leaves room for the rest of the message.
 VALUE_BYTES_MAX = 768 * 1024
 
-#: An error is sent with at most this many faults, each truncated to this many characters.
-FAULTS_MAX = 100
-FAULT_CHARS_MAX = 1_000
-
-#: The most class names in an error: its own class and the base classes.
-CLASSES_MAX = 16
-
-_INCIDENT_BYTES = 4
 
 #: The prefix of the key of a tagged value.
 _TAG = "$"
@@ -135,7 +106,7 @@ def decode(data: bytes, type_: object) -> object:
     Raises:
         ProtocolError: The value has another type, or exceeds a limit.
     """
-    return _reader_of(type_)(_unpacked(data))
+    return _reader_of(type_)(unpacked(data))
 
 
 def decode_arguments(
@@ -146,7 +117,7 @@ def decode_arguments(
     Raises:
         ProtocolError: An argument is missing, unknown or of the wrong type.
     """
-    given = _untagged(_unpacked(data))
+    given = untagged(unpacked(data))
     if not given.keys() <= types.keys():
         # Ignoring an argument would change the meaning of the call.
         raise ProtocolError("The call has an unknown argument.")
@@ -195,7 +166,7 @@ def _escaped(key: object) -> str:
 # --- decoding ------------------------------------------------------------------------------------
 
 
-def _unpacked(data: bytes) -> object:
+def unpacked(data: bytes) -> object:
     if len(data) > VALUE_BYTES_MAX:
         raise ProtocolError(f"The value has {len(data)} bytes; the limit is {VALUE_BYTES_MAX}.")
     try:
@@ -227,7 +198,7 @@ def _reader_of(type_: Any) -> _Read:
     raise TypeError(f"values of the type {type_} cannot be sent to another branch")
 
 
-def _untagged(value: object) -> dict[str, object]:
+def untagged(value: object) -> dict[str, object]:
     """Return an ordinary (untagged) map with its keys unescaped."""
     if type(value) is not dict or any(type(key) is not str for key in value):
         raise ProtocolError("must be a map of texts")
@@ -254,15 +225,19 @@ def _anything(value: object) -> object:
         return value
     if value.keys() == {_BROKER}:
         return _reader_of(Broker)(value)
-    return {key: _anything(item) for key, item in _untagged(value).items()}
+    return {key: _anything(item) for key, item in untagged(value).items()}
 
 
 def _scalar(type_: type, value: object) -> object:
-    if type_ is float and type(value) in (int, float) and math.isfinite(value):  # type: ignore[arg-type]
-        return float(value)  # type: ignore[arg-type]
-    if type(value) is not type_ or type_ is float:
+    if type(value) is not type_:
         raise ProtocolError(f"must be of the type {type_.__name__}")
     return value
+
+
+def _finite_float(value: Any) -> float:
+    if type(value) not in (int, float) or not math.isfinite(value):
+        raise ProtocolError("must be of the type float")
+    return float(value)
 
 
 def _exactly(member: Any) -> _Read:
@@ -318,7 +293,7 @@ def _map(key: object, type_: object) -> _Read:
     if key is not str:
         raise TypeError(f"maps by {key} cannot be sent to another branch")
     reader = _reader_of(type_)
-    return lambda value: {name: reader(item) for name, item in _untagged(value).items()}
+    return lambda value: {name: reader(item) for name, item in untagged(value).items()}
 
 
 def _record(row: RowFormat[object]) -> _Read:
@@ -330,7 +305,12 @@ _READERS: Mapping[object, Callable[..., _Read]] = {
     object: lambda: _anything,
     Any: lambda: _anything,
     None: lambda: partial(_scalar, NoneType),
-    **{each: partial(partial, _scalar, each) for each in (NoneType, bool, int, float, str, bytes)},
+    NoneType: lambda: partial(_scalar, NoneType),
+    bool: lambda: partial(_scalar, bool),
+    int: lambda: partial(_scalar, int),
+    float: lambda: _finite_float,
+    str: lambda: partial(_scalar, str),
+    bytes: lambda: partial(_scalar, bytes),
     **{cls: partial(_record, row) for cls, row in _RECORDS.items()},
     CODE.cls: lambda: partial(converted, type_=CODE.type),
     BUILD.cls: lambda: partial(converted, type_=BUILD.type),
@@ -365,7 +345,7 @@ def _with_fields(cls: Any, arguments: tuple[object, ...]) -> _Read:
 
     def read(value: object) -> object:
         given = {
-            name: readers[name](item) for name, item in _untagged(value).items() if name in readers
+            name: readers[name](item) for name, item in untagged(value).items() if name in readers
         }
         try:
             return completed(cls(**given))
@@ -381,82 +361,3 @@ def _bound(hint: Any, types_by_variable: Mapping[object, object]) -> object:
         return types_by_variable[hint]
     variables = getattr(hint, "__parameters__", ())
     return hint[tuple(types_by_variable[variable] for variable in variables)] if variables else hint
-
-
-# --- errors --------------------------------------------------------------------------------------
-
-_CLASSES: Mapping[str, type[CymeError]] = {
-    name: cls
-    for name, cls in vars(errors).items()
-    if isinstance(cls, type) and issubclass(cls, CymeError)
-}
-
-_error = pair(listed(text(SHORT_CHARS_MAX), CLASSES_MAX), text(WORDS_CHARS_MAX))
-_fault = RowFormat(Fault, parameter=text(FAULT_CHARS_MAX), detail=text(FAULT_CHARS_MAX))
-
-_remedies = listed(RowFormat(Remedy).type, FAULTS_MAX)
-#: The fields that an error carries besides its message, by the class that defines them.
-_FIELDS: Mapping[type[CymeError], Mapping[str, Any]] = {
-    InvalidRequest: {"faults": listed(_fault.type, FAULTS_MAX)},
-    NotFound: {"kind": text(WORDS_CHARS_MAX), "name": text(WORDS_CHARS_MAX)},
-    Unavailable: {"retry_after_s": real(DURATION_S_MAX)},
-    NotOwner: {"owner": text(WORDS_CHARS_MAX), "epoch": whole(WHOLE_MAX)},
-}
-
-
-def encode_error(error: Exception) -> bytes:
-    """Return an error as bytes: its class, its message and its fields.
-
-    An unexpected error is logged here with its traceback and an id. The other branch receives only
-    that id.
-    """
-    if not isinstance(error, CymeError):
-        incident = secrets.token_hex(_INCIDENT_BYTES)
-        logger.error("Error %s in a call of another branch", incident, exc_info=error)
-        error = CymeError(
-            "This is an internal error of the other branch. Its log has the details under the id "
-            f"{incident}."
-        )
-    classes = [cls.__name__ for cls in type(error).__mro__]
-    fields = {name: _cut(getattr(error, name)) for name in _fields_of(type(error))}
-    fields["remedies"] = [astuple(each) for each in error.remedies[:FAULTS_MAX]]
-    return packed([classes, error.detail[:WORDS_CHARS_MAX], fields])
-
-
-def decode_error(data: bytes) -> CymeError:
-    """Deserialize an error, for the caller to raise.
-
-    An error of an unknown class becomes an instance of its nearest known base class.
-
-    Raises:
-        ProtocolError: The bytes do not encode an error.
-    """
-    match _unpacked(data):
-        case [names, detail, fields, *_]:
-            (names, detail) = converted([names, detail], _error)
-            attributes = _untagged(fields)
-        case _:
-            raise ProtocolError("must be an error")
-    cls = class_of(next((_CLASSES[name] for name in names if name in _CLASSES), CymeError), detail)
-    # Skip the constructor: it would build the message, which is already complete.
-    error = cls.__new__(cls)
-    CymeError.__init__(error, detail)
-    for name, type_ in _fields_of(cls).items():
-        setattr(error, name, converted(attributes.get(name), type_))
-    return error.suggesting(*converted(attributes.get("remedies", ()), _remedies))
-
-
-def _fields_of(cls: type[CymeError]) -> dict[str, Any]:
-    return {name: type_ for each in cls.__mro__ for name, type_ in _FIELDS.get(each, {}).items()}
-
-
-def _cut(value: object) -> object:
-    match value:
-        case str():
-            return value[:WORDS_CHARS_MAX]
-        case tuple():
-            return [
-                (fault.parameter[:FAULT_CHARS_MAX], fault.detail[:FAULT_CHARS_MAX])
-                for fault in value[:FAULTS_MAX]
-            ]
-    return value

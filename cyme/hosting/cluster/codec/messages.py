@@ -334,15 +334,19 @@ class _GossipRow(RowFormat[Gossip]):
 
 
 def _plain_gossip(gossip: Gossip) -> object:
-    fields: tuple[list[GossipItem], ...] = ([], [], [], [])
-    others, schedules, odd, releases = fields
-    by_kind: Mapping[type, list[GossipItem]] = {
-        Schedule: schedules,
-        Release: releases,
-        Policy: releases,
-    }
+    others = []
+    schedules = []
+    odd = []
+    releases = []
     for each in gossip.gossip_items:
-        (odd if _is_oddly_named(each.item) else by_kind.get(type(each.item), others)).append(each)
+        if _is_oddly_named(each.item):
+            odd.append(each)
+        elif isinstance(each.item, Schedule):
+            schedules.append(each)
+        elif isinstance(each.item, Release | Policy):
+            releases.append(each)
+        else:
+            others.append(each)
     return (gossip.sender, gossip.number, others, *_without_end(schedules, odd, releases))
 
 

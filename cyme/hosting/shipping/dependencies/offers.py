@@ -9,7 +9,7 @@ from cyme.hosting.shipping.dependencies.graph import closure
 from cyme.hosting.shipping.dependencies.syntax import normal
 from cyme.hosting.shipping.dependencies.values import Dependencies, Selection
 from cyme.hosting.shipping.programs import BuildFailed
-from cyme.models.parameters import SAFE_BROKER_SCHEMES
+from cyme.models.parameters.schemes import SAFE_BROKER_SCHEMES
 from cyme.text.import_errors import missing_module
 from cyme.text.words import listed
 

@@ -92,12 +92,12 @@ def loaded(name: str, arguments: list[str]) -> Loaded:
 
 
 def settings(application: Loaded) -> dict[str, Any]:
-    from cyme.inside.programs import reader  # noqa: PLC0415 - most senders do not need it
+    from cyme.inside.programs import literals, reader  # noqa: PLC0415 - few senders need them
 
     variables = dict(os.environ)
     answer = reader.settings_of(application)
     os.environ.update(variables)  # the reader removes those that override the broker
-    return {"settings": repr(reader.plain(answer, str))}
+    return {"settings": repr(literals.plain(answer, str))}
 
 
 def late(app: Any, names: list[str]) -> dict[str, Any]:

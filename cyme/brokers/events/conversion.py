@@ -1,0 +1,316 @@
+"""Converts the fields of Celery's events into Cyme's events, and keeps each within its bounds."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Callable
+from datetime import datetime
+from functools import lru_cache, partial
+from typing import Any, Final, TypeVar
+
+import msgspec
+
+from cyme.brokers.events.own_states import own_state
+from cyme.brokers.events.raw_events import RawEvent, RawStatement
+from cyme.models.celery_versions import VERSION_CHARS_MAX
+from cyme.models.names import worker_id_of
+from cyme.models.running_workers import release_name
+from cyme.models.task_events import (
+    CONCLUDED,
+    EXPIRED,
+    NAME_CHARS_MAX,
+    NO_STATEMENT,
+    NODE_CHARS_MAX,
+    PLAN_CHARS_MAX,
+    QUEUE_CHARS_MAX,
+    QUEUED_URL_TASK,
+    SUCCEEDED,
+    UUID_CHARS_MAX,
+    Follower,
+    OwnState,
+    Statement,
+    TaskEvent,
+    TaskEventKind,
+    Usage,
+    WorkerEvent,
+    frames_of,
+    moment_of,
+    url_in,
+    why_returned,
+)
+from cyme.text.arguments import EXCEPTION_CHARS_MAX, VALUE_CHARS_MAX, Unmasked
+from cyme.text.values import cut
+from cyme.worker_protocol.additions import STATED_QUEUES_MAX
+from cyme.worker_protocol.commands import (
+    DESTINATION_EVENT,
+    IGNORED_EVENT,
+    OWN_STATE_EVENT,
+    PRIVATE_EVENT,
+    RETURNED_EVENT,
+    TYPES_AT_BROKER,
+)
+
+T = TypeVar("T")
+
+#: The gate reads more of an exception than it keeps, so that it sees a secret whole.
+READ_EXCEPTION_CHARS_MAX: Final = 3 * EXCEPTION_CHARS_MAX
+
+RETRIES_MAX: Final = 1_000_000
+FOLLOWERS_MAX: Final = 50
+IDENTITY_CHARS_MAX: Final = 32
+USAGE_MAX: Final = 2**50
+ETA_MAX: Final = 2**37  # in the year 6325, so that every reply can write it as a date
+
+_KINDS: Final = {f"task-{kind}": kind for kind in TaskEventKind if kind not in CONCLUDED}
+_OWN_TYPES: Final = {at_broker: own for own, at_broker in TYPES_AT_BROKER.items()}
+_WORKER_EVENTS: Final = {"worker-online": True, "worker-heartbeat": True, "worker-offline": False}
+
+#: The exception that Celery reports for a failure that its main process detects.
+_CARRIER: Final = "ExceptionWithTraceback()"
+
+#: Without the prefork pool, Celery reports a retry's exception inside ``Retry``, before its time.
+_RETRY: Final = re.compile(
+    r"Retry\(Retry\(\.\.\.\), (.*), (?:None|[-\d.]+|datetime\.datetime\(.*)\)"
+)
+
+
+def events_of(
+    batch: list[RawEvent],
+    now: float,
+    text: Callable[[Any], Any],
+    shows_arguments: Callable[[str], bool],
+    note_app: Callable[[str, str], None],
+) -> list[TaskEvent | WorkerEvent]:
+    if not batch:
+        return []
+    first = batch[0]
+    stated = _statement(first.cyme_statement) if first.cyme_statement else NO_STATEMENT
+    # First, because the app decides whether arguments are shown.
+    note_app(_worker_id(first, stated), stated.app or first.cyme_app[:NAME_CHARS_MAX])
+    events = [_event(each, stated, now, text, shows_arguments) for each in batch]
+    return [event for event in events if event is not None]
+
+
+@lru_cache(maxsize=1_024)  # a worker repeats it in each message
+def _statement(raw: RawStatement) -> Statement:
+    return Statement(
+        identity=raw.identity[:IDENTITY_CHARS_MAX] if raw.identity.isalnum() else "",
+        app=raw.app[:NAME_CHARS_MAX],
+        group=release_name(raw.group),
+        release=release_name(raw.release),
+        queues=tuple(each[:QUEUE_CHARS_MAX] for each in raw.queues[:STATED_QUEUES_MAX]),
+    )
+
+
+def _worker_id(raw: RawEvent, stated: Statement) -> str:
+    return worker_id_of(raw.hostname[:NODE_CHARS_MAX], stated.identity or raw.pid)
+
+
+def read_safely(decode: Callable[[Any], T], data: object) -> T:
+    """Decode data. Raises ``ValueError`` if it is nested too deeply."""
+    try:
+        return decode(data)
+    except RecursionError as exc:
+        raise ValueError("a message that is nested too deeply") from exc
+
+
+def _event(
+    raw: RawEvent,
+    stated: Statement,
+    now: float,
+    text: Callable[[Any], Any],
+    shows_arguments: Callable[[str], bool],
+) -> TaskEvent | WorkerEvent | None:
+    if raw.type == PRIVATE_EVENT:
+        raw.type = raw.cyme_type
+    elif raw.type in _OWN_TYPES:
+        raw.type = _OWN_TYPES[raw.type]
+    kind = _KINDS.get(raw.type)
+    at = moment_of(raw.timestamp, now)
+    node = raw.hostname[:NODE_CHARS_MAX]
+    if kind is None:
+        return _other_event(raw, stated, node, at, text)
+    if not 1 <= len(raw.uuid) <= UUID_CHARS_MAX:
+        return None
+    event = TaskEvent(
+        kind,
+        raw.uuid,
+        node,
+        at,
+        runtime_s=raw.runtime and _positive(raw.runtime),
+        retries=raw.retries and min(max(0, raw.retries), RETRIES_MAX),
+        group=(raw.group_id or "")[:UUID_CHARS_MAX],
+        pid=raw.pid,
+        has_eta=bool(raw.eta),
+        eta=_eta(raw.eta) if raw.eta else None,
+        followers=_followers(raw) if raw.cyme_followers else (),
+        usage=_usage(*raw.cyme_usage) if raw.cyme_usage else None,
+        clock=raw.clock,
+        is_expected=raw.cyme_expected,
+        kept_alone_bytes=raw.cyme_kept and _usage(None, kept_kib=raw.cyme_kept).kept_bytes,
+        unmasked=_unmasked(raw, stated, kind, text, shows_arguments),
+        statement=stated,
+    )
+    return event if raw.name is None else _named(event, raw, text)
+
+
+def _other_event(
+    raw: RawEvent, stated: Statement, node: str, at: float, text: Callable[[Any], Any]
+) -> TaskEvent | WorkerEvent | None:
+    if raw.type == RETURNED_EVENT:
+        return _return(raw, at)
+    if raw.type == OWN_STATE_EVENT or is_own_type(raw.type):
+        state = _own_state(raw, text)
+        return None if state is None else WorkerEvent(node, at, online=True, own_state=state)
+    return _worker_event(raw, stated, node, at)
+
+
+def is_own_type(name: str) -> bool:
+    return name not in _KINDS and name.startswith("task-") and name not in TYPES_AT_BROKER
+
+
+def _own_state(raw: RawEvent, text: Callable[[Any], Any]) -> OwnState | None:
+    if raw.type == OWN_STATE_EVENT:
+        return own_state(raw.uuid, raw.cyme_state, _text(raw.result, text))
+    return own_state(raw.uuid, raw.type.partition("-")[2].upper(), raw.cyme_fields, raw.type)
+
+
+def _unmasked(
+    raw: RawEvent,
+    stated: Statement,
+    kind: TaskEventKind,
+    text: Callable[[Any], Any],
+    shows_arguments: Callable[[str], bool],
+) -> Unmasked | None:
+    """Return the texts of an event that users may see; None if it has none."""
+    has_arguments = raw.args and raw.name is not None and raw.name != QUEUED_URL_TASK
+    has_values = has_arguments or kind is SUCCEEDED
+    is_shown = has_values and shows_arguments(_worker_id(raw, stated))
+    if not (is_shown or raw.exception or raw.expired or raw.traceback):
+        return None
+    texts = {}
+    if is_shown and has_arguments:
+        texts["args"] = cut(_text(raw.cyme_args or raw.args, text), VALUE_CHARS_MAX)
+        texts["kwargs"] = cut(_text(raw.cyme_kwargs or raw.kwargs, text), VALUE_CHARS_MAX)
+    if is_shown and kind is SUCCEEDED:
+        texts["result"] = cut(_text(raw.result, text), VALUE_CHARS_MAX)
+    if raw.exception or raw.expired:
+        texts["exception"] = cut(_exception(raw), READ_EXCEPTION_CHARS_MAX)
+    if raw.traceback:
+        texts["traceback"] = frames_of(raw.traceback)
+    return Unmasked(**texts)
+
+
+def _return(raw: RawEvent, at: float) -> TaskEvent | None:
+    """Return the event of a task that has returned from a dead worker, which ``worker`` names."""
+    if not 1 <= len(raw.uuid) <= UUID_CHARS_MAX:
+        return None
+    node = str(raw.worker or raw.hostname)[:NODE_CHARS_MAX]
+    return TaskEvent(
+        TaskEventKind.REQUEUED,
+        raw.uuid,
+        node,
+        at,
+        name=(raw.name or "")[:NAME_CHARS_MAX],
+        queue=(raw.queue or "")[:QUEUE_CHARS_MAX],
+        returned=why_returned(node, str(raw.reason)),
+        deaths=min(max(0, raw.deaths), RETRIES_MAX) if isinstance(raw.deaths, int) else 0,
+    )
+
+
+def _eta(text: object) -> float | None:
+    try:
+        moment = datetime.fromisoformat(str(text))
+    except ValueError:
+        return None
+    return min(max(0.0, moment.timestamp()), ETA_MAX) if moment.tzinfo else None
+
+
+def _followers(raw: RawEvent) -> tuple[Follower, ...]:
+    return tuple(
+        Follower(uuid[:UUID_CHARS_MAX], name[:NAME_CHARS_MAX], is_callback)
+        for uuid, name, is_callback in raw.cyme_followers[:FOLLOWERS_MAX]
+    )
+
+
+def _usage(
+    cpu_us: int | None, peak_kib: int | None = None, kept_kib: int | None = None, *_later: object
+) -> Usage:
+    """Read the figures of ``cyme.inside.worker.task_usage``. An impossible one is unknown."""
+    return Usage(
+        cpu_us / 1e6 if cpu_us is not None and 0 <= cpu_us < USAGE_MAX else None,
+        peak_kib * 1024 if peak_kib is not None and 0 <= peak_kib < USAGE_MAX else None,
+        kept_kib * 1024 if kept_kib is not None and abs(kept_kib) < USAGE_MAX else None,
+    )
+
+
+def _exception(raw: RawEvent) -> str:
+    """Return a task's exception, as ``repr`` writes it.
+
+    If the task's process was killed, Celery names only a wrapper, so the traceback is used.
+    """
+    if raw.expired:
+        return EXPIRED
+    if not raw.exception:
+        return ""
+    if retry := _RETRY.fullmatch(raw.exception[: 2 * EXCEPTION_CHARS_MAX]):
+        return retry[1]
+    if raw.exception != _CARRIER or not raw.traceback:
+        return raw.exception
+    name, _, text = raw.traceback.rstrip().rpartition("\n")[2].partition(": ")
+    return f"{name.rpartition('.')[2]}({text!r})"
+
+
+def _named(event: TaskEvent, raw: RawEvent, text: Callable[[Any], Any]) -> TaskEvent:
+    """Add the fields that Celery reports when a task is sent or received."""
+    name = (raw.name or "")[:NAME_CHARS_MAX]
+    return msgspec.structs.replace(
+        event,
+        name=name,
+        queue=(raw.queue or "")[:QUEUE_CHARS_MAX],
+        url=url_in(_text(raw.kwargs, text)) if name == QUEUED_URL_TASK else "",
+        root="" if raw.root_id in (None, raw.uuid) else raw.root_id[:UUID_CHARS_MAX],
+        parent=(raw.parent_id or "")[:UUID_CHARS_MAX],
+        plan=raw.cyme_plan if len(raw.cyme_plan) <= PLAN_CHARS_MAX else "",
+        outer_group=raw.cyme_outer_group[:UUID_CHARS_MAX],
+        call=hash((bytes(raw.args), bytes(raw.kwargs))) if raw.parent_id and raw.args else 0,
+    )
+
+
+def _text(raw: msgspec.Raw, read: Callable[[Any], Any]) -> str:
+    """Decode a raw field as a string; empty if it is missing or no string."""
+    value = read_safely(read, raw) if raw else ""
+    return value if isinstance(value, str) else ""
+
+
+def _worker_event(raw: RawEvent, stated: Statement, node: str, at: float) -> WorkerEvent | None:
+    event = partial(WorkerEvent, node, at, pid=raw.pid, statement=stated)
+    if raw.type == DESTINATION_EVENT and node and raw.queue:
+        return event(online=True, sends_to=raw.queue[:QUEUE_CHARS_MAX])
+    if raw.type == IGNORED_EVENT and node and raw.uuid:
+        return event(online=True, ignored=raw.uuid[:UUID_CHARS_MAX])
+    online = _WORKER_EVENTS.get(raw.type)
+    if online is None or not node:
+        return None
+    active = None if raw.active is None else min(max(0, raw.active), RETRIES_MAX)
+    release = release_name(raw.release or "")
+    # Other implementations, such as those for Go or Rust, have versions of their own.
+    celery = str(raw.sw_ver)[:VERSION_CHARS_MAX] if raw.sw_ident == "py-celery" else ""
+    load = tuple(_positive(each) or 0.0 for each in (raw.loadavg or ())[:3])
+    return event(
+        online=online,
+        active=active,
+        period_s=_positive(raw.freq),
+        release=release,
+        load=load,
+        is_start=raw.type == "worker-online",
+        celery=celery,
+        started=raw.processed,
+        deep_s=None if raw.cyme_deep_until is None else raw.cyme_deep_until - raw.timestamp,
+        clock=raw.clock,
+    )
+
+
+def _positive(number: float | None) -> float | None:
+    return number if number is not None and math.isfinite(number) and number >= 0 else None
