@@ -324,9 +324,8 @@ def test_going_back_ends_only_the_hung_worker_and_only_if_it_blocks_its_successo
 def test_the_default_watch_is_shorter_only_for_an_app_that_is_known_to_be_quiet(
     town, monkeypatch, tasks, is_cut, watch_s
 ):
-    monkeypatch.setattr(
-        town["b2"].service.telemetry.known, "counts", lambda *_, **__: [TaskCount(tasks)]
-    )
+    known = town["b2"].service.telemetry.known
+    monkeypatch.setattr(known, "counts", lambda *_, **__: [TaskCount(tasks)])
     town.cut.update(["b2"] if is_cut else [])
     assert town["b1"].service.hosting.releases.default_watch_s("shop") == watch_s
 
