@@ -1,0 +1,87 @@
+"""A command line that cannot mean what its author wants is refused, with what to type instead."""
+
+import io
+
+import pytest
+
+from cyme.cli.exits import Exit
+
+pytestmark = pytest.mark.usefixtures("still_branch")
+
+#: A command line, and a part of its refusal.
+REFUSED = """
+adopt a@web b@web --name w | --name names one instance
+backup - | so it needs a file
+cluster-address cyme.test --unset | Give an address or --unset, not both.
+context set new | The context needs the URL of a branch.
+control w@box pool_grow 2 | '2' is not a parameter such as queue=mails.
+delete consumer w1 | Use: cyme delete consumer INSTANCE QUEUE.
+deploy shop blog | 'blog' is not a parameter
+deploy shop --frozen | --frozen needs --from.
+get apps --state running | --state applies to instances
+get audit --watch | The audit record cannot be watched
+get audit shop | Choose entries with --by
+get audit -a shop | Choose entries with --by
+get apps -o xml | There is no output 'xml'.
+get apps -o csv --watch | A stream has no CSV form.
+help get --all | Name a command, or give --all, but not both.
+invite | Whom? Use: cyme invite NAME
+invite --machine --role admin | A machine has no role
+invite ann -a '' | -a is empty
+queue shop orders | The URL is missing.
+rank -a '' | -a is empty
+scale shop 2 --for 0 | --for needs a duration over 0
+scale '' 2 | The name of the app is empty.
+send shop | Name an app and a task.
+send shop -a shop | Name an app and a task.
+set instance pool=solo | Which instance?
+stop w1 --for 0 | --for needs a duration over 0
+token create ci -a '' | -a is empty
+token create ci --branch branch1 --expires 1d | A token works on all branches.
+token revoke ci --branch branch1 --all-branches | Use --branch or --all-branches, not both.
+wait instance | Which instance?
+wait release v1 v2 -a shop | Name only one release, and no state.
+wait release v1 -a shop --for stopped | Name only one release, and no state.
+wait task unknown | The app of the task unknown is not known
+"""
+
+
+@pytest.mark.parametrize("line", REFUSED.strip().splitlines())
+def test_a_line_that_is_unclear_is_refused(cli, line):
+    words, refusal = line.split(" | ")
+    ran = cli(words, code=Exit.USAGE)
+    assert refusal in ran.err
+    assert ran.out == ""
+
+
+@pytest.mark.parametrize("text", ["", "\N{BYTE ORDER MARK} \r\n"])
+def test_an_alert_target_without_a_url_is_refused(cli, monkeypatch, text):
+    monkeypatch.setattr("sys.stdin", io.StringIO(text))
+    assert "Standard input has no URL." in cli("alert-target set ops", code=Exit.USAGE).err
+
+
+@pytest.mark.parametrize(
+    ("module", "words", "name"),
+    [
+        ("commands.dev", "dev -a shop", "cyme dev"),
+        ("commands.flower", "flower", "cyme flower"),
+        ("commands.watch", "watch", "cyme watch"),
+        ("session", "--local get apps", "cyme --local"),
+    ],
+)
+def test_windows_is_sent_to_wsl_for_what_runs_a_branch(cli, monkeypatch, module, words, name):
+    monkeypatch.setattr("os.execve", lambda *_: None)
+    monkeypatch.setattr(f"cyme.cli.{module}.IS_WINDOWS", True)
+    refusal = cli(words, code=Exit.USAGE).err
+    assert name in refusal
+    assert "WSL" in refusal
+
+
+def test_the_full_help_has_an_alias_only_beside_its_command(cli):
+    names = [line.strip().partition("  ")[0] for line in cli("help --all").lines]
+    assert [name for name in names if name.endswith(", sh")] == ["shell, sh"]
+
+
+def test_the_examples_of_a_help_have_no_empty_lines(cli):
+    lines = cli("help backup").lines
+    assert lines[lines.index("Examples:") + 1] == "  cyme backup shop.backup"
