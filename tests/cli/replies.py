@@ -3,6 +3,7 @@
 import inspect
 import io
 import sys
+from functools import wraps
 from types import SimpleNamespace
 
 import pytest
@@ -27,9 +28,11 @@ def made_answer(monkeypatch):
     """
 
     def answer(owner, name, *replies):
-        signature = inspect.signature(getattr(owner, name))
+        real = getattr(owner, name)
+        signature = inspect.signature(real)
         calls = []
 
+        @wraps(real)
         def method(*args, **kwargs):
             calls.append(signature.bind(*args, **kwargs).arguments)
             reply = replies[min(len(calls), len(replies)) - 1]

@@ -77,13 +77,18 @@ def test_the_figures_of_a_task_name_can_be_had_as_json(cli, answer):
     assert json.loads(cli("describe task shop.pay -o json").out) == FIGURES
 
 
-def test_a_task_name_is_described_without_empty_bars_and_unknown_apps(cli, answer):
+def test_a_task_name_is_described_without_empty_bars(cli, answer):
     bars = [{"low": low, "high": low + 1, "runs": runs} for low, runs in ((1, 2), (2, 0), (3, 4))]
     figures = {**FIGURES, "histograms": {"run_s": bars}, "other_apps": ["", "blog"]}
     answer(Performance, "task", NamePerformanceInfo(figures))
     *_, first, second, others = cli("describe task shop.pay").lines
     assert [first.split()[0], second.split()[0]] == ["1.00s", "3.00s"]
     assert others == "Other apps run this name too: blog. Choose one with -a."
+
+
+def test_runs_of_an_unknown_app_are_no_other_app_to_choose(cli, answer):
+    answer(Performance, "task", NamePerformanceInfo({**FIGURES, "other_apps": [""]}))
+    assert "Other apps" not in cli("describe task shop.pay").out
 
 
 def test_a_ranking_for_a_program_has_no_hints(cli, answer):

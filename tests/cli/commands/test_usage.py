@@ -2,9 +2,13 @@
 
 import io
 
+import click
 import pytest
 
-from cyme.cli.exits import Exit
+from cyme.cli.exits import Exit, exit_of
+from cyme.cli.options import Command
+from cyme.client.errors import TaskPending
+from cyme.errors import CymeError
 
 pytestmark = pytest.mark.usefixtures("still_branch")
 
@@ -29,8 +33,10 @@ invite | Whom? Use: cyme invite NAME
 invite --machine --role admin | A machine has no role
 invite ann -a '' | -a is empty
 queue shop orders | The URL is missing.
+-a shop queues.add q e direct k [1] | must be a JSON object
 rank -a '' | -a is empty
 scale shop 2 --for 0 | --for needs a duration over 0
+scale shop --min 2 | has no policy yet. Add --max N
 scale '' 2 | The name of the app is empty.
 send shop | Name an app and a task.
 send shop -a shop | Name an app and a task.
@@ -42,12 +48,15 @@ token revoke ci --branch branch1 --all-branches | Use --branch or --all-branches
 wait instance | Which instance?
 wait release v1 v2 -a shop | Name only one release, and no state.
 wait release v1 -a shop --for stopped | Name only one release, and no state.
+watch | Name the broker, as in
 wait task unknown | The app of the task unknown is not known
 """
 
 
 @pytest.mark.parametrize("line", REFUSED.strip().splitlines())
-def test_a_line_that_is_unclear_is_refused(cli, line):
+def test_a_line_that_is_unclear_is_refused(cli, monkeypatch, line):
+    monkeypatch.delenv("CELERY_BROKER_URL", raising=False)
+    monkeypatch.setattr("os.execve", lambda *_: None)
     words, refusal = line.split(" | ")
     ran = cli(words, code=Exit.USAGE)
     assert refusal in ran.err
@@ -82,6 +91,18 @@ def test_the_full_help_has_an_alias_only_beside_its_command(cli):
     assert [name for name in names if name.endswith(", sh")] == ["shell, sh"]
 
 
-def test_the_examples_of_a_help_have_no_empty_lines(cli):
-    lines = cli("help backup").lines
-    assert lines[lines.index("Examples:") + 1] == "  cyme backup shop.backup"
+def test_the_examples_of_a_help_have_no_empty_lines():
+    command = Command("backup", examples="\n    cyme backup shop.backup\n    ")
+    assert click.Context(command).get_help().endswith("Examples:\n  cyme backup shop.backup")
+
+
+def test_an_error_has_the_exit_code_of_its_nearest_known_class():
+    assert exit_of(TaskPending("It waits.", uuid="t1", state="PENDING")) is Exit.TIMED_OUT
+    assert exit_of(CymeError("It failed.")) is Exit.FAILED
+
+
+def test_a_shell_that_completes_after_an_unknown_command_gets_no_error(cli, monkeypatch):
+    monkeypatch.setenv("_CYME_COMPLETE", "bash_complete")
+    monkeypatch.setenv("COMP_WORDS", "cyme gte instan")
+    monkeypatch.setenv("COMP_CWORD", "2")
+    assert cli().err == ""

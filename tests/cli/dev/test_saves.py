@@ -3,6 +3,7 @@
 import pytest
 
 from cyme.cli.dev import saves
+from cyme.testing import FakeClock
 from tests.cli.dev.projects import write
 
 
@@ -30,3 +31,14 @@ def test_data_environments_and_files_of_editors_do_not_count(tmp_path, look):
     names = ("db.sqlite3", "shop/.#tasks.py", ".env.swp", ".git/a.py", "node_modules/a.py")
     write(tmp_path, dict.fromkeys((*names, "e/pyvenv.cfg", "e/lib/a.py"), ""))
     assert look() == ""
+
+
+def test_the_files_are_not_read_again_before_a_pause_is_over(tmp_path, monkeypatch):
+    clock = FakeClock()
+    monkeypatch.setattr(saves, "time", clock)
+    found = saves.Saves(tmp_path)
+    found.look()
+    write(tmp_path, {"tasks.py": ""})
+    assert found.look() == ""
+    clock.advance(1.0)
+    assert found.look() == "tasks.py"

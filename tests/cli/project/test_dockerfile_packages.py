@@ -3,7 +3,7 @@
 import pytest
 
 from cyme.cli.project.reading import Purpose
-from cyme.cli.shipping.production import difference
+from cyme.cli.shipping.production import Difference, difference, unlisted
 from cyme.client.replies.releases import BundleInfo
 from tests.cli.dev.projects import read, write
 
@@ -104,3 +104,39 @@ def test_a_contributed_image_comes_after_the_project_s_own(tmp_path):
         "docker/release/Dockerfile": "FROM python\nRUN uv sync --no-dev --extra pdf",
     }
     assert found(tmp_path, "uv.lock", files) == ("--extra pdf", True)
+
+
+@pytest.mark.parametrize(
+    ("file", "dockerfile", "command"),
+    [
+        ("uv.lock", "notes", "uv sync"),
+        ("uv.lock", "Dockerfile.dev", "uv sync"),
+        ("uv.lock", "Dockerfile", "uv sync --no-dev --extra unknown"),
+        ("uv.lock", "Dockerfile", "poetry install --with worker"),
+        (None, "Dockerfile", "pip install -r requirements_worker.txt"),
+    ],
+)
+def test_what_is_not_for_this_bundle_in_production_adds_nothing(
+    tmp_path, file, dockerfile, command
+):
+    assert found(tmp_path, file, {dockerfile: f"FROM python\nRUN {command}\n"}) is None
+
+
+def test_poetry_installs_a_declared_group_unless_it_is_optional(tmp_path):
+    files = {"Dockerfile": "FROM python\nRUN poetry install --without dev"}
+    files["pyproject.toml"] = "[tool.poetry.group]\ndocs.optional = true\nworker.optional = false"
+    assert found(tmp_path, "poetry.lock", files) == ("--group worker", True)
+
+
+def test_a_request_for_the_packages_of_production_resets_no_other_choice():
+    differs = Difference(origin="", requirements=None, extras=["pdf"], groups=[], is_clear=True)
+    assert differs.choices(BundleInfo({"extras": ["s3"]})) == {"extras": ["s3", "pdf"]}
+
+
+@pytest.mark.parametrize(
+    ("file", "names"), [("uv.lock", {"Dockerfile": ["lxml"]}), (None, {})], ids=["lock", "none"]
+)
+def test_only_the_names_that_pip_adds_to_a_file_of_dependencies_are_unlisted(tmp_path, file, names):
+    commands = "pipenv install arrow && pip install lxml ./wheels/a.whl"
+    write(tmp_path, {**SHOP, "Dockerfile": f"FROM python\nRUN {commands}\n"})
+    assert unlisted(read(tmp_path, purpose=Purpose.DEPLOY), BundleInfo({"file": file})) == names

@@ -3,7 +3,9 @@ import shutil
 import pytest
 
 from cyme.cli.exits import BadUsage
+from cyme.cli.project import options as options_module
 from cyme.cli.project.options import deploy_options
+from cyme.errors import InvalidRequest
 
 TABLE = """
 [tool.cyme]
@@ -81,3 +83,49 @@ def test_a_fault_is_named_without_its_value(read, line, why):
 
 def test_a_broken_file_without_the_table_stops_nothing(read):
     assert not read("[tool.black").tables
+
+
+@pytest.mark.parametrize(
+    ("line", "why"),
+    [
+        ("extras = ['pdf', 3]", "a string or a list of strings"),
+        ("watch = 'long'", "a number of seconds"),
+        ("at-a-time = 0", "a number, a share"),
+        ("apps = 3", r"\[tool.cyme.apps\] must be a table"),
+        ("workers = [{queues = 3}]", "queues must be a list of names"),
+        ("gate = 'postgres://u:hush@db'", "contains a password"),
+    ],
+)
+def test_a_value_of_the_wrong_kind_is_refused(read, line, why):
+    with pytest.raises(BadUsage, match=why):
+        read(f"[tool.cyme]\n{line}\n")
+
+
+def test_a_faulty_command_of_the_command_line_is_not_blamed_on_the_table(read):
+    with pytest.raises(InvalidRequest, match="no shell runs it"):
+        read("", build="a && b")
+
+
+def test_each_table_is_remembered_with_its_own_options(read):
+    options = read("[tool.cyme]\ngate = 'check'\n[tool.cyme.apps.shop]\nstrict = true")
+    assert options.remembered == [
+        "From [tool.cyme]: --gate check",
+        "From [tool.cyme.apps.shop]: --strict",
+    ]
+
+
+def test_the_workers_of_the_table_are_remembered_as_no_option(read):
+    workers = "[[tool.cyme.workers]]\npool = 'solo'"
+    assert read(workers).remembered == []
+    remembered = read(f"[tool.cyme]\ngate = 'check'\n{workers}").remembered
+    assert remembered == ["From [tool.cyme]: --gate check"]
+
+
+def test_a_switch_that_is_off_is_not_sent_to_the_branch(read):
+    assert read("[tool.cyme]\nstrict = false").rollout == {}
+
+
+def test_a_directory_is_not_packed_to_read_its_table(read, answer):
+    packs = answer(options_module, "packed", None)
+    assert read(TABLE).extras == ("redis",)
+    assert packs == []

@@ -238,3 +238,15 @@ def test_a_list_is_exported_as_a_line_for_each_object(cli, answer):
         '"\'=a@box",-7,',
         '"b@box",8,"shop"',
     ]
+
+
+def test_instances_are_chosen_by_state(names, answer):
+    answer(Instances, "all", [instance("w1"), instance("w2", state="stopped")])
+    assert names("instances --state stopped") == ["w2"]
+
+
+def test_watched_events_come_from_the_stream_and_not_from_polls(cli, answer):
+    streams = answer(Client, "stream", KeyboardInterrupt())
+    answer(Client, "event_infos", NotFound("The list is not to be asked."))
+    cli("get events w1 --watch", code=Exit.INTERRUPTED)
+    assert streams[0]["filters"]["instance"] == "w1"

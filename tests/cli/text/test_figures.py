@@ -28,7 +28,7 @@ def test_the_age_of_a_moment_and_of_none():
 @pytest.mark.parametrize(
     ("count", "text"),
     [(0, "0B"), (1023, "1023B"), (1024, "1.0K"), (1536, "1.5K"), (10 * 1024, "10K"),
-     (102 * 1024**2, "102M"), (3.5 * 1024**3, "3.5G"), (5 * 1024**5, "5120T")],
+     (102 * 1024**2, "102M"), (3.5 * 1024**3, "3.5G"), (5 * 1024**5, "5120T"), (-1536, "-1.5K")],
 )  # fmt: skip
 def test_sizes(count, text):
     assert figures.size(count) == text

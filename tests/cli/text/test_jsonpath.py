@@ -37,6 +37,7 @@ DATA = {
         ("{range .items[*]}{range .pids[*]}{@},{end};{end}", "1,2,;;"),
         ("names: {.items[*].name}!", "names: w1 w2!"),
         ("{.nothing.there}", ""),
+        ("{.kind[0]}", ""),
         ("{.kind}", "list"),
         ("{@.kind}", "list"),
     ],
