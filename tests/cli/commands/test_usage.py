@@ -33,7 +33,6 @@ invite | Whom? Use: cyme invite NAME
 invite --machine --role admin | A machine has no role
 invite ann -a '' | -a is empty
 queue shop orders | The URL is missing.
--a shop queues.add q e direct k [1] | must be a JSON object
 rank -a '' | -a is empty
 scale shop 2 --for 0 | --for needs a duration over 0
 scale shop --min 2 | has no policy yet. Add --max N

@@ -36,8 +36,9 @@ def reader(monkeypatch, tmp_path):
     def popen(command, *, stdin, env, **_):
         channel = socket.socket(fileno=os.dup(stdin))
         channel.sendall(f"{json.dumps(reader.answer) if reader.answer else ''}\n".encode())
-        vars(reader).update(channel=channel, python=command[0], env=env)
-        return double(subprocess.Popen, pid=7)
+        program = double(subprocess.Popen, pid=7)
+        vars(reader).update(channel=channel, python=command[0], env=env, program=program)
+        return program
 
     monkeypatch.setattr(application, "subprocess", SimpleNamespace(Popen=popen))
     yield reader
@@ -50,7 +51,7 @@ def test_a_file_is_read_by_the_named_python_and_without_the_variables_of_cyme(
     answer(Interpreter, "fails_at", False)
     variables = start(CYME_TOKEN="secret", COLOUR="red")
     assert variables["CYME_ADDRESS"] == "[::]:7"
-    assert LOADED_APPLICATION_ENV not in variables
+    reader.program.wait.assert_called_once_with()
     assert (reader.python, reader.env) == ("/shop/python", {"COLOUR": "red"})
 
 

@@ -41,6 +41,11 @@ def test_options_may_be_left_empty(text):
     assert json_object(text, "options") is None
 
 
+def test_options_that_are_no_object_are_refused():
+    with pytest.raises(BadUsage, match="The options must be a JSON object"):
+        json_object("[1]", "options")
+
+
 def test_a_file_that_is_too_large_is_refused_and_not_cut(tmp_path, monkeypatch):
     monkeypatch.setattr(files, "BYTES_MAX", 4)
     (tmp_path / "large").write_text("12345")

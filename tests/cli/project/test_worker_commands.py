@@ -78,17 +78,16 @@ def test_the_release_of_a_procfile_counts_also_for_workers_of_another_file(proje
     assert project(files).workers.release == "./migrate"
 
 
-def test_a_worker_keeps_its_options_but_for_a_beat_and_those_of_unknown_value(project):
-    workers = project({"start": f"{WORKER} -B --time-limit 9 --soft-time-limit $SOFT"}).workers
+def test_a_worker_keeps_only_the_options_of_celery_whose_value_is_known(project):
+    workers = project({"start": f"{WORKER} --own=1 --time-limit 9 --include=$MORE"}).workers
     assert workers.each[0].parameters == {"arguments": "--time-limit=9"}
-    assert "start: Its command needs $SOFT, which no variable sets." in workers.notes
+    assert "start: Its command needs $MORE, which no variable sets." in workers.notes
     assert not any("--time-limit" in each for each in workers.notes)
 
 
-def test_the_output_of_a_program_is_not_named_as_a_variable(project):
-    command = f"sh -c '{WORKER} -n $$(hostname)'"
-    workers = project({"compose.yml": compose(w=command), "start": f"{WORKER} -n $(hostname)"})
-    assert not any("no variable sets" in each for each in workers.workers.notes)
+def test_the_shells_own_underscore_is_not_named_as_a_missing_variable(project):
+    workers = project({"compose.yml": compose(w=f"{WORKER} -c $_")}).workers
+    assert workers.notes == ["compose.yml: -c is left out: its value is not a number."]
 
 
 def test_only_files_with_a_worker_are_offered_for_workers_from(project):
@@ -109,7 +108,7 @@ def test_only_the_images_of_production_give_a_script_its_variables(project, file
         {"start": f'echo "usage: start -c 4"\n{WORKER}'},
         {"start": WORKER, "compose.prod.yml": compose(worker="./start jobs")},
         {"compose.yml": compose(w=WORKER), "up": "run compose.yml -c 4  # with celery"},
-        {"compose.yml": compose(w=f"supervise --all {WORKER}")},
+        {"compose.yml": compose(w=f"bash -c 'for i in 1 2; do {WORKER} -E; done'")},
         {"Procfile": f"w: {WORKER}\nx: celery worker"},
         {"start": WORKER, "compose.dev.yml": compose(w="celery worker")},
     ],
