@@ -54,9 +54,9 @@ def invite(
     source = click.get_current_context().get_parameter_source("role")
     if machine and source is not ParameterSource.DEFAULT:
         raise BadUsage("A machine has no role: it gets the cluster's secret. Leave out --role.")
+    session.check_app()
     if cluster_address is not None:
         session.info(f"The cluster's address is {set_address(session, cluster_address).address}.")
-    session.check_app()
     app = session.given.app  # a default app of the context does not count
     if machine and app:
         session.warn("--app has no effect here. A machine gets the secret of the whole cluster.")

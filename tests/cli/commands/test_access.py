@@ -133,3 +133,10 @@ def test_a_shell_completes_the_options_before_a_command(cli, monkeypatch):
     monkeypatch.setenv("COMP_WORDS", "cyme --cont")
     monkeypatch.setenv("COMP_CWORD", "1")
     assert cli().lines == ["plain,--context"]
+
+
+def test_an_invitation_that_is_refused_does_not_set_the_address_of_the_cluster(cli, answer):
+    stored = answer(Membership, "set_address", Unavailable("It is busy."))
+    ran = cli("invite ann -a '' --cluster-address 127.0.0.1:1", code=Exit.USAGE)
+    assert "-a is empty" in ran.err
+    assert stored == []
