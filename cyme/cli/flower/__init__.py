@@ -8,5 +8,6 @@ Laws:
 
 * the watch is never more open than Flower with the same options. Where it would be, nothing starts;
 * each option has its effect, or one line that says why it has none;
-* no message repeats the value of an option, because that may be a password.
+* no message repeats the value of an option, because that may be a password. The exceptions are
+  paths, and the name of the application.
 """
