@@ -14,7 +14,6 @@ from cyme.cli.flower.celery_options import leading_options, source_of
 from cyme.cli.flower.options import Option, with_configuration
 from cyme.cli.flower.start import watch_environment
 from cyme.cli.project.interpreters import Interpreter
-from cyme.settings.sources import LOADED_APPLICATION_ENV
 from tests.doubles import double
 
 PASSWORD = {"basic_auth": Option("ann:secret", "FLOWER_BASIC_AUTH")}
