@@ -1,0 +1,1 @@
+"""The task for queued URLs, tested without a server."""
