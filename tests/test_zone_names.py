@@ -36,3 +36,8 @@ def test_the_local_zone_of_celery_is_named_as_the_c_library_finds_it(monkeypatch
     for named in ("Europe/Vienna", ":Europe/Vienna", f":{tmp_path}/link", f"{tmp_path}/copy"):
         monkeypatch.setenv("TZ", named)
         assert name_of_zone(LocalTimezone()) == "Europe/Vienna"
+
+
+def test_a_zone_without_a_name_whose_offset_changes_is_not_taken_for_a_fixed_one():
+    zone = tz.tzstr("CET-1CEST")
+    assert name_of_zone(zone) == str(zone)
