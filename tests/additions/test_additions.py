@@ -9,13 +9,18 @@ from types import SimpleNamespace
 
 import celery
 import pytest
+from celery.utils.nodenames import worker_direct
 from celery.worker import state
 from celery.worker.control import Panel
 from celery.worker.request import Request
 
 from cyme.inside import worker as package
-from cyme.inside.worker import additions
+from cyme.inside.worker import additions, own_states, paused_queues
 from cyme.inside.worker.additions import ALL, MARKER, Addition, checked_names, lack_of, needed_names
+from cyme.inside.worker.announcement import statement
+from cyme.inside.worker.hooks import Hooks
+from cyme.inside.worker.sqs import visibility
+from cyme.worker_protocol import local_channel
 from cyme.worker_protocol.additions import (
     ADDITIONS,
     ANNOUNCEMENT_KEY,
@@ -25,6 +30,7 @@ from cyme.worker_protocol.additions import (
     DISABLED_VARIABLE,
     MISSING_KEY,
 )
+from tests.doubles import double
 
 PRIVATE = re.compile(r"_[a-z]\w*[a-z]")
 #: Those of named tuples and ``os`` are documented. Without ``_fmt``, a line only costs a note.
@@ -242,3 +248,39 @@ def test_a_worker_that_is_refused_a_step_reports_that_and_keeps_the_addition(mon
     (report,) = worker.app.steps["worker"]
     assert list(missing) == ["cancel"]
     assert report(worker).info(worker)[BROKER_FAULTS_KEY] == {"limits": "no key", "cancel": ""}
+
+
+def test_the_worker_of_a_branch_gets_no_addition_for_attached_workers(monkeypatch, addition):
+    installed = []
+    added = [addition(it, lambda _, it=it: installed.append(it)) for it in ("probes", "limits")]
+    missing_after_start(monkeypatch, *added)
+    assert installed == ["limits"]
+
+
+def test_an_addition_that_celery_cannot_have_does_not_count_as_disabled(monkeypatch, addition):
+    added = [addition("slots", id, ({"celery.states": "_gone"},)), addition("stacks", id)]
+    worker, _ = missing_after_start(monkeypatch, *added)
+    (report,) = worker.app.steps["worker"]
+    assert report(worker).info(worker)[DISABLED_KEY] == []
+    assert additions.lacks() == {"slots": "celery.states has no _gone"}
+
+
+def test_a_worker_does_not_state_its_direct_queue(worker):
+    worker.app.amqp.queues.select_add(worker_direct("w1@box"))
+    assert statement(worker.app, worker.points)[-1] == ["celery"]
+
+
+@pytest.mark.parametrize("module", [own_states, paused_queues, visibility])
+def test_an_addition_with_nothing_to_do_changes_nothing(worker, monkeypatch, module):
+    monkeypatch.delenv(local_channel.VARIABLE, raising=False)
+    worker.pretend_transport("sqs")
+    worker.task_events = False
+    hooks = double(Hooks, worker=worker, app=worker.app)
+    module.install(hooks)
+    assert hooks.method_calls == []
+
+
+def test_a_worker_without_a_branch_gets_no_addition_from_the_import(worker, installed, monkeypatch):
+    monkeypatch.delenv(MARKER, raising=False)
+    additions.on_worker_init(worker)
+    assert not installed

@@ -8,6 +8,7 @@ from celery.worker import state
 
 from cyme.brokers.answers import answer_of
 from cyme.inside.worker import cancelled_tasks, held_tasks
+from cyme.inside.worker.strategy_tasks import StrategyTasks
 from cyme.worker_protocol.commands import FROM_BRANCH, HELD_COMMAND, OUTCOME_COMMAND
 from tests.doubles import stub
 
@@ -218,3 +219,37 @@ def test_the_messages_that_a_strategy_takes_are_counted(worker):
     worker.receive("t2")
     stats = worker.step("worker").info(None)
     assert answer_of({"stats": stats}).eventless == {"batch": 1}
+
+
+def test_a_message_that_a_strategy_has_settled_or_dropped_is_not_held():
+    class Message:
+        acknowledged = False
+
+    tasks = StrategyTasks()
+    messages = [Message(), Message()]
+    messages[1].acknowledged = True
+    tasks.add("batch", ("waits",), messages[0])
+    tasks.add("batch", ("settled",), messages[1])
+    tasks.add("batch", ("dropped",), Message())
+    assert list(tasks.unacknowledged()) == messages[:1]
+
+
+@pytest.mark.parametrize(
+    ("driver_type", "is_green", "unlisted"),
+    [("amqp", True, 7), ("amqp", False, 0), ("redis", True, 0)],
+)
+def test_only_a_full_pool_of_greenlets_on_rabbitmq_has_unread_messages(
+    worker, driver_type, is_green, unlisted
+):
+    worker.receive("t1")
+    worker.pool.is_green = is_green
+    worker.consumer.qos.value = 8
+    worker.consumer.connection = worker.pretend_transport(driver_type)
+    assert worker.ask(HELD_COMMAND)["unlisted"] == unlisted
+
+
+def test_a_task_that_a_reconnect_has_taken_from_the_reserved_ones_still_runs(worker):
+    worker.receive("t1")
+    worker.begin()
+    state.reserved_requests.clear()
+    assert [(it["id"], it["runs"]) for it in worker.ask(HELD_COMMAND)["tasks"]] == [("t1", True)]

@@ -1,6 +1,7 @@
 """A worker keeps the message of a task that has failed for good, or that it cannot run."""
 
 import base64
+import builtins
 import json
 from unittest.mock import create_autospec
 
@@ -9,7 +10,7 @@ import pytest
 from celery.backends.base import Backend
 from kombu import Exchange, Queue
 
-from cyme.inside.worker import failed_tasks, refused_messages
+from cyme.inside.worker import cancelled_tasks, events, failed_tasks, refused_messages
 from cyme.inside.worker.outbox.sender import Trouble
 from cyme.worker_protocol import local_channel
 from cyme.worker_protocol.failed_tasks import ROUTE_HEADER
@@ -225,3 +226,57 @@ def test_a_refusal_that_cannot_be_reported_does_not_end_the_worker(worker, caplo
     stub(worker.events, "send", side_effect=TypeError)
     worker.receive_raw([], headers=PAY)
     assert (worker.unacknowledged(), "could not be reported" in caplog.text) == ([], True)
+
+
+def test_a_body_that_is_too_large_to_compress_again_is_not_kept(worker, kept, monkeypatch):
+    monkeypatch.setattr(failed_tasks, "DECOMPRESSED_BYTES_MAX", 10)
+    worker.start(*ADDITIONS)
+    run(worker, "t1", "fail", compression="zlib")
+    assert kept() == []
+
+
+def test_a_copy_has_each_property_once(worker, kept):
+    worker.start(*ADDITIONS)
+    worker.receive("t1", "fail")
+    message = worker.waiting[0].message
+    message.properties["application_headers"] = message.headers  # as on RabbitMQ
+    worker.work()
+    assert "application_headers" not in kept()[0]["properties"]
+
+
+def test_a_later_task_without_an_id_is_not_listed(worker, kept):
+    worker.start(*ADDITIONS)
+    callback = worker.app.signature("sum", task_id="callback", chain=[worker.app.signature("next")])
+    run(worker, "t1", "fail", chord=callback, group_id="g1")
+    assert kept()[0]["later"] == ["callback"]
+
+
+def test_an_unknown_task_is_reported_as_such_whatever_its_body_is(worker, kept):
+    worker.start(*ADDITIONS)
+    worker.receive_raw("text", headers={"task": "unknown", "id": "t1"})
+    (event,) = worker.events.of("task-failed")
+    assert event["exception"].startswith("NotRegistered")
+
+
+def test_a_worker_without_events_keeps_a_refused_message_quietly(worker, kept, caplog):
+    worker.start(*ADDITIONS)
+    worker.consumer.event_dispatcher = None
+    worker.receive("t1", name="unknown")
+    assert [each["id"] for each in kept()] == ["t1"]
+    assert "could not be reported" not in caplog.text
+
+
+def test_a_running_worker_imports_nothing_that_an_upgrade_could_have_replaced(
+    worker, kept, monkeypatch
+):
+    def note(name, *args, original=builtins.__import__, **kwargs):
+        imported.add(name.partition(".")[0])
+        return original(name, *args, **kwargs)
+
+    imported = set()
+    worker.start(*ADDITIONS, cancelled_tasks.install, events.install)
+    monkeypatch.setattr(builtins, "__import__", note)
+    for outcome in ("succeed", "retry", "fail"):
+        run(worker, outcome, outcome)
+    assert len(kept()) == 1
+    assert "cyme" not in imported

@@ -178,3 +178,11 @@ def test_an_error_of_other_code_ends_the_worker_as_it_ends_a_plain_one(
     with pytest.raises(error):
         run_connection(lambda _: worker.receive("t1"))  # through the wrapper of destinations
     assert worker.step("worker").info(worker)[MISSING_KEY] == {}
+
+
+def test_a_side_part_tries_each_host_once_and_without_a_pause():
+    connection = double(Connection, alt=["amqp://a", "amqp://b"])
+    private_connections.connect(connection)
+    connection.ensure_connection.assert_called_once_with(
+        max_retries=2, interval_start=0, interval_step=0
+    )

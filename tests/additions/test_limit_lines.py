@@ -286,3 +286,42 @@ def test_a_new_limit_is_surveyed_at_once(lines, session):
     lines.survey(by_name(PAY), QUEUES)
     lines.survey(by_name(PAY, MAIL), QUEUES)
     assert [each.args[0] for each in session.survey.call_args_list] == [PAY, MAIL]
+
+
+def test_a_message_of_an_earlier_connection_is_not_parked(lines, session):
+    gone = waiter(channel="closed")
+    park(lines, gone)
+    assert (fate(gone), list(lines.refused)) == ([], [])
+
+
+def test_a_worker_without_waiting_tasks_does_not_wait_for_its_session(lines, permits):
+    lend = stub(permits, "session", side_effect=NoSession)
+    assert not lines.must_yield(waiter())
+    lend.assert_not_called()
+
+
+def test_a_message_that_can_be_parked_is_not_started_past_its_line(lines, session):
+    session.free.return_value = 1
+    lines.refuse(waiter())
+    assert lines.take_startable(by_name(PAY), 5) == []
+
+
+@pytest.mark.parametrize(("limits", "queues"), [([MAIL], QUEUES), ([PAY], ["low"])])
+def test_a_line_is_no_longer_served_without_its_limit_or_its_queue(
+    lines, session, find, limits, queues
+):
+    find("high")
+    lines.serve(by_name(*limits), queues)
+    session.serve.assert_called_once_with(set())
+
+
+def test_tasks_of_other_queues_do_not_make_a_worker_busy(lines, find):
+    find("elsewhere")
+    assert not lines.is_busy
+
+
+def test_a_worker_does_not_stand_back_for_its_own_queues(lines, find, clock):
+    for _ in range(10):
+        find("high")
+        assert not lines.ends_turn(PAY)
+        clock.sleep(max(TURN_S / 2, SURVEY_S))

@@ -250,3 +250,21 @@ def test_a_reconnect_of_the_consumer_moves_the_session_with_its_running_tasks(
     assert (broker.session is earlier, broker.session.held) == (False, ["pay all"])
     clock.sleep(NEW_SESSION_DELAY_S)
     assert permits.acquire(request_of("pay"), PAY, "")
+
+
+def test_no_session_is_lent_before_there_is_one(unconnected):
+    with pytest.raises(NoSession), unconnected.session():
+        pass
+
+
+def test_spare_permits_that_fill_the_limit_are_released_for_another_value(permits, broker):
+    leave_spares(permits, PAY, "anna", "bert")
+    acquire = broker.session.acquire
+
+    def acquire_alone(limit, key, spare=None):
+        broker.session.is_full = len(broker.session.held) > 1
+        return acquire(limit, key, spare)
+
+    broker.session.acquire = acquire_alone
+    assert begin(permits, PAY, "carl")
+    assert broker.session.held == ["pay carl"]

@@ -61,3 +61,9 @@ def test_the_heartbeats_carry_it(worker, monkeypatch):
     worker.install(install)
     assert info == {"release": "v42"}
     assert worker.points.release == "v42"
+
+
+def test_another_packed_branch_is_not_taken_for_the_own(tmp_path):
+    packed = f"{'0' * 40} refs/heads/fix\n{COMMIT} refs/heads/main"
+    checkout(tmp_path, {".git/HEAD": "ref: refs/heads/main", ".git/packed-refs": packed})
+    assert release_of(tmp_path) == COMMIT

@@ -59,3 +59,7 @@ def test_a_new_worker_names_its_format_and_reconnects_if_its_hello_is_cut_off(wo
     with pytest.raises(ConnectionError):
         Mingle.send_hello(None, worker.consumer)
     assert broadcast.call_args.args[1][ANSWER_IN] == "pickle"
+
+
+def test_a_worker_does_not_answer_its_own_hello(worker):
+    assert worker.ask("hello", from_node=worker.hostname, **{revokes.EXPIRED: []}) is None

@@ -2,6 +2,7 @@
 
 import weakref
 from collections import deque
+from types import SimpleNamespace
 from unittest.mock import call
 
 import pytest
@@ -235,3 +236,27 @@ def test_a_worker_that_prefetches_one_task_a_slot_follows_each_step(worker):
     for limit in (3, 2):
         scaler.update(max=limit)
         assert worker.consumer.qos.value == limit
+
+
+def test_a_task_that_no_process_has_got_is_not_in_the_pool(worker):
+    start(worker)
+    worker.receive("waits")
+    assert slots.in_pool(SimpleNamespace(_pool=SimpleNamespace(_cache={}))) == set()
+
+
+@pytest.mark.parametrize(("driver_type", "limit"), [("amqp", 2), ("redis", 3)])
+def test_consumers_are_renewed_only_for_a_new_count_on_rabbitmq(worker, driver_type, limit):
+    start(worker)
+    consumer = worker.consumer
+    consumer.connection = worker.pretend_transport(driver_type)
+    consumer.qos_global = False
+    renew = stub(consumer, "call_soon")
+    consumer._update_prefetch_count(limit - 2)
+    renew.assert_not_called()
+
+
+def test_a_pool_without_an_event_loop_gets_its_tasks_directly(worker):
+    worker.use_eventloop = False
+    process_task = worker._process_task
+    start(worker)
+    assert worker._process_task is process_task

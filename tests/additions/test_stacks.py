@@ -62,3 +62,12 @@ def test_a_process_of_an_attached_worker_dumps_its_own_stack(worker, monkeypatch
         [],
     ]
     kill.assert_called_once_with(77, signum)
+
+
+def test_a_variable_of_other_code_does_not_pass_for_the_id_of_a_task(monkeypatch):
+    monkeypatch.setattr(stacks, "gc", double(gc, get_objects=list))
+
+    def report(uuid):
+        return stacks.stack_of(None, uuid)
+
+    assert report("t1") == []

@@ -8,10 +8,11 @@ import pytest
 from redis import Redis, ResponseError
 
 from cyme.inside.worker.outbox.backlog import new_item
+from cyme.inside.worker.outbox.connection import Confirms, TooLarge
 from cyme.inside.worker.spool import Spool
 from cyme.inside.worker.storage import amqp_copies, redis_copies, unread_events
 from cyme.worker_protocol import local_channel
-from cyme.worker_protocol.failed_tasks import AGE_S_MAX, EARLIER_QUEUES
+from cyme.worker_protocol.failed_tasks import AGE_S_MAX, EARLIER_QUEUES, PRESENT_QUEUES
 from cyme.worker_protocol.storage.budget import Memory
 from cyme.worker_protocol.storage.store import Copy, Storage, digest
 from tests.doubles import double
@@ -158,3 +159,30 @@ def test_a_large_spool_is_measured_at_the_start_and_then_seldom(
     for count in (1, 1, 1, 2):
         spool.add(b"t1")
         assert (spool.trim(), measure.call_count) == (0, count)
+
+
+def test_a_file_that_is_being_written_and_a_count_of_drops_are_never_dropped(tmp_path, monkeypatch):
+    monkeypatch.setenv(local_channel.VARIABLE, str(tmp_path))
+    for name in (".unfinished", f"{local_channel.DROPPED}1"):
+        (tmp_path / name).touch()
+    spool = Spool("", files_max=1, bytes_max=100)
+    spool.add(b"event")
+    assert spool.trim() == 0
+
+
+def route_with(*answers):
+    route = amqp_copies.AmqpCopies(None)
+    route._queues = PRESENT_QUEUES
+    route._confirms = double(Confirms)
+    route._confirms.publish.side_effect = answers
+    return route
+
+
+def test_only_the_copy_that_is_too_large_is_given_up():
+    batch = [new_item("pay", each, b"", 0) for each in ("large", "small")]
+    assert route_with(TooLarge, TooLarge, [True]).send(batch) == batch[:1]
+
+
+def test_a_copy_that_a_failed_node_rejects_is_sent_again_later():
+    with pytest.raises(ConnectionError, match="has failed"):
+        route_with([False]).send([new_item("pay", "t1", b"", 0)])

@@ -12,6 +12,7 @@ from cyme.worker_protocol.stored_rules.documents import (
     CANCELLED_DOCUMENT,
     limits_document,
     packed,
+    pauses_document,
     unpacked,
 )
 from cyme.worker_protocol.stored_rules.store import RuleStore
@@ -180,3 +181,18 @@ def test_the_log_has_the_limited_tasks_and_each_outage(rules, store, caplog):
 def test_a_reconnect_of_the_consumer_replaces_the_connection_at_once(rules, store):
     store.changes = [rules.await_current]
     assert (rules._follow(), stored_rules.drop.call_count) == (0, 1)
+
+
+def test_a_resumed_queue_is_not_paused(rules, store):
+    pause = {"at": 17, "revision": 1, "is_paused": True}
+    entries = {"mail": pause, "sms": {**pause, "is_paused": False}}
+    store.replace(pauses_document("shop"), (), packed(entries))
+    rules._follow()
+    assert rules.paused == {"mail"}
+
+
+def test_the_log_names_no_removed_limit(rules, store, caplog):
+    caplog.set_level("INFO")
+    store.replace(LIMITS, (), packed({**LIMIT, "ship": {"at": 17}}))
+    rules._follow()
+    assert "the app shop limits pay." in caplog.text

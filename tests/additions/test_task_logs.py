@@ -16,6 +16,7 @@ from celery.app.trace import LOG_RECEIVED
 from cyme.hosting.supervisor.celery_multi.logs import WorkerLogFiles
 from cyme.inside.worker import task_logs
 from cyme.inside.worker.hooks import Hooks, Points
+from tests.doubles import double
 
 
 @pytest.fixture
@@ -99,3 +100,9 @@ def test_a_long_line_is_cut(worker, monkeypatch):
     monkeypatch.setattr(task_logs, "PIECE_CHARS_MAX", 5)
     worker.run("a", lambda: [worker.logger.warning(each) for each in ("1234", "1234567")])
     assert worker.noted("a") == ["1234", "12345 ... (cut here)"]
+
+
+def test_a_worker_without_a_log_file_notes_nothing():
+    hooks = double(Hooks, worker=SimpleNamespace(options={"logfile": None}))
+    task_logs.install(hooks)
+    hooks.wrap.assert_not_called()

@@ -142,3 +142,10 @@ def test_in_a_shared_process_only_a_warm_run_without_others_has_kept_memory(
         if "cyme_kept" in it
     }
     assert kept == {"d": 2 * MIB, "g": 2 * MIB}
+
+
+def test_a_system_that_reports_no_size_gives_only_the_processor_time(monkeypatch):
+    monkeypatch.setattr(task_usage, "system", double(task_usage.system, resident_kib=lambda: None))
+    monkeypatch.setattr(task_usage, "trace_task_ret", lambda *_: "result")
+    result, (_, *memory) = task_usage.measure_trace("pay", "t1", {})
+    assert (result, memory) == ("result", [None, None])

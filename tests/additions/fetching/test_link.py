@@ -141,3 +141,19 @@ def test_a_drain_gives_up_on_a_silent_redis(opened):
     redis.sendall(b"+too late\r\n")
     link.drain(2)
     on_reply.assert_not_called()
+
+
+def test_the_key_is_read_before_it_is_changed(opened, monkeypatch):
+    link, redis = opened
+    monkeypatch.setattr(link_module, "LINK_TIMEOUT_S", 0)
+    redis.settimeout(0)
+    read = []
+    link.is_notified(("GET", "key"), lambda: read.append(redis.recv(999)), 0)
+    assert read[0].split()[2::2] == [b"GET", b"key"]
+
+
+def test_a_link_with_nothing_to_send_does_not_write(opened):
+    link, _ = opened
+    link._socket = double(socket.socket)
+    link.flush()
+    link._socket.sendall.assert_not_called()

@@ -217,3 +217,24 @@ def test_any_other_closed_link_makes_the_worker_reconnect(scene, monkeypatch, ca
     scene.links[-2].receive.side_effect = ConnectionError
     with pytest.raises(ConnectionError):
         read_main_link(scene)
+
+
+def test_nothing_is_asked_after_a_refusal(scene):
+    scene.store.refusal = scene.channel.ResponseError("NOPERM")
+    with pytest.raises(ConnectionError, match="Redis refuses a command of Cyme"):
+        scene.asked()
+
+
+def test_the_requests_of_a_pass_leave_before_the_loop_waits(scene):
+    (main,) = (each for each in scene.links if each._on_push)
+    main.flush.reset_mock()
+    assert scripts.TAKE in scene.asked()
+    main.flush.assert_called_once_with()
+
+
+def test_a_message_that_is_put_back_is_not_settled_a_second_time(scene):
+    tag = scene.take()
+    assert scene.messages.release(tag, is_back_from_pool=False)
+    scene.messages.put_back(tag)
+    scene.messages.flush(scene.store)
+    scene.store.settle.assert_not_called()

@@ -16,6 +16,7 @@ from cyme.inside.worker.outbox.event_routes import EventsToBroker
 from cyme.inside.worker.outbox.events import item_of, successes_first, with_short_texts
 from cyme.inside.worker.outbox.outbox import Outbox
 from cyme.inside.worker.outbox.sender import Sender
+from cyme.worker_protocol.commands import PRIVATE_EVENT
 from tests.additions.outbox.routes import Route
 from tests.doubles import double, stub
 
@@ -169,3 +170,20 @@ def test_only_a_branch_reads_an_event_that_rabbitmq_may_have_had(
     route.send([first, second])
     [(key, events)] = write.call_args.args[0]
     assert (key, [each["type"] for each in events]) == ("task.multi", [kind, "task-failed"])
+
+
+def test_only_task_events_that_may_have_arrived_change_their_type(worker):
+    route = EventsToBroker(
+        worker.app.events.Dispatcher(worker.connection), worker.points, sends_lists=True
+    )
+    route._routing = double(Routing, is_known_to_work=lambda: True)
+    publish = stub(route, "_publish", side_effect=[OSError, OSError, None, None])
+    started = [item_of({"type": "task-started", "uuid": "t1"})]
+    beat = [item_of({"type": "worker-heartbeat"})]
+    for batch in (started, beat):
+        with pytest.raises(OSError):  # noqa: PT011 - any failure of the connection
+            route.send(batch)
+    for batch in (started, beat):
+        route.send(batch)
+    types = [each.args[0][0]["type"] for each in publish.mock_calls[2:]]
+    assert types == [PRIVATE_EVENT, "worker-heartbeat"]

@@ -238,3 +238,8 @@ def test_a_greenlet_that_a_fork_has_copied_sends_nothing(sender, route, threads,
     monkeypatch.setattr(Life, "is_forked", True)
     threads.started[0]()
     assert route.calls == []
+
+
+def test_a_task_does_not_wait_for_ever_for_an_event_that_is_not_written(sender, clock):
+    item = put(sender, "a")
+    assert len(clock.pauses_of(lambda: sender.yield_to(item, 0.1), 1000)) < 1000

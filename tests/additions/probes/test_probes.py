@@ -408,3 +408,22 @@ def test_a_file_that_a_task_has_deleted_comes_back(unstarted, worker):
 def test_a_worker_without_its_broker_is_alive_and_not_ready(line, status):
     head, body = reply_to(line + b" HTTP/1.1\r\n\r\n", health.WAITING).split(b"\r\n\r\n")
     assert (head.split()[1], bool(body)) == (status, line.startswith(b"GET"))
+
+
+def test_a_stop_hangs_in_spite_of_a_consumer_that_has_no_count(probed):
+    probed.run_task()
+    probed.ask_to_stop()
+    probed.consumer.qos = None
+    assert probed.health_after(2 * HOUR_S, hang) is health.STOP_HANGS
+
+
+def test_only_tasks_that_wait_for_a_slot_count_as_reserved(probed):
+    worker = probed.worker
+    worker.app.tasks["pay"].acks_late = True
+    worker.receive("runs")
+    worker.begin()
+    worker.receive("cancelled")
+    worker.waiting[0].acknowledged = True
+    worker.receive("waits")
+    workload = probed.monitor._tasks.workload(0)
+    assert (workload.running, workload.reserved, workload.throttled) == (1, 1, 0)

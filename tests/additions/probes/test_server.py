@@ -182,3 +182,8 @@ def test_where_tasks_can_block_all_threads_a_process_gets_the_port(listen, threa
     root = str(Path(cyme.__file__).parent.parent)
     assert (command[0], command[-3:]) == (sys.executable, [root, "/run/health", "5"])
     assert (options["pass_fds"], threads.started) == ([5], [])
+
+
+def test_an_address_without_a_port_is_explained(monkeypatch, caplog):
+    start(monkeypatch, "localhost")
+    assert "the value must be PORT or HOST:PORT" in caplog.text

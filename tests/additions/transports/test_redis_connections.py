@@ -235,3 +235,9 @@ def test_a_pool_of_greenlets_subscribes_again_when_redis_is_back(
     gPidbox.loop(double(gPidbox, _node_shutdown=stop), consumer)
     assert listen.call_count == subscriptions
     connect.assert_called_with(max_retries=0, interval_start=0)
+
+
+def test_a_channel_that_is_opened_before_the_consumer_stays_as_kombu_made_it(worker):
+    worker.pretend_transport("redis", Channel)
+    worker.install(connections.install)
+    assert "conn_or_acquire" not in vars(Channel(connection_to()))

@@ -356,3 +356,31 @@ def test_extensions_have_one_connection_that_never_retries(worker, channel, amaz
     config = connect.call_args.kwargs["transport_options"]["client-config"]
     assert (config["user_agent"], config["retries"]) == ("shop", {"total_max_attempts": 1})
     assert connect().ensure_connection.mock_calls == [call(max_retries=0)]
+
+
+def test_a_kombu_that_polls_in_another_way_is_noticed_at_the_start(worker, channel):
+    del type(channel)._loop1
+    with pytest.raises(AttributeError, match="the channel of SQS has no _loop1"):
+        worker.install(sqs.install)
+
+
+def test_the_countdown_of_a_request_does_not_end_the_next_one_on_its_handle(worker, channel):
+    worker.install(sqs.install)
+    client = channel.Client(hub=double(Hub))
+    request = SimpleNamespace()
+    client.add_request(request)
+    options = []
+    curl = SimpleNamespace(info={"request": request}, setopt=lambda _, it: options.append(it))
+    request.on_prepare(curl)
+    count_down = client.hub.call_later.call_args.args[1]
+    curl.info = {"request": "the next"}
+    count_down(curl, 0)
+    assert options == [0]
+
+
+def test_the_poll_of_a_tasks_own_channel_is_not_the_workers(worker, channel, monkeypatch):
+    polls = []
+    monkeypatch.setattr(visibility.Extender, "on_poll", lambda _: polls.append("noted"))
+    worker.install(visibility.install)
+    type(channel)(wait_time_seconds=10)._get_bulk("mail")
+    assert polls == []

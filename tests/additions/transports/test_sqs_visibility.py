@@ -2,6 +2,7 @@
 
 import _thread
 import os
+import socket
 from types import SimpleNamespace
 
 import pytest
@@ -221,3 +222,17 @@ def test_a_task_is_extended_again_once_a_slot_is_free(ground):
     assert "r2" in ground.at(1000)[0]
     ground.now = 1000 + TIMEOUT_S - 1
     assert ground.taken.admit(request_of("r2"))
+
+
+def test_a_message_that_is_settled_before_its_batch_is_not_extended(ground):
+    ground.take(*range(11))
+    ground.on_request = lambda: ground.taken.drop("r10")
+    assert [len(each) for each in ground.at(900)] == [10]
+
+
+def test_the_late_answer_to_an_earlier_request_is_skipped():
+    requests = extension_requests.RequestsInChild(double(Celery))
+    requests._numbers = iter([1])
+    requests._socket = double(socket.socket)
+    requests._socket.recv.side_effect = [b'[0, {}, "late"]\n[1, {"r1": "gone"}]\n']
+    assert requests.extend("mail", "url", {"r1": 30}) == ({"r1": "gone"}, "", False)
