@@ -236,3 +236,15 @@ def test_the_late_answer_to_an_earlier_request_is_skipped():
     requests._socket = double(socket.socket)
     requests._socket.recv.side_effect = [b'[0, {}, "late"]\n[1, {"r1": "gone"}]\n']
     assert requests.extend("mail", "url", {"r1": 30}) == ({"r1": "gone"}, "", False)
+
+
+def test_no_extension_is_asked_for_after_amazons_limit(ground):
+    ground.take(1)
+    assert ground.at(HIDDEN_S_MAX) == []
+    assert ground.recorded() == []
+
+
+def test_a_message_that_reaches_amazons_limit_before_its_batch_is_not_extended(ground):
+    ground.take(*range(11))
+    ground.on_request = lambda: setattr(ground, "now", HIDDEN_S_MAX)
+    assert [len(each) for each in ground.at(900)] == [10]

@@ -152,7 +152,7 @@ class Taken:
 
     def next_s(self, now: float) -> int:
         """Return the length of an extension now; 0 if Amazon's limit allows none."""
-        left_s = int(self.received_at + HIDDEN_S_MAX - CLOCK_MARGIN_S - now)
+        left_s = max(0, int(self.received_at + HIDDEN_S_MAX - CLOCK_MARGIN_S - now))
         return min(self.extension_s, left_s) if now + left_s > self.hidden_at + self.hidden_s else 0
 
     @property
