@@ -253,3 +253,10 @@ def test_a_task_that_a_reconnect_has_taken_from_the_reserved_ones_still_runs(wor
     worker.begin()
     state.reserved_requests.clear()
     assert [(it["id"], it["runs"]) for it in worker.ask(HELD_COMMAND)["tasks"]] == [("t1", True)]
+
+
+def test_the_file_is_read_again_just_before_a_task_begins(worker, file):
+    worker.receive("t1")
+    file.write_text("17 t1\n")
+    worker.begin()
+    assert worker.pool.jobs == []

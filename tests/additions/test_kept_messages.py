@@ -253,7 +253,7 @@ def test_a_later_task_without_an_id_is_not_listed(worker, kept):
 
 def test_an_unknown_task_is_reported_as_such_whatever_its_body_is(worker, kept):
     worker.start(*ADDITIONS)
-    worker.receive_raw("text", headers={"task": "unknown", "id": "t1"})
+    worker.receive_raw({"odd": 1}, headers={"task": "unknown", "id": "t1"})
     (event,) = worker.events.of("task-failed")
     assert event["exception"].startswith("NotRegistered")
 

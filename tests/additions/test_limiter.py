@@ -487,3 +487,9 @@ def test_a_limit_for_an_argument_that_the_task_lacks_is_logged_once(shop, worker
     assert caplog.messages == [
         "The task mail has no argument 'user', so all its calls share one limit"
     ]
+
+
+def test_a_limit_in_force_stays_however_long_no_task_waits(shop, clock):
+    clock.sleep(limiter.RETIRE_S + 1)
+    shop.wait(1)
+    assert shop.limits.read() == {"pay": ONE}

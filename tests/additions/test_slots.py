@@ -129,6 +129,7 @@ def test_a_pool_of_greenlets_always_has_its_full_size(worker):
     sizes = double(TaskPool)
     worker.pool_cls = type("Green", (Pool,), {"is_green": True})
     scaler = start(worker)
+    assert worker.pool.limit == 2
     worker.pool.grow, worker.pool.shrink = sizes.grow, sizes.shrink
     limits = [scaler.update(max=3), scaler.update(min=2), scaler.update(max=2)]
     assert (limits, sizes.method_calls) == (

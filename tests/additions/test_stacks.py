@@ -65,9 +65,12 @@ def test_a_process_of_an_attached_worker_dumps_its_own_stack(worker, monkeypatch
 
 
 def test_a_variable_of_other_code_does_not_pass_for_the_id_of_a_task(monkeypatch):
-    monkeypatch.setattr(stacks, "gc", double(gc, get_objects=list))
+    def wait(uuid):
+        other.parent.switch()
 
-    def report(uuid):
-        return stacks.stack_of(None, uuid)
-
-    assert report("t1") == []
+    other = greenlet.greenlet(wait)
+    monkeypatch.setattr(stacks, "gc", double(gc, get_objects=lambda: [other]))
+    other.switch("t1")
+    stack = stacks.stack_of(None, "t1")
+    other.switch()
+    assert stack == []

@@ -144,6 +144,14 @@ def test_in_a_shared_process_only_a_warm_run_without_others_has_kept_memory(
     assert kept == {"d": 2 * MIB, "g": 2 * MIB}
 
 
+def test_a_peak_near_the_present_size_is_not_reset(monkeypatch):
+    system = double(task_usage.system, resident_kib=lambda: 2**40)
+    monkeypatch.setattr(task_usage, "system", system)
+    monkeypatch.setattr(task_usage, "trace_task_ret", lambda *_: "result")
+    task_usage.measure_trace("pay", "t1", {})
+    system.reset_peak.assert_not_called()
+
+
 def test_a_system_that_reports_no_size_gives_only_the_processor_time(monkeypatch):
     monkeypatch.setattr(task_usage, "system", double(task_usage.system, resident_kib=lambda: None))
     monkeypatch.setattr(task_usage, "trace_task_ret", lambda *_: "result")

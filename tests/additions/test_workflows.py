@@ -10,7 +10,7 @@ import pytest
 from celery import chain, group
 from celery.app.defaults import DEFAULT_PROCESS_LOG_FMT
 from celery.utils.log import ColorFormatter
-from kombu import Exchange, Queue
+from kombu import Exchange, Queue, binding
 
 from cyme.inside.worker import task_logs
 from cyme.inside.worker.deliveries import queue_of
@@ -93,5 +93,6 @@ def test_the_lines_of_a_task_name_it_unless_the_format_is_chosen(app, chosen, na
 
 def test_the_queue_of_a_message_is_one_that_its_exchange_leads_to(app):
     app.conf.task_queues = [Queue(name, Exchange(name), "key") for name in ("mail", "sms")]
+    app.amqp.queues["mail"].bindings = [binding(routing_key="key")]
     message = SimpleNamespace(delivery_info={"exchange": "sms", "routing_key": "key"})
     assert queue_of(SimpleNamespace(app=app, task_consumer=None), message) == "sms"

@@ -68,8 +68,8 @@ def hands_over():
     sorted([1], key=listens)
 
 
-def logs_a_setting():
-    logger.info("ready %s", IS_ON, exc_info=threading)
+def logs_an_object():
+    logger.info("ready %s", LOCK)
 
 
 def opens():
@@ -110,7 +110,7 @@ def filters_by_a_port():
 @pytest.mark.parametrize(
     "hook",
     [
-        *(logs, logs_a_setting, closes, recurses, tags, partial(logs), gc.collect, QuietStep),
+        *(logs, logs_an_object, closes, recurses, tags, partial(logs), gc.collect, QuietStep),
         *(listens_if_turned_on, listens_unless_turned_on, returns_early),
     ],
 )

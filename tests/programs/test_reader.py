@@ -65,6 +65,7 @@ def test_a_declaration_has_only_the_unusual_options():
     assert reader.declaration(queue)["options"] == {"queue_durable": False, "no_ack": True}
 
 
+@pytest.mark.filterwarnings("ignore::celery.exceptions.CDeprecationWarning")
 def test_a_route_is_known_unless_a_function_or_a_key_chooses_it(app):
     for name in ("shop.mail", "shop.keyed"):
         add_task(app, name)

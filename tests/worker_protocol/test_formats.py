@@ -66,6 +66,7 @@ def test_a_transport_without_a_count_does_not_look_empty(kind, driver, why):
     assert depth_of(channel, "mail") == why
 
 
+@pytest.mark.filterwarnings("ignore:The ``noload`` loader")  # of Kombu's tables
 def test_counting_creates_no_queue_in_a_database(tmp_path):
     with Connection(f"sqla+sqlite:///{tmp_path}/broker") as connection:
         channel = connection.default_channel

@@ -2,11 +2,13 @@
 
 import os
 import sys
+from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
 from cyme import probe
-from cyme.worker_protocol import health, linux, system
+from cyme.worker_protocol import health, linux, system, user_files
 
 
 @pytest.fixture
@@ -82,3 +84,12 @@ def test_only_the_files_of_living_workers_count(ask, monkeypatch, tmp_path):
 @pytest.mark.parametrize(("word", "status"), [("--help", 0), ("healthy", 2)])
 def test_any_other_word_shows_the_usage(ask, word, status):
     assert ask(word) == (status, probe.__doc__)
+
+
+def test_root_writes_nothing_in_the_directory_of_a_workers_user(monkeypatch, tmp_path):
+    monkeypatch.setattr(os, "chown", lambda *_: None)
+    with patch.dict(os.environ, {"CYME_WORKER": str(tmp_path)}, clear=True):
+        (descriptor,) = user_files.open_files(1001)
+    os.close(descriptor)
+    assert (tmp_path / "worker.pid").readlink() == Path("user-1001/worker.pid")
+    assert list((tmp_path / "user-1001").iterdir()) == []

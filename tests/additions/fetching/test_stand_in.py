@@ -2,6 +2,7 @@
 
 import socket
 from math import inf
+from types import SimpleNamespace
 
 import pytest
 from redis import Connection, ConnectionPool
@@ -30,8 +31,14 @@ def messages():
 
 @pytest.fixture
 def thread(sock, messages, clock, threads, monkeypatch):
-    monkeypatch.setattr(stand_in, "time", clock)
-    monkeypatch.setattr(stand_in, "native", threads.native)
+    """Its module has no ``time.sleep``, because that of gevent would take the hub's locks."""
+
+    def sleep(seconds):
+        clock.sleep(seconds)
+
+    natives = {"start_new_thread": threads.start_new_thread, "sleep": sleep}
+    monkeypatch.setattr(stand_in, "time", SimpleNamespace(monotonic=clock.monotonic))
+    monkeypatch.setattr(stand_in, "native", lambda _, name: natives[name])
     pool = double(
         ConnectionPool,
         connection_class=lambda **_: double(Connection, _sock=sock),
@@ -48,9 +55,12 @@ def test_it_logs_in_with_a_password_alone_and_renews(thread, sock, messages):
     messages.note_extended.assert_called_once_with()
 
 
-def test_it_rests_while_the_keeper_works(thread, sock, messages, clock):
-    messages.reached_at = clock.now
-    assert thread.step() == stand_in.STAND_IN_AFTER_S
+def test_it_rests_while_the_keeper_works(thread, sock, messages, clock, threads):
+    def renew():
+        messages.reached_at = clock.now
+
+    renew()
+    assert clock.pauses_of(threads.started[0], 1, renew) == [stand_in.STAND_IN_AFTER_S]
     sock.connect.assert_not_called()
 
 

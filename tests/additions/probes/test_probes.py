@@ -427,3 +427,12 @@ def test_only_tasks_that_wait_for_a_slot_count_as_reserved(probed):
     worker.receive("waits")
     workload = probed.monitor._tasks.workload(0)
     assert (workload.running, workload.reserved, workload.throttled) == (1, 1, 0)
+
+
+def test_a_long_task_that_blocks_the_reconnect_is_no_fault(unstarted):
+    probed = unstarted.start(is_pool_here=True)
+    probed.worker.receive("t1")
+    probed.worker.begin()
+    probed.consumer.channel_errors = ()
+    probed.monitor.note_disconnect(ConnectionError())
+    assert probed.health_after(HOUR_S, hang) is health.WAITING

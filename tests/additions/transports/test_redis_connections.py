@@ -241,3 +241,9 @@ def test_a_channel_that_is_opened_before_the_consumer_stays_as_kombu_made_it(wor
     worker.pretend_transport("redis", Channel)
     worker.install(connections.install)
     assert "conn_or_acquire" not in vars(Channel(connection_to()))
+
+
+def test_two_callers_never_have_the_same_connection(steps):
+    steps.pool.get_connection.side_effect = ["first", "second"]
+    pool = TakingTurns(steps.pool, exempt=7)
+    assert [pool.get_connection(), pool.get_connection()] == ["first", "second"]

@@ -6,6 +6,7 @@ import gc
 import mmap
 import os
 import posix
+import signal
 import tempfile
 from contextlib import ExitStack, closing
 from pathlib import Path
@@ -27,8 +28,10 @@ def objects(monkeypatch):
 
 @pytest.fixture
 def trace(monkeypatch, objects):
-    """Return what begins to trace. The test calls it, because pytest's plugins open files too."""
+    """Return what begins to trace, in a process that never forks."""
     monkeypatch.setattr(hazards, "posix", double(posix, fork=lambda: 1, dup=posix.dup))
+    # The time limit of a test is an alarm.
+    monkeypatch.setattr(hazards, "signal", double(signal, getitimer=lambda _: (0, 0)))
     return hazards.Hazards
 
 
