@@ -12,6 +12,7 @@ from cyme.brokers.keys import channel_name
 from cyme.errors import BrokerUnavailable
 from cyme.inside.programs.sender import broker as sender
 from cyme.models.records import Broker, BrokerOptions
+from cyme.values import replace
 from cyme.worker_protocol.handles import Handle, Journal, boot_id, lock_of
 from cyme.worker_protocol.local_channel import DEATHS, EVENTS, FOLDERS, HANDLES
 from tests.doubles import recorder
@@ -143,3 +144,39 @@ def test_a_lost_reply_releases_no_message_twice_and_counts_one_death(ground):
     ground.poll()
     assert ground.released == [f"r{number}" for number in range(250)]
     assert [each["deaths"] for each in ground.events()] == [1] + 249 * [0]
+
+
+def test_a_journal_stays_while_its_application_is_not_loaded(ground, tmp_path):
+    ground.journal(handle(1))
+    MessageReturns(tmp_path, ground, lambda: ({}, None)).poll()
+    assert (ground.released, ground.is_clean()) == ([], False)
+
+
+def test_a_task_that_only_waited_is_not_delayed_by_its_earlier_deaths(ground):
+    ground.elsewhere = ["m1.5.1", "m1.6.1", "m1.7.1"]
+    ground.journal(handle(1))
+    ground.poll()
+    assert ground.released == ["r1"]
+
+
+def test_a_message_without_a_known_task_is_released_without_an_event(ground):
+    ground.journal(replace(handle(1), uuid=""))
+    ground.poll()
+    assert (ground.released, ground.events()) == (["r1"], [])
+
+
+def test_the_polls_of_another_app_delay_no_message(ground, tmp_path):
+    other = tmp_path / "blog" / HANDLES
+    other.mkdir(parents=True)
+    (other / "1.1").write_bytes(Journal("w2", "earlier", [], {"q": time.time() + 900}).as_bytes())
+    ground.journal(handle(1))
+    ground.poll()
+    assert ground.delays == {"r1": 0}
+
+
+def test_a_journal_keeps_the_messages_that_sqs_has_not_answered_for(ground):
+    path = ground.journal(handle(1), handle(2))
+    ground.at_broker = lambda *_, timeout_s: [""]
+    ground.poll()
+    assert [each.uuid for each in Journal.from_bytes(path.read_bytes()).handles] == ["u2"]
+    assert [each["uuid"] for each in ground.events()] == ["u1"]

@@ -1,0 +1,78 @@
+"""The replies of workers are read as far as they make sense."""
+
+import pytest
+
+from cyme.brokers import answers
+from cyme.brokers.interfaces import Control
+from cyme.models.inspection import Holding, OutboxReport
+from cyme.worker_protocol.additions import DISABLED_KEY, MISSING_KEY, WORKER_DIRECT
+from cyme.worker_protocol.commands import PAUSED_KEY, ROUTE_KEY
+from cyme.worker_protocol.outbox import OUTBOX_KEY
+from tests.doubles import double
+
+STATS = {"total": {"mail": 2, "quiet": 5, "odd": "9"}, "pid": 7, "clock": "40", "uptime": 60}
+REGISTERED = ["", "mail [rate_limit=1/m send_events=True]", "quiet [send_events=False]"]
+
+
+def test_only_tasks_with_a_rate_limit_have_one():
+    answer = answers.answer_of({"registered": REGISTERED})
+    assert (answer.registered, answer.rate_limits) == (("mail", "quiet"), {"mail": "1/m"})
+
+
+def test_tasks_without_events_are_counted_apart():
+    answer = answers.answer_of({"stats": STATS, "registered": REGISTERED})
+    assert (answer.eventless, answer.own_count.count) == ({"quiet": 5}, 2)
+
+
+def test_a_worker_with_an_odd_clock_has_no_count():
+    assert answers.own_count({**STATS, "clock": "soon"}, []) is None
+
+
+@pytest.mark.parametrize(("report", "outbox"), [("broken", None), ({}, OutboxReport())])
+def test_an_outbox_is_known_only_from_a_report(report, outbox):
+    assert answers.own_count({**STATS, OUTBOX_KEY: report}, []).outbox == outbox
+
+
+@pytest.mark.parametrize("stats", [None, "error", []])
+def test_a_reply_that_is_no_map_has_no_limits(stats):
+    assert answers.limits(stats) is None
+
+
+def test_the_route_may_be_named_beside_any_queue():
+    assert answers.route_in([{"name": "a"}, {"name": "b", ROUTE_KEY: "r1"}]) == "r1"
+
+
+def test_queues_that_end_with_their_worker_do_not_last():
+    reply = [
+        {"name": "orders"},
+        {"name": "bcast.1", "auto_delete": True},
+        {"name": "own", "exclusive": True},
+        {"name": f"w1{WORKER_DIRECT}"},
+        {"name": None},
+    ]
+    assert answers.lasting_queue_names(reply) == ("orders",)
+
+
+def test_only_marked_queues_are_paused():
+    assert answers.paused_queue_names([{"name": "a"}, {"name": "b", PAUSED_KEY: True}]) == ("b",)
+
+
+@pytest.mark.parametrize(
+    ("stats", "disabled"), [({DISABLED_KEY: ["limits"]}, ("limits",)), ({}, ("outbox",))]
+)
+def test_a_missing_addition_is_disabled_only_if_the_worker_says_so(stats, disabled):
+    missing = {"limits": "off", "outbox": "disabled_additions names it", "slots": "it failed"}
+    answer = answers.answer_of({"stats": {MISSING_KEY: missing, **stats}})
+    assert answer.disabled_additions == disabled
+
+
+def test_a_scheduled_entry_without_a_request_is_no_task():
+    reply = [{"request": {"id": "u1"}}, {"request": "a timer"}]
+    assert [each.uuid for each in answers.held_tasks(reply, Holding.SCHEDULED)] == ["u1"]
+
+
+def test_a_worker_that_refuses_is_not_taken_for_idle():
+    control = double(Control)
+    control.ask.return_value = {"w1": [{"id": "u1"}], "w2": {"error": "no"}}
+    active = answers.active_tasks(control, ["w1", "w2"], timeout_s=1)
+    assert {node: len(tasks) for node, tasks in active.items()} == {"w1": 1}
