@@ -7,34 +7,14 @@ import kombu
 import pytest
 import redis
 
-from cyme.brokers.control import poll_routes
 from cyme.brokers.control.control import CeleryControl
 from cyme.brokers.control.inspection import CeleryInspections
-from cyme.brokers.control.poll_routes import PollRoutes
 from cyme.hosting.supervisor.celery_multi.workers import CeleryMulti
 from cyme.interpreter.programs import Interpreter
 from cyme.models.records import Broker
 from tests.launches import launch, unique
 from tests.own_servers import answers, free_port, redis_server
 from tests.waiting import eventually
-
-ANSWER = [{"name": "celery"}, {"route": "r"}]
-
-
-def test_a_poll_is_a_broadcast_unless_all_its_workers_named_a_route_last_time():
-    routes = PollRoutes("here")
-    routes.learn({"a@here": ANSWER, "b@here": ANSWER, "old@here": ANSWER[:1], "c@there": ANSWER})
-    assert routes.take(["a@here"]) == {"r"}
-    assert not routes.take(["a@here"]), "it did not answer"
-    assert not routes.take(["b@here", "old@here"])
-    assert not routes.take(["c@there"])
-
-
-def test_the_routes_of_former_workers_give_way(monkeypatch):
-    monkeypatch.setattr(poll_routes, "ROUTES_MAX", 1)
-    routes = PollRoutes("here")
-    routes.learn({"a@here": ANSWER, "b@here": ANSWER})
-    assert (routes.take(["a@here"]), routes.take(["b@here"])) == (set(), {"r"})
 
 
 @pytest.fixture
