@@ -405,8 +405,11 @@ def _text(value):
 
 
 class _Channel(pyamqp.Channel):
-    def send_method(self, sig, _format=None, args=(), content=None, wait=None, returns_tuple=False):
+    def send_method(self, sig, layout="", args=(), content=None, wait=None, returns_tuple=False):
         self.connection.require_open()
+        dumps(layout, args)  # like py-amqp, fail for what AMQP cannot encode
+        if content is not None:
+            content._serialize_properties()
         sessions = self.connection.sessions
         if sig == spec.Channel.Open:
             sessions[self.channel_id] = _Session(self)

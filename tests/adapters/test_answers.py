@@ -15,8 +15,8 @@ REGISTERED = ["", "mail [rate_limit=1/m send_events=True]", "quiet [send_events=
 
 
 def test_only_tasks_with_a_rate_limit_have_one():
-    answer = answers.answer_of({"registered": REGISTERED})
-    assert (answer.registered, answer.rate_limits) == (("mail", "quiet"), {"mail": "1/m"})
+    answer = answers.answer_of({"registered": ["", "mail [rate_limit=1/m]", "pay"]})
+    assert (answer.registered, answer.rate_limits) == (("mail", "pay"), {"mail": "1/m"})
 
 
 def test_tasks_without_events_are_counted_apart():

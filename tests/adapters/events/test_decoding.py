@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 
 from cyme.brokers.events.decoding import BATCH_MAX, MESSAGE_BYTES_MAX, events_in, events_in_envelope
 from cyme.models.task_events import (
+    EXPIRED,
     TRACEBACK_CHARS_MAX,
     TaskEvent,
     TaskEventKind,
@@ -19,7 +20,7 @@ from cyme.models.task_events import (
 )
 from cyme.monitoring.values.event_gate import EventGate
 from cyme.text.arguments import VALUE_CHARS_MAX, ArgumentMask
-from cyme.worker_protocol.commands import TYPES_AT_BROKER
+from cyme.worker_protocol.commands import RETURNED_EVENT, TYPES_AT_BROKER
 
 NOW = 1_800_000_000.0
 RECEIVED = {
@@ -339,3 +340,33 @@ def test_a_failure_is_expected_only_if_its_worker_reports_that():
 def test_the_memory_that_a_lone_run_has_kept_is_not_part_of_its_usage(kib, read):
     (event,) = events_of({"type": "task-succeeded", "uuid": "u1", "cyme_kept": kib})
     assert (event.kept_alone_bytes, event.usage) == (read, None)
+
+
+def test_an_envelope_that_is_too_large_is_not_opened(monkeypatch):
+    monkeypatch.setattr("cyme.brokers.events.decoding.MESSAGE_BYTES_MAX", 100)
+    data = json.dumps({"body": "[]", "headers": {"padding": "x" * 200}}).encode()
+    with pytest.raises(ValueError, match=f"a message of {len(data)} bytes"):
+        events_in_envelope(data, NOW)
+
+
+def test_an_empty_batch_has_no_events_and_a_batch_of_other_things_is_unreadable():
+    assert events_in("[]", "application/json", NOW) == []
+    with pytest.raises(ValueError, match="a message without events"):
+        events_in('[1, {"hello": 2}]', "application/json", NOW)
+
+
+@pytest.mark.parametrize("uuid", ["", "u" * 1_000])
+def test_a_return_without_a_proper_id_is_left_out(uuid):
+    assert events_of({"type": RETURNED_EVENT, "uuid": uuid, "hostname": "w1@b1"}) == []
+
+
+def test_a_task_that_has_expired_says_so():
+    body = json.dumps({"type": "task-revoked", "uuid": "u1", "expired": True})
+    [event] = events_in(body, "application/json", NOW)
+    assert event.unmasked.exception == EXPIRED
+
+
+def test_a_state_of_a_task_is_also_read_from_a_batch():
+    body = json.dumps([{"type": "task-progress", "uuid": "u1", "done": 3}])
+    [event] = events_in(body, "application/json", NOW)
+    assert event.own_state.state == "PROGRESS"

@@ -39,3 +39,8 @@ def test_a_reply_has_an_end(monkeypatch):
     monkeypatch.setattr(redis_protocol, "REPLY_BYTES_MAX", 100)
     with pytest.raises(ValueError, match="more than 100"):
         Replies().take(b"*1" + b"0" * 200)
+
+
+def test_a_refusal_has_the_words_of_the_server():
+    with pytest.raises(redis_protocol.ErrorReply, match=r"^NOPERM no channel$"):
+        Replies().take(b"-NOPERM no channel\r\n")

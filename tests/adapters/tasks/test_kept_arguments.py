@@ -36,3 +36,9 @@ def test_a_body_that_is_no_task_in_json_leaves_the_header(write):
     whole = read([4711], {}, write)
     assert (whole.texts.args, whole.texts.kwargs) == ("[4711]", "{}")
     assert "not plain JSON" in whole.why_not_whole
+
+
+def test_a_large_body_is_not_decoded():
+    arguments = whole_arguments({"argsrepr": "('xx...',)"}, b'[["%s"], {}, {}]' % (b"x" * 2**20))
+    assert arguments.texts.args == "('xx...',)"
+    assert arguments.why_not_whole.startswith("The message is over 1 MiB")
