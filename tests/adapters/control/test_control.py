@@ -20,7 +20,7 @@ from cyme.errors import (
     NotSupported,
     still_loading,
 )
-from cyme.models.records import Queue, Stamp
+from cyme.models.records import Broker, BrokerOptions, Queue, Stamp
 from tests.adapters.rabbitmq import RABBITMQ
 from tests.adapters.redis import REDIS
 from tests.doubles import double
@@ -67,6 +67,21 @@ def test_on_redis_the_replies_need_no_second_socket_and_no_declaration(workers, 
     workers.answers["w1"] = {"stats": {"pid": 7}}
     assert control_of(REDIS).stats("w1", timeout_s=T) == {"pid": 7}
     assert (redis.connections, redis.arguments_of("LLEN")) == (1, [])
+
+
+def test_a_question_has_the_exchange_and_the_format_of_the_application(rabbitmq, control_of):
+    options = BrokerOptions(control_exchange="shop", accepts=("msgpack",))
+    control_of(Broker(RABBITMQ.url, options)).tell_all("ping", {}, timeout_s=T)
+    question = rabbitmq.published[0]
+    assert question.exchange == "shop.pidbox"
+    assert question.properties["content_type"] == "application/x-msgpack"
+
+
+def test_answers_come_by_the_name_of_a_queue_that_has_no_binding(rabbitmq, workers, control):
+    control.ask(["w1"], "ping", {}, timeout_s=1)
+    [queue] = rabbitmq.queues
+    assert workers.questions[0]["reply_to"] == {"exchange": "", "routing_key": queue}
+    assert rabbitmq.bindings == set()
 
 
 def test_a_worker_that_does_not_answer_exceeds_the_deadline(control):

@@ -101,6 +101,13 @@ def test_a_client_that_has_come_and_gone_keeps_the_broker_running(broker, direct
     assert (watch(directory, IDLE_S), broker.shutdowns) == (False, [])
 
 
+def test_the_limit_counts_from_the_last_visit(broker, directory, clock):
+    began = clock.monotonic()
+    broker.on_check = lambda: broker.checks == 2 and broker.connect()
+    assert watch(directory, IDLE_S)
+    assert clock.monotonic() - began == 1.5 * IDLE_S
+
+
 def test_a_broker_that_nobody_can_find_ends_with_its_messages(broker, directory):
     broker.has_messages = True
     broker.on_check = lambda: shutil.rmtree(directory, ignore_errors=True)

@@ -10,7 +10,7 @@ from cyme.brokers.queues.browser import KombuBrowser
 from cyme.brokers.queues.copies import KEYS_HEADER
 from cyme.brokers.queues.messages import PAGE, task_in
 from cyme.errors import BrokerUnavailable, NotSupported
-from tests.adapters.rabbitmq import QUORUM, RABBITMQ, Refusal
+from tests.adapters.rabbitmq import QUORUM, RABBITMQ, Refusal, Stored
 from tests.adapters.redis import REDIS, envelope
 from tests.adapters.relay import SQS
 
@@ -116,6 +116,15 @@ def test_a_copy_keeps_the_keys_of_its_original_that_lead_to_no_other_queue(rabbi
     browse()
     assert (queue.messages[0].headers, other.messages) == ({KEYS_HEADER: ["shop.pay"]}, [])
     assert rabbitmq.published[-1].headers["BCC"] == ["shop.pay"]
+
+
+def test_a_copy_does_not_reach_the_other_queues_of_its_exchange(rabbitmq):
+    rabbitmq.exchanges["shop"] = "fanout"
+    queues = [rabbitmq.queue(name, QUORUM) for name in ("orders", "audit")]
+    rabbitmq.bindings = {(each.name, "shop", "") for each in queues}
+    rabbitmq.route(Stored(b"", {}, "shop"))
+    browse()
+    assert [deliveries_in(each) for each in queues] == [[0], [0]]
 
 
 def test_a_user_who_may_not_publish_takes_nothing_from_a_quorum_queue(rabbitmq):

@@ -1,11 +1,13 @@
 """A probe reports what it can read of queues, and purges no more than its caller expects."""
 
+from contextlib import closing
 from math import inf
 
 import pytest
 
 from cyme.brokers.connection.redis_lists import MESSAGE_BYTES_MAX
 from cyme.brokers.connection.storage import CALM_PERIOD_S
+from cyme.brokers.control.control import CeleryControl
 from cyme.brokers.interfaces import QueueStatus
 from cyme.brokers.queues.namespaces import identify_namespaces
 from cyme.brokers.queues.policies import COPIES_WITNESS, LINES_WITNESS
@@ -54,6 +56,14 @@ def test_the_call_after_a_failure_connects_again(rabbitmq, on_rabbitmq):
     with pytest.raises(BrokerUnavailable):
         status_of(on_rabbitmq)
     assert status_of(on_rabbitmq).is_missing
+
+
+def test_a_probe_has_another_connection_than_the_polls_of_workers(rabbitmq, on_rabbitmq):
+    with closing(CeleryControl(RABBITMQ, "b1")) as control:
+        control.poll([], with_limits=False, timeout_s=T)
+        status_of(on_rabbitmq)
+        names = [each.client_properties["connection_name"] for each in rabbitmq.connections]
+    assert names == ["cyme-b1", "cyme-b1-queues"]
 
 
 def test_a_purge_removes_no_more_than_expected(rabbitmq, on_rabbitmq):

@@ -5,7 +5,7 @@ from itertools import chain
 
 import pytest
 
-from cyme.brokers.tasks import failed_tasks_redis
+from cyme.brokers.tasks import failed_tasks_amqp, failed_tasks_redis
 from cyme.brokers.tasks.failed_tasks import failed_tasks
 from cyme.brokers.tasks.failed_tasks_files import FailedTaskFiles
 from cyme.errors import BrokerUnavailable, DeadlineExceeded, NotSupported
@@ -66,6 +66,14 @@ def test_a_short_queue_is_read_with_one_consumer(rabbitmq, copies):
     assert rabbitmq.names_in("basic_consume") == [copies.name]
 
 
+def test_a_long_queue_is_read_window_by_window(copies, monkeypatch):
+    monkeypatch.setattr(failed_tasks_amqp, "WINDOW", 2)
+    for uuid in "abcde":
+        copies.add(copy(uuid))
+    with failed_tasks(RABBITMQ, "test") as kept:
+        assert [each.id for each in kept] == list("abcde")
+
+
 def test_a_task_whose_exchange_is_gone_is_refused_alone(rabbitmq, copies):
     rabbitmq.queue("orders")
     copies.add(copy("a", exchange="gone"))
@@ -123,3 +131,12 @@ def test_a_torn_file_has_no_details(relay):
     relay.files["here", FAILED]["1000.7-a"] = copy("a")[:20]
     kept = FailedTaskFiles(SQS, relay)
     assert [kept.details(each) for each in kept] == [KeptDetails()]
+
+
+def test_a_task_whose_sending_gets_no_answer_is_in_doubt_and_stays_kept(relay):
+    relay.files["here", FAILED]["1000.7-a"] = copy("a")
+    relay.answers = {"depths": {}, "publish": BrokerUnavailable("It is late.")}
+    kept = FailedTaskFiles(SQS, relay)
+    with pytest.raises(BrokerUnavailable):
+        kept.send(*kept)
+    assert (kept.unsure, kept.sent, len(relay.files["here", FAILED])) == ({"a"}, set(), 1)

@@ -70,6 +70,21 @@ def test_a_result_that_came_meanwhile_is_stored_and_leaves_the_broker(gateway, r
     assert (kept, queue.messages) == ({OWN: SUCCESS}, [])
 
 
+def test_the_queue_of_replies_outlives_its_branch_for_a_day(rabbitmq, gateway):
+    outcome(gateway)
+    gateway.stop(T)
+    queue = rabbitmq.queues["cyme.results.b1"]
+    assert (queue.durable, queue.arguments["x-expires"]) == (True, 86_400_000)
+
+
+def test_a_result_is_collected_after_any_number_of_failures(rabbitmq, gateway, reply, monkeypatch):
+    monkeypatch.setattr(replies, "RECONNECT_S_MIN", 0)
+    reply()
+    rabbitmq.before["queue_declare"] = lambda _: rabbitmq.attempts < 20 and rabbitmq.cut()
+    assert gateway.wait(OWN, broker=RABBITMQ, result_backend=None, timeout_s=T).result == 3
+    assert rabbitmq.attempts == 20
+
+
 def test_a_result_that_cannot_be_stored_stays_at_the_broker(gateway, reply, kept):
     queue = reply()
     kept.failure = StorageUnavailable("The disk is full.")
