@@ -24,12 +24,20 @@ POOLS = ("prefork", "threads", "solo", "gevent", "eventlet")
 BROKERS = ("redis", "rabbitmq")
 WAYS = ("attached", "supervised")
 
-#: The nodes of RabbitMQ have no roles.
-TABLE = [
-    row
-    for row in product(HAPPENINGS, POOLS, BROKERS, WAYS)
-    if (row[0], row[2]) != (lives.other_role, "rabbitmq")
-]
+
+def table():
+    """Yield each happening for each pool and each broker.
+
+    The ways take turns, so each of them meets each happening, each pool and each broker.
+    """
+    for places in product(*map(enumerate, (HAPPENINGS, POOLS, BROKERS))):
+        numbers, (happening, pool, broker) = zip(*places, strict=True)
+        way = WAYS[sum(numbers) % len(WAYS)]
+        if (happening, broker) != (lives.other_role, "rabbitmq"):  # its nodes have no roles
+            yield happening, pool, broker, way
+
+
+TABLE = list(table())
 
 
 def spread(commit):

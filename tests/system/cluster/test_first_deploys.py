@@ -19,8 +19,6 @@ pytestmark = [
     pytest.mark.seldom,
     pytest.mark.redis,
     pytest.mark.timeout(1200),
-    pytest.mark.parametrize("driver", [1, 2, 3]),
-    pytest.mark.parametrize("named_in", ["init", "project", "both", "neither"]),
 ]
 
 
@@ -54,6 +52,8 @@ def check_workers(company, url):
         assert len({each["branch"] for each in instances}) == 1
 
 
+@pytest.mark.parametrize("driver", [1, 2, 3])
+@pytest.mark.parametrize("named_in", ["init", "project", "both", "neither"])
 def test_the_readme(company, named_in, driver):
     company.default_broker, own = brokers(company, named_in)
     if own:
@@ -73,6 +73,10 @@ def test_the_readme(company, named_in, driver):
     assert "release 1" in company.versions()
 
 
+# The README's test has all pairs, and the tutorial deploys in the same way.
+@pytest.mark.parametrize(
+    ("named_in", "driver"), [("init", 3), ("project", 2), ("both", 1), ("neither", 2)]
+)
 def test_the_tutorial(company, named_in, driver):
     reader, ids, (default, own) = Reader(company), ids_with(driver), brokers(company, named_in)
 

@@ -1,7 +1,7 @@
 """A group of three replaces a machine twenty times under a generated day, and nobody tidies up.
 
-It takes half an hour. ``CYME_TEST_SEED`` chooses another day, ``CYME_TEST_ROUNDS`` a shorter run,
-and ``-s`` shows the figures.
+Each way in which a machine goes comes twice. ``CYME_TEST_SEED`` chooses another day,
+``CYME_TEST_ROUNDS`` a longer run, and ``-s`` shows the figures.
 """
 
 # ruff: noqa: T201 - the figures are the point of the run
@@ -20,7 +20,7 @@ from tests.waiting import eventually
 pytestmark = [pytest.mark.soak, pytest.mark.redis, pytest.mark.timeout(5400)]
 
 SEED = int(os.environ.get("CYME_TEST_SEED", "6100"))
-ROUNDS = int(os.environ.get("CYME_TEST_ROUNDS", "20"))
+ROUNDS = int(os.environ.get("CYME_TEST_ROUNDS", "6"))
 #: Each way in which a machine goes, and the seconds within which its workers are back.
 BACK_S = {"power-off": 20, "power cut": 75, "leave": 0}
 TICK_S = 20

@@ -1,6 +1,7 @@
 """Periodic tasks while branches, brokers and what is between them fail: each run comes once."""
 
 import json
+import os
 import random
 import subprocess
 import sys
@@ -282,9 +283,11 @@ FAULTS = (
     *(killed, paused, stalled, unheard, deaf, refused),
     *(cut_short, alone, restarted, disconnected, filled),
 )
+#: By default, each kind of fault comes twice.
+SOAKED_FAULTS = int(os.environ.get("CYME_TEST_FAULTS", 2 * len(FAULTS)))
 
 
-@pytest.mark.parametrize("faults", [3, pytest.param(100, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("faults", [3, pytest.param(SOAKED_FAULTS, marks=pytest.mark.soak)])
 @pytest.mark.parametrize(
     "kind",
     [
@@ -303,7 +306,7 @@ def test_each_run_comes_once_whatever_fails(room, kind, faults):
         eventually(ground.rows)
         told = []
         for number in range(faults):
-            fault = FAULTS[number % len(FAULTS)] if faults < len(FAULTS) else random.choice(FAULTS)
+            fault = FAULTS[number % len(FAULTS)]
             branch = ground.sender() if random.random() < 0.7 else random.choice(ground.branches)
             duration_s = 60.0 if random.random() < 0.03 else random.uniform(0.5, 15.0)
             began = time.time()

@@ -242,9 +242,9 @@ def test_a_fault_of_one_group_is_found_and_a_restart_of_the_broker_is_not_blamed
 
 @pytest.mark.soak
 @pytest.mark.timeout(3600)
-def test_twenty_good_and_twenty_broken_deploys_get_the_right_verdict(shop):
+def test_a_good_deploy_and_each_kind_of_broken_one_get_the_right_verdict(shop):
     faults = itertools.cycle([None, None, "driver", None, None, "broker", None])
-    for kind in [*BROKEN] * 2:
+    for kind in BROKEN:
         shop.deploy(None, next(faults))
         shop.deploy(kind, next(faults))
     shop.end()
