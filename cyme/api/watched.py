@@ -34,7 +34,8 @@ class WatchedAppGuard:
         if app is None or not self._watching.only_watches(app):
             return
         template = req.uri_template or ""
-        noun = next((each for each in template.split("/")[2:] if each != "!"), "")
+        segments = [each for each in template.split("/") if each != "!"]
+        noun = next(iter(segments[2:]), "")
         if noun in {"releases", "rollback"} and req.method not in _HARMLESS:
             raise Conflict(
                 f"Cyme only watches the workers of {app!r}. {PLATFORM_ADVICE} 'cyme wait release "

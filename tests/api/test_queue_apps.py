@@ -79,3 +79,8 @@ def test_a_pause_and_its_end_reach_the_workers_that_read_the_queue(watch):
         asking(watch)(f"/shop/queues/invoices/{action}/", "POST")
         pauses = stored_pauses(watch.service.parts.records, "billing")
         assert pauses["invoices"].is_paused is is_paused
+
+
+@pytest.mark.parametrize(("path", "status"), [("/shop/", 200), ("/!/shop/", 202)])
+def test_the_watched_app_can_be_changed_with_and_without_waiting(watch, path, status):
+    assert asking(watch)(f"{path}?show_arguments=true", "PUT").status_code == status
