@@ -339,3 +339,20 @@ def test_an_operator_of_all_apps_cannot_remove_the_user_either(separated):
     ok(separated.put("/blog/", json=SHIPPED | {"arguments": None}, headers=ADMIN))
     ok(separated.post("/blog/releases/", json={"arguments": "--uid blog"}, headers=ADMIN))
     assert "the user" in separated.post("/blog/rollback/", headers=OPERATOR).json["detail"]
+
+
+def test_it_marks_a_failure_whose_id_is_nothing_that_the_app_has(client):
+    [group] = client.get("/cluster/failures/", headers=CI).json["groups"]
+    mark = {"cause": "failure", "subject": group["id"], "app": "shop"}
+    assert ok(client.post("/cluster/mutes/", json=mark, headers=CI)).json["subject"] == group["id"]
+
+
+def test_it_learns_of_all_wrong_parameters_at_once(client):
+    reply = client.put("/shop/", json={"env": {"A=B": "1"}, "arguments": "--uid 'open"}, headers=CI)
+    assert {each["parameter"] for each in reply.json["errors"]} == {"arguments", "env"}
+
+
+def test_its_role_applies_as_well(client, monkeypatch):
+    monkeypatch.setitem(CALLERS, "cyme_a_ci", Caller(Role.VIEWER, "ci", app="shop"))
+    assert client.get("/shop/", headers=CI).status_code == 200
+    assert client.post("/cluster/comparison/", json={"records": []}, headers=CI).status_code == 403

@@ -3,9 +3,11 @@
 import pytest
 
 from cyme.api import conditions, operations
+from cyme.errors import InvalidRequest
 from cyme.models.application import Application, Declaration
 from cyme.models.records import Broker
 from tests.api.branch import ADMIN, OPERATOR, VIEWER
+from tests.doubles import stub
 from tests.waiting import eventually
 
 
@@ -235,3 +237,36 @@ def test_reveals_nothing_of_an_error_nobody_foresaw_but_its_id(branch, caplog):
     assert (reply.status_code, "IndexError" in reply.text) == (500, False)
     assert reply.json["id"] in caplog.text
     assert "IndexError" in caplog.text
+
+
+def test_only_a_strict_request_has_the_broker_of_a_new_app_checked(branch, client):
+    stub(branch.service.apps, "check_broker", side_effect=InvalidRequest("It cannot work."))
+    refused = client.put("/shop/", headers={"Prefer": "handling=strict"})
+    assert (refused.status_code, refused.json["detail"]) == (400, "It cannot work.")
+    assert client.put("/shop/").status_code == 201
+
+
+def test_a_request_for_a_new_app_says_that_it_exists(client):
+    client.put("/shop/")
+    reply = client.put("/shop/", headers={"If-None-Match": "*"})
+    assert reply.status_code == 412
+    assert reply.json["detail"].startswith("The object exists already")
+
+
+def test_a_tag_matches_only_in_double_quotes(client):
+    tag = client.put("/shop/").headers["etag"]
+    assert client.put("/shop/", headers={"If-Match": tag.replace('"', "'")}).status_code == 412
+    assert client.put("/shop/", headers={"If-Match": tag}).status_code == 200
+
+
+def test_limits_are_listed_by_their_tasks(client):
+    client.put("/shop/")
+    client.put("/shop/limits/pay/?at_once=2")
+    assert client.get("/shop/limits/").json == ["pay"]
+
+
+def test_a_viewer_sees_no_password_in_the_arguments(branch):
+    body = {"arguments": "--include=redis://:hush@db/0"}
+    assert branch.closed.put("/shop/", json=body, headers=ADMIN).status_code == 201
+    shown = branch.client.get("/shop/").json["arguments"]
+    assert shown == "--include=redis://:********@db/0"

@@ -121,3 +121,24 @@ def test_nobody_has_endless_sending_swallowed_and_timers_fire_meanwhile(monkeypa
     with timers_fire():
         Connection(fountain, Timeouts(linger_s=60.0)).linger()
     assert fountain.taken == bytes_max
+
+
+def test_a_client_that_sends_nothing_gets_no_refusal():
+    client, server = socket.socketpair()
+    with client, server:
+        assert Connection(server, Timeouts(idle_s=0.0)).read_head() is None
+
+
+@pytest.mark.parametrize("line", [b"12\n", b"1\r2\r\n"])
+def test_a_line_of_a_chunked_body_has_no_bare_end(pair, line):
+    client, connection = pair
+    client.sendall(line)
+    with pytest.raises(Refusal, match="must end with CR LF"):
+        connection.read_line(100, connection.body_deadline())
+
+
+def test_a_body_that_keeps_coming_ends_at_its_deadline(pair):
+    client, connection = pair
+    client.sendall(b"more")
+    with pytest.raises(Refusal, match="did not arrive in time"):
+        connection.read(4, time.monotonic() - 1)

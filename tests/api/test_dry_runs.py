@@ -5,7 +5,7 @@ import random
 import gevent
 
 from cyme.api.replies import RECORDS_PER_BATCH
-from tests.api.branch import OPERATOR, VIEWER
+from tests.api.branch import ADMIN, OPERATOR, VIEWER
 
 
 def tried(client, *changes, **headers):
@@ -123,3 +123,25 @@ def test_what_takes_another_role_is_no_fault_of_a_viewer(branch):
     assert tried(branch.closed, change, headers=VIEWER) == {}
     ((_, detail),) = tried(branch.closed, change, headers=OPERATOR)["shop"]
     assert "To set celery_app" in detail
+
+
+def test_a_deletion_in_a_trial_frees_the_name_of_an_instance(client):
+    client.put("/other/instances/taken/")
+    changes = [
+        {"kind": "instance", "app": "other", "name": "taken", "deleted": True},
+        {"kind": "instance", "app": "shop", "name": "taken"},
+    ]
+    assert client.post("/cluster/trial/", json={"changes": changes}).json == []
+
+
+def test_a_comparison_names_each_variable_and_not_the_whole_environment(client):
+    client.put("/shop/", json={"env": {"A": "1", "B": "2"}}, headers=ADMIN)
+    parameters = {"env": {"A": "1", "B": "3"}, "pool": "solo"}
+    record = {"kind": "app", "app": "shop", "name": "shop", "parameters": parameters}
+    [difference] = client.post("/cluster/comparison/", json={"records": [record]}).json
+    assert difference["parameters"] == ["pool", "env.B"]
+
+
+def test_a_viewer_may_not_guess_a_secret_by_a_comparison(branch):
+    reply = branch.closed.post("/cluster/comparison/", json={"records": []}, headers=VIEWER)
+    assert reply.status_code == 403

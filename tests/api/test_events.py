@@ -2,12 +2,16 @@
 
 import socket
 import ssl
+import weakref
 from contextlib import ExitStack
 from datetime import UTC, datetime
 
 import gevent
 import pytest
+from falcon import testing
 
+from cyme.api.auth import still_welcome
+from cyme.api.operations import ApiRequest
 from cyme.api.streaming import broadcaster, frames, rows
 from cyme.api.streaming.broadcaster import Broadcaster, StreamLimits, StreamListener
 from cyme.events.event import Cursor, Event, EventFilter
@@ -18,6 +22,7 @@ from cyme.models.access import Caller, Clearance, Role
 from tests.api.branch import BRANCH_ID, OPERATOR, TOKENS, VIEWER
 from tests.api.streams import Follower, record, serving
 from tests.api.wire import RawClient
+from tests.doubles import spy
 from tests.waiting import eventually
 
 AS_VIEWER, AS_OPERATOR = (f"Authorization: {each['Authorization']}" for each in (VIEWER, OPERATOR))
@@ -330,3 +335,54 @@ def test_streams_end_with_the_branch_and_do_not_hold_it_up(served):
             served.streams.stop(60.0)
         assert follower.client.is_closed()
     assert served.streams.listeners == 0
+
+
+def test_a_stream_asks_for_the_past_only_if_the_feed_lacks_it(branch, served):
+    history = spy(branch.service.feed, "history")
+    with served.follow() as first:
+        record(branch, "a")
+        last = first.event()
+        record(branch, "b")
+        with served.follow("/events/", f"Last-Event-ID: {last.id}") as second:
+            assert second.reasons(1) == ["b"]
+    history.assert_not_called()
+
+
+def test_an_event_of_the_past_is_not_repeated_when_the_socket_is_handed_over(branch, served):
+    with served.follow() as resident:
+        position = branch.service.feed.position
+        known, _ = record(branch, "known", "new")
+        resident.reasons(2)
+        ours, theirs = socket.socketpair()
+        listener = listener_of(
+            position=position, known={BRANCH_ID: known.cursor}, may_listen=object
+        )
+        served.streams.offer(listener, b"HTTP/1.1 200 OK\r\n\r\n").to(ours)
+        with Follower(RawClient(None, theirs)) as follower:
+            assert follower.reasons(1) == ["new"]
+
+
+def test_a_listener_that_goes_during_the_check_of_its_token_is_released_once(branch, monkeypatch):
+    def leave():
+        streams.stop(0.0)
+        return False
+
+    monkeypatch.setattr(broadcaster, "STREAM_HEARTBEAT_PERIOD_S", 3600.0)
+    streams, released = Broadcaster(branch.service), []
+    ours, theirs = socket.socketpair()
+    with theirs:
+        streams.offer(listener_of(may_listen=leave, release=lambda: released.append(1)), b"a").to(
+            ours
+        )
+        streams._send_heartbeat()
+    assert (released, streams.listeners) == ([1], 0)
+
+
+def test_the_check_of_a_token_does_not_hold_the_connection():
+    request = ApiRequest(testing.create_environ(headers=VIEWER))
+    request.caller = TOKENS["cyme_v_viewer"]
+    request.caller_of = lambda env: TOKENS[env["HTTP_AUTHORIZATION"].split()[1]]
+    is_welcome = still_welcome(request)
+    connection = weakref.ref(request.env["wsgi.input"])
+    del request
+    assert (is_welcome(), connection()) == (True, None)

@@ -8,6 +8,7 @@ from cyme.features.logs import use_cases as logs
 from cyme.models.access import Caller, Role
 from tests.api.branch import TOKENS
 from tests.api.wire import RawClient
+from tests.doubles import spy
 from tests.waiting import eventually
 
 LOG = "/foo/instances/w1/log/"
@@ -116,3 +117,10 @@ def test_chunks_bring_each_line_once(branch):
 @pytest.mark.parametrize("cursor", ["x", "1:2:b", "1:1-1--1-0:b", "1::"])
 def test_a_malformed_cursor_is_refused(branch, cursor):
     assert branch.client.get(CHUNK, params={"cursor": cursor}).status_code == 400
+
+
+def test_a_request_for_the_head_opens_no_log(branch):
+    opened = spy(branch.service.logs, "open")
+    assert branch.client.head(LOG).status_code == 200
+    assert branch.client.head("/foo/instances/ghost/log/").status_code == 404
+    opened.assert_not_called()

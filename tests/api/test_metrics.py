@@ -3,6 +3,7 @@
 import re
 
 import pytest
+from falcon import testing
 from prometheus_client.openmetrics.parser import text_string_to_metric_families as openmetrics
 from prometheus_client.parser import text_string_to_metric_families
 
@@ -10,6 +11,7 @@ from cyme.api.metering import collector
 from cyme.api.metering.dashboard import PANELS
 from cyme.api.metering.table import METRICS, MetricKind
 from cyme.brokers.measures import BrokerMeasures
+from cyme.models.access import Caller, Role
 from cyme.models.limits import LimitUsage
 from cyme.models.records import Broker
 from cyme.models.status import InstanceState, InstanceStatus
@@ -20,6 +22,8 @@ from cyme.monitoring.vitals import InstanceVitals, QueueVitals
 from cyme.values import replace
 from tests.api.branch import TOKENS, client_of
 from tests.api.routing import quick_app
+from tests.controller.house import service_of
+from tests.doubles import stub
 from tests.promql import TARGET_LABELS, named
 from tests.waiting import calls_in, replace_own_sleep
 
@@ -297,3 +301,77 @@ def test_the_dashboard_has_a_position_for_every_panel(client):
         assert used.rated == (set() if metric.kind is MetricKind.GAUGE else {sample}), target
         bounds = {"le"} if metric.kind is MetricKind.HISTOGRAM else set()
         assert used.labels <= {*metric.labels, *TARGET_LABELS, *bounds}, target
+
+
+def scraper(branch, app=None, **options):
+    caller = Caller(Role.VIEWER, "ci", app=app)
+    api = quick_app(branch.service, authenticate=lambda _: caller, open_access=False, **options)
+    return testing.TestClient(api, headers={"Host": "localhost", "Authorization": "Bearer ci"})
+
+
+def test_the_token_of_an_app_gets_only_its_own_queues_and_instances(branch):
+    for app in ("shop", "payroll"):
+        branch.client.put(f"/{app}/instances/{app}-1/")
+        branch.supervisor.instance_vitals += (InstanceVitals(name=f"{app}-1", cpu=0.5),)
+        queue = QueueVitals(app=app, name=f"{app}-jobs", broker=BROKER.masked_url, depth=3)
+        branch.queue_monitor.queue_vitals += (queue,)
+    client = scraper(branch, "shop")
+    scraped = samples(client)
+    assert value(scraped, "celery_queue_length", queue_name="shop-jobs", broker=KEY) == 3
+    assert value(scraped, "cyme_instance_cpu_cores", app="shop", instance_name="shop-1") == 0.5
+    assert "payroll" not in client.get("/metrics").text
+
+
+def test_a_queue_of_unknown_length_is_not_reported_as_empty(branch):
+    branch.queue_monitor.queue_vitals = (QueueVitals(app="shop", name="a", broker=BROKER.url),)
+    assert up(branch.client, "celery_queue_length") == {}
+
+
+def test_a_schedule_reports_only_the_figures_that_it_has(branch):
+    last = ScheduleMeasures(app="shop", name="once", due=60.0, delay_s=None, next_at=None)
+    client = scraper(branch, measures=lambda: BranchMeasures(schedules=[last]))
+    names = {name for name, labels in samples(client) if ("app", "shop") in labels}
+    assert names == {"cyme_schedule_last_run_timestamp_seconds"}
+
+
+def test_a_limit_is_reported_only_by_the_branch_that_reads_the_events(branch, filled):
+    assert up(filled, "cyme_limit_at_once")
+    branch.service.leads_events_of = lambda _: False
+    assert not up(filled, "cyme_limit_at_once")
+
+
+def test_a_limit_of_the_rate_reports_no_number_at_once(filled):
+    assert filled.put("/shop/limits/shop.mail/?rate=5/m").status_code == 201
+    assert list(up(filled, "cyme_limit_at_once").values()) == [2]
+
+
+@pytest.mark.parametrize(("has_groups", "apps"), [(True, ["shop"]), (False, [])])
+def test_scaling_reports_no_figure_that_it_lacks(branch, filled, has_groups, apps):
+    ((app, status),) = branch.service.scaler.statuses_here()
+    groups = [replace(each, wait_s=None) for each in status.groups if has_groups]
+    stub(
+        branch.service.scaler, "statuses_here", return_value=[(app, replace(status, groups=groups))]
+    )
+    assert list(up(filled, "cyme_scaling_workers")) == apps
+    assert up(filled, "cyme_scaling_wait_seconds") == {}
+
+
+def test_a_task_whose_memory_is_not_measured_has_no_peaks(branch, ledger):
+    ledger.take(event(TaskEventKind.SUCCEEDED, queue="orders", usage=Usage(cpu_s=0.25)), 1.0)
+    assert up(branch.client, "cyme_task_cpu_seconds_count") == {"shop.add": 1}
+    assert up(branch.client, "cyme_task_peak_memory_bytes_count") == {}
+
+
+def test_a_scrape_works_before_the_first_event_of_a_broker(branch, monkeypatch):
+    monkeypatch.setattr(branch.service.telemetry.collecting, "listening", lambda: {KEY})
+    assert branch.client.get("/metrics").status_code == 200
+
+
+def test_a_watched_worker_that_has_ended_is_not_up(branch):
+    branch.service = service_of(replace(branch.service.parts, watched_app="watched"))
+    branch.service.watching.step()
+    now = branch.clock.wall()
+    branch.send_task_events("watched", WorkerEvent("w@pod", now, online=True))
+    assert up(branch.client) == {"w@pod": 1}
+    branch.send_task_events("watched", WorkerEvent("w@pod", now + 1, online=False))
+    assert up(branch.client) == {"w@pod": 0}

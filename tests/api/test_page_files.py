@@ -1,10 +1,12 @@
 """The files of the page, as they are served."""
 
 import gzip
+import json
 import re
 from importlib import resources
 
 from cyme.api.page.files import page_files
+from cyme.api.page.parameters import parameters_module
 
 #: What would make markup of data, or load what is not the page's own.
 BARRED_IN_MODULES = (
@@ -137,3 +139,17 @@ def test_the_page_names_its_files_below_the_prefix_of_a_proxy(client):
     assert page.headers["etag"] != client.get("/admin/tasks").headers["etag"]
     for prefix in ("//example.com", '/"><b>', "cyme", "/.."):
         assert client.get("/admin/", headers={"X-Forwarded-Prefix": prefix}).status_code == 400
+
+
+def exported(name):
+    lines = dict(line.split(" = ", 1) for line in parameters_module().decode().splitlines())
+    return json.loads(lines[f"export const {name}"].removesuffix(";"))
+
+
+def test_the_page_learns_which_pools_can_grow():
+    assert "prefork" in exported("GROWING_POOLS")
+    assert "solo" not in exported("GROWING_POOLS")
+
+
+def test_the_page_gets_no_empty_attributes_of_a_parameter():
+    assert all(all(each.values()) for each in exported("PARAMETERS")["app"])

@@ -1,9 +1,14 @@
+import io
+from typing import Annotated, Literal
+
+import msgspec
 import pytest
+from falcon import testing
 from hypothesis import given
 from hypothesis import strategies as st
 
 from cyme.api.inputs import InstanceParameters
-from cyme.api.parameters import Parameters, parse_json
+from cyme.api.parameters import Parameters, parse_json, read_body
 from cyme.api.queues import NewQueueParameters
 from cyme.api.tasks import WaitParameters
 from cyme.api.workers import worker_changes
@@ -181,3 +186,39 @@ def test_refuses_parameters_that_cannot_be_read(client):
         reply = client.put("/foo/queues/q/", query_string=query, body=body, headers=headers)
         assert (reply.status_code, expected in reply.json["detail"]) == (status, True), reply.text
     assert client.get("/foo/queues/").json == []
+
+
+class Part(msgspec.Struct):
+    text: str
+
+
+class Order(msgspec.Struct):
+    size: Literal["small", "large"] = "small"
+    count: bool | Annotated[int, msgspec.Meta(description="a number")] = 0
+    part: Part | None = None
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "reason"),
+    [
+        ("size", "huge", "must be one of small, large"),
+        ("count", "many", "must be a number"),
+        ("part", {"text": "a\0"}, "contains a zero byte or an unpaired surrogate"),
+        ("zzz", "1", "is not known; use one of count, part, size"),
+    ],
+)
+def test_a_fault_says_what_this_request_takes(name, value, reason):
+    with pytest.raises(InvalidRequest) as raised:
+        Parameters(Order).accept([(name, value)])
+    assert [(each.parameter, each.detail) for each in raised.value.faults] == [(name, reason)]
+
+
+def test_a_pool_may_have_its_former_name(client):
+    assert client.put("/shop/?pool=processes").json["pool"] == "prefork"
+
+
+def test_a_request_that_announces_no_body_is_not_waited_for():
+    request = testing.create_req(method="POST")
+    request.env.pop("CONTENT_LENGTH", None)
+    request.env["wsgi.input"] = io.BytesIO(b"the next request")
+    assert read_body(request, 100) == b""

@@ -81,6 +81,42 @@ def test_a_pause_and_its_end_reach_the_workers_that_read_the_queue(watch):
         assert pauses["invoices"].is_paused is is_paused
 
 
+def test_an_app_without_the_queue_is_not_taken_for_its_reader(watch):
+    watch.surveys.workers["ads@pod"] = WorkerProfile(
+        queues=("ads",), lasting_queues=("ads",), announcement=Announcement("ads")
+    )
+    watch.clock.advance(600.0)
+    watch.service.watching.step()
+    stray = TaskEvent(
+        TaskEventKind.FAILED, "stray", "ads@pod", watch.clock.wall(), queue="invoices"
+    )
+    watch.send_task_events("shop", stray)
+    ask = asking(watch)
+    assert ask("/shop/wanted/?wait_under=10s&queue=invoices").json["app"] == "billing"
+    found = ask("/cluster/tasks/?app=shop&queue=invoices").json
+    assert [each["uuid"] for each in found] == ["billing-invoices"]
+
+
+def test_an_instance_without_the_code_cannot_take_the_queue_of_watched_workers(watch):
+    asking(watch)("/billing/queues/invoices/", "PUT")
+    reply = asking(watch)("/billing/instances/w1/?queues=invoices", "PUT")
+    assert reply.status_code == 409
+    assert "Give the app or the instance its celery_app" in reply.json["detail"]
+
+
+@pytest.mark.parametrize("action", ["releases", "rollback"])
+def test_a_watched_app_is_not_deployed(watch, action):
+    reply = asking(watch)(f"/billing/{action}/", "POST")
+    assert reply.status_code == 409
+    assert reply.json["detail"].startswith("Cyme only watches the workers of 'billing'.")
+
+
+def test_an_app_with_its_own_instances_can_scale_beside_a_watch(watch):
+    ask = asking(watch)
+    ask("/own/instances/w1/", "PUT")
+    assert ask("/own/scaling/?wait_under=10s&max=2", "PUT").status_code == 201
+
+
 @pytest.mark.parametrize(("path", "status"), [("/shop/", 200), ("/!/shop/", 202)])
 def test_the_watched_app_can_be_changed_with_and_without_waiting(watch, path, status):
     assert asking(watch)(f"{path}?show_arguments=true", "PUT").status_code == status

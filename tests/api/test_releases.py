@@ -329,3 +329,10 @@ def test_the_verdict_names_an_earlier_branch_that_has_ended_the_trial(attached):
     attached.service.context.owners.merge([ended])
     reply = attached.client.get("/shop/verdict/?release=v3", headers=ADMIN).json
     assert (reply["verdict"], "runs Cyme 0.4" in reply["reason"]) == ("unknown", True)
+
+
+def test_the_releases_of_all_apps_are_listed_since_a_moment(shop):
+    shop.ask("PUT", "/shop/", pool="threads")
+    shop.branch.clock.advance(100.0)
+    assert shop.get("/cluster/releases/?since=200")
+    assert shop.get("/cluster/releases/?since=50") == []

@@ -149,3 +149,8 @@ def test_gives_up_early_on_what_can_become_no_head(piece, status):
     with pytest.raises(Refusal) as caught:
         find_head_end(bytearray(piece), 0)
     assert caught.value.status == status
+
+
+def test_a_folded_field_is_refused_with_advice():
+    with pytest.raises(Refusal, match="folded over two lines; put it on one"):
+        parse_head(head("GET / HTTP/1.1", "Host: x", "Accept: a,", " b"))

@@ -261,3 +261,7 @@ def test_a_procfile_has_a_worker_for_each_scaled_group():
         ("w1:", "orders"),
         ("shop-auto-1:", "mails"),
     ]
+
+
+def test_an_app_that_can_scale_has_no_obstacles(branch, shop):
+    assert branch.client.get("/shop/wanted/?wait_under=10s").json["obstacles"] == []

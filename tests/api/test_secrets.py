@@ -3,8 +3,12 @@
 import pytest
 
 from cyme.api.streaming import rows
+from cyme.api.workers import stats_shown, worker_changes
+from cyme.models.access import Clearance
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.models.tasks import TaskOutcome, TaskState
+from cyme.models.worker_spec import WorkerSpec
+from cyme.text.urls import masked
 from tests.api.branch import ADMIN, OPERATOR, VIEWER
 
 MASK = "********"
@@ -142,3 +146,21 @@ def test_a_replaced_secret_stays_masked(branch):
     )
     branch.send_task_events("shop", failed)
     assert branch.client.get("/cluster/tasks/t/").json["exception"] == MASK
+
+
+def test_statistics_without_a_broker_are_shown_as_they_are():
+    assert stats_shown({"pid": 7}, Clearance.NONE) == {"pid": 7}
+
+
+def test_the_url_of_an_alert_target_is_refused_in_the_query(client):
+    reply = client.put("/cluster/alert-targets/chat/?url=http://127.0.0.1:1/hush", headers=ADMIN)
+    assert reply.status_code == 400
+    assert "must be in the body" in reply.json["detail"]
+
+
+def test_a_masked_result_backend_that_is_sent_back_keeps_its_password():
+    backend = "redis://me:hu sh@db/0"
+    changes = worker_changes(
+        {"result_backend": masked(backend)}, WorkerSpec(result_backend=backend)
+    )
+    assert changes == {"result_backend": backend}

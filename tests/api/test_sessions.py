@@ -14,6 +14,7 @@ from cyme.api.sessions import (
     SESSIONS_MAX,
     SESSIONS_PER_TOKEN_MAX,
     Sessions,
+    cookies_in,
 )
 from tests.api.branch import TOKENS
 from tests.waiting import eventually
@@ -229,3 +230,7 @@ def test_failed_logins_delay_themselves_and_lock_nobody_out(branch, closed, monk
     gevent.killall(failing)
     journal = [event.kind for event in branch.service.parts.journal.recent(100)]
     assert journal == ["session.began"], "who guesses pushes nothing out of the journal"
+
+
+def test_an_emptied_cookie_counts_as_none():
+    assert cookies_in({"HTTP_COOKIE": "a=; b=1; a=2"}, "a") == ["2"]

@@ -2,6 +2,7 @@
 
 import socket
 
+import gevent
 import pytest
 
 from cyme.api.streaming.frames import dropped_frame
@@ -90,3 +91,18 @@ def test_who_goes_is_noticed_once_and_nothing_is_written_any_more(pair):
     pair.ours.push(b"x")
     pair.ours.close()
     assert pair.gone == [1], "who closes it here is not called"
+
+
+def test_a_closed_stream_holds_no_frames_and_can_be_closed_again(pair):
+    pair.ours.close()
+    pair.ours.push(b"late")
+    pair.ours.close()
+    assert (pair.socket.recv(100), pair.gone, len(pair.ours._waiting)) == (b"", [], 0)
+
+
+def test_a_write_lets_no_other_greenlet_run(pair):
+    ran = []
+    other = gevent.spawn(ran.append, 1)
+    pair.fill()
+    assert ran == []
+    other.join()

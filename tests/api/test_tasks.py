@@ -1,14 +1,18 @@
 from datetime import UTC, datetime
 from operator import itemgetter
+from types import SimpleNamespace
 
 import pytest
 
+from cyme.api import task_failures
+from cyme.models.access import Caller, Role
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.models.task_ids import CHANCE_BYTES, task_id
-from cyme.models.tasks import SendOptions, TaskOutcome, TaskState
+from cyme.models.tasks import SendOptions, TaskOutcome, TaskState, WebhookRequest
 from cyme.monitoring.vitals import TaskSighting
 from cyme.testing import WALL_S
-from tests.api.branch import ADMIN, OPERATOR, VIEWER
+from cyme.values import replace
+from tests.api.branch import ADMIN, OPERATOR, TOKENS, VIEWER
 from tests.api.wire import RawClient
 from tests.doubles import stub
 
@@ -354,3 +358,81 @@ def test_scheduled_tasks_are_listed_and_counted_beside_their_own_state(branch, s
     assert get("/cluster/tasks/?state=scheduled,failed").status_code == 400
     assert get("/cluster/tasks/states/?state=failed").status_code == 400
     assert "only filters lists" in branch.client.post("/cluster/tasks/cancel/?state=scheduled").text
+
+
+def test_a_queued_url_without_options_has_the_usual_timeout_and_retries(branch):
+    branch.client.get(f"{QUEUE}http://m/")
+    sent, usual = branch.tasks.sent[-1].request, WebhookRequest(method="GET", url="http://m/")
+    assert (sent.timeout_s, sent.retries) == (usual.timeout_s, usual.retries)
+
+
+def test_a_masked_result_has_the_rules_of_any_wait(branch):
+    branch.tasks.outcomes[ID] = TaskOutcome(state=TaskState.STARTED)
+    path = f"/foo/query/{ID}/masked/?timeout=0"
+    assert branch.closed.get(path, headers=VIEWER).status_code == 403
+    reply = branch.closed.get(path, headers=OPERATOR)
+    assert (reply.status_code, reply.json["state"]) == (504, "STARTED")
+
+
+def test_an_action_cannot_hide_tasks(client):
+    reply = client.post("/cluster/tasks/cancel/?app=foo&hide=pay")
+    assert (reply.status_code, reply.json["errors"][0]["parameter"]) == (400, "hide")
+
+
+def test_a_change_of_limits_must_name_one(client):
+    reply = client.put("/foo/tasks/pay/")
+    assert reply.status_code == 400
+    assert reply.json["detail"].startswith("Name a limit to change: rate_limit")
+
+
+def test_a_viewer_causes_no_search_for_cut_arguments(branch):
+    searched = stub(branch.service.task_reports, "with_gaps")
+    assert (
+        branch.closed.get("/cluster/tasks/arguments/", headers=VIEWER).json["may_search"] is False
+    )
+    searched.assert_not_called()
+
+
+def test_a_dry_run_of_a_correction_sends_nothing(branch):
+    call = SimpleNamespace(app="foo", name="pay", args=[1], kwargs={}, queue="tasks")
+    stub(branch.service.corrections, "call_of", return_value=call)
+    sent = stub(branch.service.corrections, "send")
+    reply = branch.client.post("/cluster/tasks/u1/correct/?dry_run=1")
+    assert (reply.status_code, reply.json) == (200, {"uuid": None, **vars(call)})
+    sent.assert_not_called()
+
+
+@pytest.fixture
+def workflow(branch, seen):
+    """A task of foo has sent one of its own app, and one of bar."""
+    branch.client.put("/bar/instances/w2/")
+    for app, uuid, worker in (("foo", "own", "w1@branch1"), ("bar", "other", "w2@branch1")):
+        branch.closed.put(f"/{app}/?show_arguments=true", headers=ADMIN)
+        ties = {"root": "u0", "parent": "u0", "args": f"('{app}-card',)"}
+        branch.send_task_events(
+            app, TaskEvent(TaskEventKind.RECEIVED, uuid, worker, WALL_S, "add", **ties)
+        )
+
+
+@pytest.mark.usefixtures("workflow")
+def test_a_viewer_sees_no_arguments_in_a_workflow(branch):
+    assert "foo-card" in branch.closed.get("/cluster/workflows/u0/", headers=OPERATOR).text
+    reply = branch.closed.get("/cluster/workflows/u0/", headers=VIEWER)
+    assert {each["args"] for each in reply.json["rows"]} == {None}
+
+
+@pytest.mark.usefixtures("workflow")
+def test_the_token_of_an_app_sees_no_child_of_another_app(branch, monkeypatch):
+    monkeypatch.setitem(TOKENS, "of-foo", Caller(Role.OPERATOR, "ci", app="foo"))
+    reply = branch.closed.get("/cluster/tasks/u0/", headers={"Authorization": "Bearer of-foo"})
+    assert [each["uuid"] for each in reply.json["children"]] == ["own"]
+
+
+def test_a_failure_names_the_release_that_has_brought_it(branch, seen, monkeypatch):
+    branch.closed.put("/foo/?pool=threads", headers=ADMIN)
+    [release, *_] = branch.records.releases_of("foo")
+    labelled = [replace(release, name=it, label=f"v{it}", tried=("w1",)) for it in "32"]
+    stub(branch.records, "releases_of", return_value=labelled)
+    monkeypatch.setattr(task_failures, "release_behind", lambda *_: 2)
+    [group] = branch.client.get("/cluster/failures/").json["groups"]
+    assert (group["new_in_release"], group["new_in_label"]) == (2, "v2")

@@ -88,3 +88,18 @@ def test_the_throttle_ends_by_itself(checks):
     for now[0] in (THROTTLED_S - 1, THROTTLED_S):
         passwords.wait("ann", {})
     assert checks.count == 1
+
+
+def test_a_browser_gets_its_cookie_only_once():
+    passwords = PasswordThrottle("b1")
+    cookie = passwords.cookie_for("ann", {}).partition(";")[0]
+    assert cookie.startswith("cyme-device-b1=")
+    assert passwords.cookie_for("ann", {"HTTP_COOKIE": cookie}) == ""
+
+
+def test_a_request_that_gets_no_turn_is_told_to_come_back(client, checks, monkeypatch):
+    monkeypatch.setattr(throttle, "CHECKS_AT_ONCE", 0)
+    monkeypatch.setattr(throttle, "TURN_TIMEOUT_S", 0)
+    guess(client)
+    reply = client.get("/", headers=WRONG)
+    assert (reply.status_code, reply.headers["retry-after"], checks.count) == (429, "10", 0)

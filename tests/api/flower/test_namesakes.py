@@ -8,7 +8,7 @@ from cyme.brokers.events.decoding import events_in
 from cyme.brokers.keys import broker_key
 from cyme.models.access import Caller, Role
 from cyme.models.running_workers import Announcement, WorkerProfile
-from tests.api.branch import TOKENS
+from tests.api.branch import ADMIN, TOKENS
 
 NODE = "c@shared"
 
@@ -47,3 +47,11 @@ def test_the_token_of_an_app_gets_its_own_part(client, monkeypatch):
     assert f'celery_worker_tasks_active{{hostname="{NODE}"}} 2.0' in text
     assert 'name="store.work",queue_name="store-jobs"} 2.0' in text
     assert "billing" not in text
+
+
+def test_the_token_of_an_app_gets_no_tasks_of_a_queue_that_it_shares(client, branch, monkeypatch):
+    monkeypatch.setitem(TOKENS, "of-store", Caller(Role.VIEWER, "ci", app="store"))
+    branch.closed.put("/billing/queues/store-jobs/", headers=ADMIN)
+    text = client.get("/metrics", headers={"Authorization": "Bearer of-store"}).text
+    assert f'celery_worker_up{{hostname="{NODE}"}} 1.0' in text
+    assert "store.work" not in text

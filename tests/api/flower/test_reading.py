@@ -11,6 +11,7 @@ from cyme.monitoring.heard_workers import WORKER_KEPT_S
 from cyme.monitoring.vitals import TaskSighting
 from tests.api.branch import ADMIN
 from tests.api.test_watched_workers import NODE
+from tests.doubles import spy, stub
 
 TASK = TaskSighting(
     uuid="id-1", name="shop.Pay", state="SUCCESS", args="('a \"b\" (c)',)", kwargs="{'user': 71}"
@@ -137,3 +138,38 @@ def test_the_tasks_that_a_worker_holds_show_no_secrets(flower, branch):
 
 def test_an_unknown_worker_is_not_found(flower):
     assert flower(is_api_open=True).get("/api/workers?workername=ghost@h").status_code == 404
+
+
+@pytest.mark.parametrize(
+    ("query", "reason"),
+    [("x" * 2049, "too long"), ("pay " * 129, "too long"), ('pay "', "A quote is not closed")],
+)
+def test_a_refused_query_has_its_reason(query, reason):
+    with pytest.raises(BadQuery, match=reason):
+        compiled(query)
+
+
+def test_a_task_without_the_keyword_does_not_match():
+    assert compiled("kwargs:colour=red")(TASK) is False
+
+
+def test_an_unknown_order_is_refused(flower):
+    reply = flower(is_api_open=True).get("/api/tasks?sort_by=colour")
+    assert reply.status_code == 400
+    assert reply.text == "Invalid sort_by 'colour', expected one of name, state, received, started"
+
+
+def test_a_list_without_failures_looks_up_no_tracebacks(flower, branch):
+    client = flower(is_api_open=True)
+    run(branch, "a", -2, 0)
+    lookups = spy(branch.service.task_reports, "sightings")
+    assert list(client.get("/api/tasks").json) == ["a"]
+    lookups.assert_not_called()
+
+
+def test_a_poll_for_the_latest_receipt_leaves_older_tasks_unread(flower, branch):
+    history = (TaskSighting(uuid=f"t{at}", at=at, received_at=at) for at in range(100, 0, -1))
+    stub(branch.service.task_reports, "matching", return_value=history)
+    reply = flower(is_api_open=True).get("/api/tasks?limit=1&sort_by=-received")
+    assert list(reply.json) == ["t100"]
+    assert len(list(history)) == 98
