@@ -4,8 +4,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cyme.client.fleet import Fleet, FleetApp, InvalidFleet, Prune, parse, plan, read
+from cyme.client.fleet import Fleet, FleetApp, InvalidFleet, Prune, file, parse, plan, read
 from cyme.client.fleet.exporting import written
+from cyme.client.fleet.model import without_defaults
 from cyme.client.fleet.toml import value_text
 from tests.client.fleet.fleets import few, fleets
 
@@ -248,3 +249,31 @@ def test_follows_beat_is_true_or_left_out():
     assert parse("[apps.a]\nfollows_beat = true", environ={}).apps["a"].follows_beat
     with pytest.raises(InvalidFleet, match="must be true, or be left out"):
         parse("[apps.a]\nfollows_beat = false", environ={})
+
+
+def test_a_file_beyond_the_limit_is_not_read_in_part(tmp_path, monkeypatch):
+    monkeypatch.setattr(file, "FILE_BYTES_MAX", 9)
+    (tmp_path / "fleet.toml").write_text("[apps.a]\n\n[apps.b]\n")
+    with pytest.raises(InvalidFleet, match="it is larger than"):
+        read(tmp_path / "fleet.toml", {})
+
+
+@pytest.mark.parametrize(
+    ("line", "fault"),
+    [("scaling = 3", "must be a table"), ("queues.q.options = '$UNSET'", "refers to the variable")],
+)
+def test_one_mistake_is_one_fault(line, fault):
+    with pytest.raises(InvalidFleet) as raised:
+        parse(f"[apps.shop]\n{line}", environ={})
+    [only] = raised.value.faults
+    assert only.detail.startswith(fault)
+
+
+def test_the_rest_of_an_invalid_file_lacks_the_wrong_variable():
+    with pytest.raises(InvalidFleet) as raised:
+        parse("[apps.shop]\nenv = { A = '$UNSET', B = '1' }", environ={})
+    assert raised.value.rest.apps["shop"].parameters == {"env": {"B": "1"}}
+
+
+def test_a_schedule_keeps_no_parameter_that_is_null():
+    assert without_defaults({"task": "pay", "args": None}) == {"task": "pay"}

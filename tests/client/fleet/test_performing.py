@@ -1,14 +1,26 @@
 """Applying fleets to a cluster: the branch's own API behind the client."""
 
+import json
 from datetime import UTC, datetime
 
 import pytest
 
-from cyme.client import Client, ConnectionFailed, Instance, NotFound, PreconditionFailed
+from cyme.client import (
+    Client,
+    Conflict,
+    ConnectionFailed,
+    Instance,
+    NotAuthenticated,
+    NotFound,
+    PreconditionFailed,
+    Reply,
+)
 from cyme.client.fleet import (
     Action,
+    Change,
     Fleet,
     FleetApp,
+    Kind,
     Plan,
     Prune,
     apply,
@@ -18,8 +30,12 @@ from cyme.client.fleet import (
     plan,
     refusals,
 )
+from cyme.client.fleet.masks import compared
+from cyme.client.fleet.observing import app_parameters, instance_parameters
+from cyme.client.info import Info
 from cyme.values import replace
 from tests.client.cluster import VIEWER_TOKEN, transport
+from tests.client.scripts import Script
 
 TEXT = """
 [apps.shop]
@@ -331,3 +347,104 @@ def test_a_move_pins_the_instance(client, monkeypatch):
     monkeypatch.setattr(Instance, "move", move)
     assert apply(client, planned).is_complete
     assert not steps(client, wanted)
+
+
+def test_only_masked_values_are_sent_for_a_comparison():
+    def fleet(password):
+        return Fleet({"shop": FleetApp({"pool": "solo", "broker": f"redis://:{password}@db"})})
+
+    script = Script([])
+    compared(script.client, fleet("hush"), fleet("hush"))
+    assert script.requests == []
+    compared(script.client, fleet("********"), fleet("hush"))
+    assert [list(each["parameters"]) for each in script.members["records"]] == [["broker"]]
+
+
+def test_a_null_in_a_reply_is_no_parameter():
+    shown = Info({"pool": "solo", "workdir": None, "own": ["pool", "workdir"]})
+    assert app_parameters(shown) == instance_parameters(shown) == {"pool": "solo"}
+
+
+def test_a_schedule_that_follows_the_application_is_no_part_of_the_fleet(client, way, wanted):
+    def with_source(request):
+        return Reply(200, {}, body) if request.path == "/cluster/schedules/" else None
+
+    apply(client, steps(client, wanted))
+    nightly, often = client.calls.value("GET", "/cluster/schedules/")
+    body = json.dumps([nightly | {"source": "application"}, often]).encode()
+    way.meddle = with_source
+    assert list(observe(client).apps["shop"].schedules) == ["often"]
+
+
+@pytest.mark.parametrize(
+    ("own", "is_strict"), [({"pool": "solo"}, True), ({"python": "/p"}, False)]
+)
+def test_a_new_app_is_checked_unless_an_instance_may_choose_another_broker(own, is_strict):
+    script = Script({})
+    apply(script.client, plan(Fleet(), Fleet({"shop": FleetApp(instances={"w1": own})})))
+    assert ("strict" in script.requests[0].headers.get("Prefer", "")) is is_strict
+
+
+def test_an_instance_is_not_created_while_another_app_keeps_its_name():
+    current = Fleet({"old": FleetApp(instances={"w1": {}}), "shop": FleetApp()})
+    wanted = Fleet({"old": FleetApp(), "shop": FleetApp(instances={"w1": {}})})
+    outcome = apply(Script(Conflict("No.")).client, plan(current, wanted, Prune.ALL))
+    assert [each.title for each in outcome.not_tried] == ["create instance shop/w1"]
+
+
+def test_an_instance_that_was_changed_after_the_plan_is_not_deleted(client):
+    instance = client.add("shop").instances.add("w1")
+    planned = steps(client, Fleet({"shop": FleetApp()}), Prune.ALL)
+    instance.update(max_concurrency=3)
+    [failure] = apply(client, planned).failed
+    assert "max_concurrency of the instance 'w1' has changed" in failure.error.detail
+    assert apply(client, Plan((replace(failure.change, found=None),))).is_complete
+
+
+def test_a_move_of_a_pinned_instance_needs_no_further_write():
+    script = Script({"name": "w1", "app": "shop", "branch": "b1", "pinned": True})
+    move = Change(Action.MOVE, Kind.INSTANCE, "shop", "w1", parameters={"branch": "b2"})
+    assert apply(script.client, Plan((move,))).is_complete
+    assert "PUT /shop/instances/w1/" not in map(str, script.requests)
+
+
+@pytest.mark.parametrize(("done", "requests", "failures"), [("created", 2, 0), ("refused", 1, 1)])
+def test_all_entries_of_beat_are_taken_over_or_none(done, requests, failures):
+    script = Script([{"entry": "sync", "done": done, "why": "it is odd"}])
+    outcome = apply(script.client, Plan((Change(Action.TAKE_OVER, Kind.APP, "shop", "shop"),)))
+    assert (len(script.requests), len(outcome.failed)) == (requests, failures)
+
+
+def test_a_refused_token_ends_it():
+    planned = plan(Fleet(), Fleet({"a": FleetApp(), "b": FleetApp()}))
+    outcome = apply(Script(NotAuthenticated("No.")).client, planned)
+    assert [each.title for each in outcome.not_tried] == ["create app b"]
+
+
+def test_a_change_between_the_comparison_and_the_deletion_is_noticed(client, way, branch):
+    def meanwhile(request):
+        if request.method == "DELETE":
+            branch.client.put("/shop/instances/w1/?max_concurrency=3")
+
+    client.add("shop").instances.add("w1")
+    planned = steps(client, Fleet({"shop": FleetApp()}), Prune.ALL)
+    way.meddle = meanwhile
+    [failure] = apply(client, planned).failed
+    assert isinstance(failure.error, PreconditionFailed)
+
+
+def test_the_broker_that_an_app_only_inherits_is_no_parameter():
+    shown = Info({"pool": "solo", "broker": "redis://db", "told": ["pool"]})
+    assert app_parameters(shown) == {"pool": "solo"}
+
+
+def test_the_code_of_a_new_app_is_checked_for_its_broker():
+    script = Script({})
+    apply(script.client, plan(Fleet(), Fleet({"shop": FleetApp({"celery_app": "shop"})})))
+    assert "strict" in script.requests[0].headers["Prefer"]
+
+
+def test_a_take_over_is_not_tried_as_a_write():
+    script = Script([])
+    refusals(script.client, Plan((Change(Action.TAKE_OVER, Kind.APP, "shop", "shop"),)))
+    assert script.members == {"changes": []}

@@ -2,7 +2,7 @@ import pytest
 from hypothesis import given
 
 from cyme.client.fleet import Action, Fleet, FleetApp, Kind, Prune, applied, plan
-from cyme.client.fleet.values import is_same
+from cyme.client.fleet.values import is_same, masked_text
 from cyme.models.bundles import PLACE
 from tests.client.fleet.fleets import few, fleets
 
@@ -217,3 +217,32 @@ def test_shows_that_a_directory_of_the_machines_replaces_shipped_code(workdir, c
     planned = plan(current, shop(parameters={"workdir": workdir} if workdir else {}))
     assert {name for each in planned.changes for name in each.parameters} == changed
     assert ('bundle: "0123456789abcdef" -> (default)' in planned.text()) == ("bundle" in changed)
+
+
+@pytest.mark.parametrize(
+    ("current", "wanted"),
+    [
+        (FleetApp(queues={"x": {}}, instances={"y": {}}), FleetApp(instances={"x": {}})),
+        (FleetApp(instances={"x": {}}), FleetApp(queues={"x": {}})),
+    ],
+)
+def test_a_name_of_another_kind_brings_no_deletion_forward(current, wanted):
+    planned = plan(Fleet({"shop": current}), Fleet({"shop": wanted}), Prune.ALL)
+    assert planned.changes[0].action == Action.CREATE
+
+
+def test_only_the_apps_that_are_taken_over_follow_beat_afterwards():
+    current = Fleet({"a": FleetApp(), "b": FleetApp(follows_beat=True), "c": FleetApp()})
+    wanted = Fleet({"a": FleetApp({"pool": "solo"}), "c": FleetApp(follows_beat=True)})
+    after = applied(current, plan(current, wanted)).apps
+    assert [after[name].follows_beat for name in "abc"] == [False, True, True]
+
+
+def test_what_is_reset_is_gone_afterwards():
+    current = shop(instances={"w1": {"queues": ["orders"], "pool": "solo"}})
+    after = applied(current, plan(current, shop(instances={"w1": {}})))
+    assert after.apps["shop"].instances == {"w1": {}}
+
+
+def test_the_url_of_an_option_is_masked_and_its_name_is_kept():
+    assert masked_text("-E --to=redis://me:hush@db") == "-E --to=redis://me:********@db"
