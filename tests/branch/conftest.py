@@ -42,3 +42,13 @@ def command(home, monkeypatch, capsys):
         return subprocess.CompletedProcess(arguments, code, captured.out, captured.err)
 
     return command
+
+
+@pytest.fixture
+def state(tmp_path, monkeypatch):
+    """Return the state directory of a user who has no settings, and works in ``tmp_path``."""
+    for name in [each for each in os.environ if each.startswith("CYME_")]:
+        monkeypatch.delenv(name)
+    monkeypatch.setenv("CYME_STATE_DIR", str(tmp_path / "state"))
+    monkeypatch.chdir(tmp_path)
+    return tmp_path / "state"

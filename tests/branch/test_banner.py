@@ -1,7 +1,12 @@
+import socket
 from pathlib import Path
 
-from cyme.branch.banner import BranchFacts, banner, commands_for
+import pytest
+
+from cyme.branch.banner import BranchFacts, banner, commands_for, facts_of
 from cyme.branch.registry import RunningBranch
+from cyme.settings import Loaded
+from tests.branch.parts import base_in
 
 URL = "http://127.0.0.1:8001"
 FACTS = BranchFacts(
@@ -48,3 +53,29 @@ def test_a_watch_shows_only_its_few_rows():
     title, *lines = banner(facts, "", 80).splitlines()
     assert title.endswith("the watch is ready (process 4711).")
     assert lines == [f"  page         {URL}/admin/", "  app          shop"]
+
+
+def facts_in(directory, **settings):
+    base = base_in(directory, **settings)
+    with socket.create_server(("127.0.0.1", 0)) as listening:
+        return facts_of(Loaded(base.settings), base, "default", listening, ())
+
+
+def test_the_rows_have_no_password_and_no_empty_value(tmp_path):
+    rows = dict(facts_in(tmp_path, database="postgresql://me:hush@db/cyme").rows)
+    assert rows["database"] == "postgresql://me:********@db/cyme"
+    assert "settings" not in rows
+
+
+@pytest.mark.parametrize(
+    ("settings", "login"),
+    [
+        ({"basic_auth": (("ann", "hush"),)}, "with a name and a password"),
+        ({"trusted_proxies": ("127.0.0.1",)}, "through the trusted proxy"),
+        ({"public": True}, "none, so the page is read-only"),
+    ],
+)
+def test_a_watch_says_how_to_log_in_and_what_to_ask(tmp_path, settings, login):
+    facts = facts_in(tmp_path, watch=True, **settings)
+    assert dict(facts.watch_rows)["login"] == login
+    assert any(each.startswith("cyme get workers") for each in facts.commands)

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from cyme.branch import binding
 from cyme.branch.binding import bind, is_loopback, tls_of, url_of
 from cyme.errors import AddressUnavailable, SettingsError
 from cyme.http import server
@@ -70,3 +71,19 @@ def test_all_addresses_of_ipv6_are_those_of_ipv4_on_a_machine_without_it(monkeyp
     monkeypatch.setattr(server, "_has_ipv6", lambda: False)
     with server.listen(("::", 0)) as listening:
         assert listening.getsockname()[0] == "0.0.0.0"
+
+
+def test_a_unix_socket_replaces_the_port_and_does_not_count_as_local(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)  # the path of a socket must be short
+    with binding.bind(Settings(unix_socket=Path("api"), address=Address("127.0.0.1", 0))) as bound:
+        assert (bound.family, binding.is_loopback(bound)) == (socket.AF_UNIX, False)
+
+
+def test_a_unix_socket_serves_no_tls():
+    with pytest.raises(SettingsError, match="--unix-socket serves no TLS"):
+        binding.tls_of(Settings(unix_socket=Path("api"), auto_tls=True))
+
+
+def test_a_certificate_that_cannot_be_read_never_means_plain_http(tmp_path):
+    with pytest.raises(SettingsError, match=r"The TLS certificate .* cannot be used"):
+        binding.tls_of(Settings(tls_cert=tmp_path / "missing.pem"))

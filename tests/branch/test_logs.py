@@ -198,3 +198,20 @@ def test_a_log_that_cannot_be_rotated_goes_on(root, tmp_path):
     (tmp_path / "log.1").mkdir()
     logs.rotate(1, 1)
     assert "cannot be rotated" in path.read_text()
+
+
+def test_a_file_as_standard_error_keeps_its_earlier_lines(tmp_path, monkeypatch):
+    with (tmp_path / "output").open("w") as file:
+        print("the first line", file=file, flush=True)
+        monkeypatch.setattr(sys, "stderr", file)
+        handler = logs.StandardError()
+        handler.emit(logging.makeLogRecord({"msg": "next"}))
+        handler.close()
+    assert (tmp_path / "output").read_text() == "the first line\nnext\n"
+
+
+def test_a_record_that_cannot_be_formatted_does_not_end_its_caller(tmp_path, capsys):
+    handler = logs.BranchLogFile(tmp_path / "log")
+    handler.emit(logging.makeLogRecord({"msg": "%d", "args": ("text",)}))
+    handler.close()
+    assert "--- Logging error ---" in capsys.readouterr().err

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from cyme.branch import registry
 from cyme.branch.registry import RunningBranch, register, running, start_token, state_dir
 from cyme.values import replace
 from tests.branch.running import environment
@@ -134,3 +135,14 @@ def test_the_entry_of_an_earlier_version_is_read(tmp_path, branch):
     names = ("id", "url", "directory", "pid", "started", "cluster")
     path.write_text(json.dumps({name: getattr(branch, name) for name in names}))
     assert running(tmp_path) == [branch]
+
+
+def test_a_process_that_only_has_the_pid_of_a_branch_is_not_listed(tmp_path, branch):
+    register(tmp_path, replace(branch, started="another boot:1"))
+    assert running(tmp_path) == []
+
+
+def test_on_windows_no_branch_runs(tmp_path, branch, monkeypatch):
+    register(tmp_path, branch)
+    monkeypatch.setattr(registry, "IS_WINDOWS", True)
+    assert running(tmp_path) == []

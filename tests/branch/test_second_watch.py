@@ -3,7 +3,7 @@
 import pytest
 
 from cyme.branch import second_watch
-from cyme.branch.directory import BranchDirectory
+from cyme.branch.directory import MUTES_FILE, BranchDirectory
 from cyme.branch.second_watch import SecondWatch, may_wait
 from cyme.client import Client
 from cyme.errors import DirectoryLocked
@@ -89,3 +89,12 @@ def test_a_second_watch_serves_and_takes_the_directory_over(program, home):
         assert "Traceback" not in second.text
     finally:
         second.clean_up()
+
+
+def test_a_copy_of_the_mutes_does_not_make_the_second_watch_start_again(first, settings):
+    (first.path / MUTES_FILE).write_text("[]")
+    second = SecondWatch(first.path)
+    own = second.open(Loaded(settings)).settings
+    assert (own.instance_dir / MUTES_FILE).read_text() == "[]"
+    assert not second.is_outdated()
+    second.close()

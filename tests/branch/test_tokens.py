@@ -26,6 +26,7 @@ from cyme.errors import (
 )
 from cyme.models.access import Caller, Role
 from cyme.store.token_secrets import check_secret
+from tests.doubles import spy
 from tests.waiting import calls_in, eventually
 
 CHANCE = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQ"
@@ -255,3 +256,17 @@ def test_a_token_that_is_none_of_ours_is_not_taken(secret):
         check_secret(secret, Role.OPERATOR)
     assert not secret or secret not in str(caught.value)
     check_secret(f"cyme_o_{CHANCE}", Role.OPERATOR)
+
+
+def test_a_text_that_no_encoding_can_write_is_no_token(tmp_path):
+    assert TokenFile(tmp_path / "tokens.json").authenticate("cyme_a_\ud800") is None
+
+
+def test_an_unchanged_file_is_read_once(tmp_path, monkeypatch):
+    monkeypatch.setattr(tokens, "POLL_PERIOD_S", 0.0)
+    file = TokenFile(tmp_path / "tokens.json")
+    secret = file.create("ann", Role.VIEWER)
+    file.authenticate(secret)
+    read = spy(file, "_read")
+    assert file.authenticate(secret).name == "ann"
+    read.assert_not_called()

@@ -8,12 +8,13 @@ from cyme.branch.fleet_file import FleetFile
 from cyme.branch.fleet_start import FleetStart
 from cyme.branch.shutdown_stack import ShutdownStack
 from cyme.branch.watched import watched_parameters
-from cyme.errors import BrokerRefused, BrokerUnavailable, SettingsError
+from cyme.errors import BrokerRefused, BrokerUnavailable, SettingsError, StartupError
 from cyme.settings import Settings
 from cyme.values import replace
 from tests.api.branch import ADMIN, FakeBranch
 from tests.api.routing import quick_app
 from tests.controller.house import OPERATOR, service_of
+from tests.doubles import recorder
 from tests.features.limits.test_limits import Reader
 from tests.features.test_mirroring import Store, settle
 from tests.waiting import eventually
@@ -400,3 +401,62 @@ def test_a_pause_reaches_a_broker_that_was_away(new_volume, store, error):
     connections = store.connections
     watch.service.schedule_pauses.step(lambda _app: False)
     assert store.connections == connections
+
+
+# --- a change that cannot be made yet ------------------------------------------------------------
+
+
+@pytest.fixture
+def impatient(monkeypatch):
+    monkeypatch.setattr(fleet_start, "PLAN_AGAIN_FOR_S", 0.0)
+    monkeypatch.setattr(fleet_start, "APPLY_RETRY_PAUSE_S", None)
+
+
+@pytest.mark.usefixtures("impatient")
+def test_a_fenced_watch_writes_nothing_and_gives_up_in_the_end(watch, monkeypatch):
+    monkeypatch.setattr(type(watch.service.branches), "is_fenced", lambda _: True)
+    with pytest.raises(StartupError, match=r"not applied in full\.\nThe branch is synchronizing"):
+        watch.start(QUEUE)
+    assert watch.records.queue("shop", "sales") is None
+
+
+@pytest.mark.usefixtures("impatient")
+def test_an_app_that_cannot_be_written_keeps_the_rest_of_the_file_back(watch, monkeypatch):
+    def refuse(*_, **__):
+        raise BrokerRefused("It is not allowed.")
+
+    monkeypatch.setattr(type(watch.service.queues), "put", refuse)
+    with pytest.raises(StartupError, match="failed: create queue shop/sales"):
+        watch.start(QUEUE + limit("pay"))
+    assert watch.limits() == {}
+
+
+def test_without_the_broker_only_schedules_are_pruned_and_none_is_created(watch, store):
+    watch.start(QUEUE + schedule("old") + limit("pay"))
+    store.error = BrokerUnavailable("It is away.")
+    watch.start(QUEUE + schedule("new"), prune=True)
+    assert (watch.schedules(), watch.limits()) == ({}, {"pay": 2})
+
+
+def test_the_same_obstacle_is_logged_once_and_the_attempts_end_with_it(
+    watch, store, caplog, monkeypatch
+):
+    timer = recorder(fleet_start.PeriodicTask)
+    monkeypatch.setattr(fleet_start, "PeriodicTask", timer)
+    store.error = BrokerUnavailable("It is away.")
+    watch.start(QUEUE + limit("pay"))
+    [again], period_s = timer.call_args.args, timer.call_args.kwargs["period_s"]
+    again()
+    assert (caplog.text.count("is not applied yet"), period_s()) == (1, 0.01)
+    store.error = None
+    again()
+    assert (watch.limits(), period_s()) == ({"pay": 2}, None)
+
+
+def test_a_branch_that_watches_nothing_misses_no_watched_app(new_volume, caplog):
+    new_volume(app=None).start(QUEUE)
+    assert "lacks the watched app" not in caplog.text
+
+
+def test_an_option_that_the_watch_lacks_is_no_parameter(tmp_path):
+    assert declared(tmp_path, 'broker = "redis://127.0.0.1:2/0"') == {}

@@ -5,6 +5,7 @@ from ipaddress import ip_interface
 import pytest
 
 from cyme.branch.hosting.membership import own_address
+from cyme.branch.hosting.membership.own_address import nearest
 from cyme.settings import load
 
 OF_0_4 = "# cyme-branch --help lists all settings. Restart the branch after a change.\n"
@@ -44,3 +45,15 @@ def test_a_frozen_address_that_the_machine_had_is_replaced_in_any_network(start)
     assert start(text, "10.5.0.2/32") == "10.0.0.1"
     start(text, "10.0.0.1/32")
     assert start(text, "10.5.0.2/32") == start(text, "10.5.0.2/32") == "10.5.0.2"
+
+
+def test_an_address_of_another_family_is_never_the_nearest():
+    assert nearest("192.0.2.7", ["2001:db8::7"]) is None
+
+
+def test_an_address_on_the_command_line_wins_over_an_old_file(tmp_path, monkeypatch):
+    monkeypatch.setattr(own_address, "machine_interfaces", lambda: [ip_interface("192.0.2.9/24")])
+    monkeypatch.setattr(own_address, "machine_addresses", lambda: ["192.0.2.9"])
+    (tmp_path / "cyme.toml").write_text(f'{OF_0_4}bind="0.0.0.0"\ninstance-dir="{tmp_path}"')
+    loaded = load({"advertise": "192.0.2.7"}, {}, here=tmp_path)
+    assert own_address.with_current_address(loaded).settings.advertise == "192.0.2.7"
