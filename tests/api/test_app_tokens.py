@@ -355,4 +355,5 @@ def test_it_learns_of_all_wrong_parameters_at_once(client):
 def test_its_role_applies_as_well(client, monkeypatch):
     monkeypatch.setitem(CALLERS, "cyme_a_ci", Caller(Role.VIEWER, "ci", app="shop"))
     assert client.get("/shop/", headers=CI).status_code == 200
-    assert client.post("/cluster/comparison/", json={"records": []}, headers=CI).status_code == 403
+    refused = client.put("/shop/queues/new/", headers=CI)
+    assert (refused.status_code, "operator" in refused.json["detail"]) == (403, True)

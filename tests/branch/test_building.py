@@ -6,14 +6,18 @@ import pytest
 
 from cyme.application.loader import ApplicationLoader
 from cyme.branch import base, default_broker, duties, service_parts, watched, wiring
+from cyme.branch.access import AnyLimitReader
 from cyme.branch.directory import BranchDirectory
 from cyme.branch.shutdown_stack import ShutdownStack
-from cyme.errors import DuplicateBranch, SettingsError
+from cyme.errors import BrokerRefused, DuplicateBranch, SettingsError
 from cyme.models.application import Application
+from cyme.models.limits import TaskLimit
+from cyme.models.records import Broker
 from cyme.service.service import Service
 from cyme.settings import Loaded, Settings
 from cyme.values import replace
 from tests.branch.parts import announce, base_in
+from tests.branch.running import NO_BROKER
 from tests.doubles import double
 
 WATCH = Settings(watch=True, watch_app="shop")
@@ -93,3 +97,12 @@ def test_without_a_collector_no_traces_are_made(tmp_path):
 def test_the_history_is_off_if_it_is_unwanted_or_impossible(tmp_path, monkeypatch, days, lack):
     monkeypatch.setattr(service_parts.sqlite_library, "lack", lambda **_: lack)
     assert service_parts._task_history(base_in(tmp_path, task_history_days=days)) is None
+
+
+def test_a_limit_is_checked_by_the_adapter_of_its_broker():
+    def check(broker, app, limit, *, timeout_s):
+        raise BrokerRefused(f"{broker.url} refuses {limit.task} of {app}")
+
+    reader = AnyLimitReader(lambda _: SimpleNamespace(limit_reader=SimpleNamespace(check=check)))
+    with pytest.raises(BrokerRefused, match=f"{NO_BROKER} refuses pay of shop"):
+        reader.check(Broker(NO_BROKER), "shop", TaskLimit(task="pay", at_once=1), timeout_s=1.0)

@@ -142,6 +142,12 @@ def test_a_process_that_only_has_the_pid_of_a_branch_is_not_listed(tmp_path, bra
     assert running(tmp_path) == []
 
 
+def test_a_damaged_file_hides_no_other_branch(tmp_path, branch):
+    register(tmp_path, branch)
+    (tmp_path / "branches" / "a.json").write_text("{")
+    assert running(tmp_path) == [branch]
+
+
 def test_on_windows_no_branch_runs(tmp_path, branch, monkeypatch):
     register(tmp_path, branch)
     monkeypatch.setattr(registry, "IS_WINDOWS", True)

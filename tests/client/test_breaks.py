@@ -232,5 +232,20 @@ def test_bytes_that_keep_coming_do_not_extend_the_deadline(monkeypatch):
     clock = fake_time(monkeypatch, messages)
     client_thread, receive = threading.current_thread(), socket.socket.recv_into
     monkeypatch.setattr(socket.socket, "recv_into", slowly)
+    began = clock.monotonic()
     with serving(responds([])) as server, pytest.raises(Timeout, match="within 30 s"):
+        Client(server.url, retries=0).all()
+    assert clock.monotonic() - began == 30.0
+
+
+def test_a_connection_that_the_system_has_given_up_is_not_read_again(monkeypatch):
+    def lost(sock, *given):
+        if threading.current_thread() is client_thread and errors:
+            raise errors.pop()
+        return receive(sock, *given)
+
+    errors = [TimeoutError(errno.ETIMEDOUT, "Connection timed out")]
+    client_thread, receive = threading.current_thread(), socket.socket.recv_into
+    monkeypatch.setattr(socket.socket, "recv_into", lost)
+    with serving(responds([])) as server, pytest.raises(Timeout):
         Client(server.url, retries=0).all()
