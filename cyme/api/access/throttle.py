@@ -5,7 +5,8 @@ wrong. A quicker answer to the right one would reveal it.
 
 Laws:
 
-* A wrong password never causes the refusal of a right one. It only causes a wait.
+* A wrong password only makes a right one wait. A request that gets no turn within
+  ``TURN_TIMEOUT_S`` is asked to try again.
 * Each address waits in a line of its own, so a flood delays only those who share its address.
 * A browser that has logged in under a name does not wait again for that name. Its proof is a
   *device cookie* (https://owasp.org/www-community/Slow_Down_Online_Guessing_Attacks_with_Device_Cookies).
