@@ -6,8 +6,10 @@ from cyme.models.branches import BranchState
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.models.task_events import WorkerEvent
 from cyme.monitoring.local_workers import LocalWorkers
+from cyme.monitoring.lost_task_finder import UNREAD_S
 from tests.controller.house import BROKER
 from tests.controller.town import Town, put
+from tests.doubles import stub
 from tests.monitoring.collecting import collector, judge, judged, task_event
 
 
@@ -166,3 +168,32 @@ def test_no_task_is_lost_while_its_end_may_wait_in_the_backlog(town):
     for lag_s, state in ((4.0, "STARTED"), (0.0, "LOST")):
         listening.listeners.listening[BROKER.url].on_backlog(lag_s, 0.0)
         assert polled(listening) == [state]
+
+
+def test_nobody_is_asked_about_a_task_that_was_just_heard(town):
+    listening, _ = collector(town)
+    _, node = elsewhere(town)
+    listening.listeners.deliver(BROKER, task_event("started", node=node))
+    town.asked.clear()
+    listening.service.lost_tasks.poll()
+    assert town.asked == []
+
+
+def test_a_task_that_is_heard_during_the_check_is_not_lost(town):
+    _, node = elsewhere(town)
+    listening = take(town, task_event("received", node=node, name="add"))
+
+    def start_meanwhile(*call):
+        listening.listeners.deliver(BROKER, task_event("started", after_s=9, node=node))
+        return town.carry(*call)
+
+    listening.members.answer = start_meanwhile
+    assert polled(listening) == ["STARTED"]
+
+
+def test_the_last_events_in_files_have_time_before_a_task_is_lost(town):
+    listening = take(town, task_event("started", name="add", node="w1@b2"))
+    stub(listening.service.telemetry.collecting, "reads_files", return_value=True)
+    assert polled(listening) == ["STARTED"]
+    listening.clock.advance(UNREAD_S)
+    assert polled(listening) == ["LOST"]

@@ -86,3 +86,13 @@ def test_one_listener_with_all_names_counts_the_events_of_a_namespace(ground):
     ledgers = house.service.telemetry.collecting.ledgers()
     assert sum(each.events for each in ledgers.values()) == 1
     assert ledgers[broker_key(TWO)] is ledgers[broker_key(ONE)]
+
+
+def test_a_silent_name_stays_with_its_own_namespace(ground):
+    ground.words |= {LOCAL: "apart"}
+    ground.use(ONE, TWO, APART, LOCAL)
+    del ground.words[TWO], ground.words[APART]
+    ground.house.clock.advance(ASK_BROKERS_PERIOD_S)
+    ground.namespaces.look()
+    assert ground.namespace(TWO) == ground.namespace(ONE) != ground.namespace(APART)
+    assert ground.namespace(APART) == ground.namespace(LOCAL)

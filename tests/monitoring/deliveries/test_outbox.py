@@ -155,3 +155,21 @@ def test_without_order_a_request_that_fails_holds_up_no_other(target, pauses):
     box._deliver_all()
     assert [delivery for delivery, _ in target.seen] == ["a", "b", "a", "a"]
     assert (box.delivered, box.dropped) == (2, 0)
+
+
+def test_without_order_only_a_new_request_ends_the_pause_of_an_old_one(target, monkeypatch):
+    slept = []
+
+    def sleep(seconds):
+        slept.append(seconds)
+        if len(slept) == 2:
+            box.put("new", b"")
+
+    monkeypatch.setattr(outbox, "PAUSE_S_FIRST", 3600.0)
+    replace_own_sleep(monkeypatch, sleep)
+    target.answers = [FAILED]
+    box = Outbox(target, keeps_order=False)
+    box.put("old", b"")
+    box._deliver_all()
+    assert [delivery for delivery, _ in target.seen] == ["old", "new", "old"]
+    assert len(slept) == 2

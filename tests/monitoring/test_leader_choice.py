@@ -1,0 +1,69 @@
+"""Only a branch that can reach a broker leads it, through the names that share its login."""
+
+import pytest
+
+from cyme.brokers.keys import broker_key
+from cyme.greenlets.deadlines import Deadlines
+from cyme.models.branches import BranchState
+from cyme.models.records import Broker
+from cyme.monitoring.event_leaders import EventLeaders
+from tests.controller.house import BROKER
+from tests.rules import records
+
+ONE, TWO = (Broker(f"amqp://guest:guest@{host}/shop") for host in ("n1", "n2"))
+
+
+@pytest.fixture
+def choice(house):
+    return house.service.telemetry.collecting.choice
+
+
+def use(house, *brokers):
+    apps = [records.app(f"app{number}", broker=each) for number, each in enumerate(brokers)]
+    house.records.commit(apps, 5)
+
+
+def test_no_branch_leads_while_none_is_present(house, choice):
+    use(house, BROKER)
+    for branch in ("b1", "b2"):
+        house.members.change(branch, state=BranchState.FAILED)
+    assert choice.leaders() == set()
+
+
+def test_a_branch_that_cannot_relay_leads_only_brokers_that_carry_events(house, choice):
+    relayed = Broker("sqs://")
+    house.members.change("b1", version="0.2.0")
+    house.members.change("b2", state=BranchState.FAILED)
+    use(house, BROKER, relayed)
+    assert [choice.leader_of_key(key) for key in sorted(choice.keys_in_use())] == ["b1", None]
+
+
+def test_a_leader_stays_although_it_does_not_know_that_another_is_cut_off(house, choice):
+    house.members.change("b2", state=BranchState.ALIVE)
+    use(house, BROKER)
+    leader = choice.leader(BROKER)
+    choice.note_cut("b3", [broker_key(BROKER)], [leader], for_s=60)
+    assert choice.leader(BROKER) == leader
+
+
+@pytest.mark.parametrize(
+    ("first", "other", "namespace", "url"),
+    [
+        (ONE, TWO, ONE, f"{ONE.url};{TWO.url}"),
+        (ONE, TWO, BROKER, ONE.url),
+        (ONE, Broker("amqps://guest:guest@n2/shop"), ONE, ONE.url),
+        (BROKER, Broker("redis://alias/0"), BROKER, BROKER.url),
+    ],
+    ids=["node", "other namespace", "other scheme", "no nodes"],
+)
+def test_a_url_lists_only_the_nodes_of_its_broker(house, choice, first, other, namespace, url):
+    use(house, first, other)
+    aliases = {broker_key(other): broker_key(namespace)}
+    house.namespace_of.answer_with(lambda key: aliases.get(key, key))
+    (_, broker), _ = choice.by_namespace()
+    assert broker.url == url
+
+
+def test_a_call_to_a_leader_means_only_the_brokers_that_it_leads(house):
+    leaders = EventLeaders(house.peers, Deadlines(house.clock), {ONE: "b1", TWO: "b2"}.get)
+    assert leaders.asked_about([ONE, TWO]) == [ONE]

@@ -1,0 +1,114 @@
+"""The ledger and the roster keep each worker's tasks, answers and ends apart."""
+
+import pytest
+
+from cyme.models.inspection import OutboxReport, OwnCount
+from cyme.models.running_workers import Announcement, WorkerProfile
+from cyme.models.task_events import OwnState, Statement, WorkerEvent
+from cyme.monitoring import task_stats
+from cyme.monitoring.heard_workers import WorkerRecord
+from cyme.monitoring.reconciliation import Sends
+from cyme.monitoring.roster import Roster
+from cyme.text.arguments import Unmasked
+from tests.rules.monitoring.test_task_stats import NOW, entered, task_event
+
+
+def beat(pid=None):
+    return WorkerEvent("w1@b1", NOW, online=True, pid=pid)
+
+
+def test_the_end_of_a_replaced_or_unknown_worker_loses_no_events_of_its_successor():
+    ledger = entered(beat(1), beat(2))
+    outbox = OutboxReport(waiting_events=3, events_trouble="refused")
+    count = OwnCount(count=0, pid=2, clock=1, uptime_s=5, outbox=outbox)
+    ledger.reconciliation.take_answer("w1@b1", count, Sends.FROM_START, NOW)
+    ledger.note_ended([beat(1).worker_id, "unknown@b1"], NOW)
+    assert ledger.reconciliation.pop_losses() == []
+    ledger.note_ended([beat(2).worker_id], NOW)
+    assert [each.reason for each in ledger.reconciliation.pop_losses()] == ["events-lost"]
+
+
+def test_a_state_of_a_task_is_no_heartbeat_of_its_worker():
+    state = OwnState("u", "PROGRESS", "", Unmasked())
+    assert entered(WorkerEvent("w1@b1", NOW, online=True, own_state=state)).workers(NOW) == []
+
+
+def test_a_late_event_of_a_running_task_does_not_begin_it_again():
+    ledger = entered(task_event("started"), task_event("received", at=NOW - 1, name="add"))
+    assert [(each.active, each.begun) for each in ledger.workers(NOW)] == [(1, 1)]
+
+
+def test_a_task_that_has_not_run_has_no_histograms():
+    ledger = entered(task_event("sent", name="add", queue="q"))
+    assert (ledger.runtimes, ledger.waits) == ({}, {})
+
+
+def test_a_name_keeps_its_place_while_no_worker_is_forgotten(monkeypatch):
+    monkeypatch.setattr(task_stats, "EXCEPTIONS_MAX", 1)
+    ledger = entered(task_event("failed", exception="KeyError()"))
+    ledger.forget(NOW)
+    ledger.take(task_event("failed", "v", exception="OSError()"), NOW)
+    assert ledger.workers(NOW)[0].failures == {"KeyError": 1, "other": 1}
+
+
+def test_a_refused_message_is_no_failure_of_its_name():
+    ledger = entered(task_event("failed", name="add", exception="NotRegistered('add')"))
+    assert (list(ledger.outcomes.not_run), list(ledger.outcomes.failed)) == (["u"], [])
+
+
+def test_only_workers_that_have_lost_a_task_lately_are_named():
+    outcomes = entered(task_event("lost", name="add")).outcomes
+    assert (outcomes.lost_since(NOW), outcomes.lost_since(NOW + 1)) == (["w1@b1"], [])
+
+
+def test_a_success_after_a_failure_is_not_cured_by_a_retry():
+    ledger = entered(
+        task_event("received", name="add"),
+        task_event("failed", at=NOW + 1, exception="KeyError()"),
+        task_event("received", at=NOW + 2, name="add"),
+        task_event("succeeded", at=NOW + 3),
+    )
+    assert ledger.outcomes.by_name["add"].cured == 0
+
+
+def heard(identity, *queues, **fields):
+    statement = Statement(identity, queues=queues)
+    record = WorkerRecord(f"celery@pod#{identity}", "celery@pod", 0.0, 0.0, statement=statement)
+    for name, value in fields.items():
+        setattr(record, name, value)
+    return {record.id: record}
+
+
+def answer(identity, *queues, **fields):
+    fields = {"queues": queues, "lasting_queues": queues, **fields}
+    return WorkerProfile(announcement=Announcement(identity=identity), **fields)
+
+
+@pytest.mark.parametrize(("is_up", "stated"), [(False, ("old",)), (True, ())])
+def test_an_answer_stands_unless_a_running_namesake_may_have_given_it(is_up, stated):
+    roster = Roster()
+    workers = heard("a", *stated) | heard("b", is_up=is_up)
+    roster.note_answers(workers, {"celery@pod": answer("a", "mails")}, 1.0, 1.0)
+    assert roster.known(workers)[0].profile.queues == ("mails",)
+
+
+def test_a_name_that_has_not_answered_is_not_shared():
+    assert Roster().shared_names(heard("a")) == set()
+
+
+def test_the_queues_of_a_shared_name_are_forgotten_once_it_is_silent():
+    roster = Roster()
+    roster.note_namesakes("celery@pod", answer("a", "old"), [], 1.0)
+    roster.note_answers({}, {}, 2.0, 2.0)
+    roster.note_namesakes("celery@pod", answer("b", "new"), [], 3.0)
+    assert roster.known({})[-1].profile.queues == ("new",)
+
+
+@pytest.mark.parametrize(("misses", "has_news"), [(0, False), (1, True), (2, False)])
+def test_a_silent_solo_worker_needs_another_survey_only_after_its_first_miss(misses, has_news):
+    roster = Roster()
+    roster.note_answers({}, {"celery@pod": answer("a", pool="solo")}, 1.0, 1.0)
+    roster.note_answers({}, {}, 2.0, 2.0)
+    for _ in range(misses):
+        roster.note_connections(["celery@pod#a"], [], 3.0)
+    assert roster.has_news({}, 4.0) is has_news
