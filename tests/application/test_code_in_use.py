@@ -213,3 +213,11 @@ def test_what_another_branch_says_of_an_app_without_an_application_is_ignored(br
     branch.known.hear(None, plain, LastGood(spec=code("/new"), application=NEW))
     assert branch.known(None, branch.app) == OLD
     assert not branch.known.is_behind(None, branch.app)
+
+
+def test_only_the_release_with_the_highest_number_counts(branch):
+    for number in (10, 9):
+        revisions = (Revision(spec=branch.app.spec, code=number),) * 2
+        done = started(branch.app, revisions, ReleaseKind.DEPLOY, number, state=ReleaseState.DONE)
+        branch.records.commit([done], 5)
+    assert released.revision_of(branch.records, None, branch.app).code == 10

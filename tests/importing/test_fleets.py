@@ -15,8 +15,8 @@ def executable(path, text=""):
     path.chmod(0o755)
 
 
-def test_a_shell_before_a_script_named_celery_is_no_command_of_an_application(imported):
-    result = imported({"Procfile": "w: echo hello && nice celery worker"})
+def test_a_known_wrapper_is_no_command_of_an_application(imported):
+    result = imported({"Procfile": "w: nice celery worker"})
     assert result.workers == {}
     assert "names no application" in result.notes
 

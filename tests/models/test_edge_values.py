@@ -8,9 +8,11 @@ from cyme.models import releases
 from cyme.models.application import Application
 from cyme.models.command_lines import read_command
 from cyme.models.names import check_name
+from cyme.models.policies import value_of
 from cyme.models.records import (
     Broker,
     DeployedCode,
+    Policy,
     ReleaseKind,
     ReleaseState,
     Revision,
@@ -145,3 +147,9 @@ def test_a_record_from_weeks_later_does_not_hide_an_instance_that_was_never_dele
     living = records.instance()
     deleted = replace(living, created_at=2 * TOMBSTONE_S, deleted=True)
     assert merged(living, deleted).generation == living.generation
+
+
+def test_a_policy_of_an_earlier_version_gets_the_defaults_of_later_fields():
+    content = '{"group": "mails", "label": "v1"}'
+    policy = Policy(app="shop", name="p", content=content, app_created_at=0, stamp=APP.stamp)
+    assert value_of(policy, GroupRelease) == GroupRelease(group="mails", label="v1")

@@ -197,3 +197,11 @@ def test_the_last_events_in_files_have_time_before_a_task_is_lost(town):
     assert polled(listening) == ["STARTED"]
     listening.clock.advance(UNREAD_S)
     assert polled(listening) == ["LOST"]
+
+
+def test_a_task_whose_end_may_have_been_missed_is_forgotten_and_not_lost(town):
+    listening = take(town, task_event("started", name="add", node="w1@b2"))
+    [ledger] = listening.service.telemetry.collecting.ledgers().values()
+    ledger.note_gap(listening.clock.wall())
+    listening.service.lost_tasks.poll()
+    assert ledger.recents.find("u1") is None

@@ -69,3 +69,9 @@ def test_accounts_that_have_not_changed_are_not_written_again(tmp_path):
     path.unlink()
     file.save()
     assert not path.exists()
+
+
+def test_a_run_counts_when_the_branch_hears_of_it_whatever_its_workers_clock_says(counter):
+    event = task_event("failed", after_s=-600, name="pay", exception="KeyError()")
+    counter.take([(RecentTasks().take(event), event)], WALL_S, is_biased=False)
+    assert {each.first_at for each in counter.accounts.of("shop", "pay").periods} == {WALL_S}

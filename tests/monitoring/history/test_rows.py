@@ -7,7 +7,16 @@ from contextlib import closing
 import pytest
 
 from cyme.monitoring.attempts.attempt import Attempt, operators_note
-from cyme.monitoring.history import attempts, bounds, rows, schema, search, words, workflows
+from cyme.monitoring.history import (
+    attempts,
+    bounds,
+    performance,
+    rows,
+    schema,
+    search,
+    words,
+    workflows,
+)
 from cyme.monitoring.history.columns import columns_of
 from cyme.monitoring.listing.filters import TaskFilter
 from cyme.monitoring.performance.runs import Run, Series
@@ -153,3 +162,26 @@ def test_making_room_stops_as_soon_as_the_file_fits(history, monkeypatch):
         for excess, left in ((0, 5), (1, 4)):
             bounds.Bounds().make_room(db, target=bounds.used_bytes(db) - excess, room=1 << 30)
             assert db.execute("SELECT count(*) FROM texts").fetchone() == (left,)
+
+
+def test_a_write_to_a_full_file_frees_what_it_has_added(tmp_path):
+    history = writer(tmp_path, bytes_max=300_000)
+    for first in (0, 40):
+        history.write([task(first + each, plan="x" * 8000) for each in range(40)], NOW)
+        with closing(schema.connect_to_read(history.path)) as db:
+            assert bounds.used_bytes(db) <= 300_000
+
+
+def test_one_write_removes_only_some_of_the_expired_tasks(history, monkeypatch):
+    monkeypatch.setattr(bounds, "PRUNED_MIN", 2)
+    history.write([task(each) for each in range(5)], NOW)
+    history.write([], NOW + 2 * history.kept_s)
+    assert column(history, "SELECT count(*) FROM tasks") == [3]
+
+
+def test_one_write_moves_only_some_summaries_to_wider_steps(history, monkeypatch):
+    monkeypatch.setattr(performance, "MOVED_MAX", 2)
+    at = NOW // 86_400 * 86_400 + 3000
+    history.write([], at, runs=[Run(Series("shop", name, 0), "u", at) for name in "abcde"])
+    history.write([], at + 5 * 86_400)
+    assert column(history, "SELECT count(*) FROM totals GROUP BY at ORDER BY at") == [2, 3]

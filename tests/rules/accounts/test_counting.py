@@ -4,7 +4,7 @@ import pytest
 
 from cyme.monitoring.accounts import precedents
 from cyme.monitoring.accounts.arrivals import Arrivals, last_arrival_at
-from cyme.monitoring.accounts.change_points import only_fails
+from cyme.monitoring.accounts.change_points import fails_more, only_fails
 from cyme.monitoring.accounts.evidence import Bin, Count, bayes_factor, outlasts_burst, within
 from cyme.monitoring.accounts.outages import without_outages
 from cyme.monitoring.accounts.parents import Origin, Parents
@@ -196,3 +196,9 @@ def test_another_error_of_another_task_is_no_outage():
 def test_errors_that_began_on_the_earlier_code_are_no_fault_of_a_release():
     story = Story().old("." * 60).old("V", every_s=100).old("...")
     assert story.new("V" * 30, every_s=10).severity() != "FAULT"
+
+
+def test_an_earlier_outage_does_not_hide_a_higher_rate():
+    story = healthy().old("V" * 600).old("." * 300).old("...V" * 60)
+    [key] = story.pay.kinds
+    assert fails_more(story.pay, key, story.now).since > story.now - 300

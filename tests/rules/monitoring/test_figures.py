@@ -109,3 +109,11 @@ def test_a_task_of_a_worker_with_the_right_clock_keeps_its_times():
     clocks.note("w1", 5.0, 5.0)
     [task] = clocks.tasks([SeenTask("u", RECEIVED, at=5.0, worker="w1", sent_at=60.0)])
     assert task.sent_at == 60.0
+
+
+@pytest.mark.parametrize("step", [1, -1])
+def test_the_latest_state_of_a_task_is_shown_whichever_branch_answers_first(step):
+    tasks = [seen(state="STARTED", at=1.0), seen(name="", state="SUCCESS", at=2.0)]
+    parts = [found_tasks([each], is_whole=True) for each in tasks[::step]]
+    [task] = task_list(parts, TaskFilter()).tasks
+    assert (task.name, task.state) == ("pay", "SUCCESS")

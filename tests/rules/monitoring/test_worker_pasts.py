@@ -7,7 +7,7 @@ from cyme.models.running_workers import Announcement, WorkerProfile
 from cyme.models.task_events import OwnState, Statement, WorkerEvent
 from cyme.monitoring import task_stats
 from cyme.monitoring.heard_workers import WorkerRecord
-from cyme.monitoring.reconciliation import Sends
+from cyme.monitoring.reconciliation import Reconciliation, Sends
 from cyme.monitoring.roster import Roster
 from cyme.text.arguments import Unmasked
 from tests.rules.monitoring.test_task_stats import NOW, entered, task_event
@@ -112,3 +112,30 @@ def test_a_silent_solo_worker_needs_another_survey_only_after_its_first_miss(mis
     for _ in range(misses):
         roster.note_connections(["celery@pod#a"], [], 3.0)
     assert roster.has_news({}, 4.0) is has_news
+
+
+@pytest.mark.parametrize(("taken", "idle"), [(0, {"mails"}), (1, set())])
+def test_a_queue_is_idle_only_if_none_of_its_workers_has_done_anything(taken, idle):
+    roster = Roster()
+    for count in (0, taken):
+        answers = {"a@pod": answer("a", "mails"), "b@pod": answer("b", "mails", taken=count)}
+        roster.note_answers({}, answers, 1.0, 1.0)
+        queues = roster.note_work({}, {})
+    assert queues == idle
+
+
+@pytest.mark.parametrize("shares_name", [False, True])
+def test_a_silent_worker_is_replaced_unless_it_has_run_beside_its_namesake(shares_name):
+    [worker] = heard("a", is_followed=True, shares_name=shares_name).values()
+    assert worker.is_replaced(NOW) is not shares_name
+
+
+def test_missing_starts_are_lost_only_when_a_much_later_report_still_lacks_them():
+    reconciliation = Reconciliation()
+    reconciliation.begin(0.0)
+    losses = []
+    for at in (100.0, 100.5, 104.0):
+        count = OwnCount(count=5, pid=1, clock=9, uptime_s=at - 50)
+        reconciliation.take_answer("w1@b1", count, Sends.FROM_START, at)
+        losses.append({each.reason for each in reconciliation.pop_losses()})
+    assert losses == [set(), set(), {"events-lost"}]
