@@ -21,7 +21,7 @@ from cyme.hosting.placement.partitions import Partitions
 from cyme.hosting.shipping.shipments import Shipments
 from cyme.models.branches import BranchState
 from cyme.models.bundles import Build, CommandRun, Shipment, StepState
-from cyme.models.records import ReleaseKind, ReleaseState, Revision, WorkerSpec
+from cyme.models.records import EPOCH_STAMP, ReleaseKind, ReleaseState, Revision, WorkerSpec
 from cyme.models.releases import EVERYONE
 from cyme.peers.duty import Duty
 from cyme.values import replace
@@ -260,3 +260,34 @@ def test_a_release_goes_back_although_a_stranded_worker_cannot_be_reached(
     control = parts.brokers.control.return_value
     control.stats.side_effect = control.shutdown.side_effect = BrokerUnavailable("Away.")
     assert driven(shop, driver).state is ReleaseState.REVERTED
+
+
+def test_the_earlier_releases_of_a_living_app_are_not_left_behind(shop, driver):
+    earlier = shop.release(1, app_stamp=EPOCH_STAMP)
+    shop.release(2, deleted=True)
+    driver.drive("shop")
+    assert shop.records.releases_of("shop") == [earlier]
+
+
+def test_a_release_no_longer_says_that_it_is_cut_off_once_it_is_not(shop, driver, begin, rule):
+    begin("first", waits_for=CUT_OFF)
+    assert driven(shop, driver).waits_for is None
+
+
+def test_no_branch_is_asked_about_a_release_that_has_ended(shop, driver, begin):
+    release = begin("done")
+    assert (driven(shop, driver), shop.members.forwarded) == (release, [])
+
+
+def test_the_reason_of_a_step_is_stored_without_secrets(shop, driver, begin, rule):
+    begin("first", after=Revision(spec=WorkerSpec(env=(("API_KEY", "hush-hush-hush"),))))
+    rule.side_effect = lambda release, _: replace(release, reason="KeyError: hush-hush-hush")
+    assert driven(shop, driver).reason == "KeyError: ********"
+
+
+def test_the_rules_learn_which_instances_are_retiring(shop, driver, begin, rule):
+    shop.admin.instances.put("shop", "w2", {}, branch="b1")
+    shop.mark("w2", is_retiring=True)
+    begin("first")
+    driver.drive("shop")
+    assert rule.call_args.args[1].retiring == {"w2"}

@@ -27,3 +27,8 @@ def test_a_restored_release_is_earlier_code_again(rollbacks, numbers):
     assert {it.number for it in history if code.ran("w1", it.created_at + 50)} == numbers
     assert rejected(history) == numbers
     assert code.ran("w1", history[0].created_at + 5), "it runs until the rollback has ended"
+
+
+def test_a_release_under_way_is_not_rejected_code_to_itself():
+    release = deploy(state=ReleaseState.FIRST, tried=("w1",))
+    assert not RejectedCode(release, [release]).ran("w1", release.created_at)

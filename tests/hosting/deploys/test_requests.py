@@ -2,7 +2,15 @@
 
 import pytest
 
-from cyme.errors import Conflict, DeadlineExceeded, Forbidden, NotSupported, OwnerUnreachable
+from cyme.errors import (
+    Conflict,
+    DeadlineExceeded,
+    Forbidden,
+    InvalidRequest,
+    NotSupported,
+    OwnerUnreachable,
+    PreconditionFailed,
+)
 from cyme.features.releases.rules.fleet import CodeCheck
 from cyme.hosting.deploys.use_cases import LOAD_PART
 from cyme.models.branches import BranchState
@@ -176,3 +184,52 @@ def test_the_release_of_a_stopped_app_waits_for_its_command(shop, releases):
     shop.admin.apps.put("shop", {"is_enabled": False})
     release = releases.deploy("shop", {"bundle": "a" * 16}, RolloutOptions(before="migrate"))
     assert (release.state, release.version) == (ReleaseState.CHECKING, 1)
+
+
+@pytest.mark.parametrize(
+    ("changes", "error", "words"),
+    [
+        ({"colour": "red"}, InvalidRequest, "colour"),
+        ({"worker_command": "shop work"}, Conflict, "Upgrade it first"),
+    ],
+)
+def test_a_deploy_that_cannot_work_is_not_sent_to_its_driver(shop, releases, changes, error, words):
+    shop.members.change("b2", version="0.3.0")
+    shop.service.hosting.release_driver.duty.in_charge = lambda _app: "b2"
+    with pytest.raises(error, match=words):
+        releases.deploy("shop", changes, USUAL)
+    assert shop.members.forwarded == []
+
+
+def test_a_driver_refuses_a_parameter_that_only_the_asked_branch_knows(shop, releases):
+    app = shop.records.app("shop")
+    with pytest.raises(InvalidRequest, match="colour"):
+        releases.deploy_here(app, {"colour": "red"}, USUAL, dry_run=False, if_match=None)
+
+
+def test_a_deploy_needs_the_app_at_the_version_that_was_read(releases):
+    with pytest.raises(PreconditionFailed, match="not at 9"):
+        releases.deploy("shop", {}, USUAL, if_match=9)
+
+
+def test_a_deploy_that_would_make_an_instance_invalid_is_refused(shop, releases):
+    shop.put("w2", max_concurrency=4)
+    with pytest.raises(InvalidRequest, match="'w2' invalid"):
+        releases.deploy("shop", {"pool": "solo"}, USUAL)
+
+
+def test_a_dry_run_does_not_load_a_bundle_that_no_branch_has_built(shop, releases):
+    shipped = {"celery_app": "shop", "bundle": "a" * 16}
+    assert releases.deploy("shop", shipped, USUAL, dry_run=True).warnings is None
+
+
+def test_a_dry_run_does_not_expect_a_failed_branch_to_load_the_code(shop, releases):
+    shop.members.change("b2", state=BranchState.FAILED)
+    shop.give_away("w1")
+    assert "not loaded" not in str(releases.deploy("shop", {}, USUAL, dry_run=True).warnings)
+
+
+def test_a_release_that_was_never_completed_cannot_be_restored(shop, releases):
+    shop.release(state=ReleaseState.REVERTED)
+    with pytest.raises(Conflict, match="Release 1 was never completed"):
+        releases.restore("shop", 1)
