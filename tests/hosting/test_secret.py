@@ -273,3 +273,9 @@ def test_a_new_branch_asks_each_other_one_for_the_earlier_authorities_until_it_a
         town.asked.clear()
         house.service.hosting.rotation.learn_chain()
         assert sorted(dict(town.asked)) == asked
+
+
+def test_a_branch_without_an_address_gets_the_new_secret_too(town, house):
+    town.change("b3", address=None)
+    house.admin.hosting.rotation.rotate(())
+    assert with_first_secret(town) == []
