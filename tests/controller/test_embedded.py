@@ -206,3 +206,21 @@ def test_a_drain_moves_an_instance_to_another_branch_on_its_machine(house):
     assert [each.target for each in house.admin.hosting.draining.drain("b2", dry_run=True)] == [
         "b3"
     ]
+
+
+@pytest.mark.parametrize("lack", [{"instances_max": 0}, {"labels": ()}])
+def test_the_first_instance_goes_to_another_machine_if_this_one_cannot_run_it(house, lack):
+    for branch in HOSTS:
+        house.members.change(branch, labels=(("gpu", "yes"),))
+    house.members.change("b1", **lack)
+    app = house.admin.apps.put("shop", {"labels": {"gpu": "yes"}}).record
+    house.known.load_for(app.spec)
+    assert places(house) == {"b2", "b3"}
+
+
+def test_a_branch_takes_no_instance_from_the_machine_of_its_broker(house):
+    house.put("w1")
+    house.put("w2")
+    house.give_away("w1")
+    with pytest.raises(Conflict, match="embedded broker of branch 'b2'"):
+        house.admin.hosting.moves.take_here(house.give_away("w2"), context=())

@@ -167,3 +167,10 @@ def test_the_broker_of_an_instance_is_reached_with_its_own_present_code(town):
         codes.append(code_for(house, instance))
     assert {(each.source.celery_app, each.source.env) for each in codes} == {("own", ())}
     assert codes[0].version != codes[1].version
+
+
+def test_of_several_instances_the_one_with_a_broker_reaches_it(town):
+    house = town["b2"]
+    own = {"celery_app": "own", "broker": Broker("sqs://k:s@127.0.0.1:7001")}
+    instance = house.admin.instances.put("shop", "w2", own, branch="b2").record
+    assert code_for(house, instance).source.celery_app == "own"

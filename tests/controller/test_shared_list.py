@@ -2,6 +2,7 @@
 
 import errno
 
+import gevent
 import pytest
 
 from cyme.controller import shared_list
@@ -116,3 +117,12 @@ def test_a_branch_that_is_too_old_is_logged_once_and_named_until_its_upgrade(cap
     branch.others["b3"] = ()
     branch.members.change("b3", boot=2)
     assert (numbers.share(), numbers.confirmed()) == ([], {"b1", "b3"})
+
+
+def test_a_reader_does_not_wait_for_a_write(path, disk):
+    numbers = Branch(path).numbers
+    numbers.load()
+    with numbers.writing:
+        reading = gevent.spawn(numbers.load)
+        gevent.idle()
+        assert reading.successful()

@@ -1,4 +1,5 @@
 import pytest
+from gevent.event import Event
 
 from cyme.errors import Unavailable
 from cyme.models.branches import BranchInfo
@@ -112,3 +113,14 @@ def test_a_step_that_fails_is_logged_and_tried_again(work, error, caplog):
     work.duty.watch("shop")
     work.wait_for("step")
     assert "releases of shop" in caplog.text
+
+
+def test_a_request_during_a_step_does_not_keep_the_duty_busy(work):
+    step_ends = Event()
+    work.step = lambda _app: step_ends.wait(30.0) and 3600.0
+    work.duty.watch("shop")
+    work.wait_for_passes()
+    work.duty.watch("shop", at_once=True)
+    pause_s = work.duty._pause_s()
+    step_ends.set()
+    assert pause_s is None

@@ -4,6 +4,7 @@ import pytest
 from cyme.errors import Conflict, NotSupported, OwnerUnreachable
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.peers.peers import Peers
+from cyme.peers.remote import remote
 from cyme.testing import FakeMembers
 
 KEY = "releases of shop"  # it ranks the branches c, b, a, e, d
@@ -61,3 +62,10 @@ def test_a_suspect_branch_keeps_its_rank_but_is_not_in_charge():
     peers, members = peers_with()
     members.change("c", state=BranchState.SUSPECT)
     assert (peers.ranking(KEY)[0], peers.in_charge(KEY, lambda _: None)) == ("c", "b")
+
+
+def test_a_remote_method_gets_the_timeout_only_if_it_takes_one(monkeypatch):
+    monkeypatch.setattr("cyme.peers.remote.CALLS", {})
+    waiting = remote(writes=False)(greet_here)
+    prompt = remote(writes=False)(lambda name: name)
+    assert (waiting(name="x", timeout_s=1), prompt(name="x", timeout_s=1)) == ("x at a", "x")
