@@ -8,6 +8,7 @@ from cyme.models.records import Broker
 from cyme.models.trust import unconfirmed
 from cyme.values import replace
 from tests.controller.house import ADMIN, BROKER
+from tests.doubles import spy
 from tests.rules import records
 
 THEIRS = Broker("redis://127.0.0.1:7001/0")
@@ -71,3 +72,10 @@ def test_a_trial_judges_an_app_without_the_instance_that_it_has_deleted(house):
     trial.delete_instance("w1")
     proposal = trial.app(house.records.app("shop"), {"pool": "solo"}, ADMIN)
     assert proposal.record.spec.pool == "solo"
+
+
+def test_only_a_deleted_app_of_another_branch_starts_a_cleanup(house):
+    clean_up = spy(house.service.apps, "delete_left")
+    house.records.merge([records.app("shop"), replace(records.app("blog"), deleted=True)], 5.0)
+    gevent.idle()
+    assert [each.args[0] for each in clean_up.call_args_list] == ["blog"]

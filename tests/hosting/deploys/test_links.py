@@ -23,7 +23,8 @@ def shop(shop):
 def deploy(shop, *targets, spec=SPEC, digest="", restarted=None):
     shop.records.apply([shop.context.writes.next_version(shop.records.app("shop"), spec=spec)])
     deployed = (DeployedCode(("b1",), targets, digest),)
-    return shop.release(after=Revision(spec=spec, deployed=deployed, restarted=restarted))
+    after = Revision(spec=spec, deployed=deployed, restarted=restarted)
+    return shop.release(after=after, is_declared=True)
 
 
 def places(shop):
@@ -100,3 +101,13 @@ def test_a_restart_during_a_release_does_not_change_it(shop):
         shop.records.instance("w1"), ((LINK, "/srv/43"),), "", "anna"
     )
     assert noted == shop.records.release("shop") == release
+
+
+def test_a_restart_is_not_noted_if_its_link_has_moved_again_during_the_load(shop, tmp_path):
+    release = deploy(shop, (LINK, str(tmp_path)))
+    loaded = replace(SPEC, workdir="/srv/42")
+    restarts, instance = shop.service.hosting.restarts, shop.records.instance("w1")
+    restarts.follow(instance, loaded, "anna")
+    assert shop.records.release("shop") == release
+    restarts.follow(instance, replace(SPEC, workdir="/srv/43"), "anna")
+    assert shop.records.release("shop").number == 2

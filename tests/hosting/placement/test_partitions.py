@@ -127,7 +127,7 @@ def test_a_branch_whose_calls_arrive_without_its_heartbeats_is_behind_a_partitio
     assert partitions.parted() == {"b2": "b1 gets no heartbeats of b2, but its calls arrive"}
 
 
-def test_a_branch_that_is_deleted_while_it_is_probed_is_behind_no_partition(town, caplog):
+def test_a_branch_that_is_deleted_while_it_is_probed_is_behind_no_partition(town, capsys):
     house, carry = town["b1"], town["b1"].members.answer
 
     def delete_and_carry(*call):
@@ -137,7 +137,7 @@ def test_a_branch_that_is_deleted_while_it_is_probed_is_behind_no_partition(town
     town.closed.add(("b1", "b2"))
     house.peers.unanswered.add("b2")
     house.members.answer = delete_and_carry
-    assert (found(house), caplog.text) == ({}, "")
+    assert (found(house), capsys.readouterr().err) == ({}, "")
 
 
 def test_the_signs_of_a_branch_that_is_only_suspect_are_not_reported(town):

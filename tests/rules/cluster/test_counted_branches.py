@@ -2,7 +2,7 @@
 
 import pytest
 
-from cyme.hosting.cluster.protocol.actions import Examine, Write
+from cyme.hosting.cluster.protocol.actions import Abandon, Examine, Write
 from cyme.hosting.cluster.protocol.departures import newly_gone
 from cyme.hosting.cluster.protocol.membership import GONE_S
 from cyme.hosting.cluster.protocol.ownership import REHOME_PERIOD_S
@@ -98,3 +98,9 @@ def test_a_drained_home_does_not_try_to_take_an_instance_back():
 def test_an_instance_whose_home_was_deleted_gets_a_new_one_with_one_write_in_a_period():
     seat = Seat("me", "a").know(instance(home="a", owner="me")).delete("a")
     assert [each.instance.home for each in of(Write, seat.wait(REHOME_PERIOD_S))] == ["me"]
+
+
+def test_a_full_branch_refuses_a_move_at_once_even_while_it_is_fenced():
+    seat = Seat("me", "a").change("me", instances_max=0)
+    seat.fence(up=True)
+    assert only(Abandon, seat.take(instance(home="a"))).why == "this branch is full"

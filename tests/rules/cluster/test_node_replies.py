@@ -6,7 +6,14 @@ from cyme.hosting.cluster.protocol.actions import ReportEvent, Send, SendBack
 from cyme.hosting.cluster.protocol.failure_detector import SILENCE_S
 from cyme.hosting.cluster.protocol.identity import RIVAL_REPLY_TIMEOUT_S
 from cyme.hosting.cluster.protocol.item_table import ItemTable
-from cyme.hosting.cluster.protocol.messages import Gossip, Ping, PingRequest, Summaries, Welcome
+from cyme.hosting.cluster.protocol.messages import (
+    Gossip,
+    Ping,
+    PingRequest,
+    Pong,
+    Summaries,
+    Welcome,
+)
 from cyme.hosting.cluster.protocol.pings import Pings
 from cyme.hosting.cluster.protocol.sync import AGE_S_MAX, Sync, SyncSchedule
 from cyme.models.records.sync_items import ALL_BUCKETS
@@ -150,3 +157,12 @@ def test_a_sync_reports_only_the_branches_that_were_heard_lately():
     syncs = SyncSchedule(sync_with(), seat.view, pings=Pings(local("me")), random=Random(0))
     [begin] = syncs.begin_first(now, seat.view.members["a"])
     assert begin.message.ages_s == (("a", 3.0),)
+
+
+def test_a_starting_branch_is_not_its_own_rival_when_another_passes_its_answer_on():
+    me = Network().add("me", joins=["a"])
+    rival = statement("me", boot=5, at="elsewhere")
+    refusal = Welcome(sender=sender("a"), admitted=False, statements=(rival,))
+    [request] = messages(PingRequest, me.hear(refusal))
+    me.hear(Pong(sender=sender("a"), number=request.number, about=me.statement))
+    assert me.halted is None

@@ -71,3 +71,15 @@ def test_a_failed_release_is_foremost_only_while_a_group_runs_it_and_failed_with
         release = GroupRelease(group="mail", reached_at=100.0 - age, **fields)
         record_store.apply([known.policy(group_release_name(release), content=content_of(release))])
     assert [each.label for each in foremost_releases(record_store)] == labels
+
+
+def test_a_later_release_without_a_label_comes_before_the_failure_of_a_group(record_store):
+    failed = GroupRelease(group="mail", label="v1", verdict=Verdict.FAILED)
+    record_store.apply(
+        [
+            known.policy(group_release_name(failed), content=content_of(failed)),
+            replace(known.release(1, state=ReleaseState.FAILED), label="v1"),
+            known.release(2),
+        ]
+    )
+    assert foremost_release(record_store, "shop") == known.release(2)
