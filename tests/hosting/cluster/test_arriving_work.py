@@ -10,7 +10,8 @@ from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.hosting.cluster import background
 from cyme.hosting.cluster.background import RecordMerger
 from cyme.hosting.cluster.codec import rows
-from cyme.hosting.cluster.codec.calls import decode, decode_error, encode, encode_error
+from cyme.hosting.cluster.codec.call_errors import decode_error, encode_error
+from cyme.hosting.cluster.codec.calls import decode, encode
 from cyme.hosting.cluster.protocol.actions import Perform
 from cyme.hosting.cluster.rpc import RpcServer
 from cyme.models.branches import BranchVitals

@@ -16,7 +16,7 @@ from cyme.errors import (
 )
 from cyme.events.log import Journal
 from cyme.hosting.cluster.codec import wire
-from cyme.hosting.cluster.codec.calls import encode_error
+from cyme.hosting.cluster.codec.call_errors import encode_error
 from cyme.hosting.cluster.driver import Driver
 from cyme.hosting.cluster.interfaces import Links
 from cyme.hosting.cluster.members import ClusterMembers
