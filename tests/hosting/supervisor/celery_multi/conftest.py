@@ -3,13 +3,7 @@
 import pytest
 
 from tests.hosting.supervisor.celery_multi.ground import Ground
-from tests.hosting.supervisor.celery_multi.worker_log import Log
 from tests.launches import launch
-
-
-@pytest.fixture
-def log(tmp_path):
-    return Log(tmp_path)
 
 
 @pytest.fixture

@@ -199,6 +199,7 @@ def test_the_last_lines_are_those_of_the_present_worker(log):
     assert tail(log.directory, 9) == ("2", "3")
 
 
+@pytest.mark.processes
 @pytest.mark.skipif(os.geteuid() != 0, reason="mounts a small disk, which takes root")
 def test_a_full_disk_is_reported_before_a_worker_ends_of_it(tmp_path):
     mount = ["mount", "-t", "tmpfs", "-o", "size=128k", "none", str(tmp_path)]
