@@ -1,0 +1,1 @@
+"""The adapter to the processes of a machine, tested without starting one."""

@@ -1,0 +1,1 @@
+from tests.hosting.process_table import made_table  # noqa: F401 - the fixture "table"
