@@ -68,7 +68,7 @@ class ProcessTable:
         return sorted(int(each.name) for each in self.root.iterdir())
 
     def _path(self, pid, name):
-        is_this_one = pid in (linux.SELF, os.getpid())
+        is_this_one = pid in (linux.SELF, os.getpid()) and pid not in self._pids()
         return self._real_path(pid, name) if is_this_one else f"{self.root}/{pid}/{name}"
 
     @contextmanager

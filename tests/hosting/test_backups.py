@@ -16,9 +16,10 @@ from cyme.hosting.shipping.programs import BuildFailed
 from cyme.hosting.shipping.transfer import Transfers
 from cyme.models.records import ReleaseState
 from cyme.models.records.__init__ import Release
+from cyme.monitoring.history.volumes import Mark, Volume
 from cyme.values import replace
 from tests.controller.house import ADMIN
-from tests.doubles import double
+from tests.doubles import double, stub
 
 CURRENT, EARLIER, LOCK = "b" * 32, "a" * 32, "c" * 32
 ENTRIES = [gap(1.0, 2.0, "x")]
@@ -124,3 +125,16 @@ def test_code_that_no_branch_has_is_named_with_its_owner(
     named = {each.split("the code ")[1].split(".")[0] for each in back_up()[0]["warnings"]}
     for_rollback = [] if is_of_deleted_app else [f"{EARLIER} of a release of shop"]
     assert named == {f"{CURRENT} of shop", f"{LOCK} of shop", *for_rollback}
+
+
+def test_each_volume_is_read_from_a_branch_that_has_it(house):
+    inventories = {
+        name: SimpleNamespace(volumes={name * 8: Volume(name * 8, name, 0.0, 0.0, Mark(1, "a"))})
+        for name in ("b2", "b3")
+    }
+    telemetry = house.service.telemetry
+    stub(telemetry.copying.inventories, "exchange_with", return_value=inventories)
+    ask = stub(house.peers, "ask", return_value=("handle", 0))
+    list(VolumeReader(house.service.context, telemetry).members([]))
+    asked = [(each.args[0], each.kwargs["key"]) for each in ask.mock_calls]
+    assert asked == [("b2", "b2" * 8), ("b3", "b3" * 8)]

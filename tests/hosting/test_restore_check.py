@@ -12,7 +12,7 @@ from cyme.models.application import Application
 from cyme.models.records import Broker
 from cyme.models.running_workers import WorkerProfile
 from tests.controller.town import Town, put
-from tests.doubles import double, recorder
+from tests.doubles import double, recorder, spy
 
 BROKER, QUIET_S = Broker("redis://mq:6379/0"), 35.0
 RIVAL = {"w1@m2": WorkerProfile(queues=("dq.w1",))}
@@ -119,3 +119,9 @@ def test_only_a_lease_that_is_never_shared_is_evidence(town, check, monkeypatch,
     check.check()
     assert ("sends the schedules" in check.why_wait(BROKER)) is is_held
     assert (lease.send.called, lease.close.called) == (False, True)
+
+
+def test_a_broker_without_workers_gets_no_second_question(check):
+    profiles = spy(check.surveys, "profiles")
+    check.check()
+    assert (check.why_wait(BROKER), profiles.called) == ("", False)

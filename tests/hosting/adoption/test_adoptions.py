@@ -287,3 +287,30 @@ def test_the_machine_is_checked_less_often_as_an_ended_adoption_ages(house, mach
     machine.workers = []
     states(house, 1, 2)
     assert [house.clock.advance(seconds) or pause_s() for seconds in (1, 100, 1000)] == [1, 5, 60]
+
+
+def test_the_branch_of_the_machine_checks_the_caller_too(house):
+    with pytest.raises(Forbidden):
+        house.operator.hosting.adoptions.candidates_here()
+    with pytest.raises(Forbidden):
+        house.operator.hosting.adoptions.adopt_here(OLD.process, Wish(), True)
+
+
+def test_the_worker_of_an_instance_is_no_candidate(house, machine):
+    house.put("w1")
+    machine.workers = [OLD, replace(OTHER, node="w1@b1")]
+    assert [each.node for each in house.admin.hosting.adoptions.candidates()] == [OLD.node]
+
+
+def test_a_failed_adoption_may_be_tried_again(house):
+    adopt(house)
+    assert states(house, TWIN_START_TIMEOUT_S + 1) == ["failed"]
+    assert adopt(house).state is AdoptionState.STARTING
+
+
+def test_a_failed_adoption_stays_failed_when_its_worker_is_restarted(house, machine):
+    adopt(house)
+    states(house, TWIN_START_TIMEOUT_S + 1)
+    machine.workers = [OTHER]
+    house.admin.hosting.adoptions.adopt_here(OTHER.process, Wish(name="second"), False)
+    assert sorted(states(house, 1)) == ["failed", "starting"]

@@ -155,3 +155,10 @@ def test_a_backup_has_the_history_unless_it_is_left_out(house, tmp_path, with_hi
     file.write_bytes(b"".join(house.admin.hosting.backups.stream(with_history=with_history)))
     about = read_backup(file, lambda member: contents.append(b"".join(member.pieces)))
     assert (about["has_history"], b"tasks" in contents) == (with_history, with_history)
+
+
+def test_no_bundle_is_made_for_a_wrong_parameter(house):
+    bundles = house.admin.hosting.bundles
+    bundles.upload(BUNDLE, [CODE], offset=0, size=len(CODE))
+    with pytest.raises(InvalidRequest, match="python"):
+        bundles.make("shop", BUNDLE, {"python": "bin/python"}, Choices())

@@ -117,3 +117,11 @@ def test_one_reader_too_many_waits_until_another_has_finished(reader, busy):
 def test_a_reader_waits_beyond_its_patience_for_the_place_of_a_dead_one(reader, busy, monkeypatch):
     monkeypatch.setattr(transfer, "READER_IDLE_S", 0.4)
     assert reader.fetch(patience_s=0.2) == CONTENT
+
+
+def test_a_branch_without_the_blob_is_asked_for_no_piece(reader):
+    reader.add_source("empty")
+    (reader.room / "empty" / reader.digest).unlink()
+    reader.add_source("good")
+    assert reader.fetch() == CONTENT
+    assert {source for source, _ in reader.served} == {"good"}

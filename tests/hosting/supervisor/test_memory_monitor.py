@@ -3,6 +3,7 @@
 import os
 
 from cyme.hosting.supervisor.celery_multi.processes import Processes
+from tests.doubles import stub
 from tests.hosting.supervisor.world import running
 
 M = 1024**2
@@ -42,3 +43,10 @@ def test_the_proportional_size_of_a_real_process_is_below_its_resident_size():
     found = processes.proportional_memory([pid, 2**22 + 1])
     assert list(found) == [pid]
     assert 10 * M < found[pid] < processes.sample(processes.identify(pid)).memory_bytes + M
+
+
+def test_a_measurement_that_misses_the_main_process_is_dropped(world):
+    stub(world.workers, "proportional_memory", return_value={7: M})
+    running(world, "w1")
+    (vitals,) = world.supervisor.vitals()
+    assert (vitals.proportional_bytes, world.supervisor.memory_growth("w1")) == (None, "")

@@ -134,6 +134,7 @@ def test_a_worker_of_another_cluster_that_has_its_name_is_left_alone(cluster, is
     cluster.world.hand_to("w1", BRANCH)
     cluster.run(60)
     assert cluster.ended() is is_same
+    assert bool(cluster.world.controls.calls_of("shutdown")) is is_same
 
 
 def test_one_that_is_started_again_is_left_alone_for_a_while(cluster):

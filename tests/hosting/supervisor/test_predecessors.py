@@ -46,3 +46,11 @@ def test_a_branch_that_does_not_answer_is_waited_for_a_few_times(members):
     members.answer = fail
     predecessors = Predecessors(Peers(members, "b1"))
     assert [asked(predecessors) for _ in range(FAILURES_MAX)][-2:] == ["b2", ""]
+
+
+def test_no_branch_is_asked_again_about_an_instance_that_has_its_answer(members):
+    questions = []
+    members.answer = lambda _branch, _call, given: questions.append(given["instances"]) or {}
+    predecessors = Predecessors(Peers(members, "b1"))
+    assert (asked(predecessors, "w1"), asked(predecessors, "w2")) == ("", "")
+    assert questions == [("w1",), ("w1",), ("w2",), ("w2",)]

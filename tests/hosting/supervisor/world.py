@@ -74,6 +74,7 @@ class World:
         workers: What an earlier run left running.
         clock: The clock of those.
         is_unfenced: Whether the branch may act at first.
+        **asking: How ``ManagedInstances`` finds the workers of other branches.
 
     Attributes:
         is_unfenced: Whether the branch may act.
@@ -81,17 +82,21 @@ class World:
         prepared: What was told of preparations: the instance, whether it runs, why.
         statuses: The instances whose status was told, and that.
         broken_off: The applications whose loading was given up.
+        misplaced: Why no worker may run on this machine.
+        why_wait: Why no worker may start on its broker yet.
         stretch: By how much full polls are rarer.
     """
 
     opened: list["World"] = []  # noqa: RUF012 - all of them, for whoever closes them
 
-    def __init__(self, store=None, workers=None, clock=None, *, is_unfenced=True):
+    def __init__(self, store=None, workers=None, clock=None, *, is_unfenced=True, **asking):
         self.is_unfenced = is_unfenced
         self.kept = set()
         self.prepared = []
         self.statuses = []
         self.broken_off = []
+        self.misplaced = ""
+        self.why_wait = ""
         self.stretch = 1.0
         self.builds = Builds()
         self.clock = clock if clock is not None else FakeClock()
@@ -110,9 +115,9 @@ class World:
             stretch=lambda: self.stretch,
         )
         members = FakeMembers(BranchInfo(id=BRANCH))
-        instances = ManagedInstances(
-            why_misplaced=lambda _instance: "",
-            why_wait=lambda _broker: "",
+        instances = self.instances = ManagedInstances(
+            why_misplaced=lambda _instance: self.misplaced,
+            why_wait=lambda _broker: self.why_wait,
             records=self.records,
             find_application=self.find_application,
             workers=self.workers,
@@ -125,6 +130,7 @@ class World:
             on_standby=lambda instance, running, why: self.prepared.append(
                 (instance.name, running, why)
             ),
+            **asking,
         )
         peers = Peers(members, BRANCH)
         self.supervisor = Supervisor(
