@@ -60,14 +60,14 @@ def test_a_worker_is_found_by_the_command_of_its_application(table):
 
 
 @pytest.mark.parametrize(
-    ("arguments", "start"), [("celery worker", "indico"), ("-A shop worker", "shop")]
+    ("arguments", "command"), [("celery worker", "indico celery worker"), ("-A shop worker", None)]
 )
 def test_a_title_without_an_application_stands_for_an_installed_program(
-    table, tmp_path, link, arguments, start
+    table, tmp_path, link, arguments, command
 ):
     link(tmp_path / "venv/bin/indico")
     with_packages(table, table.add(title(arguments)), tmp_path / "venv")
-    assert the_worker().celery_app.startswith(start)
+    assert the_worker().command.parameters.get("worker_command") == command
 
 
 @pytest.mark.parametrize(("entered", "workdir"), [("current", "current"), ("41", "42")])
@@ -108,3 +108,10 @@ def test_the_libraries_of_a_process_show_its_virtual_environment(
     with_packages(table, process, tmp_path / "prefix")
     link(table.file(process, "exe"))
     assert the_worker().python == str(tmp_path / python)
+
+
+@pytest.mark.parametrize(("by_interrupt", "name"), [(False, "SIGTERM"), (True, "SIGINT")])
+def test_an_old_worker_gets_only_the_signal_for_a_warm_shutdown(table, by_interrupt, name):
+    process = table.add("celery", *ARGUMENTS)
+    LocalForeignWorkers().shut_down(process, by_interrupt=by_interrupt)
+    assert table.signals == [(process.pid, name)]

@@ -51,18 +51,18 @@ class Imitation(Interpreter):
 
 
 @pytest.fixture
-def program(tmp_path, monkeypatch):
-    program = Imitation(tmp_path)
-    monkeypatch.setattr(programs, "spawn", program.spawn)
+def imitation(tmp_path, monkeypatch):
+    imitation = Imitation(tmp_path)
+    monkeypatch.setattr(programs, "spawn", imitation.spawn)
     monkeypatch.setattr(programs, "PROGRAM_END_POLL_S", 0.001)
-    return program
+    return imitation
 
 
 @pytest.fixture
-def run(program, tmp_path):
+def run(imitation, tmp_path):
     def run(name=sys.executable, check=lambda: None):
         env = {"API_TOKEN": SECRET, "PATH": str(tmp_path)}
-        programs.run(program, [name], what="it", env=env, cwd=tmp_path, check=check)
+        programs.run(imitation, [name], what="it", env=env, cwd=tmp_path, check=check)
 
     return run
 
@@ -76,56 +76,58 @@ def test_a_missing_program_is_named(run):
 
 
 @pytest.mark.parametrize(("status", "how"), [(2, "with exit code 2"), (-9, "by signal 9")])
-def test_a_failed_program_shows_its_output_without_secrets(run, program, status, how):
-    program.text = f"the token {SECRET} is wrong".encode()
-    program.status = status
+def test_a_failed_program_shows_its_output_without_secrets(run, imitation, status, how):
+    imitation.text = f"the token {SECRET} is wrong".encode()
+    imitation.status = status
     with pytest.raises(BuildFailed, match=f"it ended {how}") as raised:
         run()
     assert raised.value.log.endswith(" is wrong\n")
     assert SECRET not in raised.value.log
 
 
-def test_a_program_that_takes_too_long_is_ended(run, program, monkeypatch):
+def test_a_program_that_takes_too_long_is_ended(run, imitation, monkeypatch):
     monkeypatch.setattr(programs, "PROGRAM_S", 0.0)
-    program.status = None
+    imitation.status = None
     with pytest.raises(BuildFailed, match="it has not ended after 0 s"):
         run()
-    assert program.ended.value == -9
+    assert imitation.ended.value == -9
 
 
-def test_a_failed_check_keeps_a_program_from_starting(run, program):
+def test_a_failed_check_keeps_a_program_from_starting(run, imitation):
     with pytest.raises(OSError, match="too full"):
         run(check=recorder(list, side_effect=OSError("The disk is too full")))
-    assert program.printing is None
+    assert imitation.printing is None
 
 
-def test_a_check_that_fails_later_ends_the_program(run, program):
-    program.status = None
+def test_a_check_that_fails_later_ends_the_program(run, imitation):
+    imitation.status = None
     with pytest.raises(OSError, match="too full"):
         run(check=recorder(list, side_effect=[None, OSError("The disk is too full")]))
-    assert program.ended.value == -9
+    assert imitation.ended.value == -9
 
 
 # --- one-off commands ----------------------------------------------------------------------------
 
 
 @pytest.fixture
-def start(program, tmp_path):
+def start(imitation, tmp_path):
     def start():
-        program.text = LONG
+        imitation.text = LONG
         command = runs.Run()
         how = Invocation([sys.executable], {}, tmp_path)
         options = {"is_merged": True, "time_limit_s": 3600.0}
-        return command, gevent.spawn(lambda: command.end(*command.perform(program, how, **options)))
+        return command, gevent.spawn(
+            lambda: command.end(*command.perform(imitation, how, **options))
+        )
 
     return start
 
 
-def test_a_command_waits_for_its_reader_who_may_repeat_each_read(start, program):
+def test_a_command_waits_for_its_reader_who_may_repeat_each_read(start, imitation):
     command, performing = start()
     for _ in range(200):
         gevent.idle()
-    assert not program.ended.ready()
+    assert not imitation.ended.ready()
     received = b""
     while len(received) < len(LONG):
         lost = command.read(len(received), 0, 3600.0)

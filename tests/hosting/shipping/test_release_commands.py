@@ -214,7 +214,9 @@ def test_no_deploy_begins_while_a_command_runs(house, plan):
 
 def test_only_the_unfinished_builds_are_asked_for_and_the_command_waits(house):
     house.members.answer.return_value = Build("b3", StepState.BUILDING)
-    release = step(house, release_of(house, SHIPPED, branch="b2", builds=(BUILT[0], Build("b3"))))
+    release = step(
+        house, release_of(house, SHIPPED, branch="b2", builds=(BUILT[0], Build("b3")), reason="")
+    )
     assert (asked(house), release.reason) == ([("b3", "build_here")], BUILDING)
 
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from cyme.hosting.supervisor.rules import decide
 from cyme.models.status import InstanceState
 from cyme.models.workers import ProcessState
 from tests.doubles import recorder
@@ -48,3 +49,13 @@ def test_its_memory_is_measured_rarely_until_its_resident_size_changes(world, mo
     world.pass_time(7)
 
     assert measure.call_count == 1
+
+
+def test_a_settled_instance_is_not_decided_again_while_nothing_happens(world, monkeypatch):
+    world.put("w1", is_enabled=False)
+    world.pass_time(5)
+    monkeypatch.setattr(decide, "decide", spy := recorder(decide.decide, wraps=decide.decide))
+
+    world.pass_time(10)
+
+    spy.assert_not_called()

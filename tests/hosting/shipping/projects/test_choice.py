@@ -62,7 +62,7 @@ def test_the_group_with_celery_is_chosen_if_there_are_only_groups(tmp_path, proj
     assert main_groups(tmp_path / "pyproject.toml") == groups
 
 
-@pytest.mark.parametrize("other", ["node_modules/gyp/Dockerfile", "NOTES.md"])
-def test_a_foreign_package_and_a_text_name_no_python(tmp_path, other):
+@pytest.mark.parametrize("other", ["node_modules/gyp/Dockerfile", "shop/query.sql"])
+def test_a_foreign_package_and_any_other_file_name_no_python(tmp_path, other):
     write(tmp_path, {"Dockerfile": "FROM python:3.12", other: "FROM python:3.9"})
     assert images.versions(tmp_path, "") == {"3.12": "Dockerfile"}

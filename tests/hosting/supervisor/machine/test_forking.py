@@ -121,6 +121,20 @@ def test_a_server_ends_with_its_branch(servers, programs):
     assert programs.living() == [False]
 
 
+def test_a_forked_worker_is_a_process_of_its_own_that_outlives_its_server(
+    servers, programs, tmp_path
+):
+    with closing(servers.fork(launch_of(), VERSION, 600.0)) as made:
+        (program,) = programs.started
+        send(program.forks[0], {})
+        with (tmp_path / "worker.out").open("w") as output:
+            worker = made.become_worker(tmp_path, output.fileno())
+    servers.forget("w1")
+    assert (programs.living(), program.is_released) == ([False], False)
+    fork_server.Child.assert_called_once_with(program.answer["pid"])
+    worker.abandon.assert_not_called()
+
+
 def test_a_server_ends_after_its_life(servers, programs, monkeypatch):
     monkeypatch.setattr(fork_server, "LIFE_S", 0.0)
     with suppress(NotForked):

@@ -6,10 +6,12 @@ from gevent.event import AsyncResult
 from cyme.application.environment import MARKER
 from cyme.errors import WorkerStartFailed
 from cyme.hosting.supervisor.celery_multi import known_workers, workers
+from cyme.hosting.supervisor.celery_multi.fork_server import NotForked
+from cyme.hosting.supervisor.celery_multi.fork_servers import ForkServers
 from cyme.hosting.supervisor.celery_multi.worker_files import PID_FILE
 from cyme.interpreter.children import Child
 from cyme.interpreter.programs import Interpreter
-from cyme.models.workers import ProcessState, ProcessStatus
+from cyme.models.workers import CodeVersion, ProcessState, ProcessStatus
 from tests.doubles import double
 from tests.launches import launch
 
@@ -194,3 +196,16 @@ def test_the_children_of_a_worker_are_leftovers_only_after_its_end(machine):
 def test_an_instance_without_a_directory_has_no_leftovers(machine):
     machine.marked()
     assert (machine.multi.kill_leftovers("w1"), machine.table.signals) == (0, [])
+
+
+# --- preload -------------------------------------------------------------------------------------
+
+
+def test_a_worker_that_cannot_be_forked_starts_cold_with_the_reason(machine, monkeypatch):
+    def fork(*_):
+        raise NotForked("an import starts a thread")
+
+    monkeypatch.setattr(ForkServers, "fork", fork)
+    with machine.multi.preloaded(launch_of(), CodeVersion(), 60.0) as why_cold:
+        process = machine.multi.start(launch_of(), why_cold)
+    assert machine.multi.observe(process).why_cold == "an import starts a thread"

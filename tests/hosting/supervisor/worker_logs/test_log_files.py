@@ -87,3 +87,12 @@ def test_a_log_is_read_outside_the_event_loop(log, monkeypatch):
     log.on(log.begin().position)
     assert threads
     assert threading.get_native_id() not in threads
+
+
+def test_the_times_of_the_lines_decide_between_two_checkpoints(log):
+    log.write("[1970-01-01 00:01:40,000: INFO] first\n", at=100)
+    record_size(log.directory)
+    log.write("[1970-01-01 00:03:20,000: INFO] second\n")
+    log.write("[1970-01-01 00:05:00,000: INFO] third\n", at=300)
+    record_size(log.directory)
+    assert log.all(since=250) == "[1970-01-01 00:05:00,000: INFO] third\n"
