@@ -87,13 +87,19 @@ def test_a_restart_that_was_requested_after_the_load_replaces_the_server(servers
     assert programs.living() == [False, True]
 
 
-def test_a_start_whose_server_is_replaced_during_the_load_is_forked_by_the_next(servers, programs):
+def test_a_start_whose_server_is_replaced_during_the_load_is_forked_by_the_next(
+    servers, programs, monkeypatch
+):
+    monkeypatch.setattr(
+        gevent.get_hub(), "handle_error", crash := recorder(gevent.get_hub().handle_error)
+    )
     programs.hangs = True
     waiting = gevent.spawn(fork, servers)
     assert programs.living() == [True]
     programs.hangs = False
     fork(servers, launch_of("w2"), not_before=time.monotonic())
     assert (waiting.get(), programs.living()) == ("", [False, True])
+    crash.assert_not_called()
 
 
 @pytest.mark.parametrize("answer", [{"changed": "shop.py"}, None], ids=["changed", "silent"])
