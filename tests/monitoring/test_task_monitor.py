@@ -39,7 +39,7 @@ def monitor(house):
 
 def test_a_task_whose_receipt_was_missed_is_listed_once(house, monitor):
     house.listeners.deliver(BROKER, task_event("started"))
-    assert [each.uuid for each in monitor.search(TaskFilter(), 9, timeout_s=5)] == ["u1"]
+    assert [each.uuid for each in monitor.known.search(TaskFilter(), 9, timeout_s=5)] == ["u1"]
 
 
 def test_an_outdated_row_takes_no_place_in_an_order(house, monitor):
@@ -47,13 +47,15 @@ def test_an_outdated_row_takes_no_place_in_an_order(house, monitor):
     monitor.history.write(whole=True)
     house.listeners.deliver(BROKER, task_event("started", after_s=1))
     order = TaskOrder(by_runtime=False, is_descending=True, now=WALL_S)
-    assert [it.state for it in monitor.first(TaskFilter(), order, 9, timeout_s=5)] == ["STARTED"]
+    assert [it.state for it in monitor.known.first(TaskFilter(), order, 9, timeout_s=5)] == [
+        "STARTED"
+    ]
 
 
 def test_the_next_page_of_a_workflow_begins_after_its_cursor(house, monitor):
     house.listeners.deliver(BROKER, task_event("received", "a", root="r"))
     house.listeners.deliver(BROKER, task_event("received", "b", 1, root="r"))
-    tasks, _ = monitor.tied(Ties(roots=("r",)), position_of(WALL_S, "a"), 9, timeout_s=5)
+    tasks, _ = monitor.known.tied(Ties(roots=("r",)), position_of(WALL_S, "a"), 9, timeout_s=5)
     assert [each.uuid for each in tasks] == ["b"]
 
 
@@ -62,17 +64,17 @@ def test_a_recent_task_is_found_on_any_broker(house, monitor):
     house.admin.apps.put("bank", {"broker": other})
     judge(house)
     house.listeners.deliver(other, task_event("started"))
-    assert monitor.seen("u1").state == "STARTED"
+    assert monitor.known.seen("u1").state == "STARTED"
 
 
 def test_the_texts_of_an_answer_share_their_secrets(monitor):
-    shown = monitor.shown_answer("w1@b1", "('opensesame',)", "{'password': 'opensesame'}")
+    shown = monitor.values.shown_answer("w1@b1", "('opensesame',)", "{'password': 'opensesame'}")
     assert shown == {"args": "('********',)", "kwargs": "{'password': '********'}"}
 
 
 def test_the_masked_keys_of_another_app_do_not_apply_to_an_instance(house, monitor):
     house.admin.apps.put("bank", {"masked_keys": "iban"})
-    assert monitor.shown_answer("w1@b1", [], {"iban": "AT1"})["kwargs"] == {"iban": "AT1"}
+    assert monitor.values.shown_answer("w1@b1", [], {"iban": "AT1"})["kwargs"] == {"iban": "AT1"}
 
 
 def test_only_a_success_or_a_later_event_is_news_for_another_branch(house):

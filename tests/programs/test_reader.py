@@ -13,7 +13,7 @@ from celery.schedules import crontab
 from kombu import Exchange, Queue
 
 from cyme.inside.loading import Loaded
-from cyme.inside.programs import periodic_tasks, reader
+from cyme.inside.programs import declared_queues, literals, periodic_tasks, reader
 from cyme.inside.worker_command import UnusableCommand
 from tests.doubles import double
 from tests.programs.processes import Ended, ending_os, nothing
@@ -29,13 +29,13 @@ def add_task(app, name, **options):
 
 def test_plain_values_have_literals():
     value = {"a": (None, True, 1, 1.5, b"x", PurePath("/ca.pem"))}
-    assert repr(reader.plain(value)) == "{'a': [None, True, 1, 1.5, b'x', '/ca.pem']}"
+    assert repr(literals.plain(value)) == "{'a': [None, True, 1, 1.5, b'x', '/ca.pem']}"
 
 
 @pytest.mark.parametrize("value", [math.inf, UTC])
 def test_a_value_without_a_literal_is_refused(value):
-    with pytest.raises(reader.NoLiteral):
-        reader.plain(value)
+    with pytest.raises(literals.NoLiteral):
+        literals.plain(value)
 
 
 @pytest.mark.parametrize(
@@ -62,7 +62,7 @@ def test_the_variable_that_only_the_command_reads_is_named(app):
 
 def test_a_declaration_has_only_the_unusual_options():
     queue = Queue("mail", Exchange("mail"), durable=False, no_ack=True)
-    assert reader.declaration(queue)["options"] == {"queue_durable": False, "no_ack": True}
+    assert declared_queues.declaration(queue)["options"] == {"queue_durable": False, "no_ack": True}
 
 
 @pytest.mark.filterwarnings("ignore::celery.exceptions.CDeprecationWarning")
@@ -72,8 +72,8 @@ def test_a_route_is_known_unless_a_function_or_a_key_chooses_it(app):
     add_task(app, "shop.own", queue="own")
     table = {"shop.mail": {"queue": "mail"}, "shop.keyed": {"routing_key": "key"}}
     app.conf.task_routes = [table, lambda *_, **__: {"queue": "chosen"}]
-    assert reader.routes(app) == {"shop.mail": "mail", "shop.own": "own"}
-    assert reader.destinations(app) == {"mail", "own"}
+    assert declared_queues.routes(app) == {"shop.mail": "mail", "shop.own": "own"}
+    assert declared_queues.destinations(app) == {"mail", "own"}
 
 
 def test_only_what_the_application_has_added_is_listed(app):
