@@ -47,9 +47,8 @@ def test_an_outdated_row_takes_no_place_in_an_order(house, monitor):
     monitor.history.write(whole=True)
     house.listeners.deliver(BROKER, task_event("started", after_s=1))
     order = TaskOrder(by_runtime=False, is_descending=True, now=WALL_S)
-    assert [it.state for it in monitor.known.first(TaskFilter(), order, 9, timeout_s=5)] == [
-        "STARTED"
-    ]
+    tasks = monitor.known.first(TaskFilter(), order, 9, timeout_s=5)
+    assert [each.state for each in tasks] == ["STARTED"]
 
 
 def test_the_next_page_of_a_workflow_begins_after_its_cursor(house, monitor):
