@@ -263,3 +263,20 @@ def test_a_worker_should_run_unless_its_instance_is_disabled_moved_or_deleted(to
     town["b1"].put("w1", is_enabled=False)
     nodes = ("w1@b1", "w2@b1", "w2@b2", "w2@b3", "w9@b1", "celery@pod")
     assert list(filter(town["b1"].service.vitals.is_to_run, nodes)) == ["w2@b2", "celery@pod"]
+
+
+def test_a_worker_of_an_instance_that_has_moved_away_is_not_in_the_metrics(house):
+    house.put("w1")
+    house.put("w2")
+    house.supervisor.instance_vitals = [InstanceVitals(name="w1"), InstanceVitals(name="w2")]
+    house.give_away("w2")
+    workers = house.service.vitals.figures().workers
+    assert [(app, each.name) for app, each in workers] == [("shop", "w1")]
+
+
+def test_an_earlier_event_leader_reports_no_busy_workers(unwatched):
+    unwatched.beats("a@h")
+    vitals = unwatched.service.vitals
+    assert vitals.vitals_share_here().busy == {"a@h": 0}
+    stub(unwatched.service.telemetry.collecting, "listening", return_value={})
+    assert vitals.vitals_share_here().busy == {}

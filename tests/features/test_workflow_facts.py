@@ -7,7 +7,7 @@ from cyme.monitoring.history.copying.copies import HistoryCopies
 from cyme.monitoring.positions import position_of
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.workflows import Ties, WorkflowTask
-from tests.doubles import double
+from tests.doubles import double, spy
 from tests.rules.workflows.tasks import plan, task
 
 GROUP = [task(f"m{number}", at=10.0 + number, group="G") for number in range(7)]
@@ -72,3 +72,20 @@ def test_a_page_that_is_too_large_is_halved(house, monkeypatch):
     half = page(3)
     monkeypatch.setattr(facts, "BYTES_MAX", len(half.packed))
     assert page(7) == half
+
+
+def test_several_workflows_are_gathered_only_if_every_branch_answers(town):
+    knowing(town["b2"])
+    gather_each = knowing(town["b1"], *GROUP).gather_each
+    assert list(gather_each(["G"], timeout_s=5.0, among=["b1", "b2"])) == ["G"]
+    town.cut.add("b2")
+    assert gather_each(["G"], timeout_s=5.0, among=["b1", "b2"]) == {}
+
+
+def test_no_branch_is_asked_for_the_end_of_a_task_that_has_succeeded(town):
+    knowing(town["b2"])
+    ask = spy(town["b1"].peers, "ask")
+    knowing(town["b1"], *(each._replace(root="m0") for each in GROUP)).gather(
+        "G", limit=99, timeout_s=5.0
+    )
+    assert {uuid for each in ask.mock_calls for uuid in each.kwargs["ties"].uuids} <= {"G", "m0"}

@@ -6,21 +6,23 @@ import pytest
 
 from cyme.errors import Conflict, NotFound, NotSupported, Unavailable
 from cyme.features.workflows import facts, listing, use_cases
+from cyme.features.workflows.rules.continuing import Continuation
 from cyme.models.application import Application
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.models.tasks import ChordRefusal, KeptChord, KeptDetails
 from cyme.monitoring.history import history as keeping
 from cyme.monitoring.history import queries
 from cyme.monitoring.listing.filters import TaskFilter
+from cyme.monitoring.positions import position_of
 from cyme.monitoring.vitals import TaskSighting
 from cyme.testing import WALL_S
 from cyme.testing.tasks import FakeFailedTasks
 from tests.controller.house import BROKER, OPERATOR
 from tests.controller.town import running_application
-from tests.doubles import recorder
+from tests.doubles import recorder, spy, stub
 from tests.monitoring.collecting import collector
 from tests.monitoring.history.tasks import writer
-from tests.rules.workflows.tasks import IN_CHORD, plan
+from tests.rules.workflows.tasks import IN_CHORD, plan, task
 from tests.waiting import eventually
 
 
@@ -237,3 +239,84 @@ def test_a_workflow_lasts_from_its_first_task_to_its_last(town):
     run(leader, "b", at=WALL_S - 20, group="G")
     shown = other.service.workflows.show("G", members=3)
     assert (shown.state, shown.began_at, shown.ended_at) == ("SUCCESS", WALL_S - 30, WALL_S - 19)
+
+
+def test_no_workflow_is_gathered_for_a_kept_task_outside_a_chord(town):
+    service = town["b1"].service
+    town.asked.clear()
+    assert (
+        service.areas.task_area.chords.reopen_for({"a": KeptDetails()}, is_dry_run=False) == set()
+    )
+    assert town.asked == []
+
+
+def test_a_task_of_an_unknown_app_cannot_continue(house):
+    with pytest.raises(Conflict, match="its task a belongs to no app"):
+        house.service.areas.task_area.chords.app_of(task("a", app="deleted"))
+
+
+def test_a_chord_of_an_app_without_an_application_is_not_reopened(house):
+    house.declare()
+    nothing = Continuation(uuids=[], again=[], chords=[], tasks=0, following=0, left_out=0)
+    with pytest.raises(Conflict, match="no application to read results with"):
+        house.service.areas.task_area.chords.reopen(house.records.app("shop"), nothing, False, 5.0)
+
+
+def test_a_history_that_does_not_answer_gives_no_empty_page(town):
+    leader, other = collector(town)
+    chord(leader, 2)
+    gathering = other.service.areas.task_area.workflow_facts
+    stub(gathering, "gather_each", return_value={})
+    stub(gathering, "gather", return_value=facts.Gathered({}, is_whole=False))
+    with pytest.raises(Unavailable, match="did not answer in time"):
+        listed(other)
+
+
+def test_a_workflow_that_the_history_has_just_removed_is_left_out(town):
+    leader, other = collector(town)
+    chord(leader, 2)
+    removed = {"G": facts.Gathered({}, is_whole=True)}
+    stub(other.service.areas.task_area.workflow_facts, "gather_each", return_value=removed)
+    assert listed(other) == {}
+
+
+def test_a_whole_workflow_needs_no_tally(town):
+    leader, other = collector(town)
+    run(leader, "parent")
+    run(leader, "a", at=WALL_S + 1, root="parent", parent="parent", group="G")
+    run(leader, "b", at=WALL_S + 2, root="parent", parent="parent", group="H")
+    run(leader, "c", at=WALL_S + 3, root="parent", parent="parent")
+    assert listed(other) == {"parent": ("SUCCESS", 4)}
+    assert "workflow_tally_here" not in {call for _, call in town.asked}
+
+
+def test_a_large_workflow_with_several_leads_is_read_once(town):
+    leader, other = collector(town)
+    run(leader, "a", group="G")
+    run(leader, "b", at=WALL_S + 2, root="a", parent="a", group="H")
+    stub(other.service.areas.task_area.workflow_facts, "gather_each", return_value={})
+    gather = spy(other.service.areas.task_area.workflow_facts, "gather")
+    assert len(listed(other)) == gather.call_count == 1
+
+
+def test_a_page_ends_where_the_search_of_one_branch_has_stopped(town):
+    leader, other = collector(town)
+    chord(leader, 2)
+    stopped = position_of(WALL_S + 100, "x")
+    stub(other.service.telemetry, "leads", return_value=listing.Leads(leads=(), cursor=stopped))
+    page = other.service.workflow_lists.page(TaskFilter(), None)
+    assert (page.workflows, page.cursor) == ([], stopped)
+
+
+def test_a_plain_task_of_an_earlier_release_leads_to_no_workflow(town):
+    leader, other = collector(town)
+    run(leader, "alone")
+
+    def as_earlier(branch, method, arguments):
+        if method == "workflow_leads_here":
+            raise NotSupported("unknown call")
+        return town.carry(branch, method, arguments)
+
+    other.members.answer = as_earlier
+    assert listed(other) == {}
+    assert "workflow_tasks_here" not in {call for _, call in town.asked}

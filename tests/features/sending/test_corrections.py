@@ -57,3 +57,32 @@ def test_a_mask_is_never_sent_and_a_queue_is_never_guessed(shop):
     whole = corrected(call, args=None, kwargs={"card": "1"}, queue=None)
     with pytest.raises(InvalidRequest, match="queue: is required"):
         send(whole, caller=OPERATOR, timeout_s=1.0)
+
+
+def test_a_masked_positional_argument_is_never_sent(shop):
+    call = Call(app="shop", name="pay", args=[1, MASK], kwargs={}, queue="orders")
+    with pytest.raises(InvalidRequest, match="value of argument 2"):
+        shop.service.corrections.send(call, caller=OPERATOR, timeout_s=1.0)
+    assert shop.tasks.requests == []
+
+
+def test_a_task_of_an_unknown_queue_does_not_go_to_the_usual_one(watched):
+    watched.declare("celery")
+    call = Call(app="shop", name="pay", args=[], kwargs={}, queue=None)
+    with pytest.raises(InvalidRequest, match="no event has named the queue"):
+        watched.service.corrections.send(call, caller=OPERATOR, timeout_s=1.0)
+
+
+def test_a_task_without_a_known_name_cannot_be_corrected(shop):
+    shop.hear("failed", "failed", name="")
+    with pytest.raises(Conflict, match="lacks the app, the name or the request"):
+        shop.service.corrections.call_of("failed", caller=OPERATOR)
+
+
+def test_the_only_queue_of_a_plain_worker_is_that_of_its_task(watched):
+    watched.joins("a@h", queues=("mail",), lasting_queues=("mail",))
+    watched.joins("b@h", queues=("orders",), lasting_queues=("orders",))
+    for kind in ("received", "failed"):
+        watched.reports(kind, node="a@h", queue="", name="pay")
+    watched.listed()
+    assert watched.service.corrections.call_of("a", caller=OPERATOR).queue == "mail"

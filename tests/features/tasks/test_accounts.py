@@ -2,12 +2,14 @@
 
 import pytest
 
-from cyme.errors import NotSupported
+from cyme.errors import NotSupported, Unavailable
 from cyme.features.tasks import accounts as errors
 from cyme.models.task_events import TaskEvent, TaskEventKind
-from cyme.monitoring.accounts.record import Accounts
+from cyme.monitoring.accounts.record import Accounts, Interval
 from cyme.monitoring.accounts.storage import AccountFile, decoded, encoded
 from cyme.testing.clock import FakeClock
+from cyme.values import replace
+from tests.features.workers.fleet import ATTACHED
 from tests.hosting.deploys.test_releases import town  # noqa: F401
 from tests.rules.accounts.story import Story
 
@@ -95,3 +97,47 @@ def test_the_totals_of_an_app_have_one_period_for_each_release(house):
     house.service.telemetry.accounts.adopt(Story().old("...").new("..").record)
     (pay,) = house.service.account_reports.totals(["blog", "shop", "wiki"])
     assert [(each.release, each.succeeded) for each in pay.periods] == [(0, 3), (2, 2)]
+
+
+def test_the_counts_of_workers_are_those_of_one_app_and_of_the_wanted_workers(watched):
+    watched.joins("bills@h", announcement=replace(ATTACHED, app="billing"))
+    watched.listed()
+    for node in ("a@h", "bills@h"):
+        for kind in ("received", "started", "succeeded"):
+            watched.reports(kind, node, node=node, name="pay")
+    for account in watched.service.telemetry.accounts:
+        nodes = ("a@h", "b@h") if account.app == "shop" else ("bills@h",)
+        account.workers.clear()
+        for node in nodes:
+            account.count_for_worker(node, 0, Interval(1.0, 1.0, ended=1))
+
+    def counted(*workers):
+        accounts = watched.service.account_reports.with_workers("shop", since=0.0, workers=workers)
+        return sorted(each.worker for account in accounts for each in account.workers.values())
+
+    assert counted() == ["a@h", "b@h"]
+    assert counted("b@h") == ["b@h"]
+
+
+def refuse(house, refused, error):
+    forward = house.members.forward
+
+    def forward_others(branch, call, *arguments, **more):
+        if call == refused:
+            raise error
+        return forward(branch, call, *arguments, **more)
+
+    house.members.forward = forward_others
+
+
+def test_the_counts_of_workers_are_not_given_without_the_record(town, leader):  # noqa: F811
+    other = next(house for house in town if house is not leader)
+    refuse(other, "error_record_here", Unavailable("It is busy."))
+    assert other.service.account_reports.with_workers("shop", since=0.0) is None
+
+
+def test_an_earlier_cyme_has_no_counts_of_workers_unless_their_releases_are_known(town, leader):  # noqa: F811
+    other = next(house for house in town if house is not leader)
+    refuse(other, "worker_counts_here", NotSupported("It is too old."))
+    (pay,) = other.service.account_reports.with_workers("shop", since=0.0)
+    assert pay.workers == {}

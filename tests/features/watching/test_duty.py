@@ -13,6 +13,7 @@ from cyme.store.groups import stored_groups
 from cyme.testing.brokers import FakeControl
 from cyme.values import replace
 from tests.controller.house import BROKER
+from tests.doubles import spy
 from tests.features.workers.fleet import ATTACHED, NODE, Fleet, watched  # noqa: F401 - a fixture
 
 BILLING = replace(ATTACHED, app="billing")
@@ -225,3 +226,91 @@ def test_a_limit_is_refused_only_if_workers_of_its_app_run_and_none_applies_it(f
         watching.check_can_limit("shop")
     join(fleet, "new@h", "orders", announcement=ATTACHED)
     watching.check_can_limit("shop")
+
+
+def test_an_app_is_only_watched_while_others_start_all_its_workers(fleet, watching):
+    assert watching.only_watches("shop")
+    assert not watching.only_watches("unknown")
+    join(fleet, "bills@h", "bills", announcement=BILLING)
+    step(fleet)
+    assert watching.only_watches("billing")
+    fleet.admin.apps.put("billing", {"broker": ELSEWHERE})
+    watching.keep_app()
+    assert not watching.only_watches("billing")
+
+
+def test_a_worker_without_queues_is_not_among_the_known_ones(fleet, watching):
+    join(fleet, "a@h", "mail")
+    join(fleet, "idle@h")
+    step(fleet)
+    assert watching.nodes("shop") == ["a@h"]
+
+
+def test_a_limit_needs_no_survey_if_a_known_worker_applies_it(fleet, watching):
+    join(fleet, "a@h", "mail", announcement=ATTACHED)
+    step(fleet)
+    pings = fleet.surveys.pings
+    watching.check_can_limit("shop")
+    assert fleet.surveys.pings == pings
+
+
+def test_a_plain_worker_that_has_left_prevents_no_limit(fleet, watching):
+    join(fleet, NODE, "orders")
+    step(fleet)
+    fleet.reports("failed", exception="KeyError()")
+    fleet.leaves()
+    watching.check_can_limit("shop")
+    assert [each.runs for each in fleet.listed().values()] == [False]
+
+
+def test_an_instance_takes_a_watched_queue_only_with_code_of_its_own(fleet, watching):
+    join(fleet, "a@h", "mail")
+    step(fleet)
+    watching.check_can_consume("shop", {"queues": ("mail",), "celery_app": "shop"})
+    watching.check_can_consume("shop", {"queues": ("mail",), "worker_command": "bin/worker"})
+    with pytest.raises(Conflict, match="only watches the workers of mail"):
+        watching.check_can_consume("shop", {"queues": ("mail",)})
+
+
+def test_the_groups_are_followed_once_for_each_survey(fleet):
+    join(fleet, "a@h", "mail")
+    follow = spy(fleet.service.groups, "follow")
+    step(fleet)
+    step(fleet, 0.0)
+    assert follow.call_count == 1
+
+
+def test_a_worker_that_has_answered_and_left_brings_no_deleted_queue_back(fleet):
+    join(fleet, "a@h", "mail")
+    step(fleet)
+    fleet.leaves("a@h")
+    fleet.service.groups.forget("shop", "mail", caller=OPERATOR)
+    fleet.admin.queues.delete("shop", "mail")
+    step(fleet, 5.0)
+    assert queues_of(fleet, "shop") == []
+
+
+def test_an_app_that_a_caller_has_created_keeps_its_own_login(fleet, watching):
+    own = Broker(BROKER.url.replace(":hush@", "billing:own@"))
+    fleet.admin.apps.put("billing", {"broker": own})
+    step(fleet)
+    assert fleet.running_workers.is_watched_app("billing")
+    assert fleet.records.app("billing").spec.broker == own
+
+
+def test_an_app_with_instances_keeps_its_own_login_although_workers_announce_it(fleet):
+    own = Broker(BROKER.url.replace(":hush@", "billing:own@"))
+    fleet.admin.apps.put("billing", {"broker": own})
+    fleet.put("w1", app="billing")
+    join(fleet, "bills@h", "bills", announcement=BILLING)
+    step(fleet)
+    assert fleet.records.app("billing").spec.broker == own
+
+
+def test_a_group_is_forgotten_although_tasks_failed_on_its_last_worker(fleet):
+    join(fleet, NODE, "orders")
+    step(fleet)
+    fleet.reports("failed", exception="KeyError()")
+    fleet.leaves()
+    fleet.service.groups.forget("shop", "orders", caller=OPERATOR)
+    assert stored_groups(fleet.records, "shop") == {}

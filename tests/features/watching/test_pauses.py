@@ -4,7 +4,7 @@ from unittest.mock import create_autospec
 
 import pytest
 
-from cyme.errors import BrokerUnavailable, Forbidden
+from cyme.errors import BrokerUnavailable, Conflict, Forbidden
 from cyme.features.mirroring.entries import entry_of_pause
 from cyme.features.watching import pauses
 from cyme.models.access import Caller, Role
@@ -15,8 +15,10 @@ from cyme.testing.brokers import FakeControl
 from cyme.values import replace
 from cyme.worker_protocol.stored_rules.documents import packed, pauses_document
 from tests.controller.house import OPERATOR
+from tests.doubles import recorder, spy, stub
 from tests.features.test_mirroring import Store
 from tests.features.workers.fleet import Fleet, watched  # noqa: F401 - a fixture
+from tests.features.workers.test_identity import send, stated
 
 CALL = {"caller": OPERATOR, "timeout_s": 5.0}
 ATTACHED = Announcement("shop", additions=frozenset({"pause", "rules"}))
@@ -185,3 +187,56 @@ def test_a_viewer_pauses_nothing(pods):
         pods.fleet.service.queue_pauses.pause(
             "shop", "mail", caller=Caller(Role.VIEWER, "anna"), timeout_s=5.0
         )
+
+
+def test_a_viewer_causes_no_request_to_the_broker(request):
+    store = Store()
+    opened = recorder(store.open, side_effect=store.open)
+    fleet = Fleet("shop", open_rules=opened)
+    request.addfinalizer(fleet.stop)
+    fleet.declare("mail")
+    with pytest.raises(Forbidden):
+        fleet.viewer.queue_pauses.pause("shop", "mail")
+    opened.assert_not_called()
+
+
+def test_the_pause_of_an_app_that_is_not_watched_asks_no_worker(unwatched):
+    unwatched.declare("mail")
+    unwatched.answers(queues=("mail",), lasting_queues=("mail",))
+    assert unwatched.operator.queue_pauses.pause("shop", "mail") == ""
+    assert unwatched.operator.queue_pauses.resume("shop", "mail") == ""
+    assert unwatched.surveys.pings == 0
+
+
+def test_a_finished_resume_needs_no_further_look_at_the_workers(pods):
+    pods.pause()
+    pods.step()
+    pods.resume()
+    pods.step()
+    looked = spy(pods.fleet.running_workers, "watched")
+    pods.fleet.service.queue_pauses.keep("shop")
+    looked.assert_not_called()
+
+
+def test_a_worker_that_is_only_heard_gets_no_command_before_its_first_answer(pods):
+    pods.pause()
+    pods.step()
+    pods.commands()
+    send(pods.fleet, "worker-online", stated=stated("a1", queue="mail"), freq=600.0)
+    pods.fleet.service.queue_pauses.keep("shop")
+    assert (pods.commands(), pods.taken()) == ([], {"a@h"})
+
+
+def test_a_worker_keeps_the_queue_if_its_loss_cannot_be_stored(pods):
+    stub(pods.fleet.service.queue_pauses._pauses, "note_taken", side_effect=Conflict("No room."))
+    assert "No room." in pods.pause()
+    assert pods.commands() == []
+
+
+def test_a_worker_is_remembered_until_an_answer_shows_its_queue_again(pods):
+    pods.pause()
+    pods.step()
+    pods.deaf.add("a@h")
+    pods.resume()
+    pods.fleet.service.queue_pauses.keep("shop")
+    assert pods.taken() == {"a@h"}

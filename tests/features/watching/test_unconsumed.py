@@ -2,6 +2,7 @@
 
 import pytest
 
+from cyme.features.watching.unconsumed import UnconsumedQueues
 from cyme.models.inspection import WATCH_SIGN, StrayQueue
 from tests.doubles import stub
 from tests.features.shop import row
@@ -55,3 +56,18 @@ def test_the_sign_is_left_only_while_a_queue_has_no_worker(fleet):
     fleet.admin.queues.put("shop", "reports")
     step(fleet)
     assert signs == {WATCH_SIGN}
+
+
+def test_before_the_first_survey_no_queue_counts_as_unconsumed(fleet):
+    service = fleet.service
+    fleet.surveys.queues = {"celery"}
+    apps = service.telemetry.watched_apps
+    UnconsumedQueues(service.context, apps, fleet.surveys, fleet.inspections).step("shop")
+    assert (diagnosed(fleet), fleet.inspections.signs) == ({}, set())
+
+
+def test_a_queue_that_another_app_declares_does_not_count_for_the_watch(fleet):
+    fleet.declare("invoices", app="billing")
+    fleet.surveys.queues = {"celery", "invoices"}
+    step(fleet)
+    assert diagnosed(fleet) == {"celery": ("shop",), "invoices": ("billing",)}

@@ -9,7 +9,7 @@ from cyme.features.watching.use_cases import WatchedWorkers
 from cyme.features.workers.use_cases import Workers
 from cyme.models.inspection import TASKS_MAX
 from tests.controller.house import OPERATOR
-from tests.doubles import double
+from tests.doubles import double, recorder
 
 
 @pytest.fixture
@@ -64,3 +64,9 @@ def test_a_refusal_an_instance_and_an_unknown_name_are_errors(shop, workers, ans
     with pytest.raises(Conflict, match="watches no workers"):
         shop.service.watched_workers.details("a@h")
     control.shutdown.assert_not_called()
+
+
+def test_no_question_is_broadcast_once_no_worker_is_left(workers, control):
+    control.ask = recorder(control.ask, return_value={})
+    assert workers.inspect(["a@h"], ["stats", "conf"]) == {}
+    assert [each.args[:2] for each in control.ask.mock_calls] == [(["a@h"], "stats")]

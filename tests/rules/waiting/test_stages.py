@@ -89,3 +89,9 @@ def test_events_give_the_order_and_stand_in_for_a_silent_worker():
     )
     assert [uuid for _, uuid in listed(at_worker(answer, seen))] == ["first", "second", "slow"]
     assert counts(at_worker(None, seen)) == {"reserved": 4}
+
+
+def test_events_add_only_the_reserved_tasks_that_an_answer_lacks():
+    answer = WorkerAnswer(tasks=(held("listed"),), reserved=1, rate_limits={"send": "1/s"})
+    seen = [held("listed"), held("limited"), held("ended", Holding.ACTIVE)]
+    assert listed(at_worker(answer, seen)) == [("reserved", "listed"), ("reserved", "limited")]

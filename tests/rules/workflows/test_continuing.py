@@ -83,3 +83,13 @@ def test_a_retry_becomes_a_continue_only_if_it_names_all_that_a_chord_lacks():
     assert [is_all(both, each) for each in ("b", "G")] == [False, True]
     assert not is_all([member("a"), task("sub", 11, "FAILURE", parent="a")], "sub")
     assert not is_all([], "b")
+
+
+def test_a_failed_task_that_polled_a_chord_is_a_candidate_once():
+    shape = shape_of([member("a"), unlock("FAILURE")])
+    assert [each.uuid for each in continuing.candidates(shape)] == ["unlock"]
+
+
+def test_a_chain_is_not_taken_for_a_chord_that_waits():
+    with pytest.raises(Conflict, match=r"nothing to continue\.$"):
+        decide([task("a", plan=plan(("b", ".")))])

@@ -201,3 +201,13 @@ def test_a_wait_is_whole_only_if_the_time_of_sending_is_known():
     first = WorkflowTask("a", "a", "STARTED", received_at=1.0, started_at=2.0)
     sent = first._replace(uuid="b", root="a", parent="a", sent_at=0.5)
     assert [each.has_whole_wait for each in rows(first, sent)] == [False, True]
+
+
+def test_the_siblings_of_a_member_are_only_those_of_its_group():
+    tasks = [task("a", group="G"), task("b", group="G"), task("other", group="H")]
+    assert relatives_of(tasks[0], tasks, is_whole=True).siblings == Progress(total=2, succeeded=2)
+
+
+def test_a_task_that_started_at_once_has_no_wait():
+    (row,) = rows(task("a", started_at=10.0))
+    assert [*map(astuple, row.spans)] == [("run", 10, 12)]

@@ -71,3 +71,9 @@ def test_a_workflow_does_not_count_as_running_if_its_end_may_be_dropped(second, 
         tasks.append(task("b", 20, second, root="a"))
     found = with_drops(row(*tasks), tasks, [drop])
     assert (found.state, found.is_exact) == expected
+
+
+def test_the_error_of_a_retry_is_not_that_of_its_workflow():
+    part = row(task("a", group="G"), task("b", group="G"))
+    tallies = [Tally("RETRY", 1, 30.0, "TimeoutError()"), Tally("FAILURE", 1, 40.0, "OSError()")]
+    assert with_tallies(part, tallies).exception == "OSError()"

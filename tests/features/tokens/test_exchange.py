@@ -1,0 +1,85 @@
+"""The exchange of tokens does no needless work, and a bad request changes nothing."""
+
+import pytest
+
+from cyme.errors import InvalidRequest, TooLarge
+from cyme.features.tokens import rules
+from cyme.values import replace
+from tests.doubles import spy
+from tests.features.tokens.test_tokens import (  # noqa: F401 - a fixture
+    issue,
+    made_cluster,
+    make_old,
+    restart,
+    revoke,
+    statuses,
+    step,
+)
+
+
+def test_an_invalid_name_is_not_revoked(cluster):
+    with pytest.raises(InvalidRequest):
+        revoke(cluster["b1"], "no name")
+    assert cluster["b1"].shared_tokens.names() == ()
+
+
+def test_a_list_that_the_exchange_fills_takes_no_further_token(cluster, monkeypatch, tmp_path):
+    monkeypatch.setattr(rules, "ENTRIES_MAX", 1)
+    cluster.cut.add("b1")
+    issue(cluster["b2"], "bob")
+    cluster.cut.clear()
+    restart(cluster["b1"], tmp_path)
+    with pytest.raises(TooLarge, match="is full"):
+        issue(cluster["b1"])
+    assert [each.name for each in cluster["b1"].shared_tokens.names()] == ["bob"]
+
+
+def test_a_branch_that_is_behind_refuses_nothing_while_there_are_no_tokens(cluster, tmp_path):
+    restart(cluster["b1"], tmp_path)
+    assert cluster["b1"].shared_tokens.refusal() == ""
+
+
+def test_without_tokens_no_branch_is_searched_for_copies(three, tmp_path):
+    restart(three["b1"], tmp_path)
+    make_old(three, "b2")
+    step(three["b1"])
+    assert "tokens_here" not in {call for _, call in three.asked}
+
+
+def test_a_branch_that_has_the_list_is_not_searched_for_copies(cluster):
+    issue(cluster["b1"])
+    cluster.asked.clear()
+    step(cluster["b1"])
+    assert "tokens_here" not in {call for _, call in cluster.asked}
+
+
+def test_the_end_of_a_token_without_copies_causes_no_search(cluster):
+    issue(cluster["b1"], life_s=60)
+    make_old(cluster, "b2")
+    step(cluster["b1"])
+    ask = spy(cluster["b1"].peers, "ask")
+    cluster["b1"].clock.advance(60)
+    step(cluster["b1"])
+    assert "tokens_here" not in {each.args[1].__name__ for each in ask.mock_calls}
+
+
+def test_a_branch_that_drops_the_details_of_a_token_has_confirmed_it(cluster):
+    def without_details(branch, call, arguments):
+        answer = cluster.carry(branch, call, arguments)
+        if call != "merge_tokens_here":
+            return answer
+        return replace(answer, names=rules.without_details(answer.names), has_details=False)
+
+    house = cluster["b1"]
+    house.members.answer = without_details
+    issue(house)
+    assert house.shared_tokens.named("ann").tokens[0].makers
+    assert house.shared_tokens.lacking() == []
+
+
+def test_an_invitation_for_a_name_that_was_revoked_before_becomes_a_valid_token(cluster):
+    issue(cluster["b1"])
+    revoke(cluster["b1"])
+    invitation = issue(cluster["b1"], purpose=rules.Purpose.LOGIN, life_s=60)
+    made = cluster["b1"].service.cluster_tokens.redeem(invitation)
+    assert statuses(cluster, made.token) == [200] * 3
