@@ -5,8 +5,9 @@ import pytest
 from cyme.errors import NotSupported, Unavailable
 from cyme.features.tasks import accounts as errors
 from cyme.models.task_events import TaskEvent, TaskEventKind
-from cyme.monitoring.accounts.record import Accounts, Interval
+from cyme.monitoring.accounts.record import Accounts
 from cyme.monitoring.accounts.storage import AccountFile, decoded, encoded
+from cyme.monitoring.accounts.worker_counts import Interval
 from cyme.testing.clock import FakeClock
 from cyme.values import replace
 from tests.features.workers.fleet import ATTACHED
@@ -141,3 +142,4 @@ def test_an_earlier_cyme_has_no_counts_of_workers_unless_their_releases_are_know
     refuse(other, "worker_counts_here", NotSupported("It is too old."))
     (pay,) = other.service.account_reports.with_workers("shop", since=0.0)
     assert pay.workers == {}
+    assert "recent_tasks_here" not in {call for _, call in town.asked}

@@ -5,7 +5,7 @@ import pytest
 from cyme.errors import NotSupported
 from cyme.models.branches import BranchState
 from cyme.monitoring.failure_groups import failure_id
-from cyme.monitoring.listing.filters import TaskCount, TaskFilter
+from cyme.monitoring.listing.filters import TaskCount, TaskFilter, WorkerLocation
 from cyme.monitoring.listing.orders import TaskOrder
 from cyme.monitoring.vitals import TaskSighting
 from cyme.testing import WALL_S
@@ -60,9 +60,9 @@ def test_the_list_of_an_earlier_cyme_is_filtered_again(town):
         return town.carry(branch, call, arguments)
 
     other.members.answer = as_earlier
-    assert [each.uuid for each in other.service.task_reports.recent(TaskFilter(text="u2"))] == [
-        "u2"
-    ]
+    assert [
+        each.uuid for each in other.service.task_reports.recent(TaskFilter(text="u1", limit=1))
+    ] == ["u1"]
 
 
 def test_a_recent_success_is_found_without_the_branches_that_collect_nothing(town):
@@ -131,3 +131,13 @@ def test_a_branch_that_leaves_does_not_miss_its_own_history(house):
     house.members.change("b2", state=BranchState.LEFT)
     stub(house.service.telemetry.copies, "needed", return_value=["b1", "b2"])
     assert house.service.task_reports.absent_branches() == ["b2"]
+
+
+def test_an_attempt_on_a_worker_without_an_instance_has_no_release_number(shop):
+    shop.release(1)
+    shop.clock.advance(3600.0)
+    stub(shop.service.telemetry, "locate", return_value=WorkerLocation(app="shop"))
+    shop.hear("a", "received started failed", node="plain@h")
+    reports = shop.service.task_reports
+    attempts, _ = reports.attempts(reports.find("a"))
+    assert {each.release_number for each in attempts} == {None}

@@ -8,7 +8,7 @@ from cyme.errors import BrokerUnavailable, Conflict, Forbidden
 from cyme.features.mirroring.entries import entry_of_pause
 from cyme.features.watching import pauses
 from cyme.models.access import Caller, Role
-from cyme.models.running_workers import Announcement
+from cyme.models.running_workers import Announcement, Presence
 from cyme.store.groups import stored_groups
 from cyme.store.pauses import QueuePause, Taking, stored_pauses
 from cyme.testing.brokers import FakeControl
@@ -240,3 +240,16 @@ def test_a_worker_is_remembered_until_an_answer_shows_its_queue_again(pods):
     pods.resume()
     pods.fleet.service.queue_pauses.keep("shop")
     assert pods.taken() == {"a@h"}
+
+
+def test_a_worker_that_has_died_makes_room_for_one_that_runs(pods, monkeypatch):
+    monkeypatch.setattr(pauses, "TAKEN_MAX", 1)
+    pods.pause()
+    pods.start("c@h", "mail")
+    pods.step()
+    workers = pods.fleet.running_workers
+    known = {each.node: each for each in workers.watched()}
+    dead = replace(known["a@h"], state=Presence.GONE, is_lost=True)
+    stub(workers, "watched", return_value=[dead, known["c@h"]])
+    pods.fleet.service.queue_pauses.keep("shop")
+    assert pods.taken() == {"c@h"}

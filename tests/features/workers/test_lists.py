@@ -171,7 +171,7 @@ def test_a_survey_works_before_the_branch_collects_events(watched):
     stub(watched.service.telemetry.collecting, "sink_of", return_value=None)
     watched.answers()
     watched.surveys.others[NODE] = [profile(pid=8)]
-    assert NODE in watched.listed()
+    assert NODE in nodes(watched.running_workers.unsupervised_on(BROKER, is_fresh=True))
 
 
 def test_a_worker_that_has_restarted_after_its_death_has_one_row():
@@ -240,3 +240,20 @@ def test_a_shared_name_is_a_blind_spot_only_for_the_queues_of_its_running_worker
     stub(watched.running_workers, "watched", return_value=ended)
     assert not is_blind(queues=["orders"])
     assert is_blind()
+
+
+def test_overdue_events_cause_no_survey_of_workers_that_are_not_watched(unwatched):
+    unwatched.joins()
+    assert unwatched.surveys_after(0.0)
+    (ledger,) = unwatched.service.telemetry.collecting.ledgers().values()
+    stub(ledger.reconciliation, "has_overdue", return_value=True)
+    assert not unwatched.surveys_after(1.0)
+
+
+def test_a_name_is_not_shared_if_only_one_worker_answers_under_it(watched):
+    watched.surveys.workers[NODE] = profile()
+    for _ in range(3):
+        for pid in (1, 2):
+            send(watched, "worker-heartbeat", pid=pid, freq=600.0)
+        watched.surveys_after(60.0)
+    assert watched.running_workers.coverage.shared == []

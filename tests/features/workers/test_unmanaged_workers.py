@@ -7,6 +7,7 @@ from cyme.models.running_workers import WorkerProfile
 from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
 from tests.controller.house import BROKER
 from tests.controller.town import put, running_application
+from tests.features.workers.test_identity import send, stated
 
 
 @pytest.fixture
@@ -78,3 +79,12 @@ def test_the_leader_surveys_once_a_minute_and_when_a_new_worker_is_heard(town):
     leader.clock.advance(60.0)
     refresh()
     assert leader.surveys.pings == 3
+
+
+def test_a_worker_that_has_not_answered_yet_is_not_said_to_lack_tasks(town):
+    leader = town["b2"]
+    listed(town)
+    leader.service.telemetry.collecting.judge()
+    send(leader, "worker-online", stated=stated("a1"))
+    (worker,) = leader.service.running_workers.unsupervised_on(BROKER)
+    assert (worker.apps, worker.missing_tasks) == (("shop",), ())
