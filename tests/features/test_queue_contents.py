@@ -105,7 +105,7 @@ def test_a_task_at_a_worker_is_placed_by_the_queues_of_its_own_broker(house):
 
 def test_the_history_is_not_searched_for_tasks_that_wait_at_the_broker(house):
     house.queue_monitor.waiting = lambda *_, **__: [WaitingTask(uuid="u1")]
-    find = spy(house.service.telemetry, "find")
+    find = spy(house.service.telemetry.known, "find")
     assert [each.uuid for each in contents(house).tasks] == ["u1"]
     find.assert_not_called()
 

@@ -303,7 +303,9 @@ def test_a_page_ends_where_the_search_of_one_branch_has_stopped(town):
     leader, other = collector(town)
     chord(leader, 2)
     stopped = position_of(WALL_S + 100, "x")
-    stub(other.service.telemetry, "leads", return_value=listing.Leads(leads=(), cursor=stopped))
+    stub(
+        other.service.telemetry.known, "leads", return_value=listing.Leads(leads=(), cursor=stopped)
+    )
     page = other.service.workflow_lists.page(TaskFilter(), None)
     assert (page.workflows, page.cursor) == ([], stopped)
 
