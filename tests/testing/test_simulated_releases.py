@@ -14,6 +14,7 @@ from cyme.models.workers import WorkerProgress
 from cyme.peers.ranking import ranking
 from cyme.testing.simulation import releases as simulated
 from cyme.testing.simulation.machines import Phase
+from cyme.testing.simulation.network import split
 from cyme.testing.simulation.release_requests import (
     check_step,
     comparison_of,
@@ -75,6 +76,14 @@ def test_a_trial_must_cover_each_group_whose_branch_has_reported():
         check_step(release, fleet, passed)
 
 
+@pytest.mark.parametrize("behaviour", ["crashes", "fails", "hangs"])
+def test_broken_code_that_passes_its_trial_is_reported(behaviour):
+    release = deploy(behaviour, state=ReleaseState.FIRST, first="w1")
+    fleet = Fleet(driver="b1", instances=[instance()], reports={"b1": report_of(release, "b1", ())})
+    with breaks("broken code stays with the trial"):
+        check_step(release, fleet, replace(release, has_passed=True))
+
+
 # --- the whole simulator --------------------------------------------------------------------------
 
 
@@ -129,6 +138,15 @@ def test_the_next_branch_drives_if_the_first_cannot(world, disable):
     disable(driver)
     store(world, SHOP, deploy(), instance(owner=other.name))
     assert writers(world) == [other.name]
+
+
+def test_a_branch_drives_while_it_holds_the_first_to_have_failed(world):
+    driver, other = driver_and_other(world)
+    world.network.walls.append(split([driver.name], [other.name]))
+    world.run(20.0)
+    world.network.walls.clear()
+    store(world, SHOP, deploy(), instance(owner=other.name))
+    assert other.name in writers(world)
 
 
 def test_a_branch_that_lacks_the_release_gives_no_report(world, monkeypatch):
@@ -194,7 +212,7 @@ def test_a_branch_that_differs_in_the_end_is_reported(spoil, rule):
         Spoiled(0).run()
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def transcripts():
     """The branch and the text of each line, for some seeds."""
     runs = [[] for _ in range(60)]
@@ -211,9 +229,10 @@ def test_a_branch_takes_instances_over_only_after_a_fault(transcripts):
     for each in transcripts:
         calm = takewhile(lambda line: line[1] not in {"is killed", "is cut off"}, each)
         assert [text for _, text in calm if text.startswith("writes w")] == []
+    assert any(text.startswith("writes w") for each in transcripts for _, text in each)
 
 
-def test_a_branch_that_is_down_writes_nothing(transcripts):
+def test_a_branch_that_is_down_does_nothing(transcripts):
     for each in transcripts:
         down = set()
         for branch, text in takewhile(lambda line: line[1] != "all faults end", each):

@@ -8,6 +8,7 @@ from cyme.features.schedules.rules.timetable import Timetable
 from cyme.features.tokens.catch_up import CatchUp
 from cyme.features.tokens.rules import TokenName
 from cyme.testing.simulation import schedules, tokens
+from cyme.testing.simulation.network import split
 from cyme.testing.simulation.schedules import LEASE_S, Simulation
 from cyme.testing.simulation.tokens import SimulatedTokens
 from tests.simulation.clusters import formed
@@ -63,7 +64,7 @@ def test_a_holder_that_stands_still_keeps_the_lease_until_it_expires(runs_with):
         heard_at = max(at for at, _ in run.messages if at < begin)
         assert run.senders(begin, min(end, heard_at + LEASE_S)) == set()
         assert holder not in run.senders(begin, end)
-    assert any(run.senders(*run.faults[0]) for run in runs)
+    assert any(run.senders(begin, end - 1) for run in runs for begin, end in run.faults)
 
 
 def test_a_stuck_message_does_not_arrive_before_its_time(runs_with):
@@ -127,3 +128,35 @@ def test_a_paused_branch_issues_no_token_and_delays_no_revocation_once_it_is_beh
     busy_world.run(20.0)
     assert busy_world.machines["b1"].disk.tokens == paused
     assert simulated.binding
+
+
+def test_a_revocation_is_not_binding_while_a_branch_that_was_cut_off_is_down(
+    busy_world, monkeypatch
+):
+    simulated = SimulatedTokens(busy_world, Random(0), until=99.0)
+    busy_world.run(2.0)
+    monkeypatch.setattr(tokens, "_REQUEST_CHANCE", 0.0)
+    busy_world.network.walls.append(split(["b1"], ["b2"]))
+    busy_world.run(20.0)
+    busy_world.crash("b2")
+    monkeypatch.setattr(tokens, "_REQUEST_CHANCE", 1.0)
+    busy_world.run(15.0)
+    accepted = valid_on(busy_world, "b2")
+    assert accepted - valid_on(busy_world, "b1")
+    assert not accepted & simulated.binding
+
+
+def valid_on(world, machine):
+    return {it.digest for name in world.machines[machine].disk.tokens for it in name.valid(0.0)}
+
+
+def test_a_branch_that_has_not_joined_issues_no_token(busy_world):
+    busy_world.crash("b1")
+    busy_world.crash("b2")
+    busy_world.add_machine("b3", "b3")
+    SimulatedTokens(busy_world, Random(0), until=99.0)
+    busy_world.run(0.9)
+    busy_world.start("b3")
+    busy_world.run(0.2)
+    assert not busy_world.machines["b3"].life.node.joined
+    assert busy_world.machines["b3"].disk.tokens == ()
