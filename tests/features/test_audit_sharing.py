@@ -127,3 +127,9 @@ def test_a_branch_of_an_earlier_version_makes_any_time_incomplete(town):
     wanted = AuditFilter(since=WALL_S - 9, until=WALL_S - 5)
     expected = Span(wanted.since, wanted.until, Reason.EARLIER_VERSION)
     assert town["b1"].audit.missing_periods(wanted) == [expected]
+
+
+def test_a_branch_that_is_away_is_passed_over(town):
+    write(town["b1"])
+    town.change("b2", state=BranchState.SUSPECT)
+    assert receivers(town, "b1") == ["b3", "b4"]

@@ -312,3 +312,22 @@ def test_lines_that_were_rotated_away_are_reported(town):
     piece = files.read("w1", cursor.position, whole=False)
     stub(files, "read", return_value=replace(piece, lost=True))
     assert b"lines of w1 were rotated away" in chunk(town, cursor).text
+
+
+def test_the_log_of_an_instance_that_was_just_deleted_is_not_found(town):
+    service = town["b1"].service
+    reading = logs.LogReading(
+        service.context, service.logs, "w9", lines=1, since=None, follow=False
+    )
+    with pytest.raises(NotFound, match="just deleted"):
+        reading.begin()
+
+
+def test_a_reading_ends_when_the_rest_of_its_log_has_gone(town):
+    town["b1"].logs.write("w1", *["x" * 99] * 3_000)
+    reader = read(town["b1"], lines=None)
+    reader.next()
+    piece = town["b1"].logs.begin("w1", lines=None, since=None, whole=True)
+    empty = replace(piece, text=b"", read_bytes=0)
+    stub(town["b1"].logs, "read", side_effect=[empty])
+    assert reader.rest() == ""

@@ -154,3 +154,18 @@ def test_a_branch_sends_about_as_many_of_the_first_names_as_fit(house, monkeypat
     monkeypatch.setattr(performance, "BYTES_MAX", len(msgspec.msgpack.encode(rows[:30])))
     packed = house.viewer.performance.name_totals_here(Selection(since=0))
     assert packed in {msgspec.msgpack.encode(rows[:count]) for count in (29, 30)}
+
+
+@pytest.mark.parametrize("label", ["", "v2"])
+def test_a_regression_has_the_label_of_the_present_release_as_its_title(shop, label):
+    hear(shop, 0.1)
+    release(shop, ReleaseState.FIRST, label=label)
+    hear(shop, 0.9, pid=2)
+    (regression,), _ = shop["b2"].service.performance.regressions()
+    assert bool(regression.title) is bool(label)
+
+
+def test_no_branch_is_asked_for_regressions_before_a_release(shop):
+    shop.asked.clear()
+    assert shop["b2"].service.performance.regressions() == ([], [])
+    assert shop.asked == []

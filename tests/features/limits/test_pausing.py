@@ -1,0 +1,102 @@
+"""Who may change limits and pause tasks, and which workers follow a pause."""
+
+import pytest
+
+from cyme.errors import BrokerRefused, Forbidden, InvalidRequest, PreconditionFailed, TooLarge
+from cyme.features.limits import use_cases
+from cyme.models.limits import LimitUsage, TaskLimit
+from cyme.models.running_workers import Announcement, WorkerProfile
+from tests.doubles import spy
+from tests.features.shop import RABBIT, made_shop  # noqa: F401 - the fixture "shop"
+
+FOR_ONE = TaskLimit(task="pay", paused_for=("tenant=acme",))
+
+
+def test_a_viewer_may_neither_change_nor_delete_a_limit(shop):
+    shop.admin.limits.put("shop", "pay", {"at_once": 1})
+    with pytest.raises(Forbidden, match="change limits"):
+        shop.viewer.limits.put("shop", "pay", {"at_once": 2})
+    with pytest.raises(Forbidden, match="delete limits"):
+        shop.viewer.limits.delete("shop", "pay")
+    assert shop.service.limits.stored("shop", "pay").at_once == 1
+
+
+def test_a_change_of_another_version_is_refused(shop):
+    shop.admin.limits.put("shop", "pay", {"at_once": 1})
+    with pytest.raises(PreconditionFailed):
+        shop.admin.limits.put("shop", "pay", {"at_once": 2}, if_match=987654)
+
+
+def test_a_pause_that_the_broker_would_refuse_is_not_stored(shop):
+    shop.service.parts.limit_reader.check.side_effect = BrokerRefused("NOPERM")
+    with pytest.raises(BrokerRefused, match="NOPERM"):
+        shop.admin.limits.pause("shop", "pay", None)
+    assert shop.service.limits.in_effect("shop") == []
+
+
+def test_a_pause_needs_room_among_the_limits(shop, monkeypatch):
+    monkeypatch.setattr(use_cases, "LIMITS_PER_APP_MAX", 1)
+    shop.admin.limits.put("shop", "mail", {"at_once": 1})
+    with pytest.raises(TooLarge, match="limits already"):
+        shop.admin.limits.pause("shop", "pay", None)
+
+
+def test_a_repeated_pause_or_resume_is_recorded_once(shop):
+    limits = shop.admin.limits
+    for change in (limits.pause, limits.pause, limits.resume, limits.resume):
+        change("shop", "pay", None)
+    assert [it for it in shop.kinds() if it.startswith("limit.")] == [
+        "limit.paused",
+        "limit.resumed",
+    ]
+
+
+def test_a_resume_for_a_value_without_its_argument_is_refused(shop):
+    with pytest.raises(InvalidRequest, match="an argument and its value"):
+        shop.admin.limits.resume("shop", "pay", "acme")
+
+
+def test_the_lines_on_redis_are_not_measured_for_a_policy(shop):
+    reader = shop.service.parts.limit_reader
+    reader.usage.return_value = [LimitUsage(task="pay", waiting={"orders": 3})]
+    reader.lines_of_queue.return_value = []
+    shop.admin.limits.put("shop", "pay", {"at_once": 1})
+    shop.service.line_upkeep.step()
+    reader.lines_of_queue.assert_not_called()
+
+
+def test_no_worker_is_surveyed_for_a_limit_without_lines(shop):
+    shop.service.parts.limit_reader.usage.return_value = [LimitUsage(task="pay")]
+    shop.admin.limits.put("shop", "pay", {"at_once": 1})
+    surveyed = spy(shop.service.running_workers, "unsupervised_on")
+    shop.service.line_upkeep.step()
+    surveyed.assert_not_called()
+
+
+def warning(shop, limit=FOR_ONE):
+    return shop.service.pause_reach.warning("shop", limit)
+
+
+def test_a_branch_of_an_earlier_cyme_is_named_as_ignoring_a_pause(shop):
+    shop.members.change("b2", version="0.5.0")
+    assert warning(shop).startswith("b2 runs an earlier Cyme")
+
+
+def test_the_pause_of_a_whole_task_needs_no_answer_from_the_workers(shop):
+    assert warning(shop) == "Cyme could not ask w1@b1 about the pause."
+    assert warning(shop, TaskLimit(task="pay", is_paused=True)) == ""
+
+
+@pytest.mark.parametrize("follows", [True, False])
+def test_only_a_worker_that_cannot_pause_tasks_is_named(shop, follows):
+    shop.surveys.workers["w1@b1"] = WorkerProfile(announcement=Announcement(pauses_tasks=follows))
+    assert ("w1@b1" in warning(shop)) is not follows
+
+
+def test_stopped_instances_and_those_on_another_broker_are_not_asked(shop):
+    shop.set_state("w1", "stopped")
+    shop.put("w2", broker=RABBIT)
+    shop.supervisor.runs("w2")
+    profiles = spy(shop.surveys, "profiles")
+    assert warning(shop) == ""
+    profiles.assert_not_called()
