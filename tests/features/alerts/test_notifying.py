@@ -241,3 +241,18 @@ def test_a_viewer_may_not_mute(house):
     with pytest.raises(Forbidden, match="mute findings"):
         house.viewer.mutes.put("queue-deep", "", app="", until=house.clock.wall() + 60, note="")
     assert house.mutes.lasting() == []
+
+
+def test_a_branch_that_joins_gets_the_open_alerts(new_lookout):
+    lookout, calls = new_lookout(), []
+    lookout.house.members.answer = lambda branch, *_: calls.append(branch) or ()
+    lookout.watch.copies.give([alert()])
+    lookout.house.members.change("b3")
+    lookout.watch.copies.give([alert()])
+    assert calls == ["b2", "b3"]
+
+
+def test_an_alert_that_has_not_fired_is_not_resolved_when_another_branch_takes_it_over():
+    book = AlertBook("cluster", "b1")
+    assert see(book, [observed(Cause.BROKER_AWAY, BROKER.masked_url, "so")], 0) == []
+    assert book.see([], lambda _key: Unseen.ELSEWHERE, now=1, wall=1) == []

@@ -81,3 +81,12 @@ def test_what_cannot_be_written_is_not_cancelled(small_disk):  # noqa: F811
         tasks.add({f"{number:036}": WALL_S for number in range(2_000)})
     assert file.read_text() == f"{WALL_S:.3f} a\n"
     assert tasks.page((0.0, ""), 10) == [(WALL_S, "a")]
+
+
+def test_an_id_that_cannot_be_written_is_not_known(tmp_path):
+    (tmp_path / "file").touch()
+    clock = FakeClock()
+    cancelled = CancelledTasks(tmp_path / "file" / "cancelled", clock)
+    with pytest.raises(StorageUnavailable):
+        cancelled.add({"a": clock.wall()})
+    assert "a" not in cancelled

@@ -1,5 +1,7 @@
 """Who may cancel, and which tasks and workers a cancel takes up."""
 
+from contextlib import contextmanager
+
 import pytest
 
 from cyme.errors import Forbidden
@@ -127,3 +129,19 @@ def test_only_the_brokers_with_unread_queues_are_named_as_unsearched(town):
         house.browser.tasks = [OpenTask("x", "bank.pay", "payments")]
     done = town["b1"].operator.task_cancelling.cancel("a")
     assert any(each.startswith("RabbitMQ's queues were not searched") for each in done.warnings)
+
+
+def test_the_messages_go_back_only_after_the_workers_were_told(town):
+    leader, revokes = town["b2"], []
+    leader.browser.must_take, leader.browser.tasks = True, list(mails("a"))
+    browse = leader.browser.browse
+
+    @contextmanager
+    def noting_the_end(*arguments, **options):
+        with browse(*arguments, **options) as waiting:
+            yield waiting
+        revokes.append(len(leader.controls.calls_of("revoke")))
+
+    leader.browser.browse = noting_the_end
+    cancel(town, names=("shop.mail",))
+    assert revokes == [1]

@@ -1,10 +1,11 @@
 """A question reaches only the brokers, queues and findings of its subject."""
 
+from types import SimpleNamespace
 from uuid import NAMESPACE_URL, uuid5
 
 import pytest
 
-from cyme.features.diagnosis.periodic_tasks import period_of
+from cyme.features.diagnosis.periodic_tasks import PeriodicTasks, period_of
 from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding
 from cyme.models.records import Broker
 from cyme.values import replace
@@ -159,3 +160,11 @@ def test_a_broker_is_asked_about_once(shop, led):
 def test_tasks_that_a_schedule_of_cyme_has_taken_over_have_no_period():
     run = tasks(420, uuid=str(uuid5(NAMESPACE_URL, "run")))
     assert period_of([*run, *tasks(*reversed(EVEN))]) is None
+
+
+def test_tasks_without_a_name_are_not_looked_at_for_a_period(shop):
+    figures = [SimpleNamespace(app="shop", name=name, ended=6) for name in ("", "sync")]
+    reports = SimpleNamespace(recent=lambda *_, **__: tasks(*reversed(EVEN)))
+    charts = SimpleNamespace(names=lambda _wanted: figures)
+    found = PeriodicTasks(shop.context, reports, charts).all(timeout_s=5.0)
+    assert [each.name for each in found] == ["sync"]

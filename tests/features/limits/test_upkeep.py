@@ -111,3 +111,10 @@ def test_the_longest_line_on_rabbitmq_is_checked_for_policies(shop, monkeypatch)
     step(shop)
     assert shop.reader.lines_of_queue.call_args.args[3] == "mail"
     poller.probe.follow_lines.assert_called_once_with({"long": 3})
+
+
+def test_each_round_reads_the_lines_although_all_are_served(shop):
+    shop.reader.usage.return_value = [LimitUsage(task="pay", waiting={"orders": 3})]
+    for _ in range(3):
+        step(shop)
+    assert shop.reader.usage.call_count == 3

@@ -10,7 +10,7 @@ from cyme.features.diagnosis.rules.open_workflows import OpenWorkflows
 from cyme.models.task_events import Follower
 from cyme.monitoring.recent_tasks import RecentTasks
 from cyme.values import replace
-from tests.rules.diagnosis.builders import NOW, active, facts, reserved, unrun, worker
+from tests.rules.diagnosis.builders import NOW, active, counted, facts, reserved, unrun, worker
 from tests.rules.diagnosis.evidence.builders import finding, stopped_worker
 
 STALLED = finding(Cause.CONSUMER_STALLED, queue="orders", instances=("w1",))
@@ -122,3 +122,10 @@ def test_a_stop_that_is_no_finding_or_cannot_be_followed_is_not_kept_open(signs)
 def test_a_stopped_worker_cannot_run_a_step_unheard():
     known = facts(worker(), stopped_worker("w2", is_heard=False), depth=0)
     assert workflows.is_overdue(known, step())
+
+
+def test_the_cause_decides_whether_one_ended_task_closes_a_finding():
+    behind = finding(Cause.FALLING_BEHIND, queue="orders")
+    moving = facts(worker(), depth=90, progress=counted(80, 90, ended_at=NOW))
+    assert shown(opened(STALLED), moving) == []
+    assert shown(opened(behind), moving) == [behind.reason]

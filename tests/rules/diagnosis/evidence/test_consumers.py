@@ -335,3 +335,9 @@ def test_refused_limits_are_one_finding_for_each_app():
         facts(worker(has=refused), worker("w2", app="blog", has=refused))
     )
     assert [(each.app, each.instances) for each in found] == [("blog", ("w2",)), ("shop", ("w1",))]
+
+
+@pytest.mark.parametrize(("in_rate", "waits"), [(0.1, False), (2.0, True)])
+def test_a_long_queue_is_not_stuck_while_it_drains(in_rate, waits):
+    rates = {"in_rate": in_rate, "out_rate": 1.0, "done_lately": 60, "per_minute": 60.0}
+    assert case(worker(), depth=500, queue=rates).waits is waits

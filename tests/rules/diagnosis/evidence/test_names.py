@@ -399,3 +399,10 @@ def test_the_log_to_read_is_that_of_a_worker_of_the_parent():
     workers = (worker(app="blog"), worker("w2", queues=("bulk",)), worker("w3"))
     [found] = lost.unsent().why(*workers).findings
     assert found.command == "cyme logs w3"
+
+
+def test_a_pause_of_a_rare_task_that_chance_explains_is_no_stop():
+    busy = replace(lost.DONE, arrived=9, done=9)
+    shop = lost.Shop().run(400, 10, pay=busy, load=lost.DONE)
+    assert shop.run(60, 10, pay=busy).says() == "nothing"
+    assert shop.run(300, 10, pay=busy).says() != "nothing"

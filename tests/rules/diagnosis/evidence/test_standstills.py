@@ -23,6 +23,7 @@ from tests.rules.diagnosis.builders import (
     counted,
     down,
     facts,
+    reserved,
     rising,
     troubled,
     watched,
@@ -254,3 +255,22 @@ def test_a_branch_is_not_isolated_from_branches_that_have_other_faults():
         *(finding(Cause.CLOCK_DIFFERS, remedy=it) for it in remedies),
     ]
     assert machines.if_isolated(found, "b1", branches) == found
+
+
+def test_a_rate_limit_excuses_a_standstill_for_its_interval():
+    def limited(rate):
+        return facts(worker(seen=(reserved(),), has={"rate_limits": {"mail": rate}}), queue=OLD)
+
+    assert causes(limited("1/h")) == []
+    assert causes(limited("1/m")) == [Cause.NO_PROGRESS]
+
+
+def test_a_new_start_is_no_excuse_while_tasks_keep_ending_with_their_workers():
+    known = facts(worker("w1", active(1)), progress=progressed(interrupted=spread()))
+    assert causes(known) == [Cause.NO_PROGRESS]
+
+
+def test_a_diagnosis_names_each_recent_period_with_a_drop():
+    dropped = tuple(Span(NOW - it - 9, NOW - it, Reason.EVENTS_DROPPED) for it in (400, 200))
+    unknown = diagnose(facts(worker(), depth=0, dropped=dropped)).unknown
+    assert unknown == tuple(f"some tasks {each.period} ({each.detail})" for each in dropped)

@@ -225,3 +225,20 @@ def test_missing_outcomes_are_a_doubt_only_for_a_watched_name_that_never_had_one
     assert said(unreported.unknown_outcomes, facts(watched(own)))
     assert not said(unreported.unknown_outcomes, facts(watched(own), longest_s={"mail": 1.0}))
     assert not said(unreported.unknown_outcomes, facts(own))
+
+
+@pytest.mark.parametrize(
+    ("ages_s", "stays"),
+    [((5,), True), ((100,), False), ((300, 200, 100), True)],
+    ids=["it has just died", "it died once", "it keeps dying"],
+)
+def test_a_dead_worker_whose_queue_is_served_stays_only_for_its_deaths(ages_s, stays):
+    deaths = tuple(Life(NOW - each - 10, NOW - each) for each in ages_s)
+    both = running("c@b", queues=("orders", "bulk"), lasting_queues=("orders", "bulk"))
+    found = described(gone(ago_s=ages_s[-1], is_lost=True, deaths=deaths), both)
+    assert ("c@a" in {each.instance for each in found}) is stays
+
+
+def test_a_silent_worker_keeps_its_messages_if_it_has_announced_that():
+    assert described(running(additions=("reliable-fetch",)))[0].keeps_messages
+    assert not described(running())[0].keeps_messages
