@@ -18,8 +18,10 @@ from cyme.models.releases.groups import GroupRelease
 from cyme.models.running_workers import Announcement, Life, Presence, WorkerProfile
 from cyme.models.task_events import Statement
 from cyme.monitoring.accounts.parents import Origin
+from cyme.monitoring.accounts.record import Accounts, Ending
 from cyme.monitoring.accounts.worker_counts import Interval
 from cyme.monitoring.heard_workers import WorkerRecord
+from cyme.monitoring.listing.filters import TaskFilter
 from cyme.monitoring.performance.runs import Series
 from cyme.monitoring.roster import WorkerPast
 from cyme.monitoring.vitals import TaskSighting
@@ -268,3 +270,63 @@ def test_the_worker_that_runs_a_hung_task_is_asked(
     assert bool(facts.compared(TRIAL, release, workers, accounts).hung) is is_hung
     assert control.stats.call_args.args == ("new@h",)
     assert ("pay" in compare.call_args.args[0].known_to_end) is is_known_to_end
+
+
+def test_workers_that_have_not_answered_form_no_group(shop, facts):
+    shop.watch(WorkerPast("w@h", "w@h", heard=heard(30)))
+    shop.clock.advance(module.REPLACED_S)
+    assert len(facts.workers(["shop"])["shop"]) == 1
+    assert facts.groups("shop") == {}
+
+
+def test_a_single_trial_shares_no_search(facts):
+    assert facts.all_running("shop", [TRIAL]) is None
+
+
+def test_accounts_that_cannot_be_read_are_a_doubt(facts, release):
+    doubts = facts.compared(TRIAL, release, [NEW], None).errors.doubts
+    assert doubts == ("Cyme could not read the errors of the tasks",)
+
+
+def test_a_run_of_the_earlier_code_during_the_trial_is_not_the_releases(facts, release, pay):
+    pay.count_for_worker("a", 1, Interval(NOW, NOW, ended=1))
+    assert facts.compared(TRIAL, release, [NEW], [pay]).ended == 0
+
+
+def test_a_group_that_has_only_run_the_new_code_has_no_baseline(facts, release, pay):
+    pay.count_for_worker("a", 2, Interval(NOW, NOW, ended=1))
+    assert not facts.compared(TRIAL, release, [NEW], [pay]).has_baseline
+
+
+def test_the_old_workers_of_another_group_excuse_no_slow_task(history, compared, pay):
+    history.add("pay", NOW - 30)
+    history.add("pay", NOW - 30, worker="b@h")
+    assert compared(OLD, NEW, replace(OLD, node="b@h", group="b")) == [["pay"], []]
+
+
+@pytest.mark.parametrize(("queue", "is_expected"), [("own", True), ("other", False)])
+def test_success_is_expected_only_after_a_past_in_the_groups_queues(
+    facts, release, monkeypatch, queue, is_expected
+):
+    judge = recorder(module.judged_in_group, wraps=module.judged_in_group)
+    monkeypatch.setattr(module, "judged_in_group", judge)
+    accounts = Accounts()
+    accounts.take(Ending(Series("shop", "pay", 1), "id", "old@h", queue), BEGAN - 60)
+    facts.compared(replace(TRIAL, queues=("own",)), release, [NEW], list(accounts))
+    _, _, sides, _ = judge.call_args.args
+    assert sides.expects_success is is_expected
+
+
+def test_a_search_among_no_workers_finds_no_task(history):
+    history.add("pay", NOW)
+    assert running.running_tasks(history, TaskFilter(workers=(), since=0.0), NOW) == []
+
+
+def test_a_worker_that_lists_no_tasks_confirms_no_hang(shop, brokers):
+    control = brokers.control.return_value
+    control.stats.return_value = {"total": {"pay": 1}}
+    control.ask.return_value = {}
+    hangs = running.tasks_hang(
+        control, "new@h", "pay", shop.clock, answers_when_busy=True, timeout_s=1.0
+    )
+    assert hangs is None

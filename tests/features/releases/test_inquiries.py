@@ -10,6 +10,8 @@ from cyme.features.diagnosis.rules.findings import Diagnosis
 from cyme.features.diagnosis.use_cases import Diagnoses
 from cyme.features.releases.inquiries import EXTRA_LOOKS_MAX, Inquiries
 from cyme.features.releases.rules.blame import GroupScope
+from cyme.models.records import ReleaseState
+from cyme.values import replace
 from tests.features.shop import NOW
 from tests.rules.releases.test_group_queues import BUSY, LOSING
 from tests.rules.releases.test_rollout import first
@@ -92,3 +94,21 @@ def test_a_verdict_needs_a_fresh_diagnosis(shop, inquiries, diagnoses):
     shop.clock.advance(15.0)
     assert inquiries.take_last_look("shop", step_s=15.0)
     assert diagnoses.of_app.call_count == 2
+
+
+def test_the_recorded_findings_of_a_release_need_no_diagnosis(inquiries, diagnoses):
+    assert inquiries.known_findings(first(known_findings=("stuck",))) == ("stuck",)
+    diagnoses.of_app.assert_not_called()
+
+
+@pytest.mark.parametrize(("state", "count"), [("first", 3), ("running", 1)])
+def test_the_deploy_of_a_large_app_is_diagnosed_less_often_after_its_trial(
+    shop, inquiries, diagnoses, monkeypatch, state, count
+):
+    monkeypatch.setattr("cyme.features.releases.inquiries.INQUIRY_PERIOD_S_EACH", 60.0)
+    for _ in range(3):
+        inquiries.health(replace(first(), state=ReleaseState(state)), BUSY)
+        gevent.idle()
+        inquiries.health(replace(first(), state=ReleaseState(state)), BUSY)
+        shop.clock.advance(5.0)
+    assert diagnoses.of_app.call_count == count

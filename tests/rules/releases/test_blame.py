@@ -230,3 +230,22 @@ def test_a_task_that_waits_for_a_retry_has_reported_that():
     polls = task(new=[counts("w2", retried=1)], old=[every(1, "w2", 0, 60)])
     tally = compared(polls, counted={"w2": {"m"}}).of("w2")
     assert (tally.unreported, tally.awaited) == ((), ("m",))
+
+
+def test_an_undated_finding_that_no_code_causes_is_no_gap():
+    assert health(first(), [found(Cause.QUEUE_PAUSED, since=None)] * 2, BUSY) == Health()
+
+
+def test_a_worker_that_is_cut_off_is_not_named_again_as_away():
+    done = next_step(last(), fleet(without=["b2"], behind=("w2",)))
+    assert done.reason.count("w2") == 1
+
+
+def test_an_old_worker_is_at_work_only_if_it_has_ended_a_task_since():
+    tasks = [task(old=[counts("w1", 5, ended=1), counts("w3", 50, ended=1)])]
+    assert pace.at_work(tasks, {"w1", "w3"}, since=NOW - 20) == {"w1"}
+
+
+def test_a_worker_that_has_reached_its_usual_pace_no_longer_lags():
+    tasks = [task(new=[every(0.05, "w2", 0, 10)], old=[every(0.05, "w2", 110, 140)])]
+    assert pace.lagging(tasks, {"w2": 100.0}, (), began_at=NOW - 110, now=NOW) == set()

@@ -54,3 +54,9 @@ def test_the_arguments_of_a_schedule_must_still_fit(signature, fits):
     every = changed(signatures=(("mail", signature),))
     assert ("schedule daily" in objection(deploy(), every, NAMED)) != fits
     assert len(sentences(every, NAMED)) == (not fits)
+
+
+@pytest.mark.parametrize("fields", [{"is_enabled": False}, {"task": "unknown"}])
+def test_a_paused_schedule_or_one_of_an_unknown_task_stops_no_deploy(fields):
+    new = replace(OLD, signatures=(("mail", "1user 1year"),))
+    assert between(OLD, new, [replace(DAILY, **fields)]).misfits == ()

@@ -135,3 +135,24 @@ def test_a_dry_run_warns_of_what_would_fail_it_and_of_what_it_could_not_check():
         "The release would fail, because it does not load on branch b1: No module named 'x'.",
         "The code has not loaded on b2 yet. Try again for its warnings.",
     )
+
+
+def test_a_directory_that_is_no_link_has_not_moved():
+    plain = replace(loaded(42, "same"), targets=((LINK, LINK),))
+    assert code.unmoved_links(moved(42, 43), {"b1": loaded(42, "same"), "b2": plain}) == []
+
+
+def test_a_branch_that_names_no_code_is_not_recorded():
+    release = code.recorded(moved(42, 43), {"b1": loaded(43, "new"), "b2": CodeCheck()})
+    assert release.after.deployed == (on("b1", number=43, digest="new"),)
+
+
+def test_restarts_on_one_branch_into_two_directories_deploy_nothing():
+    revision = Revision(spec=OLD, restarted=(on("w1", number=43), on("w2", number=44)))
+    assert code.after_restarts(revision, [("w1", "b1"), ("w2", "b1")]) is None
+
+
+def test_a_restart_without_a_digest_does_not_differ_from_the_others():
+    revision = Revision(spec=OLD, restarted=(on("w1", number=43, digest="a"), on("w2", number=43)))
+    deployed = code.after_restarts(revision, [("w1", "b1"), ("w2", "b2")]).deployed
+    assert set(deployed) == {on("b1", number=43, digest="a"), on("b2", number=43)}

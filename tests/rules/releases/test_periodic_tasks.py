@@ -54,3 +54,12 @@ def test_a_removed_entry_is_a_doubt_whoever_sends_it():
             "the new code no longer has the periodic task daily-mail"
         ]
         assert not any(doubts(deploy(waived=(it,)), every) for it in (STRANDING, COMPARISON))
+
+
+def test_a_new_entry_that_cyme_cannot_send_is_no_doubt():
+    assert doubts(deploy(), changes((("odd", "its kind is unknown"),), ())) == []
+
+
+def test_a_callers_schedule_with_the_name_of_a_refused_entry_stops_no_deploy():
+    every = changes((("daily mail", "its kind is unknown"),), [replace(DAILY, source="")])
+    assert objection(deploy(), every, Consumers()) == ""

@@ -87,3 +87,19 @@ def test_a_return_restores_what_releases_have_changed_and_nothing_else():
     assert releases.rollback_purpose(rollback) == "returns to release 1"
     forward = release(5, undoes=4, restores=3, state=ReleaseState.DONE)
     assert withdrawn([forward, rollback, *history.latest_first]) == {2, 4}
+
+
+def test_an_app_without_a_bundle_needs_and_keeps_none():
+    history = history_of(linked("/1", "a"), linked("/2", "b"))
+    app = App(name="shop", spec=history.running.spec, stamp=EPOCH_STAMP)
+    assert keeping.needed(app, history.latest_first, []) == []
+    assert retention.lasting(history.latest_first) == []
+    assert history.kept == set()
+
+
+def test_an_earlier_bundle_of_the_same_user_is_built_only_with_todays_variables():
+    today = (("INDEX_PASSWORD", "new"),)
+    history = history_of(shipped("a", env=(("INDEX_PASSWORD", "old"),)), shipped("b", env=today))
+    app = App(name="shop", spec=history.running.spec, stamp=EPOCH_STAMP)
+    specs = keeping.needed(app, history.latest_first, [])
+    assert {(each.bundle, each.env) for each in specs} == {("a", today), ("b", today)}

@@ -97,3 +97,8 @@ def test_only_a_certain_refusal_after_the_trial_stops_a_deploy(waiting, stops, d
     assert ("2 messages with a countdown" in objection(TASKS, [waiting] * 2)) is stops
     found = "".join(doubts(TASKS, [waiting] * 2))
     assert doubt in found if doubt else not found
+
+
+def test_positional_arguments_never_fill_a_parameter_that_must_be_named():
+    (change,) = changed("2rest 3user", "1first= 3user")
+    assert change.refusal_of(Call(2, frozenset({"user"}))) == "too many positional arguments"

@@ -129,3 +129,29 @@ def test_a_group_without_runs_of_its_own_has_those_of_its_queues(group, new, old
     tasks = sides_in_group(accounts, runs, 0.0)
     assert [each.name for each in tasks if each.new] == new
     assert [each.name for each in tasks if each.old] == old
+
+
+def test_tasks_that_are_only_slow_so_far_are_neither_a_fault_nor_a_doubt():
+    found = compared(task(QUICK), running=running(20.0, 20.0))
+    assert (found.fault, found.long_runs, found.is_undecided) == ("", (), True)
+
+
+def test_running_tasks_are_compared_only_with_those_of_their_name():
+    assert not compared(task(QUICK), running=running(100.0, 100.0, name="report")).fault
+    assert fault(task(QUICK), 100.0, beside=running(90.0, name="report"))
+
+
+def test_a_task_blocks_its_worker_whatever_other_workers_begin():
+    runs = running(120.0) + running(1.0, name="mail", worker="w2")
+    assert compared(task(QUICK), running=runs).fault.startswith("hangs in m")
+
+
+def test_the_many_runs_of_a_long_past_do_not_make_a_task_usual():
+    past = counts("w1")
+    past.intervals[:] = [Interval(NOW - 86_400, NOW, ended=10_000)]
+    assert compared(task(old=[past])).of("w1").awaited == ()
+
+
+def test_earlier_code_that_runs_beside_without_retries_excuses_no_polling():
+    polls = task(took(0.2, 9, ago_s=0), new=[counts("w2", 39.0, retried=9)])
+    assert compared(polls).polling == {"m"}

@@ -9,6 +9,7 @@ from cyme.features.releases.rules.group_errors import GroupRuns, judged_in_group
 from cyme.features.releases.rules.task_comparison import Comparison, Tally
 from cyme.models.task_events import EXPIRED
 from cyme.monitoring.accounts.samples import Sides
+from cyme.values import replace
 from tests.rules.accounts.shop import Shop
 
 
@@ -157,3 +158,29 @@ def test_untidy_but_unchanged_work_gets_no_doubt():
             receipts = int(chance.expovariate(0.7))
             shop.orders(1, release=release, receipts=receipts, run_s=chance.lognormvariate(0, 1.4))
         assert not doubts(shop), seed
+
+
+@pytest.mark.parametrize(
+    ("runs", "change"), [(5, {"receipts": 0}), (20, {"run_s": 0.6})], ids=["thin", "slower"]
+)
+def test_no_task_is_missing_without_a_certain_loss(runs, change):
+    work = verdict(Shop().orders(100).orders(runs, release=2, **change)).work
+    assert work.changes
+    assert work.missing == set()
+
+
+def test_a_task_that_more_runs_send_is_a_doubt_and_is_not_missing():
+    shop = Shop().orders(90, receipts=0).orders(10).orders(20, release=2)
+    assert doubts(shop) == ["order sent 0.1 receipt a run, and now sends 1.0"]
+    assert verdict(shop).work.missing == set()
+
+
+def test_tasks_whose_names_were_lost_are_not_compared():
+    shop = Shop().orders(100).orders(20, release=2, run_s=0.6)
+    nameless = [replace(each, name="") for each in shop.record]
+    assert judged(nameless, Sides(release=2), shop.now).work.changes == ()
+
+
+def test_a_change_that_chance_explains_does_not_lengthen_the_trial():
+    shop = Shop().orders(90).discards(10).orders(1, release=2).discards(1, release=2)
+    assert not is_open(shop)
