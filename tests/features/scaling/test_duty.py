@@ -11,7 +11,8 @@ from cyme.features.scaling.duty import ASKED_S, BUSY_PERIOD_S, IDLE_PERIOD_S, Sc
 from cyme.models.records import ReleaseState
 from cyme.models.scaling import SCALING, Bounds, Scaling, WorkerLoad
 from cyme.peers.duty import Duty
-from tests.doubles import double, stub
+from tests.doubles import double, spy, stub
+from tests.features.scaling.test_facts import remember, unmanaged
 from tests.features.shop import NOW, RABBIT
 
 
@@ -184,3 +185,55 @@ def test_the_policy_that_an_earlier_branch_sends_with_its_question_applies(shop,
     policy = shop.context.writes.policy_with(shop.records.app("shop"), SCALING, scaling)
     reply = scaler.scaling_status_here("shop", policy, None, None, timeout_s=5.0)
     assert [each.wanted for each in reply.groups] == [3]
+
+
+def test_an_earlier_branch_gets_no_policy_of_a_group_for_that_of_the_app(shop, scaler):
+    shop.operator.scaling.put_group("shop", ("orders",), {"max": 2})
+    shop.members.change("b2")
+    scaler.duty = double(Duty, in_charge=lambda _app: "b2")
+    reply = ScalingStatus(branch="b2", as_of=NOW)
+    stub(shop.members, "answer", side_effect=[NotSupported("Too old."), reply])
+    assert status(scaler).is_outdated
+    assert shop.members.forwarded[-1][2]["policy"] is None
+
+
+def test_a_group_that_nobody_asks_for_any_more_gives_up_its_share(shop, scaler):
+    def waiting(**question):
+        return {each.name: each.waiting for each in status(scaler, **question).groups}
+
+    shop.load.queues["orders"] = 8
+    remember(shop, ("orders",), "spot", slots=1)
+    assert waiting(group="spot") == {"orders": 4, "spot": 4}
+    shop.clock.advance(ASKED_S + 1)
+    assert waiting() == {"orders": 8, "spot": 0}
+
+
+def test_an_expired_policy_of_a_group_gives_it_no_report(shop, scaler):
+    shop.operator.scaling.put("shop", {"max": 3})
+    shop.operator.scaling.put_group("shop", ("mail",), {"max": 2}, until=NOW + 5)
+    shop.clock.advance(5)
+    assert [each.name for each in status(scaler).groups] == ["orders"]
+
+
+def test_the_failures_of_an_idle_group_are_not_read(shop, scaler):
+    shop.operator.scaling.put("shop", {"max": 3})
+    reading = spy(shop.service.account_reports, "of_app")
+    for _ in range(2):
+        scaler.scale("shop")
+    reading.assert_not_called()
+
+
+@pytest.mark.parametrize("has_policy", [False, True])
+def test_an_instance_without_queues_is_no_group(shop, scaler, has_policy):
+    shop.put("w2", queues=())
+    if has_policy:
+        shop.operator.scaling.put("shop", {"max": 3})
+    assert [each.queues for each in status(scaler).groups] == [("orders",)]
+
+
+def test_the_worker_of_another_program_is_not_retired(shop, scaler):
+    shop.operator.scaling.put_group("shop", ("mail",), {"min": 0, "max": 2})
+    shop.service.running_workers.unsupervised = lambda: [unmanaged("plain")]
+    scaler.scale("shop")
+    assert {each.name: each.workers for each in status(scaler).groups} == {"orders": 2, "mail": 0}
+    assert "scaling.down" not in shop.kinds()

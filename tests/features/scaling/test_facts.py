@@ -27,7 +27,7 @@ from cyme.monitoring.accounts.evidence import Count
 from cyme.monitoring.accounts.periods import Period
 from cyme.monitoring.accounts.record import Account
 from cyme.values import replace
-from tests.doubles import double, stub
+from tests.doubles import double, spy, stub
 from tests.features.schedules.test_broker_schedules import schedule
 from tests.features.shop import NOW, RABBIT, stranger
 
@@ -383,3 +383,65 @@ def test_a_group_is_judged_by_the_recent_runs_that_may_be_its_own(shop, look):
     assert look(with_outcomes=["orders"])[ORDERS].outcomes == tuple(
         Outcome(shop.clock.monotonic() - age_s, Count(7, 10)) for age_s in (OUTCOMES_S, 5)
     )
+
+
+def test_only_the_drained_group_of_another_program_stays_awake(shop, look):
+    question = replace(ADVISED, policies={MAIL: GroupBounds(max=2)})
+    remember(shop, ("reports",), slots=8)
+    shop.load.queues |= {"mail": 9, "reports": 9}
+    look(question)
+    shop.load.queues["mail"] = 0
+    assert not any(each.stays_awake for each in look(question).values())
+
+
+def test_a_remembered_group_that_has_a_policy_gets_the_slots_of_cymes_workers(shop, look):
+    remember(shop, MAIL, slots=50)
+    question = replace(ADVISED, policies={MAIL: GroupBounds(max=2)})
+    assert look(question)[MAIL].new_slots == CONCURRENCY_USUAL_MAX
+
+
+def test_a_stored_group_that_cannot_be_read_is_left_out(shop, look):
+    remember(shop, MAIL)
+    (record,) = shop.records.policies_of("shop", GROUP)
+    unreadable = replace(record, content='{"name": 7}', stamp=shop.records.next_stamp())
+    shop.records.apply([unreadable])
+    assert list(look(ADVISED)) == [ORDERS]
+
+
+def test_a_worker_that_starts_is_not_asked_for_its_load(shop, w1):
+    shop.set_state("w1", "starting")
+    shop.load.workers["w1"] = WorkerLoad()
+    assert w1().load is None
+
+
+def test_only_workers_that_share_a_node_name_are_asked_one_by_one(shop, look):
+    twins = [unmanaged("twin", id=name, state=Presence.SILENT) for name in "ab"]
+    workers = shop.service.running_workers
+    workers.unsupervised = lambda: [*twins, unmanaged("single", state=Presence.SILENT)]
+    one_by_one = stub(workers, "loads", return_value={})
+    by_node = spy(shop.load, "loads")
+    look(ADVISED)
+    assert one_by_one.call_args.args[1] == twins
+    assert by_node.call_args.args == (["w1@b1", "single@h"],)
+
+
+def test_a_worker_whose_name_another_app_uses_now_does_not_go_for_that_alone(shop, look):
+    elsewhere = unmanaged("a", id="other", apps=("blog",))
+    surveys = [[unmanaged("a")], [elsewhere]]
+    stub(shop.service.running_workers, "unsupervised", side_effect=surveys)
+    shop.load.workers = {"a": WorkerLoad()}
+    look(ADVISED)
+    shop.clock.advance(SURVEY_PERIOD_S)
+    assert [each.name for each in look(ADVISED)[ORDERS].workers] == ["w1", "a@h"]
+
+
+def test_an_ordinary_queue_of_the_application_does_not_stay_awake(shop, look):
+    queue = Declaration(name="orders", exchange="orders", exchange_type="direct", routing_key="")
+    shop.has_application(Application(queues=(queue,)))
+    assert not look()[ORDERS].stays_awake
+
+
+def test_a_period_without_runs_is_no_outcome(shop, look):
+    record = Account(app="shop", name="pay", queues={"orders"}, periods=[Period(0, NOW, NOW)])
+    stub(shop.service.account_reports, "of_app", return_value=[record])
+    assert look(with_outcomes=["orders"])[ORDERS].outcomes == ()

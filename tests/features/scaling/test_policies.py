@@ -4,7 +4,7 @@ from functools import partial
 
 import pytest
 
-from cyme.errors import Conflict, NotFound, PreconditionFailed, TooLarge
+from cyme.errors import Conflict, Forbidden, NotFound, PreconditionFailed, TooLarge
 from cyme.features.scaling import use_cases
 from cyme.models.branches import BranchState
 from cyme.models.records import Broker
@@ -166,3 +166,29 @@ def test_a_temporary_stop_is_recorded_once_and_leaves_no_mark_when_it_becomes_la
     assert len(shop.kinds()) == before + 1
     assert f"stopped until {LATER_TEXT}" in shop.last_event().reason
     assert mark(shop).is_blank
+
+
+@pytest.mark.parametrize(
+    ("action", "arguments"),
+    [("put", [{"max": 9}]), ("put_group", [MAIL, {"max": 2}]), ("pause", [])],
+)
+def test_a_viewer_may_not_scale(shop, scaling, action, arguments):
+    policy = scaling.put("shop", {"max": 3}).record
+    with pytest.raises(Forbidden, match="scale apps"):
+        getattr(shop.viewer.scaling, action)("shop", *arguments)
+    assert shop.records.policies_of("shop") == [policy]
+
+
+def test_a_policy_that_has_changed_meanwhile_is_not_deleted(shop, scaling):
+    scaling.put("shop", {"max": 3})
+    scaling.put_group("shop", ORDERS, {"max": 2})
+    with pytest.raises(PreconditionFailed):
+        scaling.delete("shop", if_match=7)
+    with pytest.raises(PreconditionFailed):
+        scaling.delete_group("shop", ORDERS, if_match=7)
+    assert len(shop.records.policies_of("shop")) == 2
+
+
+def test_a_new_limit_for_pools_gives_no_mark_to_a_pool_that_is_not_raised(shop, put):
+    policy = put({"max": 3, "max_concurrency": 8}).record
+    assert shop.records.policies_of("shop") == [policy]

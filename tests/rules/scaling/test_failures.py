@@ -18,3 +18,8 @@ def test_a_size_that_ran_few_tasks_is_tried_before_a_smaller_one():
     second = judged(first, failing(10.0 + SHRINK_WAIT_S), 50.0)
     assert second.ceiling == SMALL
     assert judged(second, failing(50.0 + SHRINK_WAIT_S), 90.0).ceiling is None
+
+
+def test_a_size_that_has_failed_too_is_passed_over():
+    bad = Size(4, True, Count(50, 50))
+    assert judged(Growth(sizes=(SMALL, bad), changed_at=0.0), failing(1.0), 10.0).ceiling == SMALL

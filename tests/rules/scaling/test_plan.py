@@ -288,3 +288,31 @@ def test_groups_grow_apart_and_share_the_maximum():
     sizes = []
     plant.run(60, lambda: sizes.append(plant.size()))
     assert (plant.size("mails"), plant.size("reports"), max(sizes)) == (6, 6, 12)
+
+
+# --- single looks --------------------------------------------------------------------------------
+
+
+def test_an_instance_that_has_a_step_gets_no_second_one():
+    group = GroupLoad(queues=QUEUES, workers=(worker("t", has_expired=True),))
+    assert list(retirements([group], but=["t"])) == []
+
+
+def test_a_busy_added_worker_retires_before_the_idle_one_of_a_person():
+    added = worker("a", is_added=True, active=1)
+    planned = looked_at(worker(), added, bounds=replace(BOUNDS, max=1))
+    assert actions(planned) == [(ScalingAction.RETIRE, "a")]
+
+
+def test_a_pause_is_no_obstacle_while_nothing_waits():
+    assert looked_at(worker(), bounds=Bounds(min=0, max=0)).reports[0].obstacle == ""
+
+
+def test_a_backlog_that_new_workers_can_take_has_no_obstacle():
+    planned = looked_at(worker(active=1), depth=3)
+    assert (ScalingAction.ADD, "") in actions(planned)
+    assert planned.reports[0].obstacle == ""
+
+
+def test_the_memory_of_a_steady_group_does_not_grow():
+    assert len(looked_at(worker(), seconds=range(0, 100, 2)).memory["tasks"].peaks) <= 2

@@ -140,3 +140,12 @@ def test_only_added_and_temporary_instances_are_transient():
 def test_a_pool_is_raised_only_as_far_as_somebody_allows(pool, own, is_set, policy, most):
     spec = WorkerSpec(pool=pool, max_concurrency=own)
     assert concurrency_max(Bounds(max=1, max_concurrency=policy), spec, is_set=is_set) == most
+
+
+def test_bounds_that_have_ended_need_not_fit():
+    app = Scaling(standing=Bounds(max=9), temporary=Bounds(max=1), until=50.0)
+    ended = GroupScaling(queues=("mails",), temporary=GroupBounds(min=3), until=10.0)
+    groups = [ended, replace(mails(min=2), queues=("sms",))]
+    check_minimums(app, groups, 100.0, "min")
+    with pytest.raises(InvalidRequest, match=r"add up to 2 \(2 for sms\)"):
+        check_minimums(app, groups, 20.0, "min")
