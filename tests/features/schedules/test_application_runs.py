@@ -5,9 +5,13 @@ import json
 import pytest
 
 from cyme.errors import Conflict, DeadlineExceeded, NotSupported, Unavailable
+from cyme.features.schedules.application_runs import KEEP_LOADED_S
 from cyme.features.schedules.rules.timetable import Run
 from cyme.models.application import Application
+from cyme.models.branches import BranchState
 from cyme.models.prepared_tasks import BeatEntry, BeatSchedule, Sending, SendingPlan, with_plan
+from cyme.values import replace
+from tests.doubles import stub
 from tests.features.schedules.test_broker_schedules import MESSAGE
 from tests.waiting import eventually
 
@@ -117,3 +121,66 @@ def test_send_and_run_report_what_the_application_did(three, run, is_here):
             act()
     assert (len(tasks.requests), len(tasks.runs)) == (2, 2)
     assert house.kinds().count("tasks.sent") == sent
+
+
+def test_a_schedule_without_a_stored_message_is_not_published(three, run):
+    house = three["b1"]
+    app, bare = house.records.app("shop"), replace(run.schedule, message=None)
+    with pytest.raises(NotSupported, match="does not know how the app 'shop' sends"):
+        house.service.application_runs.send_stored(app, bare, run.id, run.due, 5.0)
+
+
+def test_a_stored_message_is_not_published_where_its_broker_is_out_of_reach(
+    three, run, monkeypatch
+):
+    def check_reached(_embedded, _app):
+        raise Conflict("Its broker is on another machine.")
+
+    house = three["b1"]
+    monkeypatch.setattr(type(house.service.context.embedded), "check_reached", check_reached)
+    app = house.records.app("shop")
+    with pytest.raises(Conflict, match="another machine"):
+        house.service.application_runs.send_stored(app, run.schedule, run.id, run.due, 5.0)
+    assert house.tasks.prepared == []
+
+
+def test_an_application_is_checked_again_once_in_each_period(three, run):
+    house = three["b1"]
+    counts = []
+    for passed_s in (0, KEEP_LOADED_S - 1, 1):
+        house.clock.advance(passed_s)
+        house.service.application_runs.keep_loaded(["shop"])
+        house.service.application_runs._greenlets.join()
+        counts.append(len(house.tasks.loaded))
+    assert counts == [1, 1, 2]
+
+
+def test_the_branch_that_has_loaded_an_application_goes_on_sending(three, run):
+    runs = three["b1"].service.application_runs
+    three["b1"].machine.missing.add("/shop")
+    runs.send(run)
+    three["b1"].machine.missing.clear()
+    runs.keep_loaded([])
+    runs.send(run)
+    assert senders(three) == ["b2", "b2"]
+
+
+def test_a_failed_branch_is_not_asked_for_the_application(three, run):
+    for name in ("b1", "b3"):
+        three[name].machine.missing.add("/shop")
+    three["b1"].members.change("b2", state=BranchState.FAILED)
+    with pytest.raises(Unavailable, match="No branch has the application's code"):
+        three["b1"].service.application_runs.send(run)
+
+
+def test_only_a_branch_that_reaches_the_broker_sends_a_run(three, run, monkeypatch):
+    embedded = type(three["b1"].service.context.embedded)
+    monkeypatch.setattr(embedded, "reaches", lambda _self, branch, _app: branch == "b3")
+    three["b1"].service.application_runs.send(run)
+    assert senders(three) == ["b3"]
+
+
+def test_a_task_that_the_loaded_code_lacks_is_tried_once_with_the_current_code(three, run):
+    unknown = Sending(parameter="name", why="is unknown")
+    stub(three["b1"].tasks, "send_run", side_effect=[unknown, Sending(id=run.id)])
+    assert three["b1"].service.application_runs.send(run) == Sending(id=run.id)

@@ -3,13 +3,14 @@
 import pytest
 
 from cyme.application.builds import Builds
-from cyme.errors import BrokerUnavailable, Conflict, NotSupported, WorkerStartFailed
+from cyme.errors import BrokerUnavailable, Conflict, Forbidden, NotSupported, WorkerStartFailed
 from cyme.features.schedules.beat import FOLLOW_S, RETRY_S
 from cyme.features.schedules.rules.beat_entries import missed_run
 from cyme.models.application import Application
 from cyme.models.prepared_tasks import BeatEntry, BeatSchedule
 from cyme.values import replace
 from tests.controller.house import House
+from tests.doubles import stub
 
 MESSAGE = '{"headers": {}, "properties": {}}'
 
@@ -257,3 +258,32 @@ def test_a_branch_that_still_builds_the_code_reports_no_fault(house, monkeypatch
     monkeypatch.undo()
     house.service.beat_schedules.follow()
     assert "schedule.refused" in house.kinds()
+
+
+def test_a_viewer_takes_nothing_over_through_another_branch(house):
+    house.tasks.beat = beat_with(entry())
+    with pytest.raises(Forbidden, match="take over schedules"):
+        house.viewer.beat_schedules.take_beat_over_here(house.records.app("shop"), False)
+    assert schedule(house) is None
+
+
+@pytest.mark.parametrize("case", ["no schedules", "no application", "another leader"])
+def test_an_app_is_not_read_without_a_reason(house, monkeypatch, case):
+    if case == "no application":
+        house.declare("tasks", app="plain")
+        house.operator.schedules.put("plain", "s", {"task": "t", "queue": "tasks", "every_s": 5.0})
+    if case == "another leader":
+        house.tasks.beat = beat_with(entry())
+        take_over(house)
+        monkeypatch.setattr(type(house.service.context.leaders), "is_here", lambda *_: False)
+    reading = stub(house.service.applications, "at")
+    house.service.beat_schedules.follow()
+    reading.assert_not_called()
+
+
+def test_a_schedule_that_goes_is_reported_once_as_refused_or_as_deleted(house):
+    house.tasks.beat = beat_with(entry("odd"), entry("gone"))
+    take_over(house)
+    house.tasks.beat = beat_with(BeatEntry(name="odd", why="it runs once"))
+    taken = [(each.name, each.done) for each in take_over(house)]
+    assert taken == [("odd", "refused"), ("gone", "deleted")]

@@ -119,3 +119,19 @@ def test_a_branch_counts_as_alone_only_a_while_after_the_last_other_has_left(gro
         ground.clock.advance(LATE_S_MAX)
         ground.scheduler.unsent()
         candidates[0].blocked.assert_called_with(is_alone=is_alone, misses_others=False)
+
+
+def test_a_stranger_at_one_broker_is_no_replica_of_an_app_at_another(ground, candidates):
+    judge(ground, app(OLD), schedule(), app(NEW, "tours"), schedule(app="tours"))
+    for each in candidates:
+        each.has_met_stranger.return_value = "tours" in each.apps
+    assert [ground.scheduler.has_replica(name) for name in ("shop", "tours")] == [False, True]
+
+
+def test_a_move_is_forgotten_while_its_app_needs_no_lease(ground, candidates):
+    judge(ground, app(OLD), schedule())
+    judge(ground, app(NEW, version=2, updated_at=2))
+    for is_reached in (False, True):
+        ground.scheduler.reaches = lambda _name, answer=is_reached: answer
+        judge(ground)
+    assert candidates[-1].apps["shop"].moved_at == 0

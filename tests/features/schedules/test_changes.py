@@ -2,7 +2,15 @@
 
 import pytest
 
-from cyme.errors import Conflict, DeadlineExceeded, InvalidRequest, NotFound, TooLarge
+from cyme.errors import (
+    Conflict,
+    DeadlineExceeded,
+    Forbidden,
+    InvalidRequest,
+    NotFound,
+    PreconditionFailed,
+    TooLarge,
+)
 from cyme.features.schedules import use_cases
 from cyme.models.application import Application
 from cyme.models.branches import BranchInfo
@@ -173,3 +181,59 @@ def test_a_change_under_way_holds_up_those_of_the_whole_app(house, schedules, mo
             schedules.renew(house.records.app("shop"), timeout_s=0.001)
         with pytest.raises(DeadlineExceeded):
             schedules.align(schedules.all())
+
+
+def test_a_viewer_may_neither_change_nor_delete_a_schedule(house, schedules):
+    before = schedules.all()
+    with pytest.raises(Forbidden, match="change schedules"):
+        house.viewer.schedules.put("shop", "s", {"is_enabled": False})
+    with pytest.raises(Forbidden, match="delete schedules"):
+        house.viewer.schedules.delete("shop", "s")
+    assert schedules.all() == before
+
+
+def test_a_name_with_a_slash_is_refused(schedules):
+    with pytest.raises(InvalidRequest, match="name"):
+        schedules.put("shop", "a/b", EACH_MINUTE)
+
+
+def test_a_change_of_an_earlier_version_is_refused(schedules):
+    with pytest.raises(PreconditionFailed):
+        schedules.put("shop", "s", {"every_s": 5.0}, if_match=7)
+
+
+def follow(house, name):
+    record = house.records.schedule("shop", name)
+    house.records.apply([house.service.context.writes.next_version(record, source="application")])
+
+
+def test_the_application_prepares_no_message_for_the_entries_of_its_beat(house, schedules):
+    follow(house, "s")
+    prepare = spy(house.tasks, "prepare_by_application")
+    schedules.renew(house.records.app("shop"))
+    prepare.assert_not_called()
+
+
+def test_a_schedule_keeps_its_message_if_new_code_lacks_its_task(house, schedules):
+    before = schedules.get("shop", "s")
+    unknown = Preparation(parameter="name", why="is unknown")
+    stub(house.tasks, "prepare_by_application", return_value=[unknown])
+    schedules.renew(house.records.app("shop"))
+    assert schedules.get("shop", "s") == before
+
+
+def test_an_equal_stamp_in_another_app_does_not_align_a_changed_schedule(house, schedules):
+    schedules.put("blog", "s", EACH_MINUTE)
+    shop = schedules.get("shop", "s")
+    blog = replace(schedules.get("blog", "s"), stamp=shop.stamp)
+    schedules.align([replace(shop, since=7.0), replace(blog, since=8.0)])
+    assert (schedules.get("shop", "s").since, schedules.get("blog", "s").version) == (7.0, 1)
+
+
+def test_a_callers_schedule_does_not_keep_an_app_following_its_beat(house, schedules):
+    schedules.put("shop", "theirs", EACH_MINUTE)
+    follow(house, "theirs")
+    app = house.records.app("shop")
+    house.records.apply([house.service.context.writes.next_version(app, follows_beat=True)])
+    schedules.delete("shop", "theirs")
+    assert not house.records.app("shop").follows_beat

@@ -78,3 +78,17 @@ def test_runs_stay_due_during_an_outage(cluster):
         cluster.first.send([RUN], SENT)
     cluster.is_down = False
     assert cluster.first.take(REQUEST) == Moments()
+
+
+def test_nobody_gets_the_lease_during_an_outage(cluster):
+    cluster.is_down = True
+    with pytest.raises(BrokerUnavailable):
+        cluster.first.take(REQUEST)
+    assert not cluster.first.is_held
+
+
+def test_the_holder_does_not_count_as_one_of_the_copies(cluster, monkeypatch):
+    monkeypatch.setattr("cyme.features.schedules.cluster_lease.COPIES", 1)
+    cluster.first.take(REQUEST)
+    cluster.first.send([RUN], SENT)
+    assert cluster.second.leases.moments == SENT

@@ -254,3 +254,16 @@ def test_a_run_is_found_by_the_id_that_its_application_gave_it(watched):
     watched.wait(3600)
     watched.hear("received", "started", "succeeded", due=9)
     assert watched.wait(2 * RUN_LATE_AFTER_S) == []
+
+
+def test_a_run_that_was_not_sent_rules_out_no_alert():
+    often = schedule(every_s=100.0)
+    watched = Watched(often)
+    watched.wait(100 + RUN_LATE_AFTER_S)
+    assert not watched.watch.is_known(AlertKind.SCHEDULE_FAILING, often)
+
+
+def test_a_schedule_that_has_just_vanished_has_no_measures(watched, monkeypatch):
+    watched.wait(3600 + RUN_LATE_AFTER_S)
+    monkeypatch.setattr(watched.records, "schedule", lambda _app, _name: None)
+    assert watched.watch.measures() == []

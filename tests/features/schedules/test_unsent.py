@@ -40,3 +40,10 @@ def test_a_schedule_without_usable_times_stays_unsent(unsent, clock):
     unsent.forget_refusal(key_of(schedule()))
     clock.advance(2 * REFUSAL_REPORTED_FOR_S)
     assert len(unsent.schedules()) == 1
+
+
+def test_only_the_apps_that_have_left_are_forgotten(unsent):
+    for app in ("blog", "shop"):
+        unsent.unusable(schedule(app=app), "its time zone is unknown")
+    unsent.forget_apps({"blog"})
+    assert [each.app for each in unsent.schedules()] == ["shop"]

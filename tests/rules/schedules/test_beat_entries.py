@@ -155,3 +155,14 @@ def test_one_more_stored_run_releases_the_lock_that_an_earlier_version_took(stor
     assert plan_of(taken(locking).message).stored_until == 0, "a new schedule has no such lock"
     for other in (planned(hook="a signal"), planned(None, hook="a lock", may_lock=True)):
         assert taken(replace(locking, message=other), before).message == other
+
+
+def test_a_schedule_that_has_started_keeps_its_rhythm_whatever_its_last_run_was():
+    known = taken(entry(), now=NOON - 600)
+    assert taken(entry(since=NOON - 25), known) is known
+
+
+def test_a_start_time_does_not_retime_a_paused_single_run():
+    paused = entry(at=iso(NOON + 600), is_enabled=False)
+    known = taken(paused)
+    assert taken(replace(paused, starts_at=NOON + 900, since=NOON + 900), known) is known

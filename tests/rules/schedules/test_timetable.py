@@ -197,3 +197,10 @@ def test_runs_are_withheld_if_they_count_as_sent_before_their_time(every_s, apps
     timetable.put(schedule(every_s=every_s), NOON + 600)
     assert timetable.withheld(NOON + 1) == apps
     assert timetable.withheld(NOON + 601) == set()
+
+
+def test_a_change_of_the_task_keeps_the_run_that_is_due_next():
+    every = schedule(every_s=10.0)
+    made = timetable(every)
+    made.put(replace(every, task="other"), since=NOON + 15)
+    assert made.next_at == NOON + 10
