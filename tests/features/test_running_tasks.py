@@ -2,7 +2,7 @@
 
 import pytest
 
-from cyme.errors import Conflict, NotFound
+from cyme.errors import Conflict, Forbidden, NotFound
 from cyme.features.running_tasks import use_cases as running_tasks
 from cyme.features.running_tasks.use_cases import TaskStack
 from cyme.features.tasks.use_cases import TaskReports
@@ -174,3 +174,16 @@ def test_a_task_of_a_watched_worker_has_no_stack_before_or_after_its_run(watched
     watched.reports(kind)
     with pytest.raises(NotFound, match="running task"):
         watched.operator.running_tasks.stack("a")
+
+
+def test_no_worker_is_asked_for_an_instance_that_is_gone_or_stopped(unwatched):
+    unwatched.put("w1", is_enabled=False)
+    inspect = spy(unwatched.inspections, "inspect")
+    assert unwatched.service.running_tasks.running_here(("gone", "w1"), timeout_s=0.5) == ()
+    inspect.assert_not_called()
+
+
+def test_a_viewer_reads_no_stack_through_another_branch(town):
+    with pytest.raises(Forbidden, match="read stacks"):
+        town["b2"].viewer.running_tasks.stack_here("a", "w1")
+    assert town["b2"].stacks.read_pids == []

@@ -102,3 +102,22 @@ def test_a_filter_is_narrowed_to_the_apps_that_use_a_broker(house, facts):
     assert sorted(facts.narrowed(EVERY, OTHER).apps) == ["post", "shop"]
     assert facts.narrowed(TaskFilter(apps=("blog", "post")), OTHER).apps == ("post",)
     assert facts.brokers_of(TaskFilter(apps=("post",))) == [OTHER]
+
+
+def test_no_branch_is_asked_for_news_if_events_report_all_failures(facts, reports):
+    reports.sightings.return_value = {"a": TaskSighting(uuid="a", state="FAILURE")}
+    assert facts.unreported(10.0, [FailedTask("a", 8.0, None)]) == {}
+    reports.without_news.assert_not_called()
+
+
+def test_the_plain_worker_of_another_app_explains_nothing(facts, workers):
+    workers.surveyed.return_value = [
+        RunningWorker(node="w@h", app="shop", additions=("failed-tasks",)),
+        RunningWorker(node="b@h", app="blog"),
+    ]
+    assert facts.why_not_kept(TaskFilter(apps=("shop",))) == ""
+
+
+def test_the_broker_of_another_apps_instance_is_not_searched(house, facts):
+    house.put("b1", app="blog", broker=OTHER)
+    assert facts.brokers_of(TaskFilter(apps=("shop",))) == [BROKER]

@@ -5,7 +5,7 @@ from unittest.mock import Mock
 import gevent
 import pytest
 
-from cyme.errors import BrokerUnavailable, Conflict, DeadlineExceeded, NotSupported
+from cyme.errors import BrokerUnavailable, Conflict, DeadlineExceeded, Forbidden, NotSupported
 from cyme.features.retrying import use_cases
 from cyme.features.retrying.rules import RetryState, TaskRetry
 from cyme.models.access import Caller, Role
@@ -13,7 +13,7 @@ from cyme.models.records import Broker
 from cyme.monitoring.listing.filters import TaskFilter
 from cyme.testing.tasks import FakeFailedTasks
 from tests.controller.house import BROKER
-from tests.doubles import recorder
+from tests.doubles import recorder, spy
 
 
 @pytest.fixture
@@ -121,3 +121,28 @@ def test_an_earlier_release_is_asked_once_for_the_brokers_that_it_leads(town, fa
     house.members.answer = earlier_release
     retries = house.operator.task_retries.ask_leaders(TaskFilter(failure=failure), rate=0.0)
     assert ([each.broker for each in retries], calls) == (urls, [call])
+
+
+@pytest.mark.parametrize(
+    "request_by",
+    [
+        lambda it: it.retries_by_id.retry("cancelled"),
+        lambda it: it.task_retries.retry_all(TaskFilter(), rate=50.0, dry_run=False),
+        lambda it: it.task_retries.ask_leaders(TaskFilter(apps=("unknown",)), rate=50.0),
+        lambda it: it.task_retries.retry_on_broker_here(BROKER, TaskFilter(), "a", 50.0),
+    ],
+    ids=["by id", "by filter", "without a broker", "through another branch"],
+)
+def test_a_viewer_is_refused_before_anything_is_told_or_recorded(house, kept, request_by):
+    house.cancelled.add({"cancelled": house.clock.wall()})
+    before = house.kinds()
+    with pytest.raises(Forbidden, match="run tasks again"):
+        request_by(house.viewer)
+    assert (house.kinds(), kept.resent) == (before, [])
+
+
+def test_the_reading_of_a_message_ends_when_it_is_found(retries, kept):
+    details = spy(kept, "details")
+    kept.kept.append(kept.kept[0])
+    retries.kept_details(BROKER, "a")
+    assert details.call_count == 1
