@@ -8,6 +8,7 @@ import pytest
 from cyme.errors import BrokerUnavailable, Conflict, DeadlineExceeded, Forbidden, NotSupported
 from cyme.features.retrying import use_cases
 from cyme.features.retrying.rules import RetryState, TaskRetry
+from cyme.features.retrying.run import RetryRun
 from cyme.models.access import Caller, Role
 from cyme.models.records import Broker
 from cyme.monitoring.listing.filters import TaskFilter
@@ -146,3 +147,29 @@ def test_the_reading_of_a_message_ends_when_it_is_found(retries, kept):
     kept.kept.append(kept.kept[0])
     retries.kept_details(BROKER, "a")
     assert details.call_count == 1
+
+
+def test_a_task_that_the_broker_may_have_received_is_not_sent_again(house, kept, monkeypatch):
+    def unconfirmed(task):
+        kept.send = send
+        kept.unsure = frozenset({task.id})
+        raise BrokerUnavailable("It went away.")
+
+    def note_sending(uuid, _failed_at, _is_sent):
+        if uuid == "b" and not kept.unsure:
+            kept.send = unconfirmed
+
+    monkeypatch.setattr("cyme.features.retrying.run.AWAY_RETRY_S", 0.0)
+    send = kept.send
+    run = RetryRun(
+        tasks=house.tasks,
+        broker=BROKER,
+        clock=house.clock,
+        selected={"a", "b"},
+        message_matches=lambda *_: True,
+        has_succeeded=lambda _uuid: False,
+        rate=1e6,
+        on_sent=note_sending,
+    )
+    run.run()
+    assert (kept.resent, run.unsure) == (["a"], {"b"})

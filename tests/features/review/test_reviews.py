@@ -1,4 +1,4 @@
-"""A review says when it has nothing to look at."""
+"""A review changes nothing, and says when it has nothing to look at."""
 
 from cyme.features.diagnosis.facts.subjects import SubjectFinder
 from cyme.features.review.rules.items import Review, Unknown
@@ -17,3 +17,10 @@ def test_a_branch_that_does_not_read_the_events_reviews_nothing(shop):
     (unknown,) = review.unknown
     assert unknown.why.endswith("does not review them (it is away, or older than 0.7)")
     assert review.passed == ()
+
+
+def test_a_review_writes_nothing_and_raises_no_alert(shop):
+    shop.hear("a", "received started succeeded")
+    before = shop.kinds(), shop.writes
+    assert shop.service.reviews.review("shop").passed
+    assert (shop.kinds(), shop.writes) == before

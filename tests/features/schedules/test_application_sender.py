@@ -1,11 +1,18 @@
 """A run that its application sends is handed over once, after the broker has committed it."""
 
+import gevent
 import pytest
 from gevent.event import Event
 
 from cyme.errors import BrokerUnavailable
+from cyme.events.log import Journal
+from cyme.features.schedules.application_sender import ApplicationSender, HandedRun
+from cyme.features.schedules.rules.timetable import Run
+from cyme.features.schedules.unsent import UnsentRuns
+from cyme.models.moments import Moments
 from cyme.models.prepared_tasks import Sending, SendingPlan, with_plan
-from cyme.testing.clock import WALL_S
+from cyme.models.records import Broker
+from cyme.testing.clock import WALL_S, FakeClock
 from tests.features.schedules import test_broker_schedules
 from tests.features.schedules.broker import FakeLease
 from tests.features.schedules.test_broker_schedules import MESSAGE, schedule
@@ -89,3 +96,46 @@ def test_a_slow_application_delays_no_stored_run_and_then_sends_its_latest(groun
         [2.0, 3.0],
         [3.0, 2.0],
     )
+
+
+@pytest.fixture
+def asked():
+    return []
+
+
+@pytest.fixture
+def sender(asked):
+    """The application of the app ``stuck`` never answers."""
+
+    def send(run):
+        asked.append(run.schedule.app)
+        if run.schedule.app == "stuck":
+            Event().wait()
+        return Sending(id=run.id)
+
+    clock = FakeClock()
+    unsent = UnsentRuns(Journal(clock), clock)
+    sender = ApplicationSender(send=send, on_sent=lambda *_: None, unsent=unsent, clock=clock)
+    yield sender
+    sender.stop(0.0)
+    gevent.idle()
+
+
+def handed(app):
+    return HandedRun(Run(schedule(app=app), WALL_S), Broker("redis://127.0.0.1:1/0"), f"{app}@0")
+
+
+def test_an_application_that_hangs_delays_no_other(sender, asked):
+    sender.hand_over([handed("stuck"), handed("shop")])
+    gevent.idle()
+    assert asked == ["stuck", "shop"]
+
+
+@pytest.mark.parametrize(("moved_s", "apps"), [(0.5, ["shop"]), (0.7, [])])
+def test_an_unconfirmed_run_is_handed_over_only_if_the_commit_was_its_own(
+    sender, asked, moved_s, apps
+):
+    sender.expect([handed("shop")], WALL_S + 0.5)
+    sender.recover(Moments({"shop@0": WALL_S + moved_s}))
+    gevent.idle()
+    assert asked == apps

@@ -192,7 +192,8 @@ def test_a_viewer_may_neither_change_nor_delete_a_schedule(house, schedules):
     assert schedules.all() == before
 
 
-def test_a_name_with_a_slash_is_refused(schedules):
+def test_a_name_with_a_slash_is_refused_before_the_application_is_loaded(house, schedules):
+    stub(house.service.applications, "insist_on", side_effect=Conflict("It does not load."))
     with pytest.raises(InvalidRequest, match="name"):
         schedules.put("shop", "a/b", EACH_MINUTE)
 

@@ -267,7 +267,7 @@ def test_a_success_before_the_first_answer_counts_for_the_group():
 
 
 def test_an_earlier_error_under_the_same_node_name_does_not_claim_that_of_a_stranger():
-    earlier = (1, "mail", "mail", [70], "KeyError('x')")
+    earlier = (3, "mail", "mail", [70], "KeyError('x')")
     verdict = errors_of(earlier, WORKING, (2, "job", "", AFTER, "KeyError('x')"))
     assert (verdict.fault, verdict.pending, verdict.doubts) == ("", "", ())
 

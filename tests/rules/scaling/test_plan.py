@@ -316,3 +316,12 @@ def test_a_backlog_that_new_workers_can_take_has_no_obstacle():
 
 def test_the_memory_of_a_steady_group_does_not_grow():
     assert len(looked_at(worker(), seconds=range(0, 100, 2)).memory["tasks"].peaks) <= 2
+
+
+def test_the_retiring_worker_of_another_group_counts_towards_the_maximum():
+    retiring = worker("a", is_added=True, is_retiring=True, active=1)
+    groups = [
+        GroupLoad(queues=QUEUES, depth=99),
+        GroupLoad(queues=("mails",), workers=(retiring,)),
+    ]
+    assert plan(replace(BOUNDS, max=1), groups, {}, 0.0).steps == ()

@@ -159,7 +159,7 @@ def test_one_more_stored_run_releases_the_lock_that_an_earlier_version_took(stor
 
 def test_a_schedule_that_has_started_keeps_its_rhythm_whatever_its_last_run_was():
     known = taken(entry(), now=NOON - 600)
-    assert taken(entry(since=NOON - 25), known) is known
+    assert taken(entry(since=NOON + 25), known, now=NOON + 30) is known
 
 
 def test_a_start_time_does_not_retime_a_paused_single_run():
