@@ -40,3 +40,10 @@ def test_a_muted_finding_stays_listed_and_fails_nothing_until_it_is_unmuted(cli,
 def test_a_misspelled_cause_and_too_long_a_time_are_refused(cli, url):
     assert "Did you mean no-consumer" in cli("mute no-consumers", code=Exit.USAGE).err
     assert "next 30d" in cli("mute no-consumer --for 31d", code=Exit.USAGE).err
+
+
+def test_unmute_leaves_the_mutes_of_other_causes(cli, url):
+    cli("mute no-consumer")
+    cli("mute queue-paused")
+    cli("unmute no-consumer")
+    assert [line.split()[0] for line in cli("get mutes").lines] == ["CAUSE", "queue-paused"]

@@ -220,3 +220,10 @@ def test_a_stray_quote_before_a_secret_leaves_no_part_of_it(write):
     sentence = """it's "hi" for User(token='a "hush", hush') and more"""
     assert "hush" not in masked(write((f'say "hi" for {sentence}',)))
     assert "hush" not in masked(write((json.dumps({"b": f'say "hi" for {sentence}'}),)))
+
+
+def test_a_text_without_a_key_is_not_parsed(monkeypatch):
+    parsed = []
+    monkeypatch.setattr("cyme.text.values.read", lambda text: parsed.append(text) or [])
+    assert ArgumentMask()._without_keyed("{'order': 7}", set()) == "{'order': 7}"
+    assert parsed == []
