@@ -147,5 +147,5 @@ def test_a_worker_goes_on_as_a_plain_one_does(tmp_path, happening, pool, broker,
         assert stats["cyme_outbox"]["dropped_events"] == 0
         runs, plain_runs = (side.ledger().count("held") for side in (cyme, plain))
         assert min(plain_runs, 1) <= runs <= max(plain_runs, 1)
-        if happening is lives.cold_stop:
+        if happening is lives.cold_stop and pool in {"gevent", "eventlet"}:
             assert runs == 1, "a plain pool of greenlets can lose the task"
