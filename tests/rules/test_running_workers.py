@@ -1,5 +1,7 @@
 """The problems of a worker that Cyme does not manage are put into sentences."""
 
+import pytest
+
 from cyme.models.inspection import HeldTask
 from cyme.models.limit_warnings import ignoring_limits
 from cyme.models.running_workers import RUNNING_MAX, Presence, RunningWorker, reads_pauses
@@ -97,3 +99,18 @@ def test_a_worker_is_online_if_it_answers_or_sends_events():
 
 def test_a_list_knows_that_a_worker_which_is_gone_was_attached():
     assert worker(Presence.GONE, is_identified=True).in_brief().is_attached
+
+
+@pytest.mark.parametrize(
+    ("fields", "problem"),
+    [
+        ({"state": Presence.SILENT, "queues": ("mail",)}, "It does not answer."),
+        ({"missing_additions": ("limits",)}, "It lacks the addition limits."),
+        (
+            {"expected_app": "shop"},
+            "Its CYME_APP is not shop, so it ignores the limits of that app.",
+        ),
+    ],
+)
+def test_each_problem_of_a_worker_is_one_sentence(fields, problem):
+    assert worker(**fields).problems == (problem,)
