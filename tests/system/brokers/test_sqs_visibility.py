@@ -121,7 +121,9 @@ def test_the_tasks_of_a_killed_worker_return_once_its_branch_is_back():
         shop.branches[1].start()
         eventually(lambda: releases(shop) == 3, 60)
         eventually(lambda: shop.runs()["long"] == 2, 60)
-        eventually(lambda: shop.branch.get(f"/cluster/tasks/{uuid}/")["returned"], 60)
+        # The branch may have died before it stored the task, which is then unknown at first.
+        path = f"/cluster/tasks/{uuid}/"
+        eventually(lambda: shop.branch.ask("GET", path).json.get("returned"), 60)
 
 
 @seldom
