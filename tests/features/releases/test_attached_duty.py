@@ -6,8 +6,12 @@ import gevent
 import pytest
 
 from cyme.features.releases.attached import duty, use_cases
-from cyme.features.releases.attached.duty import WORKERS_RECONNECT_S, AttachedReleases
-from cyme.features.releases.attached.facts import AttachedFacts
+from cyme.features.releases.attached.duty import (
+    NOTICE_PERIOD_S_MAX,
+    WORKERS_RECONNECT_S,
+    AttachedReleases,
+)
+from cyme.features.releases.attached.facts import FIRST_ANSWER_S, AttachedFacts
 from cyme.features.releases.attached.outlines import Outlines
 from cyme.features.releases.attached.stranded_queues import StrandedQueues
 from cyme.features.releases.attached.use_cases import VERDICT_POLL_S, Verdicts
@@ -37,7 +41,13 @@ from tests.doubles import double, recorder
 from tests.features.shop import NOW
 
 WORKER = RunningWorker(
-    id="w@h", node="w@h", state=Presence.RUNNING, release="v1", began_at=NOW, group="a"
+    id="w@h",
+    node="w@h",
+    state=Presence.RUNNING,
+    release="v1",
+    began_at=NOW,
+    asked_at=NOW,
+    group="a",
 )
 
 
@@ -101,6 +111,30 @@ def test_the_runs_of_a_new_release_get_its_number_at_once(step, telemetry):
     telemetry.attached_runs.learn.assert_called_with(
         {"w@h": Announced("shop", "v1", "a")}, {"shop": {"v1": 1}}, NOW
     )
+
+
+def labels(shop):
+    """Return the names of the releases, the first one first."""
+    by_number = sorted(shop.records.releases_of("shop"), key=lambda each: each.number)
+    return [each.label for each in by_number]
+
+
+def test_a_new_watch_does_not_take_the_first_heartbeat_for_the_first_release(shop, facts, step):
+    young = replace(WORKER, id="y@h", node="y@h", release="v2")
+    facts.workers = lambda _apps: {"shop": [replace(young, asked_at=None)]}
+    step()
+    assert labels(shop) == []
+    facts.workers = lambda _apps: {"shop": [replace(WORKER, began_at=NOW - 60), young]}
+    shop.clock.advance(NOTICE_PERIOD_S_MAX)
+    step()
+    assert labels(shop) == ["v1", "v2"]
+
+
+def test_a_worker_that_never_answers_gives_the_first_release_later(shop, facts, step):
+    facts.workers = lambda _apps: {"shop": [replace(WORKER, asked_at=None)]}
+    shop.clock.advance(FIRST_ANSWER_S + 1)
+    step()
+    assert labels(shop) == ["v1"]
 
 
 @pytest.mark.parametrize("news", ["none", "survey", "heartbeat", "time"])

@@ -46,6 +46,7 @@ WORKER = RunningWorker(
     state=Presence.RUNNING,
     release="v1",
     began_at=NOW,
+    asked_at=NOW,
     group="a",
     lasting_queues=("orders",),
 )

@@ -15,7 +15,7 @@ from typing import Final
 from cyme.brokers.keys import broker_key
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import CymeError
-from cyme.features.releases.attached.facts import AttachedFacts
+from cyme.features.releases.attached.facts import FIRST_ANSWER_S, AttachedFacts
 from cyme.features.releases.attached.outlines import Outlines
 from cyme.features.releases.attached.writer import GroupReleaseWriter
 from cyme.features.releases.inquiries import Inquiries
@@ -223,19 +223,25 @@ class AttachedReleases(UseCases):
     def _next_change(self, app: App, workers: Sequence[RunningWorker]) -> Change | None:
         if not any(each.release for each in workers):
             return None
+        labelled_releases = self._labelled(app)
+        if not labelled_releases and not self._knows_ages(workers):
+            return None  # The oldest worker has the first release, which gets no trial.
         running = releases.current(app, self._records.release(app.name))
         blank = self._release_writer.new(
             app, (running, running), ReleaseKind.DEPLOY, PLATFORM, RolloutOptions()
         )
         histories = stored_histories(self._records, app.name)
-        observation = Observation(
-            blank, self._labelled(app), histories, workers, self._clock.wall()
-        )
+        observation = Observation(blank, labelled_releases, histories, workers, self._clock.wall())
         if change := observation.arrival():
             return change.watched_for(timer_s(self._trial_lengths.default_watch_s(app.name)))
         # Workers that this branch has not found yet would seem to be gone.
         may_reconnect = self._attached_facts.broker_back_s() < WORKERS_RECONNECT_S
         return None if may_reconnect or self._seen_s < REPLACED_S else observation.rollback()
+
+    def _knows_ages(self, workers: Sequence[RunningWorker]) -> bool:
+        """Return whether the workers have told their uptimes, or have had the time for it."""
+        have_answered = all(each.has_answered for each in workers if each.runs)
+        return have_answered or self._seen_s > FIRST_ANSWER_S
 
     def _judge(
         self,
