@@ -2,6 +2,7 @@
 
 from collections import Counter
 
+import psutil
 import pytest
 
 from cyme.brokers.control.sessions import fetch_refusal
@@ -22,6 +23,10 @@ if sys.argv[-1].endswith("@0"):
 
 def waiting_clients(client):
     return client.info("clients")["blocked_clients"]
+
+
+def sockets_of(process):
+    return {each.laddr for each in process.net_connections("tcp")}
 
 
 def run_one(shop, **options):
@@ -149,9 +154,10 @@ def test_reserved_tasks_do_not_wait_for_an_answer_of_redis(url, client, tmp_path
 def test_a_process_of_the_pool_sends_over_one_connection(url, tmp_path):
     with opened(url, tmp_path) as shop:
         shop.start("prefork", options=["-c1"])
-        run_one(shop)
-        before = shop.proxy.open_connections
         link = shop.celery.signature("other", ["linked"], queue=shop.name, immutable=True)
         run_one(shop, link=link)
         shop.until(lambda: "linked" in shop.names("other"))
-        shop.until(lambda: shop.proxy.open_connections <= before + 1)
+        # The main process opens connections whenever it needs them, so they do not count.
+        worker = psutil.Process(shop.workers[0].pid)
+        (process,) = worker.children()
+        assert len(sockets_of(process) - sockets_of(worker)) == 1
