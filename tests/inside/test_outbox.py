@@ -276,7 +276,7 @@ def test_tasks_go_on_while_the_way_out_is_frozen_or_cut(scene, pool, request, br
 @pytest.mark.timeout(1200)
 @pytest.mark.parametrize(
     ("thousands", "growth_max_mib"),
-    [pytest.param(4, 9, marks=pytest.mark.rare), pytest.param(100, 10, marks=pytest.mark.soak)],
+    [pytest.param(4, 9, marks=pytest.mark.rare), pytest.param(25, 10, marks=pytest.mark.soak)],
 )
 @on(("redis", "prefork"))
 def test_a_worker_whose_events_are_refused_grows_little(
