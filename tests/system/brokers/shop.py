@@ -8,6 +8,8 @@ from collections import Counter
 from contextlib import contextmanager
 from unittest.mock import patch
 
+import pytest
+
 from tests.system.clusters import together
 from tests.system.command import Cyme
 from tests.waiting import eventually
@@ -97,7 +99,10 @@ class Shop:
     def reaches(self, uuid, state, *, is_everywhere=False):
         path = f"/cluster/tasks/{uuid}/"
         for branch in self.branches if is_everywhere else [self.branch]:
-            eventually(lambda b=branch: b.ask("GET", path).json.get("state") == state, 60)
+            try:
+                eventually(lambda b=branch: b.ask("GET", path).json.get("state") == state, 60)
+            except AssertionError:
+                pytest.fail(f"{branch.name} does not show {state}: {branch.ask('GET', path).json}")
 
     def depth(self, queue):
         return self.branch.ask("GET", f"/shop/queues/{queue}/stats/").json.get("depth")
