@@ -46,7 +46,6 @@ WORKER = RunningWorker(
     state=Presence.RUNNING,
     release="v1",
     began_at=NOW,
-    asked_at=NOW,
     group="a",
     lasting_queues=("orders",),
 )
@@ -71,7 +70,7 @@ class Watch:
     """The duty with real writers. A trial stays open unless its group is among ``passing``."""
 
     def __init__(self, shop):
-        self.workers = [WORKER]
+        self.workers = [replace(WORKER, asked_at=NOW)]
         self.passing = set()
         self.facts = double(
             AttachedFacts,
