@@ -6,7 +6,7 @@ from cyme.errors import Conflict, Forbidden, InvalidRequest, NotFound, Overloade
 from cyme.hosting.adoption.interfaces import ForeignWorkers
 from cyme.hosting.adoption.rules.process_managers import ProcessManager
 from cyme.hosting.adoption.rules.steps import TWIN_START_TIMEOUT_S, ForeignWorker
-from cyme.hosting.adoption.use_cases import ADOPTION_RETENTION_S
+from cyme.hosting.adoption.use_cases import ADOPT_TIMEOUT_S, ADOPTION_RETENTION_S
 from cyme.models.application import Application
 from cyme.models.branches import BranchInfo
 from cyme.models.command_lines import CeleryCommand
@@ -312,5 +312,6 @@ def test_a_failed_adoption_stays_failed_when_its_worker_is_restarted(house, mach
     adopt(house)
     states(house, TWIN_START_TIMEOUT_S + 1)
     machine.workers = [OTHER]
-    house.admin.hosting.adoptions.adopt_here(OTHER.process, Wish(name="second"), False)
+    adopt_here = house.admin.hosting.adoptions.adopt_here
+    adopt_here(OTHER.process, Wish(name="second"), False, timeout_s=ADOPT_TIMEOUT_S)
     assert sorted(states(house, 1)) == ["failed", "starting"]
