@@ -162,6 +162,7 @@ class RunningWorker(Struct, frozen=True, kw_only=True):
         expected_app: Its app, if the worker reads the limits of another one.
         celery: The version of its Celery; empty if it reports none, or has ended.
         began_at: When it last came online.
+        may_be_older: Whether ``began_at`` is only the moment when Cyme first heard it.
         is_identified: Whether it states its identity, and so also its app, group and release.
         asked_at: When the last survey began that it has answered; None if it has answered none.
         is_heard: Whether its task events arrive.
@@ -207,6 +208,7 @@ class RunningWorker(Struct, frozen=True, kw_only=True):
     release: str = ""
     pool: str = ""
     began_at: float | None = None
+    may_be_older: bool = False
     instance: str | None = None
     branch: str | None = None
     id: str = ""

@@ -53,6 +53,7 @@ class WorkerRecord(Struct):
     Attributes:
         seen_at: The time of its last event, in seconds since 1970 UTC.
         began_at: When it last came online, or was first heard.
+        is_start_heard: Whether this branch has heard it come online.
         left_at: When it announced its shutdown; it may finish tasks after that.
         is_up: Whether it was online and not silent when ``WorkerRecords`` last listed it.
         mixed_at: When its heartbeats last changed their release without a start. It then stands
@@ -63,6 +64,7 @@ class WorkerRecord(Struct):
     node: str
     seen_at: float
     began_at: float
+    is_start_heard: bool = False
     left_at: float | None = None
     breaks: tuple[Break, ...] = ()
     online: bool = True
@@ -132,6 +134,7 @@ class WorkerRecord(Struct):
 
     def record_event(self, event: WorkerEvent, now: float) -> None:
         self.online = event.online
+        self.is_start_heard |= event.is_start
         self.left_at = None if event.online else now
         self.period_s = event.period_s or self.period_s
         self.heartbeat_at = now

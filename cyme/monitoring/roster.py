@@ -87,6 +87,12 @@ class WorkerPast(NamedTuple):
         return max(starts, default=self.asked_at)
 
     @property
+    def may_be_older(self) -> bool:
+        """Whether neither an event nor an uptime has shown its start."""
+        is_start_heard = self.heard is not None and self.heard.is_start_heard
+        return not (is_start_heard or self.processes)
+
+    @property
     def group(self) -> str:
         """The name of its group; empty if it has neither answered nor stated that."""
         if self.profile is None:

@@ -97,6 +97,7 @@ class WorkerDescriptions(Struct, frozen=True, kw_only=True, dict=True):
             # Its life.
             seen_at=past.seen_at,
             began_at=past.began_at,
+            may_be_older=past.may_be_older,
             asked_at=past.asked_at if past.profile else None,
             left_at=past.left_at,
             is_lost=past.is_lost,

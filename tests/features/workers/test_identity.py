@@ -96,6 +96,16 @@ def test_each_task_has_the_release_of_its_own_worker(watched):
     assert [each.mixed_at for each in watched.running_workers.watched()] == [None, None]
 
 
+@pytest.mark.parametrize(
+    ("first", "may_be_older"), [("worker-online", False), ("worker-heartbeat", True)]
+)
+def test_a_worker_may_be_older_unless_its_start_was_heard(watched, first, may_be_older):
+    for kind in (first, "worker-heartbeat"):
+        send(watched, kind, stated=SHOP)
+    (worker,) = watched.running_workers.watched()
+    assert worker.may_be_older is may_be_older
+
+
 def test_namesakes_are_listed_with_the_queues_that_they_state(watched):
     for statement in (SHOP, BILLING):
         send(watched, "worker-online", stated=statement)

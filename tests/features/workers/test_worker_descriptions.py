@@ -47,6 +47,7 @@ def test_a_watched_worker_is_described_by_its_answer_and_its_events(watched):
         group="orders",
         release="v7",
         began_at=watched.clock.wall(),
+        may_be_older=True,
         id=NODE,
         asked_at=watched.clock.wall(),
         is_heard=True,

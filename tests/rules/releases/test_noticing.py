@@ -97,6 +97,24 @@ SIGHTS = {
         [mail("m1")],
         "m1 pending deploy pending",
     ),
+    "a busy worker that has not told its age": (
+        [FIRST],
+        [had(1)],
+        [mail("m1", 390, may_be_older=True)],
+        None,
+    ),
+    "a worker that never tells its age": (
+        [FIRST],
+        [had(1)],
+        [mail("m1", 200, may_be_older=True)],
+        "m1 pending deploy pending",
+    ),
+    "a worker that has crashed before it told its age": (
+        [FIRST],
+        [had(1)],
+        [mail("m1", 390, may_be_older=True, ended_at=395, is_lost=True)],
+        "m1 pending deploy pending",
+    ),
     "a new name": ([V1], [had(1)], [OLD, pod("v2")], "v2 pending deploy pending"),
     "a new name that crashed": (
         [V1],

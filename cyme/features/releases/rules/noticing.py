@@ -4,6 +4,7 @@ Laws:
 
 * A name that is new to a group gets a trial there. More workers of a known name get none.
 * The first release that Cyme sees has no trial, because it may have run for months.
+* In a group that is new to Cyme, a worker whose start it has not seen gets time to tell its age.
 * The platform has rolled a group back when all workers of its latest name are gone, and workers of
   an earlier name have started. Only that gives the app a record of a rollback.
 * If the earlier workers have merely gone on, the group returns to their name after the trial.
@@ -34,6 +35,8 @@ from cyme.values import replace
 #: Kubernetes waits up to five minutes between two restarts.
 REPLACED_S: Final = timer_s(10.0)
 RESTARTED_S: Final = timer_s(330.0)
+#: A worker has this many seconds to tell its age. A solo worker answers only between two tasks.
+AGE_AWAITED_S: Final = timer_s(120.0)
 
 _FIRST: Final = "it is the first release that Cyme has seen, so there is none to compare it with"
 
@@ -127,7 +130,7 @@ class Observation(Struct, frozen=True):
         shows_group = worker.runs or worker.was_missed
         if record is None:
             if self.latest_first and worker.started_at > self.latest_first[-1].updated_at:
-                return self._trial(worker)
+                return None if self._awaits_age(worker) else self._trial(worker)
             if not shows_group:
                 return None
             first = replace(self._record(worker), state=ReleaseState.DONE, reason=_FIRST, tried=())
@@ -135,6 +138,10 @@ class Observation(Struct, frozen=True):
         if record.state in OPEN or not self._is_covered(worker, record):
             return self._trial(worker)
         return Change(self._untried(worker, record)) if shows_group else None
+
+    def _awaits_age(self, worker: RunningWorker) -> bool:
+        has_time_left = self.now - worker.online_since < AGE_AWAITED_S
+        return worker.runs and worker.may_be_older and has_time_left
 
     def _is_covered(self, worker: RunningWorker, record: Release) -> bool:
         """Return whether the verdict of a record also stands for a group that is new to Cyme."""
