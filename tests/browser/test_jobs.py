@@ -96,6 +96,8 @@ class Job:
 
     def open(self, screen):
         self.click(self.page.get_by_role("navigation").get_by_role("link", name=screen))
+        # The earlier screen stays until the next one has loaded, and may have the same links.
+        expect(self.main).not_to_have_attribute("aria-busy", "true")
 
     def key(self, key):
         self._steps += 1
