@@ -17,6 +17,7 @@ from typing import Any
 from celery.worker import state
 
 from cyme.inside.other_user import has_branch, own_file
+from cyme.inside.worker.life.sleeping import sleep
 
 logger = logging.getLogger(__name__)
 
@@ -40,7 +41,7 @@ class FinishingReport:
 
     def _run(self) -> None:
         while True:
-            time.sleep(TASK_LIST_PERIOD_S)
+            sleep(TASK_LIST_PERIOD_S)
             try:
                 self._list_tasks()
             except RuntimeError:  # a task ended while the tasks were listed

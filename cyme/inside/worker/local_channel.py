@@ -33,6 +33,7 @@ from kombu.utils.json import dumps
 
 from cyme.inside.worker.hooks import Hooks
 from cyme.inside.worker.life.happenings import Happening
+from cyme.inside.worker.life.sleeping import sleep
 from cyme.inside.worker.spool import EventSpool
 from cyme.inside.worker.sqs import channel as sqs
 from cyme.worker_protocol.commands import ANSWER_IN, READS_OWN_TYPES
@@ -151,7 +152,7 @@ class LocalControl:
 def _serve(listener: socket.socket, answer_next: Callable[[], bool]) -> None:
     while listener.fileno() >= 0:
         if not answer_next():
-            time.sleep(0.1)
+            sleep(0.1)
 
 
 def _answer_next(listener: socket.socket, node: Any, is_connected: Callable[[], bool]) -> bool:

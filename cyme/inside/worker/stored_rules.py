@@ -23,6 +23,7 @@ from cyme.inside.private_connections import connect, drop, new_connection
 from cyme.inside.worker.error_texts import error_text
 from cyme.inside.worker.hooks import Hooks, Points
 from cyme.inside.worker.life.happenings import Happening
+from cyme.inside.worker.life.sleeping import sleep
 from cyme.worker_protocol.additions import APP_VARIABLE, RULES_ADDITION, missing_permission
 from cyme.worker_protocol.limits.definitions import Limits
 from cyme.worker_protocol.limits.session import BROKER_KINDS
@@ -104,7 +105,7 @@ class StoredRules:
             self._thread.start()
         while self._checked_at < asked_at and time.monotonic() < asked_at + timeout_s:
             state.maybe_shutdown()
-            time.sleep(_WAIT_STEP_S)
+            sleep(_WAIT_STEP_S)
         if not self._versions and RULES_ADDITION in self._faults:
             logger.warning("Cyme: the worker consumes without the stored limits and cancels.")
 

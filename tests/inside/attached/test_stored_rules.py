@@ -104,6 +104,25 @@ module.connect = lambda it, connect=module.connect: time.sleep(1) or connect(it)
 
 
 @pytest.mark.redis
+@pytest.mark.long
+def test_a_worker_with_a_limit_runs_where_sleeping_fails(redis_url, tmp_path):
+    as_under_libfaketime = """
+def refuse(seconds):
+    raise OSError(22, "Invalid argument")
+
+time.sleep = refuse
+import cyme.attach
+"""
+    app = unique("app")
+    store_limit(redis_url, app, "note", at_once=1)
+    with attached_worker(redis_url, tmp_path, code=as_under_libfaketime, CYME_APP=app) as worker:
+        worker.send("note", "a")
+        worker.await_line("ran a")
+        eventually(lambda: worker.passed() == {"alive", "ready"}, 30)
+        assert "Invalid argument" not in worker.log
+
+
+@pytest.mark.redis
 def test_a_worker_that_may_not_read_the_rules_works_and_announces_that(tmp_path):
     with servers.redis_database() as url, Redis.from_url(url) as client:
         user = unique("user")

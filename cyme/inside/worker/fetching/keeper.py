@@ -9,12 +9,12 @@ It connects for each round, because small hosted plans allow few connections.
 from __future__ import annotations
 
 import threading
-import time
 from typing import Any
 
 from cyme.inside.worker.fetching.messages import Messages
 from cyme.inside.worker.fetching.stand_in import StandIn
 from cyme.inside.worker.life.happenings import Life
+from cyme.inside.worker.life.sleeping import sleep
 from cyme.inside.worker.native_threads import has_greenlets
 from cyme.inside.worker.redis_pools import private_pool
 from cyme.worker_protocol.sessions.refusals import is_lasting
@@ -50,7 +50,7 @@ class Keeper:
     def _run(self) -> None:
         pause_s = KEEPER_ROUND_PERIOD_S
         while True:
-            time.sleep(pause_s)
+            sleep(pause_s)
             if self._life.is_forked:  # a greenlet outlives a fork, which may outlive the worker
                 return
             try:

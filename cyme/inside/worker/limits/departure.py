@@ -17,6 +17,7 @@ from typing import Any
 from kombu import Queue
 
 from cyme.inside.worker.error_texts import error_text
+from cyme.inside.worker.life.sleeping import sleep
 from cyme.inside.worker.limits.lines import Lines
 from cyme.inside.worker.limits.permits import SESSION_CHECK_PERIOD_S, NoSession, open_session
 from cyme.worker_protocol.limits.definitions import Limit, Limits, Line
@@ -53,7 +54,7 @@ class Departure:
         try:
             self._lines.leave()
         except NoSession:  # it counts as a server until its thread has replaced it
-            time.sleep(2 * SESSION_CHECK_PERIOD_S)
+            sleep(2 * SESSION_CHECK_PERIOD_S)
         try:
             session, close = open_session(self._app)
             try:

@@ -19,6 +19,7 @@ from typing import Any, NamedTuple
 
 from cyme.inside.private_connections import CONNECT_TIMEOUT_S, connect, drop, new_connection
 from cyme.inside.worker.error_texts import error_text
+from cyme.inside.worker.life.sleeping import sleep
 from cyme.worker_protocol.additions import LIMITS_ADDITION, missing_permission
 from cyme.worker_protocol.limits.definitions import Limit, Limits, key_of
 from cyme.worker_protocol.limits.session import (
@@ -109,7 +110,7 @@ class Permits:
         while time.monotonic() < deadline and not self._is_fault_logged:
             if self._session is not None and self.may_grant:
                 return
-            time.sleep(SESSION_CHECK_PERIOD_S / 5)
+            sleep(SESSION_CHECK_PERIOD_S / 5)
 
     def acquire(self, request: Any, limit: Limit, key: str) -> bool:
         """Return whether a task may start now."""
@@ -164,7 +165,7 @@ class Permits:
                 self._check()
             except Exception as exc:  # noqa: BLE001 - the top of a thread; it tries again
                 self._log_fault(exc)
-            time.sleep(SESSION_CHECK_PERIOD_S)
+            sleep(SESSION_CHECK_PERIOD_S)
 
     def _check(self) -> None:
         if time.monotonic() - self._refused_at > REFUSAL_REPORTED_S:

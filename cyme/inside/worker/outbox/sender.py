@@ -13,6 +13,7 @@ from typing import NamedTuple, Protocol
 
 from cyme.inside.worker.error_texts import error_text
 from cyme.inside.worker.life.happenings import Life
+from cyme.inside.worker.life.sleeping import sleep
 from cyme.inside.worker.native_threads import native
 from cyme.inside.worker.outbox.backlog import LARGE_ITEM_BYTES, Backlog, Item
 from cyme.worker_protocol.outbox import BLOCKED, REFUSED, UNREACHABLE
@@ -166,7 +167,7 @@ class Sender:
         while self._backlog.has(item) and not (self._is_open and self._backlog.is_under_way(item)):
             if self._is_waiting_in_vain(item, timeout_s):
                 return
-            time.sleep(PROGRESS_POLL_S)
+            sleep(PROGRESS_POLL_S)
 
     def wait_for(self, item: Item, timeout_s: float) -> None:
         """Wait until all is sent up to an item, unless the broker is likely to need longer.
@@ -174,7 +175,7 @@ class Sender:
         The timeout counts from the moment at which the item was added.
         """
         while self._backlog.has_any_up_to(item) and not self._is_waiting_in_vain(item, timeout_s):
-            time.sleep(PROGRESS_POLL_S)
+            sleep(PROGRESS_POLL_S)
 
     def _is_waiting_in_vain(self, item: Item, timeout_s: float) -> bool:
         now = time.monotonic()
@@ -190,7 +191,7 @@ class Sender:
         while (self._backlog or self._is_open) and time.monotonic() < deadline:
             if self._failures > failures_max or self.trouble in (_IS_BLOCKED, _IS_STALLED):
                 break
-            time.sleep(PROGRESS_POLL_S)
+            sleep(PROGRESS_POLL_S)
         self._log_trouble()
         if lost := sum((self.waiting() + self.given_up()).values()):
             logger.warning("Cyme: %d of the %s have not reached the broker", lost, self._what)

@@ -18,6 +18,7 @@ from celery.worker.state import total_count
 from cyme.inside.worker.gate import Gate
 from cyme.inside.worker.hooks import Hooks
 from cyme.inside.worker.life.happenings import Happening, Life
+from cyme.inside.worker.life.sleeping import sleep
 from cyme.inside.worker.probes.broker_checks import has_waiting
 from cyme.inside.worker.probes.evidence import (
     Activity,
@@ -192,15 +193,15 @@ class Monitor(Gate):
         while not (self._is_stopping and current in _HANGING):
             current = self._report()
             is_starting = current in (health.STARTING, health.POOL_STARTING)
-            time.sleep(START_REPORT_PERIOD_S if is_starting else REPORT_PERIOD_S)
+            sleep(START_REPORT_PERIOD_S if is_starting else REPORT_PERIOD_S)
         self._end_faulty_worker(current)
 
     def _end_faulty_worker(self, fault: health.Health) -> None:
         """End a worker that would hang in its stop until the platform's grace period is over."""
-        time.sleep(FAULTY_STOP_S)
+        sleep(FAULTY_STOP_S)
         while self._runs_task():
             self._file.report(health.STOPPING)
-            time.sleep(REPORT_PERIOD_S)
+            sleep(REPORT_PERIOD_S)
         line = f"Cyme: ending the worker, because it does not stop. {fault.detail}\n"
         with suppress(OSError):
             os.write(_STDERR, line.encode())
@@ -224,7 +225,7 @@ class Monitor(Gate):
             if (fault := self._evidence.fault) and fault is not known:
                 logger.error("Cyme: the liveness probe fails. %s", fault.detail)
             before = suspicion
-            time.sleep(BROKER_CHECK_PERIOD_S)
+            sleep(BROKER_CHECK_PERIOD_S)
 
     def _is_supported(self, suspicion: Suspicion) -> bool:
         """Return whether the broker does not explain what the worker is suspected of."""

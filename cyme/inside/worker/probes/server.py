@@ -10,10 +10,10 @@ import select
 import signal
 import socket
 import sys
-import time
 from collections.abc import Callable
 from contextlib import suppress
 
+from cyme.inside.worker.life.sleeping import sleep
 from cyme.worker_protocol.health import PROBES, Health, health_in
 
 #: Beyond this many connections without a whole request, the oldest is closed.
@@ -56,7 +56,7 @@ class Server:
         try:
             connection, _ = self._listener.accept()
         except OSError:  # without a free descriptor, the listener stays readable
-            time.sleep(POLL_TIMEOUT_MS / 1000)
+            sleep(POLL_TIMEOUT_MS / 1000)
         else:
             connection.setblocking(False)
             self._requests[connection] = b""
