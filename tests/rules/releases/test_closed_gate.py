@@ -55,6 +55,18 @@ LEFT = {
     "the old workers have stopped first": ({"left_at": 150.0}, True),
     "it was scaled to zero before": (LONG_AGO, False),
     "it still has a worker": ({"workers": [NEW, mail("v1", 100)]}, False),
+    "its Jobs come and go": ({"workers": [NEW, mail("v1", 204, ended_at=205)]}, False),
+    "a Job has come after it had seemed to leave": (
+        {
+            "trial": replace(MOVED, replaces=("mail",)),
+            "workers": [NEW, mail("v1", 380, ended_at=390)],
+        },
+        False,
+    ),
+    "its last worker is still remembered": (
+        {"workers": [NEW, mail("v1", 100, ended_at=205)]},
+        True,
+    ),
     "it has had the release": ({"known": [had(2, group="mail")]}, False),
     "another group has only replaced its own": ({"known": [had(1)], "workers": OLD_AND_NEW}, False),
     "another group has grown": (

@@ -8,6 +8,7 @@ Laws:
 * A queue that another group or app reads is never the release's, also while that has no worker.
 * Workers whose queues change form another group. So a group *replaces* those that lose their last
   worker during its rollout, if it is new or has grown. Their workers count as its earlier ones.
+* A group is not replaced while its platform starts workers for it, as it does for Jobs.
 * A queue is the release's if its workers send to it, and no other code was seen to do so. The code
   of a failed release does not count.
 * So is a queue that the group's earlier workers have read, and its new ones do not.
@@ -129,6 +130,7 @@ class QueueUse(Struct, frozen=True, kw_only=True, dict=True):
             since = trial.began_at - READER_DUE_S
             empty = self.groups.keys() - self._read_by_group.keys()
             names.update(it for it in empty if self._last_worker_at(it) >= since)
+        names -= {each.group for each in self.workers if each.started_at > trial.began_at}
         return tuple(sorted(names & self._lacking(trial)))
 
     def _last_worker_at(self, group: str) -> float:
