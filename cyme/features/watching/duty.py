@@ -146,6 +146,8 @@ class Watching(UseCases):
             return
         surveyed = self._workers.unsupervised()
         workers = [each for each in surveyed if each.app == app and each.runs]
+        if any(each.is_identified and not each.has_answered for each in workers):
+            return  # It is attached, and only its first answer will name its additions.
         if workers and not any(each.can(Ability.LIMITS) for each in workers):
             raise Conflict(
                 f"Cyme only watches {listed([each.node for each in workers])}, and no worker "

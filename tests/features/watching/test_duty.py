@@ -15,6 +15,7 @@ from cyme.values import replace
 from tests.controller.house import BROKER
 from tests.doubles import spy
 from tests.features.workers.fleet import ATTACHED, NODE, Fleet, watched  # noqa: F401 - a fixture
+from tests.features.workers.test_identity import send, stated
 
 BILLING = replace(ATTACHED, app="billing")
 ELSEWHERE = Broker("redis://127.0.0.1:7001/0")
@@ -252,6 +253,13 @@ def test_a_limit_needs_no_survey_if_a_known_worker_applies_it(fleet, watching):
     pings = fleet.surveys.pings
     watching.check_can_limit("shop")
     assert fleet.surveys.pings == pings
+
+
+def test_an_attached_worker_that_has_not_answered_yet_prevents_no_limit(fleet, watching):
+    step(fleet)
+    send(fleet, "worker-online", stated=stated("a1"))
+    watching.check_can_limit("shop")
+    assert [(each.app, each.has_answered) for each in fleet.listed().values()] == [("shop", False)]
 
 
 def test_a_plain_worker_that_has_left_prevents_no_limit(fleet, watching):
