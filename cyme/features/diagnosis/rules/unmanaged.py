@@ -14,12 +14,21 @@ def unmanaged_workers(facts: Facts) -> Iterator[Finding]:
     return filter(None, (_harm(facts, each) for each in facts.unmanaged))
 
 
+def _is_former_worker(facts: Facts, worker: RunningWorker) -> bool:
+    """Return whether it is a worker that an instance had on a branch that has left the cluster.
+
+    The next event leader may have missed its shutdown. It would answer if it still ran.
+    """
+    name = worker.node.partition("@")[0]
+    return not worker.has_answered and any(each.instance == name for each in facts.workers)
+
+
 def _harm(facts: Facts, worker: RunningWorker) -> Finding | None:
     """Return the finding of a worker that discards tasks, sends them twice, or competes for them.
 
     A worker is not a finding if it is the only consumer of an app's queue and works correctly.
     """
-    if worker.state is Presence.GONE:
+    if worker.state is Presence.GONE or _is_former_worker(facts, worker):
         return None
     ours = {name for each in facts.workers if each.runs for name in each.queues}
     contested = [name for name in worker.shared_queues if name in ours]

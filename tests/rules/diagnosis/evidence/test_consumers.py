@@ -315,6 +315,17 @@ def test_a_task_without_a_queue_is_unrouted_in_the_app_that_knows_it():
     assert (found.app, found.tasks) == ("shop", ("t9",))
 
 
+@pytest.mark.parametrize(
+    ("node", "asked_at", "findings"), [("w1@m9", None, 0), ("w1@m9", 1.0, 1), ("old@m9", None, 1)]
+)
+def test_an_instances_worker_on_a_branch_that_has_left_counts_only_if_it_answers(
+    node, asked_at, findings
+):
+    other = stranger(node, shared_queues=("orders",), sends_events=True, asked_at=asked_at)
+    known = facts(worker("w1"), unmanaged=(other,))
+    assert len(said(unmanaged.unmanaged_workers, known)) == findings
+
+
 def test_an_unmanaged_worker_competes_only_with_instances_that_run():
     other = (stranger(shared_queues=("orders",), taken=2),)
     assert said(unmanaged.unmanaged_workers, facts(stopped_worker(), unmanaged=other)) == []
