@@ -1,4 +1,5 @@
 import _thread
+import threading
 
 import pytest
 from celery import _state, signals
@@ -8,13 +9,18 @@ from celery.worker.request import Request
 from kombu.transport import memory, virtual
 
 from cyme.inside.worker import hooks, native_threads
+from cyme.inside.worker.life import sleeping
 from tests.additions.worker import Clock, Threads, Worker
 from tests.doubles import double
 
 
 @pytest.fixture
-def clock():
-    return Clock()
+def clock(monkeypatch):
+    """A clock on which the additions also sleep."""
+    clock = Clock()
+    event = double(threading.Event, wait=lambda seconds: clock.sleep(seconds))  # noqa: PLW0108
+    monkeypatch.setattr(sleeping, "threading", double(threading, Event=lambda: event))
+    return clock
 
 
 @pytest.fixture

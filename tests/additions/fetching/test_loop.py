@@ -192,7 +192,6 @@ def test_the_lists_of_a_cancelled_consumer_are_forgotten():
 def test_one_keeper_closes_silent_sessions_and_soon_repeats_a_failed_round(
     monkeypatch, clock, threads
 ):
-    monkeypatch.setattr(keeper, "time", clock)
     monkeypatch.setattr(keeper, "threading", threads)
     monkeypatch.setattr(keeper, "has_greenlets", lambda: False)
     monkeypatch.setattr(keeper, "Observer", lambda: double(Observer, silent=list))

@@ -71,7 +71,6 @@ def test_a_closed_connection_ends_the_try(thread, sock, messages):
 
 
 def test_the_keeper_of_a_fork_renews_nothing(messages, clock, threads, monkeypatch):
-    monkeypatch.setattr(keeper, "time", clock)
     monkeypatch.setattr(keeper, "threading", threads)
     monkeypatch.setattr(keeper, "has_greenlets", lambda: False)
     monkeypatch.setattr(keeper, "private_pool", lambda *_: double(ConnectionPool))

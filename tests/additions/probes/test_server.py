@@ -59,7 +59,6 @@ class Poll(list):
 @pytest.fixture
 def serve(monkeypatch, clock):
     monkeypatch.setattr(server, "select", double(select, poll=Poll))
-    monkeypatch.setattr(server, "time", clock)
 
     def serve(*clients):
         is_wanted = recorder(lambda: True, side_effect=[True] * 9 + [False])
