@@ -119,7 +119,8 @@ def value_of(written: str) -> object:
     """Return the value that an event has written with ``repr``, or else that text."""
     try:
         return ast.literal_eval(written)
-    except (ValueError, SyntaxError, TypeError, RecursionError):
+    except (ValueError, SyntaxError, TypeError, RecursionError, MemoryError):
+        # Python's parser raises MemoryError for a text that is nested too deeply.
         return written
 
 

@@ -11,7 +11,7 @@ import msgspec
 
 from cyme.api.flower.arguments import Arguments, refusal
 from cyme.api.flower.fleet import Fleet
-from cyme.api.flower.search import json_of
+from cyme.api.flower.search import json_of, value_of
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, operation
 from cyme.api.parameters import BODY_BYTES_MAX, parse_json, read_body
 from cyme.api.tasks import WAIT_S_MAX
@@ -26,6 +26,9 @@ _READY: Final = frozenset({TaskState.SUCCESS, TaskState.FAILURE, TaskState.REVOK
 
 #: No task is sent for later than this many seconds from now.
 _DELAY_S_MAX: Final = 1e10
+
+#: Longer arguments of an exception are not parsed, because that blocks the event loop.
+_ARGUMENTS_CHARS_MAX: Final = 500
 
 _Delay = Annotated[float, msgspec.Meta(ge=-_DELAY_S_MAX, le=_DELAY_S_MAX)]
 _Name = Annotated[str, msgspec.Meta(pattern=r"\A[ -~]+\Z", max_length=UUID_CHARS_MAX)]
@@ -122,7 +125,8 @@ class FlowerSendingResource:
             return seen.exception
         match outcome.result:
             case {"exc_type": kind, "exc_message": message}:
-                return self._masked(f"{kind}({message!r})")
+                arguments = _arguments_of(message, outcome.traceback or "")
+                return self._masked(f"{kind}({', '.join(map(repr, arguments))})")
         return None
 
     def _masked(self, text: str) -> str:
@@ -152,6 +156,22 @@ class FlowerSendingResource:
     def _check_backend(self) -> None:
         if not self._has_backend():
             raise refusal(503, "No result backend is configured")
+
+
+def _arguments_of(message: object, traceback: str) -> tuple[object, ...]:
+    """Return the arguments of an exception.
+
+    The message of an outcome joins them. A traceback's last line shows several as a tuple.
+    """
+    last_line = traceback.rstrip().rpartition("\n")[2]
+    written = last_line.partition(": ")[2]
+    if written == message or not written.startswith("(") or len(written) > _ARGUMENTS_CHARS_MAX:
+        return (message,)
+    arguments = value_of(written)
+    if not isinstance(arguments, tuple):
+        return (message,)
+    joined = ", ".join(str(each) for each in arguments if each is not None)
+    return arguments if joined == message else (message,)
 
 
 def _call_of(req: ApiRequest, task: str) -> Call:

@@ -82,6 +82,30 @@ def test_a_result_comes_from_the_source_that_has_it_whole(client, branch, outcom
     assert client.get(f"/api/task/result/{task}").json["result"] == shown
 
 
+@pytest.mark.parametrize(
+    ("message", "line", "shown"),
+    [
+        ("no order 8, 7", "('no order 8', 7)", "ValueError('no order 8', 7)"),
+        ("no order 8, 7", "no order 8, 7", "ValueError('no order 8, 7')"),
+        ("(8, 7)", "(8, 7)", "ValueError('(8, 7)')"),
+        ("8, 7", "8, 7", "ValueError('8, 7')"),
+        ("gone", "(8, 7)", "ValueError('gone')"),
+        pytest.param("gone", f"{'(' * 199}{'-' * 290})", "ValueError('gone')", id="too deep"),
+    ],
+)
+def test_an_exception_keeps_its_arguments_before_its_event_has_come(
+    client, branch, message, line, shown
+):
+    task = branch.tasks.new_id()
+    branch.closed.put("/watched/?show_arguments=true", headers=ADMIN)
+    branch.tasks.outcomes[task] = TaskOutcome(
+        state=TaskState.FAILURE,
+        result={"exc_type": "ValueError", "exc_message": message},
+        traceback=f"Traceback (most recent call last):\nValueError: {line}\n",
+    )
+    assert client.get(f"/api/task/result/{task}").json["result"] == shown
+
+
 def test_only_a_read_of_a_link_is_redirected(client):
     assert client.get("/tasks").status_code == 302
     assert client.post("/tasks").status_code == 403
