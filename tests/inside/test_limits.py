@@ -57,6 +57,8 @@ def test_a_blocked_tenant_blocks_nobody_and_a_changed_limit_applies(url, tmp_pat
         shop.until(lambda: shop.usage() == (2, 18) and len(shop.names("start")) >= 3)
         shop.stays(lambda: len(shop.names("start")) == 3, 0.5)
         shop.set_limit(at_once=None, starts=4, period_s=3.0)
+        # The two tasks that run must not end before the worker has read the new limit.
+        shop.stays(lambda: shop.names("end") == ["b"], 0.6)
         shop.open("secret-a")
         shop.until(lambda: len(shop.names("start")) >= 12)
         starts = [each[2] for each in shop.notes("start")][3:12]

@@ -114,14 +114,16 @@ class Links:
             self._greenlets.spawn(self._serve, near)
 
     def _serve(self, near):
-        name = self._name_of(near)
-        if name in self._refused:
-            near.close()
-            return
         try:
             far = socket.create_connection(self._server, CONNECT_TIMEOUT_S)
         except OSError:
             near.close()
+            return
+        # This lookup holds up all wires, and peers try a dead server many times a second.
+        name = self._name_of(near)
+        if name in self._refused:
+            near.close()
+            far.close()
             return
         far.settimeout(None)
         self._pairs[name] += [near, far]

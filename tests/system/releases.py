@@ -34,7 +34,9 @@ def install(home, source):
     [packages] = prefix.glob("lib/*/site-packages")
     (packages / "libraries.pth").write_text(sysconfig.get_path("purelib"))
     shutil.rmtree(packages / "cyme", ignore_errors=True)
-    shutil.copytree(source / "cyme", packages / "cyme")
+    # Other processes write bytecode under such names, and rename it during the copy.
+    unfinished = shutil.ignore_patterns("*.pyc.*")
+    shutil.copytree(source / "cyme", packages / "cyme", ignore=unfinished)
     for name in ("cyme", "cyme-branch"):
         code = Path(sys.executable).with_name(name).read_text().partition("\n")[2]
         (prefix / "bin" / name).write_text(f"#!{prefix}/bin/python\n{code}")
