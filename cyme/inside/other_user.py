@@ -34,6 +34,12 @@ def own_file(name: str) -> Path:
     return Path(os.environ.get(FILES_VARIABLE) or os.environ[MARKER], name)
 
 
+def branch_file(name: str) -> Path:
+    """Return the path of a file that the branch writes into the directory of the instance."""
+    own = os.environ.get(FILES_VARIABLE)
+    return (Path(own).parent if own else Path(os.environ[MARKER])) / name
+
+
 def change_user(options: dict[str, Any]) -> dict[str, Any]:
     """Apply ``--uid`` and ``--gid``, and return the options of the worker for the time after.
 

@@ -10,11 +10,12 @@ from dataclasses import dataclass, field
 from cyme.application.locations import Links
 from cyme.errors import WorkerStartFailed
 from cyme.models.application import ApplicationSource
-from cyme.models.records import Targets, WorkerSpec
+from cyme.models.records import Broker, Targets, WorkerSpec
 from cyme.models.releases import CodeLocation
 from cyme.models.workers import (
     CodeVersion,
     Finishing,
+    FinishingTask,
     Launch,
     Process,
     ProcessState,
@@ -182,12 +183,20 @@ class FakeWorkers:
             return
         worker.signals.append(signal)
         self.signalled.append((instance, signal))
+        if signal == "CONT":  # it reacts to the signal that has waited
+            worker.state = ProcessState.ALIVE
+            signal = "TERM"
         if signal == "KILL":
             self._end(worker, -9)
         elif signal == "TERM" and worker.tasks.count:
             worker.answers = False
         elif signal not in worker.ignores and worker.state is ProcessState.ALIVE:
             self._end(worker, 0)
+
+    def mark_silent(self, process: Process) -> None:
+        if worker := self._of(process):
+            tasks = (FinishingTask(f"t{n}", "task", None) for n in range(worker.tasks.count))
+            worker.finishing = worker.finishing or Finishing(self._clock.wall(), tuple(tasks))
 
     def leave(self, instance: str, process: Process) -> None:
         assert self._workers[instance].process == process
@@ -280,6 +289,8 @@ class FakeMachine:
         self.free_bytes = 8 * 1024**3
         self.links: dict[str | None, str] = {}  # the targets of working directories
         self.places: dict[int, CodeLocation] = {}  # of workers, by their pids
+        self.beats: dict[str, Sequence[int]] = {}  # the pids of each application's beats
+        self.ports: set[int] = set()  # at which servers listen
 
     def processors(self) -> int:
         return self.size
@@ -290,6 +301,13 @@ class FakeMachine:
     def runs_beat(self, pid: int, uptime_s: float) -> bool:
         del pid, uptime_s
         return False
+
+    def beats_of(self, celery_app: str, workdir: str | None, broker: Broker) -> Sequence[int]:
+        del workdir, broker
+        return self.beats.get(celery_app, ())
+
+    def is_listening(self, port: int) -> bool:
+        return port in self.ports
 
     def place_of(self, spec: WorkerSpec) -> CodeLocation:
         return CodeLocation(workdir=self.links.get(spec.workdir, spec.workdir))

@@ -7,6 +7,9 @@ MARKER = "CYME_WORKER"
 
 OWN_FILES = ("worker.pid", "worker.fresh", "worker.kept")
 
+#: The branch creates this file in the instance's directory when it stops a silent worker.
+SILENT_FILE = "finishing-{pid}.asked"
+
 #: A directory beside a private file. It has a readable link to that file, for such workers.
 SHARED_DIR = "shared"
 

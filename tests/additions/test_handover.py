@@ -1,6 +1,7 @@
 """A stopping worker gives back each task that it has not begun, and no other."""
 
 import json
+import os
 import threading
 import weakref
 from pathlib import Path
@@ -21,6 +22,7 @@ from cyme.inside.other_user import MARKER
 from cyme.inside.worker import finishing, handover, rabbitmq
 from cyme.inside.worker.connections import taken_messages
 from cyme.inside.worker.life.happenings import Happening
+from cyme.inside.worker.passing_on import pass_on_waiting, waiting_requests
 from tests.doubles import double, recorder, stub
 
 
@@ -57,11 +59,42 @@ def test_the_pid_file_goes_after_the_state_and_the_list_of_tasks(busy, tmp_path,
     monkeypatch.setenv(MARKER, str(tmp_path))
     steps = []
     busy._persistence = double(Persistent, save=lambda: steps.append("save"))
-    busy.pidlock = double(Pidfile, release=lambda: steps.append("release"))
+    busy.pidlock = double(Pidfile, read_pid=os.getpid, release=lambda: steps.append("release"))
     handover.release_files(busy.points.life, busy)
     assert (steps, busy.pidlock) == (["save", "release"], None)
     (report,) = tmp_path.glob("finishing-*.json")
     assert [each["uuid"] for each in json.loads(report.read_text())["tasks"]] == ["runs"]
+
+
+@pytest.mark.parametrize("is_cold", [False, True])
+def test_the_pid_file_of_a_successor_stays(busy, tmp_path, monkeypatch, is_cold):
+    monkeypatch.setenv(MARKER, str(tmp_path))
+    busy.points.life.is_cold = is_cold
+    busy.pidlock = lock = double(Pidfile, read_pid=os.getppid)
+    handover.release_files(busy.points.life, busy)
+    lock.release.assert_not_called()
+    assert busy.pidlock is None
+
+
+@pytest.mark.parametrize("is_stopping", [False, True])
+def test_a_marked_worker_is_silent_unless_it_stops(busy, tmp_path, monkeypatch, is_stopping):
+    monkeypatch.setenv(MARKER, str(tmp_path))
+    mark = tmp_path / f"finishing-{os.getpid()}.asked"
+    monkeypatch.setattr(handover, "sleep", lambda _: mark.touch())
+    life = busy.points.life
+    life.is_stopping = is_stopping
+    life.subscribers[Happening.SILENT].append((announced := []).append)
+    handover.stand_in(life, busy)
+    assert announced == ([] if is_stopping else [busy])
+
+
+def test_a_silent_worker_passes_on_what_waits_but_for_an_expired_task(busy):
+    busy.receive("later", countdown=60)
+    busy.receive("expired")
+    state.revoked.add("expired")
+    assert sorted(each.id for each in pass_on_waiting(busy.pool)) == ["later", "waits"]
+    assert sorted(each.id for each in state.reserved_requests) == ["expired", "runs"]
+    assert [each.id for each in waiting_requests()] == ["expired"]
 
 
 def test_a_worker_without_a_branch_keeps_its_pid_file(busy):
@@ -173,6 +206,7 @@ def test_the_report_goes_on_until_a_lasting_error(listed, monkeypatch, error, tr
 @pytest.mark.parametrize("is_first", [True, False], ids=["greenlet first", "stop first"])
 def test_a_task_whose_greenlet_exists_either_begins_or_goes_back(worker, monkeypatch, is_first):
     monkeypatch.setattr(worker.pool_cls, "is_green", True)
+    monkeypatch.setattr(worker.pool_cls, "uses_semaphore", False)
     worker.start(handover.install)
     worker.receive("t1")
     (request,), (gate,) = worker.waiting, worker.points.gates

@@ -152,7 +152,9 @@ class ActionRunner:
     def _signal(self, managed: ManagedInstance, name: str, process: Process | None) -> None:
         if process is None:
             return
-        if name == "TERM":
+        if name == "TERM" and managed.memory.stop and managed.memory.stop.was_silent:
+            self._workers.mark_silent(process)
+        elif name == "TERM":
             self._count_tasks(managed)
             self._check(managed)
         self._workers.signal(managed.name, process, name)

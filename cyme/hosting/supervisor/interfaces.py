@@ -81,10 +81,13 @@ class Workers(Protocol):
         """Return the bytes that the tasks of each name have left in some processes of a worker."""
 
     def signal(self, instance: str, process: Process, signal: str) -> None:
-        """Send ``TERM``, ``QUIT`` or ``KILL``; KILL reaches the whole process tree.
+        """Send ``TERM``, ``QUIT``, ``KILL`` or ``CONT``; the last two reach the whole process tree.
 
         Only the process of that identity is signalled; if it is gone nothing happens.
         """
+
+    def mark_silent(self, process: Process) -> None:
+        """Have a worker release its queues and list its tasks, even if it cannot react to TERM."""
 
     def leave(self, instance: str, process: Process) -> None:
         """Let a worker finish its tasks by itself, so that its successor can be started."""

@@ -70,6 +70,8 @@ def _blocking_pid(managed: ManagedInstance, now: float) -> int | None:
     status = managed.process_status
     if memory.stop is None or status is None or not status.pids:
         return None
+    if memory.stop.was_silent:  # the supervisor ends it unless it has tasks
+        return None
     if not desired.may_overlap or (desired.answers_when_busy and memory.answered_since is None):
         limit_s = BLOCKS_S
     else:

@@ -226,10 +226,10 @@ ATTACHED_ONLY = frozenset({"outline", "pause", "probes", "qos", "rules"})
 _HELD = "active_requests reserved_requests"
 _READS_OF_STATE = {
     "cancel": f"{_HELD} revoked task_ready",
-    "handover": _HELD,
+    "handover": f"{_HELD} revoked",
     "limits": f"{_HELD} task_ready",
     "outline": f"{_HELD} revoked",
-    "reliable-fetch": _HELD,
+    "reliable-fetch": f"{_HELD} revoked",
     "revokes": "revoked",
     "rules": "maybe_shutdown",
     "scheduled-runs": "reserved_requests",

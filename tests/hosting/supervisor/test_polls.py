@@ -74,7 +74,7 @@ def test_a_hung_worker_is_replaced_in_the_usual_time_after_its_first_missed_ques
     crowd.workers.pause("w1")
     crowd.brokers.poll_soon(BROKER)
     crowd.pass_time(POLICY.unresponsive_after_s + INTERVAL_S + 5)
-    assert crowd.workers.signalled == [("w1", "KILL")]
+    assert crowd.workers.signalled == [("w1", "TERM"), ("w1", "CONT")]
     assert crowd.status("w1").restarts == 1
 
 

@@ -152,18 +152,18 @@ def ask_in_vain(walk, process_status=ALIVE, *, until_s, is_busy=False, **seen):
 
 
 @pytest.mark.parametrize(
-    ("desired", "seen", "signal", "after_s", "testimony"),
+    ("desired", "seen", "after_s", "testimony"),
     [
-        (DESIRED, {}, "TERM", 70, "idle"),
-        (DESIRED, {"process_status": PAUSED}, "KILL", 70, "paused"),
-        (DESIRED, {"is_busy": True}, "TERM", 310, "busy"),
-        (SOLO, {"process_status": PAUSED}, "KILL", 70, "paused"),
-        (GREEN, {"process_status": replace(ALIVE, waits_for_events=True)}, "TERM", 70, "idle"),
+        (DESIRED, {}, 70, "idle"),
+        (DESIRED, {"process_status": PAUSED}, 70, "paused"),
+        (DESIRED, {"is_busy": True}, 310, "busy"),
+        (SOLO, {"process_status": PAUSED}, 70, "paused"),
+        (GREEN, {"process_status": replace(ALIVE, waits_for_events=True)}, 70, "idle"),
     ],
 )
-def test_a_worker_is_hung_when_its_process_shows_it_too(desired, seen, signal, after_s, testimony):
+def test_a_worker_is_hung_when_its_process_shows_it_too(desired, seen, after_s, testimony):
     walk = running(desired)
-    assert ask_in_vain(walk, until_s=1000, **seen) == ((Signal(signal),), after_s)
+    assert ask_in_vain(walk, until_s=1000, **seen) == ((Signal("TERM"),), after_s)
     assert testimony in walk.reason
     assert walk.memory.record.failures == 1
 
@@ -180,7 +180,7 @@ def test_missed_answers_are_shown_and_forgotten_when_it_answers():
 
 def test_too_few_questions_are_no_silence_however_long_ago_the_first_was_asked():
     walk = running()
-    for expected in ((), (), (Signal("KILL"),)):
+    for expected in ((), (), (Signal("TERM"),)):
         walk.now += 200
         assert walk.see(sees(PAUSED, asked_at=walk.now - 1)) == expected
 
@@ -279,4 +279,4 @@ def test_a_worker_that_a_full_broker_may_keep_out_is_restarted_only_if_it_is_pau
     assert walk.reason.endswith("refuses new connections")
     for now in (600, 630, 660):
         actions = walk.see(sees(PAUSED, asked_at=now, broker_is_full=True), at=now)
-    assert actions == (Signal("KILL"),)
+    assert actions == (Signal("TERM"),)

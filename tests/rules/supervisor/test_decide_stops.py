@@ -24,7 +24,6 @@ from tests.rules.supervisor.walk import (
     POLICY,
     PROCESS,
     REMOVED,
-    SOLO,
     UNWANTED,
     Walk,
     running,
@@ -197,25 +196,15 @@ def test_a_stop_goes_on_that_an_earlier_run_of_the_branch_began():
 
 
 @pytest.mark.parametrize(
-    ("before", "was_silent", "tasks", "process_status", "after_s", "signal"),
+    ("tasks", "process_status", "after_s", "signal"),
     [
-        (DESIRED, False, TWO, PAUSED, 60, "KILL"),
-        (DESIRED, False, RunningTasks(0), ALIVE, 300, "QUIT"),
-        (DESIRED, False, RunningTasks(0), replace(ALIVE, cpu_s=1e9), 300, None),
-        (DESIRED, True, None, ALIVE, 300, "QUIT"),
-        (SOLO, True, None, ALIVE, 300, None),
+        (TWO, PAUSED, 60, "CONT"),
+        (RunningTasks(0), ALIVE, 300, "QUIT"),
+        (RunningTasks(0), replace(ALIVE, cpu_s=1e9), 300, None),
     ],
 )
-def test_what_cannot_finish_is_not_waited_for(
-    before, was_silent, tasks, process_status, after_s, signal
-):
-    walk = running(before, at=0.0, policy=PATIENT)
-    if was_silent:
-        walk.memory = replace(walk.memory, state=InstanceState.UNRESPONSIVE)
-    walk.desired = replace(before, restarts_asked=1)
-    walk.see(sees())
-    if tasks is not None:
-        walk.take(stopping.counted(walk.memory, tasks))
+def test_what_cannot_finish_is_not_waited_for(tasks, process_status, after_s, signal):
+    walk = stopping_for(ASKED, tasks)
     assert walk.see(sees(process_status), at=after_s - 1) == ()
     assert walk.see(sees(process_status), at=after_s) == ((Signal(signal),) if signal else ())
 

@@ -72,7 +72,8 @@ class RandomWalk(Walk):
             assert self.memory.process is None
             assert self.desired.runs
             assert observed.broker_up
-        assert before.process or not any(isinstance(action, Signal) for action in actions)
+        signals = [each for each in actions if isinstance(each, Signal)]
+        assert before.process or all(each.process for each in signals)
 
     def outcome(self, before):
         """Return what starting a worker came to."""
@@ -89,6 +90,7 @@ class RandomWalk(Walk):
         """What is settled is not decided again by time alone, so that may change nothing."""
         process_status = replace(ALIVE, cpu_s=self.now) if self.memory.process else None
         same = replace(observed, process_status=process_status, asked_at=None, report=None)
+        same = replace(same, leaving=(ALIVE,) * len(self.memory.leaving))
         settled = decide.decide(self.case(same), self.memory)
         if self.memory.is_settled and (settled.memory, settled.actions) == (self.memory, ()):
             later = replace(self.case(same), now=self.now + 1e6)

@@ -4,6 +4,7 @@
 Cyme gave it (the application chooses any others), and how long its start took. The next start is
 allowed at least that long. ``leaving.json`` names the earlier workers, which finish their tasks.
 Each of those lists its tasks in ``finishing-<pid>.json`` (``cyme.inside.worker.finishing``).
+``finishing-<pid>.asked`` asks a silent worker for that list (``cyme.inside.worker.handover``).
 ``worker.fresh`` has its memory before the first task (``cyme.inside.worker.fresh_memory``), and
 ``worker.kept`` the memory that tasks have left behind (``cyme.inside.worker.kept_memory``).
 ``worker.secrets`` has the secrets that its workers were given, which its log may still show.
@@ -24,6 +25,7 @@ from cyme.hosting.supervisor.rules.worker_memory import pages_in, sizes_of
 from cyme.models.workers import Finishing, FinishingTask, Process
 from cyme.store.files import replace_file
 from cyme.values import asdict
+from cyme.worker_protocol.other_user import SILENT_FILE
 
 logger = logging.getLogger(__name__)
 
@@ -81,6 +83,10 @@ def recorded_leaving(directory: Path) -> list[Process]:
     listed = _read(directory / _LEAVING) or []
     processes = [_process(fields) for fields in listed if isinstance(fields, dict)]
     return [process for process in processes if process is not None]
+
+
+def mark_silent(directory: Path, pid: int) -> None:
+    _write(directory / SILENT_FILE.format(pid=pid), None)
 
 
 def finishing(directory: Path, pid: int) -> Finishing | None:

@@ -51,6 +51,7 @@ from cyme.hosting.supervisor.celery_multi.worker_files import (
     forget_finishing,
     fresh_bytes,
     kept_bytes,
+    mark_silent,
     recorded,
     remember,
     remember_secrets,
@@ -282,18 +283,25 @@ class CeleryMulti:
         directory = self._directory_of(instance)
         if worker is None:
             return
-        if signal != "KILL":
-            self._send(worker, signal)
+        main = worker.known_main(self._processes)
+        if signal == "CONT":
+            for member in worker.members:
+                self._send(member, signal)
+        elif signal != "KILL":
+            self._send(main, signal)
         elif self.observe(process).state is not ProcessState.GONE:
             # The main process goes first, or it would replace the children as they die.
-            self._send(worker, signal)
+            self._send(main, signal)
             self._kill_family(directory, worker if worker.is_leaving else None)
         if signal == "TERM" and not worker.is_leaving:
             worker.is_stopping = True
             remember(directory, is_stopping=True)
 
-    def _send(self, worker: Worker, name: str) -> None:
-        process = worker.known_main(self._processes)
+    def mark_silent(self, process: Process) -> None:
+        if worker := self._known.get(process):
+            mark_silent(worker.path, worker.known_main(self._processes).pid)
+
+    def _send(self, process: Process, name: str) -> None:
         try:
             self._processes.send(process, signal.Signals[f"SIG{name}"])
         except PermissionError as exc:

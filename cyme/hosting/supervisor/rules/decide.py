@@ -11,7 +11,7 @@ Laws:
 * No worker is started or restarted while its broker is unreachable. When the broker is back, its
   workers get time to reconnect.
 * A running worker is not stopped for a restart if its successor could not start.
-* ``stopping`` defines how a worker is stopped. A hung worker gets little time, a paused one none.
+* ``stopping`` defines how a worker is stopped. A hung worker keeps its running tasks.
 * The processes that a dead worker left behind are killed before a new worker starts.
 * A worker that keeps failing is restarted after pauses. In the end its instance is disabled, with
   the reason.

@@ -26,7 +26,7 @@ from cyme.hosting.supervisor.rules.state import (
     Situation,
     Stop,
 )
-from cyme.hosting.supervisor.rules.stopping import begin_stop
+from cyme.hosting.supervisor.rules.stopping import begin_stop, holds_successor_up, stop_of_silent
 from cyme.models.status import IN_TURN, InstanceState
 from cyme.models.workers import Report
 from cyme.values import replace
@@ -197,13 +197,19 @@ def start_limit_s(case: Situation, memory: Memory) -> float:
 
 
 def _abandon(case: Situation, memory: Memory, why: str, *, passes: bool = False) -> Decision:
-    """Stop a hung worker with a short deadline, and count it as in ``after_failure``."""
+    """Stop a hung worker, and count it as in ``after_failure``."""
     failed = after_failure(case, replace(memory, crashes=memory.crashes + 1), why, passes=passes)
+    may_have_tasks = memory.state is not InstanceState.STARTING or case.observed.is_ready
+    stop = stop_of_silent(case) if may_have_tasks else _stop_of_start(case)
+    stopping = replace(failed.memory, state=InstanceState.STOPPING, since=case.now, stop=stop)
+    return Decision(stopping, (Signal(stop.signal),), failed.events)
+
+
+def _stop_of_start(case: Situation) -> Stop:
+    """Return the stop of a worker that has not begun to consume, which gets little time."""
     signal = "KILL" if case.observed.is_paused else "TERM"
     limit_s = case.policy.kill_timeout_s
-    stop = Stop(signal=signal, since=case.now, limit_s=limit_s, deadline=case.now + limit_s)
-    stopping = replace(failed.memory, state=InstanceState.STOPPING, since=case.now, stop=stop)
-    return Decision(stopping, (Signal(signal),), failed.events)
+    return Stop(signal=signal, since=case.now, limit_s=limit_s, deadline=case.now + limit_s)
 
 
 def _silent(case: Situation, memory: Memory, asked_at: float) -> Decision:
@@ -322,6 +328,8 @@ def trouble_of(desired: DesiredState, memory: Memory, policy: Policy, now: float
     An instance that fails repeatedly is in trouble until it has run well for a while, even during
     its restarts.
     """
+    if memory.stop is not None and holds_successor_up(desired, memory.stop, policy, now):
+        return memory.reason
     record = memory.record
     ran_s = 0.0 if memory.answered_since is None else now - memory.answered_since
     is_failing = record.failures + record.delays >= TROUBLE_FAILURES_MIN

@@ -137,6 +137,7 @@ class Stop(Struct, frozen=True, kw_only=True):
     cpu_s: float = 0.0  # the worker's processor time when the stop began
     was_silent: bool = False  # whether the worker had not answered for a while then
     tasks: RunningTasks | None = None  # its running tasks then, if it reported them
+    busy_at: float = -inf  # when a silent worker last listed a task
 
 
 class Leaving(Struct, frozen=True):
@@ -250,7 +251,7 @@ class Start(Struct, frozen=True):
 
 
 class Signal(Struct, frozen=True):
-    """Send TERM, QUIT or KILL (which takes its whole tree) to the worker, or to an earlier one."""
+    """Send a signal to the worker, or to an earlier one. KILL and CONT reach its whole tree."""
 
     name: str
     process: Process | None = None

@@ -20,6 +20,7 @@ from typing import Any
 from weakref import WeakSet
 
 from celery import bootsteps
+from celery.worker import state
 from kombu.transport import virtual
 from kombu.utils.scheduling import CYCLE_ALIASES
 from vine import promise
@@ -35,6 +36,7 @@ from cyme.inside.worker.fetching.reserved import ReservedTasks
 from cyme.inside.worker.fetching.starts import Starts
 from cyme.inside.worker.hooks import Hooks
 from cyme.inside.worker.life.happenings import Happening, Life
+from cyme.inside.worker.passing_on import is_passed_on, pass_on_waiting
 from cyme.inside.worker.running_jobs import keep_running_jobs
 from cyme.inside.worker.slots import in_pool
 from cyme.worker_protocol.additions import KEEPS_KEY
@@ -63,6 +65,7 @@ def install(hooks: Hooks) -> None:
     hooks.add_step("consumer", ReportSession, fetching=fetching)
     hooks.on(Happening.CONSUMING, fetching.start)
     hooks.on(Happening.CONSUMER_STOPPED, fetching.stop)
+    hooks.on(Happening.SILENT, fetching.give_back_waiting)
     hooks.on_withdrawal(fetching.withdraw)
     hooks.extend_consumer(_Waking, fetching=fetching)
     keep_running_jobs(hooks)
@@ -213,6 +216,12 @@ class Fetching:
             with suppress(*errors):
                 self._messages.finish()
 
+    def give_back_waiting(self, worker: Any) -> None:
+        """Return the tasks that have not begun, in place of a consumer that hangs."""
+        if self.has_session:
+            pass_on_waiting(worker.pool)
+            self._messages.close_session(_stays)
+
     def withdraw(self) -> None:
         """Leave everything to Kombu for good. The keeper closes the session."""
         self._channel = None
@@ -343,6 +352,13 @@ class Fetching:
             for tag in list(filter(self._messages.owns, qos._delivered)):  # noqa: SLF001
                 del qos._delivered[tag]  # noqa: SLF001 - Kombu returns all of these
         return original(qos, *args, **kwargs)
+
+
+def _stays(message: Any, request: Any) -> bool:
+    """Return whether a silent worker keeps a message, whose request is None until it has begun."""
+    if request is None:
+        return fields_of(message).get("id") in state.revoked  # as in ``pass_on_waiting``
+    return not is_passed_on(request)
 
 
 def _defer_again(hub: Any, request: Any) -> None:

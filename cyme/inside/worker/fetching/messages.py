@@ -114,6 +114,25 @@ class Messages:
             self.is_given_up = True
             self._dropped += self._drop_waiting(goes_on)
 
+    def close_session(self, stays: Callable[[Any, Any], bool]) -> None:
+        """Close the current session now, and return its messages but those that stay.
+
+        Args:
+            stays: Gets a message, and its request if the task has begun.
+        """
+        self._repair(self.store, self._delivered.copy())
+        with self._lock:
+            if self._session is not None:
+                self._earlier.append(self._session)
+            self._session = None
+            self.is_given_up = True
+            delivered = self._delivered.copy()
+            self._delivered = {
+                tag: each for tag, each in delivered.items() if stays(each, self._begun.get(tag))
+            }
+            self._begun = {tag: self._begun.get(tag) for tag in self._delivered}
+        self.keep(self.store)
+
     def _drop_waiting(self, goes_on: Callable[[Any], bool]) -> list[str]:
         """Forget the messages that Celery has dropped with its connection; return their tags."""
         dropped = []
@@ -163,8 +182,9 @@ class Messages:
 
     def finish(self) -> None:
         """Return the messages that are still on their way to a stopping worker."""
-        assert self._session is not None
         self.flush(self.store)
+        if self._session is None:  # closing it has returned them
+            return
         self._repair(self.store, self._delivered.copy())
         self.store.return_all(self._session, {*self._delivered.copy(), *self.unsettled.copy()})
 

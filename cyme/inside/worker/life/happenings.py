@@ -27,6 +27,8 @@ class Happening(Enum):
     CONSUMER_STOPPED = auto()
     #: Nothing. A signal handler calls the subscribers, so they take no lock.
     ASKED_TO_STOP = auto()
+    #: The worker. It was asked to stop, and its consumer hangs. A thread calls the subscribers.
+    SILENT = auto()
     #: The worker. Its consumer still has its connection, and its loop has ended.
     STOPPING = auto()
     #: The worker. Its pool has not yet waited for the last tasks, or ended them.
