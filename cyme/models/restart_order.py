@@ -2,7 +2,7 @@
 
 The two orders have the names that Docker Swarm gives them. The parameter ``restart_order`` counts
 first. Without it, workers overlap unless they may own something that exists only once: a port, a
-lock or a file.
+lock or a file. A single slot that somebody has chosen counts as such a thing.
 """
 
 from __future__ import annotations
@@ -46,10 +46,9 @@ def restart_strategy(given: WorkerSpec, application: Application | None) -> Rest
         hooks = first_few(owning, HOOKS_NAMED_MAX)
         reason = f"a worker may own a port, a lock or a file through {hooks}"
         return RestartStrategy(RestartOrder.STOP_FIRST, reason, is_exclusive=True)
-    if given.max_concurrency == 1:
-        return RestartStrategy(
-            RestartOrder.STOP_FIRST, "max_concurrency=1 allows one task at a time"
-        )
+    if setting := _single_slot(given, loaded):
+        reason = f"{setting} allows one task at a time"
+        return RestartStrategy(RestartOrder.STOP_FIRST, reason, is_exclusive=True)
     if given.application_name is not None and application is None:
         return RestartStrategy(RestartOrder.START_FIRST, "the application is not loaded yet")
     if loaded.harmless_hooks:
@@ -59,3 +58,11 @@ def restart_strategy(given: WorkerSpec, application: Application | None) -> Rest
         )
     reason = "the application has no handlers of worker signals and no boot steps"
     return RestartStrategy(RestartOrder.START_FIRST, reason)
+
+
+def _single_slot(given: WorkerSpec, application: Application) -> str:
+    """Return the setting that chooses one slot; empty if none does. A default is no choice."""
+    if given.max_concurrency or given.min_concurrency:
+        return "max_concurrency=1" if given.max_concurrency == 1 else ""
+    limits = application.autoscale or (application.concurrency or 0,)
+    return "the application's concurrency of 1" if max(limits) == 1 else ""
