@@ -87,7 +87,9 @@ def settings_in_use(
         "broker_url": mine.broker,
         "result_backend": mine.result_backend,
         "worker_pool": mine.pool,
-        "worker_concurrency": mine.max_concurrency or mine.min_concurrency,
+        "worker_concurrency": mine.max_concurrency
+        or mine.min_concurrency
+        or _default_size(mine, application),
         **explicit,
     }
     by_it: dict[str, object] = {}
@@ -226,7 +228,7 @@ def _runs_beat(spec: WorkerSpec) -> bool:
 
 def _has_default_concurrency(spec: WorkerSpec, application: Application) -> bool:
     is_solo = (spec.pool or application.pool) == "solo"
-    return not (is_solo or spec.max_concurrency or spec.min_concurrency)
+    return not (is_solo or spec.max_concurrency or spec.min_concurrency or spec.default_concurrency)
 
 
 def _configured(application: Application, options: BrokerOptions) -> Mapping[str, str | None]:
@@ -246,6 +248,11 @@ def _configured(application: Application, options: BrokerOptions) -> Mapping[str
         "task_create_missing_queues": _truth(application.missing_queue is not None),
         "timezone": application.timezone,
     }
+
+
+def _default_size(spec: WorkerSpec, application: Application | None) -> int | None:
+    is_overridden = application is not None and (application.concurrency or application.autoscale)
+    return None if is_overridden else spec.default_concurrency
 
 
 def _concurrency(spec: WorkerSpec) -> str:

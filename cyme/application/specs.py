@@ -71,7 +71,8 @@ def effective_spec(
     usual = replace(DEFAULT_SPEC, pool=application.pool or DEFAULT_SPEC.pool)
     broker = _broker_of(own, default_broker, application)
     spec = replace(own.over(usual), broker=broker and _of_app(broker, instance, app))
-    limits = application.autoscale or (application.concurrency or 0,)
+    default = 0 if pool_of(spec).name == "solo" else own.default_concurrency
+    limits = application.autoscale or (application.concurrency or default or 0,)
     if own.min_concurrency is None and own.max_concurrency is None and max(limits):
         least = max(1, min(limits)) if pool_of(spec).can_autoscale else max(limits)
         return replace(spec, min_concurrency=least, max_concurrency=max(limits))

@@ -20,6 +20,7 @@ from cyme.models.names import RESERVED_APP_NAMES
 from cyme.models.variables import unset_for
 from cyme.text.masking import is_secret, masked_text, secrets_of
 from cyme.text.urls import MASK, secrets_in
+from cyme.worker_protocol import system
 
 INSTANCES_MAX: Final = 10_000
 
@@ -129,6 +130,11 @@ def _application(process: Process) -> str:
     return given.get("celery_app") or program_name(given["worker_command"])
 
 
+def _has_celerys_default(worker: Process) -> bool:
+    """Return whether a command leaves the size of its pool to the application, or to the cores."""
+    return "max_concurrency" not in worker.parameters and worker.parameters.get("pool") != "solo"
+
+
 def _app(app: str, group: Sequence[Process], names: dict[str, None], values: _Values) -> FleetApp:
     workers = [each for each in group if each.command.action == WORKER]
     beats = [each for each in group if each.command.runs_beat and each.is_enabled]
@@ -140,6 +146,9 @@ def _app(app: str, group: Sequence[Process], names: dict[str, None], values: _Va
     }
     if settings := [setting for each in beats[:1] for setting in each.command.beat_settings]:
         shared["extra_config"] = shlex.join(settings)
+    if any(map(_has_celerys_default, workers)):
+        # The import runs nothing, so it cannot know whether the application sets a concurrency.
+        shared["default_concurrency"] = system.processors()
     instances = {}
     for worker in workers:
         own = {

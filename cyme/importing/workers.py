@@ -29,11 +29,6 @@ from cyme.models.records import Broker
 from cyme.models.worker_options import BEAT
 from cyme.text.masking import is_secret_name
 
-NO_CONCURRENCY: Final = (
-    "It sets no concurrency. Celery's default is a process for each core, and Cyme's is one "
-    "process; set max_concurrency unless the application has worker_concurrency."
-)
-
 #: Celery's example units build their command line from these. No worker reads them.
 _OF_THE_COMMAND: Final = re.compile(
     r"CELERY_(BIN|APP|CREATE_(DIRS|RUNDIR|LOGDIR))|VIRTUAL_ENV|CYME_\w*|CELERY(D|BEAT)_"
@@ -186,12 +181,6 @@ def _parameters(
                 "Its node name is left out: Cyme names a worker INSTANCE@BRANCH. Change the health "
                 "checks and routes that use the old name."
             )
-        if (
-            "max_concurrency" not in parameters
-            and parameters.get("pool") != "solo"
-            and not call.is_own
-        ):
-            notes.append(NO_CONCURRENCY)
     parameters = {name: value for name, value in parameters.items() if value or value is False}
     _drop_refused(parameters, notes)
     if "workdir" not in parameters:

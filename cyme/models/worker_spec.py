@@ -315,6 +315,18 @@ class WorkerSpec:
             group=WORK,
         ),
     )
+    default_concurrency: int | None = declared(
+        None,
+        Parameter(
+            Kind.NUMBER,
+            "Default concurrency",
+            "The size of the pool if neither the limits nor the application set one.",
+            least=1,
+            most=CONCURRENCY_MAX,
+            usual="1",
+            effect=Effect.POOL,
+        ),
+    )
     unknown: UnknownFields | None = unknown_fields()
 
     @property

@@ -5,6 +5,7 @@ import pytest
 from cyme.importing.fleets import import_files
 from cyme.importing.services import Service
 from cyme.text.urls import MASK
+from cyme.worker_protocol import system
 
 WORKER = "celery -A shop worker -c 1"
 
@@ -13,6 +14,16 @@ def executable(path, text=""):
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text(text)
     path.chmod(0o755)
+
+
+@pytest.mark.parametrize(
+    ("options", "has_default"), [("", True), ("-c 3", False), ("-P solo", False)]
+)
+def test_a_worker_without_a_concurrency_keeps_a_process_for_each_core(
+    imported, options, has_default
+):
+    worker = imported({"Procfile": f"w: celery -A shop worker {options}"}).workers["w"]
+    assert worker.get("default_concurrency") == (system.processors() if has_default else None)
 
 
 def test_a_known_wrapper_is_no_command_of_an_application(imported):

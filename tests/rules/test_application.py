@@ -333,3 +333,19 @@ def test_a_request_that_met_a_load_may_be_repeated_after_that_load():
     assert error.suggests(REPEAT)
     assert error.suggests(AWAIT_LOAD)
     assert not BrokerUnavailable("It is down.").suggests(AWAIT_LOAD)
+
+
+@pytest.mark.parametrize(
+    ("given", "concurrency", "limits"),
+    [
+        ({}, None, (4, 4)),
+        ({}, 2, (2, 2)),
+        ({"max_concurrency": 3}, None, (1, 3)),
+        ({"pool": "solo"}, None, (1, 1)),
+    ],
+)
+def test_the_default_concurrency_counts_after_all_others(given, concurrency, limits):
+    spec = WorkerSpec(celery_app="shop", default_concurrency=4, **given)
+    app = replace(records.app(), spec=spec)
+    spec = effective_spec(None, app, None, lambda *_: Application(concurrency=concurrency))
+    assert (spec.min_concurrency, spec.max_concurrency) == limits

@@ -102,7 +102,10 @@ _SHOWN_BELOW: Mapping[kinds.ResourceKind[Any], Sequence[str]] = {
 }
 #: Parameters that are rarely set, and are shown only then.
 _RARE = frozenset(
-    {"bundle", "disabled_additions", "masked_keys", "own_env", "unset_env", "worker_command"}
+    {
+        *("bundle", "default_concurrency", "disabled_additions", "masked_keys"),
+        *("own_env", "unset_env", "worker_command"),
+    }
 )
 #: Timestamps, which are shown with their age.
 _MOMENTS = frozenset(

@@ -17,7 +17,7 @@ from cyme.cli.project.commands import Command, CommandFile
 from cyme.errors import InvalidRequest
 from cyme.importing.files import Format
 from cyme.importing.services import UNKNOWN, Service
-from cyme.importing.workers import NO_CONCURRENCY, Process
+from cyme.importing.workers import Process
 from cyme.models.bundles import PLACE
 from cyme.models.command_lines import arguments_of
 from cyme.models.parameters import check_command
@@ -316,6 +316,5 @@ def _notes(file: CommandFile, used: Sequence[Command]) -> Iterator[str]:
     for line in (each.process.service for each in file.commands if each in used):
         for note in line.notes:
             names.setdefault(UNKNOWN.sub(r"$\1", note), []).append(line.name)
-    names.pop(NO_CONCURRENCY, None)  # the plan shows the concurrency
     for note, concerned in names.items():
         yield f"{', '.join(dict.fromkeys(filter(None, [file.name, *concerned])))}: {note}"

@@ -43,6 +43,7 @@ class WorkerInfo(TypedInfo):
     worker_command: str | None
     bundle: str | None
     masked_keys: str | None
+    default_concurrency: int | None
 
 
 class AppInfo(WorkerInfo):

@@ -228,4 +228,9 @@ MIGRATIONS: Sequence[Migration] = (
         AddColumn("cyme_app", "masked_keys", "{text}"),
         AddColumn("cyme_instance", "masked_keys", "{text}"),
     ),
+    # The size of a pool whose application sets none.
+    (
+        AddColumn("cyme_app", "default_concurrency", "INTEGER"),
+        AddColumn("cyme_instance", "default_concurrency", "INTEGER"),
+    ),
 )
