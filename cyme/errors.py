@@ -341,7 +341,7 @@ class WorkerStartFailed(CymeError):
 
 
 class UnusableBroker(WorkerStartFailed):
-    """An application names a broker on which no worker can run."""
+    """No worker could get the tasks of an application from its broker."""
 
 
 class ProtocolError(CymeError):

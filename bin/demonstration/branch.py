@@ -40,7 +40,7 @@ class Branch:
     def start(self) -> None:
         """Start the process, away from this terminal's Ctrl-C."""
         address = self.url.removeprefix("http://")
-        options = ["--webhook-allow", "loopback", "--stop-workers-at-exit"]
+        options = ["--webhook-allow", "loopback", "--stop-workers-at-exit", "--embedded-broker"]
         with self.log.open("ab") as log:
             self._process = subprocess.Popen(
                 [*self._command, address, *self._arguments, *options],

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import Protocol
 
 from cyme.application.locations import Links
-from cyme.models.records import Targets, WorkerSpec
+from cyme.models.records import Broker, Targets, WorkerSpec
 from cyme.models.releases import CodeLocation
 from cyme.models.stacks import Thread
 from cyme.models.worker_log import LogPiece, LogPosition
@@ -52,6 +52,12 @@ class Machine(Protocol):
 
     def runs_beat(self, pid: int, uptime_s: float) -> bool:
         """Return whether a worker runs beat; False unless the pid is that worker's, here."""
+
+    def beats_of(self, celery_app: str, workdir: str | None, broker: Broker) -> Sequence[int]:
+        """Return the pids of the processes that run beat for an application."""
+
+    def is_listening(self, port: int) -> bool:
+        """Return whether a server accepts connections at a port of ``localhost``."""
 
     def targets_of(self, spec: WorkerSpec, links: Links = ()) -> Targets:
         """Return where the directories of a spec lead now, avoiding the new ones of ``links``."""

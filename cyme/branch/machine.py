@@ -3,22 +3,24 @@
 from __future__ import annotations
 
 import os
-import re
+import socket
 import time
+from collections.abc import Sequence
 from pathlib import Path
 
 import psutil
 
 from cyme.application import locations
-from cyme.models.records import Targets, WorkerSpec
+from cyme.branch.beat_processes import BEAT_OPTION, beats_of
+from cyme.greenlets.threads import in_thread
+from cyme.models.records import Broker, Targets, WorkerSpec
 from cyme.models.releases import CodeLocation
 from cyme.worker_protocol import linux, system
 
 #: A worker counts its uptime from the end of its imports, which may take this long, in seconds.
 _START_S = 120.0
 
-#: ``-B`` alone or beside ``-E``; the title of a process has the options in brackets.
-_BEAT = re.compile(r"(?<!\S)(?:--beat|-E?BE?)(?![^\s)])")
+_CONNECT_TIMEOUT_S = 1.0
 
 
 class LocalMachine:
@@ -37,7 +39,17 @@ class LocalMachine:
         except (psutil.Error, ValueError):
             return False
         is_the_worker = "celery" in command and abs(age_s - uptime_s) < _START_S
-        return is_the_worker and bool(_BEAT.search(command))
+        return is_the_worker and bool(BEAT_OPTION.search(command))
+
+    def beats_of(self, celery_app: str, workdir: str | None, broker: Broker) -> Sequence[int]:
+        return in_thread(lambda: beats_of(celery_app, workdir, broker))
+
+    def is_listening(self, port: int) -> bool:
+        try:
+            socket.create_connection(("localhost", port), _CONNECT_TIMEOUT_S).close()
+        except OSError:
+            return False
+        return True
 
     def lacks(self, python: str | None, workdir: str | None) -> str:
         if python is not None and not Path(python).is_file():

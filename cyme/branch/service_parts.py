@@ -96,6 +96,7 @@ def service_parts(
         peers=peers,
         default_broker=base.default.broker,
         default_result_backend=base.default.result_backend,
+        is_embedded_wanted=base.settings.embedded_broker,
         clock_behind_s=members.clock_behind_s,
         not_joined=members.not_joined,
         watched_app=settings.watched_app,

@@ -32,6 +32,7 @@ from cyme.errors import (
     NotFound,
     NotSupported,
     Remedy,
+    UnusableBroker,
     WorkerStartFailed,
 )
 from cyme.greenlets.gather import for_all
@@ -56,6 +57,9 @@ QUEUE_S = 5.0
 #: A change of a broker by an operator waits this long for that, in seconds.
 SERIALIZERS_S = 15.0
 
+#: The port at ``localhost`` to which Celery sends if an application names no broker.
+CELERY_DEFAULT_PORT = 5672
+
 T = TypeVar("T")
 
 #: Placeholder for the interpreter of the loading branch, if the spec names no interpreter.
@@ -70,12 +74,15 @@ class Applications(UseCases):
         known: KnownApplications,
         default_result_backend: str | None,
         inspections: Inspections,
+        *,
+        is_embedded_wanted: bool,
     ) -> None:
         super().__init__(context)
         self._machine = machine
         self._known = known
         self._default_result_backend = default_result_backend
         self._inspections = inspections
+        self._is_embedded_wanted = is_embedded_wanted
 
     def get(
         self, app: str, *, timeout_s: float, watched: Sequence[RunningWorker] | None = None
@@ -112,6 +119,21 @@ class Applications(UseCases):
             load_failures=failures,
             is_loading=is_loading,
         )
+
+    def check_senders(self, spec: WorkerSpec, application: Application) -> None:
+        """Raise ``UnusableBroker`` if a new app's workers would miss the tasks that it sends.
+
+        Without RabbitMQ, a sender with Celery's default gets an error, so no task is lost.
+        """
+        is_unnamed = spec.broker is None and application.broker is None
+        is_by_chance = self._default_broker.is_embedded and not self._is_embedded_wanted
+        if is_unnamed and is_by_chance and self._machine.is_listening(CELERY_DEFAULT_PORT):
+            raise UnusableBroker(
+                "The application names no broker, so it sends its tasks to Celery's default, the "
+                "RabbitMQ of this machine. Its workers would use the embedded broker, and get none "
+                "of them. Add broker=amqp://localhost// for that RabbitMQ, or start the branch "
+                "with --embedded-broker for a trial."
+            )
 
     def broker_doubts(self, app: str) -> Sequence[str]:
         """Return what an app's broker denies its workers. Nothing, if it does not answer soon."""
@@ -278,10 +300,10 @@ class Applications(UseCases):
             raise failure
         return self._known.of_spec(spec)
 
-    def load_if_here(self, spec: WorkerSpec, timeout_s: float) -> None:
+    def load_if_here(self, spec: WorkerSpec, timeout_s: float) -> Application | None:
         """Do as ``load_here`` if this machine has the application's paths."""
-        if spec.application_name is not None and self._has_paths(spec):
-            self.load_here(spec, timeout_s)
+        is_here = spec.application_name is not None and self._has_paths(spec)
+        return self.load_here(spec, timeout_s) if is_here else None
 
     def doubt_password(self, spec: WorkerSpec) -> None:
         """Make the next load read the application's passwords again."""

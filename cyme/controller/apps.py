@@ -94,7 +94,7 @@ class Apps(UseCases):
         return Written(after, created=before is None, changed=True)
 
     def check_broker(self, name: str, changes: Mapping[str, object], *, caller: Caller) -> None:
-        """Refuse a new app whose application names a broker that can never work.
+        """Refuse a new app whose broker can never work for its application.
 
         Code that is missing, broken or slow passes, because it may be copied or repaired later.
         """
@@ -104,7 +104,9 @@ class Apps(UseCases):
         proposal = self._judge.app(self._new_app(name), changes, caller)
         proposal.allow(caller)  # loading runs the code
         try:
-            self._applications.load_if_here(proposal.record.spec, LOAD_TIMEOUT_S)
+            spec = proposal.record.spec
+            if application := self._applications.load_if_here(spec, LOAD_TIMEOUT_S):
+                self._applications.check_senders(spec, application)
         except UnusableBroker as exc:
             raise InvalidRequest(f"The app {name!r} is not created. {exc.detail}") from exc
         except (WorkerStartFailed, DeadlineExceeded):

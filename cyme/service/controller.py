@@ -41,6 +41,7 @@ class ControllerArea:
             parts.known_applications,
             parts.default_result_backend,
             parts.inspections,
+            is_embedded_wanted=parts.is_embedded_wanted,
         )
         self.statuses = InstanceStatuses(context, supervisor)
         self.release_writer = ReleaseWriter(context, self.statuses)

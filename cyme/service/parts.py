@@ -68,6 +68,7 @@ class Parts(Struct, frozen=True, kw_only=True):
     peers: Peers
     default_broker: Broker
     default_result_backend: str | None  # the one that goes with the default broker, if any
+    is_embedded_wanted: bool  # whether a user has chosen the embedded broker
     takes: Callable[[BranchInfo], bool] = lambda info: info.is_alive  # may get instances
     clock_behind_s: Callable[[BranchId], float] = lambda _branch: 0.0  # of another branch
     not_joined: Callable[[], str] = str  # why it is alone in spite of ``--join``; else empty

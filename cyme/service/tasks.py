@@ -142,7 +142,9 @@ class TaskArea:
             context, core.feed, reporting.running_tasks, reports, telemetry
         )
         self.periodic_tasks = PeriodicTasks(context, reports, reporting.task_charts)
-        self.beat_schedules = BeatSchedules(context, applications, self.schedules, gateway)
+        self.beat_schedules = BeatSchedules(
+            context, applications, self.schedules, gateway, parts.machine
+        )
         self.lost_tasks = LostTasks(
             collecting=core.telemetry.collecting,
             records=parts.records,

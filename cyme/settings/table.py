@@ -221,6 +221,11 @@ class Settings:
         "Remove a worker from Flower's metrics when it has been offline for so many seconds.",
         default_text="never",
     )
+    embedded_broker: bool = setting(
+        kinds.switch,
+        "Give the embedded broker to a new app whose application names no broker, even if RabbitMQ "
+        "runs on this machine. Celery's default sends tasks to that RabbitMQ.",
+    )
     broker_idle_s: float | None = setting(
         kinds.seconds_or_off,
         "Stop the embedded broker when it has been unused and empty for this many seconds. It is "

@@ -1,12 +1,16 @@
 """What a machine lacks for a worker."""
 
 import os
+import socket
 import subprocess
 import sys
 
+import psutil
 import pytest
 
 from cyme.branch.machine import LocalMachine
+from cyme.models.records import Broker
+from tests.waiting import eventually
 
 
 @pytest.mark.parametrize(
@@ -44,3 +48,32 @@ def test_the_command_line_of_a_worker_shows_its_beat(option, has_beat):
         assert LocalMachine().runs_beat(process.pid, 0.0) is has_beat
         assert not LocalMachine().runs_beat(process.pid, 3600.0), "another machine's process"
         process.communicate(b"\n")
+
+
+@pytest.mark.parametrize(
+    ("words", "env", "is_in_workdir", "is_found"),
+    [
+        ("celery -A shop beat", {}, True, True),
+        ("celery --app=shop.celery:app worker -B", {}, True, True),
+        ("manage.py celery beat", {}, True, True),
+        ("celery -A shop worker -Q beat", {}, True, False),
+        ("celery -A blog beat", {}, True, False),
+        ("celery -A shop beat", {}, False, False),
+        ("celery -A shop beat", {"CELERY_BROKER_URL": "redis://localhost:1/7"}, True, False),
+    ],
+)
+def test_the_beats_of_an_application_are_found(tmp_path, words, env, is_in_workdir, is_found):
+    command = [sys.executable, "-c", "input()", *words.split()]
+    cwd = tmp_path if is_in_workdir else tmp_path.parent
+    with subprocess.Popen(command, stdin=subprocess.PIPE, cwd=cwd, env=env) as process:
+        eventually(lambda: "input()" in psutil.Process(process.pid).cmdline())
+        found = LocalMachine().beats_of("shop", str(tmp_path), Broker("redis://localhost:1/0"))
+        process.kill()
+    assert found == ([process.pid] if is_found else [])
+
+
+def test_a_port_is_listening_only_while_its_server_runs():
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        port = server.getsockname()[1]
+        assert LocalMachine().is_listening(port)
+    assert not LocalMachine().is_listening(port)

@@ -119,6 +119,7 @@ def idle_parts(**given):
     refusing = {name: unsupported(f"has {name}") for name in field_names(Parts)}
     idle = {
         "default_result_backend": None,
+        "is_embedded_wanted": False,
         "namespace_of": str,
         "watched_app": None,
         "watched_parameters": None,

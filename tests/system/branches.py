@@ -307,7 +307,8 @@ def clean_environment(home):
         # The processes of pytest-xdist inherit a size, which would hide that of a terminal.
         if not name.startswith(("CYME_", "CELERY_", "XDG_")) and name not in {"COLUMNS", "LINES"}
     }
-    return {**kept, "HOME": str(home), "NO_COLOR": "1"}
+    # The RabbitMQ of the tests is not the broker of an application that names none.
+    return {**kept, "HOME": str(home), "NO_COLOR": "1", "CYME_EMBEDDED_BROKER": "true"}
 
 
 def lives(pid):

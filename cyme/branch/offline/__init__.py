@@ -206,6 +206,7 @@ def _served(
         peers=peers,
         default_broker=default,
         default_result_backend=settings.result_backend,
+        is_embedded_wanted=settings.embedded_broker,
         # New instances go to this branch, although it has left.
         takes=lambda each: each.id == branch,
         supervisor=supervisor,

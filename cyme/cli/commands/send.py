@@ -140,7 +140,7 @@ def run(session: Session, name: str) -> int:
 
 Cyme reads them from the application's beat_schedule, or from Django's tables if it uses
 django-celery-beat, and follows later changes there. It sends the tasks that became due since beat
-stopped. Stop beat first: otherwise each task is sent twice.""",
+stopped. Stop beat first. The command refuses while a beat runs on the machine of a branch.""",
     """
     cyme take-over shop --dry-run               what would be sent, and what Cyme cannot send
     cyme take-over shop                         after the beat has ended

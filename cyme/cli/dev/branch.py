@@ -102,7 +102,7 @@ class DevBranch:
         options = (
             f"127.0.0.1:{_free_port(port)}",
             *("--id", _ID, "--instance-dir", str(self.directory), "--stop-workers-at-exit"),
-            "--alone",
+            *("--alone", "--embedded-broker"),
             *("--start-timeout", f"{WORKER_START_S:g}"),
             *("--log-size", "0"),  # the command and the worker keep the log open
         )

@@ -14,6 +14,7 @@ from typing import Final
 
 from msgspec import Struct
 
+from cyme.application.interfaces import Machine
 from cyme.brokers.task_interfaces import TaskGateway
 from cyme.controller.applications import Applications
 from cyme.controller.use_cases import Context, UseCases
@@ -31,7 +32,7 @@ from cyme.features.schedules.rules.timetable import LATE_S_MAX, last_due
 from cyme.features.schedules.use_cases import Schedules
 from cyme.models.access import Caller, Role, require
 from cyme.models.prepared_tasks import BeatSchedule, plan_of, row_of
-from cyme.models.records import App, Record
+from cyme.models.records import App, Broker, Record
 from cyme.peers.remote import remote
 from cyme.runtime.timers import timer_s
 
@@ -39,6 +40,9 @@ logger = logging.getLogger(__name__)
 
 #: Timeout for an application to load and report its schedules, in seconds.
 READ_TIMEOUT_S: Final = 60.0
+
+#: Timeout for a branch to search its processes for a beat, in seconds.
+SEARCH_TIMEOUT_S: Final = 5.0
 
 #: Interval between checks for changes, in seconds.
 FOLLOW_S: Final = timer_s(10.0)
@@ -75,8 +79,10 @@ class BeatSchedules(UseCases):
         applications: Applications,
         schedules: Schedules,
         gateway: TaskGateway,
+        machine: Machine,
     ) -> None:
         super().__init__(context)
+        self._machine = machine
         self._applications = applications
         self._schedules = schedules
         self._gateway = gateway
@@ -98,10 +104,33 @@ class BeatSchedules(UseCases):
                 "it a celery_app, as 'cyme watch -A' does beside the code. Or keep beat, or create "
                 "each schedule with a queue."
             )
+        if not (dry_run or record.follows_beat):
+            self._require_no_beat(record, timeout_s)
         take = self.take_beat_over_here
         return self._applications.at(
             record, take, dry_run=dry_run, caller=caller, timeout_s=timeout_s
         )
+
+    def _require_no_beat(self, app: App, timeout_s: float) -> None:
+        """Refuse while a beat runs on a machine of the cluster. Each task would be sent twice."""
+        self._applications.insist_on(app, timeout_s)  # it may name the broker
+        broker = self._find.broker_of(app)
+        branches = [self._peers.here, *self._peers.others()]
+        answers = self._peers.ask_all(
+            branches, self.beats_here, app=app, broker=broker, timeout_s=SEARCH_TIMEOUT_S
+        )
+        for branch, pids in answers.items():
+            if pids:
+                raise Conflict(
+                    f"The beat of {app.name} still runs, as process {pids[0]} on the machine of "
+                    f"the branch {branch}. Each periodic task would be sent twice, so nothing is "
+                    f"taken over. Stop that beat, and run 'cyme take-over {app.name}'."
+                )
+
+    @remote(writes=False)
+    def beats_here(self, app: App, broker: Broker) -> Sequence[int]:
+        """Return the pids of an app's beats on this machine."""
+        return self._machine.beats_of(app.spec.application_name or "", app.spec.workdir, broker)
 
     @remote(writes=True)
     def take_beat_over_here(

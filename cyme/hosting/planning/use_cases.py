@@ -14,6 +14,7 @@ from cyme.application.settings import SettingInUse, doubts, settings_in_use
 from cyme.application.specs import broker_of
 from cyme.brokers.monitors import Brokers
 from cyme.brokers.task_interfaces import TaskGateway
+from cyme.controller.applications import Applications
 from cyme.controller.proposals import Judge
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import Conflict, CymeError, InvalidRequest, Overloaded, WorkerStartFailed
@@ -86,8 +87,10 @@ class Plans(UseCases):
         known: KnownApplications,
         brokers: Brokers,
         gateway: TaskGateway,
+        applications: Applications,
     ) -> None:
         super().__init__(context)
+        self._applications = applications
         self._judge = judge
         self._builder = builder
         self._others = others
@@ -161,6 +164,8 @@ class Plans(UseCases):
         broker = broker_of(None, app, self._default_broker, lambda *_: application)
         plan = self._with_application(plan, request, application, broker)
         try:
+            if self._records.app(app.name) is None:
+                self._applications.check_senders(spec, application)
             if broker.options.needs_own_serializer:
                 plan = replace(plan, warnings=(*plan.warnings, _OWN_SERIALIZER))
             elif broker.kind.has_remote_control:  # an empty poll shows that it answers

@@ -63,6 +63,7 @@ class ShippingArea:
             parts.known_applications,
             parts.brokers,
             parts.gateway,
+            watching.controller.applications,
         )
 
     def remote_targets(self) -> list[object]:

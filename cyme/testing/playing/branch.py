@@ -171,6 +171,7 @@ class Branch:
                 None, own=FakeTokenKeeping(), members=members, peers=peers, clock=clock
             ),
             "default_result_backend": None,
+            "is_embedded_wanted": False,
             "supervisor": supervisor,
             "known_applications": known,
             "machine": FakeMachine(),

@@ -52,6 +52,17 @@ def test_runs_go_on_from_where_beat_has_stopped(house):
     assert (new.done, new.missed, schedule(house, "new").since) == ("created", None, house.now)
 
 
+def test_nothing_is_taken_over_while_beat_runs(house):
+    house.tasks.beat = beat_with(entry())
+    house.machine.beats["shop"] = [4711]
+    assert [each.done for each in take_over(house, dry_run=True)] == ["created"]
+    with pytest.raises(Conflict, match="still runs, as process 4711"):
+        take_over(house)
+    assert schedule(house) is None
+    house.machine.beats.clear()
+    assert [each.done for each in take_over(house)] == ["created"]
+
+
 def test_hooks_that_stop_with_beat_are_named(house):
     house.tasks.beat = replace(beat_with(entry()), stopping=("shop.live (receives beat_init)",))
     assert [(each.entry, each.done) for each in take_over(house)] == [
