@@ -12,7 +12,7 @@ import pytest
 from tests.house.checkout import ROOT
 
 #: The commits of the last two releases, the older one first. Change this line after a release.
-RELEASES = {"0.5.0": "df41bc8", "0.6.0": "0237a06"}
+RELEASES = {"0.6.0": "0237a06", "0.7.0": "30c0054"}
 LATEST = list(RELEASES)[-1]
 
 

@@ -51,25 +51,6 @@ def test_a_watch_serves_a_worker_of_the_last_release(room, redis_url):
             check(worker)
 
 
-def test_a_worker_of_0_5_is_named_and_unharmed_by_a_pause(room, redis_url):
-    earlier = unpack("0.5.0", room)
-    with watched_worker(room, redis_url, watch_source=ROOT, worker_source=earlier) as worker:
-        assert "pause" not in additions_of(worker)
-        with worker.paused() as said:
-            assert f"{worker.node} cannot read the pause" in said
-        ways.check_tasks(worker)
-        [task, *_] = [each["name"] for each in worker.branch.get("/cluster/tasks/")]
-        path = f"/watched/limits/{task}"
-        for query in ("", "?only=tenant%3Dacme"):
-            warning = worker.branch.post(f"{path}/pause/{query}").json["warning"]
-            assert f"{worker.node} ignores the pause" in warning
-        ways.check_cancel(worker)
-        limits = {each["name"]: each for each in worker.branch.get("/cluster/limits/")}
-        assert (limits[task]["is_paused"], limits[task]["paused_for"]) == (True, ["tenant=acme"])
-        worker.cyme("resume", "task", task)
-        ways.check_limit(worker)
-
-
 def test_a_watch_of_the_last_release_serves_a_worker(room, redis_url, monkeypatch):
     earlier = unpack(LATEST, room)
     monkeypatch.chdir(room)  # in the checkout, Python would find today's package first
