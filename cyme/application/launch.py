@@ -18,6 +18,7 @@ from collections.abc import Mapping, Sequence
 from hashlib import sha256
 
 from cyme.application.launch_options import (
+    is_loglevel_chosen,
     worker_options,
 )
 from cyme.application.launch_variables import (
@@ -43,6 +44,7 @@ from cyme.models.records import (
 from cyme.models.worker_options import read_arguments
 from cyme.models.worker_settings import read_settings
 from cyme.models.workers import Launch
+from cyme.worker_protocol.task_logs import NO_RESULTS_VARIABLE
 
 # Workers wait for their broker indefinitely; Celery would give up after 100 tries.
 _RETRY_SETTINGS = {
@@ -114,13 +116,16 @@ def launch_of(
         covered["quorum"] = True
     if broker.kind.needs_local_channel:
         covered["local_channel"] = True
+    variables = worker_variables(env, instance, spec, consumed, named, defaults, application)
+    if not (spec.show_arguments or is_loglevel_chosen(dict(given), defaults, application)):
+        variables[NO_RESULTS_VARIABLE] = "1"
     return Launch(
         instance=instance.name,
         node=node,
         python=spec.python or defaults.python,
         options=worker_options(spec, named, dict(given), config, defaults, application),
         config=tuple(config.items()),
-        env=worker_variables(env, instance, spec, consumed, named, defaults, application),
+        env=variables,
         workdir=spec.workdir,
         digest=sha256(json.dumps(covered, sort_keys=True).encode()).hexdigest(),
     )

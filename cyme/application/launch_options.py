@@ -85,6 +85,14 @@ def _features(
     return features
 
 
+def is_loglevel_chosen(
+    given: Mapping[str, str | None], defaults: WorkerDefaults, application: Application | None
+) -> bool:
+    """Return whether a worker's log level is the user's choice, and not Cyme's default."""
+    variables = application.option_variables if application else ()
+    return "--loglevel" in given or "loglevel" in variables or defaults.loglevel != "INFO"
+
+
 def may_have_events_off(spec: WorkerSpec, application: Application | None) -> bool:
     """Return whether a setting decides about task events, and not Cyme's default option."""
     if application is None and spec.application_name is not None:

@@ -4,6 +4,9 @@ A line is a task's id and a piece of its output, each as a JSON string, with a s
 The processes of a worker append whole lines. One of them renames a full file to ``OLDER_FILE``.
 """
 
+#: A worker with this variable logs no results, because only Cyme has raised its level to INFO.
+NO_RESULTS_VARIABLE = "CYME_LOG_NO_RESULTS"
+
 FILE = "worker.tasks"
 OLDER_FILE = "worker.tasks.1"
 FILE_BYTES_MAX = 16 * 1024 * 1024

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 
 import celery
 import pytest
+from celery.app import trace
 from celery.app.defaults import DEFAULT_PROCESS_LOG_FMT, DEFAULT_TASK_LOG_FMT
 from celery.app.log import TaskFormatter
 from celery.app.trace import LOG_RECEIVED
@@ -106,3 +107,13 @@ def test_a_worker_without_a_log_file_notes_nothing():
     hooks = double(Hooks, worker=SimpleNamespace(options={"logfile": None}))
     task_logs.install(hooks)
     hooks.wrap.assert_not_called()
+
+
+def test_the_line_for_a_success_loses_its_result(caplog, monkeypatch):
+    monkeypatch.setattr(trace.logger, "filters", [])
+    task_logs.hide_results()
+    with caplog.at_level(logging.INFO, trace.logger.name):
+        trace.info(trace.LOG_SUCCESS, {"name": "a", "id": 1, "runtime": 2, "return_value": "hush"})
+    [record] = caplog.records
+    assert record.getMessage() == "Task a[1] succeeded in 2s: (result not logged)"
+    assert "hush" not in str(record.data)

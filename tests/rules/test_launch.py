@@ -46,6 +46,7 @@ def test_a_worker_is_started_as_cyme_starts_workers():
         ("broker_connection_max_retries", "(json)null"),
     )
     assert launch.env == {
+        "CYME_LOG_NO_RESULTS": "1",
         "CELERY_BROKER_URL": records.BROKER.url,
         "CELERY_RESULT_BACKEND": "rpc://",
         "CYME_RESULT_BACKEND": "rpc://",
@@ -353,3 +354,15 @@ def test_events_may_be_off_if_a_setting_or_an_unknown_application_decides():
     assert [may_have_events_off(spec, each) for each in (None, said)] == [True, True]
     assert not may_have_events_off(spec, replace(said, said=()))
     assert may_have_events_off(WorkerSpec(extra_config="worker_send_task_events=false"), None)
+
+
+@pytest.mark.parametrize(
+    "chosen",
+    [
+        {"show_arguments": True},
+        {"arguments": "-l INFO"},
+        {"defaults": replace(DEFAULTS, loglevel="DEBUG")},
+    ],
+)
+def test_results_are_logged_only_by_the_choice_of_a_user(chosen):
+    assert "CYME_LOG_NO_RESULTS" not in _launch(**chosen).env

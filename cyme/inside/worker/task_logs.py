@@ -4,6 +4,9 @@ In Celery's default format, only the lines of ``get_task_logger`` name their tas
 other loggers get the same format while a task runs. An application that has chosen a format keeps
 it. What a task writes in such a format, in several lines, or straight to the standard streams, is
 also noted under its id in a file beside the log (``cyme.worker_protocol.task_logs``).
+
+At the level INFO, Celery logs the result of each task. Viewers read the log, and a plain worker's
+default level leaves that line out. So the line has no result unless the user has chosen otherwise.
 """
 
 from __future__ import annotations
@@ -25,10 +28,19 @@ from celery.utils.log import ColorFormatter
 
 from cyme.inside.worker.hooks import Hooks
 from cyme.worker_protocol.other_user import FILES_VARIABLE
-from cyme.worker_protocol.task_logs import FILE, FILE_BYTES_MAX, OLDER_FILE, PIECE_CHARS_MAX
+from cyme.worker_protocol.task_logs import (
+    FILE,
+    FILE_BYTES_MAX,
+    NO_RESULTS_VARIABLE,
+    OLDER_FILE,
+    PIECE_CHARS_MAX,
+)
 
 #: Celery's logger for what a task prints. Its other lines name the task already.
 _PRINTED = "celery.redirected"
+
+#: Celery's logger for the end of a task.
+_TRACER = "celery.app.trace"
 
 #: How Celery begins the two lines that it logs for every task.
 _ABOUT_TASK = "Task %(name)s[%(id)s]"
@@ -36,6 +48,8 @@ _ABOUT_TASK = "Task %(name)s[%(id)s]"
 
 def install(hooks: Hooks) -> None:
     hooks.connect(signals.after_setup_logger, _on_setup)
+    if os.environ.get(NO_RESULTS_VARIABLE):
+        hooks.connect(signals.after_setup_logger, hide_results)
     log = getattr(hooks.worker, "options", {}).get("logfile")
     if not log:
         return
@@ -89,6 +103,17 @@ class _Notes:
             # Another process may have rotated it already.
             if file.tell() > FILE_BYTES_MAX and self._path.stat().st_size > FILE_BYTES_MAX:
                 self._path.replace(self._path.with_name(OLDER_FILE))
+
+
+def hide_results(**_: object) -> None:
+    """Celery does not call this for an application that sets up its own logging."""
+    logging.getLogger(_TRACER).addFilter(_without_result)
+
+
+def _without_result(record: logging.LogRecord) -> bool:
+    if isinstance(record.args, dict) and "return_value" in record.args:
+        record.args["return_value"] = "(result not logged)"  # also in ``record.data``
+    return True
 
 
 def _on_setup(logger: logging.Logger, format: str, **_: object) -> None:  # noqa: A002 - Celery's name
