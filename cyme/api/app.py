@@ -100,8 +100,10 @@ _SECURITY_HEADERS = {
     "x-content-type-options": "nosniff",
 }
 
+_METRICS = "/metrics"
+
 #: Probes and scrapers use the name of a service. Only ``cyme flower`` has public metrics.
-_UNDER_ANY_NAME = HEALTH_PATHS | {"/metrics"}
+_UNDER_ANY_NAME = HEALTH_PATHS | {_METRICS}
 
 #: All resources. Add a new resource here.
 _RESOURCES = (
@@ -177,7 +179,7 @@ def create_app(
 ) -> falcon.App[ApiRequest, falcon.Response]:
     """Build the HTTP API of a branch.
 
-    With ``open_access``, a caller without a token is a local operator, unless the ``policy`` says
+    With ``open_access``, the branch's own user and root need no token, unless the ``policy`` says
     otherwise. ``allowed_hosts`` are the server's names and addresses in addition to the loopback
     ones; a wildcard address allows all addresses. A caller that passes ``streams`` must stop them.
     """
@@ -251,7 +253,7 @@ class _Guard:
         is_open_page = (is_visiting or is_page(req.path)) and not self._authenticator.policy.logins
         if not (is_public or is_open_page):
             req.caller_of = self._authenticator.caller
-            req.caller = req.caller_of(req.env)
+            req.caller = self._authenticator.caller(req.env, is_scrape=req.path == _METRICS)
             if cookie := self._authenticator.device_cookie(req.env):
                 resp.append_header("Set-Cookie", cookie)
         if is_visiting and wants_page(req):

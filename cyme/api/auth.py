@@ -5,7 +5,8 @@ The first of these that the request has decides:
 1. A token in the header, because the client sent it on purpose.
 2. A session of the page. So a user can log in with a token, although the browser resends the login.
 3. A user's password, or the word of a trusted proxy.
-4. Nothing: the caller is anonymous.
+4. Nothing. On loopback, the owner of the connection decides: only the branch's user and root are
+   admitted, who can read ``admin.token`` anyway.
 """
 
 from __future__ import annotations
@@ -18,13 +19,15 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from cyme.api.access.policy import AccessPolicy
+from cyme.api.access.proxies import sign_of_proxy
 from cyme.api.access.throttle import PasswordThrottle
 from cyme.api.browsers import BrowserGuard, is_browser
 from cyme.api.operations import ApiRequest
 from cyme.api.sessions import Authenticate, Sessions, check_csrf, queues_url
 from cyme.errors import CymeError, Forbidden, NotAuthenticated, Remedy
 from cyme.greenlets.rate_limit import RateLimit
-from cyme.models.access import TOKEN_PREFIX, Caller, Role
+from cyme.http.peers import PEER
+from cyme.models.access import TOKEN_PREFIX, Caller
 
 logger = logging.getLogger(__name__)
 
@@ -32,14 +35,14 @@ logger = logging.getLogger(__name__)
 _LOGGED_PER_S = 1 / 10
 
 #: The keys of the WSGI environment that authentication needs, besides the headers.
-_CREDENTIALS = frozenset({"REMOTE_ADDR", "REQUEST_METHOD", "PATH_INFO"})
+_CREDENTIALS = frozenset({"REMOTE_ADDR", "REQUEST_METHOD", "PATH_INFO", PEER})
 
 
 class Authenticator:
     """Finds the caller of a request.
 
-    With ``open_access`` a caller without a token is an operator who sees no secrets, unless the
-    ``policy`` says otherwise.
+    With ``open_access``, the branch's own user and root need no token. They are operators who see
+    no secrets, unless the ``policy`` says otherwise.
     """
 
     def __init__(
@@ -63,8 +66,11 @@ class Authenticator:
         self.unknown_tokens = 0  # the number of requests with an unknown token
         self._rate_limit = RateLimit(1, _LOGGED_PER_S)
 
-    def caller(self, env: Mapping[str, Any]) -> Caller:
+    def caller(self, env: Mapping[str, Any], *, is_scrape: bool = False) -> Caller:
         """Return the caller of a request, from its WSGI environment.
+
+        ``is_scrape`` marks a request for the metrics, which ``open_access`` opens to every user of
+        the machine.
 
         Raises:
             NotAuthenticated: The token is unknown, or a required token is missing.
@@ -75,7 +81,7 @@ class Authenticator:
         """
         credentials = env.get("HTTP_AUTHORIZATION")
         if credentials is None:
-            return self._of_session(env) or self._of_proxy(env) or self._anonymous(env)
+            return self._of_session(env) or self._of_proxy(env) or self._anonymous(env, is_scrape)
         name, secret = _login_in(credentials)
         if name is not None and (user := self.policy.with_password(name, secret)):
             return self._of_session(env) or user
@@ -88,7 +94,7 @@ class Authenticator:
             if user := self._of_proxy(env):
                 return self._of_session(env) or user
             if self.policy.is_public and not self.policy.has_users:
-                return self._of_session(env) or self._anonymous(env)
+                return self._of_session(env) or self.policy.anonymous()
         self.count_unknown(env)
         if name is not None and self.policy.logins:
             self._passwords.note_wrong()
@@ -115,9 +121,11 @@ class Authenticator:
 
     @property
     def admits_operators(self) -> bool:
-        """Whether an anonymous caller is an operator."""
-        caller = self.policy.anonymous(is_local=self.open_access)
-        return caller is not None and caller.role is Role.OPERATOR
+        """Whether the branch's own user is an operator without a token."""
+        policy = self.policy
+        return self.open_access and not (
+            policy.has_users or policy.is_public or policy.is_read_only
+        )
 
     def _of_token(self, env: Mapping[str, Any], token: str) -> Caller | None:
         try:
@@ -141,13 +149,20 @@ class Authenticator:
             self.browsers.check_named(env)
         return user
 
-    def _anonymous(self, env: Mapping[str, Any]) -> Caller:
-        caller = self.policy.anonymous(is_local=self.open_access)
-        if caller is None:
+    def _anonymous(self, env: Mapping[str, Any], is_scrape: bool) -> Caller:
+        if self.policy.has_users:
             raise self._demand()
-        if caller.role > Role.VIEWER:
-            self.browsers.check_named(env)
-        return caller
+        if self.policy.is_public:
+            return self.policy.anonymous()
+        if not self.open_access:
+            raise self._demand()
+        if sign := sign_of_proxy(env):
+            raise _refusal(f"Visitors of a proxy must log in, and this request has {sign}.")
+        if is_scrape:
+            return self.policy.anonymous()
+        if PEER not in env or not env[PEER].is_owner:
+            raise _refusal("Without a token, this branch serves only its own user and root.")
+        return self.policy.owner()
 
     def _demand(self) -> NotAuthenticated:
         """Return the error for a caller without any credentials."""
@@ -171,11 +186,20 @@ class Authenticator:
             )
 
 
+def _refusal(reason: str) -> NotAuthenticated:
+    """Return the error for an anonymous caller on loopback."""
+    remedy = Remedy("send-token")
+    return NotAuthenticated(
+        f"{reason} The branch's user creates a token with 'cyme token create NAME --role "
+        f"operator'. To use it: {remedy}."
+    ).suggesting(remedy)
+
+
 def still_welcome(req: ApiRequest) -> Callable[[], bool]:
     """Return a function that checks whether the caller may still receive a stream.
 
     The check fails once the token is revoked or has expired. The function keeps the request's
-    headers, and not its connection.
+    headers and its peer, and not the buffers of its connection.
     """
     names = (name for name in req.env if name in _CREDENTIALS or name.startswith("HTTP_"))
     credentials = {name: req.env[name] for name in names}

@@ -9,8 +9,8 @@ Laws:
 
 * A page with another origin than ``Host`` changes nothing, unless the browser shows that the page
   has sent the request to its own origin.
-* A caller without a secret is more than a viewer only on a page whose name is allowed. Otherwise a
-  page under a rebound name could act through a proxy.
+* The user of a proxy is admitted only on a page whose name is allowed. Otherwise a page under a
+  rebound name could act through the proxy.
 """
 
 from __future__ import annotations
@@ -128,6 +128,13 @@ class BrowserGuard:
             self._logged[error.detail] = None
             logger.warning("a request was refused: %s", error.detail)
         raise error
+
+
+def host_names_in(env: Mapping[str, Any]) -> list[str]:
+    """Return the names under which a request has reached this server: in ``Host``, and its page."""
+    origin = _other_origin(env)
+    authorities = (env.get("HTTP_HOST"), origin and _authority(origin))
+    return [_name_in(each) for each in authorities if each is not None]
 
 
 def _other_origin(env: Mapping[str, Any]) -> str | None:

@@ -17,6 +17,7 @@ from gevent.pywsgi import WSGIHandler, format_date_time
 
 from cyme.errors import CymeError, Unavailable
 from cyme.http.connection import Body, Connection
+from cyme.http.peers import PEER, Peer
 from cyme.http.problems import MEDIA_TYPE, Problem, Refusal, internal_problem, problem_of
 from cyme.http.request_head import Head, parse_head
 from cyme.http.stream_client import SocketHandoff
@@ -52,6 +53,7 @@ class RequestHandler(WSGIHandler):  # type: ignore[misc] # gevent is untyped
         self.is_idle = True
         self.idle_since = time.monotonic()
         self._connection = Connection(sock, server.timeouts)
+        self._peer = Peer(sock, server.socket_search)
         self._must_linger = False
         self._is_handed_off = False
 
@@ -194,6 +196,7 @@ class RequestHandler(WSGIHandler):  # type: ignore[misc] # gevent is untyped
         environ["QUERY_STRING"] = query
         environ["SERVER_PROTOCOL"] = head.version
         environ["wsgi.input"] = self.wsgi_input
+        environ[PEER] = self._peer
         environ[MUST_END] = lambda: self.server.is_stopping or self._connection.is_left()
         self.environ = environ
 

@@ -26,6 +26,7 @@ from msgspec import Struct
 
 from cyme.errors import AddressUnavailable, Overloaded, SettingsError
 from cyme.http.connection import Connection, Timeouts
+from cyme.http.peers import SocketSearch
 from cyme.http.requests import RequestHandler, refusal_bytes
 from cyme.text.urls import authority_of
 from cyme.worker_protocol import system
@@ -89,6 +90,7 @@ class HttpServer(WSGIServer):  # type: ignore[misc] # gevent is untyped
     ) -> None:
         self.timeouts = timeouts or Timeouts()
         self.is_stopping = False
+        self.socket_search = SocketSearch()
         self._tls = tls
         self._limits = limits or ConnectionLimits()
         self._total_max = min(self._limits.total_max, open_files_max() // 2)

@@ -259,8 +259,8 @@ class Settings:
     )
     require_token: bool = setting(
         kinds.switch,
-        "Require a token on a loopback address too. Otherwise every user of this machine is an "
-        "operator.",
+        "Require a token of every caller. Otherwise, on a loopback address, the branch's own user "
+        "and root are operators without one, and every user of this machine may read /metrics.",
     )
     insecure: bool = setting(
         kinds.switch,

@@ -14,6 +14,7 @@ from __future__ import annotations
 import _socket
 import os
 import signal
+import struct
 import time
 from array import array
 from collections.abc import Callable, Iterator
@@ -58,6 +59,16 @@ _PR_SET_DUMPABLE = 4
 _PR_SET_CHILD_SUBREAPER = 36
 _IP_MULTICAST_ALL = 49
 _IPV6_MULTICAST_ALL = 29
+
+# The constants and the messages of sock_diag(7). Each message begins with a netlink header.
+_NETLINK_SOCK_DIAG = 4
+_SOCK_DIAG_BY_FAMILY = 20
+_NLM_F_REQUEST = 1
+_TCP_ESTABLISHED = 1
+_LOOPBACK_INTERFACE = 1
+_ANY = 0xFFFFFFFF
+_DIAG_REQUEST = struct.Struct("=IHH8x BB2xI 2s2s16s16sIII")  # inet_diag_req_v2
+_DIAG_REPLY = struct.Struct("=4xH10x xB62xI")  # the type; of inet_diag_msg, the state and the uid
 
 
 # --- /proc and /sys ------------------------------------------------------------------------------
@@ -263,6 +274,33 @@ def receive_own_groups_only(udp: _socket.socket) -> None:
         udp.setsockopt(_socket.IPPROTO_IP, _IP_MULTICAST_ALL, 0)
     else:
         udp.setsockopt(_socket.IPPROTO_IPV6, _IPV6_MULTICAST_ALL, 0)
+
+
+def socket_owner(local: tuple[str, int], remote: tuple[str, int]) -> int | None:
+    """Return the uid of the established TCP socket with these ends; None if the kernel names none.
+
+    The kernel looks the socket up in a hash table, so the number of sockets does not matter.
+
+    Raises:
+        OSError: The kernel or a sandbox refuses netlink.
+    """
+    family = _socket.AF_INET6 if ":" in local[0] else _socket.AF_INET
+    request = _DIAG_REQUEST.pack(
+        *(_DIAG_REQUEST.size, _SOCK_DIAG_BY_FAMILY, _NLM_F_REQUEST),
+        *(family, _socket.IPPROTO_TCP, _ANY),
+        *(port.to_bytes(2, "big") for _, port in (local, remote)),
+        *(_socket.inet_pton(family, host) for host, _ in (local, remote)),
+        *(_LOOPBACK_INTERFACE, _ANY, _ANY),
+    )
+    netlink = _socket.socket(_socket.AF_NETLINK, _socket.SOCK_DGRAM, _NETLINK_SOCK_DIAG)
+    try:
+        netlink.send(request)
+        reply = netlink.recv(_DIAG_REPLY.size, _socket.MSG_DONTWAIT)  # it came during the send
+    finally:
+        netlink.close()
+    kind, state, uid = _DIAG_REPLY.unpack(reply.ljust(_DIAG_REPLY.size))
+    # A socket that its process has closed can have the uid 0.
+    return uid if (kind, state) == (_SOCK_DIAG_BY_FAMILY, _TCP_ESTABLISHED) else None
 
 
 @contextmanager

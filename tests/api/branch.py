@@ -1,12 +1,14 @@
 """A branch as the API sees it: the real service over fakes of everything outside."""
 
 from functools import cached_property
+from unittest.mock import NonCallableMock
 
 import pytest
 from falcon import testing
 
 from cyme.branch.offline.stand_ins import NoApplications
 from cyme.features.diagnosis.rules.compatibility import findings_behind
+from cyme.http.peers import PEER, Peer
 from cyme.models.access import Caller, Role
 from cyme.models.branches import BranchInfo
 from cyme.models.records import BranchId, Broker
@@ -79,5 +81,11 @@ def made_branch():
     branch.stop()
 
 
-def client_of(app):
-    return testing.TestClient(app, headers={"Host": "localhost:8000"})
+def client_of(app, *, is_owner=True):
+    """Return a client on the branch's machine: of the branch's own user, or of another."""
+    peer = NonCallableMock(spec=Peer, is_owner=is_owner)
+
+    def serve(env, start_response):
+        return app({PEER: peer, **env}, start_response)
+
+    return testing.TestClient(serve, headers={"Host": "localhost:8000"})

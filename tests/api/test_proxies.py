@@ -6,6 +6,7 @@ from urllib.parse import urljoin
 import pytest
 
 from cyme.values import replace
+from tests.api.branch import VIEWER
 from tests.api.test_sessions import log_in
 from tests.api.test_users import ANN, LOGINS, PROXY, SESSION, api, vouched
 
@@ -19,7 +20,7 @@ MAIN = "/admin/static/js/main.js"
 
 @pytest.mark.parametrize("host", ["localhost:8000", "ops.example"])
 @pytest.mark.parametrize(
-    ("options", "login"), [({"logins": LOGINS}, ANN), ({"proxy": PROXY}, vouched("ops")), ({}, {})]
+    ("options", "login"), [({"logins": LOGINS}, ANN), ({"proxy": PROXY}, vouched("ops"))]
 )
 def test_the_page_loads_reads_and_writes_but_a_form_of_its_origin_does_not(
     branch, host, options, login
@@ -44,11 +45,37 @@ def test_the_header_of_the_page_does_not_outweigh_the_word_of_the_browser(branch
     assert api(branch, logins=LOGINS).put("/foo/", headers=headers).status_code == 403
 
 
-@pytest.mark.parametrize(("options", "login"), [({}, {}), ({"proxy": PROXY}, vouched("ops"))])
-def test_a_rebound_page_cannot_act_through_the_proxy_and_the_cure_is_logged_once(
-    branch, caplog, options, login
-):
-    client = api(branch, **options)
+@pytest.mark.parametrize(
+    "sign",
+    [
+        {"headers": {"X-Forwarded-For": "127.0.0.1"}},
+        {"headers": {"X-Forwarded-Proto": "https"}},
+        {"headers": {"Forwarded": "for=192.0.2.1"}},
+        {"headers": {"X-Real-IP": "192.0.2.1"}},
+        {"headers": {"CF-Connecting-IP": "192.0.2.1"}},
+        {"headers": {"Via": "1.1 Caddy"}},
+        {"headers": {"Host": "ops.example"}},
+        {"headers": READ},
+        {"headers": {"Connection": "close"}, "http_version": "1.0"},
+    ],
+)
+def test_a_proxy_of_the_branchs_own_user_lends_its_visitors_nothing(branch, sign):
+    client = api(branch, hosts=["ops.example"])
+    for path in ("/", "/metrics"):
+        refused = client.get(path, **sign)
+        assert (refused.status_code, "cyme token create" in refused.text) == (401, True)
+    assert client.get("/healthz", **sign).status_code == 200
+    assert client.get("/", **sign | {"headers": sign["headers"] | VIEWER}).status_code == 200
+
+
+@pytest.mark.parametrize("host", ["localhost:9000", "127.0.0.1", "[::1]:8000"])
+def test_a_tunnel_is_no_proxy(client, host):
+    headers = {"Host": host, "Origin": f"http://{host}", "Connection": "close"}
+    assert client.put("/foo/", headers=headers).status_code == 201
+
+
+def test_a_rebound_page_cannot_act_through_the_proxy_and_the_cure_is_logged_once(branch, caplog):
+    client, login = api(branch, proxy=PROXY), vouched("ops")
     assert client.get(MAIN, headers=MODULE).status_code == 200, "so the page can show the cure"
     for refused in (
         client.put("/foo/", headers=login | WRITE),

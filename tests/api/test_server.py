@@ -162,7 +162,7 @@ def test_a_request_that_does_not_come_is_a_timeout(branch, begun):
 
 
 def test_a_body_that_breaks_off_changes_nothing(branch, api):
-    api.send(PUT + b"Content-Length: 10\r\n\r\nabc")
+    api.send(PUT + b"Authorization: Bearer cyme_o_operator\r\nContent-Length: 10\r\n\r\nabc")
     api.socket.shutdown(socket.SHUT_WR)
     assert api.reply().status == 400
     assert branch.service.apps.names() == []

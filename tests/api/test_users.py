@@ -242,13 +242,13 @@ def test_the_headers_of_a_proxy_count_for_nothing_from_anywhere_else(branch):
     for peer, status in (("10.1.2.3", 200), ("::ffff:10.1.2.3", 200), ("10.2.0.1", 401)):
         assert client.get("/", headers=headers, remote_addr=peer).status_code == status
     assert client.get("/", headers={"X-Forwarded-Groups": "root"}).status_code == 401
-    assert who(branch.client.get(SESSION, headers=headers).json) == ("local", "operator")
+    assert branch.client.get(SESSION, headers=headers).status_code == 401
 
 
 def test_any_host_name_gives_a_rebound_page_no_more_than_a_viewer(branch):
     rebound = {"Host": "evil.example", "Origin": "http://evil.example"}
     for options, headers, status in (
-        ({}, {}, 421),
+        ({}, {}, 401),
         ({"proxy": PROXY}, vouched("root"), 421),
         ({}, VIEWER, 200),
         ({"logins": LOGINS}, ANN, 200),
@@ -264,4 +264,4 @@ def test_with_any_host_name_a_proxy_may_replace_the_host(branch):
     of_page = {"Origin": "https://ops.example.com", "Sec-Fetch-Site": "same-origin"}
     client = api(branch, hosts=["*"], logins=LOGINS)
     assert client.put("/foo/", headers=ANN | of_page).status_code == 201
-    assert api(branch, hosts=["*"]).put("/foo/", headers=of_page).status_code == 403
+    assert api(branch, hosts=["*"]).put("/foo/", headers=of_page).status_code == 401

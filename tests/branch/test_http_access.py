@@ -77,9 +77,9 @@ def test_a_faulty_setting_stops_the_start(variables, words):
 
 
 def test_a_required_token_takes_precedence_over_public():
-    assert access_policy(loaded_from(public=1).settings).anonymous(is_local=False)
+    assert access_policy(loaded_from(public=1).settings).is_public
     closed = access_policy(loaded_from(public=1, require_token=1).settings)
-    assert closed.anonymous(is_local=False) is None
+    assert not closed.is_public
 
 
 def test_a_given_token_replaces_the_administrators_at_each_start(tmp_path):

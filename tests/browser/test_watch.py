@@ -54,7 +54,7 @@ def under_prefix(branch):
 @pytest.mark.redis
 @pytest.mark.timeout(240)
 def test_watched_workers_are_rows_under_a_prefix(start_branch, open_page, axe, redis_url, tmp_path):
-    branch = start_branch("--watch", "--broker", redis_url)
+    branch = start_branch("--watch", "--public", "--broker", redis_url)
     with started_by_hand(tmp_path, redis_url), under_prefix(branch) as proxy:
         page = open_page(proxy, f"{PREFIX}/admin/", alone=True)
         groups = page.get_by_role("region", name="Workers", exact=True)

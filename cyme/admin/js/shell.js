@@ -212,7 +212,7 @@ export class Shell {
           h(
             "p",
             { class: "quiet" },
-            "This branch treats every local user as an operator. " +
+            "This branch treats its own user and root as operators. " +
               "Log in as an administrator to choose code and create tokens.",
           ),
         session.isLoggedIn

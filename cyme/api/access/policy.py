@@ -88,18 +88,13 @@ class AccessPolicy(Struct, frozen=True, kw_only=True):
     def has_users(self) -> bool:
         return bool(self.logins) or self.proxy is not None
 
-    def anonymous(self, *, is_local: bool) -> Caller | None:
-        """Return the caller without any credentials; None if that one is refused.
+    def anonymous(self) -> Caller:
+        """Return the caller who may read without any credentials."""
+        return self._caller("anonymous", Role.VIEWER, is_user=False)
 
-        ``is_local`` means that only this machine reaches the branch, and needs no token.
-        """
-        if self.has_users:
-            return None
-        if self.is_public:
-            return self._caller("anonymous", Role.VIEWER, is_user=False)
-        if is_local:
-            return self._caller("local", Role.OPERATOR, is_user=False)
-        return None
+    def owner(self) -> Caller:
+        """Return the caller that the branch's own user and root are, without any credentials."""
+        return self._caller("local", Role.OPERATOR, is_user=False)
 
     def with_password(self, name: str, password: str) -> Caller | None:
         """Return the user of a login. The time of the search reveals no name and no password."""

@@ -131,11 +131,11 @@ class TokensScreen {
       }),
       session.open &&
         notice({
-          title: "This branch does not require a token",
+          title: "The user of this branch needs no token",
           body: h(
             "p",
             {},
-            "It serves only this machine, and treats every local user as an operator. Start it with ",
+            "On its own machine, that user and root are operators without one. Start the branch with ",
             h("code", { class: "unbroken" }, "--require-token"),
             " to change that.",
           ),
