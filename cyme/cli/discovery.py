@@ -3,10 +3,10 @@
 The order is: the login that ``cyme.client.logins`` reads; a branch of this user that runs on this
 machine, or for root the service; a Cyme on port 8000, such as a service of another user.
 
-A token is sent only to its own URLs: ``CYME_TOKEN`` to the chosen URLs, a context's token to the
-context's URLs, and the administrator's token in a branch's directory to that branch. Any program of
-any user may listen on port 8000, so it never gets a stored token. Until it has answered as a Cyme,
-it gets only a ping.
+A token is sent only to its own URLs: ``CYME_TOKEN`` to named URLs or to a branch of this user, a
+context's token to the context's URLs, and the administrator's token in a branch's directory to that
+branch. Any program of any user may listen on port 8000, so it gets no token. Until it has answered
+as a Cyme, it gets only a ping.
 """
 
 from __future__ import annotations
@@ -71,6 +71,9 @@ def choose(url: str | None, context: str | None, state_dir: str | None = None) -
         if not urls and state_dir is None:  # --state-dir asks for a particular branch
             urls = (DEFAULT_URL,) if _is_cyme(DEFAULT_URL) else ()
             why += f", and {'a' if urls else 'no'} Cyme answers at {DEFAULT_URL}"
+            if urls and login.token:
+                urls = ()
+                why += f". To send CYME_TOKEN there, set CYME_URL={DEFAULT_URL}"
     tokens: Mapping[str, str]
     if login.token:
         tokens = dict.fromkeys(urls, login.token)

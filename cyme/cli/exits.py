@@ -55,7 +55,7 @@ _REMEDIES = {
     "create-limit": "'cyme limit {name} -a {app} --at-once N' creates it",
     "create-schedule": "'cyme create schedule {name} -a {app}' creates it",
     "force": "add --force",
-    "send-token": "'cyme login' stores one, or set CYME_TOKEN",
+    "send-token": "'cyme login' stores one, or set CYME_TOKEN and CYME_URL",
     "list-tokens": (
         "'cyme context show' shows where it is from, 'cyme-branch token list' lists the known "
         "tokens"

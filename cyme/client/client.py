@@ -21,6 +21,7 @@ from cyme.client.calls import (
     Calls,
     list_of,
 )
+from cyme.client.errors import InvalidRequest
 from cyme.client.events import Event, Row
 from cyme.client.history import HistoryMethods
 from cyme.client.info import Info
@@ -121,6 +122,11 @@ class Client(Apps, TaskMethods, HistoryMethods):
 
     @classmethod
     def _of_login(cls, login: Login, options: dict[str, Any]) -> Self:
+        if login.token and not login.urls and "token" not in options:
+            raise InvalidRequest(
+                "CYME_TOKEN is set, but no branch is named, and any program could listen on port "
+                f"8000. To send the token there, set CYME_URL={DEFAULT_URL}."
+            )
         first, *others = login.urls or [DEFAULT_URL]
         found = {"token": login.token, "ca": login.ca, "server_name": login.server_name}
         options = found | options

@@ -61,6 +61,9 @@ def test_reaches_a_service_on_the_usual_port_without_a_stored_token(cli, branch,
         assert "'local' has operator" in cli("set app shop workdir=/srv", code=None).err
         cli("--state-dir elsewhere get apps", code=Exit.UNREACHABLE)
         monkeypatch.setenv("CYME_TOKEN", ADMIN_TOKEN)
+        refused = cli("set app shop workdir=/srv", code=Exit.UNREACHABLE)
+        assert f"set CYME_URL={url}" in refused.err
+        monkeypatch.setenv("CYME_URL", url)
         cli("set app shop workdir=/srv")
 
 

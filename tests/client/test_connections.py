@@ -175,6 +175,11 @@ def test_takes_the_environment_only_when_asked_to():
     assert Client.from_environment({}).url == "http://127.0.0.1:8000"
 
 
+def test_a_token_of_the_environment_goes_to_no_url_that_nobody_has_named():
+    with pytest.raises(errors.InvalidRequest, match=r"set CYME_URL=http://127\.0\.0\.1:8000"):
+        Client.from_environment({"CYME_TOKEN": "secret"})
+
+
 def test_an_error_reveals_nothing_of_a_url_that_was_queued():
     url = "http://me:hush@host/hush?token=hush"
     with serving(closes) as server, Client(server.url, retries=0) as client:
