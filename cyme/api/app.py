@@ -67,7 +67,7 @@ from cyme.api.running_workers import RunningWorkersResource
 from cyme.api.scaling import ScalingResource
 from cyme.api.schedules import SchedulesResource
 from cyme.api.scopes.guard import AppScopeGuard
-from cyme.api.sessions import Authenticate, Sessions
+from cyme.api.sessions import Authenticate, Sessions, claims_session
 from cyme.api.streaming.broadcaster import Broadcaster
 from cyme.api.task_actions import TaskActionsResource
 from cyme.api.task_charts import TaskChartsResource
@@ -269,9 +269,9 @@ def _answer_cyme(
 ) -> None:
     problem, headers = problem_of(error)
     if "WWW-Authenticate" in headers:
-        # A mistyped token in the page's form must not make the browser forget the password.
+        # A mistyped or revoked token must not make the browser forget the password.
         is_token_login = req.method == "POST" and req.path == SESSION
-        if policy.logins and not is_token_login:
+        if policy.logins and not (is_token_login or claims_session(req.env)):
             headers["WWW-Authenticate"] = CHALLENGE_OF_USERS
         elif is_browser(req.env):
             headers["WWW-Authenticate"] = CHALLENGE_OF_BROWSERS

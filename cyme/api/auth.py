@@ -23,7 +23,7 @@ from cyme.api.access.proxies import sign_of_proxy
 from cyme.api.access.throttle import PasswordThrottle
 from cyme.api.browsers import BrowserGuard, is_browser
 from cyme.api.operations import ApiRequest
-from cyme.api.sessions import Authenticate, Sessions, check_csrf, queues_url
+from cyme.api.sessions import Authenticate, Sessions, check_csrf, claims_session, queues_url
 from cyme.errors import CymeError, Forbidden, NotAuthenticated, Remedy
 from cyme.greenlets.rate_limit import RateLimit
 from cyme.http.peers import PEER
@@ -73,7 +73,7 @@ class Authenticator:
         the machine.
 
         Raises:
-            NotAuthenticated: The token is unknown, or a required token is missing.
+            NotAuthenticated: The token is unknown or missing, or the session has ended.
             Unavailable: The branch cannot judge a token of the cluster yet.
             Forbidden: A request that could change something has a session cookie but no CSRF token.
                 Or the user of a proxy has no role.
@@ -137,6 +137,9 @@ class Authenticator:
     def _of_session(self, env: Mapping[str, Any]) -> Caller | None:
         login = self.sessions.find(env)
         if login is None:
+            # The page shows the session's name, so it must not act under another.
+            if claims_session(env):
+                raise NotAuthenticated("The session has ended. Log in again, or reload the page.")
             return None
         session, caller = login
         check_csrf(session, env)

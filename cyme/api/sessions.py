@@ -144,6 +144,11 @@ def cookies_in(env: Mapping[str, Any], name: str) -> list[str]:
     return [value for key, _, value in pairs if key == name and value][:_COOKIES_MAX]
 
 
+def claims_session(env: Mapping[str, Any]) -> bool:
+    """Return whether a request is of a page that has logged in, even if its session has ended."""
+    return bool(env.get("HTTP_X_CSRF_TOKEN"))
+
+
 def check_csrf(session: BrowserSession, env: Mapping[str, Any]) -> None:
     """Raise ``Forbidden`` unless the request only reads, or has the session's CSRF token."""
     if env.get("REQUEST_METHOD") in _SAFE_METHODS and not queues_url(env):

@@ -60,6 +60,19 @@ def test_an_open_branch_needs_no_login(branch):
     assert lent.status_code == 200, "a login lends the role of its token"
 
 
+def test_a_page_whose_token_is_revoked_does_not_go_on_as_the_owner(branch, monkeypatch):
+    _, with_csrf, _ = log_in(branch.client)
+    monkeypatch.delitem(TOKENS, OPERATOR_TOKEN)
+    for reply in (
+        branch.client.put("/foo/", headers=FROM_PAGE | with_csrf),
+        branch.client.get(SESSION, headers=with_csrf),
+    ):
+        assert (reply.status_code, "session has ended" in reply.text) == (401, True)
+    assert branch.service.apps.names() == []
+    reloaded = with_csrf | {"X-CSRF-Token": ""}
+    assert branch.client.get(SESSION, headers=reloaded).json["name"] == "local"
+
+
 def test_a_closed_branch_wants_a_login_and_browsers_open_no_prompt(closed):
     for headers in (
         {"Sec-Fetch-Mode": "cors", "Sec-Fetch-Site": "same-origin"},

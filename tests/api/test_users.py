@@ -200,6 +200,11 @@ def test_a_viewer_without_a_token_learns_how_to_make_changes(
     assert client.get("/", headers={"Authorization": "Bearer cyme_o_revoked"}).status_code == 401
 
 
+def test_the_end_of_a_session_does_not_make_the_browser_forget_its_password(branch):
+    refused = api(branch, logins=LOGINS).put("/foo/", headers=ANN | {"X-CSRF-Token": "ended"})
+    assert (refused.status_code, "Basic" in refused.headers["www-authenticate"]) == (401, False)
+
+
 def test_read_only_opens_no_closed_branch(branch):
     assert api(branch, is_local=False, is_read_only=True).get("/").status_code == 401
 

@@ -1,5 +1,6 @@
 """What the tests of several screens do on them."""
 
+import json
 import re
 from secrets import token_hex
 
@@ -52,16 +53,15 @@ def log_in(page, branch, role):
         headers={"Authorization": f"Bearer {branch.admin_token}"},
     )
     assert reply.status == 201, reply.body
-    page.evaluate(
-        """async (token) => {
-            const reply = await fetch("/admin/session/", {
-                method: "POST", body: JSON.stringify({ token }),
-                headers: { "Content-Type": "application/json" },
-            });
-            if (!reply.ok) throw new Error(await reply.text());
-        }""",
-        reply.member("token"),
+    # A login in the page would end its earlier session while requests of that are under way.
+    login = branch.ask(
+        "POST",
+        "/admin/session/",
+        body=json.dumps({"token": reply.json["token"]}),
+        headers={"Content-Type": "application/json"},
     )
+    name, _, value = login.headers["set-cookie"].partition(";")[0].partition("=")
+    page.context.add_cookies([{"name": name, "value": value, "url": branch.url}])
     page.reload()
     wait_live(page)
 

@@ -86,8 +86,8 @@ def opening(browser, kept_pages):
             else:
                 page.evaluate("localStorage.clear()")
                 page.unroute_all(behavior="ignoreErrors")
-                page.context.clear_cookies()
                 page.goto(REST)
+                page.context.clear_cookies()  # an open page would get 401 without them
                 kept_pages[key] = page
         troubles = [page.watch.take() for page, _ in opened]
     assert [each for each in troubles if each] == []

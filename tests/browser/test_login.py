@@ -113,11 +113,26 @@ def test_the_local_operator_may_log_in_for_more_and_all_tabs_know_it(workshop, o
     expect(page.get_by_text("There are no tokens")).to_be_visible()
     expect(page.get_by_text("Without the own tokens of branch2")).to_be_visible()
 
+    page.watch.allow(r": 401$")  # type: ignore[attr-defined] # a request may cross the logout
     page.get_by_label("admin, admin").click()
     page.get_by_role("button", name="Log out").click()
     expect(other.get_by_label("Local operator, operator")).to_be_visible()
     wait_live(other)
     expect(other).to_have_url(re.compile("/admin/apps$"))
+
+
+def test_a_revoked_token_ends_the_page_also_where_its_user_needs_none(workshop, open_page):
+    with Client(workshop.url, token=workshop.admin_token) as client:
+        page = open_page(workshop, "/admin/tokens", alone=True)
+        page.get_by_role("main").get_by_role("button", name="Log in with a token").click()
+        log_in(page, client.cluster_tokens.add("leaver", "operator").token)
+        expect(page.get_by_label("leaver, operator")).to_be_visible()
+        wait_live(page)
+        page.watch.allow(r": 401$")  # type: ignore[attr-defined]
+        client.cluster_tokens.delete("leaver")
+    expect(page.get_by_text("Your session has ended")).to_be_visible(timeout=30_000)
+    page.get_by_role("button", name="Back").click()
+    expect(page.get_by_label("Local operator, operator")).to_be_visible()
 
 
 def test_the_token_of_an_app_opens_every_screen_and_shows_no_other_app(start_branch, open_page):

@@ -67,7 +67,7 @@ async function enter() {
   shell.start();
 }
 
-async function askForToken({ canGoBack = false } = {}) {
+async function askForToken({ canGoBack = false, back = () => void enter() } = {}) {
   leave();
   const { loginView } = await import("./login.js");
   document.title = "Log in · Cyme";
@@ -75,13 +75,13 @@ async function askForToken({ canGoBack = false } = {}) {
     canGoBack,
     // The page's data was loaded for the previous user.
     done: () => location.reload(),
-    back: () => void enter(),
+    back,
   });
 }
 
 function loggedOut() {
   if (!shell) return;
-  void askForToken();
+  void askForToken({ canGoBack: session.open || session.isUser, back: () => location.reload() });
   toast("Your session has ended", {
     kind: "warn",
     detail: "The session was idle for too long, or its token was revoked. Log in again to return to this screen.",
