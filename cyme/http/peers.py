@@ -78,7 +78,7 @@ class Peer:
             with suppress(OSError):
                 if (uid := linux.socket_owner(theirs, ours)) is not None:
                     return uid in _owners()
-                # A kernel without the module tcp_diag does not know our own end either.
+                # A kernel that cannot tell, as without tcp_diag, names no owner of our end either.
                 if linux.socket_owner(ours, theirs) is not None:
                     return False
         return self._search.finds(theirs, ours)

@@ -70,6 +70,10 @@ _ANY = 0xFFFFFFFF
 _DIAG_REQUEST = struct.Struct("=IHH8x BB2xI 2s2s16s16sIII")  # inet_diag_req_v2
 _DIAG_REPLY = struct.Struct("=4xH10x xB62xI")  # the type; of inet_diag_msg, the state and the uid
 
+#: In a user namespace that does not map all users, every other user has this uid.
+_OVERFLOW_UID = 65534
+_ALL_UIDS = [b"0", b"0", b"4294967295"]
+
 
 # --- /proc and /sys ------------------------------------------------------------------------------
 
@@ -299,8 +303,10 @@ def socket_owner(local: tuple[str, int], remote: tuple[str, int]) -> int | None:
     finally:
         netlink.close()
     kind, state, uid = _DIAG_REPLY.unpack(reply.ljust(_DIAG_REPLY.size))
-    # A socket that its process has closed can have the uid 0.
-    return uid if (kind, state) == (_SOCK_DIAG_BY_FAMILY, _TCP_ESTABLISHED) else None
+    if (kind, state) != (_SOCK_DIAG_BY_FAMILY, _TCP_ESTABLISHED):
+        return None  # a socket that its process has closed can have the uid 0
+    is_ambiguous = uid == _OVERFLOW_UID and read_proc(SELF, "uid_map").split() != _ALL_UIDS
+    return None if is_ambiguous else int(uid)
 
 
 @contextmanager

@@ -85,6 +85,14 @@ def test_the_kernel_tells_users_apart(connect, monkeypatch, branch, client, is_a
     assert is_owner(ours) is is_admitted
 
 
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a socket away")
+def test_the_uid_of_all_users_outside_a_container_names_none_of_them(connect, monkeypatch):
+    theirs, ours = connect()
+    os.fchown(theirs.fileno(), NOBODY, -1)
+    monkeypatch.setattr(linux, "read_proc", lambda _pid, _name: b"0 100000 65536\n")
+    assert linux.socket_owner(theirs.getsockname(), ours.getsockname()) is None
+
+
 def test_a_search_leaves_out_the_processes_of_other_users(connect, monkeypatch):
     monkeypatch.setattr(linux, "HAS_PROC", False)
     monkeypatch.setattr(psutil.Process, "uids", lambda _: (os.geteuid() + 1, 0, 0))
