@@ -234,7 +234,7 @@ class TaskActionsResource(Resource):
     def list_retries(self, req: ApiRequest) -> Sequence[TaskRetryReply]:
         """List the latest retries of all branches, the newest first."""
         retries = self._service.task_retries.retries()
-        hidden = {} if req.caller.role >= Role.OPERATOR else {"tasks": ()}
+        hidden = {} if req.caller.role >= Role.SUPPORT else {"tasks": ()}
         own = (each for each in retries if each.is_for(req.caller))
         return [reply(TaskRetryReply, each, **hidden) for each in own]
 

@@ -28,9 +28,9 @@ from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.replies import reply
 from cyme.errors import InvalidRequest
 from cyme.features.tasks import reach
+from cyme.features.tasks.outcomes import masked_outcome
 from cyme.http.problems import StillWaiting
-from cyme.models.access import Clearance, Role, require
-from cyme.models.task_ids import origin_hint
+from cyme.models.access import Clearance, Role
 from cyme.models.tasks import TaskOutcome, TaskState
 from cyme.monitoring.attempts.attempt import Attempt
 from cyme.monitoring.attempts.fields import Shown
@@ -134,8 +134,8 @@ class SeenTaskReply(_Listed):  # type: ignore[misc, valid-type]
     """A task as its events show it. Unreported fields are null.
 
     ``due_at`` is its ETA, or the time of its retry. Its wait counts from then. ``args``, ``kwargs``
-    and ``result`` are texts as Celery writes them, with their secrets masked. Only operators see
-    them, and only if the app had ``show_arguments`` when the task ran.
+    and ``result`` are texts as Celery writes them, with their secrets masked. Viewers do not see
+    them, and others only if the app had ``show_arguments`` when the task ran.
 
     ``own_state`` is the last state that the task has reported with ``update_state`` or
     ``send_event``. ``progress`` has the fields of that report, under the rule for ``result``.
@@ -234,22 +234,23 @@ class TasksResource(Resource):
         outcome = self._service.tasks.outcome(app, task, timeout_s=CALL_TIMEOUT_S)
         return TaskStateReply(task, outcome.state)
 
-    @operation("Show the result of a task", "GET /{app}/query/{task}/result")
+    @operation("Show the result of a task", "GET /{app}/query/{task}/result", role=Role.SUPPORT)
     def show_result(self, req: ApiRequest, app: str, task: str) -> TaskResultReply:
-        check_may_read(req, self._service, app, task)
         outcome = self._service.tasks.outcome(app, task, timeout_s=CALL_TIMEOUT_S)
-        return result_reply(task, shown_outcome(req, self._service, app, outcome))
+        return result_reply(task, shown_outcome(req, self._service, app, task, outcome))
 
     @operation(
-        "Wait for a task and show its result", "GET /{app}/query/{task}/wait", takes=WaitParameters
+        "Wait for a task and show its result",
+        "GET /{app}/query/{task}/wait",
+        role=Role.SUPPORT,
+        takes=WaitParameters,
     )
     def wait(self, req: ApiRequest, app: str, task: str) -> TaskResultReply:
-        check_may_read(req, self._service, app, task)
         wait_s = req.given["timeout"]
         outcome = self._service.tasks.wait(app, task, wait_s=wait_s)
         if not outcome.state.is_final:
             raise StillWaiting(task, outcome.state, wait_s)
-        return result_reply(task, shown_outcome(req, self._service, app, outcome))
+        return result_reply(task, shown_outcome(req, self._service, app, task, outcome))
 
     @operation("List recent tasks", "GET /cluster/tasks", takes=SeenTaskParameters)
     def list_seen(self, req: ApiRequest) -> Sequence[SeenTaskReply]:
@@ -345,7 +346,7 @@ class TasksResource(Resource):
     @operation(
         "Show the whole arguments of a failed task",
         "GET /cluster/tasks/{task}/arguments",
-        role=Role.OPERATOR,
+        role=Role.SUPPORT,
     )
     def show_arguments(self, req: ApiRequest, task: str) -> WholeArgumentsReply:
         """Read the arguments from the message that the task's worker has kept at the broker."""
@@ -362,20 +363,19 @@ def _attempts(attempts: Sequence[Attempt], *, shows_tracebacks: bool) -> list[At
     return replies
 
 
-def check_may_read(req: ApiRequest, service: Service, app: str, task: str) -> None:
-    """Allow viewers to read only the results of queued URLs.
-
-    An application may keep the results of its own tasks in the same backend, and viewers can
-    see the ids of all tasks. A task sent to watched workers has an id like a queued URL's.
-    """
-    find = service.find
-    workers = service.running_workers
-    if origin_hint(task) is None or workers.is_watched(find.broker_of(find.app(app))):
-        require(req.caller, Role.OPERATOR, "read the result of a task that is not a queued URL")
+def with_task_masks(service: Service, app: str, task: str, outcome: TaskOutcome) -> TaskOutcome:
+    """Return an outcome with the masks that the task's stored values have."""
+    seen = service.task_reports.sighting(task)
+    mask = service.telemetry.values.mask_of(app, seen.instance if seen else None)
+    return masked_outcome(outcome, seen, mask)
 
 
-def shown_outcome(req: ApiRequest, service: Service, app: str, outcome: TaskOutcome) -> TaskOutcome:
+def shown_outcome(
+    req: ApiRequest, service: Service, app: str, task: str, outcome: TaskOutcome
+) -> TaskOutcome:
     """Return an outcome; in an error, the app's secrets are masked as in its workers' logs."""
+    if req.caller.role < Role.OPERATOR:
+        outcome = with_task_masks(service, app, task, outcome)
     if req.caller.clearance is Clearance.ALL or outcome.state is TaskState.SUCCESS:
         return outcome
     secrets = service.find.secrets_of(app)

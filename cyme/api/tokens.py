@@ -34,7 +34,7 @@ _Life = Annotated[
 class TokenParameters(msgspec.Struct, kw_only=True):
     """The role of a token, and its secret if the token already exists on another branch."""
 
-    role: Literal["viewer", "operator", "admin"] = "viewer"
+    role: Literal["viewer", "support", "operator", "admin"] = "viewer"
     secret: Text | None = None
 
 
@@ -57,7 +57,7 @@ class NewTokenReply(msgspec.Struct, frozen=True):
 class ClusterTokenParameters(msgspec.Struct, kw_only=True):
     """The role of a token, its life and its only app. By default it has no end, and all apps."""
 
-    role: Literal["viewer", "operator", "admin"] = "viewer"
+    role: Literal["viewer", "support", "operator", "admin"] = "viewer"
     expires: _Life | None = None
     app: Name | None = None
 
@@ -123,7 +123,9 @@ class TokensResource(Resource):
     def list_cluster_tokens(self, req: ApiRequest) -> Sequence[ClusterTokenReply]:
         """List the valid tokens, and those that have expired within a week."""
         return [
-            reply(ClusterTokenReply, each, role=each.role.label, state=state, made_by=each.makers)
+            reply(
+                ClusterTokenReply, each, role=each.full_role.label, state=state, made_by=each.makers
+            )
             for each, state in self._service.cluster_tokens.listed(caller=req.caller)
         ]
 
@@ -133,7 +135,12 @@ class TokensResource(Resource):
         tokens = self._service.cluster_tokens
         rows = [
             reply(
-                AnyTokenReply, it, role=it.role.label, state=state, made_by=it.makers, branch=None
+                AnyTokenReply,
+                it,
+                role=it.full_role.label,
+                state=state,
+                made_by=it.makers,
+                branch=None,
             )
             for it, state in tokens.listed(caller=req.caller)
         ]

@@ -42,9 +42,9 @@ def _settings(given: dict[str, Any]) -> Settings:
 def token() -> None:
     """Create, list or revoke the cluster's tokens, through a branch's directory.
 
-    A viewer may read, an operator may also create and change what runs, an administrator may
-    also choose the code that workers run. A running branch applies a change at once, and passes it
-    on to the others. 'cyme token' has more options.
+    A viewer may read, support also the arguments and results of tasks. An operator may also create
+    and change what runs, an administrator may also choose the code that workers run. A running
+    branch applies a change at once, and passes it on to the others. 'cyme token' has more options.
     """
 
 

@@ -38,7 +38,8 @@ class DirectoryTokens:
         token = ClusterToken(
             digest=digest_of(secret),
             name=name,
-            role=role,
+            role=role.stored,
+            is_support=role is Role.SUPPORT,
             purpose=Purpose.ACCESS,
             issuer=self._branch(),
             created_at=now,
@@ -59,10 +60,11 @@ class DirectoryTokens:
         self._own.add_pending(issued)
         return secret
 
-    def valid(self) -> list[TokenInfo | ClusterToken]:
-        tokens: list[TokenInfo | ClusterToken] = [*self._own.list()]
+    def valid(self) -> list[TokenInfo]:
+        tokens = self._own.list()
         for name in self._names(self._own.pending()).values():
-            tokens += name.valid(time.time())
+            valid = name.valid(time.time())
+            tokens += (TokenInfo(it.name, it.full_role, it.created_at) for it in valid)
         return sorted(tokens, key=lambda each: each.name)
 
     def revoke(self, name: str) -> list[str]:

@@ -96,6 +96,8 @@ class TokenFile:
     def create(self, name: str, role: Role) -> str:
         """Return a new token of this branch alone; raise ``Conflict`` if the name is taken."""
         check_name("token", name)
+        if role is not role.stored:
+            raise InvalidRequest(f"The token {name!r} cannot have this role; choose another name.")
         token = new_secret(role)
         with self._locked():
             self._write(_with_token(self._read(), token, name, role))

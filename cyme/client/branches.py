@@ -99,7 +99,7 @@ class Token:
     """A token. ``token`` is the secret, which is returned only at creation."""
 
     name: str
-    role: str  # ``viewer``, ``operator`` or ``admin``
+    role: str  # ``viewer``, ``support``, ``operator`` or ``admin``
     created_at: datetime | None = None  # None if the branch did not report it
     token: str = field(default="", repr=False)
     purpose: str = "access"  # or ``login`` for an invitation, or ``join``

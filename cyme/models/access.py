@@ -1,4 +1,4 @@
-"""Authorization: three roles, and the parameters that only an administrator may set."""
+"""Authorization: four roles, and the parameters that only an administrator may set."""
 
 from __future__ import annotations
 
@@ -16,15 +16,39 @@ TOKEN_PREFIX = "cyme_"  # noqa: S105 - no password
 
 
 class Role(IntEnum):
-    """A caller's permissions. Each role includes the roles below it."""
+    """A caller's permissions. Each role includes those that stand before it here.
+
+    The numbers are stored and sent, so they do not give the order.
+    """
 
     VIEWER = 1
+    SUPPORT = 4
     OPERATOR = 2
     ADMIN = 3
 
     @property
     def label(self) -> str:
         return self.name.lower()
+
+    @property
+    def stored(self) -> Role:
+        """The role that stands for it on a disk and at other branches: Cyme 0.7 has only three."""
+        return Role.VIEWER if self is Role.SUPPORT else self
+
+    def __lt__(self, other: int) -> bool:
+        return _RANKS[self] < _RANKS[other]
+
+    def __le__(self, other: int) -> bool:
+        return _RANKS[self] <= _RANKS[other]
+
+    def __gt__(self, other: int) -> bool:
+        return _RANKS[self] > _RANKS[other]
+
+    def __ge__(self, other: int) -> bool:
+        return _RANKS[self] >= _RANKS[other]
+
+
+_RANKS: dict[int, int] = {role: rank for rank, role in enumerate(Role)}
 
 
 class Clearance(Enum):
@@ -53,11 +77,11 @@ class Caller:
     @property
     def sees_values(self) -> bool:
         """Whether replies have the stored arguments, results and tracebacks of tasks."""
-        return self.role >= Role.OPERATOR or self.views_values
+        return self.role >= Role.SUPPORT or self.views_values
 
     @property
     def clearance(self) -> Clearance:
-        """An operator needs a token for secrets, because any local process can call without one."""
+        """Secrets need an operator's token, or the role admin."""
         if self.role < Role.OPERATOR:
             return Clearance.NONE
         is_cleared = self.has_token or self.role is Role.ADMIN

@@ -321,8 +321,8 @@ class Settings:
     )
     proxy_roles: tuple[tuple[str, Role], ...] = setting(
         kinds.group_role,
-        "The role of a group of that proxy: viewer, operator or admin. The group '*' has all its "
-        "users. May be repeated.",
+        "The role of a group of that proxy: viewer, support, operator or admin. The group '*' has "
+        "all its users. May be repeated.",
         key="proxy-role",
         default_text="none",
         default=(),

@@ -9,7 +9,7 @@ from cyme.errors import Fault, InvalidRequest
 from cyme.models.access import TOKEN_PREFIX, Role
 
 _CHANCE_BYTES = 32
-_SECRET = re.compile(r"cyme_[voa]_[A-Za-z0-9_-]{43}", re.ASCII)
+_SECRET = re.compile(r"cyme_[vsoa]_[A-Za-z0-9_-]{43}", re.ASCII)
 #: A random token has fewer distinct characters in less than one of a billion cases.
 _DISTINCT_MIN = 14
 

@@ -20,10 +20,11 @@ BRANCH_ID = "branch1"
 
 TOKENS = {
     "cyme_v_viewer": Caller(Role.VIEWER, "vera"),
+    "cyme_s_support": Caller(Role.SUPPORT, "sue"),
     "cyme_o_operator": Caller(Role.OPERATOR, "otto"),
     "cyme_a_admin": Caller(Role.ADMIN, "anna"),
 }
-VIEWER, OPERATOR, ADMIN = ({"Authorization": f"Bearer {token}"} for token in TOKENS)
+VIEWER, SUPPORT, OPERATOR, ADMIN = ({"Authorization": f"Bearer {token}"} for token in TOKENS)
 
 
 class FakeBranch(House):

@@ -1,15 +1,53 @@
-"""Who may do what: every verb of every path that is served, tried with every role."""
+"""Who may do what: every verb of every path that is served, tried by every kind of caller."""
 
 import re
 
 import falcon.inspect
+import pytest
 
+from cyme.api.access.policy import AccessPolicy, TrustedProxy
 from cyme.api.app import create_app
-from tests.api.branch import ADMIN, OPERATOR, VIEWER, client_of
+from cyme.api.flower.site import FlowerSite
+from cyme.models.access import Role
+from cyme.values import replace
+from tests.api.branch import ADMIN, OPERATOR, SUPPORT, VIEWER, client_of
 from tests.api.branch import TOKENS as CALLERS_BY_TOKEN
+from tests.controller.house import service_of
 
-#: Those who ask, the least trusted first.
-CALLERS = {"anybody": {}, "viewer": VIEWER, "operator": OPERATOR, "admin": ADMIN}
+#: The roles, the least trusted first. A scraper may be any user of the machine.
+ROLES = ("anybody", "scraper", "viewer", "support", "operator", "admin")
+
+#: Each kind of caller: whether the branch's user has connected, the headers, and the role.
+CALLERS = {
+    "the owner": (True, {}, "operator"),
+    "another local user": (False, {}, "scraper"),
+    "a proxy's visitor": (True, {"X-Forwarded-For": "192.0.2.7"}, "anybody"),
+    "a viewer's token": (True, VIEWER, "viewer"),
+    "a token for support": (True, SUPPORT, "support"),
+    "an operator's token": (False, OPERATOR, "operator"),
+    "an admin's token": (False, ADMIN, "admin"),
+    "a proxy's group for support": (
+        False,
+        {"X-Forwarded-Email": "sue", "X-Forwarded-Groups": "desk"},
+        "support",
+    ),
+}
+
+SIGN_ON = TrustedProxy(
+    networks=("127.0.0.1/32",),
+    roles=(("desk", Role.SUPPORT),),
+    user_header="X-Forwarded-Email",
+    groups_header="X-Forwarded-Groups",
+)
+
+#: The routes of Flower that need no login, and those that show a token the values of tasks.
+FLOWER_PUBLIC = frozenset({"/healthcheck", "/metrics"})
+FLOWER_VALUES = {
+    "/api/tasks": "support",
+    "/api/task/info/{task}": "support",
+    "/api/task/result/{task}": "operator",
+    "/api/workers": "support",
+}
 
 READS = frozenset({"GET", "HEAD"})
 
@@ -75,12 +113,38 @@ def role_meant(verb, template):
         or template in {"/cluster/archives/{digest}", "/{app}/bundles", "/{app}/plan"}
     ):
         return "admin"  # which chooses code, or reads the processes of the machine
+    return role_below_admin(verb, template)
+
+
+def role_below_admin(verb, template):
     if template == "/cluster/trial":  # which writes nothing
         return "viewer"
-    is_for_operators = template.startswith(QUEUES_URLS) or template.endswith(
-        ("/stack", "{task}/arguments")
-    )
-    return "operator" if is_for_operators or verb not in READS else "viewer"
+    if template.startswith(QUEUES_URLS) or template.endswith("/stack") or verb not in READS:
+        return "operator"
+    if template.endswith(("{task}/arguments", "{task}/result", "{task}/wait", "{task}/masked")):
+        return "support"
+    return "scraper" if template == "/metrics" else "viewer"
+
+
+def status_meant(role, least):
+    """Return the status with which a role is refused; None if it is admitted."""
+    if ROLES.index(role) >= ROLES.index(least):
+        return None
+    return 401 if role in {"anybody", "scraper"} else 403
+
+
+def flower_status_meant(role, headers, verb, template):
+    """The same under ``cyme flower``, where everybody is a viewer and ``/api/`` needs a login."""
+    has_token = "Authorization" in headers
+    is_anonymous = not has_token and "X-Forwarded-Email" not in headers
+    if template in FLOWER_PUBLIC:
+        return None
+    if is_anonymous and template.startswith("/api/"):
+        return 401
+    least = role_meant(verb, template)
+    if has_token:
+        least = FLOWER_VALUES.get(template, least)
+    return status_meant("viewer" if is_anonymous else role, least)
 
 
 def real_app(branch):
@@ -102,28 +166,46 @@ def path_of(template):
     return re.sub(r"{([\w:]+)}", lambda found: NAMES[found[1]], template)
 
 
-def least_role(client, verb, template):
-    """Return who is let in, the least trusted that is."""
-    query = "follow=0&timeout=0"
-    for who, headers in CALLERS.items():
-        reply = client.request(verb, path_of(template), headers=headers, query_string=query)
-        if reply.status_code not in {401, 403}:
-            return who
-    raise AssertionError(f"nobody may {verb} {template}")
+def loopback_app(branch, headers, *, is_flower):
+    """Return the API of a branch or of ``cyme flower`` with default settings, or with sign-on."""
+    if is_flower:
+        branch.service = service_of(replace(branch.service.parts, watched_app="watched"))
+    proxy = SIGN_ON if "X-Forwarded-Email" in headers else None
+    return create_app(
+        branch.service,
+        authenticate=CALLERS_BY_TOKEN.get,
+        open_access=True,
+        policy=AccessPolicy(proxy=proxy, is_public=is_flower, is_like_flower=is_flower),
+        extension=FlowerSite(branch.service) if is_flower else None,
+    )
 
 
-def test_every_route_asks_for_the_role_that_it_should(branch):
-    app = real_app(branch)
-    roles = {
-        f"{verb} {template}": least_role(client_of(app), verb, template)
-        for verb, template in served(app)
-    }
-    assert roles == {each: role_meant(*each.split(" ", 1)) for each in roles}
-    assert roles.keys() >= PUBLIC
-    assert len(roles) > 100, "what is served was found"
+@pytest.mark.parametrize("is_flower", [False, True], ids=["branch", "flower"])
+@pytest.mark.parametrize("who", CALLERS)
+def test_every_route_admits_the_callers_that_it_should(branch, who, is_flower):
+    is_owner, headers, role = CALLERS[who]
+    app = loopback_app(branch, headers, is_flower=is_flower)
+    client = client_of(app, is_owner=is_owner)
+    options = {"headers": headers, "query_string": "follow=0&timeout=0", "remote_addr": "127.0.0.1"}
+    refusals, meant = {}, {}
+    for verb, template in served(app):
+        route = f"{verb} {template}"
+        status = client.request(verb, path_of(template), **options).status_code
+        refusals[route] = status if status in {401, 403} else None
+        if is_flower:
+            meant[route] = flower_status_meant(role, headers, verb, template)
+        else:
+            meant[route] = status_meant(role, role_meant(verb, template))
+    assert refusals == meant
+    described = client.get("/openapi.json", headers=ADMIN).json["paths"]
+    tried = {route.split()[1].replace(":path", "") for route in refusals}
+    assert {path.rstrip("/") or "/" for path in described} <= tried
+    assert refusals.keys() >= PUBLIC
+    assert ("GET /api/tasks" in refusals) is is_flower
 
 
-def test_no_route_shows_a_viewer_a_secret(branch):
+@pytest.mark.parametrize("reader", [VIEWER, SUPPORT], ids=["viewer", "support"])
+def test_no_route_shows_a_reader_a_secret(branch, reader):
     secrets = {
         "broker": "redis://me:hush@host:6379/1",
         "result_backend": "redis://:hush@host:6379/2",
@@ -141,7 +223,7 @@ def test_no_route_shows_a_viewer_a_secret(branch):
         if verb == "GET" and not template.startswith(QUEUES_URLS):
             for query in ("", "details=1", "follow=0", "timeout=0"):
                 if query or template not in WAITING:
-                    reply = branch.closed.get(path_of(template), headers=VIEWER, query_string=query)
+                    reply = branch.closed.get(path_of(template), headers=reader, query_string=query)
                     assert "hush" not in reply.text, template
                     shown |= {template} if reply.status_code == 200 else set()
     assert {"/", "/{app}", "/instances", "/{app}/instances/{name}", "/queues", "/events"} < shown

@@ -12,7 +12,7 @@ from cyme.models.tasks import SendOptions, TaskOutcome, TaskState, WebhookReques
 from cyme.monitoring.vitals import TaskSighting
 from cyme.testing import WALL_S
 from cyme.values import replace
-from tests.api.branch import ADMIN, OPERATOR, TOKENS, VIEWER
+from tests.api.branch import ADMIN, OPERATOR, SUPPORT, TOKENS, VIEWER
 from tests.api.wire import RawClient
 from tests.doubles import stub
 
@@ -131,17 +131,18 @@ def test_wait_answers_504_with_the_state_so_far(branch):
     assert (reply.status_code, reply.json["uuid"], reply.json["state"]) == (504, ID, "STARTED")
 
 
-def test_a_viewer_reads_no_result_of_a_task_that_is_no_queued_url(branch):
-    outcome = TaskOutcome(state=TaskState.SUCCESS, result="hush")
-    branch.tasks.outcomes |= {ID: outcome, ID_OF_QUEUED_URL: outcome}
-    for end in ("result", "wait"):
-        for task, headers, status in (
-            (ID, VIEWER, 403),
-            (ID, OPERATOR, 200),
-            (ID_OF_QUEUED_URL, VIEWER, 200),
-        ):
-            reply = branch.closed.get(f"/foo/query/{task}/{end}/", headers=headers)
-            assert (reply.status_code, "hush" in reply.text) == (status, status == 200)
+@pytest.mark.parametrize("end", ["result", "wait", "masked"])
+@pytest.mark.parametrize("task", [ID, ID_OF_QUEUED_URL])
+def test_a_viewer_reads_no_result_and_support_a_masked_one(branch, task, end):
+    result = {"url": "http://m/?order=4711&token=hush", "headers": {"Set-Cookie": "id=hush"}}
+    branch.tasks.outcomes[task] = TaskOutcome(state=TaskState.SUCCESS, result=result)
+
+    def get(end, headers):
+        return branch.closed.get(f"/foo/query/{task}/{end}/", headers=headers)
+
+    assert (get(end, VIEWER).status_code, get("state", VIEWER).json["state"]) == (403, "SUCCESS")
+    assert ("4711" in get(end, SUPPORT).text, "hush" in get(end, SUPPORT).text) == (True, False)
+    assert (get(end, OPERATOR).json["result"] == result) is (end != "masked")
 
 
 @pytest.fixture
@@ -240,7 +241,7 @@ def test_only_operators_find_a_workflow_by_an_argument(branch, seen):
     branch.send_task_events(
         "foo", TaskEvent(TaskEventKind.RECEIVED, "c", "w1@branch1", WALL_S, "add", **ties)
     )
-    assert (found(OPERATOR), found(VIEWER)) == (["u0"], [])
+    assert (found(OPERATOR), found(SUPPORT), found(VIEWER)) == (["u0"], ["u0"], [])
 
 
 def test_a_failed_task_took_the_time_between_its_events(branch, seen):

@@ -24,7 +24,10 @@ BROWSER = {"Accept": "text/html,application/xhtml+xml,*/*;q=0.8", "User-Agent": 
 
 PROXY = TrustedProxy(
     networks=("127.0.0.1/32", "10.1.0.0/16"),
-    roles=(("staff", Role.VIEWER), ("ops", Role.OPERATOR), ("root", Role.ADMIN)),
+    roles=(
+        *(("staff", Role.VIEWER), ("desk", Role.SUPPORT)),
+        *(("ops", Role.OPERATOR), ("root", Role.ADMIN)),
+    ),
     user_header="X-Forwarded-Email",
     groups_header="X-Forwarded-Groups",
 )
@@ -229,7 +232,13 @@ def test_only_in_the_place_of_flower_do_viewers_without_a_token_see_values(branc
 
 def test_roles_follow_the_groups_that_a_proxy_names(branch):
     client = api(branch, proxy=PROXY)
-    for groups, role in (("staff", "viewer"), ("x, ops,staff", "operator"), ("root", "admin")):
+    assert "role operator" in client.get(SESSION, headers=vouched("desk")).json["read_only"]
+    for groups, role in (
+        ("staff", "viewer"),
+        ("staff,desk", "support"),
+        ("x, ops,staff,desk", "operator"),
+        ("desk,root", "admin"),
+    ):
         assert who(client.get(SESSION, headers=vouched(groups)).json) == ("eve@example.com", role)
     for groups in ("", "ex-ops", "OPS", "*"):
         assert "no group" in client.get("/", headers=vouched(groups)).json["detail"]

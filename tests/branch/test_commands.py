@@ -1,3 +1,4 @@
+import json
 import re
 
 import pytest
@@ -29,6 +30,15 @@ def test_a_token_is_made_shown_once_listed_and_revoked(command, directory):
     assert "deploy" not in command("token", "list", "-D", "branch").stdout
 
 
+def test_a_token_for_support_is_stored_as_a_viewers_with_a_mark(command, directory):
+    assert (
+        command("token", "create", "sue", "-r", "support", "-D", "branch").stdout[:7] == "cyme_s_"
+    )
+    assert re.search(r"sue +support", command("token", "list", "-D", "branch").stdout)
+    (change,) = json.loads((directory / "tokens.json").read_text())["pending"]
+    assert {"role": 1, "is_support": True}.items() < json.loads(change)["tokens"][0].items()
+
+
 def test_the_directory_may_come_from_the_environment(command, directory, monkeypatch):
     monkeypatch.setenv("CYME_INSTANCE_DIR", "branch")
     assert command("token", "create", "x").stdout.startswith("cyme_o_")
@@ -41,6 +51,7 @@ def test_the_directory_may_come_from_the_environment(command, directory, monkeyp
         (["create", "x", "-D", "branch"], 1, ["already"]),
         (["create", "../x", "-D", "branch"], 1, ["not a name"]),
         (["create", "y", "-r", "king", "-D", "branch"], 2, ["viewer"]),
+        (["create", "admin", "-r", "support", "-D", "branch"], 1, ["another name"]),
         (["revoke", "nobody", "-D", "branch"], 1, ["no token named 'nobody'"]),
         (["list", "-D", "elsewhere"], 3, ["no branch directory", "-D"]),
         (["create"], 2, ["Missing argument 'NAME'"]),

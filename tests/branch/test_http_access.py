@@ -66,7 +66,7 @@ def test_passwords_may_have_colons_and_are_never_shown():
         ({"trusted_proxy": "127.0.0.1"}, "give the proxy's users a role"),
         ({"trusted_proxy": "proxy.example"}, "is no IP address"),
         ({"proxy_role": "ops=operator"}, "needs --trusted-proxy"),
-        ({"proxy_role": "ops=boss"}, "viewer, operator, admin"),
+        ({"proxy_role": "ops=boss"}, "viewer, support, operator, admin"),
         ({"proxy_user_header": "X_User"}, "not the name of a header"),
     ],
 )

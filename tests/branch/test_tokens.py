@@ -60,7 +60,7 @@ def _mode(path):
 
 
 def test_a_token_identifies_who_asks_and_the_file_has_its_hash_for_its_owner_alone(file, path):
-    for role in Role:
+    for role in (Role.VIEWER, Role.OPERATOR, Role.ADMIN):
         token = file.create(role.label, role)
         assert re.fullmatch(rf"cyme_{role.label[0]}_[A-Za-z0-9_-]{{43}}", token)
         assert file.authenticate(token) == Caller(role, role.label)

@@ -198,6 +198,13 @@ def test_an_earlier_version_keeps_the_app_and_a_merge_restores_the_rest():
     assert joined(plain, whole) == whole
 
 
+def test_a_branch_without_the_role_support_has_a_viewer_and_a_merge_restores_the_role():
+    whole = ANN.issued(token(role=Role.VIEWER, is_support=True))
+    (plain,) = rules.without_support([whole])
+    assert plain.tokens[0].full_role is Role.VIEWER
+    assert joined(plain, whole).tokens[0].full_role is Role.SUPPORT
+
+
 def test_of_two_uses_of_an_invitation_the_earlier_counts():
     invitation = token("t1:shop", purpose=Purpose.LOGIN)
     uses = redeemed(invitation, "t3", 150.0), redeemed(invitation, "t2", 160.0)

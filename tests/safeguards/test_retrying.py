@@ -68,7 +68,7 @@ def run_of(house, *uuids, **more):
 
 def test_whole_arguments_are_shown_without_their_secrets(house, kept):
     kept.described["a"] = KeptDetails(unmasked=Unmasked("('hush-hush', 7)", "{'password': 'x'}"))
-    shown = house.operator.kept_arguments.read("a")
+    shown = house.service.kept_arguments.read("a", caller=Caller(Role.SUPPORT, "sue"), timeout_s=5)
     assert (shown.args, shown.kwargs) == ("('********', 7)", "{'password': '********'}")
 
 

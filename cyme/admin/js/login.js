@@ -100,7 +100,8 @@ export function loginView(
           h(
             "p",
             {},
-            "A viewer can read, and an operator can make changes. An admin can also choose code and create tokens.",
+            "A viewer can read, and support also sees the arguments and results of tasks. An operator can make " +
+              "changes. An admin can also choose code and create tokens.",
           ),
         ),
       ),

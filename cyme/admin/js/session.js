@@ -3,10 +3,10 @@
    session.name, .role, .open, .branch, .cluster, .version
    session.watches, .broker     the own app and the broker of `cyme watch`; otherwise empty
    session.app                  the only app that the token may use; otherwise empty
-   session.may("operator")      whether the role suffices; roles: viewer, operator, admin
+   session.may("operator")      whether the role suffices; roles: viewer, support, operator, admin
    session.isLoggedIn           whether a token has opened a session
    session.isUser               whether a password or a proxy has named the person
-   session.readOnly             tells a viewer without a token how to make changes; otherwise empty
+   session.readOnly             tells a reader without a token how to make changes; otherwise empty
    await session.load()         asks the branch; throws a Problem (401: a login is needed)
    await session.begin(token)   logs in      await session.end()   logs out
    session.onChanged = () => {}   called when another tab of this browser logged in or out: the
@@ -16,7 +16,7 @@ import { api } from "./api.js";
 
 const tabs = new BroadcastChannel("cyme-session");
 
-const ROLES = ["viewer", "operator", "admin"];
+const ROLES = ["viewer", "support", "operator", "admin"];
 
 class Session {
   name = "";

@@ -115,8 +115,8 @@ class AccessPolicy(Struct, frozen=True, kw_only=True):
         return self._caller(name, role, is_user=True)
 
     def why_read_only(self, caller: Caller) -> str:
-        """Return why a caller without a token is a viewer, and the remedy; otherwise empty."""
-        if caller.has_token or caller.role > Role.VIEWER:
+        """Return why a caller without a token may only read, and the remedy; otherwise empty."""
+        if caller.has_token or caller.role >= Role.OPERATOR:
             return ""
         if self.is_read_only:
             option = "--read-only or FLOWER_READ_ONLY" if self.is_like_flower else "--read-only"

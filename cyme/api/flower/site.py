@@ -22,10 +22,18 @@ from cyme.api.flower.workers import FlowerWorkersResource
 from cyme.api.metering.collector import MetricsCollector
 from cyme.api.operations import ApiRequest, Route, routes_of
 from cyme.errors import NotAuthenticated
-from cyme.models.access import Caller, Role
+from cyme.models.access import Caller, Role, require
 from cyme.monitoring.task_stats import RUNTIME_BUCKETS_S
 from cyme.service.service import Service
 from cyme.values import replace
+
+#: Only viewers without a token see the values of tasks. The result of a backend has no masks.
+_ROLES_OF_TOKENS: dict[str | None, Role] = {
+    "/api/workers": Role.SUPPORT,
+    "/api/tasks": Role.SUPPORT,
+    "/api/task/info/{task}": Role.SUPPORT,
+    "/api/task/result/{task}": Role.OPERATOR,
+}
 
 
 class FlowerSite:
@@ -73,7 +81,11 @@ class FlowerSite:
     ) -> None:
         caller: Caller | None = getattr(req, "caller", None)  # a public route has none
         is_of_api = (req.uri_template or "").startswith("/api/")
-        if is_of_api and caller is not None and not (caller.has_token or caller.is_user):
+        if caller is None or not is_of_api:
+            return
+        if caller.has_token:
+            require(caller, _ROLES_OF_TOKENS.get(req.uri_template, Role.VIEWER), "read this")
+        elif not caller.is_user:
             req.caller = self._admitted(caller)
 
     def _admitted(self, anonymous: Caller) -> Caller:

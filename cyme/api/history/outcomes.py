@@ -8,11 +8,10 @@ from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.tasks import (
     TaskResultReply,
     WaitParameters,
-    check_may_read,
     result_reply,
     shown_outcome,
+    with_task_masks,
 )
-from cyme.features.tasks.outcomes import masked_outcome
 from cyme.http.problems import StillWaiting
 from cyme.models.access import Role
 
@@ -27,17 +26,15 @@ class OutcomesResource(Resource):
     @operation(
         "Wait for a task and show its masked result",
         "GET /{app}/query/{task}/masked",
+        role=Role.SUPPORT,
         takes=WaitParameters,
     )
     def wait_masked(self, req: ApiRequest, app: str, task: str) -> MaskedResultReply:
-        check_may_read(req, self._service, app, task)
         wait_s = req.given["timeout"]
         outcome = self._service.tasks.wait(app, task, wait_s=wait_s)
         if not outcome.state.is_final:
             raise StillWaiting(task, outcome.state, wait_s)
-        seen = self._service.task_reports.sighting(task)
-        mask = self._service.telemetry.values.mask_of(app, seen.instance if seen else None)
-        shown = masked_outcome(outcome, seen, mask)
+        shown = with_task_masks(self._service, app, task, outcome)
         fields = msgspec.structs.asdict(result_reply(task, shown))
         return MaskedResultReply(
             **fields, is_masked=shown != outcome and req.caller.role >= Role.OPERATOR
@@ -47,4 +44,4 @@ class OutcomesResource(Resource):
     def reveal(self, req: ApiRequest, app: str, task: str) -> TaskResultReply:
         """Show the result backend's value without the masks of tasks. The audit records that."""
         outcome = self._service.tasks.outcome(app, task, timeout_s=CALL_TIMEOUT_S)
-        return result_reply(task, shown_outcome(req, self._service, app, outcome))
+        return result_reply(task, shown_outcome(req, self._service, app, task, outcome))

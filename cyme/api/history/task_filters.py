@@ -120,7 +120,7 @@ def argument_search(req: ApiRequest, service: Service) -> ArgumentSearchReply:
     apps = [each for each in unrecorded if named_apps is None or each in named_apps]
     note = None
     if not may_search:
-        note = "Viewers cannot search the arguments of tasks. Use an operator's token."
+        note = "Viewers cannot search the arguments of tasks. That needs the role support."
     elif apps:
         note = (
             f"The task arguments of {listed(apps)} are not stored, so the search cannot find "

@@ -29,7 +29,7 @@ class InvitationParameters(msgspec.Struct, kw_only=True):
 
     guest: Literal["person", "machine"] = "person"
     name: Text | None = None
-    role: Literal["viewer", "operator", "admin"] = "operator"
+    role: Literal["viewer", "support", "operator", "admin"] = "operator"
     expires: Text = duration_text(LIFE_S)
     app: Name | None = None
 

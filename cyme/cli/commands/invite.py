@@ -30,7 +30,7 @@ from cyme.cli.session import Session
 @option(
     "-r, --role",
     "The colleague's role.",
-    type=click.Choice(["viewer", "operator", "admin"]),
+    type=click.Choice(["viewer", "support", "operator", "admin"]),
     default="operator",
     show_default=True,
 )

@@ -21,9 +21,9 @@ from cyme.text.words import listed
 
 token = Group(
     name="token",
-    help="Create, list and revoke the tokens of the cluster. A viewer may read, an "
-    "operator may also create and change what runs, an administrator may also choose the code that "
-    "runs.",
+    help="Create, list and revoke the tokens of the cluster. A viewer may read, support also the "
+    "arguments and results of tasks. An operator may also create and change what runs, an "
+    "administrator may also choose the code that runs.",
     examples="""
     cyme token create prometheus --role viewer > cyme.token
     cyme token create contractor --expires 30d
@@ -44,7 +44,7 @@ token = Group(
 @option(
     "-r, --role",
     "The role of the token.",
-    type=click.Choice(["viewer", "operator", "admin"]),
+    type=click.Choice(["viewer", "support", "operator", "admin"]),
     default="operator",
     show_default=True,
 )

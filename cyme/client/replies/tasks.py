@@ -12,8 +12,8 @@ class SeenTaskInfo(TypedInfo):
     """A task as its events show it. Unreported fields are null.
 
     ``due_at`` is its ETA, or the time of its retry. Its wait counts from then. ``args``, ``kwargs``
-    and ``result`` are texts as Celery writes them, with their secrets masked. Only operators see
-    them, and only if the app had ``show_arguments`` when the task ran.
+    and ``result`` are texts as Celery writes them, with their secrets masked. Viewers do not see
+    them, and others only if the app had ``show_arguments`` when the task ran.
 
     ``own_state`` is the last state that the task has reported with ``update_state`` or
     ``send_event``. ``progress`` has the fields of that report, under the rule for ``result``.

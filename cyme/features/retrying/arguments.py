@@ -18,6 +18,7 @@ from cyme.monitoring.tasks import TaskMonitor
 from cyme.peers.remote import remote
 from cyme.text.arguments import Unmasked
 from cyme.text.values import cut
+from cyme.values import replace
 
 #: The positional and the keyword arguments are each cut here, so that they fit into one call.
 WHOLE_CHARS_MAX: Final = 60_000
@@ -50,13 +51,15 @@ class KeptArguments(UseCases):
 
     def read(self, uuid: str, *, caller: Caller, timeout_s: float) -> WholeArguments:
         """Raises ``Conflict`` if the task's app shows no arguments, or no message is kept."""
-        require(caller, Role.OPERATOR, "read the arguments of a task")
+        require(caller, Role.SUPPORT, "read the arguments of a task")
         seen = self._task_reports.find(uuid)
         if seen.app is None or not self._telemetry.values.shows_arguments(seen.app, seen.instance):
             raise Conflict(
                 "The app of this task does not show arguments. An administrator can change that "
                 f"with 'cyme set app {seen.app or 'APP'} show_arguments=true'."
             )
+        # The leader reads in turn with the retries, which need an operator. It sends no task.
+        reader = replace(caller, role=Role.OPERATOR)
         of_app = TaskFilter(apps=(seen.app,))
         deadline = self._deadlines.after(timeout_s)
         for broker in self._facts.brokers_of(of_app):
@@ -67,7 +70,7 @@ class KeptArguments(UseCases):
                 uuid=uuid,
                 app=seen.app,
                 instance=seen.instance,
-                caller=caller,
+                caller=reader,
                 timeout_s=self._deadlines.left_s(deadline),
             )
             if arguments is not None:

@@ -79,7 +79,7 @@ class BranchTokens(UseCases):
         by_name = {}
         for token in valid_in(self._shared.names(), self._clock.wall()):
             if branch in token.listed_at:
-                by_name[token.name] = TokenInfo(token.name, token.role, token.created_at)
+                by_name[token.name] = TokenInfo(token.name, token.full_role, token.created_at)
         for info in own:
             by_name[info.name] = info
         return tuple(by_name[name] for name in sorted(by_name))

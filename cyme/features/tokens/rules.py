@@ -9,6 +9,7 @@ Laws of the list:
 * The app of a token is a part of its digest. Cyme 0.4 drops the fields that it does not know, but
   passes a digest on unchanged, and finds no secret with such a digest. So it refuses the token.
 * The other fields that Cyme 0.4 drops grant nothing. They only grow, so a merge restores them.
+* A token for support is a viewer's with a mark. Cyme 0.7 drops the mark, and a merge restores it.
 * Only a crowded list forgets: revoked tokens, whose revocation stays, and names whose tokens all
   expired more than a week ago. The revocation of a token that never expires stays for ever.
 """
@@ -16,7 +17,7 @@ Laws of the list:
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from enum import StrEnum
 from hashlib import sha256
 from itertools import chain
@@ -76,6 +77,7 @@ class ClusterToken(Struct, frozen=True, kw_only=True):
     """A token without its secret. Moments are seconds since 1970 UTC.
 
     Attributes:
+        role: Its ``Role.stored``. ``full_role`` tells support from a viewer.
         expires_at: None if it never expires.
         seen: The ids of the revocations of its name that its issuer knew.
         became: The digest of the token that an invitation was exchanged for, or ``ENDED``.
@@ -101,6 +103,11 @@ class ClusterToken(Struct, frozen=True, kw_only=True):
     invitation: str = ""
     listed_at: tuple[BranchId, ...] = ()
     used_at: float = 0.0
+    is_support: bool = False
+
+    @property
+    def full_role(self) -> Role:
+        return Role.SUPPORT if self.is_support else self.role
 
     @property
     def app(self) -> str | None:
@@ -250,7 +257,18 @@ def without_details(names: Iterable[TokenName]) -> tuple[TokenName, ...]:
     def plain(token: ClusterToken) -> ClusterToken:
         return replace(token, makers=(), invitation="", listed_at=(), used_at=0.0)
 
-    return tuple(replace(each, tokens=tuple(map(plain, each.tokens))) for each in names)
+    return _with_each(plain, without_support(names))
+
+
+def without_support(names: Iterable[TokenName]) -> tuple[TokenName, ...]:
+    """Return a list as Cyme 0.7 keeps it."""
+    return _with_each(lambda token: replace(token, is_support=False), names)
+
+
+def _with_each(
+    change: Callable[[ClusterToken], ClusterToken], names: Iterable[TokenName]
+) -> tuple[TokenName, ...]:
+    return tuple(replace(each, tokens=tuple(map(change, each.tokens))) for each in names)
 
 
 def entries(names: Iterable[TokenName]) -> int:
@@ -342,6 +360,7 @@ def _both(one: ClusterToken, other: ClusterToken) -> ClusterToken:
         invitation=max(one.invitation, other.invitation),
         listed_at=tuple(sorted({*one.listed_at, *other.listed_at})),
         used_at=max(one.used_at, other.used_at),
+        is_support=one.is_support or other.is_support,
     )
 
 

@@ -37,6 +37,7 @@ from cyme.features.tokens.rules import (
     state_of,
     valid_in,
     without_details,
+    without_support,
 )
 from cyme.greenlets.gather import Results
 from cyme.greenlets.threads import in_thread
@@ -70,6 +71,13 @@ class TokenList(Struct, frozen=True):
     names: tuple[TokenName, ...]
     standing: Standing
     has_details: bool = False  # Cyme 0.4 drops some fields of a token
+    has_support: bool = False  # Cyme 0.7 drops one
+
+    def kept_of(self, names: tuple[TokenName, ...]) -> tuple[TokenName, ...]:
+        """Return what the branch that has answered can keep of a list."""
+        if self.has_support:
+            return names
+        return without_support(names) if self.has_details else without_details(names)
 
 
 class SharedTokens:
@@ -296,7 +304,7 @@ class SharedTokens:
             self.take(names)
         self.keep_outlived()  # before it vouches for a branch that has returned
         standing = self._catch_up.standing(is_whole=self._is_whole())
-        return TokenList(self._list.items, standing, has_details=True)
+        return TokenList(self._list.items, standing, has_details=True, has_support=True)
 
     def _exchange(
         self, branches: list[BranchId], ours: tuple[TokenName, ...]
@@ -316,7 +324,7 @@ class SharedTokens:
             if answers:
                 self.take(chain.from_iterable(lists.values()))
             for branch, each in answers.items():
-                if not each.has_details and each.names == without_details(self._list.items):
+                if each.names == each.kept_of(self._list.items):
                     lists[branch] = self._list.items  # it has all that it can keep
         self._catch_up.note(asked_in, standings)
         return lists

@@ -61,7 +61,7 @@ class ClusterTokens(UseCases):
         digest = digest_of(secret)
         if self._shared.has(digest):  # this comes first, because the branch may have a copy
             token = self._shared.check(digest, Purpose.ACCESS)
-            return Caller(token.role, token.name, app=token.app)
+            return Caller(token.full_role, token.name, app=token.app)
         caller = own(secret)
         if caller is not None:
             return None if caller.name in self._shared.doomed else caller
@@ -193,7 +193,8 @@ class ClusterTokens(UseCases):
         return ClusterToken(
             digest=digest,
             name=name,
-            role=role,
+            role=role.stored,
+            is_support=role is Role.SUPPORT,
             purpose=Purpose.ACCESS,
             issuer=self._peers.here,
             created_at=now,
@@ -227,7 +228,7 @@ class ClusterTokens(UseCases):
 
     def _record_creation(self, token: ClusterToken, caller: Caller) -> None:
         name = token.name
-        role = token.role.label
+        role = token.full_role.label
         end = token.expires_at
         life = "" if end is None else f" for {duration_text(round(end - token.created_at, 3))}"
         whose = f"the app {token.app}" if token.app else "the cluster"
@@ -251,7 +252,7 @@ class ClusterTokens(UseCases):
         One branch decides, so that happens once: its issuer, or in its absence the first in rank.
         """
         invitation = self.check(secret, Purpose.LOGIN)
-        made = new_secret(invitation.role)
+        made = new_secret(invitation.full_role)
         decider = self._decider_of(invitation)
         digest = for_app(digest_of(made), invitation.app)
         name = self._peers.ask(
@@ -283,7 +284,7 @@ class ClusterTokens(UseCases):
             token = self._shared.check(invitation, Purpose.LOGIN)
             self._shared.change(redeemed(token, digest, self._clock.wall()))
         name = token.name
-        role = token.role
+        role = token.full_role
         action = f"invitation with the role {role.label} used"
         self._writes.record("token.created", Caller(role, name), action, name=name, role=role.label)
         return self._shared.named(name)
@@ -417,7 +418,7 @@ class ClusterTokens(UseCases):
             self._shared.share()
         return TokenMade(
             name=token.name,
-            role=token.role,
+            role=token.full_role,
             token=secret,
             expires_at=token.expires_at,
             app=token.app,

@@ -249,12 +249,12 @@ class Vitals(UseCases):
     ) -> tuple[WaitingTask, ...]:
         """Return the first waiting tasks of a queue, without changing them.
 
-        Operators see their arguments if the app has ``show_arguments``.
+        All roles but the viewer see their arguments if the app has ``show_arguments``.
         """
         tasks = self._at_leader(
             self.waiting_tasks_here, app, queue, count=count, timeout_s=timeout_s
         )
-        if caller.role < Role.OPERATOR:
+        if caller.role < Role.SUPPORT:
             return tuple(replace(each, args=None, kwargs=None) for each in tasks)
         # A leader of an earlier Cyme has not masked them.
         answered = (replace(it, unmasked=Unmasked(it.args or "", it.kwargs or "")) for it in tasks)

@@ -85,7 +85,7 @@ class QueueTasks(UseCases):
     ) -> QueueContents:
         """Return the first ``count`` tasks of each stage.
 
-        Operators see their arguments if the app has ``show_arguments``.
+        All roles but the viewer see their arguments if the app has ``show_arguments``.
 
         Args:
             may_take: Also list the messages of a broker that marks them as redelivered for it.
@@ -101,7 +101,7 @@ class QueueTasks(UseCases):
             may_take=may_take,
             timeout_s=CONTENTS_TIMEOUT_S,
         )
-        if caller.role >= Role.OPERATOR:
+        if caller.role >= Role.SUPPORT:
             return contents
         tasks = tuple(replace(each, args=None, kwargs=None) for each in contents.tasks)
         return replace(contents, tasks=tasks)

@@ -7,7 +7,7 @@ import pytest
 
 from cyme.models.tasks import TaskOutcome, TaskState
 from cyme.values import replace
-from tests.api.branch import ADMIN, VIEWER
+from tests.api.branch import ADMIN, SUPPORT, VIEWER
 from tests.api.test_watched_workers import NODE
 from tests.controller.house import service_of
 
@@ -22,7 +22,8 @@ GROW = f"/api/worker/pool/grow/{NODE}"
     [
         ({}, {}, (401, 401)),
         ({}, WRONG, (401, 401)),
-        ({}, VIEWER, (200, 403)),
+        ({}, VIEWER, (403, 403)),
+        ({}, SUPPORT, (200, 403)),
         ({"is_api_open": True}, {"Host": "flower:5555"}, (200, 200)),
         ({"is_api_open": True}, {"Origin": "https://elsewhere.example"}, (403, 403)),
         ({"is_api_open": True, "is_read_only": True}, {}, (200, 403)),

@@ -4,6 +4,7 @@ import pytest
 
 from cyme.errors import InvalidRequest, TooLarge
 from cyme.features.tokens import rules
+from cyme.models.access import Role
 from cyme.values import replace
 from tests.doubles import spy
 from tests.features.tokens.test_tokens import (  # noqa: F401 - a fixture
@@ -68,13 +69,39 @@ def test_a_branch_that_drops_the_details_of_a_token_has_confirmed_it(cluster):
         answer = cluster.carry(branch, call, arguments)
         if call != "merge_tokens_here":
             return answer
-        return replace(answer, names=rules.without_details(answer.names), has_details=False)
+        names = rules.without_details(answer.names)
+        return replace(answer, names=names, has_details=False, has_support=False)
 
     house = cluster["b1"]
     house.members.answer = without_details
     issue(house)
     assert house.shared_tokens.named("ann").tokens[0].makers
     assert house.shared_tokens.lacking() == []
+
+
+def test_a_branch_without_the_role_support_keeps_a_viewer_and_takes_the_role_from_nobody(cluster):
+    def without_support(branch, call, arguments):
+        answer = cluster.carry(branch, call, arguments)
+        if call != "merge_tokens_here":
+            return answer
+        return replace(answer, names=rules.without_support(answer.names), has_support=False)
+
+    house = cluster["b1"]
+    house.members.answer = without_support
+    made = house.admin.cluster_tokens.issue("sue", Role.SUPPORT, rules.Purpose.ACCESS, life_s=None)
+    assert house.shared_tokens.lacking() == []
+    assert house.shared_tokens.named("sue").tokens[0].role is Role.VIEWER
+    assert house.service.cluster_tokens.authenticate({}.get, made.token).role is Role.SUPPORT
+
+
+def test_an_invitation_for_support_gives_that_role_on_every_branch(cluster):
+    tokens = cluster["b1"].admin.cluster_tokens
+    invitation = tokens.issue("sue", Role.SUPPORT, rules.Purpose.LOGIN, life_s=60)
+    made = cluster["b2"].service.cluster_tokens.redeem(invitation.token)
+    assert (made.role, made.token[:7]) == (Role.SUPPORT, "cyme_s_")
+    assert (
+        cluster["b3"].service.cluster_tokens.authenticate({}.get, made.token).role is Role.SUPPORT
+    )
 
 
 def test_an_invitation_for_a_name_that_was_revoked_before_becomes_a_valid_token(cluster):

@@ -58,7 +58,7 @@ json_like: st.SearchStrategy[object] = st.recursive(
     max_leaves=10,
 )
 maps = st.dictionaries(keys, json_like, max_size=3)
-callers = st.builds(Caller, st.sampled_from(Role), texts)
+callers = st.builds(Caller, st.sampled_from(Role).map(lambda it: it.stored), texts)
 statuses = st.builds(
     InstanceStatus,
     state=st.sampled_from(InstanceState),
@@ -86,7 +86,7 @@ TYPES: list[tuple[Any, st.SearchStrategy[Any]]] = [
     (tuple[int, str | None], st.tuples(whole, st.none() | texts)),
     (tuple[()], st.just(())),
     (BranchId, names),
-    (Role, st.sampled_from(Role)),
+    (Role, st.sampled_from(Role).map(lambda it: it.stored)),
     (InstanceState, st.sampled_from(InstanceState)),
     (Keep, st.just(KEEP)),
     (Given, st.none() | texts | st.just("keep") | st.just(KEEP)),
@@ -144,6 +144,10 @@ def test_arguments_are_those_that_are_known_and_needed():
         decode_arguments(packed({"$Caller": {"name": "w1"}}), types, {"name"})
 
 
+def test_roles_keep_their_numbers_and_support_travels_as_a_viewer():
+    assert [decode(encode(each), int) for each in Role] == [1, 1, 2, 3]
+
+
 class Colour(Enum):
     RED = "red"
 
@@ -173,7 +177,7 @@ UserId = NewType("UserId", str)
         (float("inf"), float),
         ("running!", InstanceState),
         (1, InstanceState),
-        (4, Role),
+        (5, Role),
         (True, Role),
         ("ADMIN", Role),
         (Colour.RED, Keep),

@@ -73,6 +73,14 @@ def test_masks_transport_options_that_could_be_secrets():
     assert harmless_options(harmless | secret) == harmless | dict.fromkeys(secret, "********")
 
 
+def test_support_stands_between_the_viewer_and_the_operator():
+    assert Role.VIEWER < Role.SUPPORT <= Role.SUPPORT < Role.OPERATOR < Role.ADMIN
+    assert Role.ADMIN > Role.OPERATOR > Role.SUPPORT >= Role.SUPPORT > Role.VIEWER
+    assert [each.stored for each in Role] == [1, 1, 2, 3]
+    support = Caller(Role.SUPPORT, "sue")
+    assert (support.sees_values, support.clearance) == (True, Clearance.NONE)
+
+
 def test_a_viewer_sees_the_values_of_tasks_only_as_in_flower():
     assert Caller(Role.OPERATOR, "ann").sees_values
     assert not Caller(Role.VIEWER, "bob").sees_values

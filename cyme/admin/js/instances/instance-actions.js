@@ -16,7 +16,7 @@ const LOOK_MS = 500;
 /** Why a session may change nothing; empty if it may. */
 export function roleRefusal(/** @type {Context["session"]} */ session) {
   if (session.readOnly) return `This page is read-only. ${session.readOnly}`;
-  return session.role === "viewer" ? "Your token is read-only. Log in with an operator's token to make changes." : "";
+  return session.may("operator") ? "" : "Your token is read-only. Log in with an operator's token to make changes.";
 }
 
 /** A session that may change nothing gets a disabled button, whose title is the reason. */

@@ -9,11 +9,12 @@ import { toast } from "../toast.js";
 
 const ROLES = [
   ["viewer", "viewer: read-only"],
+  ["support", "support: also reads arguments and results"],
   ["operator", "operator: also makes changes"],
   ["admin", "admin: also code and tokens"],
 ];
-const RANK = { viewer: 1, operator: 2, admin: 3 };
-const TONES = { viewer: "idle", operator: "info", admin: "warn" };
+const RANK = { viewer: 1, support: 2, operator: 3, admin: 4 };
+const TONES = { viewer: "idle", support: "idle", operator: "info", admin: "warn" };
 
 export async function mount(root, /** @type {Context} */ context) {
   const { live, session, signal } = context;

@@ -86,7 +86,7 @@ export class TaskFollow {
         } else if (error.status === FORBIDDEN) {
           this.#refusal = notice({
             title: "Viewers do not see results",
-            body: "Log in with an operator's token to see the result of this task.",
+            body: "Log in with the role support or operator to see the result of this task.",
           });
           fill(this.outcome, this.#failure(), this.#refused());
           return;

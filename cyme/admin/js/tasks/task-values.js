@@ -58,7 +58,7 @@ function argumentsView(
     title: "Read them from the message that the worker has kept",
     run: showWhole,
   });
-  const isShown = session.may("operator") && (!seen.arguments_note || live.apps.get(seen.app)?.show_arguments);
+  const isShown = session.may("support") && (!seen.arguments_note || live.apps.get(seen.app)?.show_arguments);
   const isCut = Boolean(seen.arguments_note) || argumentsText(seen).includes("...");
   more.hidden = !(isKept && isShown && isCut && seen.state === "FAILURE");
   return figure("Arguments", text, trouble, more);

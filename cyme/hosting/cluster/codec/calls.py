@@ -51,6 +51,7 @@ from cyme.hosting.cluster.codec.rows import (
     decoded,
 )
 from cyme.hosting.cluster.codec.wire import packed
+from cyme.models.access import Role
 from cyme.models.records import Broker
 from cyme.peers.sentences import completed
 from cyme.values import field_names, has_fields
@@ -134,6 +135,8 @@ def _plain(value: object, depth: int) -> object:
         raise TooLarge(
             f"A value sent to another branch may be nested at most {DEPTH_MAX} levels deep."
         )
+    if isinstance(value, Role):
+        value = value.stored  # the asked branch has checked what support may read
     match value:
         case Enum():
             return value.value if isinstance(value, str | int) else {_tag(type(value)): value.value}

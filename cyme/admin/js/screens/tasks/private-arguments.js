@@ -16,7 +16,7 @@ export function privateArguments(/** @type {Context} */ context, /** @type {Sche
   if (!search.may_search) {
     return notice({
       title: "Viewers cannot search arguments",
-      body: "Log in with an operator's token to search them.",
+      body: "Log in with the role support or operator to search them.",
       actions: [login],
     });
   }
