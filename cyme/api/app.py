@@ -67,7 +67,7 @@ from cyme.api.running_workers import RunningWorkersResource
 from cyme.api.scaling import ScalingResource
 from cyme.api.schedules import SchedulesResource
 from cyme.api.scopes.guard import AppScopeGuard
-from cyme.api.sessions import Authenticate, Sessions
+from cyme.api.sessions import Authenticate, Sessions, claims_session
 from cyme.api.streaming.broadcaster import Broadcaster
 from cyme.api.task_actions import TaskActionsResource
 from cyme.api.task_charts import TaskChartsResource
@@ -100,8 +100,10 @@ _SECURITY_HEADERS = {
     "x-content-type-options": "nosniff",
 }
 
+_METRICS = "/metrics"
+
 #: Probes and scrapers use the name of a service. Only ``cyme flower`` has public metrics.
-_UNDER_ANY_NAME = HEALTH_PATHS | {"/metrics"}
+_UNDER_ANY_NAME = HEALTH_PATHS | {_METRICS}
 
 #: All resources. Add a new resource here.
 _RESOURCES = (
@@ -177,7 +179,7 @@ def create_app(
 ) -> falcon.App[ApiRequest, falcon.Response]:
     """Build the HTTP API of a branch.
 
-    With ``open_access``, a caller without a token is a local operator, unless the ``policy`` says
+    With ``open_access``, the branch's own user and root need no token, unless the ``policy`` says
     otherwise. ``allowed_hosts`` are the server's names and addresses in addition to the loopback
     ones; a wildcard address allows all addresses. A caller that passes ``streams`` must stop them.
     """
@@ -251,7 +253,7 @@ class _Guard:
         is_open_page = (is_visiting or is_page(req.path)) and not self._authenticator.policy.logins
         if not (is_public or is_open_page):
             req.caller_of = self._authenticator.caller
-            req.caller = req.caller_of(req.env)
+            req.caller = self._authenticator.caller(req.env, is_scrape=req.path == _METRICS)
             if cookie := self._authenticator.device_cookie(req.env):
                 resp.append_header("Set-Cookie", cookie)
         if is_visiting and wants_page(req):
@@ -267,9 +269,9 @@ def _answer_cyme(
 ) -> None:
     problem, headers = problem_of(error)
     if "WWW-Authenticate" in headers:
-        # A mistyped token in the page's form must not make the browser forget the password.
+        # A mistyped or revoked token must not make the browser forget the password.
         is_token_login = req.method == "POST" and req.path == SESSION
-        if policy.logins and not is_token_login:
+        if policy.logins and not (is_token_login or claims_session(req.env)):
             headers["WWW-Authenticate"] = CHALLENGE_OF_USERS
         elif is_browser(req.env):
             headers["WWW-Authenticate"] = CHALLENGE_OF_BROWSERS

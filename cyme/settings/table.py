@@ -264,8 +264,8 @@ class Settings:
     )
     require_token: bool = setting(
         kinds.switch,
-        "Require a token on a loopback address too. Otherwise every user of this machine is an "
-        "operator.",
+        "Require a token of every caller. Otherwise, on a loopback address, the branch's own user "
+        "and root are operators without one, and every user of this machine may read /metrics.",
     )
     insecure: bool = setting(
         kinds.switch,
@@ -326,8 +326,8 @@ class Settings:
     )
     proxy_roles: tuple[tuple[str, Role], ...] = setting(
         kinds.group_role,
-        "The role of a group of that proxy: viewer, operator or admin. The group '*' has all its "
-        "users. May be repeated.",
+        "The role of a group of that proxy: viewer, support, operator or admin. The group '*' has "
+        "all its users. May be repeated.",
         key="proxy-role",
         default_text="none",
         default=(),

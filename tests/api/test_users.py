@@ -24,7 +24,10 @@ BROWSER = {"Accept": "text/html,application/xhtml+xml,*/*;q=0.8", "User-Agent": 
 
 PROXY = TrustedProxy(
     networks=("127.0.0.1/32", "10.1.0.0/16"),
-    roles=(("staff", Role.VIEWER), ("ops", Role.OPERATOR), ("root", Role.ADMIN)),
+    roles=(
+        *(("staff", Role.VIEWER), ("desk", Role.SUPPORT)),
+        *(("ops", Role.OPERATOR), ("root", Role.ADMIN)),
+    ),
     user_header="X-Forwarded-Email",
     groups_header="X-Forwarded-Groups",
 )
@@ -200,6 +203,11 @@ def test_a_viewer_without_a_token_learns_how_to_make_changes(
     assert client.get("/", headers={"Authorization": "Bearer cyme_o_revoked"}).status_code == 401
 
 
+def test_the_end_of_a_session_does_not_make_the_browser_forget_its_password(branch):
+    refused = api(branch, logins=LOGINS).put("/foo/", headers=ANN | {"X-CSRF-Token": "ended"})
+    assert (refused.status_code, "Basic" in refused.headers["www-authenticate"]) == (401, False)
+
+
 def test_read_only_opens_no_closed_branch(branch):
     assert api(branch, is_local=False, is_read_only=True).get("/").status_code == 401
 
@@ -224,7 +232,13 @@ def test_only_in_the_place_of_flower_do_viewers_without_a_token_see_values(branc
 
 def test_roles_follow_the_groups_that_a_proxy_names(branch):
     client = api(branch, proxy=PROXY)
-    for groups, role in (("staff", "viewer"), ("x, ops,staff", "operator"), ("root", "admin")):
+    assert "role operator" in client.get(SESSION, headers=vouched("desk")).json["read_only"]
+    for groups, role in (
+        ("staff", "viewer"),
+        ("staff,desk", "support"),
+        ("x, ops,staff,desk", "operator"),
+        ("desk,root", "admin"),
+    ):
         assert who(client.get(SESSION, headers=vouched(groups)).json) == ("eve@example.com", role)
     for groups in ("", "ex-ops", "OPS", "*"):
         assert "no group" in client.get("/", headers=vouched(groups)).json["detail"]
@@ -242,13 +256,13 @@ def test_the_headers_of_a_proxy_count_for_nothing_from_anywhere_else(branch):
     for peer, status in (("10.1.2.3", 200), ("::ffff:10.1.2.3", 200), ("10.2.0.1", 401)):
         assert client.get("/", headers=headers, remote_addr=peer).status_code == status
     assert client.get("/", headers={"X-Forwarded-Groups": "root"}).status_code == 401
-    assert who(branch.client.get(SESSION, headers=headers).json) == ("local", "operator")
+    assert branch.client.get(SESSION, headers=headers).status_code == 401
 
 
 def test_any_host_name_gives_a_rebound_page_no_more_than_a_viewer(branch):
     rebound = {"Host": "evil.example", "Origin": "http://evil.example"}
     for options, headers, status in (
-        ({}, {}, 421),
+        ({}, {}, 401),
         ({"proxy": PROXY}, vouched("root"), 421),
         ({}, VIEWER, 200),
         ({"logins": LOGINS}, ANN, 200),
@@ -264,4 +278,4 @@ def test_with_any_host_name_a_proxy_may_replace_the_host(branch):
     of_page = {"Origin": "https://ops.example.com", "Sec-Fetch-Site": "same-origin"}
     client = api(branch, hosts=["*"], logins=LOGINS)
     assert client.put("/foo/", headers=ANN | of_page).status_code == 201
-    assert api(branch, hosts=["*"]).put("/foo/", headers=of_page).status_code == 403
+    assert api(branch, hosts=["*"]).put("/foo/", headers=of_page).status_code == 401

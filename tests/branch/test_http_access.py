@@ -66,7 +66,7 @@ def test_passwords_may_have_colons_and_are_never_shown():
         ({"trusted_proxy": "127.0.0.1"}, "give the proxy's users a role"),
         ({"trusted_proxy": "proxy.example"}, "is no IP address"),
         ({"proxy_role": "ops=operator"}, "needs --trusted-proxy"),
-        ({"proxy_role": "ops=boss"}, "viewer, operator, admin"),
+        ({"proxy_role": "ops=boss"}, "viewer, support, operator, admin"),
         ({"proxy_user_header": "X_User"}, "not the name of a header"),
     ],
 )
@@ -77,9 +77,9 @@ def test_a_faulty_setting_stops_the_start(variables, words):
 
 
 def test_a_required_token_takes_precedence_over_public():
-    assert access_policy(loaded_from(public=1).settings).anonymous(is_local=False)
+    assert access_policy(loaded_from(public=1).settings).is_public
     closed = access_policy(loaded_from(public=1, require_token=1).settings)
-    assert closed.anonymous(is_local=False) is None
+    assert not closed.is_public
 
 
 def test_a_given_token_replaces_the_administrators_at_each_start(tmp_path):

@@ -9,11 +9,12 @@ import { toast } from "../toast.js";
 
 const ROLES = [
   ["viewer", "viewer: read-only"],
+  ["support", "support: also reads arguments and results"],
   ["operator", "operator: also makes changes"],
   ["admin", "admin: also code and tokens"],
 ];
-const RANK = { viewer: 1, operator: 2, admin: 3 };
-const TONES = { viewer: "idle", operator: "info", admin: "warn" };
+const RANK = { viewer: 1, support: 2, operator: 3, admin: 4 };
+const TONES = { viewer: "idle", support: "idle", operator: "info", admin: "warn" };
 
 export async function mount(root, /** @type {Context} */ context) {
   const { live, session, signal } = context;
@@ -131,11 +132,11 @@ class TokensScreen {
       }),
       session.open &&
         notice({
-          title: "This branch does not require a token",
+          title: "The user of this branch needs no token",
           body: h(
             "p",
             {},
-            "It serves only this machine, and treats every local user as an operator. Start it with ",
+            "On its own machine, that user and root are operators without one. Start the branch with ",
             h("code", { class: "unbroken" }, "--require-token"),
             " to change that.",
           ),
