@@ -140,9 +140,8 @@ class Shop:
         return "".join(running), "".join(each["headers"]["id"] for each in self.broker.line)
 
 
-@pytest.fixture
-def shop(worker, clock, monkeypatch):
-    """A worker with two slots, whose app runs one task at a time."""
+def new_shop(worker, clock, monkeypatch):
+    """Return a shop whose worker has not started."""
     shop = Shop(worker, clock)
 
     def new_session(_connection, _open_another):
@@ -159,8 +158,15 @@ def shop(worker, clock, monkeypatch):
     monkeypatch.setattr(limiter, "session_class", lambda _: shop.broker)
     monkeypatch.setattr(limiter, "new_alarm", recorder(limiter.new_alarm))
     monkeypatch.setattr(limiter, "BROKER_KINDS", ["memory"])
-    worker.cyme_rules = SimpleNamespace(limits=shop.limits)
     worker.timer.call_after = shop.call_after
+    return shop
+
+
+@pytest.fixture
+def shop(worker, clock, monkeypatch):
+    """A worker with two slots, whose app runs one task at a time."""
+    shop = new_shop(worker, clock, monkeypatch)
+    worker.cyme_rules = SimpleNamespace(limits=shop.limits)
     worker.start(limiter.install)
     shop.limits.replace([ONE])
     shop.wait(3)

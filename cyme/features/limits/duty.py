@@ -1,4 +1,7 @@
-"""Keeps the limits of each app in a file, from which its workers on this branch read them."""
+"""Keeps the limits of each app in a file, from which its workers on this branch read them.
+
+The file also names the tasks that only one code of a release knows.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +14,8 @@ from cyme.errors import InvalidRequest
 from cyme.features.limits.rules import KIND, limits_in, workers_file
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.threads import in_thread
-from cyme.models.records import App, Policy, Record
+from cyme.models.records import App, Policy, Record, Release
+from cyme.models.releases import AwaitedTasks, awaited_tasks
 from cyme.store.records import RecordStore
 from cyme.store.shared_files import replace_shared_file
 
@@ -46,9 +50,16 @@ class LimitFiles(PeriodicTask):
                 self._note(record.app)
             elif isinstance(record, App) and self._is_limited(record.name):
                 self._note(record.name)  # a policy may arrive before its app, or outlast it
+            elif isinstance(record, Release) and self._is_limited(record.app):
+                self._note(record.app)
 
     def _is_limited(self, app: str) -> bool:
-        return app in self._written or bool(self._records.policies_of(app, KIND))
+        has_entries = self._records.policies_of(app, KIND) or self._awaited(app) is not None
+        return app in self._written or bool(has_entries)
+
+    def _awaited(self, app: str) -> AwaitedTasks | None:
+        is_released = self._records.release(app) is not None  # and not a deleted app of that name
+        return awaited_tasks(self._records.releases_of(app)) if is_released else None
 
     def _note(self, app: str) -> None:
         self._outdated.add(app)
@@ -68,7 +79,8 @@ class LimitFiles(PeriodicTask):
             replace_shared_file(self._directory / f"{app}.json", text)
 
         try:
-            text = workers_file(app, limits_in(self._records.policies_of(app, KIND)))
+            limits = limits_in(self._records.policies_of(app, KIND))
+            text = workers_file(app, limits, self._awaited(app))
             if text != self._written.get(app):
                 in_thread(write)
                 self._written[app] = text

@@ -162,7 +162,7 @@ class ReleaseChecks(UseCases):
             check = CodeCheck(took_s=self._clock.monotonic() - work.began_at)
         if release.state is not ReleaseState.CHECKING:
             # These are large, and only the first step reads them.
-            check = replace(check, packages=(), changes=Changes())
+            check = replace(check, packages=(), changes=Changes(), added_tasks=(), removed_tasks=())
         return replace(check, earlier_took_s=work.earlier_took_s)
 
     def _run_check(self, app: App, release: Release, work: _Work) -> None:

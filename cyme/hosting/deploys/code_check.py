@@ -59,6 +59,8 @@ class _Loaded(Struct, kw_only=True):
     changes: Changes = field(default_factory=Changes)
     old_tasks: set[str] = field(default_factory=set)
     new_tasks: set[str] = field(default_factory=set)
+    added_tasks: set[str] = field(default_factory=set)
+    removed_tasks: set[str] = field(default_factory=set)
     lost_arguments: set[tuple[str, str]] = field(default_factory=set)
 
 
@@ -107,6 +109,9 @@ class CodeChecker(UseCases):
                 loaded.changes = self._changes(old, new_spec, earlier, application)
             loaded.old_tasks.update(earlier.tasks)
             loaded.new_tasks.update(application.tasks)
+            if earlier.tasks and application.tasks:  # otherwise one of them is not known
+                loaded.added_tasks |= set(application.tasks) - set(earlier.tasks)
+                loaded.removed_tasks |= set(earlier.tasks) - set(application.tasks)
             loaded.lost_arguments.update(self._lost_arguments(app, application))
         return self._passed(app, loaded), None
 
@@ -129,6 +134,8 @@ class CodeChecker(UseCases):
             lost_tasks=tuple(sorted(lost_tasks)[:LOST_MAX]),
             lost_arguments=tuple(sorted(loaded.lost_arguments)),
             changes=loaded.changes,
+            added_tasks=tuple(sorted(loaded.added_tasks)[: releases.TASK_NAMES_MAX]),
+            removed_tasks=tuple(sorted(loaded.removed_tasks)[: releases.TASK_NAMES_MAX]),
         )
 
     def specs(self, app: App, release: Release) -> frozenset[WorkerSpec]:

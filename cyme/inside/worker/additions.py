@@ -170,7 +170,7 @@ ALL = (
         "limits.limiter",
         (
             *(_ON_MESSAGE, _ON_EVENT, _QUEUE_OF_MESSAGE, _RAW_MESSAGE, _JOBS),
-            {"amqp.channel": "_basic_publish"},
+            {"amqp.channel": "_basic_publish", _CONSUMER: "on_unknown_task"},
             {"kombu.connection": "_default_channel", _REDIS: "_pool _q_for_pri"},
             {"kombu.transport.virtual.base": "_deliver _get_message_priority"},
         ),

@@ -131,9 +131,13 @@ def _described(exc: Exception, kind: str) -> str:
 
 def _refuse(consumer: Any, message: Any, exception: str | None) -> None:
     """Keep a message and send its events; never raises."""
+    report(consumer, message, exception, getattr(consumer, "failed_task_keeper", None))
+
+
+def report(consumer: Any, message: Any, exception: str | None, keeper: Any = None) -> None:
+    """Send the events of a message that has failed on this worker; never raises."""
     try:
         uuid, name = _identity_of(message)
-        keeper = getattr(consumer, "failed_task_keeper", None)
         if keeper is not None:
             keeper.keep_message(uuid, message)
         events = consumer.event_dispatcher

@@ -429,6 +429,8 @@ class Release:
     recovered: tuple[str, ...] | None = None  # those of them that have run well since
     restores: int | None = None  # the release that a rollback returns to, if its caller named one
     label: str | None = None  # its name among attached workers, if a platform rolls it out
+    added_tasks: tuple[str, ...] | None = None  # only the code of ``after`` has them
+    removed_tasks: tuple[str, ...] | None = None  # only the code of ``before`` has them
     unknown: UnknownFields | None = unknown_fields()
 
     @property

@@ -78,6 +78,7 @@ from cyme.models.releases.steps import (
     superseded,
     taken_back,
 )
+from cyme.models.releases.task_names import TASK_NAMES_MAX, AwaitedTasks, awaited_tasks
 from cyme.models.releases.undoing import (
     can_go_back,
     completed,
@@ -158,6 +159,9 @@ __all__ = [
     "last_change",
     "undone_by",
     "rollback_purpose",
+    "TASK_NAMES_MAX",
+    "AwaitedTasks",
+    "awaited_tasks",
     "CodeState",
     "History",
     "PLATFORM",

@@ -4,9 +4,13 @@ import pytest
 
 from cyme.brokers.surveys import LimitReader
 from cyme.features.limits import duty
+from cyme.models.records import ReleaseState
+from cyme.values import replace
+from cyme.worker_protocol.limits.awaited import TASK
 from cyme.worker_protocol.limits.definitions import LimitsFile
 from tests.controller.house import House
 from tests.doubles import double, recorder, stub
+from tests.rules.releases.samples import deploy
 from tests.waiting import eventually
 
 
@@ -38,6 +42,19 @@ def test_a_removed_limit_stays_without_numbers_until_its_app_goes(house, tmp_pat
     eventually(lambda: limits_in(tmp_path) == [None])
     house.admin.apps.delete("shop")
     eventually(lambda: limits_in(tmp_path) == [])
+
+
+def test_the_file_names_the_changed_tasks_of_a_release_until_it_ends(house, tmp_path):
+    def awaited():
+        limit = LimitsFile(tmp_path / "blog.json").read().get(TASK)
+        return limit and limit.paused_for
+
+    blog = house.records.app("blog")
+    release = deploy(app=blog, state=ReleaseState.FIRST, added_tasks=("receipt",))
+    house.records.merge([release], 5.0)
+    eventually(lambda: awaited() == ("task=receipt",))
+    house.records.merge([replace(release, state=ReleaseState.DONE, version=2)], 5.0)
+    eventually(lambda: awaited() == ())
 
 
 def test_a_failed_write_is_repeated(house, tmp_path, monkeypatch):

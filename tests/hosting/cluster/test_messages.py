@@ -86,7 +86,7 @@ ORDER = {
         "watch_s start_timeout_s state reason is_in_place first reached excused tried has_passed "
         "taken_back_by hung stamp version created_at updated_at deleted trial waived "
         "warnings waits_for known_findings behind shipment is_strict doubts unseen failed_once "
-        "recovered restores label"
+        "recovered restores label added_tasks removed_tasks"
     ),
     "Policy": "app name content app_created_at stamp version created_at updated_at deleted",
     "Revision": "spec code links deployed restarted",

@@ -57,6 +57,12 @@ def test_a_release_on_the_same_broker_neither_polls_it_nor_reports_a_move(shop, 
     assert (result.error, result.changes.brokers, shop.controls.calls_of("poll")) == ("", (), [])
 
 
+def test_the_check_names_the_tasks_that_only_one_code_has(shop, check):
+    shop.code.there["new"] = Application(tasks=("pay", "receipt"))
+    result = check()
+    assert (result.added_tasks, result.removed_tasks) == (("receipt",), ("mail",))
+
+
 def test_an_instance_that_a_release_does_not_affect_cannot_fail_it(shop, check):
     shop.put("w2", celery_app="broken")
     assert check().error == ""

@@ -29,6 +29,13 @@ def charge():
 @app.task(name="selftest")
 def selftest():
     {selftest}
+
+{more}
+"""
+RECEIPT = """
+@app.task(name="receipt", ignore_result=True)
+def receipt():
+    print(file=open("receipts", "a"))
 """
 NAMES = ("w1", "w2", "w3")
 
@@ -40,9 +47,10 @@ class Shop:
         self.branches, self.directory, self.url = branches, directory, url
         self.queue, self.is_over = f"orders-{os.urandom(4).hex()}", threading.Event()
 
-    def write(self, name, charge="pass", selftest="pass"):
+    def write(self, name, charge="pass", selftest="pass", more=""):
         (self.directory / name).mkdir(exist_ok=True)
-        code = SHOP.format(url=self.url, queue=self.queue, charge=charge, selftest=selftest)
+        parts = {"charge": charge, "selftest": selftest, "more": more}
+        code = SHOP.format(url=self.url, queue=self.queue, **parts)
         (self.directory / name / "shop.py").write_text(code)
         return str(self.directory / name)
 
@@ -92,8 +100,13 @@ def shop(tmp_path, redis_url):
 @pytest.mark.feature("deploys", "releases")
 def test_good_code_reaches_all_workers_and_bad_code_only_the_first(shop):
     app = shop.start(shop.write("41"))
-    good = app.releases.add(workdir=shop.write("42"), gate="selftest", at_a_time="all").wait(90)
+    sends_new_task = 'receipt.delay(); print(file=open("charges", "a"))'
+    workdir = shop.write("42", charge=sends_new_task, more=RECEIPT)
+    good = app.releases.add(workdir=workdir, gate="selftest", at_a_time="all").wait(90)
     assert "passed the gate selftest" in good.reason
+    charges, receipts = (Path(workdir, each) for each in ("charges", "receipts"))
+    eventually(lambda: charges.read_text() == receipts.read_text(), 30)
+    assert not shop.branches[0].get("/cluster/tasks/?app=shop&state=FAILURE")
     assert (shop.places(), app.refresh().workdir) == (["42"] * 3, str(shop.directory / "42"))
 
     pids = shop.pids()

@@ -21,6 +21,8 @@ Laws:
 * A late step of a workflow delays it too, because a trial may end before that step is a finding.
   An app whose workflows stalled before the release always has such a step, so it is not delayed.
 * One message that a worker refuses may be a stranger's. The comparison of errors judges it.
+* A task that only the new code knows waits for a new worker. Neither the workflow that waits for it
+  nor an old worker that refuses it is a finding of the release.
 * A platform also kills workers, and leaves queues without any. So in its rollout a finding needs
   evidence that ties it to the group's new code, which ``GroupScope`` has.
 * A queue that a group has left is the release's even if its finding is older, because a platform
@@ -69,6 +71,8 @@ _BACKLOG: Final = frozenset({
 _IF_RECURRING: Final = frozenset({Cause.TASKS_EXPIRED, Cause.WORKFLOW_STALLED, Cause.TASKS_DOUBLED})
 
 _REFUSED: Final = frozenset({Cause.TASK_NOT_REGISTERED, Cause.MESSAGE_REFUSED})
+
+_OF_AWAITED_TASKS: Final = frozenset({Cause.TASK_NOT_REGISTERED, Cause.WORKFLOW_STALLED})
 
 #: A platform causes none of these by stopping or killing workers.
 _NOT_OF_PLATFORM: Final = _REFUSED | {Cause.TASKS_EXPIRED, Cause.SUBTASK_DEADLOCK}
@@ -188,6 +192,8 @@ def health(
     has_backlog = any(each.waiting > WAITING_FEW for each in diagnoses[-2:])
 
     def is_caused_by_release(finding: Finding) -> bool:
+        if finding.cause in _OF_AWAITED_TASKS and finding.name in (release.added_tasks or ()):
+            return False
         if _is_brought(release, finding, tasks):
             return True
         return not has_backlog and _recurs(finding, repeated)

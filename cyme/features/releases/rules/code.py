@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping
 from cyme.features.releases.rules.fleet import CodeCheck
 from cyme.features.releases.rules.report import named
 from cyme.models.records import BranchId, DeployedCode, Release, ReleaseKind, Revision, Targets
-from cyme.models.releases import SAME_CODE, by_name, grouped
+from cyme.models.releases import SAME_CODE, TASK_NAMES_MAX, by_name, grouped
 from cyme.values import replace
 
 Checks = Mapping[BranchId, CodeCheck]
@@ -85,6 +85,17 @@ def recorded(release: Release, checks: Checks) -> Release:
         release,
         after=replace(after, deployed=grouped(loaded)),
         is_in_place=release.is_in_place or is_overwritten,
+    )
+
+
+def with_changed_tasks(release: Release, checks: Checks) -> Release:
+    """Return a release that names the tasks which only one of its two codes has."""
+    added = sorted({name for each in checks.values() for name in each.added_tasks})
+    removed = sorted({name for each in checks.values() for name in each.removed_tasks})
+    return replace(
+        release,
+        added_tasks=tuple(added[:TASK_NAMES_MAX]) or None,
+        removed_tasks=tuple(removed[:TASK_NAMES_MAX]) or None,
     )
 
 

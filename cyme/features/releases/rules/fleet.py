@@ -30,6 +30,8 @@ class CodeCheck(Struct, frozen=True, kw_only=True):
     lost_arguments: tuple[tuple[str, str], ...] = ()  # of tasks, if a limit counts by them
     earlier_took_s: float = 0.0  # how long the application needed for its latest load before this
     changes: Changes = Changes()
+    added_tasks: tuple[str, ...] = ()  # only the new code of some instance has them
+    removed_tasks: tuple[str, ...] = ()  # only its earlier code has them
 
 
 class GateRun(Struct, frozen=True, kw_only=True):

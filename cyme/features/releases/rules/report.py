@@ -120,6 +120,13 @@ def absentees(away: Collection[str]) -> list[str]:
     return [f"the branches of {named(away)} are away, and will follow later"] if away else []
 
 
+def without_workers(tasks: Collection[str] | None, code: str) -> list[str]:
+    """Return what becomes of the tasks that the code of the workers lacks after a release."""
+    if not tasks:
+        return []
+    return [f"the {code} code lacks {named(tasks)}, so any such message is kept for 'cyme retry'"]
+
+
 def after_rollback(release: Release) -> str:
     """Return the cause of an automatic rollback, and that the rollback has worked."""
     what = "settings apply" if release.kind is ReleaseKind.CHANGE else "code runs"

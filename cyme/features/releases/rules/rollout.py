@@ -198,6 +198,7 @@ class Rollout:
             if not (failing and self.is_deploy):
                 return self._done(release, report.untried(release, self.fleet))
             failing = []  # the deploy may be the repair, and has to show that
+        release = code.with_changed_tasks(release, checks)
         return self._with_first(replace(release, excused=tuple(failing[:EXCUSED_MAX])))
 
     def _with_first(self, release: Release) -> Release:
@@ -463,6 +464,7 @@ class Rollout:
         behind = self.fleet.behind[:EXCUSED_MAX]
         away = [name for name in self._away() if name not in behind]
         notes = [*report.in_part(behind), verdict, *report.unchecked(release, away, older)]
+        notes += report.without_workers(release.removed_tasks, "new")
         done = replace(release, state=ReleaseState.DONE, is_declared=True, behind=behind or None)
         return replace(done, reason="; ".join(notes))
 
@@ -497,6 +499,8 @@ class Rollout:
                 "the code was replaced in place, so restarted workers still run the new code: "
                 "restore the files and deploy again"
             )
+            notes += report.without_workers(release.removed_tasks, "new")
         elif not was_requested and not failing:
             notes[0] = report.after_rollback(release)
+        notes += report.without_workers(release.added_tasks, "earlier")
         return replace(release, state=state, reason="; ".join(notes))

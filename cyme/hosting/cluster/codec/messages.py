@@ -211,7 +211,7 @@ COMMAND_RUN = RowFormat(CommandRun)
 SHIPMENT = RowFormat(Shipment, builds=listed(BUILD.type, PAIRS_MAX))
 RELEASE = RowFormat(
     Release,
-    appended=13,
+    appended=15,
     name=text(15, r"\A[1-9][0-9]*\Z"),
     at_a_time=text(8, r"\A[1-9][0-9]*%?\Z"),
     watch_s=_duration,
@@ -227,6 +227,8 @@ RELEASE = RowFormat(
     unseen=listed(_words, PAIRS_MAX) | None,
     failed_once=_names | None,
     recovered=_names | None,
+    added_tasks=listed(_words, PAIRS_MAX) | None,
+    removed_tasks=listed(_words, PAIRS_MAX) | None,
 )
 POLICY = RowFormat(Policy, name=_name())
 STATUS_UPDATE = RowFormat(

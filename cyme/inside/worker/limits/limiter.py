@@ -17,6 +17,7 @@ from cyme.inside.worker.deliveries import fields_of, note_queues, queue_of
 from cyme.inside.worker.gate import Gate
 from cyme.inside.worker.hooks import Hooks
 from cyme.inside.worker.life.happenings import Happening, Life
+from cyme.inside.worker.limits.awaited import AwaitingConsumer, OwnLimits
 from cyme.inside.worker.limits.departure import Departure
 from cyme.inside.worker.limits.lines import ROOM_POLL_S, Lines
 from cyme.inside.worker.limits.permits import NoSession, Permits, key_of_request
@@ -28,7 +29,6 @@ from cyme.worker_protocol.limits.definitions import (
     VARIABLE,
     Limit,
     Limits,
-    LimitsFile,
     key_of,
     takes_argument,
 )
@@ -62,7 +62,11 @@ def install(hooks: Hooks) -> None:
     if rules := rules_of(hooks.worker):
         limiter = Limiter(hooks.app, rules.limits, hooks.life, hooks.points.refusals)
     elif path := os.environ.get(VARIABLE):
-        limiter = Limiter(hooks.app, LimitsFile(path, FILE_S), hooks.life, hooks.points.refusals)
+        limits = OwnLimits(path, FILE_S, hooks.app.tasks)
+        limiter = Limiter(hooks.app, limits, hooks.life, hooks.points.refusals)
+        hooks.extend_consumer(
+            AwaitingConsumer, cyme_limits=limits, cyme_hold_back=limiter.hold_back
+        )
     else:
         return
     hooks.on_message(limiter.on_message)
@@ -100,7 +104,7 @@ class Limiter(Gate):
         if consumer.connection.transport.driver_type not in BROKER_KINDS:
             return
         self._sessions = session_class(consumer.connection)
-        if self._consumer is None and not all(it.is_removed for it in self._limits.read().values()):
+        if self._consumer is None and any(it.has_numbers for it in self._limits.read().values()):
             # Otherwise the first tasks would pass through a line, although the limit has room.
             self._permits.start()
             self._permits.await_grants()
@@ -141,6 +145,8 @@ class Limiter(Gate):
             message.requeue()  # only the queue itself can raise its count
             return True
         call = self._sessions.restore(message)
+        if call is not None:
+            message.was_called = True
         limits = self._limits.read()
         try:
             fields = fields_of(message) if limits else {}
@@ -151,7 +157,6 @@ class Limiter(Gate):
             return False
         queue_of(self._consumer, message)  # the tag of its consumer may change before the gate
         if call is not None:
-            message.was_called = True
             self._lines.note_call(str(fields.get("id")), limit, call)
             return False
         return self._lines.is_busy and not fields.get("eta") and self._joins_line(limit, message)
@@ -164,6 +169,15 @@ class Limiter(Gate):
             return False
         waiter = self._waiter(limit, key, message)
         if waiter is None or not self._lines.must_yield(waiter):
+            return False
+        self._lines.refuse(waiter)
+        self._wake()
+        return True
+
+    def hold_back(self, limit: Limit, key: str, message: Any) -> bool:
+        """Park a message that Celery has made no request of; return whether it can wait."""
+        waiter = self._waiter(limit, key, message) if self._sessions else None
+        if waiter is None or not waiter.queue.name:
             return False
         self._lines.refuse(waiter)
         self._wake()
