@@ -170,6 +170,7 @@ class Releases:
         skip_comparison: bool = False,
         allow_different_code: bool = False,
         allow_stranded_tasks: bool = False,
+        allow_empty_data: bool = False,
         before: str | None = None,
         project: Project | None = None,
         dry_run: bool = False,
@@ -187,6 +188,7 @@ class Releases:
             skip_comparison: Do not judge the release by its tasks.
             allow_different_code: Deploy although the branches have different Python files.
             allow_stranded_tasks: Deploy although tasks then wait where no worker takes them.
+            allow_empty_data: Deploy a bundle although it lacks a SQLite database or uploads.
             before: A command that runs once in the shipped code, before any worker restarts.
             project: The origin of ``bundle``, whose commit the release records.
             dry_run: Only return what the release would change.
@@ -199,6 +201,7 @@ class Releases:
             "skip_comparison": skip_comparison,
             "allow_different_code": allow_different_code,
             "allow_stranded_tasks": allow_stranded_tasks,
+            "allow_empty_data": allow_empty_data,
         }
         options |= {name: True for name, is_set in flags.items() if is_set}  # for earlier branches
         members = {**changes, **options, "start_timeout": start_timeout, "dry_run": dry_run}

@@ -18,6 +18,7 @@ from typing import Any
 
 from msgspec import Struct
 
+from cyme.models.bundles import path_in_bundle
 from cyme.models.records import PLAIN, App, Broker, BrokerOptions, Instance, Queue, Targets
 from cyme.values import replace, repr_without
 from cyme.worker_protocol.worker_command import OF_COMMAND
@@ -151,6 +152,15 @@ class Application:
     senders_url: str | None = field(default=None, repr=False, compare=False)
     #: The tasks that an entry of its ``beat_schedule`` sends at an interval, and not by the clock.
     interval_tasks: tuple[str, ...] = field(default=(), compare=False)
+    #: Django's settings that name a SQLite database or the uploads, each with its absolute path.
+    #: None for any other application.
+    data_paths: tuple[tuple[str, str], ...] | None = field(default=None, compare=False)
+
+    @property
+    def shipped_data(self) -> dict[str, str]:
+        """Those of its ``data_paths`` that are inside a bundle, relative to that."""
+        places = {setting: path_in_bundle(path) for setting, path in self.data_paths or ()}
+        return {setting: place for setting, place in places.items() if place}
 
     def without_details(self) -> Application:
         """Return it without the large fields, which only the branch that loaded it needs."""
@@ -195,6 +205,7 @@ def application_of(data: Mapping[str, Any]) -> Application:
         has_credential_provider=data.get("has_credential_provider", False),
     )
     missing = data["missing_queue"]
+    paths = data.get("data_paths")
     entries = data.get("beat_entries")
     return Application(
         celery=data["celery"],
@@ -228,6 +239,7 @@ def application_of(data: Mapping[str, Any]) -> Application:
         single_beat_tasks=tuple(data.get("single_beat_tasks", ())),
         interval_tasks=tuple(data.get("interval_tasks", ())),
         beat_entries=None if entries is None else tuple(sorted(entries.items())),
+        data_paths=None if paths is None else tuple(sorted(paths.items())),
         soft_shutdown_s=max(0.0, data.get("soft_shutdown_s") or 0.0),
         own_strategies=tuple(data.get("own_strategies", ())),
         missing_additions=tuple(sorted(data.get("missing_additions", {}).items())),

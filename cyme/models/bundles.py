@@ -93,6 +93,12 @@ def bundle_in(path: str) -> str | None:
     return match[1] if match else None
 
 
+def path_in_bundle(path: str) -> str:
+    """Return a path on a machine relative to the bundle that it leads into; empty if none."""
+    match = _IN_PATH.search(path)
+    return path[match.end() :] if match else ""
+
+
 def is_in_bundle(workdir: str | None) -> bool:
     """Return whether a ``workdir`` of a record with a bundle means a directory of that bundle."""
     return workdir is None or f"{workdir}/".startswith(f"{PLACE}/")

@@ -6,6 +6,7 @@ import os
 import sys
 from datetime import UTC, timedelta
 from pathlib import PurePath
+from types import SimpleNamespace
 from unittest.mock import patch
 
 import pytest
@@ -13,7 +14,7 @@ from celery.schedules import crontab
 from kombu import Exchange, Queue
 
 from cyme.inside.loading import Loaded
-from cyme.inside.programs import declared_queues, literals, periodic_tasks, reader
+from cyme.inside.programs import data_paths, declared_queues, literals, periodic_tasks, reader
 from cyme.inside.worker_command import UnusableCommand
 from tests.doubles import double
 from tests.programs.processes import Ended, ending_os, nothing
@@ -85,6 +86,18 @@ def test_only_what_the_application_has_added_is_listed(app):
     assert found["routes"]["shop.pay"] == "celery"
     assert "celery.chord" not in [*found["tasks"], *found["routes"]]
     assert found["included"] == []
+
+
+def test_only_the_data_that_django_keeps_in_files_has_a_path():
+    databases = {
+        "default": {"ENGINE": "django.db.backends.sqlite3", "NAME": PurePath("/shop/db")},
+        "other": {"ENGINE": "django.db.backends.postgresql", "NAME": "shop"},
+    }
+    settings = SimpleNamespace(DATABASES=databases, MEDIA_ROOT="/shop/media")
+    paths = {"DATABASES['default']": "/shop/db", "MEDIA_ROOT": "/shop/media"}
+    assert (data_paths.data_paths(settings), data_paths.data_paths(None)) == (paths, None)
+    settings.STORAGES = {"default": {"BACKEND": "storages.backends.s3.S3Storage"}}
+    assert [*data_paths.data_paths(settings)] == ["DATABASES['default']"]
 
 
 def test_a_variable_of_the_command_wins_over_a_setting(app):

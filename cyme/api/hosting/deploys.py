@@ -23,6 +23,7 @@ from cyme.models import releases
 from cyme.models.records import Release
 from cyme.models.releases import (
     COMPARISON,
+    LOST_DATA,
     SAME_CODE,
     STRANDING,
     RolloutOptions,
@@ -41,6 +42,7 @@ _WAIVERS = {
     "skip_comparison": COMPARISON,
     "allow_different_code": SAME_CODE,
     "allow_stranded_tasks": STRANDING,
+    "allow_empty_data": LOST_DATA,
 }
 
 
@@ -55,6 +57,7 @@ class DeployParameters(WorkerParameters, kw_only=True):  # type: ignore[misc, ca
     skip_comparison: Flag = False
     allow_different_code: Flag = False
     allow_stranded_tasks: Flag = False
+    allow_empty_data: Flag = False
     before: Command | None = None
     commit: Commit | None = None
     has_changes: Flag = False

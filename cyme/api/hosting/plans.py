@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from msgspec import Struct
 
@@ -38,6 +38,7 @@ class DeployPlanReply(Struct, frozen=True, kw_only=True):
     ``start_timeout`` is the time that a worker needs at most to answer, in seconds.
     ``cores`` is Celery's default concurrency on that branch, once the application has loaded.
     ``needs_beat`` means that only the application's own scheduler can send its periodic tasks.
+    ``shipped_data`` has the settings of Django that keep data in the bundle, each with its path.
     """
 
     state: StepState
@@ -57,6 +58,7 @@ class DeployPlanReply(Struct, frozen=True, kw_only=True):
     warnings: Sequence[str]
     cores: int | None
     needs_beat: bool
+    shipped_data: Mapping[str, str]
 
 
 class PlansResource(Resource):

@@ -108,6 +108,9 @@ RELEASE_OPTIONS = together(
     "Deploy although tasks then wait where no worker takes them, as in a move to another broker.",
 )
 @option(
+    "--allow-empty-data", "Ship code although its directory lacks a SQLite database or uploads."
+)
+@option(
     "--allow-shared-queues", "With --from: let a new app take tasks from the queues of another app."
 )
 @RELEASE_OPTIONS

@@ -36,6 +36,7 @@ from cyme.client.replies.releases import BundleInfo, DeployPlanInfo, ReleaseInfo
 from cyme.client.replies.workers import AppInfo
 from cyme.errors import CymeError
 from cyme.features.releases.rules.rollout import STAYS_UP_S
+from cyme.formats.data_files import CURE, has_data
 from cyme.models.bundles import PLACE
 from cyme.models.names import check_name
 from cyme.text.import_errors import missing_module
@@ -228,6 +229,8 @@ class Shipping:
             plan = self._loaded_plan(draft, self._accepted(bundle))
             plan = replace(plan, lacking=differs)
         plan.show(session)
+        if not options.rollout.get("allow_empty_data"):
+            _check_data(project, plan.loaded)
         failed_step = plan.loaded.failed_step
         if failed_step and not needs_workers:  # its instances may have settings of their own
             session.warn(_failure(plan.loaded))
@@ -398,6 +401,17 @@ def _changing_nothing() -> Iterator[None]:
     except AWAY as exc:
         advice = "Nothing was deployed either way, so you can repeat the command."
         raise CommandFailed(f"{error_text(exc)} {advice}", exit_of(exc)) from exc
+
+
+def _check_data(project: Project, loaded: DeployPlanInfo) -> None:
+    """Stop if the project has a database or uploads that the workers would not use."""
+    shipped = set(project.files)
+    for setting, place in (loaded.shipped_data or {}).items():
+        if has_data(project.root / place, lambda it, at=place: f"{at}/{it.as_posix()}" in shipped):
+            raise CommandFailed(
+                f"{setting} is inside the shipped directory, so the workers would not use this "
+                f"project's {place}. {CURE}."
+            )
 
 
 def _check_broker(plan: Plan) -> None:

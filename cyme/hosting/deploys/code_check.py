@@ -28,6 +28,7 @@ from cyme.features.releases.rules.fleet import CodeCheck
 from cyme.features.releases.rules.periodic_tasks import unsent_entries
 from cyme.features.releases.rules.report import named
 from cyme.features.releases.writer import without_secrets
+from cyme.hosting.shipping.lost_data import LostData
 from cyme.models import releases
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.parameters import check_options
@@ -62,6 +63,7 @@ class _Loaded(Struct, kw_only=True):
     added_tasks: set[str] = field(default_factory=set)
     removed_tasks: set[str] = field(default_factory=set)
     lost_arguments: set[tuple[str, str]] = field(default_factory=set)
+    lost_data: str = ""
 
 
 class CodeChecker(UseCases):
@@ -72,12 +74,14 @@ class CodeChecker(UseCases):
         brokers: Brokers,
         machine: Machine,
         known_applications: KnownApplications,
+        lost_data: LostData,
     ) -> None:
         super().__init__(context)
         self._limits = limits
         self._brokers = brokers
         self._machine = machine
         self._known_applications = known_applications
+        self._lost_data = lost_data
 
     def check(self, app: App, release: Release) -> tuple[CodeCheck, ApplicationSource | None]:
         """Return the check of a release, and the code that does not load if there is any."""
@@ -107,6 +111,8 @@ class CodeChecker(UseCases):
                 loaded.digest = loaded.digest or code_digest(digests)
                 new_spec = self.new_spec(release, own)
                 loaded.changes = self._changes(old, new_spec, earlier, application)
+            if _minds_data(release) and not loaded.lost_data:
+                loaded.lost_data = self._lost_data.objection(old.spec, spec, earlier, application)
             loaded.old_tasks.update(earlier.tasks)
             loaded.new_tasks.update(application.tasks)
             if earlier.tasks and application.tasks:  # otherwise one of them is not known
@@ -134,6 +140,7 @@ class CodeChecker(UseCases):
             lost_tasks=tuple(sorted(lost_tasks)[:LOST_MAX]),
             lost_arguments=tuple(sorted(loaded.lost_arguments)),
             changes=loaded.changes,
+            lost_data=loaded.lost_data,
             added_tasks=tuple(sorted(loaded.added_tasks)[: releases.TASK_NAMES_MAX]),
             removed_tasks=tuple(sorted(loaded.removed_tasks)[: releases.TASK_NAMES_MAX]),
         )
@@ -223,6 +230,10 @@ class CodeChecker(UseCases):
         return [
             (task, per) for task, per in counted_by if per not in arguments.get(task, per).split()
         ]
+
+
+def _minds_data(release: Release) -> bool:
+    return release.kind is ReleaseKind.DEPLOY and releases.LOST_DATA not in (release.waived or ())
 
 
 def _directory_of(spec: WorkerSpec) -> str:

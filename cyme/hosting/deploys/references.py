@@ -68,7 +68,8 @@ class References(UseCases):
         waiting = self._waiting_messages.calls(app, tasks)
         of_messages = tuple(waiting_calls.doubts(tasks.values(), waiting))
         doubts = (*changes.doubts(release, every), *of_messages)
-        objection = changes.objection(release, every, consumers)
+        objection = next((each.lost_data for each in checks if each.lost_data), "")
+        objection = objection or changes.objection(release, every, consumers)
         objection = objection or waiting_calls.objection(tasks.values(), waiting)
         if release.is_strict and doubts and not objection:
             objection = f"{doubts[0]}. That is a doubt, and the release is strict"

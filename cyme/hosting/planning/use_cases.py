@@ -68,6 +68,7 @@ class DeployPlan(Struct, frozen=True, kw_only=True):
     warnings: tuple[str, ...] = ()
     cores: int | None = None
     needs_beat: bool = False
+    shipped_data: Mapping[str, str] = {}
 
 
 class PlanRequest(Struct, frozen=True):
@@ -195,6 +196,7 @@ class Plans(UseCases):
         return replace(
             plan,
             settings=tuple(settings_in_use(app, application, self._default_broker)),
+            shipped_data=application.shipped_data,
             cores=os.cpu_count(),
             is_embedded=broker.is_embedded,
             queues=declared,

@@ -16,6 +16,7 @@ from typing import Any
 
 from cyme.inside.celery_command import is_set
 from cyme.inside.loading import Loaded, accepts_pickle, load
+from cyme.inside.programs.data_paths import data_paths, django_settings
 from cyme.inside.programs.declared_queues import (
     queues_of,
     routes,
@@ -226,6 +227,7 @@ def describe_application(loaded: Loaded) -> dict[str, Any]:
         "single_beat_tasks": detail(single_beat_tasks, app, []),
         "interval_tasks": detail(interval_tasks, app, []),
         "beat_entries": detail(beat_entries, app, None),
+        "data_paths": detail(data_paths, django_settings(), None),
         "routes": detail(routes, app, {}),
         **task_arguments(app),
         "packages": detail(own_packages, {str(each.__module__) for each in app.tasks.values()}, []),

@@ -93,6 +93,7 @@ from cyme.models.releases.undoing import (
 )
 from cyme.models.releases.values import (
     COMPARISON,
+    LOST_DATA,
     SAME_CODE,
     STRANDING,
     WATCH_S,
@@ -110,6 +111,7 @@ __all__ = [
     "COMPARISON",
     "SAME_CODE",
     "STRANDING",
+    "LOST_DATA",
     "RolloutOptions",
     "CodeLocation",
     "CodeLocations",

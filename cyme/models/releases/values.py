@@ -19,10 +19,12 @@ from cyme.models.records import (
 WATCH_S = 120.0
 
 #: The checks that a deploy can leave out: that tasks go no worse than with the earlier code, that
-#: all branches have the same code, and that no tasks are left where no worker takes them.
+#: all branches have the same code, that no tasks are left where no worker takes them, and that a
+#: new bundle leaves no data behind.
 COMPARISON = "comparison"
 SAME_CODE = "same-code"
 STRANDING = "stranding"
+LOST_DATA = "lost-data"
 
 _PART = re.compile(r"[1-9][0-9]{0,5}|([1-9][0-9]?|100)%")
 _EVERYTHING = "100%"

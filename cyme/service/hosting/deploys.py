@@ -35,7 +35,14 @@ class DeployArea:
         machine = parts.machine
         self.links = Links(context, parts.supervisor, machine, parts.known_applications)
         self.restarts = Restarts(context, writer, machine, parts.known_applications)
-        checker = CodeChecker(context, task_area.limits, brokers, machine, parts.known_applications)
+        checker = CodeChecker(
+            context,
+            task_area.limits,
+            brokers,
+            machine,
+            parts.known_applications,
+            shipping.lost_data,
+        )
         gate = Gate(
             context,
             applications,

@@ -12,6 +12,7 @@ from cyme.hosting.shipping.blobs import Blobs
 from cyme.hosting.shipping.commands import ReleaseCommands
 from cyme.hosting.shipping.directories import BundleDirectories
 from cyme.hosting.shipping.duty import Builder
+from cyme.hosting.shipping.lost_data import LostData
 from cyme.hosting.shipping.one_off.runner import CommandRunner
 from cyme.hosting.shipping.one_off.use_cases import OneOffCommands
 from cyme.hosting.shipping.shipments import Shipments
@@ -32,6 +33,7 @@ class ShippingArea:
         root = Path(parts.records.branch_dir, bundles.DIRECTORY)
         blobs = Blobs(root / "archives")
         directories = BundleDirectories(root.parent, own.interpreter)
+        self.lost_data = LostData(directories)
         self.transfers = Transfers(context, blobs)
         self.bundles = Bundles(context, blobs, self.transfers, directories)
         self.volumes = VolumeReader(context, watching.core.telemetry)

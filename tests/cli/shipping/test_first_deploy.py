@@ -69,6 +69,17 @@ def test_an_app_that_would_take_the_tasks_of_another_gets_no_release(cli, answer
     assert started == []
 
 
+def test_a_project_whose_database_would_stay_behind_gets_no_release(cli, answer, tmp_path):
+    places = {"DATABASES['default']": "db.sqlite3", "MEDIA_ROOT": "media"}
+    answer(Releases, "plan", DeployPlanInfo({"start_timeout": 35, "shipped_data": places}))
+    started = answer(Releases, "add_with", DONE)
+    write(tmp_path, {"db.sqlite3": "orders", "media/logo.png": "it is shipped"})
+    assert "would not use this project's db.sqlite3. " in cli(DEPLOY, code=Exit.FAILED).err
+    assert started == []
+    (tmp_path / "db.sqlite3").unlink()
+    assert "inside the shipped" not in cli(f"{DEPLOY} --dry-run").err
+
+
 def test_code_that_does_not_load_after_its_command_either_gets_no_worker(cli, answer, created):
     answer(Releases, "plan", NOT_LOADING)
     error = cli(f"{DEPLOY} --before migrate", code=Exit.FAILED).err.splitlines()[-1]

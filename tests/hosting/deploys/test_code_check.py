@@ -8,9 +8,11 @@ from cyme.application.code_digest import code_digest, package_digests
 from cyme.brokers.embedded.directory import new_rendezvous
 from cyme.features.limits.use_cases import AppLimits
 from cyme.hosting.deploys.code_check import CodeChecker
+from cyme.hosting.shipping.lost_data import LostData
 from cyme.models.application import Application
 from cyme.models.limits import TaskLimit
 from cyme.models.records import Broker, DeployedCode, ReleaseKind, Revision, WorkerSpec
+from cyme.models.releases import LOST_DATA
 from cyme.values import replace
 from tests.controller.house import BROKER
 from tests.doubles import double
@@ -36,6 +38,7 @@ def check(shop, limits):
         shop.controls,
         shop.machine,
         shop.known,
+        double(LostData, objection=lambda *_: "it loses data"),
     )
 
     def run(after=NEW, before=OLD, **fields):
@@ -61,6 +64,12 @@ def test_the_check_names_the_tasks_that_only_one_code_has(shop, check):
     shop.code.there["new"] = Application(tasks=("pay", "receipt"))
     result = check()
     assert (result.added_tasks, result.removed_tasks) == (("receipt",), ("mail",))
+
+
+def test_lost_data_counts_only_in_a_deploy_that_has_not_allowed_it(check):
+    assert check(kind=ReleaseKind.DEPLOY).lost_data == "it loses data"
+    assert not check(kind=ReleaseKind.DEPLOY, waived=(LOST_DATA,)).lost_data
+    assert not check(kind=ReleaseKind.ROLLBACK).lost_data
 
 
 def test_an_instance_that_a_release_does_not_affect_cannot_fail_it(shop, check):

@@ -32,6 +32,7 @@ class CodeCheck(Struct, frozen=True, kw_only=True):
     changes: Changes = Changes()
     added_tasks: tuple[str, ...] = ()  # only the new code of some instance has them
     removed_tasks: tuple[str, ...] = ()  # only its earlier code has them
+    lost_data: str = ""  # why the directory of its bundle would lack a database or uploads
 
 
 class GateRun(Struct, frozen=True, kw_only=True):
