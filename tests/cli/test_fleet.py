@@ -404,9 +404,9 @@ def test_a_release_prints_no_secret_of_the_environment(cli, monkeypatch):
     monkeypatch.setenv("CYME_TOKEN", ADMIN["Authorization"].removeprefix("Bearer "))
     env = "env.DATABASE_URL=postgres://u:s3cret1@db/shop env.API_KEY=s3cret2 env.MODE=fast"
     begun = cli(f"deploy shop {env}").err
-    assert "~ env.DATABASE_URL: (not set) -> postgres://u:********@db/shop" in begun
+    assert "~ env.DATABASE_URL: (not set) -> ********" in begun
     assert "~ env.API_KEY: (not set) -> ********" in begun
-    assert "~ env.MODE: (not set) -> fast" in begun
+    assert "~ env.MODE: (not set) -> ********" in begun
     listed = cli("get releases -o wide").out
     assert "env.MODE" in listed
     assert "s3cret" not in begun + listed + cli("rollback shop").err

@@ -10,7 +10,6 @@ from typing import Any
 
 from cyme.client.fleet.notations import NOTATIONS
 from cyme.client.fleet.values import without_secrets
-from cyme.text.masking import is_secret_name
 from cyme.text.urls import MASK
 
 
@@ -150,11 +149,11 @@ class Plan:
 
 
 def shown(name: str, value: Any) -> str:
-    """Return a parameter's value as it may be printed: without passwords and secret variables."""
+    """Return a parameter's value as it may be printed: without passwords and variables."""
     if value is None:
         return "(default)"
-    parameter, _, key = name.partition(".")
-    if parameter == "env" and isinstance(value, str) and is_secret_name(key):
+    parameter = name.partition(".")[0]
+    if parameter == "env" and isinstance(value, str):
         return MASK
     if name in NOTATIONS:
         value = NOTATIONS[name].write(value)

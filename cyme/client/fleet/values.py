@@ -12,14 +12,10 @@ from typing import Any
 
 from cyme.models.fields import Kind
 from cyme.models.records import parameters_of_kind
-from cyme.text.masking import is_secret_name
 from cyme.text.urls import MASK, masked, normal, password_in
 
 #: The parameters that are shown and compared key by key.
 MAPS = parameters_of_kind(Kind.ENV, Kind.LABELS)
-
-#: The parameters whose members are secret if their names suggest it.
-_WITH_SECRETS = frozenset({"env", "kwargs"})
 
 #: The parameters that a branch hides from viewers.
 _HIDDEN = frozenset({"args", "kwargs"})
@@ -74,17 +70,17 @@ def _canonical(value: Any) -> str:
 
 
 def without_secrets(parameter: str, value: Any) -> Any:
-    """Return a parameter's value with its secrets masked."""
+    """Return a parameter's value without what a branch hides from viewers.
+
+    Pipelines log a plan, and no name shows whether a variable or an argument is a secret.
+    """
     match value:
         case Mapping():
-            return {
-                key: MASK
-                if parameter in _WITH_SECRETS and is_secret_name(key)
-                else without_secrets(parameter, each)
-                for key, each in value.items()
-            }
+            return {key: without_secrets(parameter, each) for key, each in value.items()}
         case list() | tuple():
             return [without_secrets(parameter, each) for each in value]
+        case _ if parameter == "env" or parameter in _HIDDEN:
+            return MASK
         case str() if "://" in value:
             return masked_text(value)
     return value
