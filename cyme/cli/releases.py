@@ -183,6 +183,7 @@ def start_rollback(session: Session, app: str, members: Mapping[str, Any]) -> Re
     """Take a release back, or start the release that undoes it and show what that changes."""
     release = session.client.apps.of(app).releases.rollback_with(members)
     if release.number == members.get("to"):  # the app has it already
+        _warn(session, release.info)
         return release.info
     return _announced(session, app, release.info, dry_run=bool(members.get("dry_run")))
 

@@ -322,11 +322,13 @@ class Releases(UseCases):
             app = self._find.app(app.name)
             history = self._lists.history(app.name)
             history.check(target)
+            kept = history.kept_secrets(target)
             if not history.can_restore(target):
-                return target
+                return replace(target, warnings=kept or None)
             undone = history.since(target)
             release = self._rollback(app, undone, at_a_time or undone.at_a_time, caller)
-            release = replace(release, restores=number)
+            warnings = (*(release.warnings or ()), *kept)
+            release = replace(release, restores=number, warnings=warnings or None)
             self._check(app, release, caller)
             return release if dry_run else self._deploy(app, release, deadline)
 

@@ -11,6 +11,7 @@ from cyme.errors import Conflict
 from cyme.models.changes import what_changed
 from cyme.models.records import Release, ReleaseKind, ReleaseState, Revision
 from cyme.models.releases.meaning import LIMITS, OPEN, STARTED_WITH, changed_alike, is_blocked
+from cyme.models.releases.secrets import replaced_secrets, with_secrets_of
 from cyme.models.releases.undoing import can_go_back, completed, has_same_digest, ships_first_code
 from cyme.values import replace
 
@@ -68,7 +69,8 @@ class History(Struct, frozen=True):
     def since(self, target: Release) -> Release:
         """Return the releases after one as a single release, which a rollback can undo.
 
-        A setting that changed without a release, such as ``max_memory``, is no part of it.
+        A setting that changed without a release, such as ``max_memory``, is no part of it. Neither
+        is a secret that was replaced.
         """
         later = self.later(target)
         now = self.running.spec
@@ -77,9 +79,18 @@ class History(Struct, frozen=True):
         names.update(STARTED_WITH, LIMITS if now.pool != then.pool else ())
         # Only an app's first deploy records where the links led before it.
         recorded = filter(None, (target.after.deployed, *(each.before.deployed for each in later)))
-        spec = changed_alike(now, now, then, names)
+        spec = with_secrets_of(changed_alike(now, now, then, names), now)
         before = replace(target.after, spec=spec, deployed=next(recorded, None))
         return replace(later[0] if later else target, before=before, after=self.running)
+
+    def kept_secrets(self, target: Release) -> tuple[str, ...]:
+        """Return a sentence about the secrets that a return to a release keeps, if it keeps any."""
+        names = replaced_secrets(target.after.spec, self.running.spec)
+        sentence = (
+            f"The app keeps its present {', '.join(names)}, because a secret there was replaced "
+            f"after release {target.number}."
+        )
+        return (sentence,) if names else ()
 
     def _is_busy(self) -> bool:
         return any(each.state in OPEN or is_blocked(each) for each in self.latest_first[:1])

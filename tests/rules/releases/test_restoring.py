@@ -7,7 +7,15 @@ import pytest
 from cyme.errors import Conflict
 from cyme.features.releases.rules import keeping, retention
 from cyme.models import releases
-from cyme.models.records import EPOCH_STAMP, App, DeployedCode, ReleaseState, Revision, WorkerSpec
+from cyme.models.records import (
+    EPOCH_STAMP,
+    App,
+    Broker,
+    DeployedCode,
+    ReleaseState,
+    Revision,
+    WorkerSpec,
+)
 from cyme.monitoring.performance.worker_releases import withdrawn
 from cyme.values import replace
 from tests.rules.test_shipping import release
@@ -64,6 +72,40 @@ def test_only_kept_code_can_be_restored():
         history.check(failed)
     with pytest.raises(Conflict, match="9 is under way"):
         replace(history, latest_first=[release(9)]).check(history.latest_first[2])
+
+
+@pytest.mark.parametrize(
+    ("name", "then", "now", "is_kept"),
+    [
+        ("SECRET_KEY", "leaked", "fresh", True),
+        ("DATABASE_URL", "postgres://shop:leaked@db/shop", "postgres://shop:fresh@db/shop", True),
+        ("DATABASE_URL", "postgres://ann:leaked@db/shop", "postgres://bob:fresh@db/other", True),
+        ("SENTRY", "https://leaked@sentry/1", "https://fresh@sentry/1", True),
+        ("DB", "host=db password=leaked", "host=db password=fresh", True),
+        ("DATABASE_URL", "postgres://shop:one@old/shop", "postgres://shop:two@new/shop", False),
+        ("CACHE_URL", "redis://:same@cache/1", "redis://:same@cache/2", False),
+        ("MODE", "slow", "fast", False),
+    ],
+)
+def test_a_return_keeps_a_variable_whose_secret_was_replaced(name, then, now, is_kept):
+    history = history_of(shipped("a", env=((name, then),)), shipped("b", env=((name, now),)))
+    target = history.latest_first[-1]
+    restored = history.since(target).before.spec
+    assert (restored.bundle, restored.env) == ("a", ((name, now if is_kept else then),))
+    assert any(f"env.{name}" in each for each in history.kept_secrets(target)) == is_kept
+    _, undone = releases.rolled_back(history.running, history.latest_first[0], 3)
+    assert undone.spec.env == ((name, then),), "a plain rollback undoes a mistyped secret"
+
+
+def test_a_return_keeps_the_password_of_the_broker_and_who_has_set_it():
+    then, now = (Broker(f"amqp://shop:{each}@rabbit//") for each in ("leaked", "fresh"))
+    history = history_of(
+        shipped("a", broker=then), shipped("a", broker=now, operator_urls=(now.url,))
+    )
+    target = history.latest_first[-1]
+    assert history.since(target).before.spec == history.running.spec
+    assert history.code_state(target) == "current"
+    assert history.kept_secrets(target)[0].startswith("The app keeps its present broker, because")
 
 
 def test_code_in_place_stays_until_a_deploy_finds_it_overwritten():
