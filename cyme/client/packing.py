@@ -9,7 +9,7 @@ import re
 import subprocess
 import tarfile
 import tempfile
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -31,6 +31,7 @@ _CACHES = frozenset({
 })  # fmt: skip
 _FOREIGN = "node_modules"
 _NOT_IGNORED = ("ls-files", "-z", "--cached", "--others", "--exclude-standard")
+_UNTRACKED = ("ls-files", "-z", "--others", "--exclude-standard")
 _SUBMODULE_MODE = "160000"
 #: A directory with one of these is an environment, or has the secrets of a branch.
 _MARKERS = ("pyvenv.cfg", "conda-meta", "branch.id")
@@ -53,6 +54,7 @@ class Project:
     empty_submodules: tuple[str, ...] = ()
     member: str = ""  # the directory of the source, if the root is that of its uv workspace
     unmatched: tuple[str, ...] = ()  # the patterns of ``include`` without a file
+    untracked: tuple[str, ...] = ()  # packed files that git does not track, and no pattern names
 
 
 @contextmanager
@@ -137,6 +139,7 @@ def _pack(
         needed=needed_files(root, selection.files, selection.ignored),
         empty_submodules=tuple(selection.empty_submodules),
         member="/".join(start.relative_to(root).parts),
+        untracked=selection.untracked(),
         unmatched=tuple(pattern for pattern, paths in matches.items() if not paths),
     )
 
@@ -182,6 +185,7 @@ class _Selection:
         self._unix = unix
         self._included = included
         self._toward_included = _with_parents(included)
+        self._untracked: set[Path] = set()
         self._size = 0
 
     def not_ignored(self, checkout: Path) -> set[Path]:
@@ -192,8 +196,19 @@ class _Selection:
                 path = checkout / entry.partition("\t")[2]
                 if not (path / ".git").exists():
                     self.empty_submodules.append(path.relative_to(self._root).as_posix())
-        listing = _git(checkout, *_NOT_IGNORED)
-        return _with_parents({checkout / name for name in listing.split("\0") if name})
+        self._untracked |= _listed(checkout, _UNTRACKED)
+        return _with_parents(_listed(checkout, _NOT_IGNORED))
+
+    def untracked(self) -> tuple[str, ...]:
+        """Return the files that nobody has chosen, neither with ``git add`` nor by a pattern."""
+        if not self._untracked:
+            return ()
+        # Git lists a repository inside another as one directory.
+        places = {name: {self._root / name, *(self._root / name).parents} for name in self.files}
+        untracked = [name for name in self.files if places[name] & self._untracked]
+        if len(untracked) == len(self.files):
+            return ()  # git tracks nothing, so this is a plain directory
+        return tuple(name for name in untracked if not places[name] & self._included)
 
     def add(self, directory: Path, allowed: Collection[Path] | None) -> None:
         """Add a directory. In a checkout, ``allowed`` has the paths that git does not ignore."""
@@ -259,6 +274,10 @@ def _is_checkout(directory: Path) -> bool:
         return True
     is_below = any((each / ".git").exists() for each in directory.parents)
     return is_below and not _git(directory, "check-ignore", str(directory))
+
+
+def _listed(checkout: Path, arguments: Sequence[str]) -> set[Path]:
+    return {checkout / name for name in _git(checkout, *arguments).split("\0") if name}
 
 
 def _with_parents(files: set[Path]) -> set[Path]:

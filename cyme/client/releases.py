@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Self, Unpack
 
 from cyme.client.bundles import failure_text, included, make_bundle, shipment_members, upload
 from cyme.client.calls import Calls
-from cyme.client.errors import ConnectionFailed, ReleaseFailed, Timeout, Unavailable
+from cyme.client.errors import ConnectionFailed, InvalidRequest, ReleaseFailed, Timeout, Unavailable
 from cyme.client.info import Info
 from cyme.client.messages import path_of
 from cyme.client.models import Field, Model, WorkerChanges, conditions, moment, names
@@ -23,12 +23,16 @@ from cyme.client.replies.releases import (
     ShipmentInfo,
     VerdictInfo,
 )
+from cyme.text.words import first_few
 
 if TYPE_CHECKING:
     from cyme.client.packing import Project
 
 #: A release is read this often while a caller waits for it, in seconds.
 RELEASE_POLL_S = 0.5
+
+#: An error names at most this many files.
+NAMES_SHOWN_MAX = 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -225,6 +229,7 @@ class Releases:
         groups: Sequence[str] | None = None,
         build: str | None = None,
         frozen: bool = False,
+        untracked: bool = False,
         **options: Any,
     ) -> Release:
         """Ship a project to the branches, and return its release once that has begun.
@@ -239,9 +244,11 @@ class Releases:
             groups: The same for dependency groups.
             build: A command for each machine, after the packages are installed. It is kept too.
             frozen: Install a lock even if it does not satisfy the project.
+            untracked: Ship the files that git neither tracks nor ignores.
             options: The arguments of ``add``.
 
         Raises:
+            InvalidRequest: The checkout has such files, and ``untracked`` is false.
             ReleaseFailed: The archive is refused, or its dependencies cannot be resolved.
         """
         from cyme.client.packing import packed  # noqa: PLC0415 - it loads the compression modules
@@ -254,6 +261,11 @@ class Releases:
         app = self._calls.info("GET", self._path()) if is_member else {}
         workspace = needs_workspace(source, app, requirements)
         with packed(source, include=patterns, workspace=workspace) as project:
+            if project.untracked and not untracked:
+                raise InvalidRequest(
+                    f"Git does not track {first_few(project.untracked, NAMES_SHOWN_MAX)}. Commit "
+                    "or ignore those files, or ship them with untracked=True."
+                )
             if workspace and not (options.get("workdir") or app.get("bundle")):
                 choices["workdir"] = options["workdir"] = f"/bundle/{project.member}"
             self.upload(project)

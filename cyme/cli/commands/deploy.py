@@ -10,7 +10,7 @@ import click
 from cyme.cli import kinds, performance, releases
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.local_paths import with_absolute_paths
-from cyme.cli.options import APP_NAME, NOWAIT, OUTPUT, command, option, together, wait_timeout
+from cyme.cli.options import APP_NAME, NOWAIT, OUTPUT, YES, command, option, together, wait_timeout
 from cyme.cli.parameters import parameters_with_files, split_words
 from cyme.cli.printing import print_rows
 from cyme.cli.reading import row_of
@@ -76,7 +76,7 @@ RELEASE_OPTIONS = together(
 @option("--upgrade", "With --from: resolve the versions anew that the project does not pin.")
 @option(
     "--include PATTERN",
-    "With --from: ship these files although git ignores them, also in later deploys.",
+    "With --from: ship these files although git does not track them, also in later deploys.",
     multiple=True,
 )
 @option(
@@ -113,6 +113,7 @@ RELEASE_OPTIONS = together(
 @option(
     "--allow-shared-queues", "With --from: let a new app take tasks from the queues of another app."
 )
+@YES
 @RELEASE_OPTIONS
 def deploy(
     session: Session,

@@ -7,9 +7,12 @@ from collections.abc import Iterator, Sequence
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Final
 
+from cyme.cli import environment
+from cyme.cli.exits import CommandFailed, Exit
 from cyme.cli.project.secret_files import has_secret
 from cyme.cli.project.table import FILE, has_table
 from cyme.cli.project.tree import text_of
+from cyme.cli.text.clean import one_line
 from cyme.client.omissions import lfs_pointers, uncompiled_translations
 from cyme.text.words import counted, does, first_few, listed
 
@@ -18,6 +21,7 @@ if TYPE_CHECKING:
     from cyme.client.packing import Project
 
 SHOWN_MAX: Final = 10
+UNTRACKED_SHOWN_MAX: Final = 100
 
 
 def report(session: Session, project: Project, build: str | None = None) -> None:
@@ -36,6 +40,24 @@ def report(session: Session, project: Project, build: str | None = None) -> None
         session.info(f"Left out: {'; '.join(left_out)}.")
     for warning in warnings_on(project, build):
         session.warn(warning)
+
+
+def confirm_untracked(session: Session, project: Project) -> None:
+    """Name the files that git does not track, and raise ``CommandFailed`` unless they may go."""
+    if not project.untracked:
+        return
+    session.warn(f"Git does not track {counted(len(project.untracked), 'file')}:")
+    for name in project.untracked[:UNTRACKED_SHOWN_MAX]:
+        session.warn(f"  {one_line(name)}")
+    if (more := len(project.untracked) - UNTRACKED_SHOWN_MAX) > 0:
+        session.warn(f"  and {more} more, which 'git status -uall' lists")
+    if not (session.given.yes or environment.may_ask()):
+        raise CommandFailed(
+            "Untracked files would reach every machine and its backups. Commit or ignore them, or "
+            "ship them with --include or --yes. Nothing was sent.",
+            Exit.REFUSED,
+        )
+    session.confirm("Ship that to every machine and its backups", 1)
 
 
 def warnings_on(project: Project, build: str | None) -> Iterator[str]:

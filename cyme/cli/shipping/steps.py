@@ -21,7 +21,7 @@ from cyme.cli.local_paths import with_absolute_paths
 from cyme.cli.parameters import parameters_with_files
 from cyme.cli.project.commands import PROCFILE
 from cyme.cli.project.options import DeployOptions, shell_word
-from cyme.cli.project.packing import report
+from cyme.cli.project.packing import confirm_untracked, report
 from cyme.cli.session import AWAY
 from cyme.cli.shipping import drift, outcome, periodic, production
 from cyme.cli.shipping.draft import Draft, draft_of, with_cores
@@ -89,6 +89,7 @@ class Shipping:
             session.out_lines(map(one_line, project.files))
             report(session, project, self.options.build)
             try:
+                confirm_untracked(session, project)  # the plan needs the files on a branch
                 if app is not None and not (draft := self._plan(project, app).draft).workers:
                     self._compare(self._worker_lines(project, app, draft.changes))
             except CymeError as exc:
@@ -102,6 +103,7 @@ class Shipping:
         plan = None
         with self._packed(app) as project, _changing_nothing():
             report(session, project, self.options.build)
+            confirm_untracked(session, project)
             if app.bundle and not lacks_worker(session, self.app):
                 if (
                     self.options.workers_from is not None

@@ -44,6 +44,15 @@ def test_a_pattern_that_ships_nothing_is_refused(root, pattern):
         pack(root, pattern)
 
 
+def test_a_file_is_untracked_until_git_or_a_pattern_names_it(root):
+    assert pack(root).untracked == (), "git tracks nothing"
+    git(root, "add", ".")
+    write(root, {"deploy.pem": "key", "dumps/shop.sql": "rows", "vendor/tax.py": ""})
+    git(root / "vendor", "init")
+    assert pack(root).untracked == ("deploy.pem", "dumps/shop.sql", "vendor/tax.py")
+    assert pack(root, "dumps", "*.pem", "*.mo").untracked == ("vendor/tax.py",)
+
+
 def test_what_a_fresh_clone_lacks_is_named(root):
     (root / MO).unlink()
     git(root, "update-index", "--add", "--cacheinfo", f"160000,{'1' * 40},vendor/tax")

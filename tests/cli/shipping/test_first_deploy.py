@@ -6,7 +6,7 @@ from cyme.branch import offline
 from cyme.cli.exits import Exit
 from cyme.cli.shipping import periodic, workers
 from cyme.client import App, Apps, Client, Instance, Instances, Queues, Release, Schedules
-from cyme.client.errors import NotFound
+from cyme.client.errors import InvalidRequest, NotFound
 from cyme.client.releases import Releases
 from cyme.client.replies.apps import TakenOverInfo
 from cyme.client.replies.health import DiagnosisInfo
@@ -15,6 +15,7 @@ from cyme.client.sections import Written
 from tests.cli.dev.projects import write
 from tests.cli.replies import instance, model
 from tests.cli.shipping.plans import WORKER
+from tests.client.test_packing import git
 
 pytestmark = pytest.mark.usefixtures("still_branch")
 
@@ -78,6 +79,21 @@ def test_a_project_whose_database_would_stay_behind_gets_no_release(cli, answer,
     assert started == []
     (tmp_path / "db.sqlite3").unlink()
     assert "inside the shipped" not in cli(f"{DEPLOY} --dry-run").err
+
+
+@pytest.mark.processes
+def test_untracked_files_are_named_and_reach_no_branch_without_consent(cli, answer, tmp_path):
+    git(tmp_path, "init")
+    git(tmp_path, "add", ".")
+    write(tmp_path, {"dump.sql": "rows"})
+    uploads = answer(Releases, "upload", None)
+    assert "Git does not track 1 file:\n  dump.sql\n" in cli(DEPLOY, code=Exit.REFUSED).err
+    assert "The deploy would stop: Untracked" in cli(f"{DEPLOY} --dry-run").err
+    with pytest.raises(InvalidRequest, match=r"does not track dump\.sql"):
+        Client("http://127.0.0.1:1").apps.of("shop").releases.ship(tmp_path, include=())
+    assert uploads == []
+    assert "  dump.sql\n" in cli(f"{DEPLOY} --yes").err
+    assert len(uploads) == 1
 
 
 def test_code_that_does_not_load_after_its_command_either_gets_no_worker(cli, answer, created):
