@@ -20,13 +20,10 @@ def has_data(path: Path, is_shipped: Callable[[Path], bool] = lambda _: False) -
     """Return whether a file has content, or a directory has such a file that is not shipped.
 
     A file counts even if it is shipped, because its copy gets no later change.
-
-    Args:
-        is_shipped: Gets the path of a file relative to the directory.
     """
     with suppress(OSError):
         if not path.is_dir():
             return path.stat().st_size > 0
         files = (each for each in islice(path.rglob("*"), ENTRIES_MAX) if each.is_file())
-        return any(not is_shipped(each.relative_to(path)) and has_data(each) for each in files)
+        return any(not is_shipped(each) and has_data(each) for each in files)
     return False

@@ -6,6 +6,7 @@ from cyme.errors import Conflict, InvalidRequest
 from cyme.features.releases.rules import keeping
 from cyme.hosting.shipping.rules import progress
 from cyme.models import bundles, releases
+from cyme.models.application import Application
 from cyme.models.branches import BranchInfo
 from cyme.models.bundles import Build, CommandRun, Shipment
 from cyme.models.parameters import check_changes, check_command
@@ -158,3 +159,9 @@ def test_each_user_gets_a_build_in_its_home():
     assert [each.user[0] for each in needed] == ["shop", "mail"]
     local = bundles.localized(app.spec, "/here", "/home")
     assert (local.workdir, local.env) == (f"/home/bundles/{CODE}", (("CYME_USER_HOME", "/home"),))
+
+
+def test_only_the_data_inside_a_bundle_is_shipped_data():
+    inside = f"/var/lib/cyme/bundles/{'1' * 16}/backend/db.sqlite3"
+    application = Application(data_paths=(("DATABASES", inside), ("MEDIA_ROOT", "/srv/media")))
+    assert application.shipped_data == {"DATABASES": "backend/db.sqlite3"}

@@ -407,9 +407,9 @@ def _changing_nothing() -> Iterator[None]:
 
 def _check_data(project: Project, loaded: DeployPlanInfo) -> None:
     """Stop if the project has a database or uploads that the workers would not use."""
-    shipped = set(project.files)
+    shipped = {project.root / each for each in project.files}
     for setting, place in (loaded.shipped_data or {}).items():
-        if has_data(project.root / place, lambda it, at=place: f"{at}/{it.as_posix()}" in shipped):
+        if has_data(project.root / place, lambda each: each in shipped):
             raise CommandFailed(
                 f"{setting} is inside the shipped directory, so the workers would not use this "
                 f"project's {place}. {CURE}."

@@ -18,6 +18,7 @@ from cyme.models.records import App, Policy, Record, Release
 from cyme.models.releases import AwaitedTasks, awaited_tasks
 from cyme.store.records import RecordStore
 from cyme.store.shared_files import replace_shared_file
+from cyme.worker_protocol.limits.awaited import awaited_limit
 
 logger = logging.getLogger(__name__)
 
@@ -70,6 +71,14 @@ class LimitFiles(PeriodicTask):
         self._outdated = set()
         self._outdated.update([app for app in apps if not self._write(app)])
 
+    def _text(self, app: str) -> str:
+        limits = limits_in(self._records.policies_of(app, KIND))
+        awaited = self._awaited(app)
+        if awaited is None:
+            return workers_file(app, limits)
+        entry = awaited_limit(app, awaited.names, awaited.reported)
+        return workers_file(app, limits, entry._asdict())
+
     def _write(self, app: str) -> bool:
         if not self._is_limited(app):
             return True
@@ -79,8 +88,7 @@ class LimitFiles(PeriodicTask):
             replace_shared_file(self._directory / f"{app}.json", text)
 
         try:
-            limits = limits_in(self._records.policies_of(app, KIND))
-            text = workers_file(app, limits, self._awaited(app))
+            text = self._text(app)
             if text != self._written.get(app):
                 in_thread(write)
                 self._written[app] = text

@@ -10,9 +10,7 @@ from cyme.errors import Conflict, InvalidRequest
 from cyme.models.limits import TaskLimit, read_rate
 from cyme.models.policies import value_of
 from cyme.models.records import Policy
-from cyme.models.releases import AwaitedTasks
 from cyme.values import replace
-from cyme.worker_protocol.limits.awaited import awaited_limit
 
 KIND: Final = "limit"
 
@@ -95,9 +93,6 @@ def limits_in(policies: Iterable[Policy]) -> list[TaskLimit]:
     return sorted(limits, key=lambda limit: limit.task)
 
 
-def workers_file(app: str, limits: Iterable[TaskLimit], awaited: AwaitedTasks | None = None) -> str:
+def workers_file(app: str, limits: Iterable[TaskLimit], *more: Mapping[str, Any]) -> str:
     """Return the content of the file from which the workers of an app read its limits."""
-    entries = [limit.for_workers(app) for limit in limits]
-    if awaited is not None:
-        entries.append(awaited_limit(app, awaited.names, awaited.reported)._asdict())
-    return json.dumps(entries)
+    return json.dumps([*(limit.for_workers(app) for limit in limits), *more])

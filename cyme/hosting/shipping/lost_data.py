@@ -61,4 +61,7 @@ def _is_at(file: Path, place: str) -> bool:
 
 
 def _has_more(earlier: Path, new: Path) -> bool:
-    return in_thread(lambda: has_data(earlier, lambda each: (new / each).exists()))
+    def is_shipped(file: Path) -> bool:
+        return (new / file.relative_to(earlier)).exists()
+
+    return in_thread(lambda: has_data(earlier, is_shipped))

@@ -41,11 +41,18 @@ def _is_replaced(old: str | None, new: str | None) -> bool:
         return False
     if _without_secrets(old) == _without_secrets(new):
         return True
-    one, other = parts_of(old), parts_of(new)
-    servers = [(it.scheme, it.hostname, it.port) for it in (one, other)]
+    server = _server_in(old)
+    return server is not None and server == _server_in(new) and _login_in(old) != _login_in(new)
+
+
+def _server_in(text: str) -> object:
+    parts = parts_of(text)
+    return (parts.scheme, parts.hostname, parts.port) if parts.hostname else None
+
+
+def _login_in(text: str) -> object:
     # Some services, such as Sentry, have their secret in the place of the user.
-    logins = [(it.username, secrets_in(text)) for it, text in ((one, old), (other, new))]
-    return bool(one.hostname) and servers[0] == servers[1] and logins[0] != logins[1]
+    return parts_of(text).username, secrets_in(text)
 
 
 def _without_secrets(text: str) -> str:

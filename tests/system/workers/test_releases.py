@@ -110,7 +110,7 @@ def test_good_code_reaches_all_workers_and_bad_code_only_the_first(shop):
     assert (shop.places(), app.refresh().workdir) == (["42"] * 3, str(shop.directory / "42"))
 
     pids = shop.pids()
-    bad = app.releases.add(workdir=shop.write("43", charge="{}['currency']"))
+    bad = app.releases.add(workdir=shop.write("43", charge="{}['currency']", more=RECEIPT))
     with pytest.raises(ReleaseFailed, match=r"^charge raised .*'currency'.* of release 2"):
         bad.wait(60)
     assert (bad.state, shop.places()) == ("reverted", ["42"] * 3)
