@@ -185,6 +185,7 @@ class _Selection:
         self._unix = unix
         self._included = included
         self._toward_included = _with_parents(included)
+        self._has_tracked = False
         self._untracked: set[Path] = set()
         self._size = 0
 
@@ -192,6 +193,7 @@ class _Selection:
         """Return the paths that git does not ignore, and note the submodules without files."""
         self._unix.note_checkout(checkout, _git)
         for entry in _git(checkout, "ls-files", "-z", "--stage").split("\0"):
+            self._has_tracked |= bool(entry)
             if entry.startswith(_SUBMODULE_MODE):
                 path = checkout / entry.partition("\t")[2]
                 if not (path / ".git").exists():
@@ -201,14 +203,13 @@ class _Selection:
 
     def untracked(self) -> tuple[str, ...]:
         """Return the files that nobody has chosen, neither with ``git add`` nor by a pattern."""
-        if not self._untracked:
-            return ()
-        # Git lists a repository inside another as one directory.
-        places = {name: {self._root / name, *(self._root / name).parents} for name in self.files}
-        untracked = [name for name in self.files if places[name] & self._untracked]
-        if len(untracked) == len(self.files):
-            return ()  # git tracks nothing, so this is a plain directory
-        return tuple(name for name in untracked if not places[name] & self._included)
+        if not (self._has_tracked and self._untracked):
+            return ()  # a checkout in which git tracks nothing is a plain directory
+        return tuple(name for name in self.files if self._is_untracked(self._root / name))
+
+    def _is_untracked(self, path: Path) -> bool:
+        places = {path, *path.parents}  # git lists a repository inside another as one directory
+        return bool(places & self._untracked) and not places & self._included
 
     def add(self, directory: Path, allowed: Collection[Path] | None) -> None:
         """Add a directory. In a checkout, ``allowed`` has the paths that git does not ignore."""

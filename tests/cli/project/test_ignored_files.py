@@ -45,7 +45,7 @@ def test_a_pattern_that_ships_nothing_is_refused(root, pattern):
 
 
 def test_a_file_is_untracked_until_git_or_a_pattern_names_it(root):
-    assert pack(root).untracked == (), "git tracks nothing"
+    assert pack(root, "*.mo").untracked == (), "git tracks nothing"
     git(root, "add", ".")
     write(root, {"deploy.pem": "key", "dumps/shop.sql": "rows", "vendor/tax.py": ""})
     git(root / "vendor", "init")
