@@ -21,7 +21,7 @@ from cyme.cli.local_paths import with_absolute_paths
 from cyme.cli.parameters import parameters_with_files
 from cyme.cli.project.commands import PROCFILE
 from cyme.cli.project.options import DeployOptions, shell_word
-from cyme.cli.project.packing import report
+from cyme.cli.project.packing import confirm_untracked, report
 from cyme.cli.session import AWAY
 from cyme.cli.shipping import drift, outcome, periodic, production
 from cyme.cli.shipping.draft import Draft, draft_of, with_cores
@@ -36,6 +36,7 @@ from cyme.client.replies.releases import BundleInfo, DeployPlanInfo, ReleaseInfo
 from cyme.client.replies.workers import AppInfo
 from cyme.errors import CymeError
 from cyme.features.releases.rules.rollout import STAYS_UP_S
+from cyme.formats.data_files import CURE, has_data
 from cyme.models.bundles import PLACE
 from cyme.models.names import check_name
 from cyme.text.import_errors import missing_module
@@ -88,6 +89,7 @@ class Shipping:
             session.out_lines(map(one_line, project.files))
             report(session, project, self.options.build)
             try:
+                confirm_untracked(session, project)  # the plan needs the files on a branch
                 if app is not None and not (draft := self._plan(project, app).draft).workers:
                     self._compare(self._worker_lines(project, app, draft.changes))
             except CymeError as exc:
@@ -101,6 +103,7 @@ class Shipping:
         plan = None
         with self._packed(app) as project, _changing_nothing():
             report(session, project, self.options.build)
+            confirm_untracked(session, project)
             if app.bundle and not lacks_worker(session, self.app):
                 if (
                     self.options.workers_from is not None
@@ -228,6 +231,8 @@ class Shipping:
             plan = self._loaded_plan(draft, self._accepted(bundle))
             plan = replace(plan, lacking=differs)
         plan.show(session)
+        if not options.rollout.get("allow_empty_data"):
+            _check_data(project, plan.loaded)
         failed_step = plan.loaded.failed_step
         if failed_step and not needs_workers:  # its instances may have settings of their own
             session.warn(_failure(plan.loaded))
@@ -398,6 +403,17 @@ def _changing_nothing() -> Iterator[None]:
     except AWAY as exc:
         advice = "Nothing was deployed either way, so you can repeat the command."
         raise CommandFailed(f"{error_text(exc)} {advice}", exit_of(exc)) from exc
+
+
+def _check_data(project: Project, loaded: DeployPlanInfo) -> None:
+    """Stop if the project has a database or uploads that the workers would not use."""
+    shipped = {project.root / each for each in project.files}
+    for setting, place in (loaded.shipped_data or {}).items():
+        if has_data(project.root / place, lambda each: each in shipped):
+            raise CommandFailed(
+                f"{setting} is inside the shipped directory, so the workers would not use this "
+                f"project's {place}. {CURE}."
+            )
 
 
 def _check_broker(plan: Plan) -> None:

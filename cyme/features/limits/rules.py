@@ -93,6 +93,6 @@ def limits_in(policies: Iterable[Policy]) -> list[TaskLimit]:
     return sorted(limits, key=lambda limit: limit.task)
 
 
-def workers_file(app: str, limits: Iterable[TaskLimit]) -> str:
+def workers_file(app: str, limits: Iterable[TaskLimit], *more: Mapping[str, Any]) -> str:
     """Return the content of the file from which the workers of an app read its limits."""
-    return json.dumps([limit.for_workers(app) for limit in limits])
+    return json.dumps([*(limit.for_workers(app) for limit in limits), *more])

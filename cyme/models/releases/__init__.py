@@ -78,6 +78,7 @@ from cyme.models.releases.steps import (
     superseded,
     taken_back,
 )
+from cyme.models.releases.task_names import TASK_NAMES_MAX, AwaitedTasks, awaited_tasks
 from cyme.models.releases.undoing import (
     can_go_back,
     completed,
@@ -92,6 +93,7 @@ from cyme.models.releases.undoing import (
 )
 from cyme.models.releases.values import (
     COMPARISON,
+    LOST_DATA,
     SAME_CODE,
     STRANDING,
     WATCH_S,
@@ -109,6 +111,7 @@ __all__ = [
     "COMPARISON",
     "SAME_CODE",
     "STRANDING",
+    "LOST_DATA",
     "RolloutOptions",
     "CodeLocation",
     "CodeLocations",
@@ -158,6 +161,9 @@ __all__ = [
     "last_change",
     "undone_by",
     "rollback_purpose",
+    "TASK_NAMES_MAX",
+    "AwaitedTasks",
+    "awaited_tasks",
     "CodeState",
     "History",
     "PLATFORM",
