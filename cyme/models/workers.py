@@ -158,7 +158,7 @@ class WorkerProgress(Struct, frozen=True, kw_only=True):
     is_idle: bool = False  # whether that worker is starting, and uses no processor time
     started_at: float | None = None  # when that worker started, in seconds since 1970 UTC
     start_took_s: float = 0.0  # how long its last complete start took
-    blocking_pid: int | None = None  # of a stopping worker that keeps its successor from starting
+    blocking_pid: int | None = None  # of a stopping worker that has hung in its start
     #: For how many seconds its latest worker ran before it exceeded ``max_memory``, and when that
     #: was, in seconds since 1970 UTC; None if no worker with that revision did.
     overflow: tuple[float, float] | None = None

@@ -17,10 +17,8 @@ PASSING_FAILURES_FREE = 3
 #: A worker is idle when it has used next to no processor time for this long, in seconds.
 IDLE_AFTER_S = 5.0
 
-#: A stopping worker blocks its successor after ``BLOCKS_S`` if they may not overlap, or if it never
-#: answered. Any other has ``HAND_OVER_S`` to give up its queues. Both in seconds.
+#: A worker that hangs in its start blocks its successor this many seconds after TERM.
 BLOCKS_S = 2.0
-HAND_OVER_S = 30.0
 
 _FAILING = frozenset({InstanceState.BACKOFF, InstanceState.DISABLED, InstanceState.UNKNOWN})
 
@@ -65,18 +63,13 @@ def progress_of(
 
 
 def _blocking_pid(managed: ManagedInstance, now: float) -> int | None:
-    memory = managed.memory
-    desired = managed.desired
+    """Return the pid of a stopping worker that never got ready, and so has no tasks."""
+    stop = managed.memory.stop
     status = managed.process_status
-    if memory.stop is None or status is None or not status.pids:
+    if stop is None or status is None or not status.pids:
         return None
-    if memory.stop.was_silent:  # the supervisor ends it unless it has tasks
-        return None
-    if not desired.may_overlap or (desired.answers_when_busy and memory.answered_since is None):
-        limit_s = BLOCKS_S
-    else:
-        limit_s = inf if status.has_let_go else HAND_OVER_S
-    return status.pids[0] if now - memory.stop.since >= limit_s else None
+    may_have_tasks = stop.was_silent or managed.memory.answered_since is not None
+    return None if may_have_tasks or now - stop.since < BLOCKS_S else status.pids[0]
 
 
 def held_change(managed: ManagedInstance, release: Release | None) -> tuple[ChangeState, str]:

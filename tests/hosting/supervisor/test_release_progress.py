@@ -13,9 +13,21 @@ def restart_with_a_task(world):
     return worker
 
 
-def test_a_worker_that_may_not_overlap_blocks_its_successor(world):
+def test_a_release_may_not_end_a_worker_with_tasks_although_its_successor_waits(world):
     running(world, "w1", restart_order="stop-first", stop_timeout=9999)
-    worker = restart_with_a_task(world)
+    restart_with_a_task(world)
+    world.pass_time(60)
+    assert world.supervisor.progress("w1").blocking_pid is None
+
+
+def test_a_worker_that_hangs_in_its_start_blocks_its_successor(world):
+    world.workers.boot_s = 1000
+    world.put("w1", stop_timeout=9999)
+    world.pass_time(2)
+    worker = world.workers.of("w1")
+    worker.ignores = {"TERM"}
+    world.put("w1", is_enabled=False)
+    world.pass_time(5)
     assert world.supervisor.progress("w1").blocking_pid == worker.process.pid
 
 
