@@ -248,7 +248,7 @@ class KnownApplications:
         source = self._source(wanted_spec(self._records, instance, app))
         if source is None:
             return
-        good = good.localized(self._records.branch_dir)
+        good = good.localized(self._records.branch_dir, app.name)
         if self._source(good.spec) not in chain([source], self._sources_elsewhere(instance, app)):
             self._code.adopt(_user(instance, app), good)
             return
@@ -273,7 +273,7 @@ class KnownApplications:
             )
             for each in (*own, *(revision.deployed or ())):
                 spec = with_targets(named, each.targets)
-                yield self._source(homes.localized(spec, self._records.branch_dir))
+                yield self._source(homes.localized(spec, self._records.branch_dir, app.name))
 
     # --- loading --------------------------------------------------------------------------------
 

@@ -47,11 +47,11 @@ class LastGood(Struct, frozen=True, kw_only=True):
     spec: WorkerSpec
     application: Application
 
-    def localized(self, branch_dir: str) -> LastGood:
-        """Return the code of another branch with the paths that its bundle has on this one."""
-        if self.spec.bundle is None:
-            return self
-        spec = homes.localized(self.spec, branch_dir)
+    def localized(self, branch_dir: str, app: str) -> LastGood:
+        """Return the code of another branch with the home and the paths that it has on this one."""
+        spec = homes.localized(self.spec, branch_dir, app)
+        if spec.bundle is None:
+            return replace(self, spec=spec)
         return LastGood(spec=spec, application=replace(self.application, workdir=spec.workdir))
 
 

@@ -25,6 +25,7 @@ from gevent.util import wrap_errors
 from cyme.application.locations import targets_of
 from cyme.errors import UnusableBroker, WorkerStartFailed
 from cyme.greenlets.threads import in_thread
+from cyme.interpreter import homes
 from cyme.interpreter.children import output_file
 from cyme.interpreter.programs import Interpreter, are_unchanged
 from cyme.models.application import Application, ApplicationSource, application_of
@@ -34,6 +35,7 @@ from cyme.models.parameters import uncontrolled
 from cyme.models.records import WorkerSpec
 from cyme.store.files import replace_file
 from cyme.text.masking import masked_text, secrets_of
+from cyme.worker_protocol.other_user import HOME_VARIABLE
 
 logger = logging.getLogger(__name__)
 
@@ -201,7 +203,7 @@ class ApplicationLoader:
             where = f" ({data['where']})" if data.get("where") else ""
             raise WorkerStartFailed(
                 f"{reason.removesuffix('.')}{where}. Cyme loaded {source.celery_app!r} with "
-                f"{source.python} in {workdir}. The full output is in "
+                f"{source.python} in {workdir}{_about_user(source, reason)}. The full output is in "
                 f"{self._file(source, '.out')}"
             )
         return data
@@ -256,6 +258,15 @@ def _as_named(files: Sequence[tuple[str, int]], directory: str) -> list[tuple[st
         (str(Path(directory, path.removeprefix(real))) if path.startswith(real) else path, moment)
         for path, moment in files
     ]
+
+
+def _about_user(source: ApplicationSource, reason: str) -> str:
+    """Name the user of a failed load, to whom a closed directory looks empty."""
+    if not (home := dict(source.env).get(HOME_VARIABLE)):
+        return ""
+    user, _ = homes.user_of(home)
+    cure = f". To let that user in, run as root: setfacl -R -m u:{user}:rwX PATH"
+    return f", as the user {user}{cure if 'Permission denied' in reason else ''}"
 
 
 def _last_line(output: str, status: int) -> str:

@@ -9,9 +9,10 @@ from cyme.application.specs import explicit_spec
 from cyme.interpreter import homes
 from cyme.models import releases
 from cyme.models.application import Application, FindApplication
-from cyme.models.records import App, Instance, Release, Revision, WorkerSpec
+from cyme.models.records import App, Instance, Release, Revision, WorkerSpec, env_map
 from cyme.store.records import RecordStore
 from cyme.values import replace
+from cyme.worker_protocol.other_user import HOME_VARIABLE
 
 
 def running_app(records: RecordStore, instance: Instance) -> App | None:
@@ -70,16 +71,17 @@ def as_deployed(
 ) -> WorkerSpec:
     """Return a spec with the deployed directories of an instance or an app in place of links."""
     revision = revision_of(records, instance, app)
-    return in_revision(records, spec, revision, instance.name if instance else "")
+    name = instance.app if instance else app.name if app else ""
+    return in_revision(records, name, spec, revision, instance.name if instance else "")
 
 
 def in_revision(
-    records: RecordStore, spec: WorkerSpec, revision: Revision | None, instance: str = ""
+    records: RecordStore, app: str, spec: WorkerSpec, revision: Revision | None, instance: str = ""
 ) -> WorkerSpec:
     """Return a spec with the directories that a revision and its bundle have on this branch."""
     if revision is not None:
         spec = deployed_spec(spec, revision, records.branch_id, instance)
-    return homes.localized(spec, records.branch_dir)
+    return homes.localized(spec, records.branch_dir, app)
 
 
 def is_held(records: RecordStore, instance: Instance) -> bool:
@@ -104,7 +106,8 @@ def as_named(spec: WorkerSpec, wanted: WorkerSpec, named: WorkerSpec) -> WorkerS
     is_wanted = (spec.workdir, spec.python, spec.env) == (wanted.workdir, wanted.python, wanted.env)
     if spec.bundle or not is_wanted:  # the directory of a bundle is no link
         return spec
-    return replace(spec, workdir=named.workdir, python=named.python, env=named.env)
+    unlinked = replace(spec, workdir=named.workdir, python=named.python, env=named.env)
+    return homes.with_home(unlinked, env_map(spec).get(HOME_VARIABLE))  # another user restarts it
 
 
 def digest_with_code(digest: str, release: Release | None, instance: str) -> str:

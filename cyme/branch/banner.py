@@ -16,6 +16,7 @@ from cyme.branch.binding import is_exposed, is_loopback, url_of
 from cyme.branch.directory import AUTHORITY_FILE, DATABASE_FILE
 from cyme.branch.http_access import access_policy
 from cyme.branch.registry import RunningBranch, start_token
+from cyme.interpreter import app_users
 from cyme.runtime.build import build_version
 from cyme.settings import Loaded, Settings
 from cyme.text.urls import masked
@@ -132,7 +133,7 @@ def _warnings(loaded: Loaded, is_public: bool) -> Iterator[str]:
         )
     if os.geteuid() == 0 and settings.watch:
         yield "the watch runs as root, which it does not need; start it as another user"
-    elif os.geteuid() == 0:
+    elif os.geteuid() == 0 and not app_users.is_isolating(settings.instance_dir):
         yield (
             "the branch and its workers run as root, so anyone who may create workers can run "
             "code as root; start it as another user, or with --uid"

@@ -58,6 +58,7 @@ Other commands (each has a --help of its own):
   cyme-branch restore FILE                   start a lost cluster again from its backup
   cyme-branch leave                          take this machine out of its cluster
   cyme-branch upgrade                        restart the branch with the installed version
+  cyme-branch isolate                        give each app of an earlier service its own user
   cyme-branch exec APP -- COMMAND            run a command in an app's code, with this terminal
   cyme-branch shutdown                       stop the branch and its workers, after their tasks
   cyme-branch token create|list|revoke       tokens for the HTTP API
@@ -83,6 +84,7 @@ _COMMANDS = {
     "restore": "hosting.setup.restoring:restore",
     "leave": "hosting.setup.leaving:leave",
     "upgrade": "hosting.setup.upgrading:upgrade",
+    "isolate": "hosting.setup.isolating:isolate",
     "exec": "hosting.terminal:execute",
     "shutdown": "hosting.shutdown:shutdown",
 }

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import socket
 import time
 from collections.abc import Sequence
@@ -13,6 +12,7 @@ import psutil
 from cyme.application import locations
 from cyme.branch.beat_processes import BEAT_OPTION, beats_of
 from cyme.greenlets.threads import in_thread
+from cyme.interpreter.programs import may_execute
 from cyme.models.records import Broker, Targets, WorkerSpec
 from cyme.models.releases import CodeLocation
 from cyme.worker_protocol import linux, system
@@ -54,13 +54,13 @@ class LocalMachine:
     def lacks(self, python: str | None, workdir: str | None) -> str:
         if python is not None and not Path(python).is_file():
             return f"it has no interpreter {python!r}"
-        if python is not None and not os.access(python, os.X_OK):
+        if python is not None and not may_execute(python):
             return f"the branch's user may not execute its interpreter {python!r}"
         if workdir is None:
             return ""
         if not Path(workdir).is_dir():
             return f"it has no working directory {workdir!r}"
-        if not os.access(workdir, os.X_OK):
+        if not may_execute(workdir):
             return f"the branch's user may not enter its working directory {workdir!r}"
         return ""
 

@@ -176,7 +176,10 @@ class Applications(UseCases):
         """Return the code that this branch uses for an app, or for one instance."""
         own = self._records.instance(instance) if instance is not None else None
         good = self._known.last_good(own, self._records.app(app))
-        return good and replace(good, application=good.application.without_details())
+        if good is None:
+            return None
+        spec = homes.with_home(good.spec, None)  # the user belongs to this machine
+        return LastGood(spec=spec, application=good.application.without_details())
 
     @remote(writes=False)
     def application_here(self, app: str, instance: str | None = None) -> Application | None:
@@ -463,7 +466,7 @@ class Applications(UseCases):
             self._default_broker,
             self._default_result_backend,
         )
-        workdir = homes.localized(app.spec, self._records.branch_dir).workdir
+        workdir = homes.localized(app.spec, self._records.branch_dir, app.name).workdir
         return absolute_url(url, workdir) if url and workdir else url
 
 

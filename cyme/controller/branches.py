@@ -271,7 +271,7 @@ class Branches(UseCases):
 
     def _missing_here(self, needs: Needs) -> str:
         named = WorkerSpec(python=needs.python, workdir=needs.workdir, bundle=needs.bundle)
-        spec = homes.localized(named, self._records.branch_dir)
+        spec = homes.localized(named, self._records.branch_dir, app="")
         return self._machine.lacks(spec.python, spec.workdir)
 
     def _count_bound(self, branch: BranchId) -> int:

@@ -189,8 +189,9 @@ def _parameters(
         notes.append("Its interpreter is not known; give it with --python.")
     if service.user:
         notes.append(
-            f"It ran as {service.user}. Workers run as the user of their branch; under a branch "
-            "of root, add --uid to arguments."
+            f"It ran as {service.user}. A service runs the app as a user of its own, and any other "
+            f"branch as the branch's user. To keep {service.user} on a service, or under a branch "
+            f"of root, add --uid={service.user} to arguments."
         )
     service.notes += notes if command.action == WORKER else command.notes
     return parameters

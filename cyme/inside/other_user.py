@@ -1,6 +1,6 @@
 """Applies ``--uid`` in a worker, and leads Celery to the files that the new user can write.
 
-A worker with shipped code has its user already (``cyme.interpreter.homes``). Any other worker
+A worker with a home has its user already (``cyme.interpreter.homes``). Any other worker
 changes it after the import of the application, as under plain Celery.
 
 This module imports the standard library, Celery and ``worker_protocol``, and runs on Python 3.8.

@@ -1,13 +1,15 @@
 """Kills a process group when the branch ends, even if the branch is killed.
 
 The branch keeps a pipe open, which the system closes at its end. On Linux, the kernel then sends
-the signal. On macOS, a shell waits at the pipe and sends it.
+the signal. A shell waits at the pipe and sends it on macOS, and for a branch with capabilities,
+which the kernel ignores here.
 """
 
 from __future__ import annotations
 
 import os
 
+from cyme.interpreter import as_user
 from cyme.interpreter.children import SHELL, spawn
 from cyme.worker_protocol import linux
 
@@ -18,6 +20,7 @@ class Lifeline:
     def __init__(self, reading: int, writing: int) -> None:
         self._reading = reading
         self._writing = writing
+        self._is_by_kernel = linux.HAS_PROC and not as_user.is_capable()
 
     @classmethod
     def of(cls, group: int) -> Lifeline:
@@ -31,7 +34,7 @@ class Lifeline:
         return lifeline
 
     def _attach(self, group: int) -> None:
-        if linux.HAS_PROC:
+        if self._is_by_kernel:
             for end in (self._reading, self._writing):  # either may close first
                 linux.kill_at_close(end, group)
         else:
@@ -45,7 +48,7 @@ class Lifeline:
 
     def release(self) -> None:
         """Close the pipe, and let the group live."""
-        if linux.HAS_PROC:
+        if self._is_by_kernel:
             for end in (self._reading, self._writing):
                 linux.spare_at_close(end)
         else:

@@ -26,7 +26,7 @@ from gevent.event import Event
 from gevent.pool import Group
 
 from cyme.errors import WorkerStartFailed
-from cyme.interpreter import homes
+from cyme.interpreter import app_users, as_user, homes
 from cyme.interpreter.children import Child, spawn
 from cyme.interpreter.lifeline import Lifeline
 from cyme.models import bundles
@@ -93,15 +93,23 @@ class Interpreter:
         """Return a command and its environment so that it runs as the user of its home, if any.
 
         A variable such as ``LD_PRELOAD`` chooses code. So those of the app apply only afterwards.
+
+        Raises:
+            WorkerStartFailed: It cannot run as that user, or lacks a home that it must have.
+            OSError: The home cannot be created.
         """
-        if HOME_VARIABLE not in env:
+        home = env.get(HOME_VARIABLE)
+        if home is None and app_users.is_isolating(self._directory):
+            raise WorkerStartFailed("The code has not loaded as the user of its app yet.")
+        if not home:
             return command, env
+        homes.prepare(Path(home))
 
         def is_of_branch(name: str) -> bool:
             return name.startswith(_BRANCH_PREFIX) or self._inherited.get(name) == env[name]
 
         variables = {name if is_of_branch(name) else LATER_PREFIX + name: env[name] for name in env}
-        return homes.wrapped(command, *homes.user_of(env[HOME_VARIABLE])), variables
+        return as_user.wrapped(command, *homes.user_of(home)), variables
 
     def directory(self, workdir: str | None) -> str:
         """Return the working directory of a program."""
@@ -127,10 +135,10 @@ class Interpreter:
             raise WorkerStartFailed("This branch is stopping.")
         cwd = self.directory(workdir)
         check_paths(python, cwd)
-        command, env = self.confined(
-            [python, str(COMMAND), *arguments], self.environment(variables)
-        )
         try:
+            command, env = self.confined(
+                [python, str(COMMAND), *arguments], self.environment(variables)
+            )
             child = spawn(
                 command,
                 env=env,
@@ -244,6 +252,15 @@ def are_unchanged(files: Iterable[tuple[str, int]]) -> bool:
         return False
 
 
+def may_execute(path: str | Path) -> bool:
+    """Return whether the branch may run a file, or enter a directory."""
+    if os.access(path, os.X_OK):  # this ignores capabilities
+        return True
+    with suppress(OSError):
+        return as_user.is_capable() and bool(Path(path).stat().st_mode & 0o111)
+    return False
+
+
 def check_paths(python: str, workdir: str) -> None:
     """Make sure that an interpreter and a working directory exist.
 
@@ -266,7 +283,7 @@ def check_paths(python: str, workdir: str) -> None:
             f"There is no interpreter {python!r} on this machine ({exc.strerror}). Create the "
             "virtual environment, or set the parameter python to one that exists."
         ) from exc
-    if not path.is_file() or not os.access(path, os.X_OK):
+    if not path.is_file() or not may_execute(path):
         raise WorkerStartFailed(f"{python!r} is not a program that this branch may execute.")
     if not Path(workdir).is_dir():
         raise WorkerStartFailed(

@@ -60,6 +60,10 @@ _PR_SET_CHILD_SUBREAPER = 36
 _IP_MULTICAST_ALL = 49
 _IPV6_MULTICAST_ALL = 29
 
+#: CAP_CHOWN, CAP_DAC_OVERRIDE, CAP_KILL, CAP_SETGID, CAP_SETUID and CAP_SYS_PTRACE.
+_OVER_USERS = sum(1 << number for number in (0, 1, 5, 6, 7, 19))
+_CAPABILITY_VERSION_3 = 0x20080522
+
 # The constants and the messages of sock_diag(7). Each message begins with a netlink header.
 _NETLINK_SOCK_DIAG = 4
 _SOCK_DIAG_BY_FAMILY = 20
@@ -137,6 +141,11 @@ def waits_for_events(pid: int) -> bool:
 
 def boot_id() -> str:
     return Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
+
+
+def has_systemd() -> bool:
+    """Return whether systemd has booted this machine (sd_booted(3))."""
+    return Path("/run/systemd/system").is_dir()
 
 
 def control_group(controller: str) -> Path:
@@ -237,6 +246,32 @@ def show_own_files() -> None:
     _prctl(_PR_SET_DUMPABLE, 1)
 
 
+def capable_user(pid: int | str) -> int | None:
+    """Return the user of a process with the capabilities of ``isolation.conf``; else None."""
+    with suppress(OSError, KeyError):
+        lines = read_proc(pid, "status").split(b"\n")
+        status = dict(line.partition(b":")[::2] for line in lines)
+        if int(status[b"CapAmb"], 16) & _OVER_USERS == _OVER_USERS:
+            return int(status[b"Uid"].split()[0])
+    return None
+
+
+def drop_capabilities() -> None:
+    """Give up all capabilities, which a change between two ordinary users would keep."""
+    _call_on_capabilities("capset", [0] * 6)
+
+
+def _call_on_capabilities(function: str, words: list[int]) -> list[int]:
+    """Read or set the effective, permitted and inheritable set of this thread (capget(2))."""
+    import ctypes
+
+    header = (ctypes.c_uint32 * 2)(_CAPABILITY_VERSION_3, 0)
+    sets = (ctypes.c_uint32 * 6)(*words)  # the low words of the three, and then the high ones
+    if getattr(ctypes.CDLL(None, use_errno=True), function)(header, sets):
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return list(sets)
+
+
 def _prctl(option: int, value: int) -> None:
     import ctypes
 
@@ -280,6 +315,12 @@ def receive_own_groups_only(udp: _socket.socket) -> None:
         udp.setsockopt(_socket.IPPROTO_IPV6, _IPV6_MULTICAST_ALL, 0)
 
 
+def peer_user(unix: _socket.socket) -> int:
+    """Return the user at the other end of a Unix socket."""
+    credentials = unix.getsockopt(_socket.SOL_SOCKET, _socket.SO_PEERCRED, struct.calcsize("iII"))
+    return int(struct.unpack("iII", credentials)[1])
+
+
 def socket_owner(local: tuple[str, int], remote: tuple[str, int]) -> int | None:
     """Return the uid of the established TCP socket with these ends; None if the kernel names none.
 
@@ -315,10 +356,14 @@ def file_access_of(uid: int, gid: int) -> Iterator[None]:
     import ctypes
 
     libc = ctypes.CDLL(None)
+    capabilities = _call_on_capabilities("capget", [])
     own_gid = libc.setfsgid(gid)
     own_uid = libc.setfsuid(uid)
     try:
+        if own_uid:  # the kernel suspends only the capabilities of root
+            _call_on_capabilities("capset", [0, *capabilities[1:3], 0, *capabilities[4:]])
         yield
     finally:
         libc.setfsuid(own_uid)
         libc.setfsgid(own_gid)
+        _call_on_capabilities("capset", capabilities)  # last, as a return from root clears some

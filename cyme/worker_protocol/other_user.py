@@ -1,4 +1,4 @@
-"""The names that a branch of root shares with a worker that has ``--uid``."""
+"""The names that a branch shares with a worker of another user."""
 
 from __future__ import annotations
 
@@ -22,13 +22,17 @@ USER_DIR_PREFIX = "user-"
 #: Names the directory for a worker's own files, if that is not the directory of its instance.
 FILES_VARIABLE = "CYME_WORKER_FILES"
 
-#: Names the home of shipped code that runs as another user (``cyme.interpreter.homes``).
+#: With the path of a branch's directory, the directory of all homes.
+HOMES_SUFFIX = ".users"
+
+#: Names the home of code that runs as another user (``cyme.interpreter.homes``). It is empty for
+#: a program that runs no code of an app.
 HOME_VARIABLE = "CYME_USER_HOME"
 
 #: The variables of such code have this prefix until its process has changed the user.
 LATER_PREFIX = "CYME_LATER_"
 
 NEEDS_ROOT = (
-    "--uid and --gid need a branch that runs as root. 'cyme-branch init --as-root' and "
-    "'cyme-branch join --as-root' install such a service"
+    "--uid and --gid need a branch that runs as root, or a service that isolates its apps. "
+    "Convert a service with 'sudo cyme-branch isolate'"
 )

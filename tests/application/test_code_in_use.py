@@ -142,7 +142,7 @@ def test_loading_the_same_code_again_does_not_rewrite_the_file(branch):
 
 def test_code_without_a_bundle_is_taken_from_another_branch_as_it_is():
     good = LastGood(spec=code("/current"), application=replace(OLD, workdir="/42"))
-    assert good.localized("/branch").application.workdir == "/42"
+    assert good.localized("/branch", "shop").application.workdir == "/42"
 
 
 def test_an_app_without_an_application_is_neither_asked_for_nor_loaded(branch):

@@ -89,7 +89,7 @@ def test_each_error_of_the_c_library_fails_the_start(monkeypatch, failing):
 
 def test_a_home_is_named_after_a_user_without_a_group(monkeypatch):
     monkeypatch.setattr(os, "geteuid", lambda: 0)
-    home = homes.home_of(WorkerSpec(arguments="--uid shop"), "/branch")
+    home = homes.home_of(WorkerSpec(arguments="--uid shop"), "/branch", "app")
     assert home == Path("/branch.users/user-shop")
 
 

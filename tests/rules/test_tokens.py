@@ -242,6 +242,20 @@ def test_long_names_of_makers_fill_the_list_too():
         rules.check_room(names * 100, ANN)
 
 
+def test_the_token_of_an_app_cannot_choose_a_user():
+    for arguments in ("--uid root", "--uid cyme-blog", "--gid 0"):
+        with pytest.raises(Forbidden, match="cannot set"):
+            separation.check_change(WorkerSpec(), WorkerSpec(arguments=arguments))
+
+
+def test_an_isolated_app_may_have_code_in_place_but_no_url_that_the_branch_would_open():
+    separation.check_change(WorkerSpec(), WorkerSpec(celery_app="shop"), is_isolating=True)
+    with pytest.raises(Forbidden):
+        separation.check_change(
+            WorkerSpec(), WorkerSpec(result_backend="file:///var/lib/cyme"), is_isolating=True
+        )
+
+
 def test_the_first_code_of_an_app_with_its_own_user_must_be_shipped():
     empty = WorkerSpec(arguments="--uid shop")
     in_place = replace(empty, celery_app="shop")

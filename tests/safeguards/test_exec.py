@@ -12,7 +12,7 @@ from cyme.errors import Conflict, Forbidden, InvalidRequest, NotFound, Overloade
 from cyme.hosting.shipping import programs
 from cyme.hosting.shipping.invocations import Invocation
 from cyme.hosting.shipping.one_off.runner import RUNS_MAX
-from cyme.interpreter.homes import wrapped
+from cyme.interpreter.as_user import wrapped
 from cyme.interpreter.programs import Interpreter
 from cyme.models.application import Application
 from cyme.models.records import WorkerSpec

@@ -8,6 +8,7 @@ import pytest
 from click import ClickException
 
 from cyme.errors import WorkerStartFailed
+from cyme.hosting.shipping.directories import BundleDirectories
 from cyme.inside.other_user import change_user
 from cyme.interpreter import as_user, homes
 from cyme.interpreter.programs import Interpreter
@@ -19,6 +20,11 @@ from tests.safeguards.accounts import BLOG, SHOP, mode_of
 pytestmark = pytest.mark.usefixtures("accounts")
 
 OF_SHOP = WorkerSpec(arguments="--uid shop")
+
+
+def prepare(spec, branch_dir):
+    with BundleDirectories(branch_dir, Interpreter(branch_dir, {})).of("app", spec).tools(spec):
+        pass
 
 
 @pytest.fixture(autouse=True)
@@ -55,19 +61,20 @@ def test_a_program_keeps_neither_the_user_nor_a_group_of_root(accounts, group, g
 
 def test_the_variables_of_an_app_apply_only_after_the_change_of_the_user(accounts, tmp_path):
     interpreter = Interpreter(tmp_path, {"XDG_CACHE_HOME": "/root/.cache", "LANG": "C"})
-    own = {"LD_PRELOAD": "own.so", HOME_VARIABLE: "/homes/user-shop"}
+    home = str(tmp_path / "branch.users/user-shop")
+    own = {"LD_PRELOAD": "own.so", HOME_VARIABLE: home}
     command, variables = interpreter.confined(["true"], interpreter.environment(own))
     assert "LD_PRELOAD" not in variables
     os.environ.update(variables)
     as_user._main(*command[3:])
     assert accounts.uid == SHOP
-    assert os.environ.items() >= {**own, "LANG": "C", "HOME": "/homes/user-shop"}.items()
+    assert os.environ.items() >= {**own, "LANG": "C", "HOME": home}.items()
     assert "XDG_CACHE_HOME" not in os.environ
 
 
 def test_each_user_gets_a_private_home(tmp_path):
     for user in ("shop", "blog", "root"):
-        homes.prepare(WorkerSpec(arguments=f"--uid {user}"), tmp_path / "branch")
+        prepare(WorkerSpec(arguments=f"--uid {user}"), tmp_path / "branch")
     found = homes.all_of(tmp_path / "branch")
     assert [(it.stat().st_uid, mode_of(it)) for it in found] == [(BLOG, 0o700), (SHOP, 0o700)]
     assert mode_of(tmp_path / "branch.users") == 0o711
@@ -76,26 +83,26 @@ def test_each_user_gets_a_private_home(tmp_path):
 def test_homes_are_not_kept_in_the_directory_of_another_user(accounts, tmp_path):
     (tmp_path / "branch.users/user-blog").mkdir(parents=True)
     accounts.chown(tmp_path / "branch.users", BLOG)
-    with pytest.raises(WorkerStartFailed, match="belongs to root"):
-        homes.prepare(OF_SHOP, tmp_path / "branch")
+    with pytest.raises(WorkerStartFailed, match="a directory of the branch's user"):
+        prepare(OF_SHOP, tmp_path / "branch")
     assert homes.all_of(tmp_path / "branch") == []
 
 
 def test_a_branch_without_root_does_not_run_the_code_of_another_user(accounts, tmp_path):
     accounts.uid = BLOG
     with pytest.raises(WorkerStartFailed, match="runs as root"):
-        homes.prepare(OF_SHOP, tmp_path / "branch")
+        prepare(OF_SHOP, tmp_path / "branch")
 
 
 def test_a_group_alone_needs_no_home(tmp_path):
-    homes.prepare(WorkerSpec(arguments="--gid unknown"), tmp_path / "branch")
-    assert list(tmp_path.iterdir()) == []
+    prepare(WorkerSpec(arguments="--gid unknown"), tmp_path / "branch")
+    assert not (tmp_path / "branch.users").exists()
 
 
 def test_only_the_directories_that_keep_a_user_out_are_to_be_opened(tmp_path, monkeypatch):
     monkeypatch.setattr(homes, "can_reach", lambda *_: False)
     with pytest.raises(WorkerStartFailed, match=rf"chmod o\+x {tmp_path}( |$)"):
-        homes.prepare(OF_SHOP, tmp_path / "branch")
+        prepare(OF_SHOP, tmp_path / "branch")
 
 
 def test_the_branch_works_in_a_home_with_the_rights_of_its_user(accounts, tmp_path, monkeypatch):

@@ -18,6 +18,7 @@ from cyme.features.mutes.rules import FAILURE
 from cyme.features.tasks.use_cases import SELECTED_MAX
 from cyme.features.tokens.separation import check_change
 from cyme.features.workers.broker_plans import broker_plans
+from cyme.interpreter import app_users
 from cyme.models.access import Caller
 from cyme.models.bundles import with_one_place
 from cyme.models.changes import instance_spec_with, spec_with
@@ -41,6 +42,10 @@ class Scoped(Struct, frozen=True):
     def require(self, is_allowed: object, action: str) -> None:
         if not is_allowed:
             raise refusal(self.req.caller, action)
+
+    def check_change(self, before: WorkerSpec, after: WorkerSpec) -> None:
+        is_isolating = app_users.is_isolating(self.service.parts.records.branch_dir)
+        check_change(before, after, is_isolating=is_isolating)
 
     def app_of(self, instance: str) -> str | None:
         """Return the app of an instance, also of a deleted one, whose log and events remain."""
@@ -220,7 +225,7 @@ def instance_change(it: Scoped) -> None:
     if release is not None and release.state in OPEN:  # the app may end up with either
         specs += release.before.spec, release.after.spec
     for spec in specs:
-        check_change(own.over(spec), instance_spec_with(own, changes).over(spec))
+        it.check_change(own.over(spec), instance_spec_with(own, changes).over(spec))
 
 
 def rollback(it: Scoped) -> None:
@@ -236,7 +241,7 @@ def rollback(it: Scoped) -> None:
     for revision in (release.before, release.after):
         _check_app(it, revision.spec)
     if release.state is ReleaseState.REVERTING:  # the app may not have its settings yet
-        check_change(release.after.spec, release.before.spec)
+        it.check_change(release.after.spec, release.before.spec)
 
 
 def _changed_app(it: Scoped) -> WorkerSpec:
@@ -255,7 +260,7 @@ def _check_app(it: Scoped, after: WorkerSpec) -> None:
     if last is not None and last.deleted:
         it.require(_had_no_user(it, last), "create that app again, which may have had a --uid")
     for own in (WorkerSpec(), *(each.spec for each in records.instances_of(it.app))):
-        check_change(own.over(it.spec), own.over(after))
+        it.check_change(own.over(it.spec), own.over(after))
 
 
 def _had_no_user(it: Scoped, deleted: App) -> bool:

@@ -21,6 +21,7 @@ from cyme.errors import NotFound, SettingsError, StartupError, worded
 from cyme.interpreter import as_user
 from cyme.settings import Loaded, read_settings, shared_dir, worker_environment
 from cyme.text.words import listed
+from cyme.worker_protocol import linux
 
 #: These variables describe the caller's terminal, which the branch does not have.
 _OF_TERMINAL = ("TERM", "TERMINFO", "COLORTERM", "COLUMNS", "LINES", "NO_COLOR")
@@ -38,16 +39,17 @@ def execute(app: str, command: Sequence[str], instance: str | None, **given: Any
 
     For example: cyme-branch exec shop -- python manage.py shell
 
-    The branch must be running. Call this as its user or as root. The command runs as the same user
-    as the app's workers.
+    The branch must be running. Call this as its user, or as root for a service. The command runs as
+    the same user as the app's workers.
     """
     branch = _branch(read_settings(*split(given)))
     invocation = _invocation(branch, app, {"command": command, "instance": instance})
     terminal = {name: value for name, value in worker_environment().items() if name in _OF_TERMINAL}
     env = {**invocation["env"], **terminal, "PWD": invocation["cwd"]}
     try:
-        # Root must not run what another user's branch has answered.
-        as_user.become(str(branch.owner))
+        # Root must not run what another user's branch has answered, unless that can become root.
+        if os.geteuid() or linux.capable_user(branch.pid) != branch.owner:
+            as_user.become(str(branch.owner))
         os.chdir(invocation["cwd"])
         as_user.execute(invocation["command"], env)
     except (KeyError, OSError) as exc:

@@ -5,11 +5,12 @@ from __future__ import annotations
 import json
 import os
 import re
+import stat
 import time
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import IO, Final
 
 from gevent import socket
 
@@ -18,6 +19,7 @@ from cyme.errors import InvalidRequest
 from cyme.greenlets.gather import for_all
 from cyme.greenlets.threads import in_thread
 from cyme.text.decoding import storable
+from cyme.worker_protocol import linux
 from cyme.worker_protocol.local_channel import (
     CONTROL,
     DEATHS,
@@ -69,6 +71,8 @@ class ChannelDirectories:
             with suppress(OSError, ValueError), socket.socket(socket.AF_UNIX) as line:
                 with socket_address(directory, name) as address:
                     line.connect(address)
+                if _is_foreign(line, Path(directory, CONTROL)):
+                    return None
                 line.sendall(request.encode())
                 with line.makefile("rb") as lines:
                     node, answers = json.loads(lines.readline(ANSWER_BYTES_MAX))
@@ -120,6 +124,19 @@ class ChannelDirectories:
         return self._directory.joinpath(*names[:depth])
 
 
+def open_plain(path: Path, mode: str) -> IO[bytes]:
+    """Open a file of a worker. Another user must not lead the branch to a link or a pipe."""
+
+    def opener(name: str, flags: int) -> int:
+        descriptor = os.open(name, flags | os.O_NOFOLLOW | os.O_NONBLOCK, 0o666)
+        if not stat.S_ISREG(os.fstat(descriptor).st_mode):
+            os.close(descriptor)
+            raise OSError(f"{name} is no plain file")
+        return descriptor
+
+    return open(path, mode, opener=opener)
+
+
 def _names_in(path: Path) -> list[str]:
     try:
         return sorted(filter(_NAME.fullmatch, os.listdir(path)))  # noqa: PTH208 - only the names
@@ -131,7 +148,7 @@ def _read(path: Path, names: Sequence[str]) -> dict[str, bytes]:
     contents: dict[str, bytes] = {}
     left = FILE_BYTES_MAX
     for name in names:
-        with suppress(OSError), (path / name).open("rb") as file:
+        with suppress(OSError), open_plain(path / name, "rb") as file:
             data = file.read(FILE_BYTES_MAX + 1)
             if (len(data) > left and contents) or len(contents) == FILES_MAX:
                 break
@@ -140,6 +157,12 @@ def _read(path: Path, names: Sequence[str]) -> dict[str, bytes]:
             contents[name] = data if len(data) <= left else b""
             left -= len(data)
     return contents
+
+
+def _is_foreign(line: socket.socket, folder: Path) -> bool:
+    """Return whether a link in the folder of another user has led to a third user's socket."""
+    owner = folder.stat().st_uid
+    return owner != os.geteuid() and linux.peer_user(line) not in {owner, os.geteuid()}
 
 
 def _shortened(data: bytes) -> bytes:

@@ -22,11 +22,13 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from math import ceil
 from pathlib import Path
 from typing import Final
 from urllib.parse import quote
 
+from cyme.brokers.control.channels import open_plain
 from cyme.brokers.keys import Access, channel_name
 from cyme.brokers.relay import Relay
 from cyme.errors import DeadlineExceeded
@@ -101,7 +103,7 @@ class MessageReturns(PeriodicTask):
         dead = {}
         for path in filter(_has_ended, paths):
             with suppress(OSError):
-                dead[path] = Journal.from_bytes(path.read_bytes())
+                dead[path] = _journal_in(path)
         return paths, dead
 
     def _return(self, path: Path, journal: Journal, broker: Broker | None) -> bool:
@@ -124,7 +126,7 @@ class MessageReturns(PeriodicTask):
         """Record this death for the running tasks, and count the deaths of all branches."""
         own = {f"{_key(each)}.{path.name}" for each in handles if each.runs}
         for name in own:
-            in_thread((path.parent.parent / DEATHS / name).touch)
+            in_thread(partial(_touch, path.parent.parent / DEATHS / name))
         names_by_branch = for_all(
             self._relay.branches(broker),
             lambda branch: self._relay.names(broker, branch, DEATHS),
@@ -179,12 +181,21 @@ class MessageReturns(PeriodicTask):
             raise DeadlineExceeded("SQS has not answered for all messages.")
 
 
+def _journal_in(path: Path) -> Journal:
+    with open_plain(path, "rb") as file:
+        return Journal.from_bytes(file.read())
+
+
+def _touch(path: Path) -> None:
+    open_plain(path, "wb").close()
+
+
 def _has_ended(journal: Path) -> bool:
     """Return whether the worker of a journal and its pool have ended. A lost lock is no proof."""
     with suppress(OSError):
         if not lock_of(journal).exists():
-            return Journal.from_bytes(journal.read_bytes()).boot_id != boot_id()
-        with lock_of(journal).open("r+b") as lock:
+            return _journal_in(journal).boot_id != boot_id()
+        with open_plain(lock_of(journal), "r+b") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         return True
     return False

@@ -46,6 +46,7 @@ from cyme.brokers.embedded.directory import (
 )
 from cyme.brokers.embedded.service import EmbeddedService, EmbeddedState, EmbeddedStatus
 from cyme.errors import EmbeddedBrokerFailed
+from cyme.interpreter import as_user
 from cyme.models.records import Broker
 from cyme.values import replace
 
@@ -255,6 +256,8 @@ class EmbeddedBroker:
 
     def _popen(self, command: Sequence[str], *inherited: int) -> subprocess.Popen[bytes]:
         """Start a process that outlives this one and inherits only the given descriptors."""
+        if as_user.is_capable():  # every app has the password of the server
+            command = as_user.wrapped(command, user="", group="")
         with self._directory.open_log() as log:
             return subprocess.Popen(  # noqa: S603 - Cyme chooses these programs itself
                 command,

@@ -24,6 +24,7 @@ from cyme.formats.compressed import UnpacksTooLarge
 from cyme.greenlets.late_import import late_import
 from cyme.models.application import ApplicationSource
 from cyme.models.records import Broker
+from cyme.worker_protocol.other_user import HOME_VARIABLE
 from cyme.worker_protocol.redis import settings_at_broker
 
 #: These backends, or their clients, pickle results regardless of the settings.
@@ -45,7 +46,11 @@ def reader_of(server: Broker) -> ApplicationSource:
             f"Cyme does not read results from a {server.scheme!r} result backend, because reading "
             "its format can run code. Use redis:// or rpc:// as result_backend."
         )
-    env = (("CELERY_RESULT_BACKEND", server.url), ("CYME_SETS_RESULT_BACKEND", "1"))
+    env = (
+        ("CELERY_RESULT_BACKEND", server.url),
+        ("CYME_SETS_RESULT_BACKEND", "1"),
+        (HOME_VARIABLE, ""),
+    )
     return ApplicationSource(celery_app="cyme.tasks", python=sys.executable, env=env)
 
 

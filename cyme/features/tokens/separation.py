@@ -1,8 +1,9 @@
 """Keeps the token of an app from running code as the branch's user, who can read all secrets.
 
-Only shipped code with another ``--uid`` is *separated* from that user. Code in place is imported
-before the worker changes its user. An app that has another user and no code yet counts as
-separated, so its first code must be shipped.
+On a machine that isolates its apps, all code is *separated* from that user. Elsewhere, only shipped
+code with another ``--uid`` is, because code in place is imported before the worker changes its
+user. An app that has another user and no code yet counts as separated, so its first code must be
+shipped.
 """
 
 from __future__ import annotations
@@ -26,17 +27,17 @@ def is_separated(spec: WorkerSpec) -> bool:
     return is_other_user and (_is_shipped(spec) or spec.application_name is None)
 
 
-def check_change(before: WorkerSpec, after: WorkerSpec) -> None:
+def check_change(before: WorkerSpec, after: WorkerSpec, *, is_isolating: bool = False) -> None:
     """Raise ``Forbidden`` if the token of an app may not make a change to a worker's settings."""
-    if any(before.user) and after.user != before.user:
+    if after.user != before.user:  # on some machine, that may be root or the user of another app
         raise Forbidden(
-            "The token of an app cannot change or remove the app's --uid or --gid. Keep them in "
-            "arguments, or use a token for all apps."
+            "The token of an app cannot set, change or remove the app's --uid or --gid. Keep them "
+            "as they are, or use a token for all apps."
         )
-    if not is_separated(before):
+    if not (is_isolating or is_separated(before)):
         return
     changed = set(what_changed(before, after))
-    risky = changed & _URLS if _is_shipped(after) else changed
+    risky = changed & _URLS if _is_shipped(after) or not is_separated(before) else changed
     risky = risky - {"show_arguments", "masked_keys"}
     role, action = role_needed({name: getattr(after, name) for name in risky})
     if role is Role.ADMIN:
@@ -58,8 +59,8 @@ def warning_about(
     subject = f"The code of {app} runs" if spec else f"There is no app {app} yet. It will run"
     return (
         f"{subject} as the branch's user, so its tasks can read the cluster's secret and "
-        f"admin.token. Whoever deploys code to {app} can take over all apps. To prevent that, ship "
-        "its code and give it a --uid; the manual has the steps in howto/other-user."
+        f"admin.token. Whoever deploys code to {app} can take over all apps. To prevent that, run "
+        "the branch as a service that isolates its apps; see howto/other-user in the manual."
     )
 
 

@@ -29,6 +29,7 @@ from cyme.features.tokens.rules import (
 from cyme.features.tokens.separation import warning_about
 from cyme.features.tokens.shared import SharedTokens
 from cyme.greenlets.gather import for_all
+from cyme.interpreter import app_users
 from cyme.models.access import Caller, Role, TokenInfo, TokenMade, digest_of
 from cyme.models.names import check_name
 from cyme.models.records import BranchId
@@ -117,7 +118,7 @@ class ClusterTokens(UseCases):
 
     def warning_about(self, app: str | None) -> str:
         """Return why a token for an app does not protect the other apps; empty if it does."""
-        if app is None:
+        if app is None or app_users.is_isolating(self._records.branch_dir):
             return ""
         record = self._records.app(app)
         instances = self._records.instances_of(app)

@@ -24,6 +24,7 @@ from cyme.hosting.adoption.rules.steps import (
     node_name_of,
     twin_queues,
 )
+from cyme.interpreter import homes
 from cyme.models.application import Application
 from cyme.models.changes import spec_with
 from cyme.models.command_lines import app_name, arguments_of, free_name, instance_name, usable_name
@@ -81,9 +82,10 @@ class Twins(UseCases):
         given = _parameters(worker, wish, app, notes)
         check_changes(given)
         own_spec = spec_with(WorkerSpec(), given).over(base)
+        name = app.name if app else wish.app or self._new_app_name(worker)
+        here = homes.localized(own_spec, self._records.branch_dir, name)
         application = (
-            self._applications.load_here(own_spec, timeout_s - OLD_WORKER_TIMEOUT_S)
-            or Application()
+            self._applications.load_here(here, timeout_s - OLD_WORKER_TIMEOUT_S) or Application()
         )
         if application.node and not worker.command.node and own_spec.worker_command:
             named = replace(worker, node=node_name_of(application.node, worker.hostname))
@@ -113,7 +115,6 @@ class Twins(UseCases):
         }
         if "env" in own:
             own |= unset_for(dict(common.env or ()), own["env"])
-        name = app.name if app else wish.app or self._new_app_name(worker)
         adoption = self._adoption(
             worker, name, wish, {**given, "queues": ",".join(queues)}, own_spec
         )

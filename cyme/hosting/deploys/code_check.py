@@ -112,7 +112,9 @@ class CodeChecker(UseCases):
                 new_spec = self.new_spec(release, own)
                 loaded.changes = self._changes(old, new_spec, earlier, application)
             if _minds_data(release) and not loaded.lost_data:
-                loaded.lost_data = self._lost_data.objection(old.spec, spec, earlier, application)
+                loaded.lost_data = self._lost_data.objection(
+                    old.name, old.spec, spec, earlier, application
+                )
             loaded.old_tasks.update(earlier.tasks)
             loaded.new_tasks.update(application.tasks)
             if earlier.tasks and application.tasks:  # otherwise one of them is not known
@@ -152,7 +154,7 @@ class CodeChecker(UseCases):
 
     def new_spec(self, release: Release, own: WorkerSpec) -> WorkerSpec:
         """Return the spec of an instance with a release, in the directories of that release."""
-        return in_revision(self._records, own.over(release.after.spec), release.after)
+        return in_revision(self._records, release.app, own.over(release.after.spec), release.after)
 
     def _try_out(self, old: App, release: Release, own: WorkerSpec) -> Application | None:
         """Check everything about a worker's start that can be checked without starting it."""
@@ -192,7 +194,7 @@ class CodeChecker(UseCases):
     def _earlier(self, old: App, release: Release, own: WorkerSpec) -> Application:
         """Return the application that a release replaces."""
         last_loaded = self._find_application(None, old) or Application()
-        spec = in_revision(self._records, old.spec, release.before)
+        spec = in_revision(self._records, release.app, old.spec, release.before)
         if spec == old.spec or self._known_applications.is_here(spec):
             return last_loaded
         if spec == self.new_spec(release, own):

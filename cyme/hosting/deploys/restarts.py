@@ -66,7 +66,7 @@ class Restarts(UseCases):
         if not targets:
             return None
         spec = with_targets(named_spec(self._records, instance, app), targets)
-        return homes.localized(spec, self._records.branch_dir)
+        return homes.localized(spec, self._records.branch_dir, instance.app)
 
     def _followed(self, instance: Instance) -> Targets:
         app = self._records.app(instance.app)

@@ -157,7 +157,7 @@ class Plans(UseCases):
         plan = DeployPlan(state=StepState.DONE, branch=self._peers.here)
         if app.spec.bundle and (build := self._builder.build_ahead(app)).state != StepState.DONE:
             return replace(_failed(plan, app, "build", build.detail), log=build.log)
-        spec = homes.localized(app.spec, self._records.branch_dir)
+        spec = homes.localized(app.spec, self._records.branch_dir, app.name)
         try:
             application = self._load(spec, request.start_timeout_s or START_TIMEOUT_S)
         except CymeError as exc:

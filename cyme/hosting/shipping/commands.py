@@ -119,7 +119,7 @@ class ReleaseCommands(UseCases):
         note = running.note
         state = StepState.FAILED
         detail = ""
-        spec = homes.localized(release.after.spec, self._records.branch_dir)
+        spec = homes.localized(release.after.spec, self._records.branch_dir, release.app)
         try:
             invocation = self._invocation(release.app, note.run.command, spec)
             self._store(release, note)
@@ -133,7 +133,8 @@ class ReleaseCommands(UseCases):
                 output=running.output,
             )
             state = StepState.DONE
-            if written := self._bundle_directories.of(spec).written_in(str(spec.bundle)):
+            directories = self._bundle_directories.of(release.app, spec)
+            if written := directories.written_in(str(spec.bundle)):
                 running.output.add_note(note_of_written(written))
         except (CymeError, OSError) as exc:
             detail = failure_of(exc).detail

@@ -59,9 +59,9 @@ class BundleDirectories:
         self._scratch = self.root / "scratch"
         self._cache = self.root / "cache"
 
-    def of(self, spec: WorkerSpec) -> BundleDirectories:
-        """Return the directories of the user that a spec runs as."""
-        home = homes.home_of(spec, self._branch_dir)
+    def of(self, app: str, spec: WorkerSpec) -> BundleDirectories:
+        """Return the directories of the user that a spec of an app runs as."""
+        home = homes.home_of(spec, self._branch_dir, app)
         return BundleDirectories(self._branch_dir, self._interpreter, home)
 
     def of_all_users(self) -> list[BundleDirectories]:
@@ -89,7 +89,10 @@ class BundleDirectories:
     @contextmanager
     def tools(self, spec: WorkerSpec) -> Iterator[Tools]:
         """Yield the tools for a spec of this user. Also raises as ``homes.prepare`` does."""
-        homes.prepare(spec, self._branch_dir)
+        if self.home:
+            homes.prepare(self.home)
+        elif spec.user[0]:
+            homes.check_user(*spec.user)
         scratch = homes.as_owner(self.home, self._new_scratch)
         try:
             yield Tools(self._interpreter, env_map(spec), scratch, self._cache, self.home)

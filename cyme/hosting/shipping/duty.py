@@ -117,7 +117,7 @@ class Builder(UseCases):
 
     def build_ahead(self, app: App) -> Build:
         """Build the bundle of an app that no record has yet, and wait for the outcome."""
-        name = self._name(app.spec)
+        name = self._name(app, app.spec)
         self._ahead_until[name] = inf
         try:
             if last := self._attempts.get(name):
@@ -136,7 +136,7 @@ class Builder(UseCases):
         for app in self._records.apps():
             instances = self._records.instances_of(app.name)
             for spec in keeping.needed(app, self._releases(app), instances):
-                needed.add(self._name(spec))
+                needed.add(self._name(app, spec))
                 if keeping.could_run(here, spec, instances):
                     self._prepare(app, spec)
         needed.update(it for it, until in self._ahead_until.items() if until > time.monotonic())
@@ -166,7 +166,7 @@ class Builder(UseCases):
         """Yield the apps that cannot be taken over, and why. An instance here reports its own."""
         here = self._peers.info(self._peers.here)
         for app in self._records.apps():
-            if here is None or not (fault := self._known.builds.fault(self._name(app.spec))):
+            if here is None or not (fault := self._known.builds.fault(self._name(app, app.spec))):
                 continue
             instances = self._records.instances_of(app.name)
             has_instance = any(each.owner == here.id for each in instances)
@@ -174,8 +174,8 @@ class Builder(UseCases):
                 reason = f"branch {here.id} cannot build the code, so no worker can start there"
                 yield app.name, f"{reason}: {fault}"
 
-    def _name(self, spec: WorkerSpec) -> str:
-        return build_name(spec.bundle or "", self._directories.of(spec).home)
+    def _name(self, app: App, spec: WorkerSpec) -> str:
+        return build_name(spec.bundle or "", self._directories.of(app.name, spec).home)
 
     def _releases(self, app: App) -> list[Release]:
         releases = self._records.releases_of(app.name)
@@ -185,11 +185,11 @@ class Builder(UseCases):
 
     def _prepare(self, app: App, spec: WorkerSpec) -> _Attempt:
         """Return the attempt to prepare a bundle, which is new if one is due."""
-        name = self._name(spec)
+        name = self._name(app, spec)
         latest = self._records.release(app.name)
         last = self._attempts.get(name)
         release = latest.created_at if latest else None
-        if last is not None and not self._is_due(spec, last, release):
+        if last is not None and not self._is_due(app, spec, last, release):
             return last
         pause_s = min(2 * last.pause_s, RETRY_S_MAX) if last else RETRY_S_MIN
         attempt = _Attempt(
@@ -199,20 +199,20 @@ class Builder(UseCases):
         self._attempts[name] = attempt
         return attempt
 
-    def _is_due(self, spec: WorkerSpec, last: _Attempt, release: float | None) -> bool:
+    def _is_due(self, app: App, spec: WorkerSpec, last: _Attempt, release: float | None) -> bool:
         if last.build.state == StepState.DONE:
-            return not self._directories.of(spec).is_ready(last.bundle)
+            return not self._directories.of(app.name, spec).is_ready(last.bundle)
         if last.build.state != StepState.FAILED:
             return False
         return (release or 0) > (last.release or 0) or time.monotonic() >= last.retry_at
 
     def _try(self, app: App, spec: WorkerSpec, attempt: _Attempt) -> None:
         bundle = attempt.bundle
-        name = self._name(spec)
+        name = self._name(app, spec)
         note = ""
         try:
-            if not self._directories.of(spec).is_ready(bundle):
-                self._build(bundle, spec, attempt)
+            if not self._directories.of(app.name, spec).is_ready(bundle):
+                self._build(app, bundle, spec, attempt)
                 note = self._note_of_written(app, bundle)
         except (CymeError, OSError) as exc:
             self._fail(app, name, attempt, failure_of(exc))
@@ -224,7 +224,7 @@ class Builder(UseCases):
             self._known.builds.note_end(name)
             self._load_again(bundle)
 
-    def _build(self, bundle: str, spec: WorkerSpec, attempt: _Attempt) -> None:
+    def _build(self, app: App, bundle: str, spec: WorkerSpec, attempt: _Attempt) -> None:
         here = self._peers.here
         (archive, lock) = bundles.parts_of(bundle)
 
@@ -237,7 +237,7 @@ class Builder(UseCases):
             self._blobs.discard_if_damaged(digest)
             self._transfers.fetch(digest, show)
         attempt.build = Build(here, StepState.WAITING, "other bundles are being built")
-        directories = self._directories.of(spec)
+        directories = self._directories.of(app.name, spec)
         with self._turns, directories.tools(spec) as tools:
             attempt.build = Build(here, StepState.BUILDING)
             locked = Lock.read(self._blobs.path(lock)) if lock else None
@@ -254,7 +254,7 @@ class Builder(UseCases):
 
     def _note_of_written(self, app: App, bundle: str) -> str:
         running = app.spec.bundle
-        directories = self._directories.of(app.spec)
+        directories = self._directories.of(app.name, app.spec)
         written = directories.written_in(running) if running and running != bundle else []
         if not written:
             return ""

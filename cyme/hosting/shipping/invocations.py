@@ -14,7 +14,7 @@ from cyme.application.launch_variables import broker_overrides
 from cyme.application.locations import LOCATION_VARIABLE, location_of
 from cyme.application.sources import source_of
 from cyme.brokers.urls import settled
-from cyme.interpreter import homes
+from cyme.interpreter import as_user
 from cyme.interpreter.programs import Interpreter, check_paths
 from cyme.models.application import Application
 from cyme.models.records import Broker, WorkerSpec, env_map
@@ -44,7 +44,7 @@ class Invocation(Struct, frozen=True):
     def as_user(self, user: str, group: str) -> Invocation:
         if not (user or group) or HOME_VARIABLE in self.env:  # a home has its user anyway
             return self
-        return replace(self, command=homes.wrapped(self.command, user, group))
+        return replace(self, command=as_user.wrapped(self.command, user, group))
 
 
 def invocation_of(command: Sequence[str], spec: WorkerSpec, interpreter: Interpreter) -> Invocation:

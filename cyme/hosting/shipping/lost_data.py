@@ -23,16 +23,21 @@ class LostData:
         self._directories = directories
 
     def objection(
-        self, before: WorkerSpec, after: WorkerSpec, earlier: Application, application: Application
+        self,
+        app: str,
+        before: WorkerSpec,
+        after: WorkerSpec,
+        earlier: Application,
+        application: Application,
     ) -> str:
         """Return why a change of the bundle would lose data; empty if nothing shows that."""
         if after.bundle in (None, before.bundle):
             return ""
-        running = self._written(before)
+        running = self._written(app, before)
         if application.data_paths is None:
             lost = next((each for each in running if each.name.endswith(_SQLITE)), None)
             return f"the new directory lacks the database {lost}. {CURE}" if lost else ""
-        written = [*running, *self._written(after)]  # the command before a release may migrate
+        written = [*running, *self._written(app, after)]  # the command before a release may migrate
         earlier_paths = {} if before.bundle else dict(earlier.data_paths or ())
         for setting, path in application.data_paths:
             if not (place := application.shipped_data.get(setting)):
@@ -47,11 +52,11 @@ class LostData:
                 )
         return ""
 
-    def _written(self, spec: WorkerSpec) -> list[Path]:
+    def _written(self, app: str, spec: WorkerSpec) -> list[Path]:
         """Return the files with content that were written into a bundle after its build."""
         if spec.bundle is None:
             return []
-        directories = self._directories.of(spec)
+        directories = self._directories.of(app, spec)
         paths = [directories.root / spec.bundle / it for it in directories.written_in(spec.bundle)]
         return in_thread(lambda: [each for each in paths if has_data(each)])
 

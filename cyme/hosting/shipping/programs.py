@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 import time
 from collections import deque
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -15,7 +14,7 @@ import gevent.os
 
 from cyme.errors import CymeError
 from cyme.interpreter.children import spawn
-from cyme.interpreter.programs import KILL_AFTER_S, Interpreter, Program
+from cyme.interpreter.programs import KILL_AFTER_S, Interpreter, Program, may_execute
 from cyme.text.masking import masked_text, secrets_of
 
 #: A program may run for this many seconds.
@@ -115,6 +114,10 @@ def run(
         raise BuildFailed(f"{what} ended {how}", str(output))
 
 
+def _is_program(path: Path) -> bool:
+    return may_execute(path) and path.is_file()
+
+
 @contextmanager
 def started(
     interpreter: Interpreter,
@@ -128,7 +131,8 @@ def started(
     Each reader gets a pipe. The first has standard output, and the last has standard error.
     """
     name, *arguments = map(str, command)
-    path = shutil.which(str(cwd / name) if "/" in name else name, path=env.get("PATH"))
+    places = [cwd] if "/" in name else map(Path, os.get_exec_path(env))
+    path = next((str(each / name) for each in places if _is_program(each / name)), None)
     if path is None:
         raise BuildFailed(f"there is no program {name!r} that the branch may execute")
     words, env = interpreter.confined([path, *arguments], env)

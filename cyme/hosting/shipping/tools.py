@@ -38,7 +38,7 @@ from cyme.worker_protocol.other_user import HOME_VARIABLE
 
 OWN_MINOR = f"{sys.version_info.major}.{sys.version_info.minor}"
 
-#: The prefix of the directories beside the homes in which root unpacks.
+#: The prefix of the directories beside the homes in which the branch unpacks.
 UNPACKING = "unpacking-"
 
 T = TypeVar("T")
@@ -71,13 +71,13 @@ class Tools(Struct, frozen=True):
         if self.home is None:
             self._run("unpacking", sys.executable, "-I", "-S", archives.__file__, archive, code)
             return code
-        # Only root can read the archive, and it must not write where the user can put a link.
+        # Only the branch can read the archive, and must not write where the user can put a link.
         private = Path(tempfile.mkdtemp(prefix=UNPACKING, dir=self.home.parent))
-        of_root = replace(self, variables={}, scratch=private, home=None)
+        of_branch = replace(self, variables={}, scratch=private, home=None)
         owner = self.home.stat()
         try:
-            unpacked = of_root.unpack(archive)
-            of_root.hand_over(f"{owner.st_uid}:{owner.st_gid}", unpacked, private)
+            unpacked = of_branch.unpack(archive)
+            of_branch.hand_over(f"{owner.st_uid}:{owner.st_gid}", unpacked, private)
             return self.as_owner(lambda: unpacked.rename(code))
         finally:
             disk.remove(private)
@@ -304,7 +304,7 @@ class Tools(Struct, frozen=True):
         cwd = cwd or self.scratch
         version = self.as_owner(lambda: uv_variables.of_version(cwd))
         variables = {**version, **self._variables(), **(more or {})}
-        variables[HOME_VARIABLE] = str(self.home) if self.home else None
+        variables[HOME_VARIABLE] = str(self.home or "")
         programs.run(
             self.interpreter,
             command,

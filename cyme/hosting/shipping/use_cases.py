@@ -74,6 +74,7 @@ class Resolution(Struct, frozen=True, kw_only=True):
 
 
 class _Request(Struct, frozen=True):
+    app: str
     archive: str
     spec: WorkerSpec  # still with the bundle that the app runs
     choices: Choices
@@ -148,7 +149,7 @@ class Bundles(UseCases):
             check_command("build", choices.build)
         record = self._records.app(app)
         spec = spec_with(record.spec if record else WorkerSpec(), changes)
-        request = _Request(archive, spec, choices)
+        request = _Request(app, archive, spec, choices)
         if request not in self._resolving:
             if self._pool.full():
                 raise Overloaded(f"This branch makes {RESOLUTIONS_MAX} bundles already. Try again.")
@@ -175,7 +176,7 @@ class Bundles(UseCases):
         spec = request.spec
         earlier = self._lock_of(request.spec.bundle)
         self._blobs.discard_if_damaged(request.archive)
-        with self._directories.of(spec).tools(spec) as tools:
+        with self._directories.of(request.app, spec).tools(spec) as tools:
             code = tools.unpack(self._blobs.path(request.archive))
             workdir = bundles.subdirectory(spec.workdir)
             resolver = Resolver(tools, code, workdir, request.choices, earlier or NO_LOCK)

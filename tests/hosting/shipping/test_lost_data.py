@@ -32,7 +32,7 @@ def objection(tmp_path, bundles):
     def ask(application=None, *, running=OLD, earlier=None):
         specs = WorkerSpec(bundle=running), WorkerSpec(bundle=NEW)
         return lost_data.objection(
-            *specs, earlier or Application(), application or django(bundles / NEW)
+            "shop", *specs, earlier or Application(), application or django(bundles / NEW)
         )
 
     return ask

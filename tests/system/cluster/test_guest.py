@@ -39,6 +39,36 @@ def work(name, seconds):
     pathlib.Path(f"/srv/marks/{name}.ended").touch()
 """
 
+#: Writes down its user and all that it reaches, at its import, as a task and as a program.
+LOOK = """\
+import glob, http.client, os, pathlib, pwd, re, ssl, sys
+import celery
+
+app = celery.Celery("look")
+PRIVATE = ("/var/lib/cyme/branch/admin.token", "/var/lib/cyme/branch/cluster.secret",
+           "/var/lib/cyme/branch/cyme.sqlite", "/var/lib/cyme/shared/branches")
+
+def read(path):
+    try:
+        return pathlib.Path(path).read_bytes()
+    except OSError:
+        return b""
+
+@app.task(name="look")
+def look(step):
+    found = [each for each in PRIVATE if os.access(each, os.R_OK)]
+    found += re.findall(r"Cap(?:Inh|Prm|Eff|Amb):.0*[^0\\n]", read("/proc/self/status").decode())
+    variables = b"".join(map(read, glob.glob("/proc/*/environ"))).decode(errors="replace")
+    found += sorted(set(re.findall(r"key-of-[a-z]+", variables)))
+    api = http.client.HTTPSConnection("127.0.0.1", 8443, context=ssl._create_unverified_context())
+    api.request("GET", "/")
+    user = pwd.getpwuid(os.getuid()).pw_name
+    mark = pathlib.Path(f"/srv/marks/{step}-{os.getpid()}.look")
+    mark.write_text(f"{step} {user} {api.getresponse().status} {' '.join(found)}\\n")
+
+look(sys.argv[1] if __name__ == "__main__" else "import")
+"""
+
 #: The unit of earlier releases, with a user of the administrator's choice.
 EARLIER_UNIT = """\
 [Unit]
@@ -73,13 +103,13 @@ systemctl daemon-reload
 systemctl stop cyme-shutdown || true
 systemctl reset-failed
 podman rm --all --force --time 0
-for user in cyme shop; do
+for user in cyme shop cyme-shop cyme-blog; do
     if id $user; then
         while pkill -KILL -u $user; do sleep 1; done
         userdel $user
     fi
 done
-rm -rf /var/lib/cyme /srv/marks
+rm -rf /var/lib/cyme /srv/marks /srv/data
 install -d -m 777 /srv/marks
 systemctl restart shop-broker
 """
@@ -181,9 +211,55 @@ def test_the_service_from_init_to_leave(guest):
     begin_task(guest, "leave")
     assert "has left" in guest.run("cyme-branch leave --force --yes")
     assert has_ended(guest, "leave")
-    # The user stays, because it owns the logs and the database.
-    guest.run("rm -r /var/lib/cyme/branch.left-* /var/lib/cyme; userdel cyme")
+    # The users stay, because they own the logs and the database.
+    guest.run("rm -r /var/lib/cyme/branch.left-* /var/lib/cyme; userdel cyme; userdel cyme-shop")
     assert traces(guest) == ""
+
+
+def test_a_new_service_keeps_its_apps_apart(guest):
+    guest.write("/srv/shop/look.py", LOOK)
+    assert "Each app runs as a user of its own" in guest.run(f"CYME_BROKER={BROKER} {INIT}")
+    guest.run(
+        "cyme --timeout 600 create app blog celery_app=look workdir=/srv/shop env.KEY=key-of-blog"
+        f" broker={BROKER.removesuffix('0')}1; cyme --timeout 600 scale blog 1\n"
+        "cd /srv/shop; cyme --timeout 600 deploy shop --from . celery_app=look env.KEY=key-of-shop"
+        " python=/opt/cyme/bin/python --start-timeout 600 --watch 1"
+        " --build 'python look.py build' --before 'python look.py before'"
+    )
+    for app in ("blog", "shop"):
+        guest.run(
+            f"cyme --timeout 600 send {app} look task; cyme exec {app} -- python look.py exec\n"
+            f"cyme-branch exec {app} -- python look.py terminal"
+        )
+    guest.until("test $(ls /srv/marks/task-* | wc -l) = 2")
+    steps = {"blog": ["import", "task", "exec", "terminal"]}
+    steps["shop"] = [*steps["blog"], "build", "before"]
+    expected = {f"{it} cyme-{app} 401 key-of-{app}" for app in steps for it in steps[app]}
+    assert set(guest.run("cat /srv/marks/*.look").splitlines()) == expected
+    assert guest.run(f"ps -o user= {branch(guest)}") == "cyme"
+
+    assert "has left" in guest.run("cyme-branch leave --force --yes")
+    assert guest.attempt("pgrep -a -u cyme,cyme-blog,cyme-shop").stdout == ""
+    assert guest.run("find /etc/systemd/system -name 'cyme*'") == ""
+
+
+def test_only_a_command_converts_an_earlier_service(guest):
+    guest.run(
+        f"CYME_BROKER={BROKER} {INIT}; install -d -o cyme /srv/data\n"
+        "rm /var/lib/cyme/branch/apps-isolated /etc/systemd/system/cyme-*.d/isolation.conf\n"
+        "cyme-branch upgrade --timeout 600"
+    )
+    start_worker(guest)
+    begin_task(guest, "before", 90)
+    assert "/srv/data" in guest.attempt("cyme-branch isolate").stdout
+    assert guest.run(f"ps -o user= {worker(guest)}") == "cyme"
+
+    guest.run("cyme-branch isolate --yes")
+    guest.until(f"ps -o user:20= $(cat {PID_FILE}) | grep -x cyme-shop")
+    guest.until("test -e /srv/marks/before.ended")
+    begin_task(guest, "after")
+    guest.cycle("systemctl reboot")
+    assert guest.run("stat -c %U /srv/marks/after.ended") == "cyme-shop"
 
 
 def test_workers_finish_with_the_embedded_broker_and_without_their_branch(guest):
@@ -212,7 +288,7 @@ def test_workers_finish_with_the_embedded_broker_and_without_their_branch(guest)
     assert has_ended(guest, "quit")
     assert guest.attempt("systemctl is-active cyme-branch").stdout == "inactive\n"
     guest.run("cyme-branch leave --force --yes")
-    assert guest.attempt("pgrep -a -u cyme").stdout == ""
+    assert guest.attempt("pgrep -a -u cyme,cyme-shop").stdout == ""
 
 
 def test_init_keeps_a_service_that_was_installed_by_hand(guest):

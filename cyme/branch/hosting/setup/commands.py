@@ -51,7 +51,7 @@ def set_up_options(function: Any) -> Any:
     function = click.option(
         "--as-root",
         is_flag=True,
-        help="Run the service as root, so that each app can have its own user (--uid).",
+        help="Run the service as root, and not as the user cyme. Each app has its own user.",
     )(function)
     return click.option(
         "--foreground",

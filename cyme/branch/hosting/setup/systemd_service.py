@@ -1,4 +1,4 @@
-"""A branch as a service of systemd, under an ordinary user unless it is to change users.
+"""A branch as a service of systemd, which isolates its apps if it was set up as a new one.
 
 A unit that the user installed is never changed or deleted. A drop-in gives it the settings file.
 """
@@ -25,13 +25,16 @@ from cyme.branch.directory import ID_FILE, SETTINGS_FILE
 from cyme.branch.hosting.setup.interfaces import branch_program
 from cyme.branch.registry import SERVICE_HOME, SERVICE_STATE_DIR
 from cyme.errors import SettingsError, StartupError
+from cyme.interpreter import app_users
 from cyme.settings import TABLE, load
+from cyme.worker_protocol import linux
 
 USER = "cyme"
 UNIT = "cyme-branch.service"
 SHUTDOWN_UNIT = "cyme-shutdown.service"
 UNITS = Path("/etc/systemd/system")
 DROP_IN = UNITS / f"{UNIT}.d" / "init.conf"
+ISOLATION = "isolation.conf"
 
 _HEADING = "# 'cyme-branch init' or 'join' wrote this file. Use 'systemctl edit' for changes.\n"
 _COMMAND_S = 600.0
@@ -41,7 +44,7 @@ _OF_ROOT = {"User": "root", "Group": "root", "StateDirectoryMode": "0711"}
 
 def is_available() -> bool:
     """Return whether this process is root's, on a machine that systemd has booted."""
-    return os.geteuid() == 0 and Path("/run/systemd/system").is_dir()
+    return os.geteuid() == 0 and linux.has_systemd()
 
 
 def variables() -> Mapping[str, str]:
@@ -62,6 +65,26 @@ class SystemdService:
         self._as_root = as_root
         #: Undoes a set-up that fails. It is None on a machine that was set up earlier.
         self._undo: ExitStack | None = None
+
+    @property
+    def is_isolating(self) -> bool:
+        """Whether each app has its own user, also by a drop-in that was installed by hand."""
+        return self._marker.exists() or "cap_setuid" in _property("AmbientCapabilities")
+
+    @property
+    def _marker(self) -> Path:
+        return self.directory / app_users.MARKER_FILE
+
+    def isolate(self) -> None:
+        """Restart the branch with a user for each app, or else as it was."""
+        self._marker.touch()
+        try:
+            self.start()
+        except StartupError:
+            for each in (self._marker, *_isolation_files()):
+                each.unlink(missing_ok=True)
+            self.start()
+            raise
 
     def prepare(self) -> None:
         self._undo = undo = ExitStack()
@@ -90,7 +113,9 @@ class SystemdService:
                 undo.callback(shutil.rmtree, directory, ignore_errors=True)
                 os.chown(directory, account.pw_uid, account.pw_gid, follow_symlinks=False)
         if not (self.directory / ID_FILE).exists():  # the workers of an earlier branch go on
-            undo.callback(_run_branch, user, "shutdown", *self._places)
+            self._marker.touch()
+            undo.callback(self._marker.unlink, missing_ok=True)
+            undo.callback(self._shut_down, user)
 
     def start(self) -> None:
         undo = self._undo or ExitStack()
@@ -113,14 +138,19 @@ class SystemdService:
             self._undo.close()
             return
         _run("systemctl", "stop", UNIT)
-        _run_branch(self._user(), "shutdown", *self._places)  # the embedded broker may still run
+        self._shut_down(self._user())  # the embedded broker may still run
         self._uninstall(disables=True)
 
     def described(self) -> str:
         user = self._user()
-        risk = " An app without --uid in its arguments runs as root too." if user == "root" else ""
         how = f"as the service cyme-branch under the user {user}"
-        return f"It runs {how}, and starts at boot.{risk}"
+        apps = "Each app runs as a user of its own."
+        if not self.is_isolating:
+            apps = "Its apps run as that user too, until you run 'cyme-branch isolate'."
+        return f"It runs {how}, and starts at boot. {apps}"
+
+    def _shut_down(self, user: str) -> None:
+        _run_branch(user, "shutdown", *self._places, is_capable=self.is_isolating)
 
     def _user(self) -> str:
         if _property("FragmentPath"):
@@ -173,6 +203,8 @@ class SystemdService:
         if not _is_by_hand(SHUTDOWN_UNIT):
             stop = _command("shutdown", *self._places)
             texts[UNITS / SHUTDOWN_UNIT] = _shipped(SHUTDOWN_UNIT, ExecStop=stop, User=self._user())
+        if self._marker.exists():
+            texts |= dict.fromkeys(_isolation_files(), _shipped(ISOLATION))
         for path, text in texts.items():
             try:
                 path.parent.mkdir(exist_ok=True)
@@ -186,15 +218,21 @@ class SystemdService:
             _run("systemctl", "stop", UNIT)
             if disables:
                 _run("systemctl", "disable", UNIT)
-        for path in filter(_is_ours, (UNITS / UNIT, UNITS / SHUTDOWN_UNIT, DROP_IN)):
+        drop_ins = (DROP_IN, *_isolation_files())
+        for path in filter(_is_ours, (UNITS / UNIT, UNITS / SHUTDOWN_UNIT, *drop_ins)):
             path.unlink()
-        with suppress(OSError):  # the user may have other drop-ins
-            DROP_IN.parent.rmdir()
+        for path in drop_ins:
+            with suppress(OSError):  # the user may have other drop-ins
+                path.parent.rmdir()
         _run("systemctl", "daemon-reload")
         # Without its file, the unit accepts a stop and runs no command.
         for verb, unit in (("stop", SHUTDOWN_UNIT), ("reset-failed", UNIT)):
             with suppress(StartupError):  # systemd may have forgotten the unit already
                 _run("systemctl", verb, unit)
+
+
+def _isolation_files() -> list[Path]:
+    return [UNITS / f"{unit}.d" / ISOLATION for unit in (UNIT, SHUTDOWN_UNIT)]
 
 
 def _shipped(unit: str, **changed: str) -> str:
@@ -240,10 +278,16 @@ def _last_words(since: int) -> str:
     return "'journalctl -u cyme-branch' shows why."
 
 
-def _run_branch(user: str, *arguments: str) -> None:
+def _run_branch(user: str, *arguments: str, is_capable: bool = False) -> None:
     """Run ``cyme-branch`` as the service does: as its user, and without root's variables."""
     if (account := _account(user)) is None:
         raise StartupError(f"The service's user {user} does not exist.")
+    if is_capable and account.pw_uid:
+        wanted = ",".join(f"+{it.lower()}" for it in re.findall(r"CAP_(\w+)", _shipped(ISOLATION)))
+        ids = f"--reuid={account.pw_uid}", f"--regid={account.pw_gid}", "--init-groups"
+        capabilities = f"--inh-caps={wanted}", f"--ambient-caps={wanted}"
+        _run("setpriv", *ids, *capabilities, *branch_program(), *arguments, env={})
+        return
     groups = os.getgrouplist(account.pw_name, account.pw_gid)
     identity = {"user": account.pw_uid, "group": account.pw_gid, "extra_groups": groups}
     _run(*branch_program(), *arguments, env={}, **identity)

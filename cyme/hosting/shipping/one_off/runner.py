@@ -23,10 +23,11 @@ from cyme.hosting.shipping.rules.one_off import title_of, user_of
 from cyme.interpreter.programs import Interpreter
 from cyme.models import releases
 from cyme.models.latest import Latest
-from cyme.models.records import App, Instance, Release, WorkerSpec
+from cyme.models.records import App, Instance, Release, WorkerSpec, env_map
 from cyme.models.requests.commands import CommandRequest
 from cyme.peers.remote import remote
 from cyme.values import replace
+from cyme.worker_protocol.other_user import HOME_VARIABLE
 
 logger = logging.getLogger(__name__)
 
@@ -84,7 +85,10 @@ class CommandRunner(UseCases):
         reason = f"{by} runs '{prepared.title}' in a terminal of branch {self._peers.here}"
         self._journal.record("command.started", reason, app=app, by=by)
         how = prepared.invocation
-        command, env = self._interpreter.confined(how.command, how.env)
+        try:
+            command, env = self._interpreter.confined(how.command, how.env)
+        except (WorkerStartFailed, OSError) as exc:
+            raise Conflict(f"The command cannot run here: {failure_of(exc).detail}") from exc
         return replace(how, command=command, env=env)
 
     @remote(writes=False)
@@ -116,7 +120,8 @@ class CommandRunner(UseCases):
         spec = self._spec(app, instance)
         instances = [] if instance else list(self._records.instances_of(name))
         user = user_of(spec, (each.spec for each in instances))
-        if spec.bundle and user != spec.user:  # that user has its own build
+        has_home = spec.bundle or HOME_VARIABLE in env_map(spec)
+        if has_home and user != spec.user:  # that user has another
             spec = self._spec(app, instances[0])
         try:
             invocation = invocation_of(request.command, spec, self._interpreter)
@@ -138,7 +143,7 @@ class CommandRunner(UseCases):
         if instance is not None:
             return wanted_spec(self._records, instance, app)
         revision = releases.current(app, self._records.release(app.name))
-        spec = in_revision(self._records, revision.spec, revision)
+        spec = in_revision(self._records, app.name, revision.spec, revision)
         if not (spec.workdir or spec.python or spec.application_name):
             raise Conflict(
                 f"The app {app.name!r} has no code yet. Deploy it first, or name an instance that "
@@ -157,7 +162,7 @@ class CommandRunner(UseCases):
         exit_code = 128 + signal.SIGKILL
         detail = "the command was killed, because its branch stops"
         try:
-            exit_code, detail = self._perform(run, request, prepared)
+            exit_code, detail = self._perform(app, run, request, prepared)
         except (CymeError, OSError) as exc:
             exit_code = NOT_STARTED
             detail = failure_of(exc).detail
@@ -170,19 +175,22 @@ class CommandRunner(UseCases):
             reason = f"command {command_id} ('{prepared.title}') ended with exit code {exit_code}"
             record("command.ended", reason, exit_code=exit_code)
 
-    def _perform(self, run: Run, request: CommandRequest, prepared: _Prepared) -> tuple[int, str]:
-        before = self._written(prepared.spec)
+    def _perform(
+        self, app: str, run: Run, request: CommandRequest, prepared: _Prepared
+    ) -> tuple[int, str]:
+        before = self._written(app, prepared.spec)
         exit_code, detail = run.perform(
             self._interpreter,
             prepared.invocation,
             is_merged=request.is_merged,
             time_limit_s=request.time_limit_s,
         )
-        if not detail and (written := self._written(prepared.spec) - before):
+        if not detail and (written := self._written(app, prepared.spec) - before):
             detail = note_of_written(sorted(written))
         return exit_code, detail
 
-    def _written(self, spec: WorkerSpec) -> set[str]:
+    def _written(self, app: str, spec: WorkerSpec) -> set[str]:
         with suppress(OSError):  # a note must not change the outcome
-            return set(self._directories.of(spec).written_in(spec.bundle) if spec.bundle else ())
+            directories = self._directories.of(app, spec)
+            return set(directories.written_in(spec.bundle) if spec.bundle else ())
         return set()

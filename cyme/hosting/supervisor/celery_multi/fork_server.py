@@ -27,6 +27,9 @@ from cyme.models.pools import PATCHING_POOLS
 from cyme.models.workers import Launch
 from cyme.text.masking import masked_text, secrets_of
 from cyme.values import replace
+from cyme.worker_protocol import linux
+from cyme.worker_protocol.other_user import HOME_VARIABLE
+from cyme.worker_protocol.user_files import prepare_places
 
 logger = logging.getLogger(__name__)
 
@@ -108,6 +111,10 @@ class Fork:
             "title": " ".join(command),
             "directory": None if launch.workdir else str(directory),
         }
+        places = []
+        if home := launch.env.get(HOME_VARIABLE):
+            env = {**launch.env, MARKER: str(directory)}
+            places = prepare_places(env, Path(home).stat().st_uid, self._pid)
         if self.why_cold:
             child = self._server.release()
         else:
@@ -117,7 +124,10 @@ class Fork:
             child = Child(self._pid)
         try:
             _send_file(self._channel, log_fd)
-            _send(self._channel, identity)
+            _send(self._channel, {**identity, "places": places} if places else identity)
+            for place in places:
+                _receive(self._channel)
+                _send_directory(self._channel, Path(place.directory))
             _receive(self._channel)
         except BaseException:
             child.abandon()
@@ -302,12 +312,19 @@ class ForkServer:
             answer = _receive(ours)
             if "changed" in answer:
                 raise Unusable(f"{answer['changed']} changes while the application is loaded")  # noqa: TRY301 - the socket is closed below
+            self._check_user_of(answer["pid"])
         except BaseException as exc:
             ours.close()
             if isinstance(exc, OSError):
                 raise Unusable(f"the fork server did not fork ({exc.strerror or exc})") from exc
             raise
         return ours, answer["pid"]
+
+    def _check_user_of(self, pid: int) -> None:
+        """Keep an application from naming another user's process, which the branch would signal."""
+        home = dict(self.shared.env).get(HOME_VARIABLE)
+        if home and Path(linux.proc_path(pid, "")).stat().st_uid != Path(home).stat().st_uid:
+            raise Unusable("the fork server has named a process of another user")
 
     def _fork_sender(self, source: ApplicationSource, fd: int) -> ForkedSender | None:
         # A sender's variables include the broker of its workers, if the application names none.
@@ -349,6 +366,14 @@ def split_command(command: Sequence[str]) -> tuple[tuple[str, ...], list[str]]:
 def _send_file(channel: socket.socket, fd: int) -> None:
     attached = (socket.SOL_SOCKET, socket.SCM_RIGHTS, fd.to_bytes(4, sys.byteorder))
     channel.sendmsg([b"."], [attached])
+
+
+def _send_directory(channel: socket.socket, directory: Path) -> None:
+    descriptor = linux.open_as_path(directory)
+    try:
+        _send_file(channel, descriptor)
+    finally:
+        os.close(descriptor)
 
 
 def _send(channel: socket.socket, message: object) -> None:

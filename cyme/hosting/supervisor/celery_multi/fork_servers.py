@@ -36,7 +36,6 @@ from cyme.interpreter.programs import Interpreter
 from cyme.models.application import ApplicationSource
 from cyme.models.workers import CodeVersion, Launch
 from cyme.worker_protocol import linux
-from cyme.worker_protocol.other_user import HOME_VARIABLE
 
 logger = logging.getLogger(__name__)
 
@@ -67,8 +66,7 @@ class ForkServers:
     def head_start(self, guess: Launch, source: ApplicationSource) -> Iterator[None]:
         """Start a server that ``fork`` may complete within a block."""
         is_full = len(self._head_starts) >= SERVERS_MAX
-        can_fork = linux.HAS_PROC and HOME_VARIABLE not in guess.env
-        if source in self._head_starts or is_full or not can_fork:
+        if source in self._head_starts or is_full or not linux.HAS_PROC:
             yield
             return
         shared = self._shared(guess, CodeVersion())
@@ -95,8 +93,6 @@ class ForkServers:
         """
         if not linux.HAS_PROC:
             raise NotForked("a fork server needs Linux")
-        if HOME_VARIABLE in launch.env:  # only root could open the directory of each new worker
-            raise NotForked("shipped code with --uid has no fork server")
         shared = self._shared(launch, version)
         why = self._refusals.pop(launch.instance, "")
         if why and version.needs_cold_start:  # another load would only delay the worker

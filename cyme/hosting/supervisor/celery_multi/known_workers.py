@@ -54,7 +54,7 @@ class Worker(Struct, eq=False):
         if self.main is None or self.is_leaving:
             return False
         # pathlib would take five times as long.
-        return not os.access(f"{self.path}/{PID_FILE}", os.F_OK)
+        return not os.path.exists(f"{self.path}/{PID_FILE}")  # noqa: PTH110 - as above
 
     @property
     def members(self) -> Sequence[Process]:

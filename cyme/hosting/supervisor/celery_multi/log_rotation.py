@@ -26,6 +26,7 @@ from msgspec import Struct
 
 from cyme.hosting.supervisor.celery_multi.log_since import LOG_FILE, record_size
 from cyme.hosting.supervisor.celery_multi.worker_files import SECRETS_FILE
+from cyme.interpreter import as_user
 
 logger = logging.getLogger(__name__)
 
@@ -108,8 +109,8 @@ def _rotate(directory: Path, kept: int) -> None:
     log = directory / LOG_FILE
     first = directory / f"{LOG_FILE}.1"
     owner = log.stat().st_uid
-    if os.geteuid() == 0 != owner:
-        # A worker with --uid cannot create its log, so the name must never be missing.
+    if owner != os.geteuid() and as_user.may_change_user():
+        # A worker of another user cannot create its log, so the name must never be missing.
         fresh = directory / _NEXT_FILE
         fresh.touch(mode=0o600)
         os.chown(fresh, owner, -1)

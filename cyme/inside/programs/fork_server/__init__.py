@@ -16,7 +16,8 @@ messages are lines of JSON:
    ``{"pid": number}``.
 3. The branch sends the child one byte with the worker's output file, and then its ``Identity``. The
    child assumes it, answers ``{}`` and runs the worker. If the branch closes the socket instead,
-   the child ends. So a server that forks too late starts no second worker.
+   the child ends. So a server that forks too late starts no second worker. The identity of
+   another user's worker has ``places``. The child asks for the descriptor of each with ``{}``.
 4. In place of an identity, the branch may send ``{"sender": arguments}``. The child then runs
    ``cyme.inside.programs.sender`` on the file.
 

@@ -26,6 +26,7 @@ from cyme.inside.programs.fork_server.identity import Identity, Inheritance, set
 from cyme.inside.programs.fork_server.loaded_code import LoadedCode
 from cyme.inside.programs.fork_server.side_processes import SideProcesses
 from cyme.worker_protocol import linux
+from cyme.worker_protocol.user_files import Place
 from cyme.worker_protocol.worker_command import COMMAND_VARIABLE
 
 #: A refusal names at most this many hazards.
@@ -169,7 +170,13 @@ def _become_worker(branch: _socket.socket, inheritance: Inheritance, *, is_forke
         if "sender" in order:
             _run_sender(fd, inheritance, order["sender"])
         inheritance.redirect_output(fd)
+        places = order.pop("places", ())
         Identity(**order).assume()
+        for place in places:
+            _send(branch)
+            if (directory := linux.receive_descriptor(branch)) is None:
+                return False
+            Place(*place).assign(directory)
         if is_forked:
             inheritance.make_private()
         _send(branch)

@@ -84,6 +84,33 @@ def test_the_directories_belong_to_the_user_of_the_service(systemd):
     assert (systemd.home.stat().st_uid, directory.stat().st_uid) == (SHOP, SHOP)
 
 
+def test_a_new_service_gets_the_capabilities_for_both_units(systemd):
+    prepared().start()
+    drop_ins = list(systemd.units.glob("cyme-*.service.d/isolation.conf"))
+    assert ["AmbientCapabilities=CAP_SETUID" in it.read_text() for it in drop_ins] == [True, True]
+
+
+def test_an_earlier_branch_keeps_its_user_until_it_is_converted(systemd):
+    (systemd.home / "branch").mkdir(parents=True)
+    (systemd.home / "branch/branch.id").touch()
+    prepared().start()
+    SystemdService().start()  # as an upgrade does
+    assert list(systemd.units.glob("*/isolation.conf")) == []
+    assert "cyme-branch isolate" in SystemdService().described()
+
+    systemd.failing = "restart"
+    with pytest.raises(StartupError):
+        SystemdService().isolate()
+    assert (SystemdService().is_isolating, list(systemd.units.glob("*/isolation.conf"))) == (
+        False,
+        [],
+    )
+
+    systemd.failing = None
+    SystemdService().isolate()
+    assert len(list(systemd.units.glob("*/isolation.conf"))) == 2
+
+
 def test_a_branch_in_the_home_of_the_service_must_move_first(systemd):
     systemd.home.mkdir()
     (systemd.home / "branch.id").touch()

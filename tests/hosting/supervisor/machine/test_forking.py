@@ -14,7 +14,6 @@ from cyme.models.application import ApplicationSource
 from cyme.models.workers import CodeVersion
 from cyme.values import replace
 from cyme.worker_protocol import linux
-from cyme.worker_protocol.other_user import HOME_VARIABLE
 from tests.doubles import recorder
 from tests.hosting.supervisor.machine.fork_programs import ServerPrograms, send
 from tests.launches import launch
@@ -180,13 +179,6 @@ def test_only_linux_has_fork_servers(servers, programs, monkeypatch):
     monkeypatch.setattr(linux, "HAS_PROC", False)
     with pytest.raises(NotForked, match="needs Linux"):
         fork(servers)
-    assert programs.living() == []
-
-
-def test_shipped_code_of_another_user_gets_no_server(servers, programs):
-    wanted = launch_of(env={HOME_VARIABLE: "/homes/shop"})
-    with servers.head_start(wanted, SOURCE), pytest.raises(NotForked, match="--uid"):
-        fork(servers, wanted)
     assert programs.living() == []
 
 
