@@ -107,8 +107,9 @@ class AnySurveys(Struct, frozen=True):
     def nodes(self, broker: Broker, *, wait_s: float) -> frozenset[str]:
         return self.access_to(broker).surveys.nodes(broker, wait_s=wait_s)
 
-    def enable_events(self, broker: Broker, *, wait_s: float) -> RollCall:
-        return self.access_to(broker).surveys.enable_events(broker, wait_s=wait_s)
+    def roll_call(self, broker: Broker, *, enables_events: bool, wait_s: float) -> RollCall:
+        surveys = self.access_to(broker).surveys
+        return surveys.roll_call(broker, enables_events=enables_events, wait_s=wait_s)
 
     def other_mailboxes(self, broker: Broker) -> Sequence[MailboxName]:
         return self.access_to(broker).surveys.other_mailboxes(broker)

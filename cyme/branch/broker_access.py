@@ -19,6 +19,7 @@ from cyme.brokers.connection.serializers import DecoderOf, Serialize
 from cyme.brokers.control.batches import Batches
 from cyme.brokers.control.channels import PRUNE_PERIOD_S, ChannelDirectories
 from cyme.brokers.control.control import CeleryControl
+from cyme.brokers.control.event_switch import RabbitEventSwitch
 from cyme.brokers.control.inspection import CeleryInspections
 from cyme.brokers.control.load import CeleryLoadProbe
 from cyme.brokers.control.relayed import (
@@ -70,6 +71,7 @@ class BrokerParts(Struct, frozen=True, kw_only=True):
     access_to: AccessTo
     gateway: CeleryTaskGateway  # sends tasks and reads their results
     brokers: Brokers  # polls and commands workers
+    event_switch: RabbitEventSwitch
     pollers: QueuePollers  # the monitor of queues fills it
     relay: BrokerRelay
     leases: ClusterLeases  # those of relayed brokers
@@ -122,10 +124,16 @@ def start_brokers(
     )
     leave = PeriodicTask(brokers.leave_idle, period_s=IDLE_CHECK_PERIOD_S, what="leaving brokers")
     base.lifetimes.run(base.dormancy.add(leave, DORMANT_PERIOD_S))
+    event_switch = RabbitEventSwitch(
+        base.branch_id, base.clock, serializers.serialize, serializers.decoder_of
+    )
+    if base.settings.watch:
+        base.lifetimes.run(event_switch)
     return BrokerParts(
         access_to=access_to,
         gateway=gateway,
         brokers=brokers,
+        event_switch=event_switch,
         pollers=QueuePollers(),
         relay=relay,
         leases=leases,

@@ -119,6 +119,7 @@ def service_parts(
         polled_queues=pollers.known,
         inspections=inspections,
         surveys=AnySurveys(access_to),
+        event_switch=broker_parts.event_switch,
         browser=KombuBrowser(base.branch_id),
         limit_reader=AnyLimitReader(access_to),
         open_rules=partial(open_rules, base.branch_id),

@@ -24,8 +24,8 @@ class WorkerSurveys(Protocol):
     def nodes(self, broker: Broker, *, wait_s: float) -> frozenset[str]:
         """Return the names of all workers that answer a ping; takes the whole of ``wait_s``."""
 
-    def enable_events(self, broker: Broker, *, wait_s: float) -> RollCall:
-        """Do as ``nodes`` with the one command that changes workers: switch their events on."""
+    def roll_call(self, broker: Broker, *, enables_events: bool, wait_s: float) -> RollCall:
+        """Do as ``nodes`` for watched workers. It alone may change them: switch their events on."""
 
     def other_mailboxes(self, broker: Broker) -> Sequence[MailboxName]:
         """Return where else on the server workers listen, or did; empty if it does not show it."""
@@ -96,6 +96,32 @@ class WorkerSurveys(Protocol):
 
     def rejected(self, broker: Broker, *, timeout_s: float) -> Set[str]:
         """Return the ids of the tasks that workers have rejected, and that the broker repeats."""
+
+
+#: Called with the node names whose events are off, and since when (seconds since 1970). It is
+#: called throughout an alarm and at its end, and must neither wait nor raise.
+AlarmFollower = Callable[[Broker, Collection[str], float], None]
+
+
+class EventSwitch(Protocol):
+    """Switches task events on at a broker that ``has_alarms``. No method waits or raises.
+
+    What it has switched on is off during an alarm, and after the end of the last watch.
+    """
+
+    def turn_on(self, broker: Broker) -> None:
+        """Send the command to all workers, as soon as the broker takes it."""
+
+    def refuses(self, node: str) -> bool:
+        """Return whether a worker has answered the last command with an error."""
+
+    def note_age(self, node: str, age_s: float) -> None:
+        """Note the most seconds that a worker has run. A new process may have events of its own."""
+
+    def note_namesakes(self, node: str, workers: int) -> None:
+        """Note how many workers have a node name."""
+
+    def follow(self, follower: AlarmFollower) -> None: ...
 
 
 class QueuePass(Protocol):

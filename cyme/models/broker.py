@@ -35,6 +35,8 @@ class BrokerKind:
     enforces_prefetch: bool = False  # elsewhere a worker keeps to its prefetch count by itself
     #: It closes the channel of a worker that does not acknowledge a task in time.
     has_consumer_timeout: bool = False
+    #: When it is short of memory or disk, it blocks each connection that publishes.
+    has_alarms: bool = False
     #: It delivers a task again after a time, even if a worker still has it. This is Kombu's
     #: default for that time, in seconds; 0 if it has none.
     visibility_timeout_s: float = 0.0
@@ -107,6 +109,7 @@ RABBITMQ = BrokerKind(
     has_queue_arguments=True,
     enforces_prefetch=True,
     has_consumer_timeout=True,
+    has_alarms=True,
     has_identity=True,
     has_nodes=True,
     has_leases=True,

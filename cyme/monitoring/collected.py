@@ -265,6 +265,13 @@ class Collected:
         self.ledger.note_ended(workers, self.clock.wall())
         self._record_losses()
 
+    def note_alarm(self, nodes: Collection[str], since: float) -> None:
+        """Record that the events of some workers have been off until now, because of an alarm."""
+        now = self.clock.wall()
+        self.ledger.reconciliation.distrust(nodes, now)
+        self.ledger.note_gap(now)
+        self.history.note_loss(Span(since - IN_FLIGHT_S, now, Reason.BROKER_ALARM.value, self.key))
+
     def _record_losses(self) -> None:
         for found in self.ledger.reconciliation.pop_losses():
             loss = found._replace(broker=self.key)

@@ -39,6 +39,7 @@ class Reason(StrEnum):
     EVENTS_LOST = "events-lost"
     EVENTS_DELAYED = "events-delayed"
     EVENTS_OFF = "events-off"
+    BROKER_ALARM = "broker-alarm"
     EXPIRED = "expired"
     EARLIER_VERSION = "earlier-version"
     TURNED_OFF = "turned-off"
@@ -57,6 +58,7 @@ _DETAILS: Final[dict[str, str]] = {
     Reason.EVENTS_LOST: "a worker ran tasks whose events did not arrive",
     Reason.EVENTS_DELAYED: "task events wait in a worker until the broker takes them",
     Reason.EVENTS_OFF: "a worker ran tasks while its events were off",
+    Reason.BROKER_ALARM: "the broker had an alarm, so the task events of plain workers were off",
     Reason.EXPIRED: "entries are not kept for so long",
     Reason.EARLIER_VERSION: "a branch runs an earlier Cyme, which cannot report what it lacks",
     Reason.TURNED_OFF: "the history is turned off, so only recent tasks are known",
@@ -64,9 +66,10 @@ _DETAILS: Final[dict[str, str]] = {
 }
 
 
-_OF_EVENTS: Final = frozenset(
-    {Reason.EVENTS_DROPPED, Reason.BROKER_DROPPED, Reason.EVENTS_LOST, Reason.EVENTS_DELAYED}
-)
+_OF_EVENTS: Final = frozenset({
+    Reason.EVENTS_DROPPED, Reason.BROKER_DROPPED, Reason.EVENTS_LOST, Reason.EVENTS_DELAYED,
+    Reason.BROKER_ALARM,
+})  # fmt: skip
 
 
 class Outage(NamedTuple):

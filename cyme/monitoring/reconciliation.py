@@ -419,11 +419,11 @@ class Reconciliation:
         account = self._accounts.get((node, answer.pid)) or self._open(node, answer.pid, now)
         account.take_answer(answer, sends, now - self._since, now)
 
-    def distrust(self, node: str, now: float) -> None:
-        """Excuse a node name that several workers use, because their counts would be mixed up."""
+    def distrust(self, nodes: Container[str], now: float) -> None:
+        """Excuse node names whose events were off, or whose workers' counts would be mixed up."""
         self._since = max(self._since, now)
         for (name, _), account in self._accounts.items():
-            if name == node:
+            if name in nodes:
                 account.excuse()
 
     def note_ended(self, nodes: Container[str], now: float) -> None:

@@ -64,7 +64,7 @@ class FleetArea:
             controller.queues,
             workers,
             reporting.unmanaged_workers.refresh,
-            brokers,
+            reporting.watched_events,
             core.telemetry.watched_apps,
             self.groups,
             task_area.queue_pauses,

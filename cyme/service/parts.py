@@ -12,7 +12,7 @@ from cyme.application.known import KnownApplications
 from cyme.brokers.interfaces import Inspections, LoadProbe
 from cyme.brokers.keys import NamespaceOf
 from cyme.brokers.monitors import Brokers
-from cyme.brokers.surveys import LimitReader, OpenRules, QueueBrowser, WorkerSurveys
+from cyme.brokers.surveys import EventSwitch, LimitReader, OpenRules, QueueBrowser, WorkerSurveys
 from cyme.brokers.task_interfaces import ListenerOf, TaskGateway
 from cyme.controller.interfaces import Supervision
 from cyme.events.log import Journal
@@ -78,7 +78,7 @@ class Parts(Struct, frozen=True, kw_only=True):
 
     supervisor: Supervision
     workers_not_ready: Callable[[], str] = str  # why a container is not ready; else empty
-    starts_with_events: bool = True  # whether its workers send task events by default
+    starts_with_events: bool = True  # whether it switches the task events of workers on
     known_applications: KnownApplications
     machine: Machine
     log_files: WorkerLogs
@@ -94,6 +94,7 @@ class Parts(Struct, frozen=True, kw_only=True):
     polled_queues: Callable[[], Sequence[QueueVitals]]  # the latest figures of that monitor
     inspections: Inspections
     surveys: WorkerSurveys
+    event_switch: EventSwitch
     worker_sources: Sequence[WorkerSource] = ()  # besides the supervisor and the surveys
     browser: QueueBrowser
     limit_reader: LimitReader

@@ -17,6 +17,7 @@ from cyme.features.tasks.sorting import TaskSorting
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.features.vitals.use_cases import Vitals
 from cyme.features.workers.instance_workers import InstanceWorkers
+from cyme.features.workers.task_events import WatchedEvents
 from cyme.features.workers.unmanaged_workers import UnmanagedWorkers
 from cyme.features.workers.use_cases import Workers
 from cyme.features.workers.watch_coverage import WatchCoverage
@@ -41,7 +42,12 @@ class ReportingArea:
         self.account_reports = AccountReports(context, self.task_reports, telemetry)
         self.performance = PerformanceReports(context, telemetry)
         coverage = WatchCoverage()
-        self.unmanaged_workers = UnmanagedWorkers(context, telemetry, parts.surveys, coverage)
+        self.watched_events = WatchedEvents(
+            telemetry, parts.surveys, parts.brokers, parts.event_switch, parts.starts_with_events
+        )
+        self.unmanaged_workers = UnmanagedWorkers(
+            context, telemetry, parts.surveys, self.watched_events, coverage
+        )
         self.running_workers = Workers(
             context,
             InstanceWorkers(context, statuses),

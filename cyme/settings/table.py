@@ -379,8 +379,9 @@ class Settings:
     )
     without_task_events: bool = setting(
         kinds.switch,
-        "Start workers without task events. This saves a little time for each task, but Cyme "
-        "cannot monitor the tasks. Running workers are not restarted to apply this.",
+        "Start workers without task events, and do not switch on those of watched workers. This "
+        "saves a little time for each task, but Cyme cannot monitor the tasks. Running workers are "
+        "not restarted to apply this.",
     )
     autoreload: bool = setting(
         kinds.switch, "Restart workers when the code of their application changes. For development."

@@ -8,13 +8,39 @@ from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence, Set
 from contextlib import contextmanager
 
-from cyme.brokers.surveys import Peek
+from cyme.brokers.surveys import AlarmFollower, Peek
 from cyme.errors import CymeError
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
 from cyme.models.releases.outlines import HeldCall, Outline
 from cyme.models.running_workers import MailboxName, Namesakes, RollCall, WorkerProfile
 from cyme.models.tasks import WaitingTask
+
+
+class FakeEventSwitch:
+    """The ``EventSwitch`` port. Its attributes have what it was told, and who refuses."""
+
+    def __init__(self) -> None:
+        self.turns = 0
+        self.refusing: set[str] = set()
+        self.ages_s: dict[str, float] = {}
+        self.namesakes: dict[str, int] = {}
+        self.followers: list[AlarmFollower] = []
+
+    def turn_on(self, broker: Broker) -> None:
+        self.turns += 1
+
+    def refuses(self, node: str) -> bool:
+        return node in self.refusing
+
+    def note_age(self, node: str, age_s: float) -> None:
+        self.ages_s[node] = age_s
+
+    def note_namesakes(self, node: str, workers: int) -> None:
+        self.namesakes[node] = workers
+
+    def follow(self, follower: AlarmFollower) -> None:
+        self.followers.append(follower)
 
 
 class FakeSurveys:
@@ -29,6 +55,7 @@ class FakeSurveys:
         cancel_outcomes: Their answers after a cancel; by default no task had begun.
         rejected_ids: The failed tasks that the broker will deliver again.
         pings: How often all workers were pinged.
+        enablings: How many roll calls have switched their events on.
         mailboxes: Where else workers listen.
         queues: The queues that the broker names by itself.
         passing: The queues that messages keep passing through.
@@ -45,6 +72,7 @@ class FakeSurveys:
         self.cancel_outcomes: dict[str, CancelOutcome] = {}
         self.rejected_ids: set[str] = set()
         self.pings = 0
+        self.enablings = 0
         self.mailboxes: list[MailboxName] = []
         self.queues: set[str] = set()
         self.passing: set[str] = set()
@@ -55,7 +83,8 @@ class FakeSurveys:
         self.pings += 1
         return frozenset(self.workers)
 
-    def enable_events(self, broker: Broker, *, wait_s: float) -> RollCall:
+    def roll_call(self, broker: Broker, *, enables_events: bool, wait_s: float) -> RollCall:
+        self.enablings += enables_events
         return RollCall(self.nodes(broker, wait_s=wait_s), frozenset(self.others))
 
     def other_mailboxes(self, broker: Broker) -> Sequence[MailboxName]:

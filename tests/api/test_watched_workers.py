@@ -107,8 +107,8 @@ def test_a_worker_is_not_blamed_while_its_application_loads(watching, monkeypatc
     with monkeypatch.context() as patch:
         patch.setattr(
             watching.surveys,
-            "enable_events",
-            recorder(watching.surveys.enable_events, side_effect=still_loading("It")),
+            "roll_call",
+            recorder(watching.surveys.roll_call, side_effect=still_loading("It")),
         )
         assert listed() == ("Cyme has not asked it, because its application is still loading.",)
         assert "still loading" in watching.client.get("/cluster/why/").json["unknown"][0]

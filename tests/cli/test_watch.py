@@ -165,6 +165,13 @@ def test_an_application_names_its_own_broker(cli, started, monkeypatch):
     assert shop["CYME_INSTANCE_DIR"] != post["CYME_INSTANCE_DIR"]
 
 
+def test_a_watch_can_leave_task_events_off_and_keeps_its_history(cli, started):
+    cli("watch redis://127.0.0.1:1/0 --without-task-events")
+    cli("watch redis://127.0.0.1:1/0")
+    (_, off), (_, usual) = started
+    assert off == {**usual, "CYME_WITHOUT_TASK_EVENTS": "1"}
+
+
 def test_a_worker_command_names_the_application(cli, started):
     cli("watch --worker-command 'shop-server celery worker'")
     cli("watch --worker-command 'post-server celery worker'")
@@ -206,18 +213,24 @@ def test_an_option_without_effect_is_refused(cli, started, words, fault):
     assert (fault in cli(f"watch {words}", code=Exit.USAGE).err, started) == (True, [])
 
 
+def broadcasts(branch):
+    """Return how often a watch has switched events on, apart from its start and its surveys."""
+    if turns := branch.event_switch.turns:
+        return turns - 1 - branch.surveys.pings
+    return branch.controls.calls.count(("enable_events", "{}"))
+
+
 def test_a_worker_that_does_not_answer_gets_few_commands_and_is_named(watching, url, cli):
     service, surveys = watching.service, watching.surveys
     service.telemetry.collecting.judge()
-    watching.controls.calls.clear()
-    before = surveys.pings
+    before, earlier_broadcasts = surveys.pings, broadcasts(watching)
     for _ in range(12):
         watching.clock.advance(ENABLE_EVENTS_PERIOD_S)
         beat = WorkerEvent("own@box", watching.clock.wall(), online=True)
         watching.listeners.deliver(service.parts.default_broker, beat)
         service.watching.step()
         service.running_workers.unsupervised()
-    assert (surveys.pings - before, watching.controls.calls) == (2, [])
+    assert (surveys.pings - before, broadcasts(watching)) == (2, earlier_broadcasts)
     output = cli("why", code=Exit.UNREACHABLE).out
     assert ("own@box" in output, "Nothing is stuck" in output) == (True, False)
 
@@ -249,13 +262,13 @@ def test_attached_workers_are_surveyed_once_a_minute(watching, additions, survey
         service.watching.step()
         counts.append(watching.surveys.pings)
     assert counts[-1] - counts[-13] == surveys
-    assert (len(watching.controls.calls) > 12) == (not additions)
+    assert (broadcasts(watching) > 12) == (not additions)
     watching.surveys.workers["new@box"] = PLAIN
     beat = WorkerEvent("new@box", watching.clock.wall(), online=True)
     watching.listeners.deliver(service.parts.default_broker, beat)
-    watching.controls.calls.clear()
+    before = broadcasts(watching)
     service.watching.step()
-    assert watching.controls.calls == [("enable_events", "{}")]
+    assert broadcasts(watching) == before + 1
 
 
 @pytest.mark.parametrize(("scheme", "surveys"), [("amqp", 1), ("redis", 4)])
@@ -276,14 +289,14 @@ def test_a_plain_neighbour_is_surveyed_often_where_that_shows_its_drops(branch, 
         service.watching.step()
         counts.append(branch.surveys.pings)
     assert counts[-1] - counts[-13] == surveys
-    assert branch.controls.calls.count(("enable_events", "{}")) == 17
+    assert broadcasts(branch) == 17
 
 
 def test_events_are_switched_on_and_a_queue_outlives_its_worker(watching):
     watching.surveys.workers.clear()
     watching.clock.advance(60.0)
     watching.service.watching.step()
-    assert watching.controls.calls == [("enable_events", "{}")], "only while a worker is there"
+    assert broadcasts(watching) == 1, "only while a worker is there"
     assert watching.service.queues.names("watched") == ["orders"]
     assert watching.service.running_workers.unsupervised() == []
 

@@ -42,7 +42,7 @@ from cyme.testing import (
     MemoryStore,
 )
 from cyme.testing.scaling import FakeLoadProbe
-from cyme.testing.surveys import FakeBrowser, FakeSurveys
+from cyme.testing.surveys import FakeBrowser, FakeEventSwitch, FakeSurveys
 from cyme.values import field_names, replace
 
 BROKER = Broker("redis://:hush@127.0.0.1:7000/0")
@@ -123,6 +123,7 @@ def idle_parts(**given):
         "watched_app": None,
         "watched_parameters": None,
         "worker_sources": (),
+        "starts_with_events": True,
         "workers_not_ready": str,
         "takes": lambda info: info.is_alive,
         "known_applications": NoApplications(),
@@ -168,6 +169,7 @@ class House:
         self.inspections = FakeInspections()
         self.load = FakeLoadProbe()
         self.surveys = FakeSurveys()
+        self.event_switch = FakeEventSwitch()
         self.browser = FakeBrowser()
         self.stacks = FakeStacks()
         self.kept_tokens = FakeTokenKeeping()
@@ -219,6 +221,7 @@ class House:
             inspections=self.inspections,
             load_probe_of=lambda _broker: self.load,
             surveys=self.surveys,
+            event_switch=self.event_switch,
             browser=self.browser,
             read_stacks=self.stacks.read,
             alerts=lambda: self.alerts,

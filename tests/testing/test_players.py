@@ -170,7 +170,7 @@ def surveyed(clock, broker):
 @pytest.mark.parametrize(("broker", "shared"), [(REDIS, {"celery@twin"}), (RABBITMQ, set())])
 def test_only_redis_shows_that_a_name_answers_twice(clock, broker, shared):
     player, surveys = surveyed(clock, broker)
-    roll_call = surveys.enable_events(player.address, wait_s=1)
+    roll_call = surveys.roll_call(player.address, enables_events=True, wait_s=1)
     assert roll_call == RollCall(frozenset({"celery@twin", "celery@single"}), frozenset(shared))
 
 

@@ -223,6 +223,7 @@ def _served(
         polled_queues=tuple,
         inspections=unsupported("asks workers"),
         surveys=unsupported("asks workers"),
+        event_switch=unsupported("switches the events of workers"),
         browser=unsupported("reads the tasks in queues"),
         open_rules=unsupported("stores the rules for attached workers"),
         limit_reader=unsupported("reads the figures of limits"),

@@ -111,6 +111,12 @@ def complete_replies(asked: Sequence[PendingCommand]) -> dict[str, dict[str, obj
     return {node: {each.command: each.answers[node] for each in asked} for node in nodes}
 
 
+def control_exchange(broker: Broker) -> Exchange:
+    """Return the exchange through which commands reach all workers."""
+    name = f"{broker.options.control_exchange}.pidbox"
+    return Exchange(name, type="fanout", durable=False, delivery_mode="transient")
+
+
 class ReplyNames:
     """Lends names to short-lived mailboxes.
 
@@ -154,12 +160,7 @@ class Mailbox:
         self._latency = latency_of(broker)
         self._decode = decode or read
         self._serialize = serialize or partial(written, accepts=options.accepts)
-        self._workers = Exchange(
-            f"{options.control_exchange}.pidbox",
-            type="fanout",
-            durable=False,
-            delivery_mode="transient",
-        )
+        self._workers = control_exchange(broker)
         if connection.transport.driver_type == "amqp":
             # The broker may still keep the queue for a connection that was lost. On Redis the name
             # stays, so that the next connection removes answers that came too late.

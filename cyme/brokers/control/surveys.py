@@ -84,7 +84,6 @@ BROKER_TIMEOUT_S = 3.0
 #: survey that its caller ends could not report the load, and the workers would seem silent.
 APPLICATION_TIMEOUT_S = 3.5
 
-_ENABLE_EVENTS = "enable_events"
 #: A worker answers in this order, and has a profile once it has answered ``registered``. Without
 #: ``stats`` it would seem to be a plain worker, and its queues would go to the watch's own app.
 _PROFILE = ("active_queues", "stats", "registered", "active")
@@ -107,7 +106,7 @@ class CelerySurveys:
         self._passages: Passages | None = None  # a branch watches one broker
         self._watched: Broker | None = None
         #: The mailbox of the watched broker, while it is idle. A Redis may allow few connections,
-        #: so there it stays only for one survey: from ``enable_events`` to ``deliveries``.
+        #: so there it stays only for one survey: from ``roll_call`` to ``deliveries``.
         self._kept: dict[Broker, Mailbox] = {}
         self._kept_names = ReplyNames()  # no other mailbox may read its replies
         self._batches = batches or Batches()
@@ -115,11 +114,11 @@ class CelerySurveys:
     def nodes(self, broker: Broker, *, wait_s: float) -> frozenset[str]:
         return self._ask_all(broker, "ping", wait_s).nodes
 
-    def enable_events(self, broker: Broker, *, wait_s: float) -> RollCall:
+    def roll_call(self, broker: Broker, *, enables_events: bool, wait_s: float) -> RollCall:
         self._watched = broker
         for earlier in self._kept.keys() - {broker}:
             self._kept.pop(earlier).close(CLOSE_TIMEOUT_S)
-        return self._ask_all(broker, _ENABLE_EVENTS, wait_s)
+        return self._ask_all(broker, "enable_events" if enables_events else "ping", wait_s)
 
     def _ask_all(self, broker: Broker, command: str, wait_s: float) -> RollCall:
         if not is_ready(broker, self._serialize, APPLICATION_TIMEOUT_S, self._decoder_of):
@@ -304,7 +303,8 @@ class CelerySurveys:
         serialize = serializer_for(broker, self._serialize)
         decode = self._decoder_of(broker)
         connection = connection_to(broker, self._name)
-        keeps = broker.kind is RABBITMQ or commands[0].command == _ENABLE_EVENTS
+        is_roll_call = commands[0].is_for_all and broker == self._watched
+        keeps = broker.kind is RABBITMQ or is_roll_call
         with (self._kept_names if keeps else self._reply_names).lend() as name:
             mailbox = Mailbox(connection, broker, name, serialize, decode)
             self._ask_with(mailbox, mailbox.open, broker, commands, timeout_s, keeps=keeps)

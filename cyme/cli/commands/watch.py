@@ -64,6 +64,7 @@ _FLEET_FILE = click.Path(readable=False)
 @option("--apply FILE", "A fleet file with the apps' limits and schedules.", type=_FLEET_FILE)
 @option("--prune", "Delete those that the file once declared and now lacks.")
 @option("--show-arguments", "Store the arguments and results of tasks, to show and search them.")
+@option("--without-task-events", "Do not switch task events on. Only workers with -E show tasks.")
 @option("--key-prefix TEXT", "The workers' global_keyprefix on Redis.")
 @option("--control-exchange NAME", "Their control_exchange.  [default: celery]")
 @option("--event-exchange NAME", "Their event_exchange.  [default: celeryev]")
@@ -78,6 +79,7 @@ def watch(
     python: str | None,
     worker_command: str | None = None,
     show_arguments: bool = False,
+    without_task_events: bool = False,
     apply: str | None = None,
     prune: bool = False,
     url_prefix: str | None = None,
@@ -118,8 +120,11 @@ def watch(
     if state is not None:
         variables.setdefault("CYME_INSTANCE_DIR", str(state / "watch" / name))
         variables |= _with_read_only(session, state, Path(variables["CYME_INSTANCE_DIR"]))
-    if show_arguments:
-        variables["CYME_WATCH_SHOW_ARGUMENTS"] = "1"
+    switches = {
+        "CYME_WATCH_SHOW_ARGUMENTS": show_arguments,
+        "CYME_WITHOUT_TASK_EVENTS": without_task_events,
+    }
+    variables |= {variable: "1" for variable, is_on in switches.items() if is_on}
     if port is not None:
         variables["CYME_ADDRESS"] = f":{port}"
     if url_prefix is not None:

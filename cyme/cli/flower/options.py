@@ -156,6 +156,11 @@ def value_of(options: Options, name: str) -> str:
     return options[name].value if name in options else ""
 
 
+def is_off(options: Options, name: str) -> bool:
+    """Return whether the user has switched an option off, and not only left it out."""
+    return name in options and not options[name].value
+
+
 def _after_foreign(words: list[str], line: CommandLine) -> list[str]:
     """Note the words at the start that are no option of Flower, and return the others."""
     for length in (1, 2):  # a value may be the next word

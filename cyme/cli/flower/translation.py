@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from cyme.cli.exits import BadUsage
-from cyme.cli.flower.options import IDLE, OPEN_API, Options, value_of
+from cyme.cli.flower.options import IDLE, OPEN_API, Options, is_off, value_of
 
 USUAL_PORT: Final = "5555"
 
@@ -56,6 +56,8 @@ def variables_of(options: Options) -> dict[str, str]:
     for name, variable in _SAME.items():
         if (value := value_of(options, name)) and not _why_idle(name, value, options):
             variables[variable] = value
+    if is_off(options, "enable_events"):
+        variables["CYME_WITHOUT_TASK_EVENTS"] = "1"
     if bounds := _finite_bounds(options):
         variables["CYME_FLOWER_BUCKETS"] = ", ".join(bounds)
     if level := _log_level(options):
@@ -100,8 +102,6 @@ def notes(options: Options) -> Iterator[str]:
 def _why_idle(name: str, value: str, options: Options) -> str:
     if name == "port" and _is_of_service(value):
         return "it is the address that Kubernetes or Docker sets for a service named flower"
-    if name == "enable_events" and not value:
-        return "a watch always switches the task events of workers on"
     if name in {"certfile", "keyfile"} and value_of(options, "unix_socket"):
         return "neither Flower nor Cyme serves TLS at a Unix socket"
     if name == "db" and not value_of(options, "persistent"):

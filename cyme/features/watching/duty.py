@@ -3,7 +3,7 @@
 The queues become records, so everything that works on declared queues works on them. A record
 outlives the last worker of its queue, which is how that loss is noticed.
 
-Without a pause, the only command that changes a worker is ``enable_events``. Cyme declares a queue
+Without a pause, the only commands that change a worker switch its events. Cyme declares a queue
 at the broker only for an instance or a task that it sends, so these records change nothing there.
 """
 
@@ -13,7 +13,6 @@ import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final
 
-from cyme.brokers.monitors import Brokers
 from cyme.controller.apps import Apps
 from cyme.controller.proposals import queues_after
 from cyme.controller.queues import Queues
@@ -22,6 +21,7 @@ from cyme.errors import BrokerUnavailable, Conflict, CymeError, InvalidRequest
 from cyme.features.watching.groups import StoredGroups
 from cyme.features.watching.pauses import QueuePauses
 from cyme.features.watching.unconsumed import UnconsumedQueues
+from cyme.features.workers.task_events import WatchedEvents
 from cyme.features.workers.use_cases import Workers
 from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.models.access import Caller, Role
@@ -37,14 +37,13 @@ from cyme.values import replace
 
 logger = logging.getLogger(__name__)
 
-#: A worker forgets the command when it reconnects, so it is repeated this often, as Flower does.
+#: A new worker may announce itself to nobody, so the command is repeated, as Flower does.
 ENABLE_EVENTS_PERIOD_S: Final = timer_s(5.0)
-#: The first command waits for the heartbeats of workers, which show who does not answer it.
+#: The first survey waits for the heartbeats of workers, which show who does not answer it.
 LISTEN_S: Final = timer_s(3.0)
 
-#: Timeouts for a write and for the broadcast, and the pause between equal warnings, in seconds.
+#: The timeout for a write, and the pause between equal warnings, in seconds.
 WRITE_TIMEOUT_S: Final = 10.0
-COMMAND_TIMEOUT_S: Final = 3.0
 LOG_PERIOD_S: Final = 600.0
 
 _CALLER: Final = Caller(Role.ADMIN, "--watch")
@@ -58,7 +57,7 @@ class Watching(UseCases):
         queues: Queues,
         workers: Workers,
         survey_if_due: Callable[[], None],
-        brokers: Brokers,
+        events: WatchedEvents,
         watched_apps: WatchedApps,
         groups: StoredGroups,
         pauses: QueuePauses,
@@ -72,7 +71,7 @@ class Watching(UseCases):
         self._queues = queues
         self._workers = workers
         self._survey_if_due = survey_if_due
-        self._brokers = brokers
+        self._events = events
         self._watched_apps = watched_apps
         self._groups = groups
         self._pauses = pauses
@@ -94,6 +93,7 @@ class Watching(UseCases):
             return
         try:
             self._keep(self.app, {"broker": self._default_broker, **(self._parameters or {})})
+            self._events.resume(self._watched_apps.broker)  # only the app has its options
             self._watched_apps.review()
             for name in self._watched_apps.names():
                 self._keep_announced(name, has_workers=False)
@@ -116,8 +116,7 @@ class Watching(UseCases):
                     self._log.warn("Cyme cannot see", each)
                 # A new plain worker gets the command from the survey that finds it.
                 if workers.coverage.may_broadcast and not workers.coverage.is_complete:
-                    control = self._brokers.control(workers.watched_broker)
-                    control.tell_all("enable_events", {}, timeout_s=COMMAND_TIMEOUT_S)
+                    self._events.broadcast(workers.watched_broker)
                 for app in self._watched_apps.names():
                     self._pauses.keep(app)
                 self._unconsumed.step(self.app)

@@ -24,6 +24,7 @@ from cyme.errors import AWAIT_LOAD, CymeError
 from cyme.features.workers.broker_plans import BrokerPlan, broker_plans, is_of_instance
 from cyme.features.workers.interfaces import WORKER_SURVEY_TIMEOUT_S
 from cyme.features.workers.kept_descriptions import KeptDescriptions
+from cyme.features.workers.task_events import WatchedEvents
 from cyme.features.workers.watch_coverage import WatchCoverage
 from cyme.features.workers.worker_descriptions import WorkerDescriptions
 from cyme.greenlets.gather import for_all
@@ -83,11 +84,13 @@ class UnmanagedWorkers(UseCases):
         context: Context,
         telemetry: TaskMonitor,
         surveys: WorkerSurveys,
+        events: WatchedEvents,
         coverage: WatchCoverage,
     ) -> None:
         super().__init__(context)
         self._telemetry = telemetry
         self._surveys = surveys
+        self._events = events
         self._coverage = coverage
         self._apps = self._telemetry.watched_apps
         self._rosters: dict[Broker, Roster] = {}
@@ -217,7 +220,7 @@ class UnmanagedWorkers(UseCases):
         began_at = self._clock.monotonic()
         answered_before = set(filter(coverage.has_answered, heard)) - coverage.deaf.keys()
         wait_s = FIRST_PING_S if heard - answered_before else PING_TIMEOUT_S
-        call = self._surveys.enable_events(broker, wait_s=_timeout_s(wait_s, len(heard)))
+        call = self._events.roll_call(broker, wait_s=_timeout_s(wait_s, len(heard)))
         responders = call.nodes
         profiles = self._with_taken_queues(self._profiles(broker, answered_before | responders))
         answered = {node for node in responders if not self._is_managed(node)} | profiles.keys()
@@ -258,7 +261,7 @@ class UnmanagedWorkers(UseCases):
         for node, profile in profiles.items():
             sends = by_node.get(node, Sends.UNKNOWN)
             if _are_several(node, namesakes.get(node, Namesakes()), call):
-                collected.ledger.reconciliation.distrust(node, self._clock.wall())
+                collected.ledger.reconciliation.distrust({node}, self._clock.wall())
             elif profile.own_count is not None:
                 is_attached = "refused-messages" in profile.announcement.additions
                 collected.compare(
@@ -291,6 +294,8 @@ class UnmanagedWorkers(UseCases):
             namesakes = self._find_namesakes(plan, call, profiles)
             if self._is_of_watched(plan):
                 self._compare_counts(plan.broker, call, profiles, namesakes)
+                took_s = self._clock.wall() - began_at
+                self._events.note_survey(plan.broker, profiles, namesakes, took_s)
             self._look_for_connections(plan, call.nodes | profiles.keys(), namesakes)
         if self._is_of_watched(plan):
             self._follow_idle_queues(plan)

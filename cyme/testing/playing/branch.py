@@ -47,7 +47,7 @@ from cyme.testing.playing.ports import SceneBroker, SceneCode, SceneSupervisor
 from cyme.testing.playing.scene import APP, BRANCH, KILLED, Scene, label_of, workdir_of
 from cyme.testing.playing.surveys import SceneSurveys
 from cyme.testing.store import MemoryStore
-from cyme.testing.surveys import FakeBrowser, FakeSurveys
+from cyme.testing.surveys import FakeBrowser, FakeEventSwitch, FakeSurveys
 from cyme.testing.tasks import FakeTaskGateway
 from cyme.testing.tokens import FakeTokenKeeping
 from cyme.testing.worker_logs import FakeWorkerLogs
@@ -187,6 +187,7 @@ class Branch:
             ),
             "polled_queues": pollers.known,
             "surveys": SceneSurveys(scene, broker) if scene.setup.is_attached else FakeSurveys(),
+            "event_switch": FakeEventSwitch(),
             "open_rules": _no_rules,
             "browser": FakeBrowser(),
             "cancelled": CancelledTasks(None, clock),

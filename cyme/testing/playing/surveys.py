@@ -21,9 +21,10 @@ class SceneSurveys(FakeSurveys):
         self._broker = broker
 
     def nodes(self, broker: Broker, *, wait_s: float) -> frozenset[str]:
-        return self.enable_events(broker, wait_s=wait_s).nodes
+        return self.roll_call(broker, enables_events=False, wait_s=wait_s).nodes
 
-    def enable_events(self, broker: Broker, *, wait_s: float) -> RollCall:
+    def roll_call(self, broker: Broker, *, enables_events: bool, wait_s: float) -> RollCall:
+        self.enablings += enables_events
         every = [each.node for each in self._scene.at(broker).workers.values()]
         answers = Counter(it.node for it in self._broker.control(broker).answering(every, wait_s))
         if self._scene.setup.is_amqp:  # The workers of one name take turns with its commands.

@@ -36,7 +36,7 @@ def binding(queue):
 
 def test_a_roll_call_names_the_workers_that_refuse(workers, surveys):
     workers.answers = {"w1": {"enable_events": {"ok": "on"}}, "w2": {"enable_events": REFUSAL}}
-    roll_call = surveys.enable_events(RABBITMQ, wait_s=T)
+    roll_call = surveys.roll_call(RABBITMQ, enables_events=True, wait_s=T)
     assert roll_call == RollCall(frozenset({"w1", "w2"}), refusing=frozenset({"w2"}))
 
 

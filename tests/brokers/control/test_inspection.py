@@ -80,7 +80,7 @@ def inspection(url, node):
 def test_a_survey_keeps_its_connection_and_replaces_a_broken_one(url, node):
     surveys, broker = CelerySurveys("test"), Broker(url)
     with patch.object(Mailbox, "open", autospec=True, side_effect=Mailbox.open) as opened:
-        surveys.enable_events(broker, wait_s=0.1)
+        surveys.roll_call(broker, enables_events=True, wait_s=0.1)
         assert node in surveys.profiles(broker, [node], timeout_s=5.0)
         assert opened.call_count == 1
         opened.call_args.args[0].connection.collect()

@@ -76,7 +76,7 @@ def test_a_roll_call_reports_a_slow_load_before_its_survey_ends(redis_url, part)
         gevent.Timeout(0.9 * WORKER_SURVEY_TIMEOUT_S, AssertionError),
         pytest.raises(BrokerUnavailable) as error,
     ):
-        surveys.enable_events(own(redis_url), wait_s=0.5)
+        surveys.roll_call(own(redis_url), enables_events=True, wait_s=0.5)
     assert error.value.suggests(AWAIT_LOAD)
 
 
@@ -86,9 +86,13 @@ def test_two_workers_of_one_name_are_noticed(redis_url):
     broker, surveys = own(redis_url), CelerySurveys("test")
     with worker(broker):
         eventually(lambda: surveys.nodes(broker, wait_s=0.5))
-        assert not surveys.enable_events(broker, wait_s=0.5).shared
+        assert not surveys.roll_call(broker, enables_events=True, wait_s=0.5).shared
         with worker(broker):
-            eventually(lambda: surveys.enable_events(broker, wait_s=0.5).shared == {"w@box"})
+            eventually(
+                lambda: (
+                    surveys.roll_call(broker, enables_events=True, wait_s=0.5).shared == {"w@box"}
+                )
+            )
 
 
 @pytest.mark.redis
@@ -130,7 +134,7 @@ def test_a_survey_of_a_redis_opens_one_connection_and_keeps_none(redis_url, monk
     monkeypatch.setattr(
         kombu.Connection, "_establish_connection", lambda it: opened.append(it) or connect(it)
     )
-    surveys.enable_events(broker, wait_s=0.05)
+    surveys.roll_call(broker, enables_events=True, wait_s=0.05)
     surveys.profiles(broker, ["w@box"], timeout_s=0.05)
     assert surveys.deliveries(broker) is not None
     assert [each.connected for each in opened] == [False]

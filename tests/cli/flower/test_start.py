@@ -86,12 +86,26 @@ def test_the_variables_of_flower_work(start):
     assert of_api.startswith("FLOWER_UNAUTHENTICATED_API opens")
 
 
+def test_only_an_explicit_false_leaves_task_events_off(start, tmp_path, monkeypatch):
+    def are_off(line, **variables):
+        settings, notes = start(line, **variables)
+        assert notes == ""
+        return settings.without_task_events
+
+    assert (are_off("flower"), are_off("flower --enable_events=False")) == (False, True)
+    assert are_off("flower", FLOWER_ENABLE_EVENTS="false")
+    assert not are_off("flower --enable-events")
+    monkeypatch.delenv("FLOWER_ENABLE_EVENTS")
+    (tmp_path / "flowerconfig.py").write_text("enable_events = False\n")
+    assert are_off("flower")
+
+
 def test_each_option_without_an_effect_gets_one_line_without_its_value(start):
     flags = [f"--{name}" for name in (*IDLE, "db", "loglevel")]
     words = " ".join(f"{flag}=hidden" for flag in flags)
-    _, notes = start(f"flower {words} --enable_events=false")
+    _, notes = start(f"flower {words}")
     named = [line.partition(" has no effect: ")[0] for line in notes.splitlines()]
-    assert sorted(named) == sorted([*flags, "--enable_events"])
+    assert sorted(named) == sorted(flags)
     assert "hidden" not in notes
 
 

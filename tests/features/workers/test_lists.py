@@ -129,10 +129,10 @@ def test_an_old_description_is_released():
 
 
 def test_workers_that_are_not_watched_get_no_command_to_send_events(unwatched):
-    enable_events = spy(unwatched.surveys, "enable_events")
+    roll_call = spy(unwatched.surveys, "roll_call")
     unwatched.joins()
     assert list(unwatched.listed()) == [NODE]
-    enable_events.assert_not_called()
+    roll_call.assert_not_called()
 
 
 def test_a_silent_worker_without_heartbeats_causes_no_frequent_surveys_after_it_has_left(watched):

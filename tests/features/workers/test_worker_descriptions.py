@@ -236,7 +236,7 @@ def test_the_worker_of_an_instance_is_managed_until_long_after_its_deletion(unwa
 def test_workers_that_cannot_be_asked_stay_in_the_list(watched, is_loading):
     watched.beats()
     error = still_loading("It serializes") if is_loading else BrokerUnavailable("It is down.")
-    stub(watched.surveys, "enable_events", side_effect=error)
+    stub(watched.surveys, "roll_call", side_effect=error)
     worker = watched.listed()[NODE]
     assert (worker.state, worker.is_unasked) == ("silent", is_loading)
     assert ("still loading" in "".join(watched.running_workers.blind_spots())) is is_loading

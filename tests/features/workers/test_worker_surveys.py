@@ -139,7 +139,7 @@ def test_a_shared_name_is_a_blind_spot_unless_it_is_that_of_an_instance(watched)
     watched.put("w1")
     watched.joins()
     shared = frozenset({NODE, "w1@b1"})
-    stub(watched.surveys, "enable_events", return_value=RollCall(shared | {"single@pod"}, shared))
+    stub(watched.surveys, "roll_call", return_value=RollCall(shared | {"single@pod"}, shared))
     for _ in range(2):
         watched.surveys_after(SURVEY_PERIOD_S)
     (blind_spot,) = watched.running_workers.blind_spots()
@@ -198,7 +198,7 @@ def test_a_worker_that_cannot_send_events_is_not_blamed_for_its_gap(
     history = watched.service.telemetry.history
     stub(history, "note_span")
     call = RollCall(frozenset({NODE}), refusing=frozenset(refusing))
-    stub(watched.surveys, "enable_events", return_value=call)
+    stub(watched.surveys, "roll_call", return_value=call)
     for count, after_s in ((0, 0.0), (30, WATCH_SURVEY_PERIOD_S), (30, CONFIRM_S + 1)):
         watched.answers(own_count=OwnCount(count=count, pid=1, clock=count, uptime_s=999))
         watched.surveys_after(after_s)

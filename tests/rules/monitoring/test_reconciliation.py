@@ -215,7 +215,7 @@ def test_a_container_returns_with_its_name_and_pid_and_without_events(worker, be
 def test_a_name_that_two_workers_share_is_not_compared(worker):
     worker.answer()
     worker.start(20, fate="vanish")
-    worker.accounts.distrust(NODE, worker.now + 1)
+    worker.accounts.distrust({NODE}, worker.now + 1)
     for _ in range(3):
         worker.answer(5)
     assert worker.is_well
@@ -355,7 +355,7 @@ def test_a_shared_name_excuses_no_other_worker():
     worker.answer()
     worker.start(fate="vanish")
     worker.answer(1)
-    worker.accounts.distrust("w2@pod", worker.now)
+    worker.accounts.distrust({"w2@pod"}, worker.now)
     worker.answer(CONFIRM_S + 1)
     assert worker.shortfall.lost == 1
 
