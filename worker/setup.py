@@ -23,6 +23,7 @@ MODULES = (
     "inside/__init__.py",
     "inside/other_user.py",
     "inside/private_connections.py",
+    "inside/settings.py",
     "inside/sqs_*.py",
     "inside/strategies.py",
     "inside/worker/**/*.py",

@@ -28,6 +28,7 @@ from typing import Any
 
 from cyme.inside import worker_command
 from cyme.inside.other_user import change_user
+from cyme.inside.settings import in_namespace
 
 #: The branch sets these flags beside Celery's variable for an option of ``celery``. The option's
 #: other variables, such as ``BROKER_URL``, stay visible to the application and have no effect.
@@ -153,21 +154,6 @@ def _prefer_command_line() -> None:
                 app.conf.changes[in_namespace(app.conf, name)] = app.conf.changes[name]
 
     Celery.config_from_cmdline = config_from_cmdline
-
-
-def in_namespace(conf: Any, name: str) -> str:
-    """Return the name of a setting as an application with a namespace spells it."""
-    prefix: str = conf.prefix or ""
-    whole = name if name.startswith(prefix) else prefix + name
-    return whole.upper() if prefix.isupper() else whole.lower()
-
-
-def is_set(conf: Any, name: str) -> bool:
-    """Return whether the application has a setting, also in a namespace or by its old name."""
-    # Celery's own value_set_for may miss both.
-    renamed = [rename(name) for rename in getattr(conf, "_keys", None) or ()]
-    keys = (in_namespace(conf, name), name, *renamed)
-    return any(key in each for each in conf.maps[:-1] for key in keys)  # the last has the defaults
 
 
 def _keep_overrides() -> None:

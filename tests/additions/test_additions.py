@@ -199,6 +199,17 @@ def test_an_attached_worker_gets_what_needs_no_branch(worker, installed, driver_
     assert (installed, worker.task_events) == (["probes", "stacks"], has_events)
 
 
+@pytest.mark.parametrize("has_option", [False, True])
+def test_an_attached_worker_obeys_an_application_that_turns_events_off(
+    worker, installed, has_option
+):
+    worker.pretend_transport("redis")
+    worker.app.conf.worker_send_task_events = False
+    worker.task_events = has_option  # -E
+    additions.attach(worker)
+    assert worker.task_events is has_option
+
+
 @pytest.mark.parametrize("kind", ["plain", "supervised", "attached"])
 def test_only_a_plain_worker_gets_an_addition_alone(worker, installed, monkeypatch, kind):
     if kind == "supervised":

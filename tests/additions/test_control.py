@@ -1,5 +1,7 @@
 """A worker's answers to a branch have no arguments of tasks, and others stay as Celery's."""
 
+from types import SimpleNamespace
+
 import pytest
 from celery.worker.pidbox import Pidbox
 from kombu.asynchronous.timer import Timer
@@ -41,6 +43,14 @@ def test_events_are_sent_in_a_format_that_a_branch_reads(worker, chosen, used):
     worker.app.conf.event_serializer = chosen
     worker.install(control.install)
     assert worker.app.conf.event_serializer == used
+
+
+def test_only_the_user_switches_on_the_events_that_a_worker_has_started_without(worker, node):
+    worker.task_events = False
+    dispatcher = worker.consumer.event_dispatcher = SimpleNamespace(groups={"worker"})
+    assert "error" in node.dispatch("enable_events", **{ANSWER_IN: "json"})
+    assert dispatcher.groups == {"worker"}
+    assert node.dispatch("enable_events") == {"ok": "task events enabled"}
 
 
 def options_of_reply(node, command, arguments=None, **message):

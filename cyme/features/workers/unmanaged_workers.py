@@ -264,9 +264,9 @@ class UnmanagedWorkers(UseCases):
                 collected.ledger.reconciliation.distrust({node}, self._clock.wall())
             elif profile.own_count is not None:
                 is_attached = "refused-messages" in profile.announcement.additions
-                collected.compare(
-                    node, profile.own_count, Sends.FROM_START if is_attached else sends
-                )
+                if is_attached and sends is not Sends.NEVER:
+                    sends = Sends.FROM_START
+                collected.compare(node, profile.own_count, sends)
 
     def _profiles(self, broker: Broker, nodes: Set[str]) -> Mapping[str, WorkerProfile]:
         asked = sorted(node for node in nodes if not self._is_managed(node))[:WORKERS_MAX]

@@ -14,7 +14,6 @@ import sys
 import traceback
 from typing import Any
 
-from cyme.inside.celery_command import is_set
 from cyme.inside.loading import Loaded, accepts_pickle, load
 from cyme.inside.programs.declared_queues import (
     queues_of,
@@ -30,6 +29,7 @@ from cyme.inside.programs.periodic_tasks import (
     single_beat_tasks,
 )
 from cyme.inside.programs.zone_names import name_of_zone
+from cyme.inside.settings import is_set
 from cyme.inside.strategies import has_own_strategy
 from cyme.inside.worker_command import UnusableCommand
 from cyme.worker_protocol import linux, system

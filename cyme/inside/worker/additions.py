@@ -20,6 +20,7 @@ from typing import Any, NamedTuple
 
 import celery
 
+from cyme.inside.settings import is_set
 from cyme.inside.worker.announcement import Additions, announce
 from cyme.inside.worker.hooks import Hooks, Points
 from cyme.inside.worker.life.mismatches import Withdrawals, WithdrawingConsumer
@@ -250,8 +251,9 @@ def on_worker_init(sender: Any, **_: object) -> None:
 def attach(worker: Any) -> None:
     """Install the additions in a worker that a platform has started."""
     with worker.app.connection_for_read() as connection:  # it is not opened
-        if connection.get_transport_cls().driver_type in {"amqp", "redis"}:
-            worker.task_events = True  # a branch would switch them on only after the first tasks
+        is_watchable = connection.get_transport_cls().driver_type in {"amqp", "redis"}
+    if is_watchable and not is_set(worker.app.conf, "worker_send_task_events"):
+        worker.task_events = True  # a branch would switch them on only after the first tasks
     _install_all(worker, [each for each in ALL if each.name not in SUPERVISED_ONLY])
 
 

@@ -132,6 +132,13 @@ class Answering:
             self._declare_as_usual(arguments)
         return super().dispatch(method, arguments, **message)  # type: ignore[misc]
 
+    def handle(self, method: str, arguments: dict[str, Any] | None = None) -> object:
+        """Refuse a watch the task events that the application has turned off."""
+        is_of_watch = self._answer_in and method == "enable_events"
+        if is_of_watch and not self.state.consumer.controller.task_events:
+            return {"error": "the worker has started with its task events turned off"}
+        return super().handle(method, arguments)  # type: ignore[misc]
+
     def reply(
         self, data: dict[str, object], exchange: str, routing_key: str, ticket: str, **_: object
     ) -> None:

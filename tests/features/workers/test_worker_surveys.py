@@ -12,7 +12,7 @@ from cyme.features.workers.unmanaged_workers import (
 )
 from cyme.features.workers.watch_coverage import MISSES_AFTER_ANSWER_MAX, WATCH_SURVEY_PERIOD_S
 from cyme.models.inspection import OwnCount
-from cyme.models.running_workers import MailboxName, RollCall
+from cyme.models.running_workers import Announcement, MailboxName, RollCall
 from cyme.monitoring.reconciliation import CONFIRM_S
 from tests.controller.house import BROKER
 from tests.doubles import spy, stub
@@ -192,15 +192,17 @@ def test_the_deliveries_that_no_worker_has_reported_are_counted(watched):
 @pytest.mark.parametrize(
     ("refusing", "faults", "named"), [((), ["events-lost"], []), ((NODE,), [], ["events-off"])]
 )
+@pytest.mark.parametrize("announcement", [Announcement(), ATTACHED], ids=["plain", "attached"])
 def test_a_worker_that_cannot_send_events_is_not_blamed_for_its_gap(
-    watched, refusing, faults, named
+    watched, refusing, faults, named, announcement
 ):
     history = watched.service.telemetry.history
     stub(history, "note_span")
     call = RollCall(frozenset({NODE}), refusing=frozenset(refusing))
     stub(watched.surveys, "roll_call", return_value=call)
     for count, after_s in ((0, 0.0), (30, WATCH_SURVEY_PERIOD_S), (30, CONFIRM_S + 1)):
-        watched.answers(own_count=OwnCount(count=count, pid=1, clock=count, uptime_s=999))
+        own_count = OwnCount(count=count, pid=1, clock=count, uptime_s=999)
+        watched.answers(own_count=own_count, announcement=announcement)
         watched.surveys_after(after_s)
     assert [each.reason for each in watched.service.telemetry.drops(0.0)] == faults
     reasons = [each.args[0].reason for each in history.note_span.mock_calls]

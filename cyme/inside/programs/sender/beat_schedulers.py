@@ -8,10 +8,10 @@ import os
 import sys
 from typing import Any
 
-from cyme.inside.celery_command import is_set
 from cyme.inside.programs.sender.beat import entries_of
 from cyme.inside.programs.sender.beat_hooks import KNOWN_PACKAGES, stopping_hooks
 from cyme.inside.programs.sender.django_beat import has_tables, read_tables
+from cyme.inside.settings import is_set
 
 #: Schedulers that read only ``beat_schedule``, and those that read Django's tables.
 _PLAIN = frozenset({"celery.beat.PersistentScheduler", "celery.beat.Scheduler"})
