@@ -249,7 +249,6 @@ class RabbitEventSwitch:
             ANSWER_IN: "json",
             READS_OWN_TYPES: True,
         }
-        self._decode = self._decoder_of(commands.broker) or read
         message = self._serialize(body, commands.broker)
         self._call(commands, lambda: commands.broadcast(message))
         self._sent_at = self._clock.monotonic()
@@ -257,6 +256,7 @@ class RabbitEventSwitch:
             self._report(commands.broker, self._alarm_since)
             self._alarm_since = None
             logger.info("the alarm has ended, so the task events of plain workers are on again")
+        self._decode = self._decoder_of(commands.broker) or read  # last, as it may take a while
 
 
 def _answers_in(reply: Serialized, decode: Decode) -> Mapping[str, object]:
