@@ -51,7 +51,7 @@ class Sends(Enum):
 
     FROM_START = auto()
     FROM_NOW = auto()  # the branch has just switched them on
-    NEVER = auto()  # it has no dispatcher, so they cannot be switched on
+    NEVER = auto()  # it refuses to switch them on, or the branch may not
     UNKNOWN = auto()
 
 
@@ -65,6 +65,7 @@ class Shortfall(Struct, frozen=True, kw_only=True):
         only_beats: Whether only heartbeats have arrived in the gap.
         is_delayed: Whether events have been waiting in its outbox for a while.
         doubted: How many starts or events are overdue, and not yet known to be lost or delayed.
+        are_off: Whether it has run tasks, and the branch cannot switch their events on.
         cannot_copy: Whether the broker keeps taking no copies of its failed tasks.
         copies_dropped_at: When it was last seen to have given up such a copy.
     """
@@ -75,6 +76,7 @@ class Shortfall(Struct, frozen=True, kw_only=True):
     only_beats: bool = False
     is_delayed: bool = False
     doubted: int = 0
+    are_off: bool = False
     cannot_copy: bool = False
     copies_dropped_at: float = -inf
     outbox: OutboxReport = _NO_OUTBOX
@@ -371,6 +373,7 @@ class _Account(Struct):
     def shortfall(self, now: float) -> Shortfall:
         gap = self._open_gap(now)
         outbox = (self.answer and self.answer.outbox) or _NO_OUTBOX
+        has_run = self.answer is not None and self.answer.count > 0
         beginnings = [each.since for each in (gap, self.delay) if each is not None]
         return Shortfall(
             since=min(beginnings) if gap or self.delayed_at <= self.answered_at else None,
@@ -379,6 +382,7 @@ class _Account(Struct):
             only_beats=gap is not None and self.start_at < gap.since + IN_FLIGHT_S < self.heard_at,
             is_delayed=self.delayed_at <= self.answered_at,
             doubted=self.overdue(DOUBT_S, now) or (outbox.waiting_events if self.delay else 0),
+            are_off=self.is_mute and not self.sends_events and has_run,
             cannot_copy=self.copies_fail_at <= self.answered_at,
             copies_dropped_at=self.copies_dropped_at,
             outbox=outbox,

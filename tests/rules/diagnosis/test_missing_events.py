@@ -67,6 +67,12 @@ def test_the_report_of_an_outbox_gives_the_cause_and_the_numbers():
     assert as_received(sent).findings == (finding,)
 
 
+def test_a_worker_whose_events_are_off_is_a_note():
+    diagnosis = of_workers(Shortfall(are_off=True), Shortfall())
+    assert (diagnosis.findings, diagnosis.is_whole) == ((), True)
+    assert diagnosis.notes == ("Cyme cannot see the tasks of w1 (no task events arrive)",)
+
+
 def test_overdue_events_are_only_a_doubt():
     diagnosis = of_workers(Shortfall(doubted=3))
     assert (diagnosis.findings, diagnosis.is_whole) == ((), False)

@@ -327,7 +327,7 @@ def test_the_tasks_of_a_worker_that_cannot_send_events_are_a_period_and_no_fault
     worker.start(fate="vanish")
     worker.answer(10, Sends.UNKNOWN)
     assert worker.periods == [Span(100, 110, Reason.EVENTS_OFF), Span(210, 220, Reason.EVENTS_OFF)]
-    assert worker.shortfall == Shortfall()
+    assert worker.shortfall == Shortfall(are_off=True)
 
 
 def test_events_that_still_wait_beside_lost_ones_are_no_further_loss():

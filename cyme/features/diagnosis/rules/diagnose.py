@@ -106,6 +106,7 @@ RULES: Final[tuple[Rule[Facts], ...]] = (
     # Workers
     silence.silences,
     silence.events_not_sent,
+    silence.events_off,
     silence.failures_not_kept,
     additions.additions_missing,
     memory.leaks,

@@ -235,6 +235,14 @@ def events_not_sent(facts: Facts) -> Iterator[Finding | Doubt]:
         yield Doubt(f"the latest tasks of {listed(names)} (their events are overdue; {ASK_AGAIN})")
 
 
+def events_off(facts: Facts) -> Iterator[Note]:
+    names = [
+        it.instance for it in facts.concerned if it.runs and it.shortfall and it.shortfall.are_off
+    ]
+    if names:
+        yield Note(f"Cyme cannot see the tasks of {listed(names)} (no task events arrive)")
+
+
 def _cause_of(facts: Facts, shortfall: Shortfall) -> _Words:
     outbox = shortfall.outbox
     if outbox.events_trouble or shortfall.is_delayed:
