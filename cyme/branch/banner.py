@@ -87,7 +87,7 @@ def facts_of(
         "login": url and _login(settings, admin_token if needs_token else None),
         "app": settings.watched_app,
         "broker": base.default.broker.masked_url,
-        "history": directory,
+        "history": directory if settings.task_history_days else "the latest tasks, in memory",
     }
     return BranchFacts(
         branch=branch,

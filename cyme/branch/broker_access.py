@@ -47,6 +47,8 @@ from cyme.brokers.schedules.leases import lease_of
 from cyme.brokers.task_interfaces import ListenerOf
 from cyme.brokers.tasks.broker_clients import ResidentBrokerClients
 from cyme.brokers.tasks.gateway import CeleryTaskGateway
+from cyme.brokers.tasks.memory_results import MemoryResults
+from cyme.brokers.tasks.replies import KeptResults
 from cyme.brokers.tasks.routes import direct_route, relayed_route
 from cyme.controller.lookup import Lookup
 from cyme.controller.relay import BrokerRelay
@@ -96,7 +98,10 @@ def start_brokers(
     """Start the relay and the gateway, and build the adapters of both ways to a broker."""
     gather_s = WATCHED_BATCH_PAUSE_S if base.settings.watch else EVENT_BATCH_PAUSE_S
     listener_of = partial(CeleryEventListener, base.branch_id, TimeSlices(), gather_s=gather_s)
-    direct = _direct(base, serializers.serialize, serializers.decoder_of, listener_of)
+    # Flower without persistence writes no values of tasks, and these results are such values.
+    is_in_memory = base.settings.flower and not base.settings.task_history_days
+    results = MemoryResults() if is_in_memory else base.database
+    direct = _direct(base, results, serializers.serialize, serializers.decoder_of, listener_of)
     relay = _start_relay(base, peers, applications)
     leases = ClusterLeases(base.directory / MOMENTS_FILE, peers, relay, base.clock)
     leases.load()
@@ -107,7 +112,7 @@ def start_brokers(
 
     gateway = CeleryTaskGateway(
         base.branch_id,
-        base.database,
+        results,
         base.clock,
         base.interpreter,
         lambda broker: access_to(broker).route,
@@ -141,7 +146,11 @@ def start_brokers(
 
 
 def _direct(
-    base: Base, serialize: Serialize, decoder_of: DecoderOf, listener_of: ListenerOf
+    base: Base,
+    results: KeptResults,
+    serialize: Serialize,
+    decoder_of: DecoderOf,
+    listener_of: ListenerOf,
 ) -> BrokerAccess:
     branch_id = base.branch_id
     probe_of = partial(KombuProbe, branch_id=branch_id)
@@ -154,7 +163,7 @@ def _direct(
         load_probe_of=partial(CeleryLoadProbe, branch_id, serialize, probe_of),
         listener_of=listener_of,
         lease_of=partial(lease_of, base.settings.cluster, branch_id),
-        route=direct_route(branch_id, base.database, base.clock),
+        route=direct_route(branch_id, results, base.clock),
         inspections=CeleryInspections(branch_id, serialize, decoder_of, batches),
         surveys=CelerySurveys(branch_id, serialize, decoder_of, batches),
         limit_reader=KombuLimitReader(branch_id),

@@ -66,13 +66,13 @@ CATCH_UP_TIMEOUT_S = 1.0
 
 
 class KeptResults(Protocol):
-    """A durable and bounded store of results.
+    """A bounded store of results.
 
     Its methods raise ``StorageUnavailable`` or ``DeadlineExceeded`` on a temporary failure.
     """
 
     def keep_result(self, task_id: str, payload: bytes, expires_at: float) -> None:
-        """Keep a task's result; durable when this returns. ``TooLarge`` if it can never be kept."""
+        """Keep a task's result before this returns. ``TooLarge`` if it can never be kept."""
 
     def fetch_result(self, task_id: str) -> bytes | None:
         """Return a task's result, or None when none is kept."""

@@ -10,7 +10,7 @@ from typing import Final
 
 from cyme.cli import messages
 from cyme.cli.exits import BadUsage
-from cyme.cli.flower.options import Options, value_of
+from cyme.cli.flower.options import Options, is_off, value_of
 from cyme.store.files import is_writable, usual_state_dir
 
 #: A container with a read-only root still has the last of these.
@@ -35,7 +35,7 @@ def directory_variables(name: str, options: Options, environ: Mapping[str, str])
         own = str(_beside_database(value_of(options, "db") or "flower") / name)
     elif not (own and is_writable(Path(own))):
         own = str(state / "watch" / name)
-        if is_temporary:
+        if is_temporary and not is_off(options, "persistent"):
             messages.info(f"The history is in {state}, because no other directory is writable.")
             size = environ.get("CYME_TASK_HISTORY_SIZE") or str(_room_in(state))
             variables["CYME_TASK_HISTORY_SIZE"] = size

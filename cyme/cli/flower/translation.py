@@ -58,6 +58,8 @@ def variables_of(options: Options) -> dict[str, str]:
             variables[variable] = value
     if is_off(options, "enable_events"):
         variables["CYME_WITHOUT_TASK_EVENTS"] = "1"
+    if is_off(options, "persistent"):
+        variables["CYME_TASK_HISTORY_DAYS"] = "0"
     if bounds := _finite_bounds(options):
         variables["CYME_FLOWER_BUCKETS"] = ", ".join(bounds)
     if level := _log_level(options):

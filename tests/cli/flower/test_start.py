@@ -100,6 +100,13 @@ def test_only_an_explicit_false_leaves_task_events_off(start, tmp_path, monkeypa
     assert are_off("flower")
 
 
+def test_only_an_explicit_false_keeps_the_history_off_the_disk(start):
+    usual, _ = start("flower")
+    off, _ = start("flower --persistent=False", CYME_TASK_HISTORY_DAYS="3")
+    assert (usual.task_history_days, off.task_history_days) == (7, 0)
+    assert off.instance_dir == usual.instance_dir
+
+
 def test_each_option_without_an_effect_gets_one_line_without_its_value(start):
     flags = [f"--{name}" for name in (*IDLE, "db", "loglevel")]
     words = " ".join(f"{flag}=hidden" for flag in flags)
