@@ -74,8 +74,8 @@ def holds(switch, *nodes):
 
 @pytest.fixture(scope="module")
 def server(tmp_path_factory):
-    impatient = ("{consumer_timeout,3000}", "{channel_tick_interval,500}")
-    with rabbitmq_server(tmp_path_factory.mktemp("rabbitmq"), *impatient) as url_and_control:
+    directory = tmp_path_factory.mktemp("rabbitmq")
+    with rabbitmq_server(directory, "{channel_tick_interval,500}") as url_and_control:
         yield url_and_control
 
 
@@ -130,6 +130,9 @@ class TestOnAServer:
 
     def test_a_consumer_timeout_costs_no_events(self, site):
         """The clock of the switch stands still, so it renews nothing in time."""
+        set_timeout = "application:set_env(rabbit, consumer_timeout, {})."
+        site.control("eval", set_timeout.format(3000))
+        site.stack.callback(site.control, "eval", set_timeout.format(1_800_000))
         plain = Worker(site, "plain@h")
         switch = site.watch()
         holds(switch, "plain@h")
