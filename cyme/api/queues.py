@@ -15,10 +15,11 @@ from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Ok, Reply, cooperatively, ok_with, reply
 from cyme.api.scopes.queue_apps import QueueApps
 from cyme.api.vitals import QueueVitalsReply
-from cyme.errors import CymeError, InvalidRequest
+from cyme.errors import InvalidRequest
 from cyme.models.application import Declaration
 from cyme.models.records import Queue
 from cyme.store.pauses import stored_pauses
+from cyme.values import replace
 
 #: Timeout for a live query to a broker, in seconds.
 STATS_TIMEOUT_S = 5.0
@@ -136,9 +137,9 @@ class ListedQueueReply(QueueReply, frozen=True, kw_only=True):
 
 
 class Purged(msgspec.Struct, frozen=True):
-    """How many messages were removed.
+    """How many tasks were removed, from the queue and from the lines of limits and pauses.
 
-    ``limited`` counts the tasks of the queue that wait for a limit, if there are any. They stay.
+    ``limited`` is present if the lines could not be purged, and counts the tasks that stay there.
     It is null if their number is not known.
     """
 
@@ -231,7 +232,9 @@ class QueuesResource(Resource):
         """Ask the broker for the current figures of a queue."""
         app = QueueApps(self._service, req).of_workers(app, name)
         vitals = self._service.vitals.queue(app, name, timeout_s=STATS_TIMEOUT_S)
-        return reply(QueueVitalsReply, vitals)
+        in_lines = partial(self._service.purges.in_lines, timeout_s=STATS_TIMEOUT_S)
+        limited = 0 if vitals.error else in_lines(app, name)
+        return replace(reply(QueueVitalsReply, vitals), limited=_unless_zero(limited))
 
     @operation(
         "List the tasks that wait in a queue",
@@ -274,15 +277,10 @@ class QueuesResource(Resource):
         takes=PurgeParameters,
     )
     def purge_queue(self, req: ApiRequest, app: str, name: str) -> Purged:
-        """Purge a queue, unless it has many more messages than the caller expects."""
+        """Purge a queue and its lines, unless they have many more tasks than the caller expects."""
         app = QueueApps(self._service, req).of_declaration(app, name)
-        purge = self._service.vitals.purge_queue
-        purged = purge(app, name, expect=req.given["expect"], **req.call)
-        try:
-            usages = self._service.limits.usage(app, timeout_s=STATS_TIMEOUT_S)
-        except CymeError:  # the purge has succeeded anyway
-            return Purged(purged, None)
-        return Purged(purged, sum(each.waiting.get(name, 0) for each in usages) or msgspec.UNSET)
+        done = self._service.purges.purge(app, name, expect=req.given["expect"], **req.call)
+        return Purged(done.purged, _unless_zero(done.left))
 
     @operation("Pause a queue", "POST /{app}/queues/{name}/pause")
     def pause_queue(self, req: ApiRequest, app: str, name: str) -> Ok:
@@ -351,3 +349,7 @@ def declaration(given: Mapping[str, Any]) -> dict[str, Any]:
         return {**given, "options": msgspec.json.encode(given["options"]).decode()}
     except (ValueError, OverflowError, RecursionError) as exc:
         raise InvalidRequest.of("options", "has a value that is not valid in JSON") from exc
+
+
+def _unless_zero(count: int | None) -> int | msgspec.UnsetType | None:
+    return msgspec.UNSET if count == 0 else count

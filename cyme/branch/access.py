@@ -200,3 +200,9 @@ class AnyLimitReader(Struct, frozen=True):
     ) -> Mapping[str, int]:
         reader = self.access_to(broker).limit_reader
         return reader.give_back(broker, app, limit, queues, timeout_s=timeout_s)
+
+    def purge(
+        self, broker: Broker, app: str, limits: Sequence[TaskLimit], queue: str, *, timeout_s: float
+    ) -> int:
+        reader = self.access_to(broker).limit_reader
+        return reader.purge(broker, app, limits, queue, timeout_s=timeout_s)

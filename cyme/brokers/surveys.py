@@ -162,7 +162,7 @@ class WaitingLine(NamedTuple):
 
 
 class LimitReader(Protocol):
-    """Reads the state of limits, and empties the lines that have no worker.
+    """Reads the state of limits, and empties their lines.
 
     Raises:
         BrokerUnavailable: The broker cannot be reached.
@@ -203,3 +203,8 @@ class LimitReader(Protocol):
 
         Tasks stay in their line if the time is over, or if their queue refuses them.
         """
+
+    def purge(
+        self, broker: Broker, app: str, limits: Sequence[TaskLimit], queue: str, *, timeout_s: float
+    ) -> int:
+        """Delete the tasks of one queue that wait for these limits, and return their number."""

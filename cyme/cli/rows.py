@@ -36,7 +36,6 @@ class AnyRow(TypedInfo):
 class QueueRow(QueueInfo, QueueVitalsInfo):
     trouble: str
     alerts: Sequence[str]  # their kinds
-    limited: int | None
 
 
 class LimitRow(LimitInfo):

@@ -78,11 +78,13 @@ class Queue(Model):
         return self._calls.read(QueueContentsInfo, verb, path, query={"limit": limit})
 
     def purge(self, expect: int | None = None) -> int:
-        """Delete the waiting messages, and return their number.
+        """Delete the waiting tasks, also those of limits and pauses, and return their number.
 
         If there are far more than ``expect``, delete nothing and raise ``Conflict``.
         """
-        query = {"expect": self.stats().depth if expect is None else expect}
+        if expect is None and (stats := self.stats()).depth is not None:
+            expect = stats.depth + (stats.get("limited") or 0)
+        query = {"expect": expect}
         return int(self._calls.info("POST", path_of(*self._path, "purge"), query=query)["purged"])
 
     def pause(self) -> OkInfo:
@@ -142,8 +144,8 @@ class Queues(Section[Queue]):
     def purge(self, name: str, *, expect: int | None = None) -> PurgedInfo:
         """Delete the waiting messages of a queue, and return the answer with the number ``purged``.
 
-        ``limited`` counts the tasks that wait for a limit, which stay. If there are far more
-        messages than ``expect``, delete nothing and raise ``Conflict``.
+        That includes the tasks that wait for a limit or a pause; ``limited`` counts those that
+        stay. If there are far more tasks than ``expect``, delete nothing and raise ``Conflict``.
         """
         path = path_of(*self._path, name, "purge")
         return self._calls.read(PurgedInfo, "POST", path, query={"expect": expect})

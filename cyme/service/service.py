@@ -74,6 +74,7 @@ class Service:
         self.line_upkeep = areas.task_area.line_upkeep
         self.lost_tasks = areas.task_area.lost_tasks
         self.mirroring = areas.task_area.mirroring
+        self.purges = areas.task_area.purges
         self.pause_reach = areas.task_area.pause_reach
         self.periodic_tasks = areas.task_area.periodic_tasks
         self.queue_pauses = areas.task_area.queue_pauses

@@ -9,6 +9,7 @@ from cyme.features.cancelling.use_cases import TaskCancelling
 from cyme.features.diagnosis.periodic_tasks import PeriodicTasks
 from cyme.features.limits.pause_reach import PauseReach
 from cyme.features.limits.per_worker import TaskLimits
+from cyme.features.limits.purges import QueuePurges
 from cyme.features.limits.upkeep import LineUpkeep
 from cyme.features.limits.use_cases import AppLimits
 from cyme.features.mirroring.duty import Mirroring
@@ -67,6 +68,7 @@ class TaskArea:
             workers,
             reporting.queue_monitor,
         )
+        self.purges = QueuePurges(context, reporting.vitals, self.limits, parts.limit_reader)
         self.pause_reach = PauseReach(context, controller.statuses, parts.surveys)
         self.task_limits = TaskLimits(context, applications, parts.brokers, workers)
         new_run = partial(
@@ -171,6 +173,7 @@ class TaskArea:
             self.queue_tasks,
             self.limits,
             self.pause_reach,
+            self.purges,
             self.task_limits,
             self.tasks,
             self.task_sending,

@@ -3,7 +3,7 @@
 import pytest
 from playwright.sync_api import expect
 
-from tests.browser.actions import GO, WORKER_MS, dialog, log_in, press
+from tests.browser.actions import GO, WORKER_MS, dialog, log_in, press, told
 from tests.browser.chromium import DESKTOP, PHONE, overflow_px, violations
 
 
@@ -45,6 +45,11 @@ def test_a_limit_is_created_shows_its_figures_and_is_deleted(workshop, open_page
     page.set_viewport_size(PHONE)
     assert overflow_px(page) == 0
     page.set_viewport_size(DESKTOP)
+    press(page, "Purge")
+    asked = dialog(page, "Purge 2 messages from hooks?")
+    asked.get_by_role("textbox").fill("hooks")
+    press(asked, "Purge 2")
+    told(page, "2 messages purged from hooks")
     page.evaluate(GO, "/admin/apps/bound")
 
     press(limits, "Delete the limit of cyme.tasks.webhook")

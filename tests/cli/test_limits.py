@@ -7,8 +7,10 @@ import gevent
 import pytest
 
 from cyme.cli.exits import Exit
+from cyme.errors import BrokerUnavailable
 from cyme.models.limits import LimitUsage
 from cyme.monitoring.vitals import QueueVitals
+from tests.doubles import stub
 
 pytestmark = pytest.mark.usefixtures("url")
 
@@ -105,13 +107,21 @@ def test_status_and_queues_count_the_tasks_that_wait_for_a_limit(cli):
 
 @pytest.mark.usefixtures("seven_wait")
 @pytest.mark.parametrize("depth", [0, 1])
-def test_a_purge_counts_the_tasks_that_wait_for_a_limit(cli, branch, depth):
+def test_a_purge_counts_and_deletes_the_tasks_that_wait_for_a_limit(cli, branch, depth):
     branch.queue_monitor.depths.update(orders=depth, mails=0)
-    ran = cli("purge orders -a shop -o json")
-    assert "7 tasks of the queue orders wait for a limit" in ran.err
-    assert "is empty" not in ran.err
-    assert json.loads(ran.out) == {"purged": depth, "limited": 7}
+    stub(branch.service.purges, "purge_lines_here", return_value=7)
+    assert f"{depth + 7} messages" in cli("purge orders -a shop", code=Exit.REFUSED).err
+    assert json.loads(cli("purge orders -a shop --yes -o json").out) == {"purged": depth + 7}
     assert "limit" not in cli("purge mails -a shop").err
+
+
+@pytest.mark.usefixtures("seven_wait")
+def test_a_purge_that_leaves_tasks_in_lines_succeeds_only_in_part(cli, branch):
+    branch.queue_monitor.depths.update(orders=1)
+    stub(branch.service.purges, "purge_lines_here", side_effect=BrokerUnavailable("away"))
+    ran = cli("purge orders -a shop --yes -o json", code=Exit.PARTLY)
+    assert json.loads(ran.out) == {"purged": 1, "limited": 7}
+    assert "has left 7 tasks" in ran.err
 
 
 @pytest.mark.usefixtures("seven_wait")

@@ -25,6 +25,8 @@ OF_OPERATORS = {
     "pause": lambda it: it.queues.pause("shop", "orders"),
     "delete": lambda it: it.queues.delete("shop", "orders"),
     "purge": lambda it: it.vitals.purge_queue("shop", "orders", expect=0),
+    "purge with lines": lambda it: it.purges.purge("shop", "orders", expect=0),
+    "purge lines here": lambda it: it.purges.purge_lines_here("shop", "orders"),
     "purge here": lambda it: it.vitals.purge_queue_here(BROKER, "shop", "orders", 0),
     "drain": lambda it: it.hosting.draining.drain("b9"),
     "undrain": lambda it: it.hosting.draining.undrain("b9"),

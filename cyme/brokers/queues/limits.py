@@ -25,7 +25,13 @@ from cyme.models.records import Broker
 from cyme.worker_protocol.limits import amqp_lines, definitions, redis_lines  # noqa: F401
 from cyme.worker_protocol.limits.session import NotParked, Session
 from cyme.worker_protocol.limits.unserved import give_back
-from cyme.worker_protocol.limits.usage import lines_of, pause, reading_session, usage_of
+from cyme.worker_protocol.limits.usage import (
+    keep_line,
+    lines_of,
+    purge_lines,
+    reading_session,
+    usage_of,
+)
 
 _AMQP_NEEDS: Final = (
     "Its user needs the configure, write and read permissions on the names that begin with "
@@ -82,8 +88,7 @@ class KombuLimitReader:
                     line for each in limits for line in lines_of(session, _at_broker(app, each))
                 ]
                 for line in lines:
-                    while not session.keep(line):  # a worker is deleting some empty line
-                        pause()
+                    keep_line(session, line)
             yield {line.name: line.queue for line in lines}
 
     def give_back(
@@ -99,6 +104,12 @@ class KombuLimitReader:
         with self._connection(broker) as connection, _asking(broker, timeout_s):
             connect(connection)
             return give_back(connection, _at_broker(app, limit), queues, until)
+
+    def purge(
+        self, broker: Broker, app: str, limits: Sequence[TaskLimit], queue: str, *, timeout_s: float
+    ) -> int:
+        with self._connection(broker) as connection, _asking(broker, timeout_s):
+            return purge_lines(_session(connection), [_at_broker(app, it) for it in limits], queue)
 
     def _connection(self, broker: Broker) -> AbstractContextManager[Any]:
         if not broker.kind.has_limits:

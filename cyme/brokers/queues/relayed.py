@@ -119,6 +119,13 @@ class RelayedLimitReader(Struct, frozen=True):
         asked = {"limit": limit.for_workers(app), "queues": list(queues)}
         return dict(self.relay.at_broker(broker, "give_back", asked, timeout_s=timeout_s))
 
+    def purge(
+        self, broker: Broker, app: str, limits: Sequence[TaskLimit], queue: str, *, timeout_s: float
+    ) -> int:
+        _check_kind(broker)
+        asked = {"limits": [each.for_workers(app) for each in limits], "queue": queue}
+        return int(self.relay.at_broker(broker, "purge_lines", asked, timeout_s=timeout_s))
+
 
 def _check_kind(broker: Broker) -> None:
     if not broker.kind.has_limits:

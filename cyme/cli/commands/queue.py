@@ -30,7 +30,6 @@ from cyme.cli.options import (
 from cyme.cli.printing import print_data, print_result, print_rows
 from cyme.cli.queue_contents import print_contents
 from cyme.cli.reading.lookup import section_of
-from cyme.cli.reading.queues import limited, limits_of
 from cyme.cli.session import Session
 from cyme.cli.text import figures
 from cyme.cli.text.clean import json_safe, one_line
@@ -356,7 +355,7 @@ def _nothing_in(app: str, queue: str, limited: str) -> str:
 @command(
     "purge",
     "Delete the messages of a queue, after showing how many there are. This cannot be undone. "
-    "Tasks that wait for a limit are counted and stay; 'cyme cancel --queue' reaches those too.",
+    "That includes the queue's tasks that wait for a limit or a pause.",
     "cyme purge orders -a shop",
 )
 @_words("[APP] QUEUE")
@@ -368,37 +367,31 @@ def purge(session: Session, words: Sequence[str]) -> int:
     depth = stats.depth  # None if the broker does not know it
     if stats.error:
         session.warn(f"The queue cannot be read: {stats.error}")
-    limited = actions.for_limits(session, app, name)
-    if depth is not None and stats.hidden:  # the broker purges these too
-        depth += stats.hidden
-    if depth == 0:
-        session.info(_nothing_in(app, name, limited))
-    if limited:
-        session.warn(
-            f"{limited} A purge leaves such tasks, and they will run. 'cyme cancel -a {app} "
-            f"--queue {shlex.quote(name)}' cancels them, and the messages of the queue too."
-        )
-    if depth == 0:
+    in_lines = stats.get("limited") or 0
+    if depth is not None:
+        depth += in_lines + (stats.hidden or 0)  # the broker purges hidden messages too
+    if in_lines:
+        session.info(f"The lines of limits and pauses have {counted(in_lines, 'task')} of {name}.")
+    elif depth == 0 and "limited" not in stats and not actions.for_limits(session, app, name):
+        session.info(_nothing_in(app, name, ""))
         _warn_of_taken(session, app, name)
         if session.given.output is not None:
-            print_data(session, {"purged": 0, **_limited(session, app, name)})
+            print_data(session, {"purged": 0})
         return Exit.OK
     many = "an unknown number of messages" if depth is None else counted(depth, "message")
-    session.confirm(
-        f"Delete {many} of the queue {name} of the app {app}", 2 if depth is None else depth
-    )
+    session.confirm(f"Delete {many} of the queue {name} of the app {app}", depth or 2)
     done = session.client.apps.of(app).queues.purge(name, expect=depth)
     session.info(f"Deleted {counted(done.purged, 'message')}.")
+    if "limited" in done:
+        left = "any tasks" if done.limited is None else counted(done.limited, "task")
+        session.warn(
+            f"The purge has left {left} in the lines of limits and pauses. Purge again, or run "
+            f"'cyme cancel -a {app} --queue {shlex.quote(name)}'."
+        )
     _warn_of_taken(session, app, name)
     if session.given.output is not None:
         print_data(session, done)
-    return Exit.OK
-
-
-def _limited(session: Session, app: str, queue: str) -> dict[str, int | None]:
-    """Return the member ``limited`` as the reply of a purge has it."""
-    count = limited(limits_of(session, app), queue=queue)
-    return {} if count == 0 else {"limited": count}
+    return Exit.PARTLY if "limited" in done else Exit.OK
 
 
 def _warn_of_taken(session: Session, app: str, queue: str) -> None:

@@ -80,9 +80,9 @@ class QueueContentsInfo(TypedInfo):
 
 
 class PurgedInfo(TypedInfo):
-    """How many messages were removed.
+    """How many tasks were removed, from the queue and from the lines of limits and pauses.
 
-    ``limited`` counts the tasks of the queue that wait for a limit, if there are any. They stay.
+    ``limited`` is present if the lines could not be purged, and counts the tasks that stay there.
     It is null if their number is not known.
     """
 

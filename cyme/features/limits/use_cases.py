@@ -265,6 +265,10 @@ class AppLimits(UseCases):
         broker = self._find.broker_of(self._find.app(app))
         return self._leaders.ask(broker, self.limit_usage_here, timeout_s=timeout_s, app=app)
 
+    def expire_usage(self, app: str) -> None:
+        """Let the next caller read the figures of an app from its broker."""
+        self._read.pop(app, None)
+
     def limited_apps(self) -> list[str]:
         """Return the apps that have, or had, a limit."""
         return [each.name for each in self._records.apps() if self.all(each.name, removed=True)]

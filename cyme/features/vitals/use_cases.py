@@ -14,7 +14,7 @@ from cyme.controller.branches import Branches
 from cyme.controller.interfaces import Supervision
 from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.use_cases import Context, UseCases
-from cyme.errors import BrokerUnavailable, DeadlineExceeded, NotFound
+from cyme.errors import BrokerUnavailable, Conflict, DeadlineExceeded, NotFound
 from cyme.models.access import Caller, Role, require
 from cyme.models.alerts import (
     FIRST_KINDS,
@@ -214,14 +214,27 @@ class Vitals(UseCases):
         return self._queue_monitor.ask(broker, app, queue, timeout_s=timeout_s)
 
     def purge_queue(
-        self, app: str, queue: str, *, expect: int, caller: Caller, timeout_s: float
+        self,
+        app: str,
+        queue: str,
+        *,
+        expect: int,
+        in_lines: int = 0,
+        caller: Caller,
+        timeout_s: float,
     ) -> int:
         """Remove the waiting messages of a queue, and return their number.
 
-        Nothing is removed if there are many more than the caller expects.
+        Nothing is removed if there are many more than the caller expects. The caller's number
+        includes the tasks ``in_lines``, which wait for a limit outside the queue.
         """
         require(caller, Role.OPERATOR, "purge queues")
-        most = PURGED_FACTOR * expect + PURGED_MORE
+        most = PURGED_FACTOR * expect + PURGED_MORE - in_lines
+        if most < 0:
+            raise Conflict(
+                f"{in_lines} tasks of the queue {queue!r} wait for a limit or a pause, many more "
+                "than you expected, so nothing was removed. Count them too, and purge again."
+            )
         return self._at_leader(
             self.purge_queue_here, app, queue, count_max=most, caller=caller, timeout_s=timeout_s
         )

@@ -417,7 +417,11 @@ class AmqpLines(AmqpSession):
         length = self._messages.queue_declare(queue.name, passive=True).message_count
         return min(GIVEN_BACK_MAX, int(most - length))
 
-    # Permissions
+    # For a branch
+
+    def purge(self, line: Line) -> int:
+        with self._refusals():
+            return int(self._messages.queue_purge(line.name))
 
     def try_permissions(self, limit: Limit) -> None:
         name = f"{limit.name}.trial"

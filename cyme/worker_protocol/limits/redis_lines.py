@@ -190,6 +190,15 @@ end
 return moved
 """
 
+_PURGE = f"""{WRITING}
+local line, list, turns = unpack(KEYS, 3)
+local length = redis.call('LLEN', line)
+redis.call('DEL', line)
+redis.call('SREM', list, ARGV[1])
+redis.call('ZREM', turns, ARGV[2])
+return length
+"""
+
 _SUBSCRIBERS = "return redis.call('PUBSUB', 'NUMSUB', ARGV[1])[2]"
 
 _END_CALL = "for at = 3, #KEYS do redis.call('ZREM', KEYS[at], ARGV[1]) end"
@@ -312,6 +321,10 @@ class RedisLines(RepairingSession):
     def give_back(self, line: Line, queue: Any) -> int:  # noqa: ARG002 - a list has no bound
         keys = (line.name, list_of(line.limit), self._turns_of(line), self._queue_of(line))
         return int(self._run(_GIVE_BACK, keys, line.entry, _turn_of(line)))
+
+    def purge(self, line: Line) -> int:
+        keys = (line.name, list_of(line.limit), self._turns_of(line))
+        return int(self._run(_PURGE, keys, line.entry, _turn_of(line)))
 
     def _servers_of(self, limit: str, queue: str) -> str:
         """Return a channel. All databases of a server share their channels."""

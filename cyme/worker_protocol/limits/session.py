@@ -138,6 +138,9 @@ class Session(Protocol):
     def keep(self, line: Line) -> bool:
         """Keep a line from being deleted while it looks empty; return whether it still exists."""
 
+    def purge(self, line: Line) -> int:
+        """Delete the tasks of a line that the session keeps, and return their number."""
+
     def try_permissions(self, limit: Limit) -> None:
         """Raise the broker's error if its user lacks a permission that a limit needs."""
 

@@ -1,11 +1,11 @@
-"""Reads how much of a limit is in use, and how many tasks wait for it."""
+"""Reads how much of a limit is in use, and counts or deletes the tasks that wait for it."""
 
 from __future__ import annotations
 
 import random
 import time
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from itertools import islice
 from typing import Any, Final
 
@@ -32,6 +32,21 @@ def lines_of(session: Session, limit: Limit) -> Mapping[Line, int]:
 
 def pause() -> None:
     time.sleep(random.uniform(0, READER_RETRY_PAUSE_S))  # noqa: S311 - keeps two readers apart
+
+
+def keep_line(session: Session, line: Line) -> None:
+    while not session.keep(line):  # a worker is deleting some empty line
+        pause()
+
+
+def purge_lines(session: Session, limits: Iterable[Limit], queue: str) -> int:
+    """Delete the tasks of one queue that wait for some limits, and return their number."""
+    count = 0
+    for limit in limits:
+        for line in (each for each in lines_of(session, limit) if each.queue == queue):
+            keep_line(session, line)
+            count += session.purge(line)
+    return count
 
 
 def usage_of(session: Session, limit: Limit) -> dict[str, Any]:

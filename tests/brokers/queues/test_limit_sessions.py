@@ -327,14 +327,41 @@ def test_a_branch_does_not_overfill_a_queue_whose_bound_it_was_not_told(rabbitmq
     assert list(worker.lines().values()) == [1]
 
 
-def test_an_application_gives_a_line_back_for_a_branch(redis_url, stack):
+@pytest.fixture
+def relayed(redis_url, stack):
     app = stack.enter_context(Celery(broker=redis_url, set_as_current=False))
 
     def at_broker(_broker, action, asked, *, timeout_s):
         return _ACTIONS[action](app, json.loads(json.dumps(asked)), time.monotonic() + timeout_s)
 
+    return RelayedLimitReader(double(Relay, **{"at_broker.side_effect": at_broker}))
+
+
+def test_an_application_gives_a_line_back_for_a_branch(redis_url, stack, relayed):
     worker = Worker(redis_url, stack, at_once=1)
     worker.park("all-1")
-    relay = double(Relay, **{"at_broker.side_effect": at_broker})
-    assert given_back(redis_url, worker, RelayedLimitReader(relay)) == 1
+    assert given_back(redis_url, worker, relayed) == 1
     assert worker.queue.get().decode() == "all-1"
+
+
+def purged(url, worker, reader=None):
+    limits = [TaskLimit(task="call", at_once=1)]
+    reader = reader or KombuLimitReader("b1")
+    return reader.purge(Broker(url), worker.limit.app, limits, worker.queue.name, timeout_s=60)
+
+
+def test_a_purge_empties_the_lines_of_its_queue_and_no_other(url, stack):
+    worker, other = (Worker(url, stack, at_once=1, per="tenant") for _ in range(2))
+    other.limit = worker.limit
+    worker.park("a-1", "a-2", "b-1")
+    other.park("a-3")
+    assert purged(url, worker) == 3
+    assert [(it.queue, length) for it, length in worker.lines().items()] == [(other.queue.name, 1)]
+    worker.park("a-4")
+    assert (worker.next(), other.next()) == ("a-4", "a-3")
+
+
+def test_an_application_purges_a_line_for_a_branch(redis_url, stack, relayed):
+    worker = Worker(redis_url, stack, at_once=1)
+    worker.park("all-1")
+    assert (purged(redis_url, worker, relayed), worker.lines()) == (1, {})

@@ -146,17 +146,17 @@ export async function purgeQueue(/** @type {Context} */ { api }, /** @type {Name
     toast(`The queue ${name} cannot be counted`, { kind: "error", detail: now.error });
     return undefined;
   }
-  const limited = await limitedText(api, { app, name });
-  const staying = limited && `${limited} A purge leaves such tasks; "cyme cancel --queue ${name}" reaches them.`;
-  if (!now.depth) {
+  const limited = now.limited ?? 0;
+  const total = now.depth + limited;
+  if (!total && now.limited !== null) {
     toast(`No message waits in ${name}`, {
-      kind: staying ? "warn" : "info",
-      detail: staying || "There is nothing to purge. Workers keep the tasks that they have already taken.",
+      kind: "info",
+      detail: "There is nothing to purge. Workers keep the tasks that they have already taken.",
     });
     return undefined;
   }
   const isSure = await confirm({
-    title: `Purge ${plural(now.depth, "message")} from ${name}?`,
+    title: `Purge ${plural(total, "message")} from ${name}?`,
     body: h(
       "div",
       {},
@@ -166,18 +166,19 @@ export async function purgeQueue(/** @type {Context} */ { api }, /** @type {Name
         h("strong", {}, plural(now.depth, "message")),
         ` ${now.depth === 1 ? "waits" : "wait"} in the queue`,
         now.oldest_s === null ? ". " : `, the oldest for ${duration(now.oldest_s)}. `,
+        limited ? `${plural(limited, "more task waits", "more tasks wait")} for a limit or a pause. ` : "",
         "A purge cannot be undone. Tasks that workers have already taken still run.",
       ),
-      staying ? h("p", {}, staying) : null,
     ),
-    action: `Purge ${count(now.depth)}`,
+    action: `Purge ${count(total)}`,
     danger: true,
     typed: name,
   });
   if (!isSure) return undefined;
   try {
-    const { purged } = await api.post(`${path}purge/`, { query: { expect: now.depth } });
-    toast(`${plural(purged, "message")} purged from ${name}`);
+    const { purged, limited: left } = await api.post(`${path}purge/`, { query: { expect: total } });
+    const warning = { kind: "warn", detail: "The tasks that wait for a limit or a pause are left. Purge again." };
+    toast(`${plural(purged, "message")} purged from ${name}`, left === undefined ? {} : warning);
     return purged;
   } catch (error) {
     toast.problem(

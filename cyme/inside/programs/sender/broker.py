@@ -230,6 +230,16 @@ def _give_back(app: Any, asked: dict[str, Any], until: float) -> dict[str, int]:
         return give_back(connection, Limit.of(asked["limit"]), asked["queues"], halfway)
 
 
+def _purge_lines(app: Any, asked: dict[str, Any], _until: float) -> int:
+    from cyme.worker_protocol.limits.definitions import Limit
+    from cyme.worker_protocol.limits.usage import purge_lines, reading_session
+
+    with app.connection_for_read() as connection:
+        connection.ensure_connection(max_retries=1, interval_start=0, interval_step=0)
+        limits = map(Limit.of, asked["limits"])
+        return purge_lines(reading_session(connection), limits, asked["queue"])
+
+
 def _publish(app: Any, messages: list[dict[str, Any]], until: float) -> list[str]:
     """Publish messages as ``PreparedTask.as_text`` writes them. Return why each was not sent."""
     _disconnect_if_stale(app)
@@ -289,6 +299,7 @@ _ACTIONS: dict[str, Any] = {
     "limits": _limits,
     "publish": _publish,
     "purge": _purge,
+    "purge_lines": _purge_lines,
     "release": _release,
     "visibility_timeouts": _visibility_timeouts,
 }

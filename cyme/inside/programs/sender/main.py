@@ -43,8 +43,8 @@ These act:
     ``{}``: failed chords wait for some tasks again; or the ``ChordRefusal``, and nothing changed.
 ``{"broker": {"action": ..., "of": ..., "until": monotonic seconds}}``
     ``{"answer": ...}`` or ``{"unavailable": why}``. The actions ``depths``, ``hidden``,
-    ``visibility_timeouts`` and ``limits`` only read. The others are ``purge`` of a queue, and
-    ``publish`` and ``release`` of messages.
+    ``visibility_timeouts`` and ``limits`` only read. The others are ``purge`` of a queue,
+    ``purge_lines`` and ``give_back`` of lines, and ``publish`` and ``release`` of messages.
 ``{"ran": {name: seconds}}``
     ``{}``: the rows of django-celery-beat record when each ran last.
 
