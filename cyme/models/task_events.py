@@ -162,6 +162,7 @@ class TaskEvent(Struct, frozen=True, gc=False):
     #: Its texts as they have arrived. The fields above get them from the gate for secrets.
     unmasked: Unmasked | None = None
     statement: Statement = NO_STATEMENT
+    is_repeated: bool = False  # of a receipt: whether a worker has received and parked it before
 
     @property
     def worker_id(self) -> str:

@@ -70,6 +70,12 @@ TYPES_AT_BROKER = {
 #: it. Its own type is in ``cyme_type``. An addition marks such an event with that field.
 PRIVATE_EVENT = "cyme-private"
 
+#: In ``task-received`` of a limited task: it has waited since an earlier receipt, or this event is
+#: a copy for other monitors of one that Cyme has got.
+RECEIPT_FIELD = "cyme_receipt"
+REPEATED_RECEIPT = "repeated"
+COPIED_RECEIPT = "copied"
+
 #: In a message: its sender reads the types above, which a branch before 0.7 does not.
 READS_OWN_TYPES = "cyme_types"
 

@@ -31,7 +31,7 @@ class EventCounters:
         self._bounds_s = tuple(sorted(set(bounds_s)))
 
     def note(self, task: SeenTask, event: TaskEvent) -> None:
-        if event.kind in _UNCOUNTED:
+        if event.kind in _UNCOUNTED or event.is_repeated:
             return
         key = (event.node, task.name)
         if key in self.rows:

@@ -43,10 +43,12 @@ from cyme.text.arguments import EXCEPTION_CHARS_MAX, VALUE_CHARS_MAX, Unmasked
 from cyme.text.values import cut
 from cyme.worker_protocol.additions import STATED_QUEUES_MAX
 from cyme.worker_protocol.commands import (
+    COPIED_RECEIPT,
     DESTINATION_EVENT,
     IGNORED_EVENT,
     OWN_STATE_EVENT,
     PRIVATE_EVENT,
+    REPEATED_RECEIPT,
     RETURNED_EVENT,
     TYPES_AT_BROKER,
 )
@@ -131,7 +133,7 @@ def _event(
     node = raw.hostname[:NODE_CHARS_MAX]
     if kind is None:
         return _other_event(raw, stated, node, at, text)
-    if not 1 <= len(raw.uuid) <= UUID_CHARS_MAX:
+    if not 1 <= len(raw.uuid) <= UUID_CHARS_MAX or raw.cyme_receipt == COPIED_RECEIPT:
         return None
     event = TaskEvent(
         kind,
@@ -151,6 +153,7 @@ def _event(
         kept_alone_bytes=raw.cyme_kept and _usage(None, kept_kib=raw.cyme_kept).kept_bytes,
         unmasked=_unmasked(raw, stated, kind, text, shows_arguments),
         statement=stated,
+        is_repeated=raw.cyme_receipt == REPEATED_RECEIPT,
     )
     return event if raw.name is None else _named(event, raw, text)
 

@@ -223,6 +223,7 @@ class RedisLines(RepairingSession):
             raw = waiter.message._raw  # noqa: SLF001 - as Kombu keeps what is not acknowledged
             # With the same tag, this worker's acknowledgement could remove the next one's record.
             copy = {**raw, "properties": {**raw["properties"], "delivery_tag": new_tag(line)}}
+            copy["headers"] = waiter.message.headers
             keys = [line.name, list_of(line.limit), self._turns_of(line), *records]
             keys += _delivery_keys_of(waiter.message) if records else ()
             position = "first" if waiter.is_first else ""

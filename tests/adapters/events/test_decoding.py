@@ -291,6 +291,11 @@ def test_a_private_event_reads_as_one_of_its_own_type():
     assert [event] == events_of(RECEIVED)
 
 
+def test_the_copy_of_a_receipt_is_left_out_and_a_repeated_one_is_marked():
+    marked = ({**RECEIVED, "cyme_receipt": each} for each in ("", "copied", "repeated"))
+    assert [each.is_repeated for each in events_of(*marked)] == [False, True]
+
+
 def packed(events):
     return msgpack.packb(events, unicode_errors="surrogatepass")
 

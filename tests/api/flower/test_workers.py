@@ -111,3 +111,10 @@ def test_an_event_that_only_cyme_has_is_not_counted(client, branch):
     text = client.get("/metrics").text
     assert "task-received" in text
     assert "task-parked" not in text
+
+
+def test_a_task_that_has_waited_for_a_limit_counts_as_received_once(client, branch):
+    receive(branch, "a", NODE)
+    receive(branch, "a", NODE, is_repeated=True)
+    counted = f'flower_events_total{{task="pay",type="task-received",worker="{NODE}"}} 1.0'
+    assert counted in client.get("/metrics").text

@@ -7,6 +7,7 @@ import os
 import time
 from collections.abc import Iterable
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from celery import signals
@@ -17,6 +18,7 @@ from cyme.inside.worker.deliveries import fields_of, note_queues, queue_of
 from cyme.inside.worker.gate import Gate
 from cyme.inside.worker.hooks import Hooks
 from cyme.inside.worker.life.happenings import Happening, Life
+from cyme.inside.worker.limits import receipts
 from cyme.inside.worker.limits.departure import Departure
 from cyme.inside.worker.limits.lines import ROOM_POLL_S, Lines
 from cyme.inside.worker.limits.permits import NoSession, Permits, key_of_request
@@ -67,6 +69,8 @@ def install(hooks: Hooks) -> None:
         return
     hooks.on_message(limiter.on_message)
     hooks.connect(signals.task_revoked, limiter.on_revoked)
+    hooks.on_event(["task-received"], partial(receipts.on_received, hooks.points))
+    hooks.on_event(["task-revoked"], receipts.show)
     hooks.before_start(limiter)
     hooks.on(Happening.CONNECTED, limiter.reconnect)
     hooks.on(Happening.CONSUMING, limiter.start)
@@ -153,8 +157,10 @@ class Limiter(Gate):
         if call is not None:
             message.was_called = True
             self._lines.note_call(str(fields.get("id")), limit, call)
-            return False
-        return self._lines.is_busy and not fields.get("eta") and self._joins_line(limit, message)
+        elif self._lines.is_busy and not fields.get("eta") and self._joins_line(limit, message):
+            return True
+        receipts.note_limited(message)
+        return False
 
     def _joins_line(self, limit: Limit, message: Any) -> bool:
         try:
@@ -213,6 +219,8 @@ class Limiter(Gate):
             _withdraw(request)
             self._lines.refuse(waiter)
             self._wake()
+        elif limit is not None:
+            receipts.show(request)
         return is_admitted
 
     def on_ended(self, request: Any) -> None:
@@ -342,6 +350,7 @@ class Limiter(Gate):
 
 def _withdraw(request: Any) -> None:
     """Make Celery forget a request, and leave its message alone."""
+    receipts.note_parked(request)
     request.send_event(PARKED_EVENT)
     request.on_reject = request.send_event = lambda *_, **__: None
     request.reject(requeue=True)
