@@ -279,6 +279,11 @@ def test_the_last_worker_gives_the_waiting_tasks_back(leave, worker):
     assert (leave(), worker.queued()) == ("", ["b", "c"])
 
 
+def test_paused_calls_stay_in_their_line(leave, shop):
+    shop.limits.replace([ONE.at_zero()])
+    assert leave() == "bc"
+
+
 def test_a_line_stays_while_another_worker_serves_it(leave, shop):
     shop.broker.is_served_by_others = True
     assert leave() == "bc"

@@ -45,6 +45,18 @@ def test_a_paused_value_waits_and_the_limit_holds_before_and_after(url, tmp_path
 
 
 @pytest.mark.rare
+def test_the_last_worker_leaves_paused_calls_in_their_line(url, tmp_path):
+    with opened(url, tmp_path) as shop:
+        shop.set_limit(at_once=0)
+        shop.start("prefork")
+        shop.send("held")
+        shop.until(lambda: shop.usage() == (0, 1))
+        shop.workers[0].terminate()
+        shop.workers[0].wait(60)
+        assert shop.usage() == (0, 1)
+
+
+@pytest.mark.rare
 def test_a_pause_reaches_tasks_that_already_wait_for_the_limit(url, tmp_path):
     with opened(url, tmp_path) as shop:
         shop.set_limit(at_once=1)

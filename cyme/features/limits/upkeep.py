@@ -6,7 +6,7 @@ A line has only its workers to look after it otherwise, and the last one may be 
 * The tasks of a line return to their queue once no worker that applies limits has consumed from it
   for ``UNSERVED_S``, and the broker counts no server. That grants nothing, so a wrong guess exceeds
   no limit (``cyme.inside.worker.limits``).
-* The lines of a paused queue stay, because its workers come back to them.
+* The lines of a paused queue stay, because its workers come back to them. So do paused calls.
 """
 
 from __future__ import annotations
@@ -132,7 +132,8 @@ class LineUpkeep(UseCases):
 
     def _unserved(self, app: App, broker: Broker, usages: Sequence[LimitUsage]) -> set[str]:
         """Return the queues with lines from which no known worker takes limited tasks."""
-        queues = {queue for each in usages for queue in each.waiting} - set(app.paused_queues)
+        unpaused = (each for each in usages if each.paused < each.waiting_count)
+        queues = {queue for each in unpaused for queue in each.waiting} - set(app.paused_queues)
         if not queues:
             return queues
         for instance in filter(self._applies_limits, self._records.instances_of(app.name)):

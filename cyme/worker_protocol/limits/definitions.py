@@ -73,13 +73,20 @@ class Limit(NamedTuple):
     def paused_keys(self) -> list[str]:
         return [_paused_key(each) for each in self.paused_for]
 
+    @property
+    def held_keys(self) -> list[str]:
+        """The keys of lines with only paused calls. Those from before a pause keep their key."""
+        pauses = (each.partition("=") for each in self.paused_for)
+        earlier = [digest(self.name, value) for name, _, value in pauses if name == self.per]
+        return self.paused_keys + earlier
+
     def at_zero(self) -> Limit:
         """Return the limit under which no task starts. It counts the running tasks as before."""
         return self._replace(at_once=0) if self.per is None else self._replace(total=0)
 
     def pauses(self, key: str) -> bool:
         """Return whether no task of a key may start, however few of them run."""
-        return self.over_all.at_once == 0 or key in self.paused_keys
+        return self.over_all.at_once == 0 or key in self.held_keys
 
     def applies_to(self, key: str) -> bool:
         """Return whether the tasks of a key need a permit."""

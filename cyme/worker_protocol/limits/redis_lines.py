@@ -275,7 +275,7 @@ class RedisLines(RepairingSession):
             "queue": queue,
             "most": most,
             "numbers": _numbers_of(limit),
-            "paused": dict.fromkeys(limit.paused_keys, True),
+            "paused": dict.fromkeys(limit.held_keys, True),
             "over_all": self._terms(limit.over_all, SHARED),
             "ranks": [
                 [

@@ -1,12 +1,13 @@
 """Moves the tasks of lines that no worker serves back to their queues.
 
 A stopping worker does that for its own lines, and a branch for those of a worker that was killed.
+Paused calls stay in their line, because a plain worker would run them from the queue.
 """
 
 from __future__ import annotations
 
 import time
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from typing import Any
 
@@ -20,6 +21,11 @@ from cyme.worker_protocol.rabbitmq import differences
 
 #: The broker may refuse a step for a moment, as while another worker deletes an empty line.
 REFUSALS_MAX = 3
+
+
+def returnable(limit: Limit, lines: Iterable[Line]) -> list[Line]:
+    """Return the lines whose tasks may go back to their queue, in the order of their turns."""
+    return sorted((it for it in lines if not limit.pauses(it.key)), key=lambda it: it.rank)
 
 
 def emptying(session: Session, line: Line, queue: Any) -> Iterator[int]:
@@ -47,7 +53,7 @@ def give_back(
     No step begins after the monotonic time ``until``. A queue that refuses its tasks gets none.
     """
     session = reading_session(connection)
-    lines = sorted(lines_of(session, limit), key=lambda each: each.rank)
+    lines = returnable(limit, lines_of(session, limit))
     moved = dict.fromkeys(queues, 0)
     for name in queues:
         unserved = [each for each in lines if each.queue == name and not session.is_served(each)]

@@ -18,7 +18,7 @@ from cyme.inside.programs.sender.broker import _ACTIONS
 from cyme.models.limits import TaskLimit
 from cyme.models.records import Broker
 from cyme.worker_protocol.limits import amqp, amqp_lines
-from cyme.worker_protocol.limits.definitions import Limit
+from cyme.worker_protocol.limits.definitions import Limit, key_of
 from cyme.worker_protocol.limits.session import NotParked, Outcome, Waiter, session_on
 from cyme.worker_protocol.sessions.store import SessionStore
 from tests.brokers.tasks.ground import unique
@@ -365,3 +365,17 @@ def test_an_application_purges_a_line_for_a_branch(redis_url, stack, relayed):
     worker = Worker(redis_url, stack, at_once=1)
     worker.park("all-1")
     assert (purged(redis_url, worker, relayed), worker.lines()) == (1, {})
+
+
+@pytest.mark.parametrize(
+    ("pause", "given"), [({"is_paused": True}, 0), ({"paused_for": ("tenant=a",)}, 1)]
+)
+def test_a_branch_gives_no_paused_call_back(redis_url, stack, pause, given):
+    worker = Worker(redis_url, stack, at_once=1, per="tenant", paused_for=("tenant=a",))
+    unpaused = worker.limit._replace(paused_for=())
+    for limit, tenant in (worker.limit, "a"), (unpaused, "a"), (unpaused, "b"):
+        worker.park(key_of(limit, print, (), {"tenant": tenant}))
+    limit, queues = TaskLimit(task="call", at_once=1, per="tenant", **pause), [worker.queue.name]
+    give_back = KombuLimitReader("b1").give_back
+    moved = give_back(Broker(redis_url), worker.limit.app, limit, queues, timeout_s=60)
+    assert (moved, sum(worker.lines().values())) == ({queues[0]: given}, 3 - given)

@@ -79,6 +79,11 @@ def test_the_line_of_a_paused_queue_stays(shop):
     assert step(shop) == step(shop) == set()
 
 
+def test_a_line_with_only_paused_calls_needs_no_worker(shop):
+    shop.reader.usage.return_value = [LimitUsage(task="pay", waiting={"mail": 4}, paused=4)]
+    assert step(shop) == step(shop) == set()
+
+
 def test_only_the_event_leader_gives_back(shop):
     shop.set_leaders(is_here=lambda _broker: False)
     assert step(shop) == step(shop) == set()

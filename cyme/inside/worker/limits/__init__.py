@@ -64,6 +64,8 @@ Why no task stays in a line when the last worker stops (``departure``):
    does. It does so before its last tasks have ended, and stops when a server appears.
 4. To give back grants nothing. So a wrong count of servers exceeds no limit: a successor parks the
    tasks again, and the stopping worker keeps its permits until its tasks end.
+5. Paused calls stay in their line, because a plain worker would run them from the queue. After the
+   resume, the next worker calls them, or a branch gives them back.
 
 A worker that is killed gives nothing back, and one that has lost power is a server until its
 session ends. A branch then gives its lines back (``cyme.features.limits.upkeep``). Without one,

@@ -22,7 +22,7 @@ from cyme.inside.worker.limits.lines import Lines
 from cyme.inside.worker.limits.permits import SESSION_CHECK_PERIOD_S, NoSession, open_session
 from cyme.worker_protocol.limits.definitions import Limit, Limits, Line
 from cyme.worker_protocol.limits.session import ANSWER_S, NotParked, Session
-from cyme.worker_protocol.limits.unserved import emptying
+from cyme.worker_protocol.limits.unserved import emptying, returnable
 from cyme.worker_protocol.limits.usage import pause
 
 logger = logging.getLogger(__name__)
@@ -69,7 +69,7 @@ class Departure:
 
     def _empty_lines(self, session: Session, limit: Limit) -> None:
         with _warning(limit):
-            for line in sorted(self._lines_of(session, limit), key=lambda each: each.rank):
+            for line in returnable(limit, self._lines_of(session, limit)):
                 with _warning(limit):
                     self._empty(session, line)
 
