@@ -260,4 +260,5 @@ def _start_following_tasks(base: Base, service: Service) -> None:
     run(PeriodicTask(service.beat_schedules.follow, period_s=FOLLOW_S, what="following beat"))
     learn = service.task_cancelling.learn
     run(PeriodicTask(learn, period_s=CANCELLED_S, is_due=True, what="fetching cancelled tasks"))
+    run(service.id_freeing)
     run(asking_for_depth(service.telemetry.depths, service.parts.brokers))

@@ -215,6 +215,7 @@ class WorkerEvent(Struct, frozen=True):
     deep_s: float | None = None
     statement: Statement = NO_STATEMENT
     own_state: OwnState | None = None  # a notice that reports nothing else
+    tombstones: tuple[tuple[str, float], ...] = ()  # of cancelled ids that it has freed; likewise
 
     @property
     def worker_id(self) -> str:

@@ -337,6 +337,8 @@ class TaskLedger:
             return
         if event.own_state is not None:  # ``take_own_state`` gets it after the gate for secrets
             return
+        if event.tombstones:
+            return
         if event.ignored:
             notice = Notice(Topic.IGNORED, event.node, event.at)
             if task := self.recents.take_notice(event.ignored, notice):

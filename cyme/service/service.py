@@ -83,6 +83,7 @@ class Service:
         self.schedule_pauses = areas.task_area.schedule_pauses
         self.schedule_runs = areas.task_area.schedule_runs
         self.schedules = areas.task_area.schedules
+        self.id_freeing = areas.task_area.id_freeing
         self.task_cancelling = areas.task_area.task_cancelling
         self.task_limits = areas.task_area.task_limits
         self.task_retries = areas.task_area.task_retries

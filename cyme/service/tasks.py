@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
+from cyme.features.cancelling.freeing import IdFreeing
 from cyme.features.cancelling.run import CancelRun
 from cyme.features.cancelling.use_cases import TaskCancelling
 from cyme.features.diagnosis.periodic_tasks import PeriodicTasks
@@ -94,6 +95,8 @@ class TaskArea:
             new_run,
             self.mirroring.store,
         )
+        self.id_freeing = IdFreeing(context, cancelled, self.mirroring.store)
+        telemetry.follow_workers(self.id_freeing.note)
         self.queue_tasks = QueueTasks(
             context,
             applications,
@@ -170,6 +173,7 @@ class TaskArea:
             self.task_retries,
             self.kept_arguments,
             self.task_cancelling,
+            self.id_freeing,
             self.queue_tasks,
             self.limits,
             self.pause_reach,

@@ -23,6 +23,13 @@ PAUSED_KEY = "cyme_paused"
 #: The argument by which a ``revoke`` command shows that a branch sent it. Other workers ignore it.
 FROM_BRANCH = "from_cyme"
 
+#: In such a command: the times of the cancels whose ids may be used again (``cancelled_ids``).
+CANCELLED_AT = "cyme_cancelled_at"
+
+#: The event with the ``cyme_tombstones`` of ids that are free again, as pairs of name and time.
+FREED_EVENT = "cyme-freed"
+TOMBSTONES_AN_EVENT = 500
+
 #: The remote control command that asks which cancelled tasks had begun already.
 OUTCOME_COMMAND = "cyme_cancel_outcome"
 

@@ -2,6 +2,7 @@
 
 from types import SimpleNamespace
 from unittest.mock import create_autospec
+from uuid import uuid4
 
 import pytest
 from celery.worker import state
@@ -96,11 +97,12 @@ def test_the_outcome_names_the_tasks_that_a_cancel_came_too_late_for(worker, clo
     worker.receive("runs")
     worker.begin()
     worker.receive("batched", name="batch")
+    asked = stub(worker.app.backend, "get_state", return_value="SUCCESS")
     cancel(worker, "long ago", "ended", "runs", "batched")
     outcome = worker.ask(OUTCOME_COMMAND, since_s=25)
     assert (outcome["running"], outcome["ended"]) == (["runs"], ["ended"])
     assert (outcome["out_of_reach"], revoked(worker)) == (["batched"], [])
-    assert ("runs" in state.revoked, "batched" in state.revoked) == (True, False)
+    assert sorted(each.args[0] for each in asked.call_args_list) == ["ended", "long ago"]
 
 
 def test_a_cancelled_message_does_not_reach_a_strategy(worker):
@@ -175,7 +177,7 @@ def test_a_worker_without_a_file_knows_no_cancelled_task():
 @pytest.mark.parametrize(("ids", "stored"), [("a", 1), ("ab", 2), ("abc", 0)])
 def test_only_a_small_cancel_stores_its_results_at_once(worker, monkeypatch, ids, stored):
     monkeypatch.setattr(cancelled_tasks, "STORED_AT_ONCE_MAX", 2)
-    cancel(worker, *ids)
+    cancel(worker, *(str(uuid4()) for _ in ids))
     assert len(state.revoked) == stored
 
 

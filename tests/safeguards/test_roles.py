@@ -13,6 +13,7 @@ OF_OPERATORS = {
     "cancel all": lambda it: it.task_cancelling.cancel_all(TaskFilter()),
     "cancel here": lambda it: it.task_cancelling.cancel_on_broker_here(BROKER, None),
     "cancel of 0.1": lambda it: it.task_cancelling.cancel_tasks_here((), 0.0, terminate=False),
+    "keep tombstones": lambda it: it.id_freeing.keep_tombstones_here(()),
     "keep cancels": lambda it: it.task_cancelling.keep_cancelled_here(("a",), 0.0),
     "retry": lambda it: it.retries_by_id.retry("cancelled"),
     "retry all": lambda it: it.task_retries.retry_all(TaskFilter(), rate=1.0, dry_run=False),

@@ -42,14 +42,17 @@ from cyme.models.task_events import (
 from cyme.text.arguments import EXCEPTION_CHARS_MAX, VALUE_CHARS_MAX, Unmasked
 from cyme.text.values import cut
 from cyme.worker_protocol.additions import STATED_QUEUES_MAX
+from cyme.worker_protocol.cancelled_ids import is_tombstone
 from cyme.worker_protocol.commands import (
     COPIED_RECEIPT,
     DESTINATION_EVENT,
+    FREED_EVENT,
     IGNORED_EVENT,
     OWN_STATE_EVENT,
     PRIVATE_EVENT,
     REPEATED_RECEIPT,
     RETURNED_EVENT,
+    TOMBSTONES_AN_EVENT,
     TYPES_AT_BROKER,
 )
 
@@ -293,6 +296,8 @@ def _worker_event(raw: RawEvent, stated: Statement, node: str, at: float) -> Wor
         return event(online=True, sends_to=raw.queue[:QUEUE_CHARS_MAX])
     if raw.type == IGNORED_EVENT and node and raw.uuid:
         return event(online=True, ignored=raw.uuid[:UUID_CHARS_MAX])
+    if raw.type == FREED_EVENT and node and (tombstones := _tombstones(raw)):
+        return event(online=True, tombstones=tombstones)
     online = _WORKER_EVENTS.get(raw.type)
     if online is None or not node:
         return None
@@ -312,6 +317,14 @@ def _worker_event(raw: RawEvent, stated: Statement, node: str, at: float) -> Wor
         started=raw.processed,
         deep_s=None if raw.cyme_deep_until is None else raw.cyme_deep_until - raw.timestamp,
         clock=raw.clock,
+    )
+
+
+def _tombstones(raw: RawEvent) -> tuple[tuple[str, float], ...]:
+    return tuple(
+        (name, at / 1000)
+        for name, at in raw.cyme_tombstones[:TOMBSTONES_AN_EVENT]
+        if is_tombstone(name) and 0 < at < 1000 * ETA_MAX
     )
 
 

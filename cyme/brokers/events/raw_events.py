@@ -56,6 +56,7 @@ class RawEvent(msgspec.Struct, gc=False):
     cyme_statement: RawStatement | None = None
     cyme_type: str = ""
     cyme_receipt: str = ""
+    cyme_tombstones: tuple[tuple[str, int], ...] = ()
     cyme_state: str = ""
     cyme_fields: str = ""  # the decoder fills it in
     cyme_followers: tuple[tuple[str, str, bool], ...] = ()

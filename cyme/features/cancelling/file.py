@@ -3,6 +3,8 @@
 ``cyme.inside.worker.cancelled_tasks`` defines the format of the file. Laws:
 
 * An id is in the file before it is visible in memory.
+* An id that may be used again, and its tombstone, keep their latest time
+  (``cyme.worker_protocol.cancelled_ids``).
 * At most ``COUNT_MAX`` ids are kept. The oldest are dropped first.
 * After ``add`` or ``expire``, no id in memory or in the file is older than
   ``CANCELLED_RETENTION_S``.
@@ -12,7 +14,7 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from hashlib import blake2b
 from pathlib import Path
 from typing import Final
@@ -23,11 +25,14 @@ from cyme.errors import StorageUnavailable
 from cyme.greenlets.threads import in_thread
 from cyme.models.clock import Clock
 from cyme.store.shared_files import replace_shared_file
+from cyme.worker_protocol.cancelled_ids import is_reusable, is_tombstone, milliseconds, tombstone_of
 
 logger = logging.getLogger(__name__)
 
 COUNT_MAX: Final = 50_000
 CANCELLED_RETENTION_S: Final = 30 * 24 * 3600.0
+#: An id from further in the future would push out all later cancels. In seconds.
+CANCEL_AHEAD_S_MAX: Final = 24 * 3600.0
 
 #: A cancelled task may stay in a queue this long, so forgetting its id earlier gives a warning.
 RECENT_S: Final = 24 * 3600.0
@@ -48,7 +53,14 @@ class CancelledTasks:
         self._writing = BoundedSemaphore(1)
 
     def __contains__(self, task_id: object) -> bool:
-        return task_id in self._moments
+        if not isinstance(task_id, str) or task_id not in self._moments or is_tombstone(task_id):
+            return False
+        return self._moments[task_id] > self._moments.get(tombstone_of(task_id), 0.0)
+
+    def next_moment(self) -> float:
+        """Return the time for a new cancel, which follows all tombstones even on a slow clock."""
+        ends = (milliseconds(at) + 1 for name, at in self._moments.items() if is_tombstone(name))
+        return max(milliseconds(self._clock.wall()), max(ends, default=0)) / 1000
 
     def load(self) -> None:
         """Read the file. Ids that cannot be read are recovered from other branches."""
@@ -84,8 +96,9 @@ class CancelledTasks:
         Raises ``StorageUnavailable``, and changes nothing, if the file cannot be written.
         """
         with self._writing:
-            new = {each: at for each, at in moments.items() if each not in self._moments}
-            kept = self._kept({**self._moments, **(moments if renews else new)})
+            new = {each: at for each, at in moments.items() if self._is_new(each, at)}
+            renewed = {each: at for each, at in moments.items() if renews and not is_reusable(each)}
+            kept = self._kept({**self._moments, **renewed, **new})
             is_file_stale = kept != self._moments or self._file_has_more
             if is_file_stale and self._path is not None:
                 path = self._path
@@ -108,6 +121,11 @@ class CancelledTasks:
         """The time of each cancel, by id. A later change leaves this mapping as it is."""
         return self._moments
 
+    def times_of_reusable(self, ids: Iterable[str]) -> dict[str, int]:
+        """Return the time of each cancel that a worker may end, as workers count it."""
+        known = (each for each in ids if each in self._moments and is_reusable(each))
+        return {each: milliseconds(self._moments[each]) for each in known}
+
     def has_since(self, moment: float) -> bool:
         """Return whether a task was cancelled at a moment or later."""
         return any(at >= moment for at in self._moments.values())
@@ -122,6 +140,10 @@ class CancelledTasks:
         later = ((at, task_id) for task_id, at in self._moments.items() if (at, task_id) > after)
         return sorted(later)[:count]
 
+    def _is_new(self, task_id: str, at: float) -> bool:
+        known = self._moments.get(task_id)
+        return known is None or (milliseconds(at) > milliseconds(known) and is_reusable(task_id))
+
     def _kept(self, moments: Mapping[str, float]) -> Mapping[str, float]:
         oldest = self._clock.wall() - CANCELLED_RETENTION_S
         by_age = sorted(moments.items(), key=lambda each: each[1])
@@ -129,8 +151,9 @@ class CancelledTasks:
 
     def _know(self, moments: Mapping[str, float]) -> None:
         # The digest is the XOR of all ids' hashes, so one operation adds an id or removes it.
-        for task_id in moments.keys() ^ self._moments.keys():
-            hashed = blake2b(task_id.encode(), digest_size=_DIGEST_BYTES).digest()
+        for task_id, at in moments.items() ^ self._moments.items():
+            entry = f"{task_id} {milliseconds(at)}" if is_reusable(task_id) else task_id
+            hashed = blake2b(entry.encode(), digest_size=_DIGEST_BYTES).digest()
             self._digest ^= int.from_bytes(hashed)
         self._moments = moments
 

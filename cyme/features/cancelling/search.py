@@ -39,6 +39,8 @@ class CancelRequest(Struct, frozen=True, kw_only=True):
     is_confined: bool = False  # whether a task that may also be another app's is left alone
     selection: str = ""  # names the tasks that a dry run has counted
     has_new_id: bool = False  # whether ``lasting_id`` was not cancelled before this request
+    #: The time of the cancel. With a time of its own, a slow broker would cancel a freed id again.
+    at: float = 0.0
 
     @property
     def lasting_id(self) -> str | None:

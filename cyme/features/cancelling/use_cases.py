@@ -37,7 +37,7 @@ from cyme.monitoring.vitals import TaskSighting
 from cyme.peers.remote import remote
 from cyme.text.words import counted, listed
 from cyme.values import replace
-from cyme.worker_protocol.commands import FROM_BRANCH
+from cyme.worker_protocol.commands import CANCELLED_AT, FROM_BRANCH
 
 logger = logging.getLogger(__name__)
 
@@ -184,7 +184,8 @@ class TaskCancelling(UseCases):
 
     def _cancel(self, request: CancelRequest, caller: Caller, timeout_s: float) -> Cancelled:
         has_new_id = request.lasting_id is not None and request.lasting_id not in self._cancelled
-        request = replace(request, is_confined=caller.app is not None, has_new_id=has_new_id)
+        at = self._cancelled.next_moment()
+        request = replace(request, is_confined=caller.app is not None, has_new_id=has_new_id, at=at)
         unloaded = self._learn_queues(request, timeout_s)
         results, failures = self._ask_leaders(request, caller, timeout_s)
         parts = [*results.values(), *failures, unloaded]
@@ -192,7 +193,7 @@ class TaskCancelling(UseCases):
             return combined(parts)
         # If no leader has stored the id, it still has to reach the workers of this cluster.
         if request.lasting_id is not None and request.lasting_id not in self._cancelled:
-            parts.append(self._keep([request.lasting_id], caller))
+            parts.append(self._keep([request.lasting_id], at, caller))
         done = combined(parts)
         is_by_id = request.uuid is not None
         is_found = done.count or done.running or done.out_of_reach
@@ -244,7 +245,8 @@ class TaskCancelling(UseCases):
         plan = next((each for each in plans if each.is_of(broker)), None)
         if plan is None:
             raise Conflict(f"The branch {self._records.branch_id} does not know that broker yet.")
-        publish = partial(self._publish, plan, request.terminate, caller)
+        at = request.at or self._cancelled.next_moment()  # a branch of 0.7 gives none
+        publish = partial(self._publish, plan, request.terminate, at, caller)
         run = self._new_run(plan, request, publish)
         return combined([self._run_selected(run, request, plan.broker, timeout_s), unloaded])
 
@@ -286,13 +288,14 @@ class TaskCancelling(UseCases):
         self,
         plan: BrokerPlan,
         terminate: bool,
+        at: float,
         caller: Caller,
         uuids: Sequence[str],
         earlier: Sequence[str],
     ) -> Cancelled:
         if not uuids:
             return Cancelled()
-        kept = self._keep([*earlier, *uuids], caller)
+        kept = self._keep([*earlier, *uuids], at, caller)
         # A worker understands only the serializers that its application accepts.
         ways = {each.options.accepts: each for each in plan.variants}.values()
         reached = [self._revoke(broker, uuids, terminate) for broker in ways]
@@ -304,11 +307,10 @@ class TaskCancelling(UseCases):
         warning = f"The broker {url} does not answer. Only Cyme's own workers know of the cancel."
         return combined([kept, Cancelled(unreached=(url,), warnings=(warning,))])
 
-    def _keep(self, uuids: Sequence[str], caller: Caller) -> Cancelled:
+    def _keep(self, uuids: Sequence[str], at: float, caller: Caller) -> Cancelled:
         """Store ids on all branches, this one first, so that others can fetch them later."""
-        now = self._clock.wall()
         others = self._peers.others()
-        self._cancelled.add(dict.fromkeys(uuids, now), renews=True)
+        self._cancelled.add(dict.fromkeys(uuids, at), renews=True)
         missing: set[str] = set()
         for some in _in_calls(uuids):
             kept = self._peers.ask_all(
@@ -316,7 +318,7 @@ class TaskCancelling(UseCases):
                 self.keep_cancelled_here,
                 self._keep_at_old_branch,
                 uuids=some,
-                at=now,
+                at=at,
                 caller=caller,
                 timeout_s=SHARE_TIMEOUT_S,
             )
@@ -383,7 +385,7 @@ class TaskCancelling(UseCases):
                 after = page[-1]
         except CymeError as exc:
             logger.debug("cannot fetch the cancelled tasks from %s: %s", branch, exc.detail)
-        if learnt:
+        if learnt := [each for each in learnt if each in self._cancelled]:
             for broker in self._in_use(self._records.branch_id):
                 self._revoke(broker, learnt, terminate=False)
 
@@ -411,6 +413,8 @@ class TaskCancelling(UseCases):
                 some = list(uuids[start : start + IDS_A_COMMAND])
                 arguments = {"task_id": some, "terminate": terminate, "signal": "SIGTERM"}
                 arguments[FROM_BRANCH] = True
+                if times := self._cancelled.times_of_reusable(some):
+                    arguments[CANCELLED_AT] = times
                 control.tell_all("revoke", arguments, timeout_s=COMMAND_TIMEOUT_S)
         except CymeError as exc:
             logger.warning("workers will learn of the cancelled tasks later: %s", exc.detail)

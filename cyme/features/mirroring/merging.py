@@ -10,7 +10,7 @@ from gevent.lock import BoundedSemaphore
 from msgspec import Struct, field
 
 from cyme.controller.use_cases import Context, UseCases
-from cyme.features.cancelling.file import CANCELLED_RETENTION_S, CancelledTasks
+from cyme.features.cancelling.file import CANCEL_AHEAD_S_MAX, CANCELLED_RETENTION_S, CancelledTasks
 from cyme.features.limits.rules import KIND
 from cyme.features.mirroring.entries import (
     declaration_of,
@@ -18,7 +18,6 @@ from cyme.features.mirroring.entries import (
     entry_of_pause,
     fitting,
     is_part_of,
-    milliseconds,
     pause_of,
     task_limit_of,
 )
@@ -30,6 +29,7 @@ from cyme.models.limits import TaskLimit
 from cyme.models.policies import content_of, policy_name, value_of
 from cyme.models.records import Broker, Policy
 from cyme.values import replace
+from cyme.worker_protocol.cancelled_ids import milliseconds
 from cyme.worker_protocol.stored_rules.documents import (
     CANCELLED_DOCUMENT,
     limits_document,
@@ -46,8 +46,6 @@ from cyme.worker_protocol.stored_rules.store import RuleStore
 MIRROR_TIMEOUT_S: Final = 10.0
 #: The branch reads a document this often although nothing seems to have changed, in seconds.
 COMPARE_PERIOD_S: Final = 300.0
-#: An id from further in the future would push out all later cancels. In seconds.
-CANCEL_AHEAD_S_MAX: Final = 24 * 3600.0
 
 _CALLER: Final = Caller(Role.ADMIN, "the broker's copy")
 

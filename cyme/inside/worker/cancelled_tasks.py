@@ -11,6 +11,7 @@ Laws:
 * a task is either begun or discarded, never both;
 * a task is discarded by Celery's own ``revoked``, so its result, events and signals are as usual;
 * the ids stay out of Celery's list of revoked tasks, which every starting worker asks for;
+* a task's id that is no random UUID is free again when its message is discarded, or its run ends;
 * a message that a task's own ``Strategy`` has taken is out of reach, and the worker reports it.
 """
 
@@ -21,32 +22,41 @@ import os
 import threading
 import time
 from collections import deque
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from functools import cached_property, partial
+from itertools import islice
 from typing import Any
 
 from celery.utils.collections import LimitedSet
+from celery.utils.functional import maybe_list
 from celery.worker import state
 from celery.worker.request import Request
 
 from cyme.inside.strategies import has_own_strategy
+from cyme.inside.worker.cancelled_ids import CancelledIds
 from cyme.inside.worker.deliveries import fields_of, groups_of, queue_of, workflow_of
 from cyme.inside.worker.gate import Gate
 from cyme.inside.worker.held_tasks import HeldRequests, take_from_pool
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.stored_rules import StoredRules, rules_of
+from cyme.inside.worker.life.happenings import Happening
+from cyme.inside.worker.stored_rules import rules_of
 from cyme.inside.worker.termination import Terminations
-from cyme.worker_protocol.commands import FROM_BRANCH, OUTCOME_COMMAND
+from cyme.worker_protocol.cancelled_ids import is_reusable
+from cyme.worker_protocol.commands import (
+    CANCELLED_AT,
+    FREED_EVENT,
+    FROM_BRANCH,
+    OUTCOME_COMMAND,
+    TOMBSTONES_AN_EVENT,
+)
 
 logger = logging.getLogger(__name__)
 
 #: Names the file.
 VARIABLE = "CYME_CANCELLED_TASKS"
 
-#: A task stays cancelled this long, in seconds. Celery itself forgets after three hours.
-CANCELLED_RETENTION_S = 30 * 24 * 3600
-#: The worker remembers this many ids from commands, for the case that its branch is away.
-SENT_MAX = 50_000
+#: The worker repeats the tombstones that its branch has not stored this often, in seconds.
+REPEAT_PERIOD_S = 15.0
 
 #: Celery asks the result backend for each id of a ``revoke`` command, and takes no task meanwhile.
 #: For more ids than this, each result is stored when its task is discarded.
@@ -67,52 +77,13 @@ def install(hooks: Hooks) -> None:
     hooks.on_message(cancellations.on_message)
     hooks.before_start(cancellations)
     hooks.on_event(["task-started"], cancellations.on_started)
-    hooks.on_event(["task-succeeded"], cancellations.terminations.on_success)
+    hooks.on_event(["task-succeeded"], cancellations.on_succeeded)
+    hooks.on_event(["task-failed"], cancellations.on_failed)
     hooks.on_event(["task-revoked"], cancellations.on_revoked)
+    hooks.on(Happening.CONSUMING, cancellations.on_connected)
     hooks.extend_consumer(DiscardedAtEta)
     hooks.wrap_command("revoke", cancellations.revoke)
     hooks.add_command(OUTCOME_COMMAND, lambda _panel, since_s: cancellations.outcome(since_s))
-
-
-class CancelledIds:
-    """The ids in the branch's file or at the broker, and those that a branch has sent."""
-
-    def __init__(self, path: str | None, rules: StoredRules | None = None) -> None:
-        self._path = path
-        self._rules = rules
-        self._version: object = None
-        self._ids: Collection[str] = frozenset()
-        self.sent = LimitedSet(maxlen=SENT_MAX, expires=CANCELLED_RETENTION_S)
-
-    def __bool__(self) -> bool:
-        return bool(self._ids or self.sent)
-
-    def include_any(self, ids: Iterable[object]) -> bool:
-        return any(
-            isinstance(each, str) and (each in self._ids or each in self.sent) for each in ids
-        )
-
-    def refresh(self) -> None:
-        """Read the file if it has changed; a fault is logged once, and the last ids stay."""
-        if self._rules is not None:
-            self._ids = self._rules.cancelled
-            return
-        # Most branches have cancelled no task, and an exception costs more than the system call.
-        if not self._path or (self._version is None and not os.access(self._path, os.F_OK)):
-            return
-        try:
-            file_stat = os.stat(self._path)  # noqa: PTH116 - it runs for every task
-        except OSError:
-            return
-        version = (file_stat.st_ino, file_stat.st_mtime_ns, file_stat.st_size)
-        if version == self._version:
-            return
-        try:
-            with open(self._path, encoding="utf-8") as lines:  # noqa: PTH123 - as above
-                self._ids = frozenset(line.rstrip("\n").partition(" ")[2] for line in lines) - {""}
-        except (OSError, ValueError):
-            logger.exception("The file of cancelled tasks cannot be read")
-        self._version = version
 
 
 class Cancellations(Gate):
@@ -125,10 +96,17 @@ class Cancellations(Gate):
         self.terminations = Terminations()
         self._begun: deque[tuple[float, tuple[str, ...]]] = deque(maxlen=BEGUN_MAX)
         self._deciding = threading.Lock()
+        self._revoked_by_application = LimitedSet(state.revoked.maxlen, state.revoked.expires)
+        self._repeating: Any = None  # the timer's entry
 
     @cached_property
     def _tasks(self) -> Any:
         return self._worker.app.tasks  # Celery's own property takes a lock each time
+
+    def on_connected(self, consumer: Any) -> None:
+        if self._repeating is not None:
+            self._repeating.cancel()
+        self._repeating = consumer.timer.call_repeatedly(REPEAT_PERIOD_S, self._repeat_tombstones)
 
     def on_message(self, consumer: Any, message: Any) -> bool:
         """Have a cancelled task discarded on receipt; return whether that is done already."""
@@ -144,6 +122,8 @@ class Cancellations(Gate):
             if is_own:
                 _discard_message(consumer, task, message)
             return is_own
+        if ids and ids[0] in state.revoked:
+            self._forget_revoke(ids[0])
         if is_own:
             self.held.of_strategies.add(task.name, ids, message)
         return False
@@ -162,6 +142,15 @@ class Cancellations(Gate):
         with self._deciding:
             self._begun.append((time.monotonic(), _ids_of(request.message)))
 
+    def on_succeeded(self, request: Any, fields: dict[str, Any]) -> bool | None:
+        if self._ids:
+            self._free(request)
+        return self.terminations.on_success(request, fields)
+
+    def on_failed(self, request: Any, _fields: object) -> None:
+        if self._ids and not _may_return(request.task):
+            self._free(request)
+
     def on_revoked(self, request: Any, fields: dict[str, Any]) -> None:
         """Describe the task in the event, which may be its only one."""
         fields.setdefault("name", request.name)
@@ -170,19 +159,26 @@ class Cancellations(Gate):
         fields.setdefault("root_id", request.root_id)
         fields.setdefault("parent_id", request.parent_id)
         fields.setdefault("retries", request.request_dict.get("retries"))
-        if self._has(request):
+        if getattr(request, "is_discarded", False) or self._has(request):
             state.revoked.discard(request.id)
+            self._free(request)
 
     def revoke(self, original: Any, panel: Any, task_id: Any, *args: Any, **options: Any) -> Any:
         """Answer Celery's command. An application's own revoke is left to Celery."""
         if not options.pop(FROM_BRANCH, False):
+            self._revoked_by_application.update(maybe_list(task_id) or ())
             return original(panel, task_id, *args, **options)
-        ids = set(task_id)
-        self._ids.sent.update(ids)
+        self._ids.add_sent(task_id, options.get(CANCELLED_AT, {}))
+        self._ids.refresh()
+        # A busy worker may read the command after another one has freed an id.
+        ids = {each for each in task_id if self._ids.include_any([each])}
         if len(ids) <= STORED_AT_ONCE_MAX:
             # A task that a strategy has taken will run, so its result must not be REVOKED.
-            taken = {each[0] for each in self.held.of_strategies.ids()}
-            original(panel, [each for each in task_id if each not in taken])
+            waiting = ids - {each[0] for each in self.held.of_strategies.ids()}
+            reusable = [each for each in waiting if is_reusable(each) and each not in state.revoked]
+            original(panel, [each for each in task_id if each in waiting])
+            for each in reusable:  # Celery would pass them on to new workers, and to its state file
+                state.revoked.discard(each)
 
         def named(requests: Iterable[Any]) -> list[Any]:
             return [each for each in requests if not ids.isdisjoint(_ids_of(each.message))]
@@ -196,10 +192,10 @@ class Cancellations(Gate):
         """Return the ids of the cancelled tasks that run, or began within the last seconds."""
         self._ids.refresh()
         since = time.monotonic() - since_s
-        are_cancelled = self._ids.include_any
+        are_cancelled = self._ids.ever_included
         with self._deciding:
             lately = [ids for at, ids in self._begun if at >= since]
-        running = {each.id for each in self.held.running() if self._has(each)}
+        running = {it.id for it in self.held.running() if are_cancelled(_ids_of(it.message))}
         began = {ids[0] for ids in lately if are_cancelled(ids)}
         return {
             "running": sorted(running),
@@ -211,6 +207,22 @@ class Cancellations(Gate):
     def _has(self, request: Any) -> bool:
         self._ids.refresh()
         return bool(self._ids) and self._ids.include_any(_ids_of(request.message))
+
+    def _free(self, request: Any) -> None:
+        self._report(list(self._ids.free(str(request.id)).items()))
+
+    def _repeat_tombstones(self) -> None:
+        self._report(list(islice(self._ids.unstored_tombstones(), TOMBSTONES_AN_EVENT)))
+
+    def _report(self, tombstones: Sequence[tuple[str, int]]) -> None:
+        if tombstones and (events := self._worker.consumer.event_dispatcher):
+            events.send(FREED_EVENT, cyme_tombstones=tombstones)
+
+    def _forget_revoke(self, task_id: str) -> None:
+        """A plain worker keeps a branch's ``revoke``, and passes it on to this one by mingle."""
+        is_of_branch = self._ids.was_freed(task_id, within_s=state.revoked.expires)
+        if is_of_branch and task_id not in self._revoked_by_application:
+            state.revoked.discard(task_id)
 
     def _discard(self, request: Any) -> bool:
         """Discard a request unless it has begun or is discarded; return whether it was."""
@@ -260,6 +272,12 @@ def _becomes_due(request: Any) -> bool:
 
 def _waits_for_eta(request: Any) -> bool:
     return request.eta is not None and not getattr(request, "is_due", False)
+
+
+def _may_return(task: Any) -> bool:
+    """Return whether the broker may deliver a task again that has failed."""
+    is_acknowledged = getattr(task, "acks_on_failure", task.acks_on_failure_or_timeout)
+    return bool(task.acks_late and (task.reject_on_worker_lost or not is_acknowledged))
 
 
 def _ids_of(message: Any) -> tuple[str, ...]:

@@ -12,6 +12,7 @@ import os
 import random
 import threading
 import time
+from collections import deque
 from collections.abc import Callable, Mapping
 from itertools import chain
 from math import inf
@@ -30,6 +31,7 @@ from cyme.worker_protocol.limits.session import BROKER_KINDS
 from cyme.worker_protocol.stored_rules.documents import (
     CANCELLED_DOCUMENT,
     DEFAULT_APP,
+    STORED_IDS_MAX,
     limit_of,
     limits_document,
     merged_ids,
@@ -88,6 +90,7 @@ class StoredRules:
         self._faults = points.faults
         self._refusals = points.refusals
         self._entries: Mapping[str, Any] = {}  # the limits in their stored form
+        self._unstored: deque[tuple[str, int]] = deque(maxlen=STORED_IDS_MAX)  # own tombstones
         self._versions: dict[str, tuple[object, float]] = {}  # each with the time of its read
         self._checked_at = -inf  # the start of the last check that the broker has answered
         self._is_fault_logged = self._has_asked_others = False
@@ -108,6 +111,10 @@ class StoredRules:
             sleep(_WAIT_STEP_S)
         if not self._versions and RULES_ADDITION in self._faults:
             logger.warning("Cyme: the worker consumes without the stored limits and cancels.")
+
+    def add_cancelled(self, name: str, at: int) -> None:
+        """Have the thread add an entry to the document of cancelled ids."""
+        self._unstored.append((name, at))
 
     def _run(self) -> None:
         while True:
@@ -130,8 +137,10 @@ class StoredRules:
                 self._check(store)
                 self._is_fault_logged = False
                 self._wanted.wait(random.uniform(0, CHECK_PAUSE_S_MAX))  # noqa: S311 - no secret
-                if not self._is_unsure:
-                    store.wait(RULES_POLL_S, self._wanted.is_set)
+                if not (self._is_unsure or self._unstored):
+                    store.wait(RULES_POLL_S, lambda: self._wanted.is_set() or bool(self._unstored))
+                    if self._unstored:  # an interruption ends the store
+                        break
         except Exception as exc:  # noqa: BLE001 - the top of a thread; it tries again
             is_refused = store is not None and (store.is_refusal(exc) or store.is_out_of_reach(exc))
             self._note_fault(exc, is_refused=is_refused)
@@ -162,9 +171,19 @@ class StoredRules:
             logger.warning("Cyme: the broker had lost pauses. The worker has stored them again.")
         if cancelled is not None and not cancelled:
             store.replace(CANCELLED_DOCUMENT, (), packed({}))
+        if self._unstored:
+            self._store_cancelled(store)
         if not (self._entries or self._pauses or self._has_asked_others):
             self._has_asked_others = True
             store.notify()  # running workers may have rules that the broker has lost
+
+    def _store_cancelled(self, store: RuleStore) -> None:
+        entries = self._unstored.copy()
+        snapshots = store.read(CANCELLED_DOCUMENT)
+        merged = merged_ids(chain(unpacked(snapshots), [dict(entries)]))
+        store.replace(CANCELLED_DOCUMENT, snapshots, packed(merged))
+        for _ in entries:  # other threads add at the end meanwhile
+            self._unstored.popleft()
 
     def _read_if_changed(self, store: RuleStore, document: str) -> Mapping[str, bytes] | None:
         version = store.version(document)

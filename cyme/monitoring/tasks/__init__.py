@@ -18,7 +18,7 @@ from cyme.models.clock import Clock
 from cyme.models.names import node_of
 from cyme.models.records import BranchId, Broker
 from cyme.models.records.tombstones import is_old
-from cyme.models.task_events import SENT, SentTask
+from cyme.models.task_events import SENT, SentTask, WorkerEvent
 from cyme.monitoring.accounts.record import Accounts
 from cyme.monitoring.accounts.run_counter import RunCounter
 from cyme.monitoring.accounts.storage import ERRORS_FILE, AccountFile
@@ -147,6 +147,7 @@ class TaskMonitor:
         self.accounts = Accounts()
         self.task_feed = TaskFeed(clock, self.locate, records.branch_id)
         self._followers: list[TaskFollower] = [self.task_feed.put]
+        self._worker_followers: list[Callable[[Broker, WorkerEvent], None]] = []
         self.attached_runs = AttachedRuns()
         self.depths = ArgumentDepths(self.values.is_shown_for)
         self._runs = RunCounter(
@@ -166,7 +167,7 @@ class TaskMonitor:
             shows_arguments=self.values.is_shown_for,
             note_app=self.watched_apps.note_event,
             mask_of=self.values.mask_of_worker,
-            note_depth=self.depths.note,
+            note_depth=self._note_worker_event,
             history=self.history,
         )
         self.known = KnownTasks(
@@ -213,6 +214,15 @@ class TaskMonitor:
     def follow(self, follower: TaskFollower) -> None:
         """Register a callback for every task event that this branch collects."""
         self._followers.append(follower)
+
+    def follow_workers(self, follower: Callable[[Broker, WorkerEvent], None]) -> None:
+        """Register a callback for every worker event that this branch collects."""
+        self._worker_followers.append(follower)
+
+    def _note_worker_event(self, broker: Broker, event: WorkerEvent) -> None:
+        self.depths.note(broker, event)
+        for follow in self._worker_followers:
+            follow(broker, event)
 
     def _record(self, reported: Reported, now: float, is_biased: bool) -> None:
         """Enter tasks into the history, and the ends of their runs into the figures."""

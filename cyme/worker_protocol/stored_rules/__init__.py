@@ -30,6 +30,8 @@ Why a loss at the broker ends no limit: a worker merges too, so it keeps its rul
 limits back, and a branch writes all documents back. A worker that starts in between lacks them
 until then. So a new worker that finds no limits notifies the others.
 
+A worker adds the tombstones of the ids that it frees (``cancelled_ids``), as any writer does.
+
 A worker creates the document of cancelled ids, empty. That shows a branch that the broker has
 attached workers, also while none of them runs.
 """

@@ -20,6 +20,7 @@ from cyme.models.task_events import (
 )
 from cyme.monitoring.values.event_gate import EventGate
 from cyme.text.arguments import VALUE_CHARS_MAX, ArgumentMask
+from cyme.worker_protocol.cancelled_ids import tombstone_of
 from cyme.worker_protocol.commands import RETURNED_EVENT, TYPES_AT_BROKER
 
 NOW = 1_800_000_000.0
@@ -294,6 +295,12 @@ def test_a_private_event_reads_as_one_of_its_own_type():
 def test_the_copy_of_a_receipt_is_left_out_and_a_repeated_one_is_marked():
     marked = ({**RECEIVED, "cyme_receipt": each} for each in ("", "copied", "repeated"))
     assert [each.is_repeated for each in events_of(*marked)] == [False, True]
+
+
+def test_a_worker_reports_only_tombstones_as_freed():
+    entries = [[tombstone_of("sync"), 17_001], ["an id", 17_000], [tombstone_of("odd"), -1]]
+    (event,) = events_of({"type": "cyme-freed", "hostname": "w1@b1", "cyme_tombstones": entries})
+    assert event.tombstones == ((tombstone_of("sync"), 17.001),)
 
 
 def packed(events):

@@ -1,11 +1,14 @@
 """Ids of cancelled tasks are kept within bounds, in a file that workers read."""
 
+from uuid import uuid4
+
 import pytest
 
 from cyme.errors import StorageUnavailable
 from cyme.features.cancelling import file as cancelled_tasks
 from cyme.features.cancelling.file import CancelledTasks
 from cyme.testing import WALL_S, FakeClock
+from cyme.worker_protocol.cancelled_ids import tombstone_of
 from tests.store.conftest import small_disk  # noqa: F401 - a fixture
 
 
@@ -23,7 +26,7 @@ def opened(file, clock=None):
 def test_what_was_cancelled_is_known_after_a_restart(file):
     tasks = opened(file)
     assert tasks.add({"a": WALL_S, "b b": WALL_S + 1}) == ["a", "b b"]
-    assert tasks.add({"a": WALL_S + 9, "c": WALL_S}) == ["c"]
+    assert tasks.add({"a": WALL_S - 9, "c": WALL_S}) == ["c"]
     lines = file.read_text().splitlines()
     assert [line.partition(" ")[2] for line in lines] == ["a", "c", "b b"]
     file.write_text(file.read_text() + "half a li")  # as earlier versions may have left it
@@ -31,6 +34,23 @@ def test_what_was_cancelled_is_known_after_a_restart(file):
     assert "b b" in again
     assert again.digest == tasks.digest != opened(None).digest
     assert again.page((WALL_S, "a"), 10) == [(WALL_S, "c"), (WALL_S + 1, "b b")]
+
+
+def test_a_random_id_keeps_its_first_time_and_has_one_digest(file):
+    uuid, tasks, other = str(uuid4()), opened(file), opened(None)
+    tasks.add({uuid: WALL_S})
+    other.add({uuid: WALL_S + 9})
+    assert (tasks.add(other.moments), tasks.digest) == ([], other.digest)
+
+
+def test_an_id_is_free_after_its_tombstone_until_it_is_cancelled_again(file):
+    tasks = opened(file)
+    tasks.add({"sync": WALL_S + 60, tombstone_of("sync"): WALL_S + 60.001})  # by a fast clock
+    freed = opened(file)
+    assert ("sync" in freed, tombstone_of("sync") in freed) == (False, False)
+    tasks.add({"sync": tasks.next_moment()}, renews=True)
+    tasks.add({"sync": WALL_S + 60}, renews=True)  # a slow part of the first cancel
+    assert ("sync" in opened(file), tasks.digest == freed.digest) == (True, False)
 
 
 def test_the_oldest_make_room(file, monkeypatch):
@@ -46,7 +66,7 @@ def test_the_oldest_make_room(file, monkeypatch):
     tasks.add({"new": clock.wall()})
     assert [each for _, each in tasks.page((0.0, ""), 10)] == ["t8", "new"]
     same = opened(None, clock)
-    same.add({"t8": clock.wall(), "new": clock.wall(), "t1": 0.0})
+    same.add({"t8": tasks.moments["t8"], "new": clock.wall(), "t1": 0.0})
     assert "t1" not in same
     assert same.digest == tasks.digest
 

@@ -14,7 +14,7 @@ from cyme.models.records import Broker
 from cyme.monitoring.listing.filters import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
 from cyme.testing import WALL_S
-from cyme.worker_protocol.commands import FROM_BRANCH
+from cyme.worker_protocol.commands import CANCELLED_AT, FROM_BRANCH
 from tests.controller.house import BROKER, OPERATOR, Acting
 from tests.doubles import double, recorder, stub
 
@@ -61,7 +61,8 @@ def revokes(house):
 
 
 def revoke_of(ids, *, terminate=False):
-    return {"task_id": list(ids), "terminate": terminate, "signal": "SIGTERM", FROM_BRANCH: True}
+    of_cyme = {FROM_BRANCH: True, CANCELLED_AT: dict.fromkeys(ids, WALL_S * 1000)}
+    return {"task_id": list(ids), "terminate": terminate, "signal": "SIGTERM", **of_cyme}
 
 
 def report(house, state, instance=None):
@@ -78,8 +79,12 @@ def test_an_id_names_a_group_if_events_or_workers_know_a_member(
     search.result = Cancelled(count=held)
     cancelling.cancel("g")
     *checks, request = search.requests
-    of_group = CancelRequest(wanted=TaskFilter(group="g", limit=SELECTED_MAX), has_new_id=True)
-    assert request == (of_group if reported or held else CancelRequest(uuid="g", has_new_id=True))
+    of_group = CancelRequest(
+        wanted=TaskFilter(group="g", limit=SELECTED_MAX), has_new_id=True, at=WALL_S
+    )
+    assert request == (
+        of_group if reported or held else CancelRequest(uuid="g", has_new_id=True, at=WALL_S)
+    )
     assert all(each.dry_run for each in checks)
 
 
@@ -107,7 +112,7 @@ def test_a_pool_of_threads_is_no_obstacle_unless_it_runs_the_task(
     house.put("w1", pool="threads")
     report(house, state, instance)
     cancelling.cancel("a", terminate=True)
-    assert search.requests == [CancelRequest(uuid="a", terminate=True, has_new_id=True)]
+    assert search.requests == [CancelRequest(uuid="a", terminate=True, has_new_id=True, at=WALL_S)]
 
 
 def test_a_filter_that_no_open_task_can_match_asks_no_broker(cancelling, search):

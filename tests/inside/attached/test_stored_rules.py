@@ -9,6 +9,7 @@ import pytest
 from redis import Redis
 
 from cyme.brokers.answers import announcement
+from cyme.worker_protocol.cancelled_ids import tombstone_of
 from cyme.worker_protocol.stored_rules.documents import (
     CANCELLED_DOCUMENT,
     merged_ids,
@@ -101,6 +102,21 @@ module.connect = lambda it, connect=module.connect: time.sleep(1) or connect(it)
         store_limit(url, app, "note")
         eventually(lambda: worker.log.count("] ran ") == 3, 30)
         assert f"ran {unwanted}" not in worker.log
+
+
+@pytest.mark.rare
+def test_an_id_that_a_worker_has_discarded_is_free_on_the_next_one(url, tmp_path):
+    reused = unique("id")
+    with open_store(url) as store:
+        store.replace(CANCELLED_DOCUMENT, (), packed({reused: 1}))
+        with attached_worker(url, tmp_path) as worker:
+            worker.send("note", "first", task_id=reused)
+            worker.await_line("Discarding revoked task")
+            name = tombstone_of(reused)
+            eventually(lambda: name in merged_ids(unpacked(store.read(CANCELLED_DOCUMENT))), 20)
+    with attached_worker(url, tmp_path) as worker:
+        worker.send("note", "second", task_id=reused)
+        worker.await_line("ran second")
 
 
 @pytest.mark.redis

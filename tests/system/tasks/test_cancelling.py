@@ -66,6 +66,20 @@ def test_waiting_tasks_are_cancelled_and_later_ones_run(open_post, broker):
 
 @pytest.mark.rare
 @pytest.mark.parametrize("broker", BROKERS)
+def test_an_id_of_the_application_is_free_after_its_message_and_a_restart(open_post, broker):
+    post = open_post(broker)
+    for turn in ("first", "second"):
+        post.send("mail", "cancelled", task_id="sync", countdown=3600)
+        eventually(lambda: post.tasks("state=RECEIVED&name=post.mail"), 30)
+        post.cyme("cancel sync")
+        with post.stopped():
+            post.send("mail", turn, task_id="sync")
+        eventually(lambda turn=turn: post.tasks("state=SUCCESS") and turn in post.runs("mail"), 30)
+    assert post.runs("mail") == ["first", "second"]
+
+
+@pytest.mark.rare
+@pytest.mark.parametrize("broker", BROKERS)
 def test_a_group_is_cancelled_by_its_id(open_post, broker):
     post = open_post(broker)
 
