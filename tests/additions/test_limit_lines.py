@@ -31,7 +31,9 @@ def by_name(*limits):
 
 
 def waiter(queue="high", key="anna", *, channel=CHANNEL, is_first=False):
-    return Waiter(PAY, Queue(queue), key, double(Message, channel=channel), is_first)
+    return Waiter(
+        PAY, Queue(queue), key, double(Message, channel=channel, delivery_info={}), is_first
+    )
 
 
 def fate(waiter):
@@ -97,6 +99,14 @@ def test_only_a_stored_message_is_acknowledged(lines, session):
     assert park(lines, *waiters) is False
     assert list(map(fate, waiters)) == [[], ["ack"], [], [], ["requeue"]]
     assert list(lines.refused) == [waiters[0], waiters[2]]
+
+
+def test_the_original_of_an_interrupted_move_is_not_parked_again(lines, session):
+    session.has_copy.return_value = True
+    original, new = waiter(), waiter()
+    original.message.delivery_info["redelivered"] = True
+    park(lines, original, new)
+    assert (fate(original), session.store.call_args.args[0]) == (["ack"], [new])
 
 
 def test_messages_stay_until_there_is_a_session(lines, permits, clock, monkeypatch):

@@ -92,6 +92,9 @@ class Broker:
         self.channel._put(queue.name, self.line.pop(0))
         return 1
 
+    def has_copy(self, message, _queue):
+        return message.headers["id"] == "copied"
+
     def lacks_deliveries(self, _message):
         return False
 
@@ -393,6 +396,13 @@ def test_a_called_message_with_too_few_deliveries_passes_its_queue_again(shop, w
     stub(shop.broker, "lacks_deliveries", side_effect=[True, False])
     worker.receive("a")
     assert (len(worker.waiting), shop.broker.lacks_deliveries.call_count) == (1, 2)
+
+
+def test_the_original_of_an_interrupted_move_does_not_run(shop, worker):
+    worker.app.send_task("pay", task_id="copied", connection=worker.connection)
+    worker.channel._queue_for("celery").queue[0]["properties"]["delivery_info"]["redelivered"] = 1
+    shop.receive("a")
+    assert (shop.places(), worker.unacknowledged()) == (("a", ""), [])
 
 
 @pytest.mark.parametrize("task", ["pay", ["no name"]])

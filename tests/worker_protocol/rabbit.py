@@ -8,6 +8,7 @@ from types import SimpleNamespace
 from amqp import Message, spec
 from amqp.exceptions import AccessRefused, MessageNacked, NotFound
 from amqp.protocol import queue_declare_ok_t
+from amqp.transport import TCPTransport
 from kombu.transport import pyamqp
 
 from tests.doubles import double
@@ -37,7 +38,7 @@ class Rabbit:
         if name in self.queues and name not in self.full:
             copy = Message(message.body, **message.properties)
             copy.body_size = len(message.body)
-            copy.delivery_info = {"exchange": exchange, "routing_key": key}
+            copy.delivery_info = {"exchange": exchange, "routing_key": key, "redelivered": False}
             self.queues[name].append(copy)
         return name not in self.full
 
@@ -50,7 +51,12 @@ class Connection:
 
     def __init__(self, rabbit):
         self.rabbit = rabbit
-        self.connection = SimpleNamespace(sock=double(socket.socket))
+        self.connection = SimpleNamespace(
+            sock=double(socket.socket),
+            transport=double(TCPTransport),
+            frame_writer=None,
+            frame_max=4096,
+        )
         self.unread = []  # what has been published, and is not confirmed yet
         self.heartbeats = 0
         self._is_blocked = False
@@ -83,6 +89,7 @@ class Channel:
         self._taken = {}
         self._consumed = {}
         self._numbers = None
+        self.callbacks = {}
         self.events = defaultdict(set)
 
     def __enter__(self):

@@ -177,7 +177,8 @@ def test_an_empty_line_gives_an_earlier_worker_no_task(session, client, connecti
 
 
 def test_a_task_is_parked_on_a_channel_that_keeps_no_records(session, client):
-    message = SimpleNamespace(channel=SimpleNamespace(ack_emulation=False), _raw={"properties": {}})
+    channel = SimpleNamespace(ack_emulation=False)
+    message = SimpleNamespace(channel=channel, headers={}, _raw={"properties": {}})
     assert session.store([Waiter(ONE, Queue("mail"), SHARED, message)]) == [True]
 
 

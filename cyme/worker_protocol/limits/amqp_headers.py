@@ -5,10 +5,13 @@ from __future__ import annotations
 import json
 import time
 from contextlib import suppress
+from hashlib import blake2b
 from typing import Any, NamedTuple
+from uuid import uuid4
 
 from amqp import Message
 
+from cyme.worker_protocol.cancelled_ids import is_reusable
 from cyme.worker_protocol.limits.definitions import SHARED
 from cyme.worker_protocol.limits.session import Call, Waiter
 
@@ -21,6 +24,7 @@ CALL_HEADER = "cyme_called"
 DELIVERIES_MAX = 100
 
 _DELIVERY_COUNT = "x-delivery-count"
+_FINGERPRINT_BYTES = 12
 
 
 class Past(NamedTuple):
@@ -31,6 +35,7 @@ class Past(NamedTuple):
     is_redelivered: bool = False
     delivery_mode: int | None = 2
     expires_at: float | None = None
+    token: str = ""  # tells this stay in a line from all others
 
     @classmethod
     def of(cls, headers: Any, key: str = SHARED) -> Past:
@@ -61,7 +66,34 @@ def past_of(waiter: Waiter) -> Past:
         bool(message.delivery_info.get("redelivered")),
         message.properties.get("delivery_mode"),
         expires_at,
+        uuid4().hex,
     )
+
+
+def moved_in_line(raw: Any) -> Any:
+    """Return a copy of a waiting message for the end of its line."""
+    past = Past.of(raw.headers)._replace(token=uuid4().hex)
+    headers = {**raw.headers, PAST_HEADER: json.dumps(past)}
+    return Message(raw.body, **{**raw.properties, "application_headers": headers})
+
+
+def fingerprint_of(message: Any, queue: str) -> str:
+    """Return what only one message of a queue or a line has; empty if another may be the same."""
+    headers = message.headers or {}
+    task_id = str(message.properties.get("correlation_id"))
+    past = getattr(message, "cyme_past", None) or headers.get(PAST_HEADER)
+    if past is not None:
+        token = Past.of({PAST_HEADER: past}).token
+        return token and _digest(queue, task_id, token)
+    if is_reusable(task_id):
+        return ""
+    # A retry, a replacement and a dead letter have the id of an earlier message.
+    history = (headers.get(name) for name in ("task", "retries", "eta", "x-death"))
+    return _digest(queue, task_id, *history, message.body)
+
+
+def _digest(*parts: object) -> str:
+    return blake2b(ascii(parts).encode(), digest_size=_FINGERPRINT_BYTES).hexdigest()
 
 
 def deliveries_of(message: Any) -> int:

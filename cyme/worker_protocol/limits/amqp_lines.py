@@ -10,6 +10,7 @@ second line of its value, whose rank is lower by one.
 A called message passes through a fanout exchange that is bound to its queue alone. So it reaches no
 other queue, and keeps the routing key by which a dead-letter exchange routes it. The calls are
 counted by messages that expire. The servers of a line are the consumers of a counter.
+``amqp_moves`` explains why a kill during a move doubles no task.
 """
 
 from __future__ import annotations
@@ -40,8 +41,11 @@ from cyme.worker_protocol.limits.amqp_headers import (
     call_of,
     called_copy,
     deliveries_of,
+    fingerprint_of,
+    moved_in_line,
     past_of,
 )
+from cyme.worker_protocol.limits.amqp_moves import Moves
 from cyme.worker_protocol.limits.definitions import PAUSED, SHARED, Limit, Line, digest, servers_of
 from cyme.worker_protocol.limits.session import UNDER_WAY_S_MAX, Call, NotParked, Outcome, Waiter
 from cyme.worker_protocol.queue_arguments import EXPIRING
@@ -85,6 +89,11 @@ class AmqpLines(AmqpSession):
         self._served: dict[tuple[str, str], Any] = {}  # a channel each: hosts limit consumers
         #: The messages whose copies an alarm has held up, each with its outcome once it is known.
         self._in_doubt: dict[Any, bool | None] = {}
+        self._moves = Moves(connection, self._publisher)
+
+    def keep_alive(self) -> None:
+        super().keep_alive()
+        self._moves.keep_alive()
 
     # The queues of one limit may be out of reach. That ends no permit of another.
 
@@ -123,7 +132,9 @@ class AmqpLines(AmqpSession):
                 self._open_line(lines[-1])
                 self._due.setdefault(lines[-1][:2], {}).setdefault(lines[-1], 0.0)
                 copies.append(("", lines[-1].name, self._copy_with_past(waiter)))
-            stored = self._publisher.publish(copies, partial(self._on_stored_late, messages, lines))
+            fingerprints = [fingerprint_of(it.message, it.queue.name) for it in waiters]
+            on_late = partial(self._on_stored_late, messages, lines)
+            stored = self._moves.publish(copies, fingerprints, on_late)
             if stored is None:
                 self._in_doubt = dict.fromkeys(messages)
                 return [None] * len(messages)
@@ -260,7 +271,7 @@ class AmqpLines(AmqpSession):
                 return Outcome.BLOCKED
         if self._enter(line) is None:
             return Outcome.BLOCKED
-        raw = self._messages.basic_get(line.name)
+        raw = self._get(line)
         return Outcome.EMPTY if raw is None else Called(raw, Past.of(raw.headers, line.key), call)
 
     def _take_any(self, limit: Limit, line: Line, called: Sequence[Called]) -> Called | Outcome:
@@ -270,7 +281,7 @@ class AmqpLines(AmqpSession):
         taken: Called | None = None
         passed: list[Any] = []
         while taken is None and len(passed) < CHECKS_MAX:
-            raw = self._messages.basic_get(line.name)
+            raw = self._get(line)
             if raw is None:
                 break
             past = Past.of(raw.headers)
@@ -281,10 +292,18 @@ class AmqpLines(AmqpSession):
                 passed.append(raw)
         # In a line that was read to its end, they are in nobody's way.
         moved = passed if raw is not None else []
-        copies = [("", line.name, Message(each.body, **each.properties)) for each in moved]
+        copies = [("", line.name, moved_in_line(each)) for each in moved]
         self._move(moved, copies)
         self._settle(passed[len(moved) :], [False] * len(passed))
         return taken or (Outcome.BLOCKED if passed else Outcome.EMPTY)
+
+    def _get(self, line: Line) -> Any:
+        """Take the next message of a line, and drop those whose mover has died after the copy."""
+        while (raw := self._messages.basic_get(line.name)) is not None:
+            if not (raw.delivery_info["redelivered"] and self.has_copy(raw, line.name)):
+                break
+            self._messages.basic_ack(raw.delivery_tag)
+        return raw
 
     def _send(
         self, queue: str, exchange: str, called: Sequence[Called], counts: Sequence[str] = ()
@@ -314,7 +333,8 @@ class AmqpLines(AmqpSession):
 
         if self._publisher.is_blocked:
             return settle([False] * len(messages))
-        stored = self._publisher.publish(messages, settle)
+        fingerprints = [fingerprint_of(raw, raw.delivery_info["routing_key"]) for raw in taken]
+        stored = self._moves.publish(messages, fingerprints, settle)
         return 0 if stored is None else settle(stored)
 
     def _settle(self, taken: Sequence[Any], copied: Sequence[bool]) -> None:
@@ -346,6 +366,9 @@ class AmqpLines(AmqpSession):
 
     # Receiving
 
+    def has_copy(self, message: Any, queue: str) -> bool:
+        return self._moves.has_copy(fingerprint_of(message, queue))
+
     @staticmethod
     def lacks_deliveries(message: Any) -> bool:
         deliveries = deliveries_of(message)
@@ -365,6 +388,7 @@ class AmqpLines(AmqpSession):
             delivery["exchange"], delivery["routing_key"] = headers[ORIGIN_HEADER]
         if call is not None and Past.of(headers).is_redelivered:
             delivery["redelivered"] = True
+        message.cyme_past = headers.get(PAST_HEADER)
         for name in (ORIGIN_HEADER, PAST_HEADER, CALL_HEADER):
             headers.pop(name, None)
         return call
@@ -401,9 +425,10 @@ class AmqpLines(AmqpSession):
                 raise NotParked(f"the queue {line.queue} is full")
             taken: list[Called] = []
             while len(taken) < room and sum(it.raw.body_size for it in taken) < BATCH_BYTES_MAX:
-                if (raw := self._messages.basic_get(line.name)) is None:
+                if (raw := self._get(line)) is None:
                     break
                 taken.append(Called(raw, Past.of(raw.headers, line.key), Call("")))
+            self._moves.finish()  # those of the last step; this session may end at any time
             moved = self._send(line.queue, exchange, taken)
         if moved < len(taken):
             raise NotParked(f"RabbitMQ has refused a message for the queue {line.queue}")

@@ -8,12 +8,14 @@ stores the messages of that moment when the alarm ends, so their outcome is *in 
 from __future__ import annotations
 
 import socket
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from functools import partial
+from types import SimpleNamespace
 from typing import Any
 
 from amqp.exceptions import ChannelError
+from amqp.method_framing import frame_writer
 
 from cyme.worker_protocol.limits.session import ANSWER_S, NotParked
 
@@ -30,6 +32,9 @@ class Publisher:
         connection.connection.sock.settimeout(ANSWER_S)
         connection.connection.on_blocked = lambda _reason: self._note_alarm(is_on=True)
         connection.connection.on_unblocked = partial(self._note_alarm, is_on=False)
+        self._frames = bytearray()
+        collector = SimpleNamespace(write=self._frames.extend)
+        self._write_frame = frame_writer(connection.connection, collector)
         self._has_alarm = False
         self._settle_doubt: Callable[[], object] | None = None
         self._refused: set[int] = set()
@@ -68,7 +73,8 @@ class Publisher:
         self.returned.clear()
         self._refused.clear()
         try:
-            ways = [self._send(*each) for each in messages]
+            with self._in_one_write():
+                ways = [self._send(*each) for each in messages]
             while self._unconfirmed and not self._has_alarm:
                 self._connection.drain_events()
         except ChannelError:
@@ -89,6 +95,20 @@ class Publisher:
         if self._settle_doubt is not None and not self._unconfirmed:
             self._settle_doubt()
             self._settle_doubt = None
+
+    @contextmanager
+    def _in_one_write(self) -> Iterator[None]:
+        """Collect the frames, so that no kill of this process comes between two messages."""
+        connection = self._connection.connection
+        usual = connection.frame_writer
+        connection.frame_writer = self._write_frame
+        try:
+            yield
+        finally:
+            connection.frame_writer = usual
+            frames = bytes(self._frames)
+            self._frames.clear()
+        connection.transport.write(frames)
 
     def _send(self, exchange: str, key: str, message: Any) -> tuple[int, tuple[str, str]]:
         self._published += 1

@@ -294,6 +294,9 @@ class RedisLines(RepairingSession):
             task["each"] = [counter, at_once, window, starts, round(each.period_s * 1000)]
         return json.dumps(task)
 
+    def has_copy(self, message: Any, queue: str) -> bool:  # noqa: ARG002 - a move is one step
+        return False
+
     @staticmethod
     def lacks_deliveries(_message: Any) -> bool:
         return False  # Redis counts none

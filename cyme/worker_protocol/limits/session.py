@@ -108,6 +108,9 @@ class Session(Protocol):
             ended: The keys of tasks that have ended. Their lines are checked at once.
         """
 
+    def has_copy(self, message: Any, queue: str) -> bool:
+        """Return whether a redelivered message is the original of a move that was interrupted."""
+
     @staticmethod
     def lacks_deliveries(message: Any) -> bool:
         """Return whether a called message has a lower count of deliveries than before it waited."""

@@ -44,8 +44,8 @@ class Worker:
         self.queue.declare()
         self._producer = connection.Producer()
 
-    def send(self, key):
-        self._producer.publish(key, routing_key=self.queue.name)
+    def send(self, key, **properties):
+        self._producer.publish(key, routing_key=self.queue.name, **properties)
 
     def park(self, *keys):
         for key in keys:

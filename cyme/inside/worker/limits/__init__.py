@@ -54,6 +54,9 @@ Why no task is lost:
    They restore it if Redis evicts it (``worker_protocol.limits.redis_repair``).
 3. A removed limit stays in the file without numbers, so the workers empty its lines.
 
+Why no task is doubled: Redis moves a message in one script. On RabbitMQ a worker that dies during a
+move leaves a record, by which the next one drops the original (``limits.amqp_moves``).
+
 Why no task stays in a line when the last worker stops (``departure``):
 
 1. A worker that has found a line, and consumes from its queue, counts as its *server* at the

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import os
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from functools import partial
 from typing import Any
@@ -38,6 +38,7 @@ from cyme.worker_protocol.limits.session import (
     ANSWER_S,
     BROKER_KINDS,
     SESSION_TIMEOUT_S,
+    Call,
     Waiter,
     session_class,
 )
@@ -151,9 +152,14 @@ class Limiter(Gate):
             limit = limits.get(fields.get("task", ""))
         except Exception:  # noqa: BLE001 - Celery meets the same error, and refuses the message
             return False
-        if limit is None:
-            return False
-        queue_of(self._consumer, message)  # the tag of its consumer may change before the gate
+        return limit is not None and self._takes(message, fields, limit, call)
+
+    def _takes(
+        self, message: Any, fields: Mapping[str, Any], limit: Limit, call: Call | None
+    ) -> bool:
+        queue = queue_of(self._consumer, message)  # its consumer's tag may change before the gate
+        if self._lines.drops_original(message, queue):
+            return True
         if call is not None:
             message.was_called = True
             self._lines.note_call(str(fields.get("id")), limit, call)

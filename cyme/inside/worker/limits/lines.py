@@ -104,6 +104,16 @@ class Lines:
                 return session.must_yield(waiter, is_full=waiting is Outcome.FULL)
         return False
 
+    def drops_original(self, message: Any, queue: str) -> bool:
+        """Acknowledge a message that a dead worker had copied to a line; return whether it was."""
+        has_copy = False
+        if message.delivery_info.get("redelivered"):
+            with suppress(NoSession), self._session() as session:
+                has_copy = session.has_copy(message, queue)
+        if has_copy:
+            message.ack()
+        return has_copy
+
     def refuse(self, waiter: Waiter) -> None:
         self._refused_keys.add((waiter.limit.name, waiter.key))
         self.refused.append(waiter)
@@ -166,7 +176,8 @@ class Lines:
             is_free = self.stuck_since and (limit is None or limit.is_removed)
             if not each.queue.name or (is_free and each.message not in self._in_doubt):
                 each.message.requeue()
-            else:
+            # A message may have arrived while the worker had no session.
+            elif self._in_doubt or not self.drops_original(each.message, each.queue.name):
                 parked.append(each)
         stored: Collection[bool | None] = [False] * len(parked)
         with suppress(NoSession), self._session() as session:
