@@ -39,7 +39,3 @@ def is_tombstone(name: str) -> bool:
 
 def tombstone_time(cancelled_at: int) -> int:
     return cancelled_at + 1
-
-
-def milliseconds(moment: float) -> int:
-    return round(moment * 1000)

@@ -8,7 +8,7 @@ import pytest
 from celery.worker import state
 
 from cyme.inside.worker import cancelled_tasks
-from cyme.inside.worker.cancelled_ids import CancelledIds
+from cyme.inside.worker.cancelled_tasks import CancelledIds
 from cyme.inside.worker.life.happenings import Happening
 from cyme.inside.worker.stored_rules import StoredRules
 from cyme.models.task_ids import CHANCE_BYTES, task_id

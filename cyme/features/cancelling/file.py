@@ -25,7 +25,8 @@ from cyme.errors import StorageUnavailable
 from cyme.greenlets.threads import in_thread
 from cyme.models.clock import Clock
 from cyme.store.shared_files import replace_shared_file
-from cyme.worker_protocol.cancelled_ids import is_reusable, is_tombstone, milliseconds, tombstone_of
+from cyme.worker_protocol.cancelled_ids import is_reusable, is_tombstone, tombstone_of
+from cyme.worker_protocol.stored_rules.documents import milliseconds
 
 logger = logging.getLogger(__name__)
 

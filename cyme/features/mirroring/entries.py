@@ -16,8 +16,7 @@ from cyme.models.policies import Declaration, value_of
 from cyme.models.records import Policy
 from cyme.store.pauses import QueuePause
 from cyme.values import asdict
-from cyme.worker_protocol.cancelled_ids import milliseconds
-from cyme.worker_protocol.stored_rules.documents import merged_ids, packed
+from cyme.worker_protocol.stored_rules.documents import merged_ids, milliseconds, packed
 
 #: Ids differ in how well they compress, so an estimate of how many fit aims at this part.
 _FILLED_PART: Final = 0.98

@@ -29,13 +29,13 @@ from cyme.models.limits import TaskLimit
 from cyme.models.policies import content_of, policy_name, value_of
 from cyme.models.records import Broker, Policy
 from cyme.values import replace
-from cyme.worker_protocol.cancelled_ids import milliseconds
 from cyme.worker_protocol.stored_rules.documents import (
     CANCELLED_DOCUMENT,
     limits_document,
     merged_ids,
     merged_limits,
     merged_pauses,
+    milliseconds,
     packed,
     pauses_document,
     unpacked,

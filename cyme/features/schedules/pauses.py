@@ -25,7 +25,6 @@ from cyme.brokers.surveys import OpenRules
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import BrokerUnavailable, CymeError, InvalidRequest
 from cyme.features.mirroring.duty import LOG_PERIOD_S, QUIET_MIRROR_PERIOD_S
-from cyme.features.mirroring.entries import milliseconds
 from cyme.features.mirroring.merging import MIRROR_TIMEOUT_S, can_store, update_document
 from cyme.features.schedules.rules.changes import changed_schedule
 from cyme.features.schedules.rules.replicas import fingerprint
@@ -35,7 +34,7 @@ from cyme.models.policies import policy_name, value_of
 from cyme.models.records import App, Policy, Record, Schedule
 from cyme.monitoring.watched_apps import WatchedApps
 from cyme.values import asdict, replace
-from cyme.worker_protocol.stored_rules.documents import merged_pauses
+from cyme.worker_protocol.stored_rules.documents import merged_pauses, milliseconds
 
 logger = logging.getLogger(__name__)
 

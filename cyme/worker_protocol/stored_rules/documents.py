@@ -29,6 +29,10 @@ _NAME_CHARS_MAX = 255
 _NUMBER_MAX = 2**43  # as a time, in the year 2248
 
 
+def milliseconds(moment: float) -> int:
+    return round(moment * 1000)
+
+
 def limits_document(app: str) -> str:
     return f"cyme.rules.limits.{app}"
 
