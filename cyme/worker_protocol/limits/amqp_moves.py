@@ -111,7 +111,9 @@ class Moves:
             return stored[: len(messages)]
 
         try:
-            stored = self._publisher.publish([*messages, *records], lambda it: on_late(settled(it)))
+            stored = self._publisher.publish(
+                [*messages, *records], lambda it: on_late(settled(it)), at_once=bool(records)
+            )
         except BaseException:  # a greenlet may be killed at any wait
             with suppress(Exception):
                 self._withdraw()

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from functools import partial
 from types import SimpleNamespace
 from typing import Any
@@ -32,9 +32,6 @@ class Publisher:
         connection.connection.sock.settimeout(ANSWER_S)
         connection.connection.on_blocked = lambda _reason: self._note_alarm(is_on=True)
         connection.connection.on_unblocked = partial(self._note_alarm, is_on=False)
-        self._frames = bytearray()
-        collector = SimpleNamespace(write=self._frames.extend)
-        self._write_frame = frame_writer(connection.connection, collector)
         self._has_alarm = False
         self._settle_doubt: Callable[[], object] | None = None
         self._refused: set[int] = set()
@@ -63,17 +60,20 @@ class Publisher:
         self,
         messages: Sequence[tuple[str, str, Any]],
         on_late: Callable[[list[bool]], object] = lambda _: None,
+        *,
+        at_once: bool = False,
     ) -> list[bool] | None:
         """Publish to exchanges with routing keys; return whether a queue has each message.
 
         Args:
             on_late: Gets the result from ``keep_alive``, if this call returns None for an alarm.
+            at_once: No kill of this process may come between two of the messages.
         """
         self.check()
         self.returned.clear()
         self._refused.clear()
         try:
-            with self._in_one_write():
+            with _in_one_write(self._connection.connection) if at_once else nullcontext():
                 ways = [self._send(*each) for each in messages]
             while self._unconfirmed and not self._has_alarm:
                 self._connection.drain_events()
@@ -96,20 +96,6 @@ class Publisher:
             self._settle_doubt()
             self._settle_doubt = None
 
-    @contextmanager
-    def _in_one_write(self) -> Iterator[None]:
-        """Collect the frames, so that no kill of this process comes between two messages."""
-        connection = self._connection.connection
-        usual = connection.frame_writer
-        connection.frame_writer = self._write_frame
-        try:
-            yield
-        finally:
-            connection.frame_writer = usual
-            frames = bytes(self._frames)
-            self._frames.clear()
-        connection.transport.write(frames)
-
     def _send(self, exchange: str, key: str, message: Any) -> tuple[int, tuple[str, str]]:
         self._published += 1
         self._unconfirmed.add(self._published)
@@ -128,6 +114,19 @@ class Publisher:
 
     def _on_return(self, _error: object, exchange: str, key: str, _message: object) -> None:
         self.returned.add((exchange, key))
+
+
+@contextmanager
+def _in_one_write(connection: Any) -> Iterator[None]:
+    """Collect the frames of a py-amqp connection, and send them together."""
+    frames = bytearray()
+    usual = connection.frame_writer
+    connection.frame_writer = frame_writer(connection, SimpleNamespace(write=frames.extend))
+    try:
+        yield
+    finally:
+        connection.frame_writer = usual
+    connection.transport.write(frames)
 
 
 def take_in(connection: Any) -> None:
