@@ -74,6 +74,7 @@ class Service:
         self.line_upkeep = areas.task_area.line_upkeep
         self.lost_tasks = areas.task_area.lost_tasks
         self.mirroring = areas.task_area.mirroring
+        self.purges = areas.task_area.purges
         self.pause_reach = areas.task_area.pause_reach
         self.periodic_tasks = areas.task_area.periodic_tasks
         self.queue_pauses = areas.task_area.queue_pauses
@@ -82,6 +83,7 @@ class Service:
         self.schedule_pauses = areas.task_area.schedule_pauses
         self.schedule_runs = areas.task_area.schedule_runs
         self.schedules = areas.task_area.schedules
+        self.id_freeing = areas.task_area.id_freeing
         self.task_cancelling = areas.task_area.task_cancelling
         self.task_limits = areas.task_area.task_limits
         self.task_retries = areas.task_area.task_retries

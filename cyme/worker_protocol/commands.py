@@ -23,6 +23,13 @@ PAUSED_KEY = "cyme_paused"
 #: The argument by which a ``revoke`` command shows that a branch sent it. Other workers ignore it.
 FROM_BRANCH = "from_cyme"
 
+#: In such a command: the times of the cancels whose ids may be used again (``cancelled_ids``).
+CANCELLED_AT = "cyme_cancelled_at"
+
+#: The event with the ``cyme_tombstones`` of ids that are free again, as pairs of name and time.
+FREED_EVENT = "cyme-freed"
+TOMBSTONES_AN_EVENT = 500
+
 #: The remote control command that asks which cancelled tasks had begun already.
 OUTCOME_COMMAND = "cyme_cancel_outcome"
 
@@ -69,6 +76,12 @@ TYPES_AT_BROKER = {
 #: The type of a task event that a plain worker would not send, so that other monitors do not count
 #: it. Its own type is in ``cyme_type``. An addition marks such an event with that field.
 PRIVATE_EVENT = "cyme-private"
+
+#: In ``task-received`` of a limited task: it has waited since an earlier receipt, or this event is
+#: a copy for other monitors of one that Cyme has got.
+RECEIPT_FIELD = "cyme_receipt"
+REPEATED_RECEIPT = "repeated"
+COPIED_RECEIPT = "copied"
 
 #: In a message: its sender reads the types above, which a branch before 0.7 does not.
 READS_OWN_TYPES = "cyme_types"

@@ -8,12 +8,14 @@ stores the messages of that moment when the alarm ends, so their outcome is *in 
 from __future__ import annotations
 
 import socket
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, nullcontext, suppress
 from functools import partial
+from types import SimpleNamespace
 from typing import Any
 
 from amqp.exceptions import ChannelError
+from amqp.method_framing import frame_writer
 
 from cyme.worker_protocol.limits.session import ANSWER_S, NotParked
 
@@ -58,17 +60,21 @@ class Publisher:
         self,
         messages: Sequence[tuple[str, str, Any]],
         on_late: Callable[[list[bool]], object] = lambda _: None,
+        *,
+        at_once: bool = False,
     ) -> list[bool] | None:
         """Publish to exchanges with routing keys; return whether a queue has each message.
 
         Args:
             on_late: Gets the result from ``keep_alive``, if this call returns None for an alarm.
+            at_once: No kill of this process may come between two of the messages.
         """
         self.check()
         self.returned.clear()
         self._refused.clear()
         try:
-            ways = [self._send(*each) for each in messages]
+            with _in_one_write(self._connection.connection) if at_once else nullcontext():
+                ways = [self._send(*each) for each in messages]
             while self._unconfirmed and not self._has_alarm:
                 self._connection.drain_events()
         except ChannelError:
@@ -108,6 +114,19 @@ class Publisher:
 
     def _on_return(self, _error: object, exchange: str, key: str, _message: object) -> None:
         self.returned.add((exchange, key))
+
+
+@contextmanager
+def _in_one_write(connection: Any) -> Iterator[None]:
+    """Collect the frames of a py-amqp connection, and send them together."""
+    frames = bytearray()
+    usual = connection.frame_writer
+    connection.frame_writer = frame_writer(connection, SimpleNamespace(write=frames.extend))
+    try:
+        yield
+    finally:
+        connection.frame_writer = usual
+    connection.transport.write(frames)
 
 
 def take_in(connection: Any) -> None:

@@ -108,6 +108,9 @@ class Session(Protocol):
             ended: The keys of tasks that have ended. Their lines are checked at once.
         """
 
+    def has_copy(self, message: Any, queue: str) -> bool:
+        """Return whether a redelivered message is the original of a move that was interrupted."""
+
     @staticmethod
     def lacks_deliveries(message: Any) -> bool:
         """Return whether a called message has a lower count of deliveries than before it waited."""
@@ -137,6 +140,9 @@ class Session(Protocol):
 
     def keep(self, line: Line) -> bool:
         """Keep a line from being deleted while it looks empty; return whether it still exists."""
+
+    def purge(self, line: Line) -> int:
+        """Delete the tasks of a line that the session keeps, and return their number."""
 
     def try_permissions(self, limit: Limit) -> None:
         """Raise the broker's error if its user lacks a permission that a limit needs."""
