@@ -8,8 +8,9 @@ from cyme.inside.worker import refused_messages
 from cyme.inside.worker.limits import limiter
 from cyme.inside.worker.limits.awaited import OwnLimits
 from cyme.worker_protocol.limits.awaited import TASK, awaited_limit
-from cyme.worker_protocol.limits.definitions import VARIABLE
+from cyme.worker_protocol.limits.definitions import VARIABLE, Line
 from cyme.worker_protocol.limits.session import Outcome
+from cyme.worker_protocol.limits.unserved import returnable
 from tests.additions.test_limiter import Broker, new_shop
 
 
@@ -99,3 +100,10 @@ def test_a_worker_looks_for_waiting_tasks_for_as_long_as_the_release_is_open(awa
     awaits()
     limits.retire(limits.read()[TASK])
     assert not limits.read()
+
+
+def test_the_last_worker_gives_awaited_messages_back_although_their_line_is_paused():
+    limit = awaited_limit("shop", ["shop.receipt"], [])
+    line = Line.ranked(limit, "mails", limit.paused_keys[0], 0)
+    assert returnable(limit, [line]) == [line]
+    assert returnable(limit._replace(task="shop.pay"), [line]) == []

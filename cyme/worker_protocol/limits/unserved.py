@@ -14,6 +14,7 @@ from typing import Any
 from amqp.exceptions import ChannelError
 from kombu import Queue
 
+from cyme.worker_protocol.limits import awaited
 from cyme.worker_protocol.limits.definitions import Limit, Line
 from cyme.worker_protocol.limits.session import NotParked, Session
 from cyme.worker_protocol.limits.usage import lines_of, pause, reading_session
@@ -25,7 +26,9 @@ REFUSALS_MAX = 3
 
 def returnable(limit: Limit, lines: Iterable[Line]) -> list[Line]:
     """Return the lines whose tasks may go back to their queue, in the order of their turns."""
-    return sorted((it for it in lines if not limit.pauses(it.key)), key=lambda it: it.rank)
+    is_awaited = limit.task == awaited.TASK  # no user has paused those
+    unpaused = (it for it in lines if is_awaited or not limit.pauses(it.key))
+    return sorted(unpaused, key=lambda it: it.rank)
 
 
 def emptying(session: Session, line: Line, queue: Any) -> Iterator[int]:
