@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from functools import partial
 
+from cyme.features.cancelling.freeing import IdFreeing
 from cyme.features.cancelling.run import CancelRun
 from cyme.features.cancelling.use_cases import TaskCancelling
 from cyme.features.diagnosis.periodic_tasks import PeriodicTasks
 from cyme.features.limits.pause_reach import PauseReach
 from cyme.features.limits.per_worker import TaskLimits
+from cyme.features.limits.purges import QueuePurges
 from cyme.features.limits.upkeep import LineUpkeep
 from cyme.features.limits.use_cases import AppLimits
 from cyme.features.mirroring.duty import Mirroring
@@ -67,6 +69,7 @@ class TaskArea:
             workers,
             reporting.queue_monitor,
         )
+        self.purges = QueuePurges(context, reporting.vitals, self.limits, parts.limit_reader)
         self.pause_reach = PauseReach(context, controller.statuses, parts.surveys)
         self.task_limits = TaskLimits(context, applications, parts.brokers, workers)
         new_run = partial(
@@ -92,6 +95,8 @@ class TaskArea:
             new_run,
             self.mirroring.store,
         )
+        self.id_freeing = IdFreeing(context, cancelled, self.mirroring.store)
+        telemetry.follow_workers(self.id_freeing.note)
         self.queue_tasks = QueueTasks(
             context,
             applications,
@@ -170,9 +175,11 @@ class TaskArea:
             self.task_retries,
             self.kept_arguments,
             self.task_cancelling,
+            self.id_freeing,
             self.queue_tasks,
             self.limits,
             self.pause_reach,
+            self.purges,
             self.task_limits,
             self.tasks,
             self.task_sending,

@@ -215,7 +215,7 @@ def test_a_container_returns_with_its_name_and_pid_and_without_events(worker, be
 def test_a_name_that_two_workers_share_is_not_compared(worker):
     worker.answer()
     worker.start(20, fate="vanish")
-    worker.accounts.distrust(NODE, worker.now + 1)
+    worker.accounts.distrust({NODE}, worker.now + 1)
     for _ in range(3):
         worker.answer(5)
     assert worker.is_well
@@ -327,7 +327,7 @@ def test_the_tasks_of_a_worker_that_cannot_send_events_are_a_period_and_no_fault
     worker.start(fate="vanish")
     worker.answer(10, Sends.UNKNOWN)
     assert worker.periods == [Span(100, 110, Reason.EVENTS_OFF), Span(210, 220, Reason.EVENTS_OFF)]
-    assert worker.shortfall == Shortfall()
+    assert worker.shortfall == Shortfall(are_off=True)
 
 
 def test_events_that_still_wait_beside_lost_ones_are_no_further_loss():
@@ -355,7 +355,7 @@ def test_a_shared_name_excuses_no_other_worker():
     worker.answer()
     worker.start(fate="vanish")
     worker.answer(1)
-    worker.accounts.distrust("w2@pod", worker.now)
+    worker.accounts.distrust({"w2@pod"}, worker.now)
     worker.answer(CONFIRM_S + 1)
     assert worker.shortfall.lost == 1
 

@@ -54,6 +54,9 @@ Why no task is lost:
    They restore it if Redis evicts it (``worker_protocol.limits.redis_repair``).
 3. A removed limit stays in the file without numbers, so the workers empty its lines.
 
+Why no task is doubled: Redis moves a message in one script. On RabbitMQ a worker that dies during a
+move leaves a record, by which the next one drops the original (``limits.amqp_moves``).
+
 Why no task stays in a line when the last worker stops (``departure``):
 
 1. A worker that has found a line, and consumes from its queue, counts as its *server* at the
@@ -64,6 +67,8 @@ Why no task stays in a line when the last worker stops (``departure``):
    does. It does so before its last tasks have ended, and stops when a server appears.
 4. To give back grants nothing. So a wrong count of servers exceeds no limit: a successor parks the
    tasks again, and the stopping worker keeps its permits until its tasks end.
+5. Paused calls stay in their line, because a plain worker would run them from the queue. After the
+   resume, the next worker calls them, or a branch gives them back.
 
 A worker that is killed gives nothing back, and one that has lost power is a server until its
 session ends. A branch then gives its lines back (``cyme.features.limits.upkeep``). Without one,

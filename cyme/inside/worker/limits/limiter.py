@@ -5,8 +5,9 @@ from __future__ import annotations
 import logging
 import os
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from celery import signals
@@ -17,6 +18,7 @@ from cyme.inside.worker.deliveries import fields_of, note_queues, queue_of
 from cyme.inside.worker.gate import Gate
 from cyme.inside.worker.hooks import Hooks
 from cyme.inside.worker.life.happenings import Happening, Life
+from cyme.inside.worker.limits import receipts
 from cyme.inside.worker.limits.awaited import AwaitingConsumer, OwnLimits
 from cyme.inside.worker.limits.departure import Departure
 from cyme.inside.worker.limits.lines import ROOM_POLL_S, Lines
@@ -36,6 +38,7 @@ from cyme.worker_protocol.limits.session import (
     ANSWER_S,
     BROKER_KINDS,
     SESSION_TIMEOUT_S,
+    Call,
     Waiter,
     session_class,
 )
@@ -71,6 +74,8 @@ def install(hooks: Hooks) -> None:
         return
     hooks.on_message(limiter.on_message)
     hooks.connect(signals.task_revoked, limiter.on_revoked)
+    hooks.on_event(["task-received"], partial(receipts.on_received, hooks.points))
+    hooks.on_event(["task-revoked"], receipts.show)
     hooks.before_start(limiter)
     hooks.on(Happening.CONNECTED, limiter.reconnect)
     hooks.on(Happening.CONSUMING, limiter.start)
@@ -153,13 +158,20 @@ class Limiter(Gate):
             limit = limits.get(fields.get("task", ""))
         except Exception:  # noqa: BLE001 - Celery meets the same error, and refuses the message
             return False
-        if limit is None:
-            return False
-        queue_of(self._consumer, message)  # the tag of its consumer may change before the gate
+        return limit is not None and self._takes(message, fields, limit, call)
+
+    def _takes(
+        self, message: Any, fields: Mapping[str, Any], limit: Limit, call: Call | None
+    ) -> bool:
+        queue = queue_of(self._consumer, message)  # its consumer's tag may change before the gate
+        if self._lines.drops_original(message, queue):
+            return True
         if call is not None:
             self._lines.note_call(str(fields.get("id")), limit, call)
-            return False
-        return self._lines.is_busy and not fields.get("eta") and self._joins_line(limit, message)
+        elif self._lines.is_busy and not fields.get("eta") and self._joins_line(limit, message):
+            return True
+        receipts.note_limited(message)
+        return False
 
     def _joins_line(self, limit: Limit, message: Any) -> bool:
         try:
@@ -227,6 +239,8 @@ class Limiter(Gate):
             _withdraw(request)
             self._lines.refuse(waiter)
             self._wake()
+        elif limit is not None:
+            receipts.show(request)
         return is_admitted
 
     def on_ended(self, request: Any) -> None:
@@ -356,6 +370,7 @@ class Limiter(Gate):
 
 def _withdraw(request: Any) -> None:
     """Make Celery forget a request, and leave its message alone."""
+    receipts.note_parked(request)
     request.send_event(PARKED_EVENT)
     request.on_reject = request.send_event = lambda *_, **__: None
     request.reject(requeue=True)
