@@ -133,7 +133,7 @@ def _warnings(loaded: Loaded, is_public: bool) -> Iterator[str]:
         )
     if os.geteuid() == 0 and settings.watch:
         yield "the watch runs as root, which it does not need; start it as another user"
-    elif os.geteuid() == 0 and not app_users.is_isolating(settings.instance_dir):
+    elif os.geteuid() == 0 and not app_users.is_isolating():
         yield (
             "the branch and its workers run as root, so anyone who may create workers can run "
             "code as root; start it as another user, or with --uid"

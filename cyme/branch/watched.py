@@ -17,6 +17,7 @@ from cyme.branch.system_clock import SystemClock
 from cyme.brokers.tasks.kept_application import KeptApplication
 from cyme.errors import BrokerUnavailable, InvalidRequest, SettingsError, WorkerStartFailed
 from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.interpreter import homes
 from cyme.interpreter.programs import Interpreter
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.changes import spec_with
@@ -103,6 +104,7 @@ def broker_of_application(
 
 def _watched_source(settings: Settings) -> ApplicationSource:
     spec = spec_with(WorkerSpec(), watched_parameters(settings))
+    spec = homes.localized(spec, str(settings.instance_dir.resolve()), settings.watched_app or "")
     source = source_of(spec, sys.executable)
     assert source is not None
     return source

@@ -26,9 +26,6 @@ from cyme.interpreter import as_user
 from cyme.interpreter.children import output_file, spawn
 from cyme.worker_protocol import linux
 
-#: A branch with this file in its directory isolates its apps.
-MARKER_FILE = "apps-isolated"
-
 #: Neither people nor packages get these ids, and a container with 65,536 ids has them. systemd
 #: takes its dynamic users from there, and skips those that exist.
 FIRST_ID = 61184
@@ -44,9 +41,9 @@ _creating = BoundedSemaphore()
 
 
 @cache
-def is_isolating(branch_dir: str | Path) -> bool:
-    """Return whether a branch isolates its apps. If it has the capabilities, no task may."""
-    return Path(branch_dir, MARKER_FILE).exists() or as_user.is_capable()
+def is_isolating() -> bool:
+    """Return whether this branch isolates its apps: its service has ``isolation.conf``."""
+    return linux.capable_user(linux.SELF) is not None
 
 
 def name_of(app: str) -> str:

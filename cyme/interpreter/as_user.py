@@ -105,8 +105,11 @@ def _hand_over_pipes(uid: int) -> None:
 
 def _check_access(user: str, workdir: Path, program: str) -> None:
     """End with the cure, if this process cannot use its directory or its program."""
-    for path in (workdir, *([Path(os.path.realpath(program))] if os.sep in program else [])):
-        if not os.access(path, os.R_OK | os.X_OK):
+    needed = {workdir: os.R_OK | os.X_OK}
+    if os.sep in program:
+        needed[Path(os.path.realpath(program))] = os.X_OK
+    for path, mode in needed.items():
+        if not os.access(path, mode):
             sys.stderr.write(f"cyme: {_cure(user, path)}\n")
             sys.exit(NOT_EXECUTED)
 

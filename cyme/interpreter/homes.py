@@ -62,7 +62,7 @@ def home_of_user(branch_dir: str | Path, user: str, group: str = "") -> Path:
 def home_of(spec: WorkerSpec, branch_dir: str | Path, app: str) -> Path | None:
     """Return the home for the shipped code of a spec; None if that runs as the branch's user."""
     user, group = spec.user
-    if app_users.is_isolating(branch_dir):
+    if app_users.is_isolating():
         return home_of_user(branch_dir, user or app_users.name_of(app), group)
     if user in {"", "0", "root"} or os.geteuid():
         return None
@@ -76,7 +76,7 @@ def user_of(home: str | Path) -> tuple[str, str]:
 
 def localized(spec: WorkerSpec, branch_dir: str, app: str) -> WorkerSpec:
     """Return a spec of an app with the home and the paths that it has on this branch."""
-    if spec.bundle is None and not app_users.is_isolating(branch_dir):
+    if spec.bundle is None and not app_users.is_isolating():
         return spec
     home = str(home_of(spec, branch_dir, app) or "")
     return bundles.localized(spec, branch_dir, home) if spec.bundle else with_home(spec, home)
@@ -119,12 +119,8 @@ def prepare(home: Path) -> None:
         OSError: The home cannot be created.
     """
     user, group = user_of(home)
-    if not as_user.may_change_user():
-        raise WorkerStartFailed(
-            "this branch gives each app a user of its own, which only its service may do. Start "
-            "it with 'systemctl start cyme-branch'"
-        )
-    app_users.create_if_missing(user, home)
+    if app_users.is_isolating():
+        app_users.create_if_missing(user, home)
     uid, gid = check_user(user, group)
     home.parent.mkdir(mode=0o700, exist_ok=True)
     if not _is_of_branch(home.parent):

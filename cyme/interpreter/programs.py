@@ -99,7 +99,7 @@ class Interpreter:
             OSError: The home cannot be created.
         """
         home = env.get(HOME_VARIABLE)
-        if home is None and app_users.is_isolating(self._directory):
+        if home is None and app_users.is_isolating():
             raise WorkerStartFailed("The code has not loaded as the user of its app yet.")
         if not home:
             return command, env

@@ -51,8 +51,8 @@ print(json.dumps(states))
 
 
 @pytest.fixture
-def branch(tmp_path):
-    (tmp_path / app_users.MARKER_FILE).touch()
+def branch(tmp_path, monkeypatch):
+    monkeypatch.setattr(app_users, "is_isolating", lambda: True)
     return str(tmp_path)
 
 
@@ -72,8 +72,11 @@ def test_an_administrator_can_choose_the_user_or_the_group(branch):
     assert user_of(WorkerSpec(arguments="--gid staff"), branch) == ("cyme-shop", "staff")
 
 
-def test_any_other_machine_leaves_the_user_alone(branch, tmp_path):
-    assert homes.localized(IN_PLACE, str(tmp_path / "other"), "shop") == IN_PLACE
+def test_any_other_machine_leaves_the_user_alone():
+    assert homes.localized(IN_PLACE, "/branch", "shop") == IN_PLACE
+
+
+def test_the_user_is_removed_for_other_machines(branch):
     assert homes.with_home(homes.localized(IN_PLACE, branch, "shop"), None) == IN_PLACE
 
 

@@ -43,10 +43,6 @@ class Scoped(Struct, frozen=True):
         if not is_allowed:
             raise refusal(self.req.caller, action)
 
-    def check_change(self, before: WorkerSpec, after: WorkerSpec) -> None:
-        is_isolating = app_users.is_isolating(self.service.parts.records.branch_dir)
-        check_change(before, after, is_isolating=is_isolating)
-
     def app_of(self, instance: str) -> str | None:
         """Return the app of an instance, also of a deleted one, whose log and events remain."""
         record = self.service.parts.records.instance_or_tombstone(instance)
@@ -225,7 +221,7 @@ def instance_change(it: Scoped) -> None:
     if release is not None and release.state in OPEN:  # the app may end up with either
         specs += release.before.spec, release.after.spec
     for spec in specs:
-        it.check_change(own.over(spec), instance_spec_with(own, changes).over(spec))
+        _check_change(own.over(spec), instance_spec_with(own, changes).over(spec))
 
 
 def rollback(it: Scoped) -> None:
@@ -241,7 +237,11 @@ def rollback(it: Scoped) -> None:
     for revision in (release.before, release.after):
         _check_app(it, revision.spec)
     if release.state is ReleaseState.REVERTING:  # the app may not have its settings yet
-        it.check_change(release.after.spec, release.before.spec)
+        _check_change(release.after.spec, release.before.spec)
+
+
+def _check_change(before: WorkerSpec, after: WorkerSpec) -> None:
+    check_change(before, after, is_isolating=app_users.is_isolating())
 
 
 def _changed_app(it: Scoped) -> WorkerSpec:
@@ -260,7 +260,7 @@ def _check_app(it: Scoped, after: WorkerSpec) -> None:
     if last is not None and last.deleted:
         it.require(_had_no_user(it, last), "create that app again, which may have had a --uid")
     for own in (WorkerSpec(), *(each.spec for each in records.instances_of(it.app))):
-        it.check_change(own.over(it.spec), own.over(after))
+        _check_change(own.over(it.spec), own.over(after))
 
 
 def _had_no_user(it: Scoped, deleted: App) -> bool:

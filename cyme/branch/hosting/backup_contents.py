@@ -15,7 +15,6 @@ from cyme.formats.backup_format import FILES, RECORDS, SETTINGS, Member
 from cyme.greenlets.threads import in_thread
 from cyme.hosting.cluster.codec import calls
 from cyme.hosting.cluster.secret import read_secret
-from cyme.interpreter import app_users
 from cyme.models.records import Record
 from cyme.settings import Loaded, shared_dir
 
@@ -68,7 +67,6 @@ LEFT_OUT = {
     names.BACKUPS_DIR: _OF_MACHINE,
     names.WORKERS_DIR: _OF_MACHINE,
     names.CHANNELS_DIR: _OF_MACHINE,
-    app_users.MARKER_FILE: _OF_MACHINE,
     names.DETACHED_LOG_FILE: _OF_MACHINE,
     "state": _OF_MACHINE,
     "events.jsonl": _OF_MACHINE,

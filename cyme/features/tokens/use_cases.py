@@ -118,7 +118,7 @@ class ClusterTokens(UseCases):
 
     def warning_about(self, app: str | None) -> str:
         """Return why a token for an app does not protect the other apps; empty if it does."""
-        if app is None or app_users.is_isolating(self._records.branch_dir):
+        if app is None or app_users.is_isolating():
             return ""
         record = self._records.app(app)
         instances = self._records.instances_of(app)

@@ -246,7 +246,7 @@ def test_a_new_service_keeps_its_apps_apart(guest):
 def test_only_a_command_converts_an_earlier_service(guest):
     guest.run(
         f"CYME_BROKER={BROKER} {INIT}; install -d -o cyme /srv/data\n"
-        "rm /var/lib/cyme/branch/apps-isolated /etc/systemd/system/cyme-*.d/isolation.conf\n"
+        "rm /etc/systemd/system/cyme-*.d/isolation.conf\n"
         "cyme-branch upgrade --timeout 600"
     )
     start_worker(guest)

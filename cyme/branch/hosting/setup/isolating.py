@@ -48,19 +48,27 @@ def isolate(yes: bool, **given: Any) -> None:
     if not machine.is_running:
         raise SettingsError("The branch must run. Start it: systemctl start cyme-branch")
     with machine.own_api() as calls:
-        names = calls.value("GET", "/")
-        apps = {name: calls.value("GET", f"/{name}/") for name in names}
-    for name in apps:
-        user = app_users.name_of(name)
-        app_users.create_if_missing(user, homes.home_of_user(service.directory, user))
-        click.echo(f"The app {name} will run as {user}, unless it has --uid.")
-    _list_files(service.directory, apps.values())
+        apps = calls.value("GET", "/", query={"details": True})
+    for app in apps:
+        _introduce_user(service.directory, app)
+    _list_files(service.directory, apps)
     if not yes:
         if not sys.stdin.isatty():
             raise SettingsError("There is no terminal to ask on; add --yes to confirm.")
         click.confirm("Restart the workers as these users", abort=True, err=True)
     service.isolate()
     click.echo("The branch replaces its workers. 'cyme status' names any app that cannot load.")
+
+
+def _introduce_user(directory: Path, app: Mapping[str, Any]) -> None:
+    """Create the user of an app, and say if it cannot read the app's code."""
+    user = app_users.name_of(app["name"])
+    app_users.create_if_missing(user, homes.home_of_user(directory, user))
+    click.echo(f"The app {app['name']} will run as {user}, unless it has --uid.")
+    account = pwd.getpwnam(user)
+    for path in filter(os.path.exists, filter(None, (app["workdir"], app["python"]))):
+        if _as_user(account, "test", "-r", path, "-a", "-x", path).returncode:
+            click.echo(f"  That user cannot read {path}, so the app will not load.")
 
 
 def _list_files(directory: Path, apps: Iterable[Mapping[str, Any]]) -> None:
@@ -99,8 +107,13 @@ def _writable(account: pwd.struct_passwd, places: list[str], directory: Path) ->
         *("(", "-path", f"{directory.parent}", "-o", "-path", f"{directory}/*", ")", "-prune"),
         *("-o", "!", "-type", "l", "-writable", "!", "-perm", "-o=w", "-print0", "-prune"),
     ]
+    # It fails at each directory that the user cannot enter.
+    return os.fsdecode(_as_user(account, *command).stdout).split("\0")[:-1]
+
+
+def _as_user(account: pwd.struct_passwd, *command: str) -> subprocess.CompletedProcess[bytes]:
     try:
-        done = subprocess.run(  # noqa: S603 - a fixed program of the system
+        return subprocess.run(  # noqa: S603 - a fixed program of the system
             command,
             user=account.pw_uid,
             group=account.pw_gid,
@@ -108,11 +121,10 @@ def _writable(account: pwd.struct_passwd, places: list[str], directory: Path) ->
             capture_output=True,
             timeout=SEARCH_S,
             cwd="/",
-            check=False,  # it fails at each directory that the user cannot enter
+            check=False,
         )
     except (OSError, subprocess.TimeoutExpired) as exc:
         raise StartupError(f"The search for the files of the apps failed: {exc}") from exc
-    return os.fsdecode(done.stdout).split("\0")[:-1]
 
 
 def _written_by_tasks(directory: Path) -> Iterator[str]:

@@ -16,6 +16,7 @@ from msgspec import Struct
 from cyme.branch.directory import KEYRING_FILE, SECRET_FILE, SETTINGS_FILE
 from cyme.branch.hosting.setup.machine import Machine, wait_for
 from cyme.branch.hosting.setup.process import stop
+from cyme.branch.hosting.setup.systemd_service import SystemdService
 from cyme.branch.hosting.setup.wiping import current_secrets, has_uncopied_history, wipe
 from cyme.branch.options import options, split
 from cyme.client.calls import Calls
@@ -78,6 +79,7 @@ def leave(yes: bool, force: bool, keep_data: bool, **given: Any) -> None:
         farewell = _farewell(calls, branch)
         known = current_secrets(calls)
     stop(machine.runner, signal.SIGQUIT)
+    is_isolating = isinstance(machine.runner, SystemdService) and machine.runner.is_isolating
     machine.runner.remove()
     if farewell is not None:
         _delete_branch(machine, farewell)
@@ -88,14 +90,14 @@ def leave(yes: bool, force: bool, keep_data: bool, **given: Any) -> None:
             f"the secrets of the apps.{why} Remove that directory when you no longer need it."
         )
     else:
-        _wipe(machine, known)
+        _wipe(machine, known, as_root=is_isolating)  # such a branch could become root anyway
 
 
-def _wipe(machine: Machine, known: set[str]) -> None:
+def _wipe(machine: Machine, known: set[str], *, as_root: bool) -> None:
     keeps_history = has_uncopied_history(machine.runner.directory)
     has_other_database = machine.settings().database is not None
     try:
-        wipe(machine.runner.directory.resolve(), known)
+        wipe(machine.runner.directory.resolve(), known, as_root=as_root)
     except OSError as exc:
         raise StartupError(
             f"This machine has left, but still has secrets ({exc}). Remove {_set_aside(machine)}."

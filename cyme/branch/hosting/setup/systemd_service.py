@@ -25,7 +25,6 @@ from cyme.branch.directory import ID_FILE, SETTINGS_FILE
 from cyme.branch.hosting.setup.interfaces import branch_program
 from cyme.branch.registry import SERVICE_HOME, SERVICE_STATE_DIR
 from cyme.errors import SettingsError, StartupError
-from cyme.interpreter import app_users
 from cyme.settings import TABLE, load
 from cyme.worker_protocol import linux
 
@@ -63,26 +62,24 @@ class SystemdService:
 
     def __init__(self, *, as_root: bool = False) -> None:
         self._as_root = as_root
+        self._is_to_isolate = False
         #: Undoes a set-up that fails. It is None on a machine that was set up earlier.
         self._undo: ExitStack | None = None
 
     @property
     def is_isolating(self) -> bool:
-        """Whether each app has its own user, also by a drop-in that was installed by hand."""
-        return self._marker.exists() or "cap_setuid" in _property("AmbientCapabilities")
-
-    @property
-    def _marker(self) -> Path:
-        return self.directory / app_users.MARKER_FILE
+        """Whether each app has its own user. Only root's files decide that, and no task."""
+        return self._is_to_isolate or "cap_setuid" in _property("AmbientCapabilities")
 
     def isolate(self) -> None:
         """Restart the branch with a user for each app, or else as it was."""
-        self._marker.touch()
+        self._is_to_isolate = True
         try:
             self.start()
         except StartupError:
-            for each in (self._marker, *_isolation_files()):
-                each.unlink(missing_ok=True)
+            self._is_to_isolate = False
+            for path in filter(_is_ours, _isolation_files()):
+                path.unlink()
             self.start()
             raise
 
@@ -113,8 +110,7 @@ class SystemdService:
                 undo.callback(shutil.rmtree, directory, ignore_errors=True)
                 os.chown(directory, account.pw_uid, account.pw_gid, follow_symlinks=False)
         if not (self.directory / ID_FILE).exists():  # the workers of an earlier branch go on
-            self._marker.touch()
-            undo.callback(self._marker.unlink, missing_ok=True)
+            self._is_to_isolate = True
             undo.callback(self._shut_down, user)
 
     def start(self) -> None:
@@ -203,8 +199,9 @@ class SystemdService:
         if not _is_by_hand(SHUTDOWN_UNIT):
             stop = _command("shutdown", *self._places)
             texts[UNITS / SHUTDOWN_UNIT] = _shipped(SHUTDOWN_UNIT, ExecStop=stop, User=self._user())
-        if self._marker.exists():
-            texts |= dict.fromkeys(_isolation_files(), _shipped(ISOLATION))
+        for path in _isolation_files():
+            if _is_ours(path) or (self._is_to_isolate and not path.exists()):
+                texts[path] = _shipped(ISOLATION)
         for path, text in texts.items():
             try:
                 path.parent.mkdir(exist_ok=True)

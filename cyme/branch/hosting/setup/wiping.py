@@ -46,10 +46,10 @@ def has_uncopied_history(directory: Path) -> bool:
     return has_history and not (directory / ALL_COPIED_FILE).exists()
 
 
-def wipe(directory: Path, secrets: Collection[str]) -> None:
-    """Raise ``OSError`` if a file stays."""
+def wipe(directory: Path, secrets: Collection[str], *, as_root: bool = False) -> None:
+    """Raise ``OSError`` if a file stays. Only root can remove the files of the users of apps."""
     interpreter = Interpreter(directory, {})
-    homes.as_owner(directory, lambda: _wipe_files(directory, secrets))
+    homes.as_owner(None if as_root else directory, lambda: _wipe_files(directory, secrets))
     for home in (directory, *homes.all_of(directory)):
         BundleDirectories(directory, interpreter, home).clear()
     for each in (*homes.all_of(directory), homes.directory_of(directory)):

@@ -1,13 +1,17 @@
 """A branch as a service, with a systemd that only records what it is told."""
 
 import os
+import pwd
 import shlex
 import subprocess
+import sys
+import tempfile
+from pathlib import Path
 
 import pytest
 
 from cyme.branch.directory import SETTINGS_FILE
-from cyme.branch.hosting.setup import systemd_service, upgrading
+from cyme.branch.hosting.setup import isolating, systemd_service, upgrading
 from cyme.branch.hosting.setup.machine import Machine
 from cyme.branch.hosting.setup.systemd_service import UNIT, SystemdService
 from cyme.errors import SettingsError, StartupError
@@ -101,10 +105,7 @@ def test_an_earlier_branch_keeps_its_user_until_it_is_converted(systemd):
     systemd.failing = "restart"
     with pytest.raises(StartupError):
         SystemdService().isolate()
-    assert (SystemdService().is_isolating, list(systemd.units.glob("*/isolation.conf"))) == (
-        False,
-        [],
-    )
+    assert list(systemd.units.glob("*/isolation.conf")) == []
 
     systemd.failing = None
     SystemdService().isolate()
@@ -171,3 +172,22 @@ def test_root_upgrades_the_service_of_another_user(systemd):
     systemd.failing = "restart"
     with pytest.raises(StartupError, match="The branch did not start"):
         upgrading.upgrade.main([], standalone_mode=False)
+
+
+def test_only_a_service_can_isolate_its_apps(computer):
+    computer.set_up()
+    assert "Only a service" in computer.refusal("isolate", "--yes")
+
+
+@pytest.mark.skipif(bool(os.geteuid()) or sys.platform != "linux", reason="it needs root on Linux")
+def test_a_conversion_lists_what_only_the_user_of_the_service_can_write():
+    account = pwd.getpwnam("nobody")
+    with tempfile.TemporaryDirectory() as name:
+        top = Path(name)
+        for each in ("uploads/old", "cyme/branch", "public", "code"):
+            (top / each).mkdir(parents=True)
+            if each != "code":
+                os.chown(top / each.partition("/")[0], account.pw_uid, -1)
+        top.chmod(0o755)
+        (top / "public").chmod(0o777)
+        assert isolating._writable(account, [name], top / "cyme/branch") == [f"{name}/uploads"]
