@@ -115,6 +115,9 @@ def test_an_event_that_only_cyme_has_is_not_counted(client, branch):
 
 def test_a_task_that_has_waited_for_a_limit_counts_as_received_once(client, branch):
     receive(branch, "a", NODE)
-    receive(branch, "a", NODE, is_repeated=True)
+    now = branch.clock.wall()
+    parked = TaskEvent(TaskEventKind.PARKED, "a", NODE, now + 1)
+    again = TaskEvent(TaskEventKind.RECEIVED, "a", NODE, now + 2, name="pay", is_repeated=True)
+    branch.send_task_events("watched", parked, again)
     counted = f'flower_events_total{{task="pay",type="task-received",worker="{NODE}"}} 1.0'
     assert counted in client.get("/metrics").text
