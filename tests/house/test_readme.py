@@ -59,6 +59,8 @@ FOREIGN_FLAGS = {
     *("--from-env-file", "--replicas"),  # of kubectl
     *("--flower-conf", "--skip-serve-logs"),  # of Airflow
     *("--property", "--sync", "--unit", "--value"),  # of systemctl and journalctl
+    *("--collect", "--service-type", "--key"),  # of systemd-run and useradd
+    *("--reuid", "--regid", "--init-groups", "--inh-caps", "--ambient-caps"),  # of setpriv
     *("--full-path", "--path", "--venv"),  # of Poetry and Pipenv
     *("--app-of-command", "--pool-start-method"),  # of Cyme's programs, and of Celery
     *("--chmod", "--eol", "--recursive", "--short", "--stage"),  # of git

@@ -38,7 +38,7 @@ def disk(tmp_path):
     """The directories of bundles; ``ready`` has their names."""
     ready = set()
     disk = double(Disk, home="", ready=ready, is_ready=ready.__contains__, names=ready.copy)
-    disk.of, disk.of_all_users, disk.remove = lambda _: disk, lambda: [disk], ready.remove
+    disk.of, disk.of_all_users, disk.remove = lambda *_: disk, lambda: [disk], ready.remove
     disk.in_use.return_value, disk.written_in.return_value = set(), []
     disk.build.side_effect = lambda bundle, *_: ready.add(bundle)
     disk.root = tmp_path

@@ -227,8 +227,9 @@ def test_a_new_service_keeps_its_apps_apart(guest):
         " --build 'python look.py build' --before 'python look.py before'"
     )
     for app in ("blog", "shop"):
+        guest.until(f"cyme send {app} look task")  # an emulated sender may answer too late
         guest.run(
-            f"cyme --timeout 600 send {app} look task; cyme exec {app} -- python look.py exec\n"
+            f"cyme --timeout 600 exec {app} -- python look.py exec\n"
             f"cyme-branch exec {app} -- python look.py terminal"
         )
     guest.until("test $(ls /srv/marks/task-* | wc -l) = 2")
