@@ -231,7 +231,8 @@ def test_only_preload_begins_to_load_a_worker_before_the_settings_are_known(worl
     world.put("warm", celery_app="hangs", preload=True)
     world.pass_time(1)
     ((guess, _),) = eventually(lambda: world.workers.head_starts)
-    assert (guess.instance, guess.config, {*guess.env}) == ("warm", (), {"CYME_RESULT_BACKEND"})
+    assert (guess.instance, guess.config) == ("warm", ())
+    assert {*guess.env} == {"CYME_RESULT_BACKEND", "CYME_LOG_NO_RESULTS"}
 
 
 def test_a_first_worker_has_twice_as_long_to_start_as_its_application_took_to_load(world):
