@@ -24,7 +24,7 @@ REPLIES = {
     "apps": (
         "ListedQueueReply", "WaitingTaskReply", "QueueContentsReply", "Purged",
         "ScheduleDetailsReply", "TakenOverReply", "LimitReply", "StorageReply", "GroupBoundsReply",
-        "GroupScalingReply", "WantedReply", "PeriodicTaskReply",
+        "GroupScalingReply", "WantedReply", "PeriodicTaskReply", "CopiesReply",
     ),
     "cluster": (
         "KnownBranchReply", "BranchReply", "ClusterReply", "UrlsReply", "AuthorityReply",

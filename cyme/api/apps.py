@@ -16,6 +16,7 @@ from cyme.api.releases import CodeReply, code_replies
 from cyme.api.replies import Ok, cooperatively, reply
 from cyme.api.workers import AppReply, app_changes, app_reply
 from cyme.application.settings import Origin
+from cyme.models.access import Role
 from cyme.models.application import Application
 from cyme.models.records import App
 from cyme.models.restart_order import RestartOrder
@@ -92,6 +93,12 @@ class StorageReply(msgspec.Struct, frozen=True, kw_only=True):
     note: str
 
 
+class CopiesReply(msgspec.Struct, frozen=True, kw_only=True):
+    """How many copies of failed tasks are known to be an app's own; null if Cyme cannot tell."""
+
+    count: int | None
+
+
 class AppsResource(Resource):
     @operation("List the apps", "GET /", takes=WorkerListParameters)
     def list_apps(self, req: ApiRequest) -> Sequence[str | AppReply]:
@@ -129,9 +136,15 @@ class AppsResource(Resource):
 
     @operation("Delete an app", "DELETE [/!]/{app}", takes=DeletionParameters, headers=CONDITIONS)
     def delete_app(self, req: ApiRequest, app: str) -> Ok:
-        delete = partial(self._service.apps.delete, app, force=req.given["force"])
-        self._write(req, delete, app, find=partial(self._service.find.app, app))
-        return Ok()
+        """Delete an app with the copies of its failed tasks. ``note`` says if some may be left."""
+        delete = partial(self._service.kept_copies.delete_app, app, force=req.given["force"])
+        note = self._write(req, delete, app, find=partial(self._service.find.app, app))
+        return Ok(note=note or msgspec.UNSET)
+
+    @operation("Count the copies of an app's failed tasks", "GET /{app}/copies", role=Role.OPERATOR)
+    def count_copies(self, req: ApiRequest, app: str) -> CopiesReply:
+        """Count the copies that the deletion of the app would delete."""
+        return CopiesReply(count=self._service.kept_copies.count(app, caller=req.caller))
 
     @operation("Show the effective settings of an app", "GET /{app}/application")
     def show_application(self, req: ApiRequest, app: str) -> ApplicationReply:

@@ -22,6 +22,7 @@ from cyme.models.records import (
 )
 from cyme.worker_protocol import local_channel
 from cyme.worker_protocol.additions import DISABLED_VARIABLE
+from cyme.worker_protocol.failed_tasks import INSTANCE_APP_VARIABLE
 from cyme.worker_protocol.worker_command import COMMAND_VARIABLE
 
 #: Where Celery looks for the URL of its broker before it asks the application.
@@ -80,6 +81,7 @@ def worker_variables(
     variables.update(_declarations(queues, named))
     if broker.kind.needs_local_channel:
         variables.update(_local_channel(spec, broker, defaults))
+    variables[INSTANCE_APP_VARIABLE] = instance.app
     if not defaults.failed_tasks:
         variables["CYME_KEEP_FAILED_TASKS"] = "0"
     if defaults.cancelled_tasks is not None:

@@ -122,6 +122,8 @@ def delete(session: Session, kind: ResourceKind[Any], name: str, *, force: bool 
         session.client.instances.stop(name, stop_timeout=stop_timeout_s)
     note = _note_on_tasks(session, answer, "delete")
     _done(session, f"The {_called(kind, app, name)} is deleted.", note)
+    if kind is kinds.APPS and answer.note:
+        session.warn(answer.note)
     if left:
         session.warn(f"{left} Such tasks run when an app of that name has their limit again.")
     if kind is kinds.QUEUES:
@@ -141,6 +143,25 @@ def for_limits(session: Session, app: str, queue: str) -> str:
         return f"Tasks of the queue {queue} may wait for a limit."
     verb = "waits" if count == 1 else "wait"
     return f"{counted(count, 'task')} of the queue {queue} {verb} for a limit." if count else ""
+
+
+def warn_of_deletion(session: Session, app: str) -> None:
+    """Say what the deletion of an app would leave at its broker, and what it would delete there."""
+    for each in filter(None, (_deleted_copies(session, app), left_at_broker(session, app))):
+        session.warn(each)
+
+
+def _deleted_copies(session: Session, app: str) -> str:
+    try:
+        count = session.client.apps.of(app).copies().count
+    except ClientError:
+        return ""  # an older branch deletes none
+    if count == 0:
+        return ""
+    tasks = "its failed tasks" if count is None else counted(count, "failed task")
+    copies = "copy" if count == 1 else "copies"
+    text = f"Deleting the app {app} also deletes the kept {copies} of {tasks}, which a retry needs."
+    return f"{text} Cyme cannot count them now." if count is None else text
 
 
 def left_at_broker(session: Session, app: str) -> str:

@@ -103,6 +103,8 @@ class Rollout:
     def _at_once(self, changes: Sequence[Change]) -> Exit:
         outcome = fleet.apply(self.session.patient_client, Plan(tuple(changes)), self._report)
         self.done += outcome.done
+        for note in outcome.notes:
+            self.session.warn(note)
         return Exit.OK if outcome.is_complete else exit_of(outcome.failed[0].error)
 
     def _report(self, change: Change, error: ClientError | None) -> None:

@@ -13,7 +13,7 @@ from cyme.client.messages import path_of
 from cyme.client.models import STRICT, RunsWorkers, WorkerChanges, WorkerOptions, names
 from cyme.client.queues import Queues
 from cyme.client.releases import Releases
-from cyme.client.replies.apps import StorageInfo
+from cyme.client.replies.apps import CopiesInfo, StorageInfo
 from cyme.client.replies.releases import ApplicationInfo
 from cyme.client.replies.workers import AppInfo
 from cyme.client.scaling import Scaling
@@ -95,6 +95,10 @@ class App(RunsWorkers):
     def storage(self) -> StorageInfo:
         """Return what Cyme keeps at the app's broker: ``used_bytes``, ``budget_bytes``, ..."""
         return self._calls.read(StorageInfo, "GET", path_of(self.name, "storage"))
+
+    def copies(self) -> CopiesInfo:
+        """Return the ``count`` of the copies of failed tasks that are deleted with the app."""
+        return self._calls.read(CopiesInfo, "GET", path_of(self.name, "copies"))
 
     def queue_url(self, queue: str, url: str, **options: Unpack[UrlOptions]) -> Task:
         """Queue a URL for a worker to request, as ``cyme.client.tasks.queue_url`` does."""

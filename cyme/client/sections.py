@@ -158,14 +158,17 @@ class Section(Collection[str], Generic[M]):
         reply = self._calls.ask("PUT", path, members=parameters, headers=headers)
         return Written(Info(object_of(reply)), existed=reply.status == _NOTHING_NEW)
 
-    def remove(self, name: str, *, nowait: bool = False, force: bool = False) -> OkInfo:
+    def remove(
+        self, name: str, *, nowait: bool = False, force: bool = False, if_match: str | None = None
+    ) -> OkInfo:
         """Delete an object as ``delete`` does, and return the answer of the branch.
 
-        The answer has the ``tasks`` that a worker still finishes, or the ``ended_policies`` of a
-        queue.
+        The answer has the ``tasks`` that a worker still finishes, the ``ended_policies`` of a
+        queue, or a ``note`` on what an app has left at its broker.
         """
         path = written_path(*self._path, name, nowait=nowait)
-        return self._calls.read(OkInfo, "DELETE", path, query={"force": force or None})
+        query = {"force": force or None}
+        return self._calls.read(OkInfo, "DELETE", path, query=query, headers=conditions(if_match))
 
     def _put(
         self,

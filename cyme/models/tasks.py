@@ -155,3 +155,5 @@ class KeptDetails(Struct, frozen=True, kw_only=True):
     #: Its arguments as its sender wrote them, or whole if that was asked for.
     unmasked: Unmasked | None = None
     why_not_whole: str = ""  # a sentence if the whole arguments were asked for in vain
+    instance_app: str = ""  # the app of its worker, if a branch has started that
+    other_queues: tuple[str, ...] = ()  # further queues where it failed, if one copy stands for all

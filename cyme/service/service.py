@@ -70,6 +70,7 @@ class Service:
         self.beat_schedules = areas.task_area.beat_schedules
         self.corrections = areas.task_area.corrections
         self.kept_arguments = areas.task_area.kept_arguments
+        self.kept_copies = areas.task_area.kept_copies
         self.limits = areas.task_area.limits
         self.line_upkeep = areas.task_area.line_upkeep
         self.lost_tasks = areas.task_area.lost_tasks
@@ -160,6 +161,7 @@ class Service:
         self.application_runs.stop(timeout_s)
         self.task_retries.stop(timeout_s)
         self.background.stop(timeout_s)
+        self.kept_copies.stop(timeout_s)
         self.feed.stop(timeout_s)
 
     def dry_run(self, caller: Caller) -> Trial:

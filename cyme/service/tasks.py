@@ -14,6 +14,7 @@ from cyme.features.limits.use_cases import AppLimits
 from cyme.features.mirroring.duty import Mirroring
 from cyme.features.retrying.arguments import KeptArguments
 from cyme.features.retrying.by_id import RetriesById
+from cyme.features.retrying.copies import KeptCopies
 from cyme.features.retrying.facts import RetryFacts
 from cyme.features.retrying.use_cases import TaskRetries
 from cyme.features.schedules.application_runs import ApplicationRuns
@@ -126,6 +127,15 @@ class TaskArea:
         self.kept_arguments = KeptArguments(
             context, self.task_retries, retry_facts, reports, telemetry
         )
+        self.kept_copies = KeptCopies(
+            context,
+            controller.apps,
+            controller.earlier_workers,
+            telemetry.watched_apps,
+            retry_facts,
+            self.task_retries,
+            gateway,
+        )
         self.application_runs = ApplicationRuns(context, applications, gateway, parts.machine)
         self.schedule_pauses = SchedulePauses(context, telemetry.watched_apps, parts.open_rules)
         self.schedules = Schedules(
@@ -169,6 +179,7 @@ class TaskArea:
             self.chords,
             self.task_retries,
             self.kept_arguments,
+            self.kept_copies,
             self.task_cancelling,
             self.queue_tasks,
             self.limits,

@@ -24,6 +24,9 @@ READER_MARK = "cyme.failed.v2"
 MESSAGES = "cyme.failed"
 MOMENTS = "cyme.failed.at"
 
+#: The variable with the app of an instance. Its worker notes that app in each copy.
+INSTANCE_APP_VARIABLE = "CYME_INSTANCE_APP"
+
 COUNT_MAX = 50_000
 BYTES_MAX = 64 * 1024 * 1024
 AGE_S_MAX = 7 * 24 * 3600

@@ -119,7 +119,8 @@ def role_meant(verb, template):
 def role_below_admin(verb, template):
     if template == "/cluster/trial":  # which writes nothing
         return "viewer"
-    if template.startswith(QUEUES_URLS) or template.endswith("/stack") or verb not in READS:
+    is_intrusive = template.endswith(("/stack", "/copies"))
+    if template.startswith(QUEUES_URLS) or is_intrusive or verb not in READS:
         return "operator"
     if template.endswith(("{task}/arguments", "{task}/result", "{task}/wait", "{task}/masked")):
         return "support"

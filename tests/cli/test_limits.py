@@ -7,8 +7,12 @@ import gevent
 import pytest
 
 from cyme.cli.exits import Exit
+from cyme.errors import BrokerUnavailable
 from cyme.models.limits import LimitUsage
+from cyme.models.tasks import KeptDetails
 from cyme.monitoring.vitals import QueueVitals
+from cyme.testing.tasks import FakeFailedTasks
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.usefixtures("url")
 
@@ -129,6 +133,28 @@ def test_deleting_an_app_names_the_tasks_that_stay_at_the_broker(cli, tmp_path, 
     monkeypatch.setattr("sys.stdin", io.StringIO("n\n"))
     assert f"{left}\nDelete the app shop?" in cli("delete app shop", code=Exit.REFUSED).err
     assert left in cli("delete app shop --yes").err
+
+
+def test_the_question_counts_the_copies_and_the_answer_says_if_they_are_left(
+    cli, branch, tmp_path, monkeypatch
+):
+    broker = branch.service.find.broker_of(branch.service.find.app("shop"))
+    kept = branch.tasks.failed[broker.url] = FakeFailedTasks("a", "b", "foreign")
+    own = KeptDetails(worker=f"w1@{branch.service.parts.peers.here}", instance_app="shop")
+    kept.described = {"a": own, "b": own}
+    counted = "also deletes the kept copies of 2 failed tasks, which a retry needs."
+    (tmp_path / "fleet.toml").write_text("[apps]\n")
+    assert counted in cli("apply -f fleet.toml --prune all --dry-run").err
+    monkeypatch.setattr("cyme.cli.environment.may_ask", lambda: True)
+    monkeypatch.setattr("sys.stdin", io.StringIO("n\n"))
+    assert f"{counted}\nDelete the app shop?" in cli("delete app shop", code=Exit.REFUSED).err
+    cli("delete app shop --yes --nowait")
+    eventually(lambda: [each.id for each in kept.kept] == ["foreign"])
+
+    branch.tasks.failure = BrokerUnavailable("It is away.")
+    for line in ("delete app shop --yes", "apply -f fleet.toml --prune all --yes"):
+        cli("create app shop")
+        assert "of the app shop may be left at the broker" in cli(line).err
 
 
 def test_an_app_is_deleted_even_if_its_broker_gives_no_figures(cli):

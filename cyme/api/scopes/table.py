@@ -35,7 +35,7 @@ _FILTERED: Final = Rule(checks.some_apps)
 _TABLE: Final = {
     "Apps": {
         "list_apps": Rule(narrow=replies.apps),
-        "show_app show_application show_storage": _BY_PATH,
+        "show_app show_application show_storage count_copies": _BY_PATH,
         "put_app": Rule(checks.app_change),
         "delete_app": Rule(checks.deletion),
     },

@@ -34,6 +34,8 @@ def kept_details(
         app=str(about.get("app") or ""),
         unmasked=texts,
         why_not_whole=why,
+        instance_app=str(about.get("instance_app") or ""),
+        other_queues=tuple(about.get("other_queues") or ()),
     )
 
 

@@ -115,8 +115,8 @@ def _confirm(
     if kind is kinds.QUEUES and force:
         last_queue.warn_of_deletion(session, session.need_app(), names)
     if kind is kinds.APPS and not session.given.yes and environment.may_ask():
-        for left in filter(None, (actions.left_at_broker(session, name) for name in names)):
-            session.warn(left)
+        for name in names:
+            actions.warn_of_deletion(session, name)
     what = f"the {kind.singular} {names[0]}" if len(names) == 1 else f"{len(names)} {kind.plural}"
     session.confirm(f"Delete {what}", len(names))
 

@@ -259,9 +259,8 @@ def _show(session: Session, plan: Plan) -> None:
     names = (f"{change.kind}/{change.name}" for change in plan.changes)
     print_result(session, data, _lines(session, plan), names=names)
     for change in plan.changes:
-        is_app_deleted = change.kind is Kind.APP and change.action is Action.DELETE
-        if is_app_deleted and (left := actions.left_at_broker(session, change.app)):
-            session.warn(left)
+        if change.kind is Kind.APP and change.action is Action.DELETE:
+            actions.warn_of_deletion(session, change.app)
         if change.kind is Kind.INSTANCE and not change.parameters.get("queues", True):
             last_queue.warn_of_cancel(session, change.name, None)
 

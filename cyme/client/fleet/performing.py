@@ -101,6 +101,7 @@ class Outcome:
     done: tuple[Change, ...]  # the changes that were made, in order
     failed: tuple[Failure, ...]  # the changes that failed
     not_tried: tuple[Change, ...]  # the changes that were skipped because of a failure
+    notes: tuple[str, ...] = ()  # what deleted apps may have left at their brokers
 
     @property
     def is_complete(self) -> bool:
@@ -123,6 +124,7 @@ def apply(client: Client, plan: Plan, on_step: OnStep | None = None) -> Outcome:
     done: list[Change] = []
     failed: list[Failure] = []
     not_tried: list[Change] = []
+    notes: list[str] = []
     has_ended = False
     own_brokers = {
         each.app
@@ -134,7 +136,8 @@ def apply(client: Client, plan: Plan, on_step: OnStep | None = None) -> Outcome:
             not_tried.append(change)
             continue
         try:
-            _perform(client, change, is_strict=change.app not in own_brokers)
+            if note := _perform(client, change, is_strict=change.app not in own_brokers):
+                notes.append(note)
         except ClientError as exc:
             failed.append(Failure(change, exc))
             has_ended = isinstance(exc, ConnectionFailed | NotAuthenticated)
@@ -144,7 +147,7 @@ def apply(client: Client, plan: Plan, on_step: OnStep | None = None) -> Outcome:
             error = None
         if on_step is not None:
             on_step(change, error)
-    return Outcome(tuple(done), tuple(failed), tuple(not_tried))
+    return Outcome(tuple(done), tuple(failed), tuple(not_tried), tuple(notes))
 
 
 def _needs_any(change: Change, failed: Iterable[Failure], not_tried: Iterable[Change]) -> bool:
@@ -176,10 +179,11 @@ def _queues_of(change: Change) -> tuple[str, ...]:
     return (*(change.parameters.get("queues") or ()), *([queue] if queue else []))
 
 
-def _perform(client: Client, change: Change, *, is_strict: bool) -> None:
+def _perform(client: Client, change: Change, *, is_strict: bool) -> str | None:
+    """Make a change, and return the branch's note on it, if any."""
     if change.kind == Kind.SCALING:
         scaling.perform(client, change)
-        return
+        return None
     section = _section(client, change)
     match change.action:
         case Action.CREATE if change.kind == Kind.APP:
@@ -198,9 +202,12 @@ def _perform(client: Client, change: Change, *, is_strict: bool) -> None:
                 _check_as_found(change, model.info)
                 if change.kind == Kind.APP and change.found is not None:
                     _check_empty(client, change.app)
+                if change.kind == Kind.APP:
+                    return client.apps.remove(change.name, if_match=model.etag).note
                 model.delete(if_match=model.etag)
         case Action.TAKE_OVER:
             _take_over(client, change.app)
+    return None
 
 
 def _move(client: Client, change: Change) -> None:

@@ -285,3 +285,9 @@ class PeriodicTaskInfo(TypedInfo):
     is_declared: bool
     is_late: bool
     last: LastTaskInfo | None
+
+
+class CopiesInfo(TypedInfo):
+    """How many copies of failed tasks are known to be an app's own; null if Cyme cannot tell."""
+
+    count: int | None

@@ -9,7 +9,8 @@ The remote calls name their filter ``wanted``, which is on the wire.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from functools import partial
 from itertools import chain
 from typing import Any, Final, Protocol
@@ -81,6 +82,7 @@ class TaskRetries(UseCases):
         self._gateway = gateway
         self._retries: dict[str, TaskRetry] = {}
         self._running: dict[str, RetryRun] = {}
+        self._reserved: list[Broker] = []
         self._greenlets = Group()
         self._greenlet_of: dict[str, gevent.Greenlet] = {}
 
@@ -263,8 +265,24 @@ class TaskRetries(UseCases):
             raise Unavailable(f"The kept messages cannot be read. {why}")
         return found.get(uuid)
 
+    @contextmanager
+    def turn(self, broker: Broker, caller: Caller) -> Iterator[None]:
+        """Let no retry begin on a broker during a block. Raises ``Conflict`` if one runs."""
+        self._check_free([broker], caller)
+        self._reserved.append(broker)
+        try:
+            yield
+        finally:
+            self._reserved.remove(broker)
+
     def _check_free(self, brokers: Sequence[Broker], caller: Caller) -> None:
         require(caller, Role.OPERATOR, "run tasks again")
+        for reserved in self._reserved:
+            if any(shares_queues(reserved, each, self._namespace_of) for each in brokers):
+                raise Conflict(
+                    f"The deletion of an app is reading the failed tasks on the broker "
+                    f"{reserved.masked_url}. Try again."
+                )
         for run in self._running.values():
             if any(shares_queues(run.broker, each, self._namespace_of) for each in brokers):
                 raise Conflict(

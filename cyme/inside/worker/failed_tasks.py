@@ -49,7 +49,7 @@ from cyme.inside.worker.storage.amqp_copies import AmqpCopies
 from cyme.inside.worker.storage.redis_copies import RedisCopies
 from cyme.inside.worker.workflows import outline_of
 from cyme.worker_protocol import local_channel
-from cyme.worker_protocol.failed_tasks import BYTES_MAX, ROUTE_HEADER
+from cyme.worker_protocol.failed_tasks import BYTES_MAX, INSTANCE_APP_VARIABLE, ROUTE_HEADER
 from cyme.worker_protocol.rabbitmq import body_sent
 from cyme.worker_protocol.storage.store import Copy
 from cyme.worker_protocol.workflows import UNLOCK_TASK
@@ -173,6 +173,8 @@ class FailedTaskKeeper:
         }
         if app := attached_app():
             about["app"] = app
+        elif app := os.environ.get(INSTANCE_APP_VARIABLE, ""):
+            about["instance_app"] = app
         name = self._name_of(message)
         if self._spool:
             if data := _described(about, message, SPOOLED_BYTES_MAX):

@@ -64,6 +64,12 @@ def test_failures_run_again_by_cause_by_group_and_without_events(post, monkeypat
     post.send("stamp", "last")
     eventually(lambda: sorted(post.runs("stamp")) == ["after", "callback", "last"], 30)
 
+    # Only the copy of the unknown task is left, and it goes with the app.
+    assert post.branch.member("/post/copies/", "count") == 1
+    assert "may be left" not in post.cyme("delete app post --force --yes")
+    post.branch.put("/post/", broker=post.app.conf.broker_url)
+    assert post.branch.member("/post/copies/", "count") == 0
+
 
 @pytest.mark.redis
 @pytest.mark.long

@@ -386,7 +386,8 @@ class AppScreen {
     const instances = live.instances.ofApp(this.name);
     const queues = live.queues.ofApp(this.name).filter((row) => !row.is_own);
     const schedules = live.schedules.ofApp(this.name);
-    const isEmpty = !instances.length && !queues.length && !schedules.length;
+    const copies = await api.get(api.path(this.name, "copies")).catch(() => ({ count: null }));
+    const isEmpty = !instances.length && !queues.length && !schedules.length && !copies.count;
     const isSure = await confirm({
       title: `Delete the app ${this.name}?`,
       body: h(
@@ -426,6 +427,7 @@ class AppScreen {
                 ". Their tasks are no longer sent.",
               )
             : null,
+          copies.count === 0 ? null : deletedCopies(copies.count),
         ),
       ),
       action: "Delete",
@@ -433,12 +435,23 @@ class AppScreen {
       typed: isEmpty ? "" : this.name,
     });
     if (!isSure) return;
-    await api.delete(api.path(this.name), { query: instances.length ? { force: true } : {} });
+    const { note } = await api.delete(api.path(this.name), { query: instances.length ? { force: true } : {} });
     for (const row of instances) live.instances.drop(row.name);
     for (const row of queues) live.queues.drop(`${row.app}/${row.name}`);
     for (const row of schedules) live.schedules.drop(live.schedules.key(row));
     live.apps.drop(this.name);
-    toast(`The app ${this.name} was deleted`);
+    toast(`The app ${this.name} was deleted`, note ? { kind: "warn", detail: note } : {});
     go("apps");
   }
+}
+
+/** @param {number | null} number Null if the branch cannot count the copies. */
+function deletedCopies(number) {
+  const what = number === null ? "Any failed tasks" : plural(number, "failed task");
+  return h(
+    "li",
+    { class: "consequence is-grave" },
+    h("strong", {}, what),
+    ": the kept copies are deleted from the broker, so no retry is possible.",
+  );
 }
