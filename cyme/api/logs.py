@@ -14,7 +14,7 @@ from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.errors import NotFound
 from cyme.features.logs.use_cases import LogReading
 from cyme.http.requests import MUST_END
-from cyme.models.access import Clearance
+from cyme.models.access import Clearance, Role
 from cyme.models.worker_log import LINES_MAX, LogCursor, LogPosition
 from cyme.text.masking import masked_text
 
@@ -119,7 +119,14 @@ class LogsResource(Resource):
         return TaskLogReply([shown(each.encode()).decode() for each in records])
 
     def _shown(self, req: ApiRequest, name: str) -> Callable[[bytes], bytes]:
-        return bytes if req.caller.clearance is Clearance.ALL else self._masking(name)
+        if req.caller.clearance is Clearance.ALL:
+            return bytes
+        masked = self._masking(name)
+        if req.caller.role >= Role.OPERATOR:
+            return masked
+        instance = self._service.find.instance(name)
+        gate = self._service.telemetry.values.mask_of(instance.app, name)
+        return lambda lines: gate.opened_log(masked(lines).decode()).encode()
 
     def _masking(self, name: str) -> Callable[[bytes], bytes]:
         """Return a function that masks the secrets of an instance in lines of its log."""

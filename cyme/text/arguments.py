@@ -21,6 +21,7 @@ from typing import Final, NamedTuple
 from msgspec import Struct
 
 from cyme.text import values
+from cyme.text.masking import without_values
 from cyme.text.urls import MASK, masked_in, may_have_secrets, secrets_within
 from cyme.text.values import CUT, GROUP, STRING, WORD, Change, Node
 
@@ -136,6 +137,20 @@ class ArgumentMask(Struct, frozen=True, dict=True):
             case list() | tuple():
                 return [self.opened_json(each, chars_max) for each in value]
         return value
+
+    def opened_log(self, text: str) -> str:
+        """Return lines of a log, in which the errors of tasks may repeat their arguments."""
+        if not self._has_key(text):
+            return text
+        found: set[str] = set()
+        lines = [
+            self._without_keyed(values.cut(each, VALUE_CHARS_MAX), found, is_literal=False)
+            if self._has_key(each)
+            else each
+            for each in text.split("\n")
+        ]
+        long = [each for each in _spellings(found) if len(each) >= INSIDE_WORDS_CHARS_MIN]
+        return without_values("\n".join(lines), long)
 
     def _entries(self, entries: Mapping[object, object], chars_max: int) -> dict[object, object]:
         return {

@@ -78,6 +78,13 @@ def test_a_token_shows_the_secrets_on_an_open_branch(branch):
     assert chunk["text"].endswith(f"key {MASK} refused\n")
 
 
+def test_a_viewer_reads_a_log_with_the_masks_of_tasks(branch):
+    error = "KeyError: no account has {0}\nOSError: refused for {{'id': 7, 'password': '{0}'}}\n"
+    branch.logs.write("w1", *error.format("hush-of-ann").splitlines())
+    assert branch.client.get(f"{W1}log/", headers=OPERATOR).text == error.format("hush-of-ann")
+    assert branch.client.get(f"{W1}log/", headers=VIEWER).text == error.format(MASK)
+
+
 def test_rows_of_a_stream_are_masked_without_a_token(branch, served, monkeypatch):
     monkeypatch.setattr(rows, "ROWS_S", 0.05)
     as_operator = f"Authorization: {OPERATOR['Authorization']}"

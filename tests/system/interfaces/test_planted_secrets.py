@@ -1,9 +1,10 @@
-"""No route, message, log or file of a branch has a secret of a task.
+"""No route, message, log, plan or file has a secret of a task, nor the broker after a deletion.
 
 The routes come from ``/openapi.json`` and from the code of Flower's, so a new one joins by itself.
 """
 
 import json
+import os
 import re
 import subprocess
 import sys
@@ -13,12 +14,16 @@ from contextlib import ExitStack, suppress
 from itertools import product
 from pathlib import Path
 from typing import NamedTuple
+from unittest.mock import patch
 
 import pytest
+import redis
 
 import cyme.api.flower
+from cyme.worker_protocol.failed_tasks import MESSAGES
 from tests.alert_targets import alert_target
 from tests.system.branches import clean_environment, free_port
+from tests.system.command import Cyme
 from tests.waiting import eventually
 
 #: Every planted secret has this text. The application's code does not, as tracebacks quote that.
@@ -75,6 +80,29 @@ sent = {
 print(json.dumps({name: each.id for name, each in sent.items()}))
 """
 
+SEND_TO_INSTANCE = """
+import os
+from shop import *
+
+word = os.environ["SHOP_WORD"]
+log_in.apply_async(kwargs={"user": "ann", "password": word}, queue="mall")
+issue.apply_async(["ann"], queue="mall")
+connect.apply_async([{"a": {"b": {"c": {"order": 61007, "password": word}}}}], queue="mall")
+call.apply_async(queue="mall")
+"""
+
+FLEET = """
+[apps.mall]
+celery_app = "shop"
+workdir = "{room}"
+env = {{ SHOP_BROKER = "{broker}", SHOP_WORD = "{word}", C_FORCE_ROOT = "1" }}
+
+[apps.mall.queues.mall]
+
+[apps.mall.instances.m1]
+queues = ["mall"]
+"""
+
 NODE = "shop@pod"
 
 #: These return the result backend's value as it is.
@@ -87,16 +115,25 @@ QUERIES = ("", "details=true", "follow=false", "timeout=0", f"refresh=1&workerna
 ENDLESS = ("/events/", "/wait/", "/masked/")
 
 
-class Watch(NamedTuple):
+class Branch(NamedTuple):
     port: int
     directory: Path
 
-    def ask(self, path, method="GET"):
-        token = (self.directory / "admin.token").read_text().strip()
+    @property
+    def token(self):
+        return (self.directory / "admin.token").read_text().strip()
+
+    def cyme(self, *words):
+        """Run the command as an administrator, and return all that it prints."""
+        env = {"CYME_URL": f"http://127.0.0.1:{self.port}", "CYME_TOKEN": self.token}
+        with patch.dict(os.environ, env):
+            ran = Cyme()(*words, code=None)
+        return ran.out + ran.err
+
+    def ask(self, path, method="GET", token=None):
         url = f"http://127.0.0.1:{self.port}{path}"
-        request = urllib.request.Request(
-            url, None, {"Authorization": f"Bearer {token}"}, method=method
-        )
+        headers = {"Authorization": f"Bearer {token or self.token}"}
+        request = urllib.request.Request(url, None, headers, method=method)
         try:
             reply = urllib.request.urlopen(request, timeout=90)
         except urllib.error.HTTPError as refusal:
@@ -132,7 +169,7 @@ def requests_of(route, tasks):
 def scene(room, redis_url):
     """Yield a watch with Flower's routes, the ids of its tasks, and what it has sent out."""
     (room / "shop.py").write_text(SHOP)
-    watch = Watch(free_port(), room / "branch")
+    watch = Branch(free_port(), room / "branch")
     variables = clean_environment(room) | {"SHOP_BROKER": redis_url}
     of_shop = variables | {"SHOP_WORD": f"{SECRET}-word"}
     with ExitStack() as stack:
@@ -178,9 +215,40 @@ def reports_full_depth(watch, room, env):
     return watch.get("/cluster/tasks/?q=4711")
 
 
+def leaks(texts):
+    """Return the words before the first planted secret of each text, by the text's name."""
+    parts = {name: text.lower().partition(SECRET.lower()) for name, text in texts.items()}
+    return {name: before[-80:] for name, (before, found, _) in parts.items() if found}
+
+
+def plans_and_logs(branch, room, broker):
+    """Run tasks on an instance that a fleet file creates. Return the plans and the logs."""
+    word = f"{SECRET}-word"
+    file = room / "fleet.toml"
+    file.write_text(FLEET.format(room=room, broker=broker, word=word))
+    texts = {"first plan": branch.cyme("apply", "-f", str(file), "--yes", "--wait")}
+    file.write_text(FLEET.format(room=room, broker=broker, word=f"{SECRET}-new"))
+    for form in ("table", "json"):
+        texts[f"{form} plan"] = branch.cyme("apply", "-f", str(file), "--dry-run", "-o", form)
+    assert all("SHOP_WORD" in text for text in texts.values()), texts
+
+    env = clean_environment(room) | {"SHOP_BROKER": broker, "SHOP_WORD": word}
+    run(room, env, SEND_TO_INSTANCE)
+    path = "/mall/instances/m1/log/"
+    viewer = re.findall(r"cyme_\S+", branch.cyme("token", "create", "ann", "--role", "viewer"))[0]
+    eventually(lambda: branch.get("/mall/copies/") == {"count": 2}, 90)
+    eventually(lambda: branch.ask(path)[1].count(" succeeded in ") == 2, 30)
+    texts["log"] = branch.ask(path, token=viewer)[1]
+    assert "login refused" in texts["log"]
+    # The file has the application's errors as it has raised them, like that of a plain worker.
+    [log] = branch.directory.rglob("m1/worker.log")
+    texts["successes"] = "\n".join(re.findall(".* succeeded in .*", log.read_text()))
+    return texts
+
+
 @pytest.mark.long
 @pytest.mark.timeout(600)
-def test_no_planted_secret_is_found(room, scene):
+def test_no_planted_secret_is_found(room, scene, redis_url, start_branch):
     watch, tasks, sent = scene
     routes = routes_of(watch)
     assert {"/api/tasks", "/metrics", "/cluster/tasks/"} | OF_BACKEND <= routes
@@ -207,8 +275,24 @@ def test_no_planted_secret_is_found(room, scene):
         with suppress(OSError):  # a folder, a socket, or a file that has just gone
             texts[str(file)] = file.read_bytes().decode(errors="replace")
     assert any("shop.connect" in text for name, text in texts.items() if ".sqlite" in name)
-    assert [name for name, text in texts.items() if SECRET.lower() in text.lower()] == []
+    assert leaks(texts) == {}
 
     reveal = f"/watched/query/{tasks['issued']}/reveal/"
     assert f"{SECRET}-word" in watch.ask(reveal, "POST")[1]
     eventually(lambda: reveal in watch.ask("/cluster/audit/")[1], 30)
+
+    started = start_branch()  # at the watch's log level, its workers would log their results
+    branch = Branch(started.port, started.directory)
+    assert leaks(plans_and_logs(branch, room, redis_url)) == {}
+
+    with redis.Redis.from_url(redis_url) as client:
+
+        def copies():
+            return [each for each in client.hvals(MESSAGES) if b"shop.connect" in each]
+
+        assert len(copies()) == 2
+        watch.cyme("delete", "app", "watched", "--yes")
+        [of_mall] = copies()
+        assert b"m1@" in of_mall
+        branch.cyme("delete", "app", "mall", "--force", "--yes")
+        assert copies() == []
