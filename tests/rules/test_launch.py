@@ -46,6 +46,7 @@ def test_a_worker_is_started_as_cyme_starts_workers():
         ("broker_connection_max_retries", "(json)null"),
     )
     assert launch.env == {
+        "CYME_INSTANCE_APP": "shop",
         "CYME_LOG_NO_RESULTS": "1",
         "CELERY_BROKER_URL": records.BROKER.url,
         "CELERY_RESULT_BACKEND": "rpc://",
