@@ -162,6 +162,7 @@ class TaskEvent(Struct, frozen=True, gc=False):
     #: Its texts as they have arrived. The fields above get them from the gate for secrets.
     unmasked: Unmasked | None = None
     statement: Statement = NO_STATEMENT
+    is_repeated: bool = False  # of a receipt: whether a worker has received and parked it before
 
     @property
     def worker_id(self) -> str:
@@ -214,6 +215,7 @@ class WorkerEvent(Struct, frozen=True):
     deep_s: float | None = None
     statement: Statement = NO_STATEMENT
     own_state: OwnState | None = None  # a notice that reports nothing else
+    tombstones: tuple[tuple[str, float], ...] = ()  # of cancelled ids that it has freed; likewise
 
     @property
     def worker_id(self) -> str:

@@ -42,12 +42,17 @@ from cyme.models.task_events import (
 from cyme.text.arguments import EXCEPTION_CHARS_MAX, VALUE_CHARS_MAX, Unmasked
 from cyme.text.values import cut
 from cyme.worker_protocol.additions import STATED_QUEUES_MAX
+from cyme.worker_protocol.cancelled_ids import is_tombstone
 from cyme.worker_protocol.commands import (
+    COPIED_RECEIPT,
     DESTINATION_EVENT,
+    FREED_EVENT,
     IGNORED_EVENT,
     OWN_STATE_EVENT,
     PRIVATE_EVENT,
+    REPEATED_RECEIPT,
     RETURNED_EVENT,
+    TOMBSTONES_AN_EVENT,
     TYPES_AT_BROKER,
 )
 
@@ -131,7 +136,7 @@ def _event(
     node = raw.hostname[:NODE_CHARS_MAX]
     if kind is None:
         return _other_event(raw, stated, node, at, text)
-    if not 1 <= len(raw.uuid) <= UUID_CHARS_MAX:
+    if not 1 <= len(raw.uuid) <= UUID_CHARS_MAX or raw.cyme_receipt == COPIED_RECEIPT:
         return None
     event = TaskEvent(
         kind,
@@ -151,6 +156,7 @@ def _event(
         kept_alone_bytes=raw.cyme_kept and _usage(None, kept_kib=raw.cyme_kept).kept_bytes,
         unmasked=_unmasked(raw, stated, kind, text, shows_arguments),
         statement=stated,
+        is_repeated=raw.cyme_receipt == REPEATED_RECEIPT,
     )
     return event if raw.name is None else _named(event, raw, text)
 
@@ -290,6 +296,8 @@ def _worker_event(raw: RawEvent, stated: Statement, node: str, at: float) -> Wor
         return event(online=True, sends_to=raw.queue[:QUEUE_CHARS_MAX])
     if raw.type == IGNORED_EVENT and node and raw.uuid:
         return event(online=True, ignored=raw.uuid[:UUID_CHARS_MAX])
+    if raw.type == FREED_EVENT and node and (tombstones := _tombstones(raw)):
+        return event(online=True, tombstones=tombstones)
     online = _WORKER_EVENTS.get(raw.type)
     if online is None or not node:
         return None
@@ -309,6 +317,14 @@ def _worker_event(raw: RawEvent, stated: Statement, node: str, at: float) -> Wor
         started=raw.processed,
         deep_s=None if raw.cyme_deep_until is None else raw.cyme_deep_until - raw.timestamp,
         clock=raw.clock,
+    )
+
+
+def _tombstones(raw: RawEvent) -> tuple[tuple[str, float], ...]:
+    return tuple(
+        (name, at / 1000)
+        for name, at in raw.cyme_tombstones[:TOMBSTONES_AN_EVENT]
+        if is_tombstone(name) and 0 < at < 1000 * ETA_MAX
     )
 
 

@@ -190,6 +190,15 @@ end
 return moved
 """
 
+_PURGE = f"""{WRITING}
+local line, list, turns = unpack(KEYS, 3)
+local length = redis.call('LLEN', line)
+redis.call('DEL', line)
+redis.call('SREM', list, ARGV[1])
+redis.call('ZREM', turns, ARGV[2])
+return length
+"""
+
 _SUBSCRIBERS = "return redis.call('PUBSUB', 'NUMSUB', ARGV[1])[2]"
 
 _END_CALL = "for at = 3, #KEYS do redis.call('ZREM', KEYS[at], ARGV[1]) end"
@@ -214,6 +223,7 @@ class RedisLines(RepairingSession):
             raw = waiter.message._raw  # noqa: SLF001 - as Kombu keeps what is not acknowledged
             # With the same tag, this worker's acknowledgement could remove the next one's record.
             copy = {**raw, "properties": {**raw["properties"], "delivery_tag": new_tag(line)}}
+            copy["headers"] = waiter.message.headers
             keys = [line.name, list_of(line.limit), self._turns_of(line), *records]
             keys += _delivery_keys_of(waiter.message) if records else ()
             position = "first" if waiter.is_first else ""
@@ -265,7 +275,7 @@ class RedisLines(RepairingSession):
             "queue": queue,
             "most": most,
             "numbers": _numbers_of(limit),
-            "paused": dict.fromkeys(limit.paused_keys, True),
+            "paused": dict.fromkeys(limit.held_keys, True),
             "over_all": self._terms(limit.over_all, SHARED),
             "ranks": [
                 [
@@ -283,6 +293,9 @@ class RedisLines(RepairingSession):
             window = prefix + each.window("")
             task["each"] = [counter, at_once, window, starts, round(each.period_s * 1000)]
         return json.dumps(task)
+
+    def has_copy(self, message: Any, queue: str) -> bool:  # noqa: ARG002 - a move is one step
+        return False
 
     @staticmethod
     def lacks_deliveries(_message: Any) -> bool:
@@ -312,6 +325,10 @@ class RedisLines(RepairingSession):
     def give_back(self, line: Line, queue: Any) -> int:  # noqa: ARG002 - a list has no bound
         keys = (line.name, list_of(line.limit), self._turns_of(line), self._queue_of(line))
         return int(self._run(_GIVE_BACK, keys, line.entry, _turn_of(line)))
+
+    def purge(self, line: Line) -> int:
+        keys = (line.name, list_of(line.limit), self._turns_of(line))
+        return int(self._run(_PURGE, keys, line.entry, _turn_of(line)))
 
     def _servers_of(self, limit: str, queue: str) -> str:
         """Return a channel. All databases of a server share their channels."""
