@@ -302,7 +302,7 @@ def _beside(program: str) -> str | None:
             with script.open("rb") as file:
                 line = os.fsdecode(file.readline(_SHEBANG_BYTES_MAX))
             if match := re.match(r"#!\s*(/\S*/python[\d.]*)\s", line):
-                return match[1]
+                return absolute(match[1])
     if str(script.parent).endswith((".local/bin", "/shims")) or program == "/usr/local/bin/celery":
         return None  # pip has put it there for some interpreter elsewhere
     return str(

@@ -124,6 +124,7 @@ class Stage:
         if "-D" not in options:
             options += ["-D", str(self.directory / f"branch{port}")]
         options += ["--state-dir", str(self.directory / "state"), "--stop-workers-at-exit"]
+        options.append("--embedded-broker")  # a reader's machine has no RabbitMQ of the tests
         with (self.directory / "branch.log").open("ab") as log:
             branch = subprocess.Popen([*_CYME, f":{port}", *options], stdout=log, stderr=log)
         self._branches.append(branch)

@@ -100,12 +100,14 @@ def test_a_worker_whose_application_a_branch_would_refuse_is_left_out(imported):
         (f"/srv/bin/python3.12 -m {WORKER}", "/srv/bin/python3.12"),
         (f"PATH=bin:/srv/bin {WORKER}", "/srv/bin/python"),
         (f"HERE/tools/{WORKER}", "/opt/python3.11"),
+        (f"HERE/venv/{WORKER}", "/srv/venv/bin/python"),
         (f"HERE/.local/bin/{WORKER}", None),
         (WORKER, None),
     ],
 )
 def test_the_interpreter_is_the_one_that_runs_celery(imported, tmp_path, command, python):
     executable(tmp_path / "tools/celery", "#!/opt/python3.11\n")
+    executable(tmp_path / "venv/celery", "#!/srv/shop/../venv/bin/python\n")
     assert imported({"Procfile": f"w: {command}"}).workers["w"].get("python") == python
 
 
