@@ -378,3 +378,8 @@ def test_a_task_gets_the_only_queue_of_its_worker_until_that_restarts():
     assert queues("c", "two@pod") == {""}
     ledger.take(WorkerEvent("one@pod", 2.0, online=True, is_start=True), 2.0)
     assert queues("d", "one@pod") == {""}
+
+
+def test_a_notice_of_freed_ids_is_no_sign_of_a_worker():
+    notice = WorkerEvent("w1@b1", NOW, True, tombstones=(("cyme.discarded.1", NOW),))
+    assert entered(notice).workers(NOW) == []

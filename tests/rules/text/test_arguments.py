@@ -227,3 +227,15 @@ def test_a_text_without_a_key_is_not_parsed(monkeypatch):
     monkeypatch.setattr("cyme.text.values.read", lambda text: parsed.append(text) or [])
     assert ArgumentMask()._without_keyed("{'order': 7}", set()) == "{'order': 7}"
     assert parsed == []
+
+
+def test_a_log_loses_the_values_of_secret_keys_on_every_line():
+    log = "Login({'password': 'hunter2hunter2'})\nrefused hunter2hunter2\ndone"
+    opened = ArgumentMask().opened_log(log)
+    assert "hunter2" not in opened
+    assert opened.startswith("Login({'password': ")
+    assert opened.endswith("\ndone")
+
+
+def test_a_log_without_a_secret_key_stays_as_it_is():
+    assert ArgumentMask().opened_log("Task add[1] received\n") == "Task add[1] received\n"
