@@ -1,8 +1,8 @@
 """Which lost, doubled or late runs a fault explains.
 
 Chance decides which task a fault hits, so the two sides lose different ones. A fault explains a run
-only if the ledger shows that the run was exposed to it. A pause and an alarm explain nothing, and a
-graceful restart of a worker explains at most a delay.
+only if the ledger shows that the run was exposed to it. A pause, a stall, an alarm and a release
+explain nothing, and a graceful restart of a worker explains at most a delay.
 """
 
 from __future__ import annotations

@@ -42,6 +42,8 @@ class Attempt:
     sending: list[Mark] = field(default_factory=list)
     sent: list[Mark] = field(default_factory=list)
     refused: list[Mark] = field(default_factory=list)
+    #: The task before it ran on a code that does not send it.
+    omitted: list[Mark] = field(default_factory=list)
     received: list[Mark] = field(default_factory=list)
     started: list[Mark] = field(default_factory=list)
     ended: list[Mark] = field(default_factory=list)
@@ -51,7 +53,7 @@ class Attempt:
     @property
     def sent_at(self) -> float | None:
         causes = [each.ended for each in self.after] or [self.sent]
-        return max(marks[0].at for marks in causes) if all(causes) else None
+        return max(marks[0].at for marks in causes) if all(causes) and not self.omitted else None
 
     @property
     def due_at(self) -> float:

@@ -10,6 +10,7 @@ import celery
 import redis
 from kombu.exceptions import OperationalError
 
+from benchmarks.day.shop import EXPIRING
 from benchmarks.run import TIMEOUT_S
 from cyme.testing.days import Job, Task
 
@@ -54,6 +55,14 @@ class Sender:
                 self.connect()
         else:
             self._write("sent", job)
+
+    def send_expired(self, count: int) -> None:
+        """Send tasks that have expired. Another thread may send jobs meanwhile."""
+        with self._app.connection_for_write() as connection:
+            for _ in range(count):
+                self._app.send_task(
+                    EXPIRING, expires=0.001, ignore_result=True, connection=connection
+                )
 
     def _signature(self, task: Task) -> Any:
         kind = task.kind

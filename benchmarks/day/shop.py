@@ -9,6 +9,7 @@ import builtins
 import json
 import os
 import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -17,9 +18,13 @@ from kombu import Exchange, Queue
 
 #: This file exists while the sender sends a backlog.
 LOCK = "backlog.lock"
+#: The copy in a directory of this name is the code of a release.
+NEW_CODE = "new-code"
+#: A worker's main process stores in the result backend that this task has expired.
+EXPIRING = "shop.expiring"
 
 
-def create(directory: Path) -> Celery:
+def create(directory: Path, *, is_new: bool = False) -> Celery:
     """Return the application that ``shop.json`` in a directory describes."""
     described = json.loads((directory / "shop.json").read_text())
     ledger = os.open(directory / "ledger", os.O_WRONLY | os.O_APPEND)
@@ -29,13 +34,15 @@ def create(directory: Path) -> Celery:
         Queue(name, Exchange(name), name, queue_arguments=arguments) for name in described["queues"]
     ]
     app.conf.update(described["settings"], task_queues=queues)
+    follow_ups = {name: each[is_new] for name, each in described.get("follow_ups", {}).items()}
+    tasks = {**described["tasks"], **{name: False for name in follow_ups.values() if name}}
 
     def write(step: str, task_id: str, attempt: int, node: str) -> None:
         worker = node.partition("@")[0]
         os.write(ledger, f"{time.time():.6f} {step} {task_id} {attempt} {worker}\n".encode())
 
     def received(request: Any, **_: Any) -> None:
-        if request.name in described["tasks"]:
+        if request.name in tasks:
             write("received", request.args[0], request.request_dict["retries"], request.hostname)
 
     def text_in(place: str, task_name: str) -> str:
@@ -51,6 +58,8 @@ def create(directory: Path) -> Celery:
         while task.name in described.get("backlogs", ()) and (directory / LOCK).exists():
             time.sleep(0.05)
         time.sleep(run_s)
+        if task.name in follow_ups:
+            _choose_follow_up(task.request, follow_ups[task.name], write)
         write("ended", task_id, attempt, node)
         if errors[attempt]:
             error = getattr(builtins, errors[attempt])(task_id + text_in("error", task.name))
@@ -58,10 +67,18 @@ def create(directory: Path) -> Celery:
         return text_in("result", task.name) or None
 
     signals.task_received.connect(received, weak=False)
-    for name, needs_result in described["tasks"].items():
+    for name, needs_result in tasks.items():
         app.task(name=name, bind=True, ignore_result=not needs_result)(work)
+    app.task(name=EXPIRING, bind=True, ignore_result=True, store_errors_even_if_ignored=True)(work)
     return app
 
 
+def _choose_follow_up(request: Any, name: str | None, write: Callable[..., None]) -> None:
+    if name:
+        request.chain[0]["task"] = name
+    else:
+        write("omitted", request.chain.pop()["args"][0], 0, request.hostname)
+
+
 if __name__ == "shop":
-    app = create(Path(os.environ["BENCHMARK"]))
+    app = create(Path(os.environ["BENCHMARK"]), is_new=Path(__file__).parent.name == NEW_CODE)

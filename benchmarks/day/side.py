@@ -58,8 +58,7 @@ class Side:
         self._has_readers = has_readers
         self._readers = readers.Readers(run)
         self._broker = (RabbitMQ if day.setup.is_amqp else Redis)(run, day.setup)
-        managed = day.setup.managed_workers if is_managed else 0
-        self._workers = Workers(run, day.setup, managed)
+        self._workers = Workers(run, day.setup, is_managed=is_managed)
         self._path = run.directory / "ledger"
         self._read_bytes = 0
         self._sent_until_s = 0.0
@@ -73,13 +72,13 @@ class Side:
         if self._has_readers:
             self._readers.start(python_of_readers(), self._broker.direct_url)
         (self._run.directory / "shop.json").write_text(json.dumps(self._application()))
-        app = shop.create(self._run.directory)
+        app = self._app = shop.create(self._run.directory)
         app.conf.broker_url = self._broker.direct_url
         app.set_default()
         if self._day.setup.is_cluster:
             _declare_queues(app)
         self._workers.start(self._broker.url, self._broker.watch_url)
-        self._await_workers(app)
+        self._await_workers()
         self._sender = Sender(app, self._path)
         self._sender.connect()
         for job in takewhile(lambda job: job.at_s < 0, self._day.traffic.jobs()):
@@ -160,25 +159,26 @@ class Side:
             settings["task_queue_max_priority"] = setup.priorities - 1
         elif setup.priorities > 1:
             transport["priority_steps"] = list(range(setup.priorities))
-        is_chord = {
-            kind.name: max(kind.canvas[:-1], default=1) > 1 for kind in self._day.traffic.kinds
-        }
-        if any(is_chord.values()):
+        kinds = self._day.traffic.kinds
+        is_chord = {kind.name: max(kind.canvas[:-1], default=1) > 1 for kind in kinds}
+        if any(is_chord.values()) or setup.scenario == "backend-stall":
             store = replace(setup, broker="valkey-9", round_trip_s=0.0, is_small_plan=False)
-            results = Redis(self._run, replace(store, **UNTROUBLED), "results")
-            results.start()
-            settings["result_backend"] = results.url
+            self._results = Redis(self._run, replace(store, **UNTROUBLED), "results")
+            self._results.start()
+            settings["result_backend"] = self._results.url
         return {
             "settings": settings,
             "queues": setup.queue_names,
             # Celery before 5.5 cannot consume from a quorum queue.
             "queue_arguments": {"x-queue-type": "classic"} if setup.policy == "quorum" else None,
             "tasks": is_chord,
-            "backlogs": [it.name for it in self._day.traffic.kinds if it.is_backlog],
-            "texts": {it.name: asdict(it.text) for it in self._day.traffic.kinds if it.text},
+            "backlogs": [it.name for it in kinds if it.is_backlog],
+            "follow_ups": {it.name: it.follow_up for it in kinds if it.follow_up},
+            "texts": {it.name: asdict(it.text) for it in kinds if it.text},
         }
 
-    def _await_workers(self, app: Celery) -> None:
+    def _await_workers(self) -> None:
+        app = self._app
         count = self._day.setup.workers
         app.control.mailbox.producer_pool = None  # Its connections would stay open all day.
         with app.connection_for_write() as connection:
@@ -209,11 +209,24 @@ class Side:
             left_s = self._ledger.began_at + fault.at_s + fault.duration_s - time.time()
             fault = replace(fault, duration_s=max(left_s, fault.duration_s / 2))
         began_at = time.time()
-        (self._broker if fault.worker is None else self._workers).suffer(fault)
+        self._suffer(fault)
         incident = Incident(fault, began_at, time.time())
         self._ledger.incidents.append(incident)
         with (self._run.directory / "faults").open("a") as file:
             print(incident, file=file)
+
+    def _suffer(self, fault: Fault) -> None:
+        if fault.kind is FaultKind.RELEASE:
+            self._workers.release()
+            self._await_workers()
+        elif fault.kind is FaultKind.BACKEND_STALL:
+            pause = replace(fault, kind=FaultKind.PAUSE)
+            stall = _in_thread(partial(self._results.suffer, pause))
+            time.sleep(SAMPLE_PERIOD_S)
+            self._sender.send_expired(2 * self._day.setup.workers)
+            stall.result(TIMEOUT_S)
+        else:
+            (self._broker if fault.worker is None else self._workers).suffer(fault)
 
     def _sleep_until(self, at_s: float) -> None:
         time.sleep(max(0.0, self._ledger.began_at + at_s - time.time()))

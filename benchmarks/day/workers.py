@@ -4,28 +4,31 @@ from __future__ import annotations
 
 import shutil
 from contextlib import suppress
+from pathlib import Path
 
 import psutil
 
 from benchmarks.day import shop
 from benchmarks.day.ledger import worker_name
 from benchmarks.day.programs import python_with
-from benchmarks.run import Run
-from cyme.client import Client
+from benchmarks.run import TIMEOUT_S, Run
+from cyme.client import Client, ReleaseFailed
 from cyme.testing.days import Fault, FaultKind, Setup
 
 QUIET = ("--without-heartbeat", "--without-gossip", "--without-mingle")
 
 
 class Workers:
-    """Cyme runs or attaches the first ``managed`` workers. Plain commands restart when they end."""
+    """On its side, Cyme runs or attaches the first workers. Plain ones restart when they end."""
 
-    def __init__(self, run: Run, setup: Setup, managed: int) -> None:
+    def __init__(self, run: Run, setup: Setup, *, is_managed: bool) -> None:
+        managed = setup.managed_workers if is_managed else 0
         self._run = run
         self._setup = setup
         self._names = [worker_name(number) for number in range(setup.workers)]
         self._managed = [] if setup.is_attached else self._names[:managed]
         self._attached = self._names[:managed] if setup.is_attached else []
+        self._is_watched = is_managed and setup.is_attached
         self._options = QUIET if setup.is_quiet else ()
         self.client: Client | None = None  # of the branch, if there is one
         self._code = run.directory / "code"
@@ -34,10 +37,8 @@ class Workers:
 
     def start(self, url: str, watch_url: str) -> None:
         self._python = python_with(self._setup.celery, self._run.python)
-        self._code.mkdir()
-        shutil.copy(shop.__file__, self._code)
-        if self._attached:
-            (self._code / "cyme").symlink_to(self._run.checkout / "cyme")
+        self._install(self._code)
+        if self._is_watched:
             self._run.broker = watch_url
             self.client = self._run.branches("one", options=["--watch"])[0].client
         self._run.broker = url
@@ -77,18 +78,42 @@ class Workers:
         else:
             self._app.instances.restart(name)
 
+    def release(self) -> None:
+        """Restart the plain workers together with the new code, and deploy it to the others."""
+        self.processor_s()
+        code = self._run.directory / shop.NEW_CODE
+        self._install(code)
+        self._code = code
+        old = list(self._plain.values())
+        for process in old:
+            process.terminate()
+        if self._managed:
+            release = self._app.releases.add(workdir=str(code))
+            try:
+                outcome = release.wait(TIMEOUT_S).reason
+            except ReleaseFailed as error:
+                outcome = str(error)
+            (self._run.directory / "release").write_text(f"{outcome}\n")
+        self._run.wait_until(lambda: all(it.poll() is not None for it in old), "the workers stop")
+
     def processor_s(self) -> dict[str, float]:
         """Return the processor time so far of the ``workers`` and of the ``branch``."""
         for process in self._run.processes():
             with suppress(psutil.NoSuchProcess):
                 is_branch = process.cmdline()[1:3] == ["-m", "cyme"]
-                if is_branch or process.cwd() == str(self._code):
+                if is_branch or Path(process.cwd(), "shop.py").exists():
                     role = "branch" if is_branch else "workers"
                     self._used_s[role, process.pid] = sum(process.cpu_times()[:2])
         totals = {"workers": 0.0, "branch": 0.0}
         for (role, _), used_s in self._used_s.items():
             totals[role] += used_s
         return totals
+
+    def _install(self, code: Path) -> None:
+        code.mkdir()
+        shutil.copy(shop.__file__, code)
+        if self._attached:
+            (code / "cyme").symlink_to(self._run.checkout / "cyme")
 
     def _start_plain(self, name: str) -> None:
         command = ["-m", "celery", "-A", "shop", "worker", "-P", self._setup.pool, *self._options]

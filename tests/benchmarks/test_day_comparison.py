@@ -59,6 +59,8 @@ def against_a_good_side(cyme, **setup):
         ([], FaultKind.DISCONNECT, {"plain_workers": 1}, None),
         ([], FaultKind.DATA_LOSS, {}, None),
         ([], FaultKind.ALARM, {"broker": "rabbitmq-4.2"}, "lost"),
+        ([], FaultKind.RELEASE, {}, "lost"),
+        (run(2, 3, STARTED), FaultKind.BACKEND_STALL, {}, "lost"),
         ([], FaultKind.NODE_LOSS, {"broker": "rabbitmq-4.2"}, "lost"),
         ([], None, {"broker": "rabbitmq-4.2", "idle_limit_s": 6}, "lost"),
         (run(2, 3) + run(2, 9), FaultKind.NODE_LOSS, {"broker": "rabbitmq-4.2"}, None),
@@ -81,6 +83,14 @@ def test_a_fault_explains_only_the_runs_that_it_could_hit(lines, fault, setup, w
     assert list(against_a_good_side(side(lines, fault), **setup).wrong) == (
         [wrong] if wrong else []
     )
+
+
+@pytest.mark.parametrize(("steps", "missing"), [([], 1), (["omitted"], 0)])
+def test_a_task_that_its_code_does_not_send_is_not_missing(steps, missing):
+    traffic = Traffic(seed=0, bursts=(Burst(TaskKind(name="t", canvas=(1, 1)), 1, Span(1, 1)),))
+    ledger = Ledger.planned(Day(seed=0, setup=SETUP, traffic=traffic, faults=()))
+    ledger.read([*run(0, 1, ["sent", *ENDED]), *run(1, 1, steps)])
+    assert sum(each.is_missing for each in ledger.attempts.values()) == missing
 
 
 def test_an_overtaken_task_is_named():

@@ -92,6 +92,31 @@ def test_odd_texts_only_add_to_the_traffic(days):
         assert replace(odd, flows=usual.flows) == usual
 
 
+def test_a_scenario_only_adds_to_a_day_without_faults(days):
+    for day in days:
+        usual = generate(day.seed, scenario="none")
+        if day.setup.scenario == "none":
+            assert day == usual
+        else:
+            assert (len(usual.faults), len(day.faults)) == (0, 1)
+            assert set(usual.traffic.flows) <= set(day.traffic.flows)
+            assert set(usual.traffic.bursts) <= set(day.traffic.bursts)
+
+
+def test_no_worker_of_a_watched_alarm_attaches():
+    day = generate(0, scenario="watched-alarm", broker="rabbitmq-4.2", is_attached=True)
+    assert day.setup.managed_workers == 0
+    assert [each.kind for each in day.faults] == [FaultKind.ALARM]
+
+
+def test_tasks_run_through_a_stall_that_outlasts_the_patience_of_the_supervisor():
+    day = generate(0, scenario="backend-stall", workers=2)
+    (stall,) = day.faults
+    ends_s = [job.at_s + job.tasks[0].run_s for job in day.traffic.jobs() if job.at_s < stall.at_s]
+    assert stall.duration_s > 60
+    assert sum(each > stall.at_s + stall.duration_s for each in ends_s) == 2
+
+
 def test_any_seed_has_an_untroubled_day(days):
     for day in days:
         assert UNTROUBLED.items() <= asdict(generate(day.seed, **UNTROUBLED).setup).items()
@@ -107,7 +132,8 @@ def test_jobs_come_in_order_and_fit_their_set_up(days):
         assert {task.queue for task in tasks} <= set(day.setup.queue_names)
         assert {task.priority for task in tasks} <= set(range(day.setup.priorities))
         work_s = sum(task.run_s for job in jobs if job.at_s >= 0 for task in job.tasks)
-        assert work_s < day.setup.all_slots * day.traffic.length_s
+        stall_s = sum(each.duration_s for each in day.faults if day.setup.scenario != "none")
+        assert work_s < day.setup.all_slots * (day.traffic.length_s + stall_s)
 
 
 def test_an_override_changes_nothing_that_does_not_depend_on_it(days):
@@ -132,6 +158,7 @@ def test_another_flow_leaves_the_jobs_of_the_others_alone(days):
         ({"pool": "solo", "slots": 4}, "needs slots=1"),
         ({"broker": "valkey-9", "is_cluster": True}, "needs is_cluster=False"),
         ({"permissions": "no-events", "is_quiet": False}, "needs is_quiet=True"),
+        ({"broker": "valkey-9", "scenario": "watched-alarm"}, "needs scenario=none"),
         ({"length_s": 0}, "above 0"),
     ],
 )

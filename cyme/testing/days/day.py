@@ -7,10 +7,11 @@ from dataclasses import dataclass
 from typing import Any
 
 from cyme.testing.days.chance import stream
-from cyme.testing.days.faults import Fault, draw_faults
+from cyme.testing.days.faults import Fault, draw_faults, draw_scenario
 from cyme.testing.days.habits import Scale, draw_traffic, intake_per_s
 from cyme.testing.days.setups import Setup, draw_setup
 from cyme.testing.days.traffic import Span, Traffic
+from cyme.values import replace
 
 SHORT_DAY_S = 25.0
 #: A day consists of equal periods. Faults and episodes are drawn for each, so a long day has more.
@@ -44,5 +45,11 @@ def generate(
     whole = Span(0.0, length_s)
     periods = tuple(Span(whole.at(n / count), whole.at((n + 1) / count)) for n in range(count))
     faults = tuple(draw_faults(seed, setup, periods))
+    if faults and "scenario" not in overrides:
+        setup = replace(setup, scenario="none")
+    if setup.scenario != "none":
+        faults = (draw_scenario(seed, setup.scenario, periods[0]),)
+    if setup.scenario == "watched-alarm" and "plain_workers" not in overrides:
+        setup = replace(setup, plain_workers=setup.workers)
     scale = Scale(setup=setup, periods=periods, faults=faults, rate_per_s=rate_per_s)
     return Day(seed=seed, setup=setup, traffic=draw_traffic(seed, scale), faults=faults)

@@ -14,6 +14,10 @@ from cyme.testing.days.traffic import Span
 LONG_PAUSE_S = 45.0
 #: Plain workers run the backlog that has raised an alarm in a third of this time.
 ALARM_S = 22.0
+#: A blocked worker loses its connection within this time.
+LONG_ALARM_S = 80.0
+#: The supervisor replaces a worker that has been silent for a minute.
+STALL_S = 100.0
 
 
 class FaultKind(StrEnum):
@@ -26,6 +30,8 @@ class FaultKind(StrEnum):
     WORKER_KILL = "worker is killed"
     ALARM = "broker blocks publishers"
     NODE_LOSS = "broker loses a node"
+    BACKEND_STALL = "result backend stalls"
+    RELEASE = "new code is released"
 
 
 #: The faults that any set-up can have.
@@ -71,6 +77,17 @@ def draw_faults(seed: int, setup: Setup, periods: Sequence[Span]) -> Iterator[Fa
                 yield Fault(kind=kind, at_s=at_s, worker=chance.randrange(setup.managed_workers))
             case _:  # RabbitMQ has no keys to evict.
                 yield Fault(kind=FaultKind.DISCONNECT if setup.is_amqp else kind, at_s=at_s)
+
+
+def draw_scenario(seed: int, scenario: str, period: Span) -> Fault:
+    at_s = period.at(stream(seed, scenario).uniform(0.2, 0.4))
+    match scenario:
+        case "backend-stall":
+            return Fault(kind=FaultKind.BACKEND_STALL, at_s=at_s, duration_s=STALL_S)
+        case "watched-alarm":
+            return Fault(kind=FaultKind.ALARM, at_s=at_s, duration_s=LONG_ALARM_S)
+        case _:
+            return Fault(kind=FaultKind.RELEASE, at_s=at_s)
 
 
 def _of_rabbitmq(chance: Chance, setup: Setup, period: Span) -> Iterator[Fault]:

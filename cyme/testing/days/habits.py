@@ -24,6 +24,12 @@ USUAL_EXCEPTIONS = ("ValueError", "KeyError", "PermissionError", "LookupError")
 TEXT_PLACES = ("arguments", "result", "error")
 #: The first half of a cut emoji, a byte of a file's name that is no UTF-8, and NUL.
 ODD_CODE_POINTS = (0xD83D, 0xDCE9, 0)
+#: The task that a release changes, in the old and in the new code.
+FOLLOW_UPS = {
+    "add-task": (None, "shop.receipt"),
+    "rename-task": ("shop.receipt", "shop.send_receipt"),
+    "remove-task": ("shop.receipt", None),
+}
 
 #: A bare span is an idle spell.
 Parts = Iterator[Flow | Burst | Outage | Span]
@@ -124,8 +130,8 @@ def long_tasks(scale: Scale, chance: Chance) -> Parts:
     if scale.setup.slots == 1:
         return
     for fault in scale.faults:
-        if fault.kind is FaultKind.ALARM:
-            continue  # Its backlog needs the slots.
+        if fault.kind in {FaultKind.ALARM, FaultKind.BACKEND_STALL}:
+            continue  # Its own traffic needs the slots.
         at_s = fault.at_s - scale.period_s / 10
         run_s = 1.2 * fault.duration_s + scale.period_s / 2.5
         kind = scale.kind("export", chance, median_s=run_s, sigma=0.0, longest_s=run_s)
@@ -196,6 +202,23 @@ def backlogs(scale: Scale, chance: Chance) -> Parts:
             yield Burst(replace(kind, is_backlog=True), jobs, Span(fault.at_s, fault.at_s))
 
 
+def payments(scale: Scale, chance: Chance) -> Parts:
+    """Each payment sends the task that a release changes."""
+    if follow_up := FOLLOW_UPS.get(scale.setup.scenario):
+        kind = scale.kind("pay", chance, median_s=0.01, canvas=(1, 1), follow_up=follow_up)
+        yield Flow(kind, scale.rate_per_s / 2)
+
+
+def transfers(scale: Scale, chance: Chance) -> Parts:
+    """Each worker can have a task that needs no result backend, and outlasts its stall."""
+    for fault in scale.faults:
+        if fault.kind is FaultKind.BACKEND_STALL:
+            run_s = fault.duration_s + scale.period_s / 5
+            kind = scale.kind("transfer", chance, median_s=run_s, sigma=0.0, longest_s=run_s)
+            at_s = fault.at_s - scale.period_s / 10
+            yield Burst(kind, scale.setup.workers, Span(at_s, at_s))
+
+
 def nights(scale: Scale, chance: Chance) -> Parts:
     """Nothing arrives for longer than the host keeps an idle connection."""
     if limit_s := scale.setup.idle_limit_s:
@@ -237,6 +260,8 @@ HABITS: Mapping[Callable[[Scale, Chance], Parts], float] = {
     provider: 0.4,
     clumps_of_failures: 0.3,
     backlogs: 1.0,
+    payments: 1.0,
+    transfers: 1.0,
     nights: 1.0,
     odd_texts: 1.0,
     huge_texts: 1.0,

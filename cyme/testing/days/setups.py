@@ -44,9 +44,17 @@ WEIGHTS: Mapping[str, Mapping[Any, float]] = {
     "blocks_commands": {False: 4, True: 1},
     "is_cluster": {False: 5, True: 1},
     "texts": {"usual": 6, "odd": 2, "huge": 1},
+    "scenario": {
+        "none": 4,
+        "add-task": 1,
+        "rename-task": 1,
+        "remove-task": 1,
+        "backend-stall": 1,
+        "watched-alarm": 4,  # Few set-ups allow it.
+    },
 }
 
-#: The overrides for a day without a host's rules, and with usual texts.
+#: The overrides for a day without a host's rules or a scenario, and with usual texts.
 UNTROUBLED: Mapping[str, Any] = {
     "is_quiet": False,
     "idle_limit_s": 0.0,
@@ -55,6 +63,7 @@ UNTROUBLED: Mapping[str, Any] = {
     "blocks_commands": False,
     "is_cluster": False,
     "texts": "usual",
+    "scenario": "none",
 }
 
 
@@ -84,6 +93,7 @@ class Setup:
     blocks_commands: bool = False  # Redis refuses the commands that manage it, such as CLIENT
     is_cluster: bool = False  # RabbitMQ has several nodes behind a load balancer
     texts: str = "usual"  # some arguments, results and errors are "odd" or "huge"
+    scenario: str = "none"  # a release or a long fault, on a day without another fault
 
     @property
     def is_amqp(self) -> bool:
@@ -113,7 +123,7 @@ def draw_setup(seed: int, overrides: Mapping[str, Any]) -> Setup:
         raise ValueError(f"A set-up has no {min(unknown)}. Use one of {', '.join(WEIGHTS)}.")
     fields = {name: stream(seed, name).weighted(each) for name, each in WEIGHTS.items()}
     fields.update(overrides)
-    for name in ("broker", "celery", "pool", "policy", "permissions", "texts"):
+    for name in ("broker", "celery", "pool", "policy", "permissions", "texts", "scenario"):
         if fields[name] not in WEIGHTS[name]:
             raise ValueError(f"The {name} must be one of {', '.join(WEIGHTS[name])}.")
     for name in ("slots", "workers", "queues", "priorities"):
@@ -125,6 +135,7 @@ def draw_setup(seed: int, overrides: Mapping[str, Any]) -> Setup:
     has_heartbeat = is_amqp and (fields["is_attached"] or fields["pool"] != "solo")
     if fields["idle_limit_s"] and not has_heartbeat and "idle_limit_s" not in overrides:
         fields["idle_limit_s"] = POLLED_IDLE_LIMIT_S
+    lacks_watch = fields["scenario"] == "watched-alarm" and not (is_amqp and fields["is_attached"])
     possible = {
         "slots": 1 if fields["pool"] == "solo" else fields["slots"],
         "plain_workers": min(fields["plain_workers"], fields["workers"] - 1),
@@ -134,6 +145,7 @@ def draw_setup(seed: int, overrides: Mapping[str, Any]) -> Setup:
         "policy": _possible_policy(fields["policy"], fields["broker"]),
         "blocks_commands": fields["blocks_commands"] and not is_amqp,
         "is_cluster": fields["is_cluster"] and is_amqp,
+        "scenario": "none" if lacks_watch else fields["scenario"],
     }
     for name, value in possible.items():
         if overrides.get(name, value) != value:

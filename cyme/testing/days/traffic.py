@@ -64,6 +64,9 @@ class TaskKind:
     text: Text | None = None
     #: The runs of a backlog wait until its whole burst is sent, however slow the sender is.
     is_backlog: bool = False
+    #: The names under which the old and the new code send the second task of a chain. A code with
+    #: None has no such task, and sends nothing.
+    follow_up: tuple[str | None, str | None] | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

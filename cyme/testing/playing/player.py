@@ -387,8 +387,8 @@ class Player(Scene):
             case FaultKind.EVICTION:
                 for name in [each for each in self._queues if self._chance.happens(0.5)]:
                     del self._queues[name]
-            case FaultKind.ALARM:
-                pass  # Only its backlog is played.
+            case FaultKind.ALARM | FaultKind.BACKEND_STALL | FaultKind.RELEASE:
+                pass  # Only its traffic is played.
             case FaultKind.NODE_LOSS:
                 self._interrupt(replace(fault, duration_s=0.0))  # Another node takes the clients.
             case _:
