@@ -217,6 +217,8 @@ def transfers(scale: Scale, chance: Chance) -> Parts:
             kind = scale.kind("transfer", chance, median_s=run_s, sigma=0.0, longest_s=run_s)
             at_s = fault.at_s - scale.period_s / 10
             yield Burst(kind, scale.setup.workers, Span(at_s, at_s))
+            # A worker with a full prefetch window would receive nothing that needs the backend.
+            yield Span(at_s, fault.at_s + scale.period_s / 10)
 
 
 def nights(scale: Scale, chance: Chance) -> Parts:
