@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
 from cyme.application.locations import has_own_code
@@ -17,12 +17,16 @@ from cyme.features.tasks.use_cases import TaskReports
 from cyme.features.workers.use_cases import Workers
 from cyme.models.records import App, Release
 from cyme.monitoring.listing.filters import TaskFilter
+from cyme.monitoring.vitals import TaskSighting
 from cyme.store.scaling import group_scalings_of
 from cyme.text.words import listed
 from cyme.values import replace
 
 #: Tasks of this period show that something still sends them, in seconds.
 LATELY_S = 3600.0
+
+#: Tasks of this period show that they would arrive during a trial too, in seconds.
+JUST_NOW_S = 10.0
 
 #: The timeout for a survey of unmanaged workers, in seconds.
 SURVEY_TIMEOUT_S = 3.0
@@ -71,6 +75,7 @@ class References(UseCases):
         objection = next((each.lost_data for each in checks if each.lost_data), "")
         objection = objection or changes.objection(release, every, consumers)
         objection = objection or waiting_calls.objection(tasks.values(), waiting)
+        objection = objection or self._against_rename(app, release, checks)
         if release.is_strict and doubts and not objection:
             objection = f"{doubts[0]}. That is a doubt, and the release is strict"
         sentences = (f"{each[0].upper()}{each[1:]}." for each in of_messages[:TASKS_MAX])
@@ -90,6 +95,22 @@ class References(UseCases):
             if is_own or shares_queues(self._find.broker_of(each), broker, self._namespace_of):
                 named.update(self._find.queues_consumed(each))
         return changes.Consumers(named=frozenset(named), has_default=bool(following) or not own)
+
+    def _against_rename(self, app: App, release: Release, checks: Collection[CodeCheck]) -> str:
+        """Object to a trial that must fail, if its rollback would leave tasks without a worker."""
+        if not changes.is_reviewed(release) or not any(each.added_tasks for each in checks):
+            return ""
+        since = max(release.created_at, self._clock.wall() - JUST_NOW_S)
+        removed = sorted({name for each in checks for name in each.removed_tasks})
+        for name in removed[:TASKS_MAX]:
+            # An earlier message may only have started or ended since.
+            seen = self._seen(app, name, since)
+            if any((each.sent_at or each.received_at or 0.0) >= since for each in seen):
+                return (
+                    f"the new code lacks {name}, which is still being sent and would fail as "
+                    "NotRegistered. Keep that name for one release"
+                )
+        return ""
 
     def _of_lost(self, app: App, checks: Collection[CodeCheck]) -> tuple[str, ...]:
         """Return a sentence for each lost task or argument that is still in use."""
@@ -114,7 +135,7 @@ class References(UseCases):
                 users[name].append(f"{count} waiting {'message' if count == 1 else 'messages'}")
         without_messages = [name for name in tasks if not users[name]]
         for name in without_messages[:TASKS_MAX]:
-            if self._is_sent(app, name):
+            if self._seen(app, name, self._clock.wall() - LATELY_S):
                 users[name].append("messages of the last hour")
         for schedule in self._records.schedules_of(app.name):
             if schedule.task in users:
@@ -124,7 +145,6 @@ class References(UseCases):
                 users[limit.task].append("a limit")
         return users
 
-    def _is_sent(self, app: App, name: str) -> bool:
-        since = self._clock.wall() - LATELY_S
-        lately = TaskFilter(apps=(app.name,), names=(name,), since=since, limit=1)
-        return bool(self._task_reports.recent(lately, timeout_s=SEARCH_TIMEOUT_S))
+    def _seen(self, app: App, name: str, since: float) -> Sequence[TaskSighting]:
+        lately = TaskFilter(apps=(app.name,), names=(name,), since=since)
+        return self._task_reports.recent(lately, timeout_s=SEARCH_TIMEOUT_S)

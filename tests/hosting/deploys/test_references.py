@@ -12,14 +12,20 @@ from cyme.features.tasks.use_cases import TaskReports
 from cyme.features.workers.use_cases import Workers
 from cyme.hosting.deploys.references import References
 from cyme.models.application import Application
-from cyme.models.records import ReleaseState
+from cyme.models.records import ReleaseKind, ReleaseState
+from cyme.models.releases import COMPARISON
 from cyme.monitoring.vitals import TaskSighting
+from cyme.values import replace
 from tests.doubles import double
 
 
 @pytest.fixture
 def review(shop):
-    """Reviews a check. A message of pay waits, and every task was sent lately."""
+    """Reviews a check. A message of pay waits, and mail is being sent. Others just end."""
+
+    def recent(wanted, **_):
+        sent_at = shop.context.clock.wall() - (0 if "mail" in wanted.names else 60)
+        return [TaskSighting(uuid="1", received_at=sent_at)]
 
     def waiting(_app, tasks):
         return [SimpleNamespace(task="pay")] if "pay" in tasks else []
@@ -27,13 +33,13 @@ def review(shop):
     references = References(
         shop.context,
         double(AppLimits, in_effect=lambda _app: []),
-        double(TaskReports, recent=lambda *_, **__: [TaskSighting(uuid="1")]),
+        double(TaskReports, recent=recent),
         double(WaitingMessages, calls=waiting),
         double(Workers, unsupervised=lambda **_: []),
     )
-    release = shop.release(state=ReleaseState.CHECKING)
-    return lambda **found: references.review(
-        shop.records.app("shop"), release, [CodeCheck(**found)]
+    checking = replace(shop.release(state=ReleaseState.CHECKING), kind=ReleaseKind.DEPLOY)
+    return lambda waived=None, **found: references.review(
+        shop.records.app("shop"), replace(checking, waived=waived), [CodeCheck(**found)]
     )
 
 
@@ -48,6 +54,23 @@ def test_a_queue_that_only_the_earlier_code_makes_an_instance_consume_is_not_kep
     route = Route(tasks=("pay",), before="celery", after="celery")
     changes = Changes(routes=(route,), consumed=(("celery",), ("urgent",)))
     assert "pay" in review(changes=changes).objection
+
+
+@pytest.mark.parametrize(
+    ("added", "removed", "waived", "is_refused"),
+    [
+        (("send_mail",), ("fax", "mail"), None, True),
+        (("send_mail",), ("mail",), (COMPARISON,), False),
+        (("send_fax",), ("fax",), None, False),
+        ((), ("mail",), None, False),
+    ],
+)
+def test_a_rename_of_a_task_that_is_being_sent_is_an_objection(
+    review, added, removed, waived, is_refused
+):
+    objection = review(waived, added_tasks=added, removed_tasks=removed).objection
+    assert ("lacks mail, which is still being sent" in objection) == is_refused
+    assert bool(objection) == is_refused
 
 
 def test_a_lost_task_is_looked_up_in_the_history_only_if_no_message_of_it_waits(review):
