@@ -9,7 +9,7 @@ from cyme.inside.worker.limits import limiter
 from cyme.inside.worker.limits.awaited import OwnLimits
 from cyme.worker_protocol.limits.awaited import TASK, awaited_limit
 from cyme.worker_protocol.limits.definitions import VARIABLE, Line
-from cyme.worker_protocol.limits.session import Outcome
+from cyme.worker_protocol.limits.session import NotParked, Outcome
 from cyme.worker_protocol.limits.unserved import returnable
 from tests.additions.test_limiter import Broker, new_shop
 
@@ -107,3 +107,17 @@ def test_the_last_worker_gives_awaited_messages_back_although_their_line_is_paus
     line = Line.ranked(limit, "mails", limit.paused_keys[0], 0)
     assert returnable(limit, [line]) == [line]
     assert returnable(limit._replace(task="shop.pay"), [line]) == []
+
+
+def test_without_a_permission_a_task_waits_in_the_worker_and_no_limit_is_reported(
+    shop, worker, monkeypatch
+):
+    def refuse(_waiters):
+        raise NotParked("Queue.declare: (403) ACCESS_REFUSED - write access to q")
+
+    monkeypatch.setattr(shop.broker, "store", refuse)
+    monkeypatch.setattr(shop.broker, "free", lambda *_: 0)
+    worker.receive("a", name="receipt")
+    shop.wait(1)
+    assert (worker.unacknowledged(), failures(worker)) == (["a"], [])
+    assert worker.points.refusals == {}

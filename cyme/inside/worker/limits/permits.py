@@ -21,6 +21,7 @@ from cyme.inside.private_connections import CONNECT_TIMEOUT_S, connect, drop, ne
 from cyme.inside.worker.error_texts import error_text
 from cyme.inside.worker.life.sleeping import sleep
 from cyme.worker_protocol.additions import LIMITS_ADDITION, missing_permission
+from cyme.worker_protocol.limits import awaited
 from cyme.worker_protocol.limits.definitions import Limit, Limits, key_of
 from cyme.worker_protocol.limits.session import (
     SESSION_TIMEOUT_S,
@@ -216,7 +217,9 @@ class Permits:
                         session.release(before.handle)
 
     def _note_refusal(self, exc: BaseException) -> None:
-        if refusal := missing_permission(exc):
+        # The tasks that a release awaits are no limit, and can also wait in the worker.
+        has_limit = any(task != awaited.TASK for task in self._limits.read())
+        if has_limit and (refusal := missing_permission(exc)):
             self._refused_at = time.monotonic()
             self._refusals[LIMITS_ADDITION] = refusal
 
