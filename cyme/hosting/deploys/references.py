@@ -100,17 +100,23 @@ class References(UseCases):
         """Object to a trial that must fail, if its rollback would leave tasks without a worker."""
         if not changes.is_reviewed(release) or not any(each.added_tasks for each in checks):
             return ""
-        since = max(release.created_at, self._clock.wall() - JUST_NOW_S)
         removed = sorted({name for each in checks for name in each.removed_tasks})
         for name in removed[:TASKS_MAX]:
-            # An earlier message may only have started or ended since.
-            seen = self._seen(app, name, since)
-            if any((each.sent_at or each.received_at or 0.0) >= since for each in seen):
+            if self._is_being_sent(app, release, name):
                 return (
                     f"the new code lacks {name}, which is still being sent and would fail as "
                     "NotRegistered. Keep that name for one release"
                 )
         return ""
+
+    def _is_being_sent(self, app: App, release: Release, name: str) -> bool:
+        since = self._clock.wall() - JUST_NOW_S
+        for each in self._seen(app, name, since):
+            arrived_at = each.sent_at or each.received_at or 0.0
+            # A sender other than a task may have got its new code just before the deploy.
+            if arrived_at >= since and (each.parent or arrived_at >= release.created_at):
+                return True
+        return False
 
     def _of_lost(self, app: App, checks: Collection[CodeCheck]) -> tuple[str, ...]:
         """Return a sentence for each lost task or argument that is still in use."""

@@ -21,11 +21,13 @@ from tests.doubles import double
 
 @pytest.fixture
 def review(shop):
-    """Reviews a check. A message of pay waits, and mail is being sent. Others just end."""
+    """Reviews a check. A message of pay waits, and all tasks were sent lately."""
 
     def recent(wanted, **_):
-        sent_at = shop.context.clock.wall() - (0 if "mail" in wanted.names else 60)
-        return [TaskSighting(uuid="1", received_at=sent_at)]
+        (name,) = wanted.names
+        sent_at = shop.context.clock.wall() - {"mail": 0, "sms": 5, "receipt": 5}.get(name, 60)
+        parent = "0" if name in {"receipt", "fax"} else None
+        return [TaskSighting(uuid="1", received_at=sent_at, parent=parent)]
 
     def waiting(_app, tasks):
         return [SimpleNamespace(task="pay")] if "pay" in tasks else []
@@ -37,7 +39,8 @@ def review(shop):
         double(WaitingMessages, calls=waiting),
         double(Workers, unsupervised=lambda **_: []),
     )
-    checking = replace(shop.release(state=ReleaseState.CHECKING), kind=ReleaseKind.DEPLOY)
+    checking = shop.release(state=ReleaseState.CHECKING)
+    checking = replace(checking, kind=ReleaseKind.DEPLOY, created_at=shop.context.clock.wall() - 2)
     return lambda waived=None, **found: references.review(
         shop.records.app("shop"), replace(checking, waived=waived), [CodeCheck(**found)]
     )
@@ -62,6 +65,8 @@ def test_a_queue_that_only_the_earlier_code_makes_an_instance_consume_is_not_kep
         (("send_mail",), ("fax", "mail"), None, True),
         (("send_mail",), ("mail",), (COMPARISON,), False),
         (("send_fax",), ("fax",), None, False),
+        (("send_receipt",), ("receipt",), None, True),
+        (("send_sms",), ("sms",), None, False),
         ((), ("mail",), None, False),
     ],
 )
@@ -69,7 +74,7 @@ def test_a_rename_of_a_task_that_is_being_sent_is_an_objection(
     review, added, removed, waived, is_refused
 ):
     objection = review(waived, added_tasks=added, removed_tasks=removed).objection
-    assert ("lacks mail, which is still being sent" in objection) == is_refused
+    assert (f"lacks {removed[-1]}, which is still being sent" in objection) == is_refused
     assert bool(objection) == is_refused
 
 
