@@ -12,6 +12,7 @@ from cyme.worker_protocol.limits.definitions import VARIABLE, Line
 from cyme.worker_protocol.limits.session import NotParked, Outcome
 from cyme.worker_protocol.limits.unserved import returnable
 from tests.additions.test_limiter import Broker, new_shop
+from tests.doubles import recorder
 
 
 class PausingBroker(Broker):
@@ -109,14 +110,32 @@ def test_the_last_worker_gives_awaited_messages_back_although_their_line_is_paus
     assert returnable(limit._replace(task="shop.pay"), [line]) == []
 
 
-def test_without_a_permission_a_task_waits_in_the_worker_and_no_limit_is_reported(
-    shop, worker, monkeypatch
-):
+@pytest.fixture
+def without_permission(shop, monkeypatch):
     def refuse(_waiters):
         raise NotParked("Queue.declare: (403) ACCESS_REFUSED - write access to q")
 
     monkeypatch.setattr(shop.broker, "store", refuse)
-    monkeypatch.setattr(shop.broker, "free", lambda *_: 0)
+    monkeypatch.setattr(shop.broker, "free", lambda _limit, _key, wanted: wanted)
+
+
+@pytest.mark.usefixtures("without_permission")
+@pytest.mark.parametrize(("headers", "returns"), [({}, 1), ({"x-delivery-count": 1}, 0)])
+def test_a_task_that_cannot_be_parked_returns_to_its_queue_unless_that_counts_deliveries(
+    shop, worker, monkeypatch, headers, returns
+):
+    worker.receive("a", name="receipt")
+    (waiter,) = worker.consumer.cyme_hold_back.__self__._lines.refused
+    waiter.message.headers.update(headers)
+    monkeypatch.setattr(waiter.message, "requeue", recorder(waiter.message.requeue))
+    shop.wait(1)
+    assert not waiter.message.requeue.called
+    shop.wait(2)
+    assert waiter.message.requeue.call_count == returns
+
+
+@pytest.mark.usefixtures("without_permission")
+def test_without_a_permission_a_task_waits_in_the_worker_and_no_limit_is_reported(shop, worker):
     worker.receive("a", name="receipt")
     shop.wait(1)
     assert (worker.unacknowledged(), failures(worker)) == (["a"], [])

@@ -13,6 +13,7 @@ from typing import Any
 
 from cyme.inside.worker.limits.permits import NoSession, Permits
 from cyme.inside.worker.limits.turns import Turns
+from cyme.worker_protocol.limits import awaited
 from cyme.worker_protocol.limits.definitions import Limit
 from cyme.worker_protocol.limits.session import (
     UNDER_WAY_S_MAX,
@@ -40,6 +41,8 @@ BATCH = 20
 #: Of the messages that cannot be parked, one round checks this many values among the oldest.
 STUCK_VALUES_MAX = 10
 STUCK_CHECKED_MAX = 1_000
+#: A task that a release awaits returns to its queue if it cannot be parked for so many seconds.
+RETURN_AFTER_S = 2.0
 #: Refusals of the broker are logged at most this often, in seconds.
 WARNING_S = 60.0
 
@@ -174,6 +177,7 @@ class Lines:
             limit = limits.get(each.limit.name)
             # A removed limit needs no line, and the next delivery names an unknown queue.
             is_free = self.stuck_since and (limit is None or limit.is_removed)
+            is_free = is_free or self._tries_another_worker(each)
             if not each.queue.name or (is_free and each.message not in self._in_doubt):
                 each.message.requeue()
             # A message may have arrived while the worker had no session.
@@ -194,6 +198,14 @@ class Lines:
                 left.append(each)
         return left
 
+    def _tries_another_worker(self, waiter: Waiter) -> bool:
+        """Return whether a task that this worker lacks has waited for its line long enough."""
+        if self.stuck_since is None or waiter.limit.task != awaited.TASK:
+            return False
+        # A quorum queue drops a message that returns too often.
+        is_counted = "x-delivery-count" in (waiter.message.headers or {})
+        return not is_counted and time.monotonic() - self.stuck_since > RETURN_AFTER_S
+
     def take_startable(self, limits: Mapping[str, Limit], most: int) -> list[Any]:
         """Return at most so many messages that cannot be parked, and whose limit has room now."""
         if self.stuck_since is None or not self._permits.may_grant:
@@ -204,7 +216,7 @@ class Lines:
             # While the calls work, the room belongs to the older tasks in the line.
             outcome = self._waiting.get((each.limit.name, each.queue.name), Outcome.BLOCKED)
             is_free = outcome is Outcome.BLOCKED and each.message not in self._in_doubt
-            if is_free and each.limit.name in limits:
+            if is_free and each.limit.name in limits and each.limit.task != awaited.TASK:
                 by_value.setdefault((each.limit.name, each.key), []).append(each)
         taken: list[Waiter] = []
         for (name, key), waiters in islice(by_value.items(), STUCK_VALUES_MAX):
