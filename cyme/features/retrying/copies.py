@@ -185,8 +185,9 @@ class KeptCopies(UseCases):
         self, place: AppAtBroker, dry_run: bool, *, caller: Caller, timeout_s: float
     ) -> int:
         """Delete or only count an app's copies at one broker, and return their number."""
+        require(caller, Role.OPERATOR, "delete the copies of failed tasks")
         late = DeadlineExceeded("The broker took too long.")
-        with self._retries.turn(place.broker, caller), gevent.Timeout(PASS_PART * timeout_s, late):
+        with self._retries.turn(place.broker), gevent.Timeout(PASS_PART * timeout_s, late):
             try:
                 return self._go_through(place, dry_run=dry_run)
             except NotSupported:  # workers keep no copies on this kind of broker

@@ -266,9 +266,9 @@ class TaskRetries(UseCases):
         return found.get(uuid)
 
     @contextmanager
-    def turn(self, broker: Broker, caller: Caller) -> Iterator[None]:
+    def turn(self, broker: Broker) -> Iterator[None]:
         """Let no retry begin on a broker during a block. Raises ``Conflict`` if one runs."""
-        self._check_free([broker], caller)
+        self._check_unused([broker])
         self._reserved.append(broker)
         try:
             yield
@@ -277,6 +277,9 @@ class TaskRetries(UseCases):
 
     def _check_free(self, brokers: Sequence[Broker], caller: Caller) -> None:
         require(caller, Role.OPERATOR, "run tasks again")
+        self._check_unused(brokers)
+
+    def _check_unused(self, brokers: Sequence[Broker]) -> None:
         for reserved in self._reserved:
             if any(shares_queues(reserved, each, self._namespace_of) for each in brokers):
                 raise Conflict(

@@ -155,10 +155,10 @@ def test_a_task_that_fails_while_the_last_worker_finishes_leaves_no_copy(shared,
 def test_a_deletion_and_a_retry_take_turns(shared):
     retries = shared.operator.task_retries
     refused = pytest.raises(Conflict, match="The deletion of an app is reading")
-    with shared.service.task_retries.turn(BROKER, OPERATOR), refused:
+    with shared.service.task_retries.turn(BROKER), refused:
         retries.retry_all(TaskFilter(), rate=50.0, dry_run=False)
     keep(shared, **OWN)
-    with shared.service.task_retries.turn(BROKER, OPERATOR):
+    with shared.service.task_retries.turn(BROKER):
         assert "may be left" in delete(shared)
         assert left(shared) == ["a"]
     eventually(lambda: left(shared) == [])

@@ -232,7 +232,7 @@ def test_only_preload_begins_to_load_a_worker_before_the_settings_are_known(worl
     world.pass_time(1)
     ((guess, _),) = eventually(lambda: world.workers.head_starts)
     assert (guess.instance, guess.config) == ("warm", ())
-    assert {*guess.env} == {"CYME_RESULT_BACKEND", "CYME_LOG_NO_RESULTS"}
+    assert {*guess.env} == {"CYME_RESULT_BACKEND", "CYME_LOG_NO_RESULTS", "CYME_INSTANCE_APP"}
 
 
 def test_a_first_worker_has_twice_as_long_to_start_as_its_application_took_to_load(world):
