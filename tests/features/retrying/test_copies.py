@@ -12,7 +12,7 @@ from cyme.models.tasks import KeptDetails
 from cyme.models.workers import EarlierWorker
 from cyme.monitoring.listing.filters import TaskFilter
 from cyme.testing.tasks import FakeFailedTasks
-from tests.controller.house import BROKER, OPERATOR
+from tests.controller.house import BROKER
 from tests.doubles import double
 from tests.features.workers.fleet import watched  # noqa: F401 - a fixture
 from tests.waiting import eventually
