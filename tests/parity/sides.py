@@ -133,6 +133,8 @@ class Cyme(Side):
         self.branches = self.stack.enter_context(together(**dict.fromkeys(self.branch_names, ())))
         self.branch = self.branches[0]
         code = {"celery_app": "awkward", "workdir": str(self.run.code("1")), "python": PYTHON}
+        if self.replaces:  # as the operator of the plain side does, despite the single slot
+            code["restart_order"] = "start-first"
         self.branch.put("/awkward/", **code, env=self.env_of("aux"), **dict(self.parameters))
         self.app = Client(self.branch.url, token=self.branch.admin_token).apps.get("awkward")
         for name in WORKERS:
