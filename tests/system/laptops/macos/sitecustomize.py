@@ -15,8 +15,8 @@ for module, names in {
     fcntl: "F_SETPIPE_SZ F_SETSIG",
     signal: "pidfd_send_signal",
     select: "POLLRDHUP epoll",
-    socket: "AF_NETLINK MSG_CMSG_CLOEXEC TCP_KEEPIDLE",
-    _socket: "AF_NETLINK MSG_CMSG_CLOEXEC TCP_KEEPIDLE",
+    socket: "AF_NETLINK MSG_CMSG_CLOEXEC SO_PEERCRED TCP_KEEPIDLE",
+    _socket: "AF_NETLINK MSG_CMSG_CLOEXEC SO_PEERCRED TCP_KEEPIDLE",
     time: "CLOCK_BOOTTIME",
 }.items():
     for name in names.split():
