@@ -9,7 +9,7 @@ from typing import Annotated, Any
 from msgspec import Meta, Struct
 
 from cyme.api.history.task_filters import ChosenTaskParameters, TaskFilterParameters, wanted_tasks
-from cyme.api.inputs import Delay, Expiry, Flag, JsonList, JsonObject, Moment, Text, whole
+from cyme.api.inputs import Delay, Expiry, Flag, JsonList, JsonObject, Moment, Name, Text, whole
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.replies import path_of, reply
 from cyme.api.scopes.queue_apps import QueueApps
@@ -62,8 +62,9 @@ class RetryParameters(ChosenTaskParameters, kw_only=True):
 
 
 class CancelParameters(Struct, kw_only=True):
-    """Whether to end the task if it is running."""
+    """Whether to end the task if it is running, and its app if several may use its id."""
 
+    app: Name | None = None
     terminate: Flag = False
 
 
@@ -310,7 +311,11 @@ class TaskActionsResource(Resource):
     def cancel(self, req: ApiRequest, task: str) -> CancelledReply:
         """Cancel a task, or the tasks of a group; with ``terminate`` running ones are ended."""
         cancelled = self._service.task_cancelling.cancel(
-            task, terminate=req.given["terminate"], caller=req.caller, timeout_s=CANCEL_TIMEOUT_S
+            task,
+            app=req.given.get("app"),
+            terminate=req.given["terminate"],
+            caller=req.caller,
+            timeout_s=CANCEL_TIMEOUT_S,
         )
         return reply(CancelledReply, cancelled)
 

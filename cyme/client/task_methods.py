@@ -209,13 +209,16 @@ class TaskMethods:
         """Stop a retry that is under way. Tasks that it has not sent stay failed."""
         return self._calls.read_all(TaskRetryInfo, "DELETE", "/cluster/tasks/retry/")
 
-    def cancel(self, uuid: str, *, terminate: bool = False) -> CancelledInfo:
+    def cancel(
+        self, uuid: str, *, app: str | None = None, terminate: bool = False
+    ) -> CancelledInfo:
         """Cancel a task or a group, and return the result as ``cancel_matching`` does.
 
-        With ``terminate`` a task that runs is ended.
+        With ``terminate`` a task that runs is ended. With ``app``, other apps keep their tasks of
+        the same id.
         """
         path = path_of("cluster", "tasks", uuid, "cancel")
-        query = {"terminate": terminate}
+        query = {"app": app, "terminate": terminate}
         timeout_s = max(CANCEL_TIMEOUT_S, self._calls.timeout_s)
         return self._calls.read(
             CancelledInfo, "POST", path, query=query, is_idempotent=True, timeout_s=timeout_s

@@ -12,7 +12,7 @@ from cyme.inside.worker.cancelled_tasks import CancelledIds
 from cyme.inside.worker.life.happenings import Happening
 from cyme.inside.worker.stored_rules import StoredRules
 from cyme.models.task_ids import CHANCE_BYTES, task_id
-from cyme.worker_protocol.cancelled_ids import tombstone_of
+from cyme.worker_protocol.cancelled_ids import scope_entries, tombstone_of
 from cyme.worker_protocol.commands import CANCELLED_AT, FREED_EVENT, FROM_BRANCH
 from tests.doubles import double
 
@@ -125,3 +125,22 @@ def test_an_attached_worker_stores_its_tombstone_at_the_broker():
     ids.refresh()
     ids.free("sync")
     rules.add_cancelled.assert_called_once_with(TOMBSTONE, 18)
+
+
+@pytest.mark.parametrize(("app", "is_spared"), [("shop", False), ("post", True), ("", False)])
+def test_a_cancel_with_a_scope_spares_the_instances_of_other_apps(file, app, is_spared):
+    file.write_text("".join(f"{NOW} {it}\n" for it in ("sync", *scope_entries("sync", ["shop"]))))
+    ids = CancelledIds(str(file), app=app)
+    ids.refresh()
+    assert ids.include_any(["sync"]) is not is_spared
+
+
+def test_each_app_of_a_scope_discards_its_own_message(file):
+    entries = dict.fromkeys(["sync", *scope_entries("sync", ["shop", "post"])], NOW * 1000)
+    for app in ("shop", "post"):
+        file.write_text("".join(f"{at / 1000} {name}\n" for name, at in entries.items()))
+        ids = CancelledIds(str(file), app=app)
+        ids.refresh()
+        assert ids.include_any(["sync"])
+        entries |= ids.free("sync")
+        assert not ids.include_any(["sync"])

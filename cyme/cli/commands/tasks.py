@@ -310,7 +310,8 @@ def cancel(
     results: list[CancelledInfo] = []
 
     def end(uuid: str) -> None:
-        results.append(session.patient_client.cancel(uuid, terminate=terminate))
+        app = session.given.app or None
+        results.append(session.patient_client.cancel(uuid, app=app, terminate=terminate))
         session.info(_cancelled_by_id(uuid, results[-1], terminate=terminate))
 
     def matching(*, dry_run: bool) -> CancelledInfo:

@@ -25,7 +25,13 @@ from cyme.errors import StorageUnavailable
 from cyme.greenlets.threads import in_thread
 from cyme.models.clock import Clock
 from cyme.store.shared_files import replace_shared_file
-from cyme.worker_protocol.cancelled_ids import is_reusable, is_tombstone, tombstone_of
+from cyme.worker_protocol.cancelled_ids import (
+    entry_for,
+    is_in_force,
+    is_reusable,
+    is_scope_entry,
+    is_tombstone,
+)
 from cyme.worker_protocol.stored_rules.documents import milliseconds
 
 logger = logging.getLogger(__name__)
@@ -54,9 +60,13 @@ class CancelledTasks:
         self._writing = BoundedSemaphore(1)
 
     def __contains__(self, task_id: object) -> bool:
-        if not isinstance(task_id, str) or task_id not in self._moments or is_tombstone(task_id):
+        return isinstance(task_id, str) and self.covers(task_id, app="")
+
+    def covers(self, task_id: str, app: str) -> bool:
+        """Return whether an id is cancelled for an app's instances, or else for other workers."""
+        if task_id not in self._moments or is_tombstone(task_id) or is_scope_entry(task_id):
             return False
-        return self._moments[task_id] > self._moments.get(tombstone_of(task_id), 0.0)
+        return is_in_force(entry_for(app, task_id, self._moment), self._moment)
 
     def next_moment(self) -> float:
         """Return the time for a new cancel, which follows all tombstones even on a slow clock."""
@@ -140,6 +150,9 @@ class CancelledTasks:
         """Return up to ``count`` pairs of time and id that come after ``after``, in order."""
         later = ((at, task_id) for task_id, at in self._moments.items() if (at, task_id) > after)
         return sorted(later)[:count]
+
+    def _moment(self, name: str) -> float:
+        return self._moments.get(name, 0.0)
 
     def _is_new(self, task_id: str, at: float) -> bool:
         known = self._moments.get(task_id)

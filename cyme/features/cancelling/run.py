@@ -25,7 +25,7 @@ from cyme.errors import CymeError
 from cyme.features.cancelling import file as cancelled_tasks
 from cyme.features.cancelling.file import CancelledTasks
 from cyme.features.cancelling.report import Cancelled, combined, remark, shortfall
-from cyme.features.cancelling.search import CancelRequest, CancelSearch, Match, timeless
+from cyme.features.cancelling.search import CancelRequest, CancelSearch, Match, is_of_apps, timeless
 from cyme.features.cancelling.tally import caveats, tally
 from cyme.features.cancelling.waiting import WaitingTasks
 from cyme.features.limits.use_cases import AppLimits
@@ -44,6 +44,7 @@ from cyme.monitoring.vitals import TaskSighting
 from cyme.text.words import counted
 from cyme.values import replace
 from cyme.worker_protocol.additions import RULES_ADDITION
+from cyme.worker_protocol.cancelled_ids import is_reusable, scope_entries
 from cyme.worker_protocol.commands import KILL_AFTER_S
 
 T = TypeVar("T")
@@ -70,7 +71,7 @@ class CancelRun(UseCases):
 
     Args:
         publish: Sends ids to all branches and to the broker's workers, and returns the problems.
-            Its second argument lists ids that were cancelled earlier and must be kept.
+            Its second argument lists further entries that the branches must keep.
     """
 
     def __init__(
@@ -155,8 +156,22 @@ class CancelRun(UseCases):
         # A group's id covers its tasks. So it comes first, and is sent even if there is no room.
         lasting = filter(None, [self._request.lasting_id])
         ids = list(dict.fromkeys([*lasting, *uuids]))[: max(1, _room(search))]
-        renewed = self._to_renew(search, ids)
-        self._reports.append(self._publish(ids, renewed))
+        scopes = self._scopes(search, ids)
+        renewed = self._to_renew(search, [*scopes, *ids])
+        self._reports.append(self._publish(ids, [*renewed, *scopes]))
+
+    def _scopes(self, search: CancelSearch, ids: Sequence[str]) -> list[str]:
+        """Return the entries that spare the tasks of other apps with the same ids."""
+        # A worker that is no instance knows no app, so it could not end a cancel with a scope.
+        if len(self._records.apps()) == 1 or not self._nodes.keys() <= self._plan.instances.keys():
+            return []
+        entries = [
+            entry
+            for each in filter(is_reusable, ids)
+            if (apps := search.scope_of(each))
+            for entry in scope_entries(each, apps)
+        ]
+        return entries if len(entries) + len(ids) <= _room(search) else []
 
     # --- finding ---------------------------------------------------------------------------------
 
@@ -168,7 +183,8 @@ class CancelRun(UseCases):
                 self._task_reports.matching(replace(timeless(task_filter), states=states))
             )
         else:
-            sightings = list(self._task_reports.sightings([self._request.uuid]).values())
+            found = self._task_reports.sightings([self._request.uuid]).values()
+            sightings = [each for each in found if is_of_apps(each, task_filter.apps)]
         sightings += self._failed_and_returning()
 
         def heard_of(uuid: str) -> TaskSighting | None:
@@ -216,8 +232,8 @@ class CancelRun(UseCases):
         for node, instance in plan.instances.items():
             if self._statuses.of(instance).status.state not in ASKABLE:
                 continue
-            is_of_apps = apps is None or instance.app in apps
-            if is_of_apps or self._includes_any(self._find.queues_consumed(instance)):
+            is_wanted = apps is None or instance.app in apps
+            if is_wanted or self._includes_any(self._find.queues_consumed(instance)):
                 self._nodes[node] = self._find.broker_of(instance)
         is_fresh = self._request.uuid is None
         for worker in self._workers.unsupervised_on(plan.broker, is_fresh=is_fresh):
@@ -298,7 +314,7 @@ class CancelRun(UseCases):
         task = OpenTask(seen.uuid, seen.name, seen.queue or "", runs=False)
         if seen.state == TaskState.STARTED:
             return Match(task._replace(runs=True), seen.worker)
-        if search.was_cancelled(seen.uuid):
+        if search.was_cancelled(seen.uuid, [seen.app or ""]):
             return None
         if self._is_reserved(seen):
             has_answered = seen.worker in self._holdings

@@ -10,11 +10,13 @@ later tasks. The search therefore collects ids, from three sources:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Container, Iterable, Mapping
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import NamedTuple
 
 from msgspec import Struct, field
 
+from cyme.features.cancelling.file import CancelledTasks
 from cyme.features.tasks.reach import ChosenTask, taken
 from cyme.features.tasks.use_cases import SELECTED_MAX
 from cyme.features.workers.broker_plans import BrokerPlan
@@ -25,12 +27,16 @@ from cyme.monitoring.values.matching import has_gap
 from cyme.monitoring.vitals import TaskSighting
 from cyme.text.arguments import Unmasked
 from cyme.values import replace
+from cyme.worker_protocol.cancelled_ids import is_reusable
 
 _IN_QUEUES = frozenset({TaskState.PENDING, TaskState.RETRY})
 
 
 class CancelRequest(Struct, frozen=True, kw_only=True):
-    """What to cancel: the tasks that match ``wanted``, or the task or the group ``uuid``."""
+    """What to cancel: the tasks that match ``wanted``, or the task or the group ``uuid``.
+
+    Beside ``uuid``, only the apps of ``wanted`` count.
+    """
 
     wanted: TaskFilter = field(default_factory=TaskFilter)
     uuid: str | None = None
@@ -88,7 +94,7 @@ class CancelSearch:
         plan: BrokerPlan,
         *,
         by_events: Mapping[str, TaskSighting],
-        cancelled: Container[str],
+        cancelled: CancelledTasks,
         heard_of: Callable[[str], TaskSighting | None],
         locate: Callable[[str], WorkerLocation],
         shown_arguments: Callable[[Collection[str], Unmasked | None], tuple[str, str]],
@@ -115,6 +121,7 @@ class CancelSearch:
         self.deeper: set[str] = set()  # those that only a deep search would take
         self.still_waiting: set[str] = set()
         self._seen: set[str] = set()
+        self._found_in: defaultdict[str, set[str]] = defaultdict(set)  # the apps, by id
 
     def add_waiting(self, tasks: Iterable[OpenTask]) -> None:
         for task in tasks:
@@ -126,6 +133,8 @@ class CancelSearch:
     def add_held(self, node: str, holdings: Holdings) -> None:
         """Add a worker's tasks. Its answer is newer than the message that Redis showed."""
         for held in holdings.tasks:
+            if held.uuid in self.matches and self._is_of_other_app(held, node):
+                continue  # two apps use the same id
             before = self.matches.pop(held.uuid, None)
             task = held if before is None else before.task._replace(runs=held.runs)
             self.undated.discard(task.uuid)
@@ -149,28 +158,45 @@ class CancelSearch:
         args, kwargs = self.shown_arguments(self._apps_of(task, match.node), task.unmasked)
         return taken(TaskSighting(uuid=task.uuid, name=task.name, args=args, kwargs=kwargs))
 
-    def was_cancelled(self, uuid: str) -> bool:
-        """Return whether an earlier request has cancelled an id."""
+    def scope_of(self, uuid: str) -> Collection[str]:
+        """Return the apps that the cancel of an id is meant for; none if they are not known."""
+        wanted = self.request.wanted.apps or ()
+        sharing = (apps for apps in self.plan.queues.values() if not apps.isdisjoint(wanted))
+        return self._found_in.get(uuid) or set(wanted).union(*sharing)
+
+    def was_cancelled(self, uuid: str, apps: Collection[str] = ()) -> bool:
+        """Return whether an earlier request has cancelled an id, for all of some apps."""
         # A request runs on all brokers at once, and the quickest stores its id for all.
         if self.request.has_new_id and uuid == self.request.lasting_id:
             return False
-        return uuid in self.cancelled
+        return all(self.cancelled.covers(uuid, app) for app in apps or [""])
 
     def _add(self, task: OpenTask, node: str, state: str) -> None:
         if task.uuid in self.by_events:
             self._seen.add(task.uuid)
-        is_cancelled = any(self.was_cancelled(each) for each in (task.uuid, *task.groups))
+        apps = self._apps_of(task, node)
+        is_cancelled = any(self.was_cancelled(each, apps) for each in (task.uuid, *task.groups))
         if is_cancelled and not task.runs:
             self.still_waiting.add(task.uuid)
         elif self._is_chosen(task, node, state):
             self.matches[task.uuid] = Match(task, node)
+        if task.uuid in self.matches or task.uuid in self.still_waiting:
+            self._note_apps(task, node)
+
+    def _note_apps(self, task: OpenTask, node: str) -> None:
+        if self._is_of_other_app(task, node):
+            return
+        # A worker may return the message to a queue that other apps consume too.
+        apps = self._apps_of(task, node) | self.plan.apps_of(task.queue, task.name)
+        for each in filter(is_reusable, (task.uuid, *task.groups)):
+            self._found_in[each].update(apps)
 
     def _is_chosen(self, task: OpenTask, node: str, state: str) -> bool:
         uuid = self.request.uuid
         group = self.request.wanted.group
         apps = self.request.wanted.apps
         if uuid is not None:
-            return uuid == task.uuid or uuid in task.groups
+            return uuid in (task.uuid, *task.groups) and not self._is_of_other_app(task, node)
         if not (node or task.queue or self._apps_of(task, node)):
             return False  # another application on the same Redis has taken it
         sighting = self._sighting(task, node, state)
@@ -185,6 +211,11 @@ class CancelSearch:
                 self.cut.add(task.uuid)
             return False
         return self._passes_time_range(sighting) and self._passes_confinement(task, node)
+
+    def _is_of_other_app(self, task: OpenTask, node: str) -> bool:
+        wanted = self.request.wanted.apps
+        apps = self._apps_of(task, node)
+        return bool(wanted and apps) and apps.isdisjoint(wanted or ())
 
     def _may_fit_uncut(self, sighting: TaskSighting) -> bool:
         wanted = self.request.wanted
@@ -226,3 +257,8 @@ class CancelSearch:
 
 def timeless(task_filter: TaskFilter) -> TaskFilter:
     return replace(task_filter, since=None, until=None, cursor=None)
+
+
+def is_of_apps(task: TaskSighting, apps: Collection[str] | None) -> bool:
+    """Return whether the events allow that a task belongs to one of some apps."""
+    return apps is None or not task.app or task.app in apps

@@ -23,7 +23,7 @@ from cyme.errors import Conflict, CymeError, InvalidRequest, NotFound
 from cyme.features.cancelling.file import CancelledTasks
 from cyme.features.cancelling.report import Cancelled, combined, remark, shortfall
 from cyme.features.cancelling.run import UNDER_WAY, CancelRun, is_task_id
-from cyme.features.cancelling.search import CancelRequest
+from cyme.features.cancelling.search import CancelRequest, is_of_apps
 from cyme.features.sending.use_cases import TASK_ID_CHARS_MAX
 from cyme.features.tasks.use_cases import SELECTED_MAX, TaskReports
 from cyme.features.workers.broker_plans import BrokerPlan, broker_plans
@@ -37,6 +37,7 @@ from cyme.monitoring.vitals import TaskSighting
 from cyme.peers.remote import remote
 from cyme.text.words import counted, listed
 from cyme.values import replace
+from cyme.worker_protocol.cancelled_ids import is_reusable
 from cyme.worker_protocol.commands import CANCELLED_AT, FROM_BRANCH
 
 logger = logging.getLogger(__name__)
@@ -94,20 +95,29 @@ class TaskCancelling(UseCases):
         self._selections: Latest[tuple[str, str], frozenset[str] | None] = Latest(SELECTIONS_MAX)
 
     def cancel(
-        self, uuid: str, *, terminate: bool = False, caller: Caller, timeout_s: float
+        self,
+        uuid: str,
+        *,
+        app: str | None = None,
+        terminate: bool = False,
+        caller: Caller,
+        timeout_s: float,
     ) -> Cancelled:
         """Cancel an unfinished task, or the unfinished tasks of a group.
 
-        A running task continues, unless ``terminate`` is set.
+        A running task continues, unless ``terminate`` is set. ``app`` is for an id that is no
+        random UUID, which several apps may use.
         """
         require(caller, Role.OPERATOR, "cancel tasks")
         _check_id("uuid", uuid)
-        request = CancelRequest(uuid=uuid, terminate=terminate)
         seen = self._task_reports.sighting(uuid)
         if caller.app is not None and (seen is None or seen.app != caller.app):
             return self._cancel_within(caller.app, uuid, terminate, caller, timeout_s)
-        if seen is None:
-            members = TaskFilter(group=uuid, limit=SELECTED_MAX)
+        app = caller.app or app
+        apps = (self._find.app(app).name,) if app and is_reusable(uuid) else None
+        request = CancelRequest(uuid=uuid, wanted=TaskFilter(apps=apps), terminate=terminate)
+        if seen is None or not is_of_apps(seen, apps):
+            members = TaskFilter(group=uuid, apps=apps, limit=SELECTED_MAX)
             if self._is_group(members, caller, timeout_s):
                 request = CancelRequest(wanted=members, terminate=terminate)
         else:
@@ -291,11 +301,11 @@ class TaskCancelling(UseCases):
         at: float,
         caller: Caller,
         uuids: Sequence[str],
-        earlier: Sequence[str],
+        further: Sequence[str],
     ) -> Cancelled:
         if not uuids:
             return Cancelled()
-        kept = self._keep([*earlier, *uuids], at, caller)
+        kept = self._keep([*further, *uuids], at, caller)
         # A worker understands only the serializers that its application accepts.
         ways = {each.options.accepts: each for each in plan.variants}.values()
         reached = [self._revoke(broker, uuids, terminate) for broker in ways]

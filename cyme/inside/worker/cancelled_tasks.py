@@ -41,6 +41,8 @@ from cyme.inside.worker.life.happenings import Happening
 from cyme.inside.worker.stored_rules import StoredRules, rules_of
 from cyme.inside.worker.termination import Terminations
 from cyme.worker_protocol.cancelled_ids import (
+    entry_for,
+    is_in_force,
     is_reusable,
     is_tombstone,
     tombstone_of,
@@ -53,6 +55,7 @@ from cyme.worker_protocol.commands import (
     OUTCOME_COMMAND,
     TOMBSTONES_AN_EVENT,
 )
+from cyme.worker_protocol.failed_tasks import INSTANCE_APP_VARIABLE
 from cyme.worker_protocol.stored_rules.documents import milliseconds
 
 logger = logging.getLogger(__name__)
@@ -78,7 +81,8 @@ DISCARD_PAUSE_S = 0.01
 
 
 def install(hooks: Hooks) -> None:
-    ids = CancelledIds(os.environ.get(VARIABLE), rules_of(hooks.worker))
+    app = os.environ.get(INSTANCE_APP_VARIABLE, "")
+    ids = CancelledIds(os.environ.get(VARIABLE), rules_of(hooks.worker), app)
     cancellations = Cancellations(hooks.worker, ids)
     cancellations.held.install(hooks)
     hooks.on_message(cancellations.on_message)
@@ -100,8 +104,9 @@ class CancelledIds:
     others learn it from the branch, which gets an event, or from the broker.
     """
 
-    def __init__(self, path: str | None, rules: StoredRules | None = None) -> None:
+    def __init__(self, path: str | None, rules: StoredRules | None = None, app: str = "") -> None:
         self._path = path
+        self._app = app
         self._rules = rules
         self._version: object = None
         self._stored: Mapping[str, int] = {}
@@ -112,11 +117,11 @@ class CancelledIds:
         return bool(self._stored or self._own)
 
     def include_any(self, ids: Iterable[str]) -> bool:
-        return any((at := self._time(it)) and at > self._time(tombstone_of(it)) for it in ids)
+        return any(is_in_force(self._entry(each), self._time) for each in ids)
 
     def ever_included(self, ids: Iterable[str]) -> bool:
         """Return whether one of some ids is cancelled, or was until it became free."""
-        return any(map(self._time, ids))
+        return any(self._time(self._entry(each)) for each in ids)
 
     def was_freed(self, task_id: str, within_s: float) -> bool:
         """Return whether an id is free after a cancel within the last seconds."""
@@ -130,15 +135,16 @@ class CancelledIds:
             self._add(each, times.get(each, now))
 
     def free(self, task_id: str) -> dict[str, int]:
-        """End the cancel of an id that may be used again; return its tombstone, if it needs one."""
+        """End the cancel of an id that may be used again; return the tombstones that it needs."""
         if not (self.include_any([task_id]) and is_reusable(task_id)):
             return {}
-        name = tombstone_of(task_id)
         at = tombstone_time(self._time(task_id))
-        self._add(name, at)
-        if self._rules is not None:
-            self._rules.add_cancelled(name, at)
-        return {name: at}
+        tombstones = dict.fromkeys(map(tombstone_of, (task_id, self._entry(task_id))), at)
+        for name in tombstones:
+            self._add(name, at)
+            if self._rules is not None:
+                self._rules.add_cancelled(name, at)
+        return tombstones
 
     def unstored_tombstones(self) -> Iterator[tuple[str, int]]:
         """Yield the worker's tombstones that the file of its branch lacks, the latest first."""
@@ -170,6 +176,9 @@ class CancelledIds:
         except (OSError, ValueError):
             logger.exception("The file of cancelled tasks cannot be read")
         self._version = version
+
+    def _entry(self, task_id: str) -> str:
+        return entry_for(self._app, task_id, self._time)
 
     def _time(self, name: str) -> int:
         return max(self._stored.get(name, 0), self._own.get(name, 0))

@@ -13,6 +13,7 @@ from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.monitoring.listing.filters import TaskFilter
 from cyme.testing import WALL_S
 from cyme.values import replace
+from cyme.worker_protocol.cancelled_ids import is_scope_entry
 from tests.controller.house import BROKER
 from tests.controller.town import put, running_application
 from tests.rules.test_application import ANSWER
@@ -51,8 +52,8 @@ def cancel(town, *, dry_run=False, terminate=False, **wanted):
 
 def cancelled(town):
     """Return the ids that are cancelled, which all branches must agree on."""
-    (ids,) = {frozenset(uuid for _, uuid in each.cancelled.page((0.0, ""), 99)) for each in town}
-    return ids
+    (names,) = {frozenset(each.cancelled.moments) for each in town}
+    return {each for each in names if not is_scope_entry(each)}
 
 
 def test_tasks_are_found_in_queues_and_at_workers_and_counted_once(town):

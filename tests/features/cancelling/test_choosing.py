@@ -111,7 +111,8 @@ def test_earlier_ids_keep_their_time_while_there_is_room(town):
         house.clock.advance(9)
     town["b2"].browser.tasks = list(mails("a", "b"))
     cancel(town)
-    assert town["b2"].cancelled.moments == {"a": WALL_S, "b": WALL_S + 9}
+    moments = town["b2"].cancelled.moments
+    assert (moments["a"], moments["b"]) == (WALL_S, WALL_S + 9)
 
 
 def test_an_application_that_does_not_load_does_not_concern_the_cancel_of_another_app(town):

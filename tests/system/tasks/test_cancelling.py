@@ -80,6 +80,26 @@ def test_an_id_of_the_application_is_free_after_its_message_and_a_restart(open_p
 
 @pytest.mark.rare
 @pytest.mark.parametrize("broker", BROKERS)
+def test_another_app_keeps_its_task_of_a_cancelled_id(open_post, broker):
+    post = open_post(broker)
+    env = post.env | {"POST_QUEUE": f"{post.queue}-twin"}
+    post.branch.put("/twin/", celery_app="post", workdir=str(post.place), env=env)
+    post.branch.put("/twin/instances/w2/")
+    post.branch.running("twin", "w2")
+    block(post)
+    for number in range(9):  # more than the worker reserves
+        post.send("stamp", number)
+    post.send("mail", "cancelled", task_id="sync")
+    post.cyme("cancel sync -a post")
+    post.send("mail", "twin", task_id="sync", queue=env["POST_QUEUE"])
+    eventually(lambda: post.runs("mail") == ["twin"], 30)
+    release(post)
+    post.send("mail", "later", task_id="sync")
+    eventually(lambda: post.runs("mail") == ["twin", "later"], 30)
+
+
+@pytest.mark.rare
+@pytest.mark.parametrize("broker", BROKERS)
 def test_a_group_is_cancelled_by_its_id(open_post, broker):
     post = open_post(broker)
 

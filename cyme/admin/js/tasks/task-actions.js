@@ -85,7 +85,8 @@ export async function cancelTask(/** @type {Context} */ { api }, /** @type {Task
 
 async function cancel(/** @type {Api} */ api, /** @type {TaskRow} */ task) {
   const path = api.path("cluster", "tasks", task.uuid, "cancel");
-  const { count, warnings = [] } = await api.post(path, { query: { terminate: task.state === "STARTED" || "" } });
+  const query = { app: (task.instance && task.app) || "", terminate: task.state === "STARTED" || "" };
+  const { count, warnings = [] } = await api.post(path, { query });
   const outcome = `${nameOf(task)} was ${count || !warnings.length ? "" : "not "}cancelled`;
   toast(outcome, warnings.length ? { kind: "warn", detail: warnings.join(" "), timeoutMs: 0 } : {});
   return true;
