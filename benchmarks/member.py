@@ -29,7 +29,7 @@ from cyme.models.member import Profile
 from cyme.models.records import AppName, BranchId, Instance, InstanceName, WorkerSpec
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.store.records import RecordStore
-from cyme.testing import MemoryStore
+from tests.support import MemoryStore
 
 RUNNING = InstanceStatus(state=InstanceState.RUNNING, reason="it answers", pids=(4711,))
 

@@ -14,11 +14,11 @@ import gevent
 from benchmarks.day.command import numbers
 from cyme.features.review.rules.items import Check, Item
 from cyme.models.task_events import TaskEventKind
-from cyme.testing.days import UNTROUBLED, Day, generate
-from cyme.testing.playing.branch import running
-from cyme.testing.playing.player import Player
-from cyme.testing.playing.scene import Message, Worker
-from cyme.testing.playing.virtual_time import VirtualClock, virtual_time
+from tests.support.days import UNTROUBLED, Day, generate
+from tests.support.playing.branch import running
+from tests.support.playing.player import Player
+from tests.support.playing.scene import Message, Worker
+from tests.support.playing.virtual_time import VirtualClock, virtual_time
 
 #: At most this part of the days may get an item that their ledger does not bear out.
 WRONG_PART_MAX = 0.02

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from threading import Event, Lock, Thread
 from typing import Any
 
-from cyme.testing.days import Burst, Flow, Span, TaskKind, Traffic
+from tests.support.days import Burst, Flow, Span, TaskKind, Traffic
 
 DAY_S = 86_400
 #: One sender waits for each of the broker's answers, and falls behind on a busy machine.

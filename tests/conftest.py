@@ -96,3 +96,26 @@ def _log_levels_end_with_the_test():
     yield
     for logger, _ in before.items() ^ levels().items():
         logger.setLevel(before.get(logger, logging.NOTSET))
+
+
+@pytest.fixture
+def accounts(monkeypatch):
+    from tests.accounts import Accounts
+
+    return Accounts(monkeypatch)
+
+
+@pytest.fixture
+def is_durable(monkeypatch):
+    """Return whether a file or a directory was flushed to the disk at its present size."""
+    sizes = {}
+
+    def fsync(descriptor):
+        status = os.fstat(descriptor)
+        sizes[status.st_ino] = status.st_size
+
+    def is_durable(path):
+        return sizes.get(path.stat().st_ino) == path.stat().st_size
+
+    monkeypatch.setattr(os, "fsync", fsync)
+    return is_durable

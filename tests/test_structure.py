@@ -54,7 +54,6 @@ def test_only_peers_sends_calls_and_ranks_branches():
     assert modules_with(r"peers\.ranking import .*ranking") == {
         "peers/peers.py",
         "monitoring/leader.py",  # it prefers the branches that have workers on a broker
-        "testing/simulation/releases.py",
     }
 
 
@@ -65,7 +64,7 @@ def test_only_the_wiring_names_the_objects_that_answer_other_branches():
 def test_the_values_of_a_branch_are_structs():
     graph = grimp.build_graph("cyme", cache_dir=None)
     of_client = graph.find_upstream_modules("cyme.client", as_package=True)
-    others = ("cli/", "client/", "importing/", "inside/", "settings/", "tasks/", "testing/")
+    others = ("cli/", "client/", "importing/", "inside/", "settings/", "tasks/")
     found = set()
     for path in modules_with(r"(?m)^@(dataclasses\.)?dataclass"):
         module = path.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
@@ -128,7 +127,7 @@ def assignments():
     # Parsing is slow, so a pattern selects the modules that assign more than ``self.name``.
     modules = modules_with(r"(?<!\bself)\.\w+(, [^=\n]+)? [-+*/|&]?= ")
     # The code in a worker changes Celery's objects, and the simulator those of a branch.
-    ours = (each for each in modules if not each.startswith(("inside/", "tasks/", "testing/")))
+    ours = (each for each in modules if not each.startswith(("inside/", "tasks/")))
     return {each: assignments_in(tree_of(each)) for each in ours}
 
 

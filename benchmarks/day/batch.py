@@ -20,7 +20,7 @@ from typing import Any
 
 from benchmarks.day.side import Outcome, Side
 from benchmarks.run import TIMEOUT_S, BenchmarkFailed, Run
-from cyme.testing.days import Day
+from tests.support.days import Day
 
 SIDES = ("cyme", "plain")
 #: The workers that answered last finish their start in this time.

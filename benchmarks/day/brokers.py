@@ -23,9 +23,9 @@ from benchmarks.day.network import Proxy, reserved_port
 from benchmarks.day.nodes import Node
 from benchmarks.day.programs import server_of
 from benchmarks.run import TIMEOUT_S, Run
-from cyme.testing.days import Fault, FaultKind, Setup
-from cyme.testing.days.chance import stream
-from cyme.testing.days.setups import SMALL_PLAN_BYTES
+from tests.support.days import Fault, FaultKind, Setup
+from tests.support.days.chance import stream
+from tests.support.days.setups import SMALL_PLAN_BYTES
 
 WEEK_S = 7 * 86_400
 

@@ -29,8 +29,8 @@ from benchmarks.day.programs import python_of_readers, python_with, server_of
 from benchmarks.day.side import Outcome
 from benchmarks.report import made_with, number
 from benchmarks.run import ROOT, BenchmarkFailed
-from cyme.testing.days import SHORT_DAY_S, UNTROUBLED, Day, Setup, generate
 from cyme.values import asdict, replace
+from tests.support.days import SHORT_DAY_S, UNTROUBLED, Day, Setup, generate
 
 
 @dataclass(slots=True)

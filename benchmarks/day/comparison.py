@@ -14,7 +14,7 @@ from benchmarks.day.excuses import delaying, explains_double, may_be_late, may_b
 from benchmarks.day.ledger import Attempt, Ledger, worker_name
 from benchmarks.day.side import Outcome
 from benchmarks.report import number, quantile
-from cyme.testing.days import Setup
+from tests.support.days import Setup
 
 WAITING = "waiting p99, s"
 DONE = "all done, s"

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from benchmarks.day.excuses import explains_unread, reconnects_readers
 from benchmarks.day.ledger import Attempt, Ledger, Mark
 from benchmarks.day.readers import Event, Reading, Trouble
-from cyme.testing.days import Setup
+from tests.support.days import Setup
 
 STEPS = ("received", "started", "succeeded", "retried", "failed")
 

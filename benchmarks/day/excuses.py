@@ -8,7 +8,7 @@ explain nothing, and a graceful restart of a worker explains at most a delay.
 from __future__ import annotations
 
 from benchmarks.day.ledger import Attempt, Incident, Ledger, Mark, worker_name
-from cyme.testing.days import FaultKind, Setup
+from tests.support.days import FaultKind, Setup
 
 #: An acknowledgement or a message can reach the broker this long after its line in the ledger.
 IN_FLIGHT_S = 1.5

@@ -9,7 +9,7 @@ from benchmarks.day.account import Account, Answer
 from benchmarks.day.excuses import IN_FLIGHT_S, delaying, explains_silence, may_be_late, may_be_lost
 from benchmarks.day.hosts import is_restricted
 from benchmarks.day.ledger import Attempt, Ledger, worker_name
-from cyme.testing.days import Setup
+from tests.support.days import Setup
 
 #: A task that has waited so much longer than under plain Celery is not taken.
 UNTAKEN_S = 10.0

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from typing import Any
 
-from cyme.testing.days import Setup
+from tests.support.days import Setup
 
 #: The user of the workers, if they may not do everything.
 USER = "shop"

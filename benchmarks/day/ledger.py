@@ -10,8 +10,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from cyme.testing.days import Day, Fault, Job, Task
-from cyme.testing.days.habits import TOMORROW_S
+from tests.support.days import Day, Fault, Job, Task
+from tests.support.days.habits import TOMORROW_S
 
 
 def worker_name(number: int) -> str:

@@ -12,7 +12,7 @@ from kombu.exceptions import OperationalError
 
 from benchmarks.day.shop import EXPIRING
 from benchmarks.run import TIMEOUT_S
-from cyme.testing.days import Job, Task
+from tests.support.days import Job, Task
 
 
 class Sender:

@@ -25,8 +25,8 @@ from benchmarks.day.sender import Sender
 from benchmarks.day.workers import Workers
 from benchmarks.run import TIMEOUT_S, BenchmarkFailed, Run
 from cyme.client import Client
-from cyme.testing.days import UNTROUBLED, Day, Fault, FaultKind
 from cyme.values import asdict, replace
+from tests.support.days import UNTROUBLED, Day, Fault, FaultKind
 
 SAMPLE_PERIOD_S = 0.5
 START_TIMEOUT_S = 120.0

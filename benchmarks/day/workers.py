@@ -13,7 +13,7 @@ from benchmarks.day.ledger import worker_name
 from benchmarks.day.programs import python_with
 from benchmarks.run import TIMEOUT_S, Run
 from cyme.client import Client, ReleaseFailed
-from cyme.testing.days import Fault, FaultKind, Setup
+from tests.support.days import Fault, FaultKind, Setup
 
 QUIET = ("--without-heartbeat", "--without-gossip", "--without-mingle")
 

@@ -19,7 +19,7 @@ from benchmarks.run import ROOT, BenchmarkFailed, Run
 from benchmarks.verdicts.plans import Size, with_targets
 from benchmarks.verdicts.results import figures
 from cyme.client import ClientError
-from cyme.testing.playing.replay import Recording
+from tests.support.playing.replay import Recording
 
 #: The traffic can go on for so many more seconds, because deploys may fall behind their timetable.
 OVERTIME_S = 3600.0

@@ -17,11 +17,11 @@ from cyme.features.diagnosis.rules.findings import Cause
 from cyme.models.alerts import AlertKind
 from cyme.models.records import ReleaseState
 from cyme.models.releases import COMPARISON
-from cyme.testing.days.chance import stream
-from cyme.testing.playing.defects import Defect, Planted, Run
-from cyme.testing.playing.replay import Deployed
-from cyme.testing.playing.scene import APP, workdir_of
 from cyme.values import replace
+from tests.support.days.chance import stream
+from tests.support.playing.defects import Defect, Planted, Run
+from tests.support.playing.replay import Deployed
+from tests.support.playing.scene import APP, workdir_of
 
 #: The longest wait for a finding about a broken release that was kept, in seconds.
 FOLLOW_S = 150.0

@@ -15,10 +15,10 @@ import redis
 from cyme.brokers.events.decoding import events_in_envelope
 from cyme.models.task_events import TaskEvent, WorkerEvent
 from cyme.monitoring.values.event_gate import EventGate
-from cyme.testing.days import Setup
-from cyme.testing.playing.replay import Entry, Heard, Polled, Started
-from cyme.testing.playing.scene import workdir_of
 from cyme.text.arguments import ArgumentMask
+from tests.support.days import Setup
+from tests.support.playing.replay import Entry, Heard, Polled, Started
+from tests.support.playing.scene import workdir_of
 
 POLL_S = 1.0
 SILENCE_S = 3.0

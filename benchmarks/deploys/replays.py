@@ -11,11 +11,11 @@ from msgspec.structs import asdict
 
 from cyme.models.records import Release
 from cyme.models.task_events import TaskEvent, TaskEventKind, location_in
-from cyme.testing.playing.branch import running
-from cyme.testing.playing.player import Player
-from cyme.testing.playing.ports import LOAD_S
-from cyme.testing.playing.replay import Deployed, Recording, Replay
-from cyme.testing.playing.virtual_time import virtual_time
+from tests.support.playing.branch import running
+from tests.support.playing.player import Player
+from tests.support.playing.ports import LOAD_S
+from tests.support.playing.replay import Deployed, Recording, Replay
+from tests.support.playing.virtual_time import virtual_time
 
 #: A replayed release may end so many seconds after the next one began, or the recording ended.
 LATE_S = 5.0

@@ -23,11 +23,11 @@ from benchmarks.deploys.recorder import Recorder
 from benchmarks.run import BenchmarkFailed, Run
 from cyme.branch.registry import running
 from cyme.client import ClientError
-from cyme.testing.days import Day, Fault, FaultKind
-from cyme.testing.playing.branch import RELEASE_S_MAX
-from cyme.testing.playing.defects import Defect
-from cyme.testing.playing.replay import Began, Killed
-from cyme.testing.playing.scene import APP, BRANCH
+from tests.support.days import Day, Fault, FaultKind
+from tests.support.playing.branch import RELEASE_S_MAX
+from tests.support.playing.defects import Defect
+from tests.support.playing.replay import Began, Killed
+from tests.support.playing.scene import APP, BRANCH
 
 
 class Site:

@@ -6,7 +6,7 @@ import time
 
 from benchmarks.day.brokers import Broker, RabbitMQ, Redis
 from benchmarks.run import ROOT, Run
-from cyme.testing.days.setups import UNTROUBLED, draw_setup
+from tests.support.days.setups import UNTROUBLED, draw_setup
 
 SERVERS = {"RabbitMQ": "rabbitmq-3.10", "Redis": "redis-7.0"}
 QUEUES = [f"q{number}" for number in range(50)]

@@ -24,7 +24,7 @@ from cyme.branch.registry import running
 from cyme.client import App, Client, Instance
 from cyme.hosting.supervisor.rules.running import WORKS
 from cyme.monitoring.history.history import WRITE_PERIOD_S
-from cyme.testing.days import Traffic
+from tests.support.days import Traffic
 
 
 def burst(run: Run) -> None:

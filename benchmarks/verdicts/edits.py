@@ -9,11 +9,11 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from benchmarks.verdicts.plans import EXCEPTIONS, SELDOM, like_usual, with_targets
-from cyme.testing.days import Day, ErrorKind, Flow, Span, TaskKind
-from cyme.testing.days.chance import Chance, stream
-from cyme.testing.days.habits import MB, TOMORROW_S
-from cyme.testing.playing.code import Code, Discard, TaskCode
 from cyme.values import replace
+from tests.support.days import Day, ErrorKind, Flow, Span, TaskKind
+from tests.support.days.chance import Chance, stream
+from tests.support.days.habits import MB, TOMORROW_S
+from tests.support.playing.code import Code, Discard, TaskCode
 
 ORDER = "shop.order"
 RECEIPT = "shop.receipt"

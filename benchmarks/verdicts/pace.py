@@ -27,7 +27,7 @@ _COARSE: dict[str, object] = {
     "cyme.monitoring.history.history.WRITE_PERIOD_S": 10.0,
     # Only the reports on performance read these runs.
     "cyme.monitoring.history.history.TaskHistory.note_run": lambda *_: None,
-    "cyme.testing.playing.branch.AT_A_TIME": "25%",
+    "tests.support.playing.branch.AT_A_TIME": "25%",
 }
 
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 
-from cyme.testing.days import (
+from cyme.values import replace
+from tests.support.days import (
     UNTROUBLED,
     Day,
     ErrorKind,
@@ -16,10 +17,9 @@ from cyme.testing.days import (
     TaskKind,
     generate,
 )
-from cyme.testing.days.chance import Chance, stream
-from cyme.testing.days.faults import LONG_PAUSE_S
-from cyme.testing.playing.defects import Defect
-from cyme.values import replace
+from tests.support.days.chance import Chance, stream
+from tests.support.days.faults import LONG_PAUSE_S
+from tests.support.playing.defects import Defect
 
 WORKERS_MAX = 50
 RATES_PER_S = 0.05, 200.0

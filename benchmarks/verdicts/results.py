@@ -11,7 +11,7 @@ from benchmarks.verdicts.edits import Edit, Harm, Loss
 from benchmarks.verdicts.plans import Change, Turn
 from cyme.models.records import ReleaseState
 from cyme.models.releases import OPEN
-from cyme.testing.playing.defects import Defect, Planted
+from tests.support.playing.defects import Defect, Planted
 
 T = TypeVar("T")
 

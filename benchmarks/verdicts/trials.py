@@ -28,16 +28,16 @@ from cyme.events.event import Event
 from cyme.features.diagnosis.rules.findings import Cause, Finding
 from cyme.models.records import ReleaseState
 from cyme.models.releases import COMPARISON, OPEN
-from cyme.testing.clock import WALL_S
-from cyme.testing.days import Burst, Day, Span
-from cyme.testing.days.chance import stream
-from cyme.testing.playing.branch import RELEASE_S_MAX, Branch, running
-from cyme.testing.playing.code import Code
-from cyme.testing.playing.defects import Defect, Planted
-from cyme.testing.playing.player import Player
-from cyme.testing.playing.scene import APP, workdir_of
-from cyme.testing.playing.virtual_time import virtual_time
 from cyme.values import replace
+from tests.support.clock import WALL_S
+from tests.support.days import Burst, Day, Span
+from tests.support.days.chance import stream
+from tests.support.playing.branch import RELEASE_S_MAX, Branch, running
+from tests.support.playing.code import Code
+from tests.support.playing.defects import Defect, Planted
+from tests.support.playing.player import Player
+from tests.support.playing.scene import APP, workdir_of
+from tests.support.playing.virtual_time import virtual_time
 
 #: A day has so many seconds for each release. A release that would not fit is left out.
 ROOM_S = 600.0

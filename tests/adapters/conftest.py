@@ -10,10 +10,10 @@ from redis import Connection
 
 from cyme.brokers.connection import connections, latency, redis_pauses
 from cyme.models.latest import Latest
-from cyme.testing import FakeClock
 from tests.adapters.rabbitmq import RabbitMQ
 from tests.adapters.redis import Redis
 from tests.adapters.relay import Relay
+from tests.support import FakeClock
 
 
 @pytest.fixture(autouse=True)

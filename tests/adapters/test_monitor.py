@@ -9,8 +9,8 @@ from cyme.brokers.monitor import ATTEMPTS, RETRY_S_MAX, BrokerMonitor, PolledNod
 from cyme.errors import DeadlineExceeded, Overloaded, still_loading
 from cyme.events.log import Journal
 from cyme.models.records import Broker
-from cyme.testing import FakeControls, FakeWorkers
 from tests.adapters.redis import REDIS
+from tests.support import FakeControls, FakeWorkers
 
 
 @pytest.fixture

@@ -9,10 +9,12 @@ from types import SimpleNamespace
 
 import celery
 import pytest
+from celery import Celery
 from celery.utils.nodenames import worker_direct
 from celery.worker import state
 from celery.worker.control import Panel
 from celery.worker.request import Request
+from kombu import Queue
 
 from cyme.inside import worker as package
 from cyme.inside.worker import additions, own_states, paused_queues
@@ -295,3 +297,11 @@ def test_a_worker_without_a_branch_gets_no_addition_from_the_import(worker, inst
     monkeypatch.delenv(MARKER, raising=False)
     additions.on_worker_init(worker)
     assert not installed
+
+
+def test_a_worker_states_only_the_queues_that_outlive_it():
+    with Celery(set_as_current=False) as app:
+        own = Queue("own", exclusive=True)
+        app.conf.task_queues = [Queue("orders"), Queue("passing", auto_delete=True), own]
+        stated = statement(app, SimpleNamespace(identity="i", release=""))
+    assert stated[-1] == ["orders"]

@@ -6,9 +6,9 @@ from cyme import Client
 from cyme.client import task_methods
 from cyme.http.prefix import under_prefix
 from cyme.models.task_events import TaskEvent, TaskEventKind
-from cyme.testing import WALL_S
 from tests.api import echo
 from tests.api.branch import client_of
+from tests.support import WALL_S
 
 PREFIX = "/ops/cyme"
 CHROME = {"Accept": "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8"}

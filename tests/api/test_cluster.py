@@ -8,8 +8,8 @@ from cyme.models.placement import Resources
 from cyme.models.records import BranchId
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.monitoring.vitals import InstanceVitals, QueueVitals
-from cyme.testing import WALL_S
 from cyme.values import replace
+from tests.support import WALL_S
 
 ONE = "/foo/instances/i1/"
 THERE = BranchId("branch2")

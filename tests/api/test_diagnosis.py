@@ -4,7 +4,7 @@ import pytest
 
 from cyme.models.inspection import Container, HeldTask, Holding, WorkerAnswer, WorkerSettings
 from cyme.models.stacks import StackFrame, Thread
-from cyme.testing import WALL_S
+from tests.support import WALL_S
 
 TASK = "0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa"
 

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cyme.api.inputs import InstanceParameters
-from cyme.api.parameters import Parameters, parse_json, read_body
+from cyme.api.parameters import PARAMETERS_MAX, Parameters, parse_json, read_body
 from cyme.api.queues import NewQueueParameters
 from cyme.api.tasks import WaitParameters
 from cyme.api.workers import worker_changes
@@ -222,3 +222,8 @@ def test_a_request_that_announces_no_body_is_not_waited_for():
     request.env.pop("CONTENT_LENGTH", None)
     request.env["wsgi.input"] = io.BytesIO(b"the next request")
     assert read_body(request, 100) == b""
+
+
+def test_a_request_has_a_bounded_number_of_parameters(branch):
+    reply = branch.client.put("/shop/", json={f"p{each}": 1 for each in range(PARAMETERS_MAX + 1)})
+    assert reply.json["detail"] == f"There are more than {PARAMETERS_MAX} parameters."

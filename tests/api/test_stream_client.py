@@ -8,7 +8,7 @@ import pytest
 from cyme.api.streaming.frames import dropped_frame
 from cyme.http import stream_client
 from cyme.http.stream_client import STALLED_S_MAX, StreamClient
-from cyme.testing import FakeClock
+from tests.support import FakeClock
 from tests.waiting import eventually
 
 

@@ -10,11 +10,11 @@ from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.models.task_ids import CHANCE_BYTES, task_id
 from cyme.models.tasks import SendOptions, TaskOutcome, TaskState, WebhookRequest
 from cyme.monitoring.vitals import TaskSighting
-from cyme.testing import WALL_S
 from cyme.values import replace
 from tests.api.branch import ADMIN, OPERATOR, SUPPORT, TOKENS, VIEWER
 from tests.api.wire import RawClient
 from tests.doubles import stub
+from tests.support import WALL_S
 
 ID = "0190163d-8694-739b-aea5-966c26f8ad91"
 ID_OF_QUEUED_URL = task_id("branch1", bytes(CHANCE_BYTES))

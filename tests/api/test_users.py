@@ -8,7 +8,6 @@ from cyme.api.access.policy import AccessPolicy, TrustedProxy
 from cyme.api.app import create_app
 from cyme.models.access import Role
 from cyme.models.task_events import QUEUED_URL_TASK, TaskEvent, TaskEventKind
-from cyme.testing import WALL_S
 from cyme.values import replace
 from tests.api.branch import ADMIN, TOKENS, VIEWER, client_of
 from tests.api.routing import quick_app
@@ -16,6 +15,7 @@ from tests.api.test_access import basic
 from tests.api.test_roles import NAMES, PUBLIC, READS, WAITING, path_of, served
 from tests.api.test_sessions import log_in
 from tests.controller.house import service_of
+from tests.support import WALL_S
 
 SESSION = "/admin/session/"
 LOGINS = (("ann", "se:cret"), ("böb", "pässword"))

@@ -10,9 +10,9 @@ from cyme.events.log import Journal
 from cyme.models.application import Application
 from cyme.models.records import App, Instance, ReleaseState, Stamp, WorkerSpec
 from cyme.store.records import RecordStore
-from cyme.testing.clock import FakeClock
-from cyme.testing.store import MemoryStore
 from tests.rules.releases.samples import deploy
+from tests.support.clock import FakeClock
+from tests.support.store import MemoryStore
 
 STAMP = Stamp(1, 0, "b1")
 

@@ -17,10 +17,10 @@ from cyme.models import releases
 from cyme.models.application import Application
 from cyme.models.records import App, Broker, Instance, ReleaseKind, ReleaseState, Stamp, WorkerSpec
 from cyme.store.records import RecordStore
-from cyme.testing.clock import FakeClock
-from cyme.testing.store import MemoryStore
 from cyme.values import replace
 from tests.rules.releases.samples import deploy, started
+from tests.support.clock import FakeClock
+from tests.support.store import MemoryStore
 
 OLD, NEW = (Application(broker_url=f"redis://{name}", consumed=(name,)) for name in ("old", "new"))
 

@@ -53,7 +53,7 @@ def signature(task, seed):
 
 
 def send_day(seed, end):
-    from cyme.testing.days import UNTROUBLED, generate  # noqa: PLC0415 - workers do not need it
+    from tests.support.days import UNTROUBLED, generate  # noqa: PLC0415 - workers do not need it
 
     began = time.monotonic()
     day = generate(seed, 2 * 3600, rate_per_s=0.5, broker="valkey-9", **UNTROUBLED)

@@ -6,7 +6,8 @@ from benchmarks.day.account import Account, Answer, Period
 from benchmarks.day.comparison import Round, compare, missed_bars, processor_ratio
 from benchmarks.day.ledger import Incident, Ledger
 from benchmarks.day.side import Outcome
-from cyme.testing.days import (
+from cyme.values import replace
+from tests.support.days import (
     UNTROUBLED,
     Burst,
     Day,
@@ -18,7 +19,6 @@ from cyme.testing.days import (
     Traffic,
     generate,
 )
-from cyme.values import replace
 
 SETUP = replace(
     generate(0, broker="valkey-9", workers=2, slots=1, **UNTROUBLED).setup,

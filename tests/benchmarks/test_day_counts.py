@@ -8,9 +8,9 @@ from benchmarks.day.comparison import compare
 from benchmarks.day.ledger import Incident, Ledger
 from benchmarks.day.readers import Event, Reading, Trouble
 from benchmarks.day.side import Outcome
-from cyme.testing.days import Burst, Day, ErrorKind, Fault, FaultKind, Span, TaskKind, Traffic
 from cyme.values import replace
 from tests.benchmarks.test_day_comparison import SETUP, run
+from tests.support.days import Burst, Day, ErrorKind, Fault, FaultKind, Span, TaskKind, Traffic
 
 ALL = {"received": 3, "started": 3, "succeeded": 3}
 

@@ -6,8 +6,8 @@ import pytest
 from celery import Celery
 
 from benchmarks.day.sender import Sender
-from cyme.testing.days import Burst, Span, TaskKind, Traffic
 from tests.launches import unique
+from tests.support.days import Burst, Span, TaskKind, Traffic
 
 
 def work(*_):

@@ -7,9 +7,9 @@ from benchmarks.deploys.recorder import Recorder
 from benchmarks.deploys.replays import play, traits
 from benchmarks.deploys.site import Site
 from benchmarks.verdicts.plans import RARE, Change, Size
-from cyme.testing.days import ErrorKind, Flow, TaskKind, Traffic
-from cyme.testing.playing.replay import Recording
 from cyme.values import replace
+from tests.support.days import ErrorKind, Flow, TaskKind, Traffic
+from tests.support.playing.replay import Recording
 
 
 @pytest.mark.processes

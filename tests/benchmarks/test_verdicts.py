@@ -6,9 +6,9 @@ from benchmarks.verdicts.plans import Change, Size, Turn
 from benchmarks.verdicts.results import Deploy, Harmful, figures
 from benchmarks.verdicts.trials import Trial
 from cyme.models.records import ReleaseState
-from cyme.testing.days import ErrorKind
-from cyme.testing.playing.defects import Defect
 from cyme.values import replace
+from tests.support.days import ErrorKind
+from tests.support.playing.defects import Defect
 
 TRIAL = Trial(1, Size(workers=2, rate_per_s=1))
 KEPT = Deploy(

@@ -10,9 +10,9 @@ from cyme.branch.registry import RunningBranch, register, start_token
 from cyme.models.records import Broker
 from cyme.settings import Settings
 from cyme.store.records import RecordStore
-from cyme.testing import FakeClock, MemoryStore
 from tests.branch.running import NO_BROKER
 from tests.doubles import double
+from tests.support import FakeClock, MemoryStore
 
 
 def base_in(directory, **settings):

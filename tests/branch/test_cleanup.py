@@ -4,7 +4,7 @@ from cyme.branch import cleanup
 from cyme.branch.cleanup import Cleanup
 from cyme.errors import StorageUnavailable
 from cyme.models.records import Schedule
-from cyme.testing import WALL_S, FakeClock
+from tests.support import WALL_S, FakeClock
 
 
 class Records:

@@ -18,11 +18,11 @@ from cyme.hosting.supervisor.celery_multi.workers import CeleryMulti
 from cyme.models.access import Role
 from cyme.settings import Settings
 from cyme.values import replace
+from tests.accounts import SHOP, Accounts
 from tests.api.branch import made_branch  # noqa: F401 - the fixture "branch"
 from tests.branch.parts import announce
 from tests.branch.running import NO_BROKER
 from tests.doubles import double
-from tests.safeguards.accounts import SHOP, Accounts
 
 
 @pytest.fixture

@@ -9,9 +9,9 @@ from cyme.errors import EmbeddedBrokerFailed
 from cyme.models.records import BranchId, Broker
 from cyme.settings import Loaded, Settings
 from cyme.store.records import RecordStore
-from cyme.testing import FakeClock, MemoryStore
 from cyme.values import replace
 from tests.rules import records
+from tests.support import FakeClock, MemoryStore
 
 HERE, ELSEWHERE, OTHER = (Broker(f"redis://:hushhush@127.0.0.1:{port}/0") for port in (1, 2, 3))
 

@@ -12,11 +12,11 @@ from cyme.client import Client
 from cyme.errors import Conflict, Unavailable
 from cyme.settings import Settings, read_settings
 from cyme.store.records import RecordStore
-from cyme.testing import FakeClock, MemoryStore
 from cyme.values import replace
 from cyme.version import __version__
 from tests.branch.running import Program
 from tests.rules.cluster import known
+from tests.support import FakeClock, MemoryStore
 from tests.system.branches import LACKS_HOSTING, WITHOUT_HOSTING
 from tests.waiting import eventually
 

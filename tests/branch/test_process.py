@@ -15,9 +15,9 @@ from cyme.branch.shutdown_stack import log_step
 from cyme.branch.signals import Signals
 from cyme.branch.systemd import ServiceManager
 from cyme.errors import DirectoryLocked, DuplicateBranch, SettingsError
+from tests.accounts import SHOP, Accounts
 from tests.branch.parts import Screen
 from tests.doubles import double
-from tests.safeguards.accounts import SHOP, Accounts
 
 
 @pytest.fixture

@@ -15,9 +15,9 @@ from cyme.brokers.monitors import BROKERS_MAX, IDLE_CLOSE_S, REPLACED_CLOSE_S, B
 from cyme.errors import BrokerUnavailable, DeadlineExceeded, FailureKind, Overloaded
 from cyme.events.log import Journal
 from cyme.models.records import Broker
-from cyme.testing import FakeClock, FakeControls, FakeWorkers
 from cyme.values import replace
 from tests.hosting.supervisor.world import BROKER, INTERVAL_S, OTHER_BROKER, World
+from tests.support import FakeClock, FakeControls, FakeWorkers
 from tests.waiting import eventually
 
 

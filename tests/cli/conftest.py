@@ -14,8 +14,8 @@ from cyme.cli import waiting
 from cyme.cli.main import run
 from cyme.http.server import HttpServer
 from cyme.models.status import InstanceState, InstanceStatus
-from cyme.testing import FakeClock
 from tests.api.branch import BRANCH_ID, OPERATOR, FakeBranch
+from tests.support import FakeClock
 
 
 @dataclass(frozen=True)

@@ -12,7 +12,7 @@ from cyme.cli import environment
 from cyme.cli.given import Given
 from cyme.cli.session import Session
 from cyme.client import Instance
-from cyme.testing import FakeClock
+from tests.support import FakeClock
 
 _WAITING_MODULES = (
     "waiting", "releases", "commands.adopt", "commands.membership", "commands.tasks",

@@ -8,7 +8,7 @@ import pytest
 from cyme.cli.completing import COMPLETION_TIMEOUT_S
 from cyme.client.calls import Calls
 from cyme.models.task_events import TaskEvent, TaskEventKind
-from cyme.testing import WALL_S
+from tests.support import WALL_S
 
 Complete = Callable[[str], list[str]]
 

@@ -4,7 +4,7 @@ import pytest
 
 from cyme.cli.exits import Exit
 from cyme.models.workers import EarlierWorker, FinishingTask
-from cyme.testing import WALL_S
+from tests.support import WALL_S
 
 
 @pytest.fixture(autouse=True)

@@ -17,9 +17,9 @@ from cyme.models.requests.adoptions import AdoptionState
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.models.workers import EarlierWorker, Process
 from cyme.monitoring.task_charts import NameFigures
-from cyme.testing import WALL_S
 from tests.cli.conftest import shown
 from tests.cli.test_watch import PLAIN
+from tests.support import WALL_S
 
 
 def table(text):

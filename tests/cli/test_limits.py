@@ -11,8 +11,8 @@ from cyme.errors import BrokerUnavailable
 from cyme.models.limits import LimitUsage
 from cyme.models.tasks import KeptDetails
 from cyme.monitoring.vitals import QueueVitals
-from cyme.testing.tasks import FakeFailedTasks
 from tests.doubles import stub
+from tests.support.tasks import FakeFailedTasks
 from tests.waiting import eventually
 
 pytestmark = pytest.mark.usefixtures("url")

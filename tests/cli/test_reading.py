@@ -17,11 +17,11 @@ from cyme.models.application import Application, Declaration
 from cyme.models.branches import BranchState
 from cyme.models.task_events import TaskEvent, TaskEventKind, frames_of
 from cyme.monitoring.vitals import QueueVitals
-from cyme.testing import WALL_S
 from cyme.values import replace
 from tests.api.branch import ADMIN, BRANCH_ID
 from tests.cli.conftest import put_in_state
 from tests.launches import by_spec
+from tests.support import WALL_S
 
 
 @pytest.fixture(autouse=True)

@@ -22,7 +22,6 @@ from cyme.models.task_events import Follower, TaskEvent, TaskEventKind
 from cyme.monitoring.accounts.samples import Sides
 from cyme.monitoring.outcomes import RETURN_S
 from cyme.monitoring.reconciliation import Shortfall
-from cyme.testing import WALL_S
 from cyme.values import replace
 from tests.alert_targets import alert_target
 from tests.api.branch import ADMIN, BRANCH_ID
@@ -32,6 +31,7 @@ from tests.rules.diagnosis.test_harm import CRASHED, dying, ended
 from tests.rules.diagnosis.test_lost_work import DONE, HELD, REVOKED, Shop, revokes
 from tests.rules.diagnosis.test_open_workflows import IN_CHAIN, part
 from tests.rules.diagnosis.test_progress import NAMED, behind
+from tests.support import WALL_S
 
 #: The subject of an alert, by the first word of its kind.
 SUBJECTS = {"app": "shop", "queue": "orders", "schedule": "nightly", "instance": "w1"}

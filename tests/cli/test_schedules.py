@@ -5,8 +5,8 @@ import pytest
 
 from cyme.models.prepared_tasks import BeatEntry, BeatSchedule
 from cyme.models.task_events import TaskEvent, TaskEventKind
-from cyme.testing.clock import WALL_S
 from tests.api.branch import ADMIN
+from tests.support.clock import WALL_S
 
 
 @pytest.fixture(autouse=True)

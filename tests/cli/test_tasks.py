@@ -8,11 +8,11 @@ import pytest
 from cyme.client import Client
 from cyme.models.open_tasks import Holdings, OpenTask
 from cyme.models.task_events import TaskEvent, TaskEventKind
-from cyme.testing import WALL_S
-from cyme.testing.tasks import FakeFailedTasks
 from cyme.text.arguments import Unmasked
 from tests.api.branch import ADMIN, VIEWER
 from tests.client.cluster import transport
+from tests.support import WALL_S
+from tests.support.tasks import FakeFailedTasks
 
 
 @pytest.fixture

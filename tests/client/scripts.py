@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from cyme.client import Client, Reply
-from cyme.testing import FakeClock
+from tests.support import FakeClock
 
 URL = "http://127.0.0.1:1"
 REQUESTS_MAX = 100

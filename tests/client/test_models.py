@@ -21,8 +21,8 @@ from cyme.client import (
     plain,
 )
 from cyme.models.application import Application, Declaration
-from cyme.testing.clock import WALL_S
 from cyme.values import asdict, replace
+from tests.support.clock import WALL_S
 from tests.waiting import eventually
 
 

@@ -23,7 +23,8 @@ from cyme.service.hosting.service import HostingService
 from cyme.service.parts import Parts
 from cyme.service.service import Service
 from cyme.store.records import RecordStore
-from cyme.testing import (
+from cyme.values import field_names, replace
+from tests.support import (
     FakeClock,
     FakeControls,
     FakeEventListeners,
@@ -41,9 +42,8 @@ from cyme.testing import (
     FakeWorkers,
     MemoryStore,
 )
-from cyme.testing.scaling import FakeLoadProbe
-from cyme.testing.surveys import FakeBrowser, FakeEventSwitch, FakeSurveys
-from cyme.values import field_names, replace
+from tests.support.scaling import FakeLoadProbe
+from tests.support.surveys import FakeBrowser, FakeEventSwitch, FakeSurveys
 
 BROKER = Broker("redis://:hush@127.0.0.1:7000/0")
 RESULTS = "redis://:hush@127.0.0.1:7000/1"

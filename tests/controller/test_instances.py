@@ -19,9 +19,9 @@ from cyme.models.branches import BranchState
 from cyme.models.records import Broker, Stamp, WorkerSpec
 from cyme.models.records.merging import merged
 from cyme.models.status import InstanceState
-from cyme.testing import WALL_S
 from cyme.values import replace
 from tests.controller.house import BROKER
+from tests.support import WALL_S
 from tests.waiting import eventually
 
 

@@ -11,8 +11,8 @@ from cyme.errors import NotSupported, OwnerUnreachable, Unavailable
 from cyme.greenlets.gather import for_all
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.peers.peers import Peers
-from cyme.testing import FakeMembers
 from tests.doubles import recorder
+from tests.support import FakeMembers
 
 
 def union(ours, theirs):

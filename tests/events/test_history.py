@@ -9,7 +9,7 @@ from cyme.events.journal_calls import JournalCalls
 from cyme.events.log import Journal
 from cyme.models.branches import BranchInfo
 from cyme.peers.peers import Peers
-from cyme.testing import FakeClock, FakeMembers
+from tests.support import FakeClock, FakeMembers
 
 OF_SHOP = EventFilter(apps=("shop",))
 

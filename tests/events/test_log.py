@@ -3,7 +3,7 @@ import pytest
 from cyme.events import log as limits
 from cyme.events.event import Cursor, Event, EventFilter
 from cyme.events.log import EVENTS_MAX, EVENTS_PER_INSTANCE_MAX, Journal
-from cyme.testing import WALL_S, FakeClock
+from tests.support import WALL_S, FakeClock
 
 
 @pytest.fixture

@@ -7,8 +7,8 @@ from cyme.events import remote
 from cyme.events.journal_calls import JournalCalls
 from cyme.events.remote import EventPulling, Pullers
 from cyme.peers.peers import Peers
-from cyme.testing import FakeClock
 from tests.doubles import double
+from tests.support import FakeClock
 from tests.waiting import eventually
 
 

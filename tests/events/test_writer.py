@@ -10,7 +10,7 @@ from cyme.events import writer
 from cyme.events.event import Cursor, Event
 from cyme.events.log import Journal
 from cyme.events.writer import KEPT_MAX, LOG_FILE, EventWriter, FileEventLog
-from cyme.testing import WALL_S, FakeClock
+from tests.support import WALL_S, FakeClock
 from tests.waiting import eventually
 
 

@@ -13,11 +13,11 @@ from cyme.models.status import InstanceState, InstanceStatus
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.monitoring.roster import WorkerPast
 from cyme.monitoring.vitals import QueueVitals
-from cyme.testing.clock import WALL_S
 from cyme.values import replace
 from tests.controller.house import BROKER, House
 from tests.doubles import double
 from tests.rules.monitoring.described import described
+from tests.support.clock import WALL_S
 
 NOW = WALL_S
 RABBIT = Broker("amqp://shop:hush@127.0.0.1/shop")

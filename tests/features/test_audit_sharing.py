@@ -11,9 +11,9 @@ from cyme.features.audit.file import AuditFile
 from cyme.features.audit.rules import AUDIT_KEPT_S, AuditFilter, Entry, entry_id
 from cyme.models.branches import BranchState
 from cyme.monitoring.missing_periods import Reason, Span
-from cyme.testing import WALL_S
 from tests.controller.town import Town
 from tests.doubles import recorder
+from tests.support import WALL_S
 
 _numbers = count(1000)
 

@@ -19,11 +19,11 @@ from cyme.models.tasks import KeptDetails, TaskOutcome, TaskState
 from cyme.monitoring.history.writer import HistoryWriter
 from cyme.monitoring.listing.filters import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
-from cyme.testing import WALL_S
-from cyme.testing.tasks import FakeFailedTasks
 from cyme.values import replace
 from tests.controller.house import BROKER
 from tests.controller.town import put, running_application
+from tests.support import WALL_S
+from tests.support.tasks import FakeFailedTasks
 from tests.waiting import eventually
 
 PYTHON = "/srv/venv/bin/python"

@@ -15,14 +15,14 @@ from cyme.monitoring.history import queries
 from cyme.monitoring.listing.filters import TaskFilter
 from cyme.monitoring.positions import position_of
 from cyme.monitoring.vitals import TaskSighting
-from cyme.testing import WALL_S
-from cyme.testing.tasks import FakeFailedTasks
 from tests.controller.house import BROKER, OPERATOR
 from tests.controller.town import running_application
 from tests.doubles import recorder, spy, stub
 from tests.monitoring.collecting import collector
 from tests.monitoring.history.tasks import writer
 from tests.rules.workflows.tasks import IN_CHORD, plan, task
+from tests.support import WALL_S
+from tests.support.tasks import FakeFailedTasks
 from tests.waiting import eventually
 
 

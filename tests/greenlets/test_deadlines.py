@@ -4,7 +4,7 @@ import pytest
 
 from cyme.errors import DeadlineExceeded
 from cyme.greenlets.deadlines import Deadlines
-from cyme.testing import FakeClock
+from tests.support import FakeClock
 
 
 def test_no_step_begins_at_the_deadline():

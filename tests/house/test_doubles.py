@@ -35,7 +35,7 @@ def test_each_mock_has_a_spec():
         source = path.read_text()
         if "unittest" in source and re.search(r"Mock\(|\bpatch(\.object)?\(", source):
             found += [f"{path.relative_to(ROOT)}:{line}" for line in bare_lines(source)]
-    assert found == [], "Use the real object, cyme.testing or tests/doubles.py."
+    assert found == [], "Use the real object, tests.support or tests/doubles.py."
 
 
 @pytest.mark.parametrize(

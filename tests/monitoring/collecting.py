@@ -4,8 +4,8 @@ from contextlib import contextmanager
 
 from cyme.models.branches import BranchState
 from cyme.models.task_events import TaskEvent, TaskEventKind
-from cyme.testing import WALL_S
 from tests.controller.house import BROKER
+from tests.support import WALL_S
 from tests.waiting import eventually
 
 

@@ -10,7 +10,7 @@ from cyme.monitoring import broker_budgets
 from cyme.monitoring.broker_budgets import BrokerBudgets
 from cyme.monitoring.queue_poller import BrokerQueuePoller
 from cyme.monitoring.queues import QueuePollers
-from cyme.testing import FakeClock
+from tests.support import FakeClock
 from tests.waiting import eventually
 
 

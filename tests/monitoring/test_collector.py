@@ -7,11 +7,11 @@ from cyme.models.branches import BranchState
 from cyme.models.records import Broker, BrokerOptions
 from cyme.models.task_events import WorkerEvent
 from cyme.monitoring import collector as collecting
-from cyme.testing import WALL_S
 from tests.controller.house import BROKER
 from tests.controller.town import Town, put
 from tests.launches import by_spec
 from tests.monitoring.collecting import collector, gone, judge, judged, leave, task_event
+from tests.support import WALL_S
 from tests.waiting import eventually
 
 BROKER_KEY = broker_key(BROKER)

@@ -10,9 +10,9 @@ from cyme.errors import Conflict, NotFound
 from cyme.models.branches import BranchState
 from cyme.models.task_events import WorkerEvent
 from cyme.monitoring import handover
-from cyme.testing import WALL_S
 from tests.controller.house import BROKER
 from tests.monitoring.collecting import judge, task_event
+from tests.support import WALL_S
 
 KEY = broker_key(BROKER)
 NOTHING = zlib.compress(msgspec.msgpack.encode([]))

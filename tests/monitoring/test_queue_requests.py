@@ -5,12 +5,12 @@ from cyme.models.task_events import WorkerEvent
 from cyme.monitoring.queue_poller import BrokerQueuePoller
 from cyme.monitoring.reserved_counter import SILENT_S, ReservedCounter
 from cyme.monitoring.task_stats import TaskLedger
-from cyme.testing import WALL_S, FakeClock
 from tests.controller.house import BROKER
 from tests.doubles import double
 from tests.monitoring.collecting import task_event
 from tests.monitoring.probes import FakeProbes
 from tests.monitoring.test_queues import Watched
+from tests.support import WALL_S, FakeClock
 
 QUEUES = frozenset({"q"})
 

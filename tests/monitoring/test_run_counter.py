@@ -12,9 +12,9 @@ from cyme.monitoring.performance.attached_runs import Announced, AttachedRuns
 from cyme.monitoring.recent_tasks import RecentTasks
 from cyme.monitoring.seen_task import SeenTask
 from cyme.store.records import RecordStore
-from cyme.testing import WALL_S, FakeClock, MemoryStore
 from tests.monitoring.collecting import task_event
 from tests.rules.accounts.story import Story
+from tests.support import WALL_S, FakeClock, MemoryStore
 
 LOCATIONS = {"w1@b1": WorkerLocation("w1", "shop", "b1"), "celery@pod": WorkerLocation(app="shop")}
 

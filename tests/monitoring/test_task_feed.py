@@ -9,10 +9,10 @@ from cyme.monitoring import task_feed
 from cyme.monitoring.listing.filters import NOWHERE, WorkerLocation
 from cyme.monitoring.recent_tasks import RecentTasks
 from cyme.monitoring.task_feed import KEPT_MAX, PER_S_MAX, SUBSCRIPTION_LIFE_S, TaskFeed, TaskPage
-from cyme.testing import FakeClock
 from tests.controller.house import BROKER
 from tests.controller.town import Town
 from tests.monitoring.collecting import collector, gone, judge, judged, task_event
+from tests.support import FakeClock
 from tests.waiting import eventually
 
 #: The place before all events.

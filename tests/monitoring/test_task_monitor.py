@@ -12,11 +12,11 @@ from cyme.monitoring.positions import position_of
 from cyme.monitoring.tasks import SentTasks
 from cyme.monitoring.workflows import Ties
 from cyme.peers.peers import Peers
-from cyme.testing import WALL_S
 from tests.controller.house import BROKER, House
 from tests.doubles import double
 from tests.monitoring.collecting import judge, task_event
 from tests.monitoring.history.tasks import writer
+from tests.support import WALL_S
 from tests.waiting import eventually
 
 

@@ -11,9 +11,9 @@ from importlib import metadata
 
 import pytest
 
-from cyme.testing.days import UNTROUBLED
 from tests.house.checkout import ROOT
 from tests.own_servers import BUNDLED_VALKEY, program
+from tests.support.days import UNTROUBLED
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 

@@ -7,8 +7,8 @@ from cyme.models.branches import BranchInfo, BranchState
 from cyme.peers.failures import UNSENT_S, Failures
 from cyme.peers.late_branches import late_branches
 from cyme.peers.peers import Peers
-from cyme.testing import FakeMembers
 from tests.doubles import stub
+from tests.support import FakeMembers
 
 
 @pytest.fixture

@@ -5,7 +5,7 @@ from cyme.errors import Unavailable
 from cyme.models.branches import BranchInfo
 from cyme.peers.duty import Duty
 from cyme.peers.peers import Peers
-from cyme.testing import FakeMembers
+from tests.support import FakeMembers
 from tests.waiting import eventually
 
 #: An app that needs no step. The duty drops it in its next pass over the apps.

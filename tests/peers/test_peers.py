@@ -5,7 +5,7 @@ from cyme.errors import Conflict, NotSupported, OwnerUnreachable
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.peers.peers import Peers
 from cyme.peers.remote import remote
-from cyme.testing import FakeMembers
+from tests.support import FakeMembers
 
 KEY = "releases of shop"  # it ranks the branches c, b, a, e, d
 

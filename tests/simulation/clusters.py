@@ -5,15 +5,15 @@ from __future__ import annotations
 import pytest
 
 from cyme.hosting.cluster.protocol.ownership_policy import OwnershipPolicy
-from cyme.testing.simulation.machines import Phase
-from cyme.testing.simulation.network import Weather
-from cyme.testing.simulation.quiescence import (
+from tests.support.simulation.machines import Phase
+from tests.support.simulation.network import Weather
+from tests.support.simulation.quiescence import (
     Rule,
     everybody_acts,
     members_are_what_they_are,
     views_are_equal,
 )
-from cyme.testing.simulation.world import World
+from tests.support.simulation.world import World
 
 SEED = 20
 APP = ("app", "shop")

@@ -6,7 +6,8 @@ from statistics import median
 
 import pytest
 
-from cyme.testing.days import (
+from cyme.values import asdict, replace
+from tests.support.days import (
     UNTROUBLED,
     ErrorKind,
     FaultKind,
@@ -18,8 +19,7 @@ from cyme.testing.days import (
     Traffic,
     generate,
 )
-from cyme.testing.days.setups import WEIGHTS
-from cyme.values import asdict, replace
+from tests.support.days.setups import WEIGHTS
 
 
 @pytest.fixture(scope="module")
@@ -29,7 +29,9 @@ def days():
 
 @pytest.mark.processes
 def test_a_seed_gives_the_same_day_in_every_process():
-    code = "from cyme.testing.days import *; d = generate(0); print((d, *d.traffic.jobs()), end='')"
+    code = (
+        "from tests.support.days import *; d = generate(0); print((d, *d.traffic.jobs()), end='')"
+    )
     other = subprocess.check_output(
         [sys.executable, "-c", code], env={**os.environ, "PYTHONHASHSEED": "7"}, text=True
     )

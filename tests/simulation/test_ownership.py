@@ -1,8 +1,6 @@
 """Who runs an instance when branches die, pause, part, come back and move things about."""
 
 from cyme.models.branches import BranchState
-from cyme.testing.simulation.network import split
-from cyme.testing.simulation.transcript import Transcript
 from tests.simulation.clusters import (
     formed,
     held,
@@ -11,6 +9,8 @@ from tests.simulation.clusters import (
     seconds_until,
     with_instances,
 )
+from tests.support.simulation.network import split
+from tests.support.simulation.transcript import Transcript
 
 
 def test_the_home_takes_its_instance_back_when_it_returns_and_it_runs_all_the_while():

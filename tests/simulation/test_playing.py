@@ -7,7 +7,8 @@ from contextlib import contextmanager
 import gevent
 import pytest
 
-from cyme.testing.days import (
+from cyme.values import replace
+from tests.support.days import (
     Burst,
     ErrorKind,
     Fault,
@@ -18,13 +19,12 @@ from cyme.testing.days import (
     Traffic,
     generate,
 )
-from cyme.testing.playing.branch import running
-from cyme.testing.playing.code import Code, Discard, TaskCode
-from cyme.testing.playing.defects import Defect
-from cyme.testing.playing.player import Player
-from cyme.testing.playing.scene import workdir_of
-from cyme.testing.playing.virtual_time import virtual_time
-from cyme.values import replace
+from tests.support.playing.branch import running
+from tests.support.playing.code import Code, Discard, TaskCode
+from tests.support.playing.defects import Defect
+from tests.support.playing.player import Player
+from tests.support.playing.scene import workdir_of
+from tests.support.playing.virtual_time import virtual_time
 
 ERROR = ErrorKind("KeyError", "prepare")
 KIND = TaskKind(name="shop.pay", queues=("q0",), median_s=0.1, sigma=0.0)

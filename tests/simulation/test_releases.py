@@ -7,12 +7,12 @@ from cyme.models import releases
 from cyme.models.changes import next_version
 from cyme.models.records import ReleaseState, merging
 from cyme.models.releases import meaning, steps
-from cyme.testing.__main__ import main
-from cyme.testing.simulation import releases as simulated
-from cyme.testing.simulation.release_scenario import violation_of
-from cyme.testing.simulation.run import simulate
 from cyme.values import replace
 from tests.simulation.clusters import with_seeds
+from tests.support.__main__ import main
+from tests.support.simulation import releases as simulated
+from tests.support.simulation.release_scenario import violation_of
+from tests.support.simulation.run import simulate
 
 SEEDS = range(60)
 

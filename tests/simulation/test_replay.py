@@ -7,16 +7,16 @@ from functools import partial
 
 import pytest
 
-from cyme.testing.__main__ import main
-from cyme.testing.simulation.run import shrink, simulate
 from tests.simulation.test_rules import SettlesTwice
+from tests.support.__main__ import main
+from tests.support.simulation.run import shrink, simulate
 
 
 @pytest.mark.parametrize("salt", ["1", "2"])
 @pytest.mark.long
 def test_a_run_does_not_depend_on_the_process_that_it_is_in(salt):
     # Sets of names have another order in every process that salts its hashes.
-    program = "from cyme.testing.simulation.run import simulate; print(simulate(11).digest)"
+    program = "from tests.support.simulation.run import simulate; print(simulate(11).digest)"
     done = subprocess.run(
         [sys.executable, "-c", program],
         env={**os.environ, "PYTHONHASHSEED": salt},
@@ -48,7 +48,7 @@ def a_broken_run():
 
 def test_the_program_fails_where_a_rule_is_broken(monkeypatch, capsys):
     broken = a_broken_run()
-    monkeypatch.setattr("cyme.testing.__main__.simulate", partial(simulate, node=SettlesTwice))
+    monkeypatch.setattr("tests.support.__main__.simulate", partial(simulate, node=SettlesTwice))
     assert main(["--seed", str(broken.seed), "--quiet"]) == 1
     assert f"VIOLATION: {broken.violation}" in capsys.readouterr().out
 
@@ -64,7 +64,7 @@ def test_a_run_that_breaks_a_rule_is_made_as_short_as_can_be():
 
 def test_the_program_runs_without_gevent():
     program = (
-        "import sys; import cyme.testing.__main__; "
+        "import sys; import tests.support.__main__; "
         "print([name for name in ('gevent', 'zmq', 'celery', 'falcon') if name in sys.modules])"
     )
     done = subprocess.run(

@@ -7,12 +7,12 @@ from cyme.hosting.cluster.protocol.messages import Call, Heartbeat
 from cyme.hosting.cluster.protocol.node import Node
 from cyme.models.branches import BranchState
 from cyme.models.records import Instance, Stamp, WorkerSpec
-from cyme.testing.simulation.network import split
-from cyme.testing.simulation.quiescence import unrest, views_are_equal
-from cyme.testing.simulation.run import simulate
-from cyme.testing.simulation.watch import Violation, bound_s
 from cyme.values import replace
 from tests.simulation.clusters import APP, formed, record, with_instances
+from tests.support.simulation.network import split
+from tests.support.simulation.quiescence import unrest, views_are_equal
+from tests.support.simulation.run import simulate
+from tests.support.simulation.watch import Violation, bound_s
 
 
 class FailsAtACall(Node):

@@ -10,9 +10,6 @@ import pytest
 
 from cyme.hosting.cluster.codec import wire
 from cyme.models.branches import BranchState
-from cyme.testing.simulation.network import split
-from cyme.testing.simulation.transcript import Transcript
-from cyme.testing.simulation.world import World
 from tests.simulation.clusters import (
     PATIENT,
     SEED,
@@ -22,6 +19,9 @@ from tests.simulation.clusters import (
     seconds_until,
     with_instances,
 )
+from tests.support.simulation.network import split
+from tests.support.simulation.transcript import Transcript
+from tests.support.simulation.world import World
 
 DEATH_S = 10.0
 HEAL_S = 15.0

@@ -2,9 +2,9 @@
 
 import pytest
 
-from cyme.testing.simulation.schedules import Simulation
-from cyme.testing.simulation.watch import Violation
 from tests.simulation.clusters import with_seeds
+from tests.support.simulation.schedules import Simulation
+from tests.support.simulation.watch import Violation
 
 
 @with_seeds(60, rare=300)

@@ -2,8 +2,8 @@
 
 import pytest
 
-from cyme.testing.simulation.run import simulate
 from tests.simulation.clusters import with_seeds
+from tests.support.simulation.run import simulate
 
 SOAKED_SEEDS = 2_000
 SOAKED_SEEDS_PER_TEST = 500

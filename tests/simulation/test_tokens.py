@@ -6,10 +6,10 @@ Every run of the simulator checks that. These have only the faults that take bra
 from random import Random
 
 from cyme.features.tokens.catch_up import CatchUp
-from cyme.testing.simulation import tokens
-from cyme.testing.simulation.run import events_of, simulate
 from cyme.values import replace
 from tests.simulation.clusters import formed, with_seeds
+from tests.support.simulation import tokens
+from tests.support.simulation.run import events_of, simulate
 
 ABSENCES = ("crash", "power", "pause", "freeze", "leave", "split", "disk")
 

@@ -4,9 +4,9 @@ import pytest
 
 from cyme.hosting.cluster.protocol.node import Node
 from cyme.models.records import tombstones
-from cyme.testing.simulation.turnover import replace_machine, return_after_months
-from cyme.testing.simulation.watch import Violation
 from tests.simulation.clusters import PATIENT, formed, with_instances
+from tests.support.simulation.turnover import replace_machine, return_after_months
+from tests.support.simulation.watch import Violation
 
 
 def test_the_twentieth_replacement_is_as_quick_as_the_first():

@@ -4,8 +4,8 @@ import os
 
 import pytest
 
-from cyme.testing.days.weeks import WORKLOADS, Flaw, Strategy, generate_week
-from cyme.testing.playing.weeks.pipeline import play
+from tests.support.days.weeks import WORKLOADS, Flaw, Strategy, generate_week
+from tests.support.playing.weeks.pipeline import play
 
 #: A whole week, which is 604800, takes about three hours.
 SOAKED_S = int(os.environ.get("CYME_TEST_WEEK_S", "10800"))

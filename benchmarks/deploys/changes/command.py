@@ -24,8 +24,8 @@ from benchmarks.run import ROOT, BenchmarkFailed, Run
 from benchmarks.verdicts.edits import Edit, Harm
 from benchmarks.verdicts.results import Edited, Harmful
 from cyme.client import ClientError
-from cyme.testing.days import generate
-from cyme.testing.days.setups import UNTROUBLED
+from tests.support.days import generate
+from tests.support.days.setups import UNTROUBLED
 
 #: A release that could not be played has None.
 Results = Mapping[Plan, Edited | Harmful | None]

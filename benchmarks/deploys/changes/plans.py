@@ -8,8 +8,8 @@ from itertools import cycle, islice
 from pathlib import Path
 
 from benchmarks.verdicts.edits import Edit, Harm
-from cyme.testing.days.chance import stream
-from cyme.testing.days.habits import MB
+from tests.support.days.chance import stream
+from tests.support.days.habits import MB
 
 WORKERS = 2
 SLOTS = 4

@@ -23,7 +23,7 @@ from cyme.branch.registry import running
 from cyme.client import Client
 from cyme.models.records import ReleaseState
 from cyme.models.releases import OPEN
-from cyme.testing.days.chance import stream
+from tests.support.days.chance import stream
 
 APP = "shop"
 LETTERS_PER_S = 0.5

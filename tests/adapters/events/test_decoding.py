@@ -10,6 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cyme.brokers.events.decoding import BATCH_MAX, MESSAGE_BYTES_MAX, events_in, events_in_envelope
+from cyme.brokers.events.own_states import own_state
 from cyme.models.task_events import (
     EXPIRED,
     TRACEBACK_CHARS_MAX,
@@ -382,3 +383,9 @@ def test_a_state_of_a_task_is_also_read_from_a_batch():
     body = json.dumps([{"type": "task-progress", "uuid": "u1", "done": 3}])
     [event] = events_in(body, "application/json", NOW)
     assert event.own_state.state == "PROGRESS"
+
+
+@pytest.mark.parametrize(("uuid", "state"), [("", "PROGRESS"), ("t", "card=4111"), ("t", "x" * 41)])
+def test_an_own_state_is_a_few_plain_words_about_a_task(uuid, state):
+    assert own_state("t", "PROGRESS", "")
+    assert own_state(uuid, state, "") is None

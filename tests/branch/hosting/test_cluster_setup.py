@@ -12,9 +12,9 @@ from cyme.hosting.cluster.sockets.links import ZmqLinks
 from cyme.models.branches import BranchInfo
 from cyme.peers.peers import Peers
 from cyme.settings import Address, Loaded, Settings
-from cyme.testing import FakeMembers
 from tests.branch.parts import base_in
 from tests.doubles import double, recorder
+from tests.support import FakeMembers
 
 
 @pytest.fixture

@@ -14,9 +14,9 @@ from cyme.errors import SettingsError
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.peers.peers import Peers
 from cyme.settings import Settings
-from cyme.testing import FakeMembers
 from tests.api.echo import serving
 from tests.client.scripts import fake_time
+from tests.support import FakeMembers
 
 DEAD = BranchState.FAILED
 

@@ -12,9 +12,9 @@ from cyme.brokers.connection.serializers import Serialized, read
 from cyme.brokers.control import event_switch
 from cyme.brokers.control.event_switch import RabbitEventSwitch
 from cyme.models.records import Broker, BrokerOptions
-from cyme.testing.clock import FakeClock
 from tests.launches import unique
 from tests.own_servers import rabbitmq_server
+from tests.support.clock import FakeClock
 from tests.waiting import eventually
 
 ON_A_SERVER = [pytest.mark.slow, pytest.mark.long, pytest.mark.processes, pytest.mark.timeout(300)]

@@ -10,9 +10,9 @@ from cyme.branch import registry
 from cyme.cli.dev import branch as module
 from cyme.cli.dev.branch import DevBranch
 from cyme.cli.exits import CommandFailed, Exit
-from cyme.testing import FakeClock
 from tests.cli.dev.projects import write
 from tests.doubles import double
+from tests.support import FakeClock
 
 
 class Machine:

@@ -15,10 +15,10 @@ from cyme.cli.exits import CommandFailed
 from cyme.cli.project.interpreters import Interpreter
 from cyme.client import App, Apps, Client, Instances, Queues, Schedule, Schedules
 from cyme.client.replies.releases import ApplicationInfo
-from cyme.testing import FakeClock
 from tests.cli.dev.projects import read, write
 from tests.cli.replies import instance, model
 from tests.doubles import double
+from tests.support import FakeClock
 
 PYTHON = Interpreter("/shop/.venv/bin/python", "the project's environment")
 SHOP = "app = Celery()\nexport.apply_async(queue='celery')\nexport.apply_async(queue='pdf')"

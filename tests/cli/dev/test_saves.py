@@ -3,8 +3,8 @@
 import pytest
 
 from cyme.cli.dev import saves
-from cyme.testing import FakeClock
 from tests.cli.dev.projects import write
+from tests.support import FakeClock
 
 
 @pytest.fixture

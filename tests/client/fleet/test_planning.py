@@ -246,3 +246,7 @@ def test_what_is_reset_is_gone_afterwards():
 
 def test_the_url_of_an_option_is_masked_and_its_name_is_kept():
     assert masked_text("-E --to=redis://me:hush@db") == "-E --to=redis://me:********@db"
+
+
+def test_the_url_in_an_option_is_masked():
+    assert masked_text("--broker=redis://me:hush@db/0") == "--broker=redis://me:********@db/0"

@@ -19,7 +19,6 @@ from cyme.features.diagnosis.rules.observations import observed
 from cyme.features.mutes.rules import Mute, marked
 from cyme.models.alerts import Alert, AlertKind
 from cyme.models.branches import BranchState
-from cyme.testing import FakeClock
 from cyme.values import replace
 from tests.controller.house import BROKER
 from tests.doubles import spy
@@ -27,6 +26,7 @@ from tests.features.alerts.lookout import Lookout, Pager
 from tests.features.alerts.test_alerting import ALERT
 from tests.features.alerts.test_incidents import BROKEN, run, states
 from tests.features.test_mirroring import Store
+from tests.support import FakeClock
 
 
 @pytest.fixture

@@ -7,9 +7,9 @@ import pytest
 from cyme.errors import StorageUnavailable
 from cyme.features.cancelling import file as cancelled_tasks
 from cyme.features.cancelling.file import CancelledTasks
-from cyme.testing import WALL_S, FakeClock
 from cyme.worker_protocol.cancelled_ids import tombstone_of
 from tests.store.conftest import small_disk  # noqa: F401 - a fixture
+from tests.support import WALL_S, FakeClock
 
 
 @pytest.fixture

@@ -11,12 +11,12 @@ from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.running_workers import WorkerProfile
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.monitoring.listing.filters import TaskFilter
-from cyme.testing import WALL_S
 from cyme.values import replace
 from cyme.worker_protocol.cancelled_ids import is_scope_entry
 from tests.controller.house import BROKER
 from tests.controller.town import put, running_application
 from tests.rules.test_application import ANSWER
+from tests.support import WALL_S
 
 W1 = "w1@b2"
 

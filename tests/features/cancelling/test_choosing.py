@@ -11,11 +11,11 @@ from cyme.models.records import Broker
 from cyme.models.running_workers import Presence, RunningWorker
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.monitoring.listing.filters import TaskFilter
-from cyme.testing import WALL_S
 from cyme.values import replace
 from tests.controller.house import BROKER
 from tests.doubles import spy
 from tests.features.cancelling.test_cancelling import W1, cancel, cancelled, mails, town  # noqa: F401 - a fixture
+from tests.support import WALL_S
 
 # ruff: noqa: F811 - the tests take the imported fixture
 

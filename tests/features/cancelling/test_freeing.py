@@ -4,9 +4,9 @@ import pytest
 
 from cyme.models.branches import BranchState
 from cyme.models.task_events import WorkerEvent
-from cyme.testing import WALL_S
 from cyme.worker_protocol.cancelled_ids import tombstone_of
 from tests.controller.house import BROKER
+from tests.support import WALL_S
 
 
 @pytest.fixture(autouse=True)

@@ -13,10 +13,10 @@ from cyme.features.tasks.use_cases import SELECTED_MAX, TaskReports
 from cyme.models.records import Broker
 from cyme.monitoring.listing.filters import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
-from cyme.testing import WALL_S
 from cyme.worker_protocol.commands import CANCELLED_AT, FROM_BRANCH
 from tests.controller.house import BROKER, OPERATOR, Acting
 from tests.doubles import double, recorder, stub
+from tests.support import WALL_S
 
 OTHER = Broker("redis://127.0.0.1:7001/0")
 

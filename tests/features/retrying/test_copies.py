@@ -11,10 +11,10 @@ from cyme.models.records import Broker
 from cyme.models.tasks import KeptDetails
 from cyme.models.workers import EarlierWorker
 from cyme.monitoring.listing.filters import TaskFilter
-from cyme.testing.tasks import FakeFailedTasks
 from tests.controller.house import BROKER
 from tests.doubles import double
 from tests.features.workers.fleet import watched  # noqa: F401 - a fixture
+from tests.support.tasks import FakeFailedTasks
 from tests.waiting import eventually
 
 OWN = {"worker": "w1@b1", "instance_app": "shop"}

@@ -5,9 +5,9 @@ import pytest
 from cyme.errors import NotSupported, OwnerUnreachable
 from cyme.models.branches import BranchState
 from cyme.monitoring.listing.filters import TaskFilter
-from cyme.testing.tasks import FakeFailedTasks
 from tests.controller.house import BROKER
 from tests.controller.town import create
+from tests.support.tasks import FakeFailedTasks
 
 
 @pytest.fixture

@@ -12,9 +12,9 @@ from cyme.features.retrying.run import RetryRun
 from cyme.models.access import Caller, Role
 from cyme.models.records import Broker
 from cyme.monitoring.listing.filters import TaskFilter
-from cyme.testing.tasks import FakeFailedTasks
 from tests.controller.house import BROKER
 from tests.doubles import recorder, spy
+from tests.support.tasks import FakeFailedTasks
 
 
 @pytest.fixture

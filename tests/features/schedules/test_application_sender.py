@@ -12,10 +12,10 @@ from cyme.features.schedules.unsent import UnsentRuns
 from cyme.models.moments import Moments
 from cyme.models.prepared_tasks import Sending, SendingPlan, with_plan
 from cyme.models.records import Broker
-from cyme.testing.clock import WALL_S, FakeClock
 from tests.features.schedules import test_broker_schedules
 from tests.features.schedules.broker import FakeLease
 from tests.features.schedules.test_broker_schedules import MESSAGE, schedule
+from tests.support.clock import WALL_S, FakeClock
 from tests.waiting import eventually
 
 ground = test_broker_schedules.ground

@@ -13,8 +13,8 @@ from cyme.features.schedules.unsent import UnsentRuns
 from cyme.models.moments import Moments
 from cyme.models.prepared_tasks import PreparedTask, Sending
 from cyme.models.records import AppName, Broker, Schedule, ScheduleName, Stamp
-from cyme.testing.clock import WALL_S, FakeClock
 from tests.features.schedules.broker import FakeBroker, FakeLease
+from tests.support.clock import WALL_S, FakeClock
 from tests.waiting import eventually
 
 MESSAGE = PreparedTask(

@@ -12,7 +12,7 @@ from cyme.models.moments import Moments
 from cyme.models.prepared_tasks import PreparedTask
 from cyme.models.records import PLAIN, BranchId, Broker
 from cyme.peers.peers import Peers
-from cyme.testing import FakeClock, FakeMembers
+from tests.support import FakeClock, FakeMembers
 
 REQUEST = LeaseRequest("candidate")
 SENT = Moments({"shop": 100.0})

@@ -13,11 +13,11 @@ from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.monitoring.recent_tasks import RecentTasks
 from cyme.monitoring.vitals import QueueVitals
 from cyme.store.records import RecordStore
-from cyme.testing import FakeClock, MemoryStore
-from cyme.testing.clock import WALL_S
 from cyme.values import replace
 from tests.features.schedules.test_broker_schedules import schedule
 from tests.features.schedules.test_scheduler import app
+from tests.support import FakeClock, MemoryStore
+from tests.support.clock import WALL_S
 from tests.waiting import replace_own_sleep
 
 HOURLY = schedule(every_s=3600.0)

@@ -9,10 +9,10 @@ from cyme.features.schedules.run_sender import MOVE_S, RunSender, ScheduledApp, 
 from cyme.features.schedules.unsent import UnsentRuns
 from cyme.models.moments import Moments
 from cyme.models.records import Broker
-from cyme.testing.clock import WALL_S, FakeClock
 from tests.doubles import spy
 from tests.features.schedules.broker import FakeBroker, FakeLease
 from tests.features.schedules.test_broker_schedules import schedule
+from tests.support.clock import WALL_S, FakeClock
 
 BROKER = Broker("redis://127.0.0.1:1/0")
 SHOP = {"shop": ScheduledApp(key="shop@0", broker=BROKER)}

@@ -16,12 +16,12 @@ from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.records import App, AppName, BranchId, Broker, Stamp, WorkerSpec
 from cyme.peers.peers import Peers
 from cyme.store.records import RecordStore
-from cyme.testing import FakeClock, MemoryStore
-from cyme.testing.clock import WALL_S
-from cyme.testing.cluster import FakeMembers
 from cyme.values import replace
 from tests.features.schedules.broker import FakeBroker, FakeLease
 from tests.features.schedules.test_broker_schedules import schedule
+from tests.support import FakeClock, MemoryStore
+from tests.support.clock import WALL_S
+from tests.support.cluster import FakeMembers
 from tests.waiting import eventually
 
 OLD, NEW = Broker("redis://127.0.0.1:1/0"), Broker("redis://127.0.0.1:2/0")

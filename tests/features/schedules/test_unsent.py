@@ -6,8 +6,8 @@ import pytest
 
 from cyme.features.schedules.rules.timetable import Run, key_of
 from cyme.features.schedules.unsent import REFUSAL_REPORTED_FOR_S, UnsentRuns
-from cyme.testing import WALL_S, FakeClock
 from tests.features.schedules.test_broker_schedules import schedule
+from tests.support import WALL_S, FakeClock
 
 
 @pytest.fixture

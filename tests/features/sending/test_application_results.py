@@ -6,9 +6,9 @@ from cyme.models.application import ApplicationSource
 from cyme.models.records import Broker
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.models.tasks import PENDING, TaskOutcome, TaskState
-from cyme.testing import WALL_S
 from tests.controller.house import BROKER
 from tests.controller.town import running_application
+from tests.support import WALL_S
 
 PYTHON = "/srv/venv/bin/python"
 DONE = TaskOutcome(state=TaskState.SUCCESS, result=3)

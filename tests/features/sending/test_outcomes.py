@@ -10,8 +10,8 @@ from cyme.models.task_ids import CHANCE_BYTES, task_id
 from cyme.models.tasks import PENDING, TaskOutcome, TaskState
 from cyme.monitoring.attempts.heard import WHY_LOST
 from cyme.monitoring.vitals import TaskSighting
-from cyme.testing import WALL_S
 from tests.doubles import double, stub
+from tests.support import WALL_S
 
 DONE = TaskOutcome(state=TaskState.SUCCESS, result=3)
 FAILED = TaskOutcome(state=TaskState.FAILURE, result="no")

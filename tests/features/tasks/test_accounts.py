@@ -8,11 +8,11 @@ from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.monitoring.accounts.record import Accounts
 from cyme.monitoring.accounts.storage import AccountFile, decoded, encoded
 from cyme.monitoring.accounts.worker_counts import Interval
-from cyme.testing.clock import FakeClock
 from cyme.values import replace
 from tests.features.workers.fleet import ATTACHED
 from tests.hosting.deploys.test_releases import town  # noqa: F401
 from tests.rules.accounts.story import Story
+from tests.support.clock import FakeClock
 
 
 def loaded(path, record=None):

@@ -13,11 +13,11 @@ from cyme.models.access import Caller, Role
 from cyme.monitoring.attempts.attempt import ATTEMPTS_MAX, Attempt, Cause
 from cyme.monitoring.history.writer import DAY_S
 from cyme.monitoring.listing.filters import TaskFilter
-from cyme.testing import WALL_S
-from cyme.testing.tasks import FailedTask, FakeFailedTasks
 from tests.controller.house import BROKER
 from tests.features.tasks.test_task_search import hand_over, town  # noqa: F401 - a fixture
 from tests.monitoring.collecting import collector, task_event
+from tests.support import WALL_S
+from tests.support.tasks import FailedTask, FakeFailedTasks
 
 # ruff: noqa: F811
 

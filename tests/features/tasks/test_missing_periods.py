@@ -9,12 +9,12 @@ from cyme.models.records import Broker
 from cyme.monitoring.missing_periods import IN_FLIGHT_S, Reason, Span
 from cyme.monitoring.task_charts import ChartFilter
 from cyme.peers.late_branches import late_branches
-from cyme.testing import WALL_S
 from tests.controller.house import BROKER
 from tests.controller.town import Town, put
 from tests.doubles import stub
 from tests.monitoring.collecting import collector, judged
 from tests.monitoring.history.tasks import writer
+from tests.support import WALL_S
 
 OTHER = Broker("redis://127.0.0.1:7001/0")
 KEPT_S = 1000.0

@@ -8,13 +8,13 @@ from cyme.monitoring.failure_groups import failure_id
 from cyme.monitoring.listing.filters import TaskCount, TaskFilter, WorkerLocation
 from cyme.monitoring.listing.orders import TaskOrder
 from cyme.monitoring.vitals import TaskSighting
-from cyme.testing import WALL_S
 from tests.controller.house import BROKER
 from tests.doubles import stub
 from tests.features.shop import made_shop  # noqa: F401 - a fixture
 from tests.features.tasks import test_task_search
 from tests.features.tasks.test_task_search import hear
 from tests.monitoring.collecting import collector, task_event
+from tests.support import WALL_S
 
 town = test_task_search.town
 

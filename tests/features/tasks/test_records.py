@@ -7,12 +7,12 @@ from msgspec import structs
 
 from cyme.brokers.events.decoding import events_in
 from cyme.monitoring.listing.filters import TaskFilter
-from cyme.testing import WALL_S
 from cyme.text.arguments import Unmasked
 from tests.controller.house import BROKER
 from tests.features.tasks.test_attempts import forget
 from tests.features.tasks.test_task_search import town  # noqa: F401 - a fixture
 from tests.monitoring.collecting import collector, task_event
+from tests.support import WALL_S
 
 # ruff: noqa: F811
 

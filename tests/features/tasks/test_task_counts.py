@@ -9,11 +9,11 @@ from cyme.monitoring.failure_groups import failure_id
 from cyme.monitoring.history import search
 from cyme.monitoring.listing.filters import TaskCount, TaskFilter
 from cyme.monitoring.periods import minutes_of
-from cyme.testing import WALL_S
 from tests.controller.house import BROKER
 from tests.doubles import recorder, spy, stub
 from tests.features.tasks.test_task_search import hand_over, hear, pages, town  # noqa: F401 - a fixture
 from tests.monitoring.collecting import collector, gone, task_event
+from tests.support import WALL_S
 
 
 @pytest.fixture

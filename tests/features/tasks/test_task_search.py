@@ -8,11 +8,11 @@ from cyme.monitoring.listing import merging
 from cyme.monitoring.listing.filters import CURED, TaskFilter
 from cyme.monitoring.listing.orders import TaskOrder
 from cyme.monitoring.task_charts import ChartFilter
-from cyme.testing import WALL_S
 from tests.controller.house import BROKER
 from tests.controller.town import Town
 from tests.monitoring.collecting import collector, judged, leave, task_event
 from tests.monitoring.history.tasks import writer
+from tests.support import WALL_S
 
 
 @pytest.fixture

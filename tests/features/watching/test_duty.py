@@ -10,12 +10,12 @@ from cyme.models.access import Caller, Role
 from cyme.models.groups import GROUP_KEPT_S
 from cyme.models.records import Broker
 from cyme.store.groups import stored_groups
-from cyme.testing.brokers import FakeControl
 from cyme.values import replace
 from tests.controller.house import BROKER
 from tests.doubles import spy
 from tests.features.workers.fleet import ATTACHED, NODE, Fleet, watched  # noqa: F401 - a fixture
 from tests.features.workers.test_identity import send, stated
+from tests.support.brokers import FakeControl
 
 BILLING = replace(ATTACHED, app="billing")
 ELSEWHERE = Broker("redis://127.0.0.1:7001/0")

@@ -11,7 +11,6 @@ from cyme.models.access import Caller, Role
 from cyme.models.running_workers import Announcement, Presence
 from cyme.store.groups import stored_groups
 from cyme.store.pauses import QueuePause, Taking, stored_pauses
-from cyme.testing.brokers import FakeControl
 from cyme.values import replace
 from cyme.worker_protocol.stored_rules.documents import packed, pauses_document
 from tests.controller.house import OPERATOR
@@ -19,6 +18,7 @@ from tests.doubles import recorder, spy, stub
 from tests.features.test_mirroring import Store
 from tests.features.workers.fleet import Fleet, watched  # noqa: F401 - a fixture
 from tests.features.workers.test_identity import send, stated
+from tests.support.brokers import FakeControl
 
 CALL = {"caller": OPERATOR, "timeout_s": 5.0}
 ATTACHED = Announcement("shop", additions=frozenset({"pause", "rules"}))

@@ -16,9 +16,9 @@ from cyme.hosting.cluster.protocol.actions import Perform
 from cyme.hosting.cluster.rpc import RpcServer
 from cyme.models.branches import BranchVitals
 from cyme.store.records import RecordStore
-from cyme.testing import FakeClock, MemoryStore
 from tests.doubles import double
 from tests.rules.cluster import known
+from tests.support import FakeClock, MemoryStore
 
 
 def refused_of(batch, store):

@@ -12,8 +12,8 @@ from cyme.hosting.cluster.sockets.channel import Traffic
 from cyme.hosting.cluster.sockets.curve import Keys
 from cyme.hosting.cluster.sockets.discovery import FOUND_PERIOD_S, Beacon, Signature
 from cyme.hosting.cluster.sockets.multicast import GROUP, PORT, Interface, Multicast, interfaces
-from cyme.testing import FakeClock
 from tests.doubles import double
+from tests.support import FakeClock
 
 KEYS = Keys.derived(b"a secret that is long enough for it", "shop")
 OTHER_KEYS = Keys.derived(b"another secret, just as long as that", "shop")

@@ -3,7 +3,7 @@
 from cryptography import x509
 
 from cyme.hosting.cluster.authority import Authority
-from cyme.testing.clock import WALL_S
+from tests.support.clock import WALL_S
 
 
 def test_a_name_that_no_certificate_can_have_is_left_out():

@@ -28,11 +28,11 @@ from cyme.hosting.cluster.rpc import PERFORMING_MAX
 from cyme.models.branches import BranchVitals
 from cyme.peers.remote import CALLS, RemoteCall
 from cyme.store.records import RecordStore
-from cyme.testing import FakeClock, MemoryStore
 from cyme.values import replace
 from tests.doubles import double
 from tests.rules.cluster import known
 from tests.rules.cluster.nodes import beat, gossip_item, hello, profile, sender, statement
+from tests.support import FakeClock, MemoryStore
 from tests.waiting import eventually
 
 TAG = wire.cluster_tag("test")

@@ -9,7 +9,7 @@ from cyme.errors import StorageFull
 from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.hosting.cluster import background
 from cyme.hosting.cluster.background import KnownAddresses
-from cyme.testing import FakeClock
+from tests.support import FakeClock
 from tests.waiting import eventually
 
 ONE, OTHER = {"tcp://one:1": "b1"}, {"tcp://other:1": "b2"}

@@ -18,9 +18,9 @@ from cyme.models.records import EPOCH_STAMP, App, Broker, Instance, ReleaseState
 from cyme.models.records import WorkerSpec as Spec
 from cyme.models.workers import Launch
 from cyme.store.records import RecordStore
-from cyme.testing import FakeClock, FakeControls, FakeMachine, FakeWorkers, MemoryStore
 from cyme.values import replace
 from tests.rules.releases.samples import NEW, deploy
+from tests.support import FakeClock, FakeControls, FakeMachine, FakeWorkers, MemoryStore
 
 BROKER = Broker("redis://:secret@127.0.0.1:6379/0")
 OTHER_BROKER = Broker("amqp://guest:guest@127.0.0.1:5672//")

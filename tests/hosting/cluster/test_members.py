@@ -8,11 +8,11 @@ from cyme.hosting.cluster.members import ClusterMembers
 from cyme.models.branches import BranchState
 from cyme.models.status import InstanceState
 from cyme.store.records import RecordStore
-from cyme.testing import FakeClock, MemoryStore
-from cyme.testing.clock import WALL_S
 from cyme.values import replace
 from tests.hosting.cluster.samples import PROFILE
 from tests.rules import records
+from tests.support import FakeClock, MemoryStore
+from tests.support.clock import WALL_S
 
 INSTANCE = records.instance()
 

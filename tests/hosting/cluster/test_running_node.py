@@ -26,7 +26,6 @@ from cyme.hosting.cluster.protocol.messages import Answer, Call
 from cyme.hosting.cluster.protocol.node import NodeSettings
 from cyme.models.status import InstanceState
 from cyme.store.records import RecordStore
-from cyme.testing import FakeClock, MemoryStore
 from cyme.values import replace
 from tests.controller import house as _use_cases  # noqa: F401 - declares the remote calls
 from tests.doubles import double, spy
@@ -40,6 +39,7 @@ from tests.rules.cluster.nodes import (
     sender,
     statement,
 )
+from tests.support import FakeClock, MemoryStore
 
 TAG = wire.cluster_tag("test")
 

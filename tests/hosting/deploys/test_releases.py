@@ -18,10 +18,10 @@ from cyme.monitoring.accounts.worker_counts import Interval
 from cyme.monitoring.listing.filters import TaskCount
 from cyme.monitoring.performance.runs import Series
 from cyme.monitoring.vitals import TaskSighting
-from cyme.testing.brokers import FakeControl
 from cyme.values import replace
 from tests.controller.town import Town
 from tests.rules.releases.sides import took
+from tests.support.brokers import FakeControl
 from tests.waiting import eventually
 
 

@@ -10,7 +10,7 @@ import pytest
 from cyme.errors import Conflict, InvalidRequest
 from cyme.formats.archives import DIGEST_DIGITS
 from cyme.hosting.shipping import blobs as module
-from cyme.testing import FakeClock
+from tests.support import FakeClock
 
 CODE = b"the code"
 DIGEST = sha256(CODE).hexdigest()[:DIGEST_DIGITS]

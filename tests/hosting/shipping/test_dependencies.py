@@ -7,8 +7,8 @@ import pytest
 from cyme.cli.shipping.draft import _has_src_layout
 from cyme.hosting.shipping.dependencies import images, pythons
 from cyme.hosting.shipping.dependencies.finding import find, main_groups
-from cyme.hosting.shipping.dependencies.reading import read_dependencies
-from cyme.hosting.shipping.dependencies.values import Selection
+from cyme.hosting.shipping.dependencies.reading import absent_paths, read_dependencies
+from cyme.hosting.shipping.dependencies.values import Dependencies, Selection
 from cyme.hosting.shipping.programs import BuildFailed
 
 PROJECT = '[project]\nname = "shop"\n'
@@ -279,3 +279,9 @@ def test_another_python_is_a_doubt_only_if_it_has_the_best_evidence():
     assert images.not_taken({"3.13": "Dockerfile"}, "3.13.2") == ""
     assert images.not_taken(stated, "3.14.1").startswith("Dockerfile has Python 3.13, and the")
     assert "3.14, perhaps for another service" in images.not_taken(stated, "3.13.2")
+
+
+def test_a_local_package_for_another_platform_may_be_absent(tmp_path):
+    lines = ["./lib", "./windows ; sys_platform == 'win32'"]
+    asked = Dependencies(file="requirements.txt", directory=".", requirements=lines)
+    assert absent_paths(tmp_path, asked) == ["./lib"]

@@ -15,13 +15,13 @@ from cyme.models.application import Application, ApplicationSource, Declaration
 from cyme.models.broker import BrokerOptions
 from cyme.models.records import ReleaseState, WorkerSpec
 from cyme.models.status import ChangeState, InstanceState
-from cyme.testing import FakeClock, FakeWorkers
 from cyme.values import replace
 from tests.hosting.supervisor.world import BROKER
 from tests.launches import launch
 from tests.rules.records import instance
 from tests.rules.releases.samples import OLD, change
 from tests.rules.supervisor.walk import ALIVE, CHANGED, DESIRED, FAILED, PROCESS
+from tests.support import FakeClock, FakeWorkers
 
 SECRET = "hush-hush-hush"
 WELL = Memory(state=InstanceState.RUNNING, process=PROCESS, answered_since=0.0, queues=frozenset())

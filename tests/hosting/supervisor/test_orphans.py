@@ -6,9 +6,9 @@ from cyme.hosting.supervisor.orphans import CONFIRM_AFTER_S, LEAVE_ALONE_S, Orph
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.records import BranchId
 from cyme.models.status import InstanceState, InstanceStatus
-from cyme.testing import FakeMembers, FakeWorkers
 from cyme.values import replace
 from tests.hosting.supervisor.world import BRANCH, BROKER, OTHER, World, running
+from tests.support import FakeMembers, FakeWorkers
 
 THIRD = BranchId("branch3")
 

@@ -7,8 +7,8 @@ from cyme.brokers.monitors import Brokers
 from cyme.events.log import Journal
 from cyme.hosting.supervisor.rules.running import WORKS
 from cyme.models.status import InstanceState
-from cyme.testing import FakeClock, FakeControls, FakeWorkers
 from tests.hosting.supervisor.world import BRANCH, BROKER, INTERVAL_S, POLICY
+from tests.support import FakeClock, FakeControls, FakeWorkers
 from tests.waiting import eventually
 
 STRETCH = 40.0

@@ -6,7 +6,7 @@ from cyme.errors import OwnerUnreachable
 from cyme.hosting.supervisor.predecessors import FAILURES_MAX, Predecessors
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.peers.peers import Peers
-from cyme.testing import FakeMembers
+from tests.support import FakeMembers
 
 
 @pytest.fixture

@@ -9,8 +9,8 @@ from cyme.hosting.supervisor.stalls import StallMonitor
 from cyme.monitoring.queue_plan import BrokerQueues
 from cyme.monitoring.queue_poller import BrokerQueuePoller
 from cyme.monitoring.queues import QueuePollers
-from cyme.testing.brokers import FakeControl
 from tests.hosting.supervisor.world import BROKER, running
+from tests.support.brokers import FakeControl
 
 
 class Depths:

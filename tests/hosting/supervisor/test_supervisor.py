@@ -21,10 +21,10 @@ from cyme.models.records import (
     WorkerSpec,
 )
 from cyme.models.status import InstanceState
-from cyme.testing.brokers import FakeControl
 from cyme.values import replace
 from tests.hosting.supervisor.world import ADMIN, APP, BRANCH, BROKER, OTHER_BROKER, POLICY, running
 from tests.launches import by_spec
+from tests.support.brokers import FakeControl
 from tests.waiting import eventually
 
 

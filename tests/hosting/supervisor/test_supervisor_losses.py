@@ -3,9 +3,9 @@
 import pytest
 
 from cyme.models.status import InstanceState
-from cyme.testing import MemoryStore
 from cyme.values import replace
 from tests.hosting.supervisor.world import BRANCH, OTHER, OTHER_BROKER, World, prepared, running
+from tests.support import MemoryStore
 
 
 @pytest.mark.parametrize("home", [BRANCH, OTHER])

@@ -8,8 +8,8 @@ from cyme.models.branches import BranchInfo
 from cyme.models.records import BranchId
 from cyme.models.status import InstanceState
 from cyme.peers.peers import Peers
-from cyme.testing import FakeClock, FakeMembers
 from tests.hosting.supervisor.world import ADMIN, running
+from tests.support import FakeClock, FakeMembers
 
 BRANCHES = ("branch1", "branch2", "branch3")
 APPS = [f"app{number}" for number in range(12)]

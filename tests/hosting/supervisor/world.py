@@ -29,7 +29,9 @@ from cyme.models.records import (
 from cyme.models.status import InstanceState
 from cyme.peers.peers import Peers
 from cyme.store.records import RecordStore
-from cyme.testing import (
+from cyme.values import replace
+from tests.controller.house import idle_parts, service_of
+from tests.support import (
     FakeClock,
     FakeControls,
     FakeEventListeners,
@@ -40,8 +42,6 @@ from cyme.testing import (
     FakeWorkers,
     MemoryStore,
 )
-from cyme.values import replace
-from tests.controller.house import idle_parts, service_of
 
 BROKER = Broker("redis://:secret@127.0.0.1:6379/0")
 OTHER_BROKER = Broker("amqp://guest:guest@127.0.0.1:5672//")

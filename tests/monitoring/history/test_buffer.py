@@ -10,9 +10,9 @@ from cyme.monitoring.history.history import TaskHistory
 from cyme.monitoring.history.queries import HistoryQueries
 from cyme.monitoring.performance.runs import Run, Series
 from cyme.monitoring.seen_task import SeenTask
-from cyme.testing import WALL_S, FakeClock
 from tests.doubles import spy, stub
 from tests.monitoring.history.test_history import Recorder
+from tests.support import WALL_S, FakeClock
 
 RUN = Run(Series("shop", "add", 0), "u1", WALL_S)
 

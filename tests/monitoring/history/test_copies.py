@@ -12,11 +12,11 @@ from cyme.monitoring.listing.filters import TaskFilter
 from cyme.monitoring.missing_periods import Reason
 from cyme.monitoring.performance.ranking import Criterion
 from cyme.monitoring.task_charts import ChartFilter
-from cyme.testing import WALL_S
 from tests.controller.house import BROKER
 from tests.controller.town import Town
 from tests.monitoring.collecting import gone, judge, task_event
 from tests.monitoring.history.tasks import task, writer
+from tests.support import WALL_S
 from tests.waiting import eventually
 
 

@@ -11,10 +11,10 @@ from cyme.monitoring.history.copying import duty
 from cyme.monitoring.history.copying.inventories import Inventory
 from cyme.monitoring.history.volume_file import Batch
 from cyme.monitoring.history.volume_store import ALL_COPIED_FILE
-from cyme.testing import WALL_S
 from tests.controller.town import Town
 from tests.doubles import spy
 from tests.monitoring.history.tasks import task, writer
+from tests.support import WALL_S
 
 
 class Pair(Town):

@@ -5,10 +5,10 @@ import pytest
 
 from cyme.monitoring import collected, recent_tasks
 from cyme.monitoring.missing_periods import Reason
-from cyme.testing import WALL_S
 from tests.controller.house import BROKER
 from tests.monitoring.history.test_copies import open_town  # noqa: F401 - a fixture
 from tests.monitoring.history.test_overload import listed, reasons, run
+from tests.support import WALL_S
 
 
 @pytest.fixture

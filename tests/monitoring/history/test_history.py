@@ -14,8 +14,8 @@ from cyme.monitoring.performance.runs import Run, Series
 from cyme.monitoring.recent_tasks import RecentTasks
 from cyme.monitoring.task_charts import ChartFilter
 from cyme.monitoring.vitals import QueueVitals
-from cyme.testing import WALL_S, FakeClock
 from tests.monitoring.history.tasks import writer
+from tests.support import WALL_S, FakeClock
 from tests.waiting import eventually
 
 QUEUES = (

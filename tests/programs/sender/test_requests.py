@@ -13,6 +13,7 @@ from kombu.serialization import registry
 from cyme.inside.loading import Loaded
 from cyme.inside.programs.loaded_files import LoadedFiles
 from cyme.inside.programs.sender import logins, main, results, serializing
+from cyme.inside.programs.sender.results import plain
 from tests.doubles import double, stub
 from tests.programs.processes import nothing
 
@@ -81,3 +82,7 @@ def test_another_transport_is_tried_with_a_read(app):
     assert app.pool.connection.transport.driver_type == "memory"
     stub(app, "connection_for_read", side_effect=OperationalError("denied"))
     assert logins.tried_logins(app, "shop.pay")["failed"].endswith("OperationalError: denied")
+
+
+def test_bytes_in_a_result_become_text():
+    assert plain(b"caf\xc3\xa9 \xff") == "caf\xe9 \ufffd"

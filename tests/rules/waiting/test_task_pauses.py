@@ -101,3 +101,8 @@ def test_a_growing_pause_is_explained_and_is_no_fault(paused, words):
     diagnosis = with_limits(Diagnosis(), [facts])
     assert diagnosis.findings == ()
     assert words in diagnosis.state
+
+
+def test_only_a_task_with_a_printable_name_is_paused():
+    with pytest.raises(InvalidRequest, match="printable"):
+        with_pause(TaskLimit(task="pay\n"), None)

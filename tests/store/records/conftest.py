@@ -3,8 +3,8 @@
 import pytest
 
 from cyme.store.records import RecordStore
-from cyme.testing import FakeClock, MemoryStore
 from tests.store.records.known import APP, INSTANCE, QUEUE
+from tests.support import FakeClock, MemoryStore
 
 
 @pytest.fixture

@@ -9,10 +9,10 @@ from cyme.models.records import App, Instance, Queue, Stamp, tombstones
 from cyme.models.records.tombstones import TOMBSTONE_S
 from cyme.store import records as module
 from cyme.store.records import DROPPED_LOG_PERIOD_S, MERGED_MAX
-from cyme.testing import WALL_S
 from cyme.values import replace
 from tests.rules import records
 from tests.store.records.known import APP, INSTANCE, QUEUE, TAKEN, Gate
+from tests.support import WALL_S
 from tests.waiting import eventually
 
 

@@ -10,10 +10,10 @@ from hypothesis import strategies as st
 from cyme.errors import DeadlineExceeded, StorageFull
 from cyme.models.records.merging import merged
 from cyme.store.records import RecordStore
-from cyme.testing import WALL_S, FakeClock, MemoryStore
 from cyme.values import replace
 from tests.rules import records
 from tests.store.records.known import APP, INSTANCE, TAKEN, Gate
+from tests.support import WALL_S, FakeClock, MemoryStore
 from tests.waiting import eventually
 
 

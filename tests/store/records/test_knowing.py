@@ -5,11 +5,11 @@ import pytest
 from cyme.errors import DeadlineExceeded, StorageFull
 from cyme.models.changes import tombstone
 from cyme.models.records import BranchId, ReleaseState, Stamp
-from cyme.testing import WALL_S
 from cyme.values import replace
 from tests.rules import records
 from tests.rules.cluster import known
 from tests.store.records.known import APP, INSTANCE, QUEUE, TAKEN
+from tests.support import WALL_S
 
 
 def test_knows_what_the_store_had_and_nothing_else(record_store):

@@ -19,10 +19,10 @@ from cyme.monitoring.lost_task_finder import UNREAD_S
 from cyme.monitoring.recent_tasks import RecentTasks
 from cyme.monitoring.task_charts import ChartFilter
 from cyme.monitoring.vitals import QueueVitals
-from cyme.testing import WALL_S
 from tests import own_servers
 from tests.controller.town import Town, put
 from tests.monitoring.collecting import collector, judge, judged, task_event
+from tests.support import WALL_S
 from tests.system.branches import lives
 from tests.system.brokers.shop import shop_with
 from tests.system.clusters import copies, know_each_other, show

@@ -77,7 +77,7 @@ def print_records():
     print(json.dumps(records))
 
 def send(count, per_s, seed):
-    from cyme.testing.days import Flow, Span, TaskKind, Traffic
+    from tests.support.days import Flow, Span, TaskKind, Traffic
 
     def flow(share, name="work", median_s=0.02, **kind):
         kind = TaskKind(name=name, median_s=median_s, longest_s=10, priorities=6, **kind)

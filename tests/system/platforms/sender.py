@@ -5,7 +5,7 @@ import sys
 import time
 from threading import Event
 
-from cyme.testing.days import Burst, Flow, Span, TaskKind, Traffic
+from tests.support.days import Burst, Flow, Span, TaskKind, Traffic
 from tests.system.platforms.shop import app
 
 WORK = TaskKind(name="shop.work", median_s=0.1, longest_s=3)

@@ -14,8 +14,8 @@ from typing import NamedTuple
 
 import yaml
 
-from cyme.testing.days import UNTROUBLED, Burst, ErrorKind, Flow, Span, TaskKind, Traffic, generate
 from cyme.values import replace
+from tests.support.days import UNTROUBLED, Burst, ErrorKind, Flow, Span, TaskKind, Traffic, generate
 from tests.system.platforms.shop import GENERATED, app
 
 APPS = ("shop", "billing")

@@ -17,7 +17,7 @@ from urllib.parse import urlsplit
 import pytest
 import yaml
 
-from cyme.testing.days import Span
+from tests.support.days import Span
 from tests.system.marks import RABBITMQ, REDIS
 from tests.system.platforms.kubernetes import WATCH, WORKERS, Kubernetes, needs_kubernetes
 from tests.system.platforms.sites import EXAMPLES, PERIOD_S, SLOW_S

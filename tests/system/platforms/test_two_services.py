@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 import pytest
 
-from cyme.testing.days import Span
+from tests.support.days import Span
 from tests.system.marks import RABBITMQ, REDIS
 from tests.system.platforms.kubernetes import Kubernetes, needs_kubernetes
 from tests.system.platforms.services import APPS, DEPLOYMENTS, Deployment, billing_manifest

@@ -3,7 +3,7 @@
 ``node.Node`` is the state machine of one branch. It uses no clock, socket, greenlet, disk or random
 numbers. Its inputs are messages, ticks and the branch's own requests, each with the time. Its
 outputs are actions, which its driver performs in order. ``hosting.cluster.driver`` drives one node
-over ZeroMQ. ``cyme.testing.simulation`` drives hundreds over a simulated, faulty network.
+over ZeroMQ. ``tests.support.simulation`` drives hundreds over a simulated, faulty network.
 
 Each file has one concept:
 

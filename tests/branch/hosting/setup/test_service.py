@@ -15,7 +15,7 @@ from cyme.branch.hosting.setup import isolating, systemd_service, upgrading
 from cyme.branch.hosting.setup.machine import Machine
 from cyme.branch.hosting.setup.systemd_service import UNIT, SystemdService
 from cyme.errors import SettingsError, StartupError
-from tests.safeguards.accounts import SHOP, Accounts, mode_of
+from tests.accounts import SHOP, Accounts, mode_of
 
 
 class Systemd:

@@ -10,7 +10,7 @@ from cyme.hosting.supervisor.celery_multi.log_rotation import leave_log, tail
 from cyme.hosting.supervisor.celery_multi.log_since import record_size
 from cyme.models.worker_log import LINE_BYTES_MAX
 from cyme.worker_protocol import task_logs
-from tests.safeguards.accounts import SHOP, Accounts
+from tests.accounts import SHOP, Accounts
 
 
 def test_a_worker_without_a_log_leaves_no_directory(log):

@@ -1,1 +1,0 @@
-"""The promises about access, secrets and lost work. Each test fails without its check."""
