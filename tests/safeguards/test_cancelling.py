@@ -21,6 +21,7 @@ from cyme.monitoring.listing.filters import TaskFilter
 from cyme.testing import WALL_S
 from cyme.testing.surveys import FakePass
 from cyme.text.arguments import Unmasked
+from cyme.worker_protocol.cancelled_ids import is_scope_entry
 from tests.controller.house import BROKER, OPERATOR, House
 
 W1 = "w1@b1"
@@ -70,7 +71,7 @@ class Scene(House):
 
     @property
     def ids(self):
-        return set(self.cancelled.moments)
+        return {each for each in self.cancelled.moments if not is_scope_entry(each)}
 
 
 @pytest.fixture
@@ -361,4 +362,4 @@ def test_an_earlier_cancel_is_not_prolonged_while_there_is_room(scene):
     scene.cancelled.add({"earlier": WALL_S - 9})
     scene.browser.tasks = [task("earlier"), task("new")]
     scene.cancel()
-    assert scene.cancelled.moments == {"earlier": WALL_S - 9, "new": WALL_S}
+    assert scene.cancelled.moments.items() >= {("earlier", WALL_S - 9), ("new", WALL_S)}
