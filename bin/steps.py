@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from checkout import ROOT
+from leftovers import reap_orphans
 
 LOGS = ROOT / ".pytest_cache" / "steps"
 
@@ -140,6 +141,7 @@ def run(steps: Sequence[Step]) -> bool:
         time.sleep(0.1)
         for process in [each for each in running if each.poll() is not None]:
             running.pop(process).finish(process.returncode, time.monotonic() - begun)
+        reap_orphans({each.pid for each in running})
     return not signals
 
 

@@ -8,11 +8,8 @@ import gc
 import json
 import os
 import signal
-import subprocess
-import zlib
 from collections import Counter
 from contextlib import contextmanager
-from functools import cache
 from pathlib import Path
 
 import gevent
@@ -45,13 +42,6 @@ PROCESSOR_TIME_S = 300
 #: With Python's 700, the garbage collector takes a twentieth of the time of the quick tests.
 ALLOCATIONS_PER_COLLECTION = 50_000
 
-#: Each commit runs one of this many parts of the tests with the marker "in_turn".
-TURNS = 6
-#: The same for "seldom", whose tests take minutes each.
-SELDOM_TURNS = 30
-#: The rare tests of these folders start real workers, and take most of the time of a whole run.
-STORY_FOLDERS = tuple(f"{TESTS / name}/" for name in ("inside", "parity", "system"))
-
 CAUSE_CHARS_MAX = 300
 
 
@@ -77,40 +67,11 @@ def wants_gevent(options):
 
 
 def pytest_itemcollected(item):
-    """Give a test with real processes its marker and a wall-clock limit, and decide on its turn."""
-    if item.get_closest_marker("in_turn"):
-        item.add_marker("rare" if has_turn(item.nodeid, commit_number()) else "soak")
-    elif item.get_closest_marker("seldom"):
-        item.add_marker("rare" if has_turn(item.nodeid, commit_number(), SELDOM_TURNS) else "soak")
-    elif is_rare_story(item) and not has_story_turn(item.nodeid):
-        item.add_marker("soak")
+    """Give a test with real processes its marker and a wall-clock limit."""
     if uses_processes(item):
         item.add_marker(pytest.mark.processes)
         if item.get_closest_marker("timeout") is None:
             item.add_marker(pytest.mark.timeout(WALL_CLOCK_S))
-
-
-def is_rare_story(item):
-    markers = {marker.name for marker in item.iter_markers()}
-    is_story = str(item.path).startswith(STORY_FOLDERS)
-    return is_story and "rare" in markers and "each_commit" not in markers
-
-
-def has_story_turn(story):
-    turns = int(os.environ.get("CYME_TESTS_STORY_TURNS", "1"))
-    return has_turn(story, commit_number(), turns)
-
-
-def has_turn(test, commit, turns=TURNS):
-    return (zlib.crc32(test.encode()) + commit) % turns == 0
-
-
-@cache
-def commit_number():
-    try:
-        return int(subprocess.check_output(["git", "-C", TESTS, "rev-parse", "HEAD"]), 16)
-    except (OSError, subprocess.CalledProcessError):  # the tree is no checkout
-        return 0
 
 
 def is_patched():

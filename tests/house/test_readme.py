@@ -50,7 +50,7 @@ FOREIGN_FLAGS = {
     *("--safeguards", "--seconds", "--ignore"),  # of bin/mutate and pytest
     *("--program", "--fork-server"),  # of cyme/tasks/bin/celery
     *("--releases", "--seeds"),  # of the simulator
-    *("--all", "--versions", "--without-celery-suite"),  # of bin/test
+    *("--all", "--versions"),  # of bin/test
     *("--no-annotate", "--no-header", "--output-file", "--universal"),  # of uv pip compile
     *("--no-color", "--schedule", "--skip-checks", "--args", "--task-events"),  # of celery
     *("--bigkeys", "--pattern", "--scan"),  # of redis-cli
@@ -74,7 +74,7 @@ FOREIGN_FLAGS = {
     "--strict",  # of kubernetes-validate
     "--beat", "--loader", "--max-tasks-per-child", "--time-limit", "--without-heartbeat",
     "--apply-to", "--autoscale", "--branches", "--cacert", "--concurrency", "--config",
-    "--executable", "--fast", "--faults", "--heartbeat-interval", "--help", "--hostname",
+    "--executable", "--faults", "--heartbeat-interval", "--help", "--hostname",
     "--if-empty", "--if-unused", "--include", "--json", "--keep", "--limit", "--no-deps", "--once",
     "--quick", "--quiet", "--randomly-seed", "--ready-fd", "--role", "--seed", "--shrink",
     "--statedb", "--trace", "--until", "--version", "--without-gossip", "--without-mingle",

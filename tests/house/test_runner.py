@@ -2,18 +2,17 @@
 
 import os
 import signal
+import subprocess
 import sys
 from importlib.machinery import SourceFileLoader
 from importlib.util import module_from_spec, spec_from_loader
-from unittest.mock import call
 
+import psutil
 import pytest
 
 from cyme.values import replace
-from tests import plugin
-from tests.doubles import double, recorder
 from tests.house.checkout import ROOT
-from tests.plugin import TURNS, has_turn
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.processes
 
@@ -96,6 +95,15 @@ def test_second():
 
 def test_third(fails_once):
     pass
+"""
+
+#: Its step starts a daemon with a child, as a branch does, and writes the pids.
+LEAVES_A_DAEMON = """
+import pathlib, leftovers, steps
+steps.ROOT = steps.LOGS = pathlib.Path.cwd()
+daemon = "sleep 600 & echo $$ $! > new; mv new pids; wait"
+with leftovers.ending_leftovers():
+    steps.run([steps.Step("tests", f"setsid --fork sh -c '{daemon}'; sleep 600")])
 """
 
 SKIPS = """
@@ -283,52 +291,12 @@ def test_each_path_that_a_release_runs_apart_has_a_step(bin_test):
     assert all((ROOT / path).exists() for path in apart)
 
 
-def test_the_tests_that_take_turns_are_split_among_the_commits():
-    tests = [f"test_{number:02}" for number in range(60)]
-    parts = [[each for each in tests if has_turn(each, commit)] for commit in range(TURNS)]
-    assert all(parts)
-    assert sorted(each for part in parts for each in part) == tests
-
-
-@pytest.mark.parametrize(("marker", "runs"), [("in_turn", 5), ("seldom", 1)])
-def test_a_test_that_takes_turns_runs_for_some_of_thirty_commits(monkeypatch, marker, runs):
-    marks = {marker: getattr(pytest.mark, marker)}
-    item = double(
-        pytest.Function, nodeid="test_it", path=plugin.TESTS / "test_it.py", fixturenames=()
-    )
-    item.iter_markers, item.get_closest_marker = marks.values, marks.get
-    for commit in range(30):
-        monkeypatch.setattr(
-            plugin, "commit_number", recorder(plugin.commit_number, return_value=commit)
-        )
-        plugin.pytest_itemcollected(item)
-    assert item.add_marker.call_args_list.count(call("rare")) == runs
-    assert item.add_marker.call_args_list.count(call("soak")) == 30 - runs
-
-
-@pytest.mark.parametrize(
-    ("folder", "markers", "turns", "runs"),
-    [
-        ("system", ["rare"], "3", 1),
-        ("system", ["rare"], "1", 3),
-        ("system", ["rare", "each_commit"], "3", 3),
-        ("system", [], "3", 3),
-        ("store", ["rare"], "3", 3),
-    ],
-)
-def test_only_rare_stories_wait_for_their_turn(monkeypatch, folder, markers, turns, runs):
-    monkeypatch.setenv("CYME_TESTS_STORY_TURNS", turns)
-    marks = {name: getattr(pytest.mark, name) for name in markers}
-    item = double(
-        pytest.Function,
-        nodeid="test_it",
-        path=plugin.TESTS / folder / "test_it.py",
-        fixturenames=(),
-    )
-    item.iter_markers, item.get_closest_marker = marks.values, marks.get
-    for commit in range(3):
-        monkeypatch.setattr(
-            plugin, "commit_number", recorder(plugin.commit_number, return_value=commit)
-        )
-        plugin.pytest_itemcollected(item)
-    assert 3 - item.add_marker.call_args_list.count(call("soak")) == runs
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has subreapers")
+def test_an_interrupted_run_leaves_no_process(tmp_path):
+    env = {**os.environ, "PYTHONPATH": str(ROOT / "bin")}
+    run = subprocess.Popen([sys.executable, "-B", "-c", LEAVES_A_DAEMON], cwd=tmp_path, env=env)
+    eventually((tmp_path / "pids").exists, 60)
+    run.terminate()
+    run.wait(60)
+    pids = map(int, (tmp_path / "pids").read_text().split())
+    assert list(map(psutil.pid_exists, pids)) == [False, False]

@@ -1,11 +1,11 @@
-"""Each feature has a story in tests/system that CI runs for every commit."""
+"""Each feature has a story in tests/system that CI runs."""
 
 from importlib import import_module
 
 from tests.house.checkout import ROOT
 
 #: With one of these markers, CI may leave a story out or accept its failure.
-OPTIONAL = {"in_turn", "seldom", "soak", "skip", "xfail"}
+OPTIONAL = {"soak", "skip", "xfail"}
 
 
 def marks_of(owner):
@@ -22,23 +22,22 @@ def stories():
             yield from ([*marks_of(module), *marks_of(each)] for each in tests)
 
 
-def allow_each_commit(marks):
-    names = {each.name for each in marks}
-    return not names & OPTIONAL and ("rare" not in names or "each_commit" in names)
+def allow_ci(marks):
+    return OPTIONAL.isdisjoint(each.name for each in marks)
 
 
-def runs_for_each_commit(marks):
-    """Return whether CI always runs a story, with at least one case of each parameter."""
+def runs_in_ci(marks):
+    """Return whether CI runs a story, with at least one case of each parameter."""
     for cases in (each.args[1] for each in marks if each.name == "parametrize"):
-        if not any(allow_each_commit([*marks, *getattr(each, "marks", ())]) for each in cases):
+        if not any(allow_ci([*marks, *getattr(each, "marks", ())]) for each in cases):
             return False
-    return allow_each_commit(marks)
+    return allow_ci(marks)
 
 
-def test_each_feature_has_a_story_that_runs_for_each_commit():
+def test_each_feature_has_a_story_that_runs_in_ci():
     features = {each.parent.name for each in ROOT.glob("cyme/features/*/__init__.py")}
     features |= {each.parent.name for each in ROOT.glob("cyme/hosting/*/use_cases.py")}
     named = set()
-    for marks in filter(runs_for_each_commit, stories()):
+    for marks in filter(runs_in_ci, stories()):
         named.update(name for each in marks if each.name == "feature" for name in each.args)
     assert named == features

@@ -1,12 +1,11 @@
 """Whatever happens to a worker, it goes on as a plain one does, and so do all its side parts.
 
-Each commit plays a spread of the table in which every happening and every pool occurs. ``-m soak``
+CI plays a spread of the table in which every happening, pool, broker and way occurs. ``-m soak``
 plays the rest.
 """
 
 from contextlib import contextmanager
 from itertools import product
-from random import Random
 
 import gevent
 import pytest
@@ -16,7 +15,6 @@ from cyme.worker_protocol.additions import KEEPS_KEY, MISSING_KEY
 from tests.brokers.tasks.ground import celery_app
 from tests.parity import lives
 from tests.parity.lives import HAPPENINGS, WAIT_S, two_workers
-from tests.plugin import commit_number
 from tests.system.command import Cyme
 from tests.waiting import eventually
 
@@ -40,29 +38,25 @@ def table():
 TABLE = list(table())
 
 
-def spread(commit):
-    """Return one row for each happening. The pools take turns."""
-    random = Random(commit)
-    pools = random.sample(POOLS, len(POOLS))
-    return [
-        random.choice([row for row in TABLE if row[:2] == (each, pools[number % len(pools)])])
-        for number, each in enumerate(HAPPENINGS)
-    ]
+def spread():
+    """Yield one row for each happening. The pools and the brokers take turns."""
+    for number, happening in enumerate(HAPPENINGS):
+        rows = [row for row in TABLE if row[:2] == (happening, POOLS[number % len(POOLS)])]
+        yield rows[number % len(rows)]
 
 
 def parameters():
-    chosen = spread(commit_number())
+    chosen = list(spread())
     for row in TABLE:
         happening, *rest = row
-        marks = [pytest.mark.rare, pytest.mark.each_commit] if row in chosen else [pytest.mark.soak]
+        marks = [pytest.mark.long if row in chosen else pytest.mark.soak]
         marks.append(getattr(pytest.mark, rest[1]))
         yield pytest.param(*row, id="-".join([happening.__name__, *rest]), marks=marks)
 
 
-@pytest.mark.parametrize("commit", range(5))
-def test_a_spread_has_each_happening_and_each_pool(commit):
-    happenings, pools, *_ = zip(*spread(commit), strict=True)
-    assert (happenings, set(pools)) == (HAPPENINGS, set(POOLS))
+def test_the_spread_has_each_value_of_each_column():
+    columns = zip(*spread(), strict=True)
+    assert list(map(set, columns)) == list(map(set, (HAPPENINGS, POOLS, BROKERS, WAYS)))
 
 
 @contextmanager
