@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import json
 import re
-from codecs import BOM_UTF8
 from collections.abc import Iterable, Mapping
 from functools import cached_property
 from typing import Any, Literal, NoReturn, get_args, get_origin
@@ -23,6 +22,7 @@ from cyme.errors import Fault, InvalidRequest, TooLarge
 from cyme.http.problems import Refusal
 from cyme.models.pools import pool_name
 from cyme.models.worker_options import raise_faults, suggestion
+from cyme.text.decoding import decoded
 
 BODY_BYTES_MAX = 1024 * 1024
 
@@ -213,23 +213,24 @@ def parse_json(text: str | bytes) -> object:
 
 def _from_body(req: falcon.Request, body: bytes) -> Iterable[tuple[str, object]]:
     media = (req.content_type or "").partition(";")[0].strip().lower()
-    looks_like_json = body.removeprefix(BOM_UTF8).lstrip()[:1] in {b"{", b"["}
-    if media == _JSON or media.endswith("+json") or (not media and looks_like_json):
-        value = parse_json(body)
+    is_json = media == _JSON or media.endswith("+json")
+    if not is_json and media not in {"", _FORM}:
+        raise Refusal(415, f"A body of type {media!r} is not supported; send {_FORM} or {_JSON}.")
+    try:
+        text = decoded(body)
+    except ValueError:
+        raise InvalidRequest("The body is not UTF-8 text.") from None
+    looks_like_json = text.lstrip().startswith(("{", "["))
+    if is_json or (not media and looks_like_json):
+        value = parse_json(text)
         if not isinstance(value, dict):
             raise InvalidRequest("The JSON body must be an object of parameters.")
         return value.items()
-    if media not in {"", _FORM}:
-        raise Refusal(415, f"A body of type {media!r} is not supported; send {_FORM} or {_JSON}.")
     if looks_like_json:
         raise InvalidRequest(
             f"The body looks like JSON and is sent as a form; add 'Content-Type: {_JSON}'."
         )
-    try:
-        text = body.decode("utf-8-sig").strip("\r\n")
-    except UnicodeDecodeError:
-        raise InvalidRequest("The form is not encoded in UTF-8.") from None
-    return _pairs("form", text)
+    return _pairs("form", text.strip("\r\n"))
 
 
 def _pairs(source: str, text: str) -> list[tuple[str, object]]:

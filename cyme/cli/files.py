@@ -18,7 +18,8 @@ from cyme.text.decoding import decoded
 
 BYTES_MAX = 16 * 1024 * 1024
 
-_GAP = re.compile(r"(?:\s+|#[^\n]*)+")
+_GAP = re.compile(r"(?:\s+|#[^\r\n]*)+")
+_LINE_END = re.compile(r"\r\n?|\n")
 _WORD = re.compile(r"""(?:[^\s'"\\]|\\.|'[^']*'|"(?:[^"\\]|\\.)*")+""", re.DOTALL)
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*=")
 
@@ -64,19 +65,22 @@ def _assignments(path: str) -> dict[str, str]:
             end = gap.end()
             continue
         word = _WORD.match(text, end)
-        line = text.count("\n", 0, end) + 1
         if word is None or text[word.end() : word.end() + 1] in {"'", '"'}:
-            raise BadUsage(f"{path}, line {line}: a quote is not closed.")
+            raise BadUsage(f"{path}, line {_line_at(text, end)}: a quote is not closed.")
         if _VARIABLE.match(word[0]):
             name, _, value = "".join(shlex.split(word[0])).partition("=")
             variables[name] = value
         elif word[0] != "export":
             raise BadUsage(
-                f"{path}, line {line}: it must be NAME='value'; quote a value that has spaces, and "
-                "put none around the '='."
+                f"{path}, line {_line_at(text, end)}: it must be NAME='value'; quote a value that "
+                "has spaces, and put none around the '='."
             )
         end = word.end()
     return variables
+
+
+def _line_at(text: str, offset: int) -> int:
+    return len(_LINE_END.findall(text, 0, offset)) + 1
 
 
 def read_env_files(paths: Iterable[str], warn: Callable[[str], None]) -> dict[str, str]:

@@ -8,6 +8,8 @@ from collections.abc import Mapping
 from pathlib import Path, PurePosixPath
 from typing import Any
 
+from cyme.text.decoding import decoded
+
 
 def workspace_root(project: Path) -> Path:
     """Return the root of the workspace that has a project as a member, or else the project."""
@@ -16,7 +18,7 @@ def workspace_root(project: Path) -> Path:
     # uv looks no further than the next project above.
     root = next((each for each in project.parents if (each / "pyproject.toml").is_file()), project)
     try:
-        document = tomllib.loads((root / "pyproject.toml").read_text(encoding="utf-8-sig"))
+        document = tomllib.loads(decoded((root / "pyproject.toml").read_bytes()))
         workspace = document["tool"]["uv"]["workspace"]
         is_member, is_excluded = (
             any(project in root.glob(each) for each in workspace.get(key, ()) if Path(each).parts)

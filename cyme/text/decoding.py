@@ -1,16 +1,10 @@
-"""Decodes text files in UTF-8 or in Windows' UTF-16, and makes the texts of workers storable."""
+"""Turns the bytes of files into text, and makes the texts of workers storable."""
 
 from __future__ import annotations
 
-import codecs
 import re
+from json import detect_encoding
 from typing import Any
-
-_BOMS = (
-    (codecs.BOM_UTF8, "utf-8"),
-    (codecs.BOM_UTF16_LE, "utf-16-le"),
-    (codecs.BOM_UTF16_BE, "utf-16-be"),
-)
 
 #: UTF-8 cannot encode half of a surrogate pair, and SQLite ends a text at a zero byte.
 _UNSTORABLE = re.compile("[\0\ud800-\udfff]")
@@ -19,28 +13,30 @@ _REPLACEMENT = "\N{REPLACEMENT CHARACTER}"
 
 
 def decoded(content: bytes) -> str:
-    """Return the text in a file.
+    """Return the text in a file, which is UTF-8 or, as on Windows, UTF-16.
 
     Raises:
-        ValueError: The file has another encoding. The message is a clause about the file.
+        ValueError: The file is no such text. The message is a clause about the file.
     """
-    bom, encoding = next((each for each in _BOMS if content.startswith(each[0])), (b"", "utf-8"))
     try:
-        text = content[len(bom) :].decode(encoding)
-    except UnicodeDecodeError:
+        text = content.decode(detect_encoding(content))
+    except UnicodeDecodeError:  # its message shows a byte, which may be of a secret
         raise ValueError("it is not UTF-8 text; save it as UTF-8") from None
     if "\0" in text:
-        raise ValueError("it contains zero bytes, like UTF-16 or UTF-32; save it as UTF-8")
+        raise ValueError("it contains zero bytes, which no text has")
     return text
 
 
 def without_bom(content: bytes) -> bytes:
-    """Return a secret without the byte-order mark or UTF-16 encoding that an editor added."""
-    if not content.startswith(tuple(bom for bom, _ in _BOMS)):
+    """Return a secret without the byte-order mark or UTF-16 encoding that an editor added.
+
+    A secret may be any bytes, and keys are derived from it. So all others stay as they are.
+    """
+    if detect_encoding(content) not in {"utf-8-sig", "utf-16"}:
         return content
     try:
         return decoded(content).encode()
-    except ValueError:  # random bytes that happen to start with a BOM
+    except ValueError:  # random bytes that happen to start with a mark
         return content
 
 

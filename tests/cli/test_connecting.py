@@ -26,6 +26,10 @@ VIEWER_TOKEN = VIEWER["Authorization"].removeprefix("Bearer ")
 ADMIN_TOKEN = ADMIN["Authorization"].removeprefix("Bearer ")
 
 
+def piped(text):
+    return io.TextIOWrapper(io.BytesIO(text.encode()))
+
+
 def shown(cli, *words):
     return json.loads(cli(*words, "context", "show", "-o", "json").out)
 
@@ -198,11 +202,11 @@ def test_what_is_written_is_read_again():
 
 def test_login_tries_and_keeps_a_token(cli, branch, monkeypatch):
     with served(branch.closed_app) as url:
-        monkeypatch.setattr("sys.stdin", io.StringIO("wrong\n"))
+        monkeypatch.setattr("sys.stdin", piped("wrong\n"))
         ran = cli("login", url, "--token-stdin", code=Exit.NOT_ALLOWED)
         assert "wrong" not in ran.err
         assert not read_config().contexts
-        monkeypatch.setattr("sys.stdin", io.StringIO(f"{OPERATOR_TOKEN}\n"))
+        monkeypatch.setattr("sys.stdin", piped(f"{OPERATOR_TOKEN}\n"))
         ran = cli("login", "--context", "prod", url, "--token-stdin")
         assert "is not encrypted" not in ran.err, "it does not leave the machine"
         assert OPERATOR_TOKEN not in ran.err + ran.out
@@ -228,7 +232,7 @@ def test_what_can_be_no_token_is_not_sent_and_not_shown(token, cli, url, monkeyp
 def test_a_token_is_kept_for_the_url_that_it_was_asked_for(cli, monkeypatch):
     cli("context set prod https://prod:1")
     cli("context use prod")
-    monkeypatch.setattr("sys.stdin", io.StringIO("cyme_o_x"))
+    monkeypatch.setattr("sys.stdin", piped("cyme_o_x"))
     ran = cli("--url http://other:1 login --token-stdin --no-check")
     assert "is not encrypted" in ran.err
     config = read_config()
@@ -238,7 +242,7 @@ def test_a_token_is_kept_for_the_url_that_it_was_asked_for(cli, monkeypatch):
 
 @pytest.mark.parametrize("token", ["", "two words", "with\x1b"])
 def test_login_takes_no_token_that_is_none(token, cli, monkeypatch):
-    monkeypatch.setattr("sys.stdin", io.StringIO(token))
+    monkeypatch.setattr("sys.stdin", piped(token))
     cli("login http://x:1 --token-stdin", code=2)
     assert "There is no terminal to ask on" in cli("login http://x:1", code=2).err
     assert "Name the branch." in cli("login", code=2).err
@@ -246,7 +250,7 @@ def test_login_takes_no_token_that_is_none(token, cli, monkeypatch):
 
 def test_login_keeps_the_certificates_of_the_variable(cli, monkeypatch, tmp_path):
     monkeypatch.setenv("CYME_CA", str(tmp_path / "ca.pem"))
-    monkeypatch.setattr("sys.stdin", io.StringIO(OPERATOR_TOKEN))
+    monkeypatch.setattr("sys.stdin", piped(OPERATOR_TOKEN))
     cli("login https://m1:8443 --token-stdin --no-check")
     assert read_config().contexts["default"].ca == str(tmp_path / "ca.pem")
 
@@ -317,7 +321,7 @@ def test_the_command_has_its_own_words_for_each_remedy(action):
 
 def test_the_client_uses_the_logins_of_the_command(cli, branch, monkeypatch):
     with served(branch.closed_app) as url:
-        monkeypatch.setattr("sys.stdin", io.StringIO(ADMIN_TOKEN))
+        monkeypatch.setattr("sys.stdin", piped(ADMIN_TOKEN))
         cli("login", url, "--token-stdin")
         with Client.from_login() as client:
             assert client.url == url

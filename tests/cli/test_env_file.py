@@ -13,6 +13,7 @@ from cyme.cli.files import read_variables
         ("A=b # isn't read\n#C='\nD=", {"A": "b", "D": ""}),
         ("export A='it'\\''s'\r\nB=\"a \\\"b\\\" #\"\r\n", {"A": "it's", "B": 'a "b" #'}),
         ("A='two\nlines' B=1", {"A": "two\nlines", "B": "1"}),
+        ("# saved on a Mac\rA=1 # one\rB='2\r'\r", {"A": "1", "B": "2\r"}),
         ("A=a=b&c", {"A": "a=b&c"}),
         ("", {}),
     ],
@@ -27,6 +28,7 @@ def test_a_value_is_what_a_shell_would_make_of_it(tmp_path, text, variables):
     [
         ("A=1\nPW=it's s3cret\n", "line 2: a quote is not closed"),
         ("A=1\n\nPW=two s3cret words", "line 3: it must be NAME='value'"),
+        ("A=1\r\nB=2\rPW=it's s3cret\r", "line 3: a quote is not closed"),
         ("PW = s3cret", "line 1: it must be NAME='value'"),
         ("1A=s3cret", "line 1"),
     ],

@@ -87,7 +87,7 @@ def scene(branch, url, cli, monkeypatch, tmp_path):
     """Two apps, of which shop has objects of most types."""
     monkeypatch.setenv("CYME_TOKEN", "cyme_a_admin")
     monkeypatch.setattr("os.execve", lambda *_: None)
-    monkeypatch.setattr("sys.stdin", io.StringIO("http://127.0.0.1:1/"))
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"http://127.0.0.1:1/")))
     branch.members.change("branch2", state=BranchState.LEFT)
     for path in ("/shop/", "/blog/", "/shop/queues/orders/",
                  "/shop/instances/w1/?queues=orders&branch=branch1",
@@ -101,7 +101,7 @@ def scene(branch, url, cli, monkeypatch, tmp_path):
     for line in ("context set prod :1", "alert-target set ops", "mute no-consumer x -a shop",
                  "token create ci -r viewer"):  # fmt: skip
         cli(line)
-    monkeypatch.setattr("sys.stdin", io.StringIO("http://127.0.0.1:1/"))
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"http://127.0.0.1:1/")))
 
 
 def test_the_tables_have_every_command():

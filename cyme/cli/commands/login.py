@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Collection
 
 import click
@@ -10,6 +9,7 @@ import click
 from cyme.cli import environment
 from cyme.cli.commands.context import checked_address, from_anywhere
 from cyme.cli.exits import BadUsage
+from cyme.cli.files import read_text
 from cyme.cli.given import warn_of_ignored
 from cyme.cli.logins import store_authority, stored_authority, write_config
 from cyme.cli.options import command, option
@@ -24,7 +24,6 @@ from cyme.text.urls import CLUSTER_SERVER_NAME
 from cyme.text.words import counted
 from cyme.values import replace
 
-_TOKEN_CHARS_MAX = 4096
 _DEFAULT_NAME = "default"
 
 
@@ -54,7 +53,7 @@ def login(
     if url is not None and url.startswith("cyme_") and "." not in url and ":" not in url:
         _accept_invitation(session, url)
         return
-    token = _token_from_stdin() if token_stdin else None
+    token = read_text("-").strip() if token_stdin else None
     if token is not None and is_invitation(token):
         _accept_invitation(session, token)
     else:
@@ -125,10 +124,6 @@ def _store_token(
         session.info(f"The branch {branch.branch} accepts the token.")
     write_config(config.with_context(name, replace(after, token=token), use=True))
     session.info(f"It is stored in the context {name}, which is now the current context.")
-
-
-def _token_from_stdin() -> str:
-    return sys.stdin.read(_TOKEN_CHARS_MAX).removeprefix("\ufeff").strip()
 
 
 def _asked_token(url: str) -> str:

@@ -9,6 +9,7 @@ from typing import Final
 
 from cyme.cli.exits import BadUsage
 from cyme.cli.flower.options import Option
+from cyme.text.decoding import decoded
 
 PREFIX: Final = "AIRFLOW__CELERY__"
 BROKER: Final = f"{PREFIX}BROKER_URL"
@@ -62,7 +63,9 @@ def _settings_in_file(environ: Mapping[str, str]) -> dict[str, Option]:
         return {}
     parser = configparser.ConfigParser(interpolation=None, strict=False)
     try:
-        parser.read(Path(file).expanduser(), encoding="utf-8-sig")
+        parser.read_file(decoded(Path(file).expanduser().read_bytes()).splitlines())
+    except OSError:  # Airflow does without the file too
+        return {}
     except (configparser.Error, ValueError):  # its message may quote a line with a secret
         raise BadUsage(f"{file} may have Flower's password, and cannot be read.") from None
     keys = (*_KEYS.values(), *_INDIRECT_KEYS)

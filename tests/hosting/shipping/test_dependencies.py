@@ -65,7 +65,7 @@ def test_an_app_keeps_its_file_and_the_unused_ones_are_named(tmp_path):
     assert found.unused == ("uv.lock", "pyproject.toml", "requirements/dev.txt")
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "cp1252"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_requirements_with_includes_however_they_were_saved(read, encoding):
     files = {
         "requirements.txt": "a  # café\n-r more\\b.txt\n--pre\n",

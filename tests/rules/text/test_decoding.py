@@ -17,13 +17,17 @@ def test_reads_utf_16_of_either_byte_order():
     assert decoded(b"\xfe\xff\x00a") == decoded(b"\xff\xfea\x00") == "a"
 
 
-@pytest.mark.parametrize("encoding", ["latin-1", "utf-16-le", "utf-32"])
-def test_refuses_others_and_explains_what_to_do(encoding):
-    with pytest.raises(ValueError, match="save it as UTF-8"):
-        decoded(TEXT.encode(encoding))
+@pytest.mark.parametrize(
+    ("content", "why"), [(TEXT.encode("latin-1"), "save it as UTF-8"), (b"abc\0", "zero bytes")]
+)
+def test_refuses_what_is_no_such_text_and_says_why(content, why):
+    with pytest.raises(ValueError, match=why):
+        decoded(content)
 
 
-@pytest.mark.parametrize("secret", [b"plain", b"\xff\xfe\x00", b"\xe9\x00"])
+@pytest.mark.parametrize(
+    "secret", [b"plain", b"\xff\xfe\x00", b"\xe9\x00", b"\x00abc", TEXT.encode("utf-32")]
+)
 def test_leaves_bytes_drawn_by_chance_as_they_are(secret):
     assert without_bom(secret) == secret
 

@@ -1,4 +1,4 @@
-"""Reads the files of an unpacked project, however they were saved."""
+"""Reads the files of an unpacked project."""
 
 from __future__ import annotations
 
@@ -72,13 +72,10 @@ def _toml(text: str) -> Table:
 def text_of(path: Path) -> str:
     if path.stat().st_size > FILE_BYTES_MAX:
         raise BuildFailed(f"{path.name} is larger than 16 MiB")
-    content = path.read_bytes()
     try:
-        return re.sub(r"\r(?!\n)", "\n", decoded(content))
+        return re.sub(r"\r(?!\n)", "\n", decoded(path.read_bytes()))
     except ValueError as exc:
-        if b"\0" in content:
-            raise BuildFailed(f"{path.name} cannot be read: {exc}") from exc
-        return content.decode("cp1252", errors="replace")  # only comments need more than ASCII
+        raise BuildFailed(f"{path.name} cannot be read: {exc}") from exc
 
 
 def recode_tables(directory: Path) -> None:

@@ -21,8 +21,9 @@ def test_a_huge_file_is_refused(tmp_path):
         text_of(tmp_path / "uv.lock")
 
 
-def test_a_binary_file_is_refused(tmp_path):
-    (tmp_path / "requirements.txt").write_bytes(b"\x1f\x8b\x08\x00\xff")
+@pytest.mark.parametrize("content", [b"\x1f\x8b\x08\x00\xff", "a  # café".encode("cp1252")])
+def test_a_file_that_is_no_unicode_text_is_refused(tmp_path, content):
+    (tmp_path / "requirements.txt").write_bytes(content)
     with pytest.raises(BuildFailed, match=r"requirements\.txt cannot be read"):
         text_of(tmp_path / "requirements.txt")
 
