@@ -11,6 +11,7 @@ import re
 from bisect import bisect_left
 from calendar import monthrange
 from collections.abc import Sequence
+from contextlib import suppress
 from datetime import date, datetime, time, timedelta
 from typing import Final
 
@@ -38,7 +39,8 @@ _MONTHS_MAX: Final = 40 * 12
 
 _MINUTE: Final = timedelta(minutes=1)
 
-_PART: Final = re.compile(r"(?:\*|([0-9]+|[a-z]+)(?:-([0-9]+|[a-z]+))?)(?:/([0-9]+))?")
+#: Celery's parser ignores the rest of a part such as ``1-5-7``, so the form is checked first.
+_PART: Final = re.compile(r"[0-9]+|[a-z]+|(\*|([0-9]+|[a-z]+)-([0-9]+|[a-z]+))(/[0-9]+)?")
 
 
 class Crontab(Struct, frozen=True):
@@ -98,52 +100,38 @@ class _Field(Struct, frozen=True):
     name: str
     first: int
     last: int
-    names: tuple[str, ...] = ()  # aliases for the numbers, starting at ``first``
-    highest: int = 0  # the highest accepted number, if it differs from ``last``
+    names: tuple[str, ...] = ()  # Celery would take the name of a day for a month too
 
     def read(self, text: str) -> tuple[int, ...]:
         """Return the sorted numbers that a field matches."""
         numbers = {number for part in text.split(",") for number in self._part(part)}
         return tuple(sorted(numbers))
 
-    def _part(self, part: str) -> Sequence[int]:
-        match = _PART.fullmatch(part)
-        if match is None:
-            raise self._fault(part)
-        first, last, step = match.groups()
-        if step is not None and int(step) == 0:
-            raise _fault(f"{part!r} has a step of 0; write 1 or more after the slash")
-        if first is None:
-            numbers = self._range(self.first, self.last)
-        elif last is not None:
-            numbers = self._range(self._number(first), self._number(last))
-        else:
-            numbers = [self._number(first)]
-            if step is not None:
-                instead = f"{first}-{self.last}/{step}"
-                raise _fault(f"{part!r} has a step but no range; write {instead}")
-        return numbers[:: int(step or 1)]
-
-    def _range(self, first: int, last: int) -> Sequence[int]:
-        """Return an inclusive range of numbers. A range such as ``22-2`` wraps around."""
-        if first <= last:
-            return range(first, last + 1)
-        return [*range(first, self.last + 1), *range(self.first, last + 1)]
-
-    def _number(self, word: str) -> int:
-        """Return the number that a word stands for. Only a name's first three letters count."""
-        if word[:3] in self.names:
-            return self.first + self.names.index(word[:3])
-        if word.isdigit() and self.first <= int(word) <= (self.highest or self.last):
-            return int(word)
-        raise self._fault(word)
-
-    def _fault(self, word: str) -> InvalidRequest:
-        names = f" or {self.names[0]} to {self.names[-1]}" if self.names else ""
-        return _fault(
-            f"{self.name} takes {self.first} to {self.last}{names}, not {word!r}; "
-            "write it like 5, 1-5, 1,3 or */2"
+    def _part(self, part: str) -> set[int]:
+        names = {name[:3] for name in re.findall("[a-z]+", part)}
+        if _PART.fullmatch(part) and names.issubset(self.names):
+            with suppress(ValueError):
+                if self.names == _WEEKDAYS:
+                    return _weekdays(part)
+                return _numbers(part, self.first, self.last)
+        named = f" or {self.names[0]} to {self.names[-1]}" if self.names else ""
+        raise _fault(
+            f"{self.name} takes {self.first} to {self.last}{named}, not {part!r}; "
+            "write it like 5, 1-5, 1,3, */2 or 1-5/2"
         )
+
+
+def _numbers(part: str, first: int, last: int) -> set[int]:
+    from celery.schedules import crontab_parser  # noqa: PLC0415 - it loads dateutil, which is slow
+
+    return set(crontab_parser(last - first + 1, first).parse(part))
+
+
+def _weekdays(part: str) -> set[int]:
+    """Celery knows Sunday only as 0. A week that had both 0 and 7 would count it twice in steps."""
+    if re.search("(^|-)0*7(/|$)", part):
+        return {day % 7 for day in _numbers(part, 0, 7)}
+    return _numbers(re.sub("^0*7-", "0-", part), 0, 6)
 
 
 _MONTHS = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
@@ -154,7 +142,7 @@ _FIELDS: Final = (
     _Field("hour", 0, 23),
     _Field("day_of_month", 1, 31),
     _Field("month_of_year", 1, 12, _MONTHS),
-    _Field("day_of_week", 0, 6, _WEEKDAYS, highest=7),
+    _Field("day_of_week", 0, 6, _WEEKDAYS),
 )
 
 
@@ -173,7 +161,6 @@ def read_crontab(text: str) -> Crontab:
     minutes, hours, days, months, weekdays = (
         field.read(word) for field, word in zip(_FIELDS, words, strict=True)
     )
-    weekdays = tuple(sorted({weekday % 7 for weekday in weekdays}))
     return Crontab(minutes, hours, days, months, weekdays)
 
 
