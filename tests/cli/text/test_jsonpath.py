@@ -4,6 +4,7 @@ from cyme.cli.text.jsonpath import BadTemplate, compiled
 
 DATA = {
     "kind": "list",
+    "2nd": ["[x", '"q"'],
     "items": [
         {"name": "w1", "state": "running", "pids": [1, 2], "max": 4, "labels": {"a.b/c": "x"}},
         {"name": "w2", "state": "stopped", "pids": [], "max": 10, "labels": None},
@@ -38,6 +39,11 @@ DATA = {
         ("names: {.items[*].name}!", "names: w1 w2!"),
         ("{.nothing.there}", ""),
         ("{.kind[0]}", ""),
+        ("{.items.[0].name}", "w1"),
+        ("{.items[?(@.nothing!=1)].name}", ""),
+        ("{.items[?(@.pids[*]==2)].name}", "w1"),
+        ("{.items[?(1 in @.name)].name}", ""),
+        ("{range .2nd[*]}{.}{end}", '[x"q"'),
         ("{.kind}", "list"),
         ("{@.kind}", "list"),
     ],
@@ -48,8 +54,8 @@ def test_fills_templates_as_kubectl_does(template, filled):
 
 @pytest.mark.parametrize(
     "template",
-    ["{.a", ".a}", "{}", "{range .a}", "{end}", "{.a b}", "{.a[x]}", "{.a[?(@.b==c)]}",
-     '{"open}', "{.a[1:2:3:4]}", "{.a[::0]}", "{.[}", "x" * 5000],
+    ["{.a", ".a}", "{}", "{range .a}", "{end}", "{.a b}", "{.a[1e3]}", "{.a[?(@.b==c)]}",
+     '{"open}', "{.a[1:2:3:4]}", "{.[}", "x" * 5000],
 )  # fmt: skip
 def test_refuses_what_it_does_not_understand(template):
     with pytest.raises(BadTemplate):
