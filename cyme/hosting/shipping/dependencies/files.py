@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import re
-import tomllib
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
@@ -53,20 +52,14 @@ def project_in(directory: Path) -> Table:
 
 
 def table_of(path: Path) -> Table:
+    """Read TOML 1.1, as uv does and formatters write. ``tomllib`` knows only 1.0."""
+    import tomli  # noqa: PLC0415 - only a deploy needs it
+
     try:
         text = text_of(path)
-        return dict(json.loads(text) if path.name == "Pipfile.lock" else _toml(text))
+        return dict(json.loads(text) if path.name == "Pipfile.lock" else tomli.loads(text))
     except ValueError as exc:
         raise BuildFailed(f"{path.name} cannot be read: {exc}") from exc
-
-
-def _toml(text: str) -> Table:
-    try:
-        return tomllib.loads(text)
-    except tomllib.TOMLDecodeError:  # uv also accepts TOML 1.1, which formatters write
-        import tomli  # noqa: PLC0415 - few files need it
-
-        return tomli.loads(text)
 
 
 def text_of(path: Path) -> str:
