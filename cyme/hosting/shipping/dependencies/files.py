@@ -1,11 +1,10 @@
-"""Reads the files of an unpacked project, however they were saved."""
+"""Reads the files of an unpacked project."""
 
 from __future__ import annotations
 
 import json
 import os
 import re
-import tomllib
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
@@ -53,32 +52,23 @@ def project_in(directory: Path) -> Table:
 
 
 def table_of(path: Path) -> Table:
+    """Read TOML 1.1, as uv does and formatters write. ``tomllib`` knows only 1.0."""
+    import tomli  # noqa: PLC0415 - only a deploy needs it
+
     try:
         text = text_of(path)
-        return dict(json.loads(text) if path.name == "Pipfile.lock" else _toml(text))
+        return dict(json.loads(text) if path.name == "Pipfile.lock" else tomli.loads(text))
     except ValueError as exc:
         raise BuildFailed(f"{path.name} cannot be read: {exc}") from exc
-
-
-def _toml(text: str) -> Table:
-    try:
-        return tomllib.loads(text)
-    except tomllib.TOMLDecodeError:  # uv also accepts TOML 1.1, which formatters write
-        import tomli  # noqa: PLC0415 - few files need it
-
-        return tomli.loads(text)
 
 
 def text_of(path: Path) -> str:
     if path.stat().st_size > FILE_BYTES_MAX:
         raise BuildFailed(f"{path.name} is larger than 16 MiB")
-    content = path.read_bytes()
     try:
-        return re.sub(r"\r(?!\n)", "\n", decoded(content))
+        return re.sub(r"\r(?!\n)", "\n", decoded(path.read_bytes()))
     except ValueError as exc:
-        if b"\0" in content:
-            raise BuildFailed(f"{path.name} cannot be read: {exc}") from exc
-        return content.decode("cp1252", errors="replace")  # only comments need more than ASCII
+        raise BuildFailed(f"{path.name} cannot be read: {exc}") from exc
 
 
 def recode_tables(directory: Path) -> None:
