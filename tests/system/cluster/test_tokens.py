@@ -3,12 +3,14 @@
 import os
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pytest
 
 from cyme import Client
 from cyme.hosting.cluster.protocol.fence import STALL_S
+from cyme.hosting.cluster.protocol.node import TICK_S
 from tests.system.clusters import know_each_other, launch_all
 from tests.waiting import eventually
 
@@ -59,7 +61,10 @@ def test_a_paused_branch_catches_up_first_and_the_dead_can_be_deleted(start_bran
     with admin(first) as client:
         ann, bob = (client.cluster_tokens.add(name, expires_s=600).token for name in ("ann", "bob"))
         second.pause()
+        # With the tests' quick timers, a branch has failed before its pause is a stall.
+        is_stall_at = time.monotonic() + STALL_S + 2 * TICK_S
         eventually(lambda: first.states()["branch2"] == "failed", WAIT_S + STALL_S)
+        eventually(lambda: time.monotonic() > is_stall_at, 2 * STALL_S)
         client.cluster_tokens.delete("ann")
     second.wake()
     assert status(second, ann) in {401, 503}
