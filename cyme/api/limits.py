@@ -145,9 +145,8 @@ class LimitsResource(Resource):
         """
         limits = self._service.limits
         limit = limits.pause(app, name, req.given.get("only"), **req.call)
-        of_name = limits.warning(app, name) or limits.unknown_name(app, name)
-        warnings = (of_name, self._service.pause_reach.warning(app, limit))
-        return self._reply(app, limit, warning=" ".join(filter(None, warnings)))
+        warning = limits.warning(app, name) or limits.unknown_name(app, name)
+        return self._reply(app, limit, warning=warning)
 
     @operation("Resume a task", "POST /{app}/limits/{name}/resume", takes=TaskPauseParameters)
     def resume_task(self, req: ApiRequest, app: str, name: str) -> LimitReply:

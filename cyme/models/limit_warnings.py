@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 
 from cyme.models.limits import TaskLimit
 from cyme.models.running_workers import NAMED_MAX, RunningWorker, why_unlimited
@@ -44,14 +44,4 @@ def limit_warnings(
     if limit is None or not limit.has_pause:
         return [*sentences, *ignoring_limits(app, others)]
     what = "the pause" if limit.is_removed else "the pause and the limit"
-    limited = (node for node, it in others.items() if not why_unlimited(app, it))
-    too_early = sorted(node for node in limited if not others[node].pauses_tasks)
-    return [*sentences, *ignoring_limits(app, others, what), *too_early_for_pauses(too_early)]
-
-
-def too_early_for_pauses(nodes: Sequence[str]) -> list[str]:
-    """Return a sentence that names the workers whose Cyme knows no pause of a task, if any."""
-    if not nodes:
-        return []
-    effect = f"{does(nodes, 'ignore')} the pause, and may also run the tasks that wait behind it."
-    return [f"{effect} A worker needs Cyme 0.6 for a pause: upgrade it, and restart it."]
+    return [*sentences, *ignoring_limits(app, others, what)]

@@ -76,7 +76,7 @@ class Announcement(Struct, frozen=True):
     additions: frozenset[str] = frozenset()
     celery: str = ""
     group: str = ""
-    pauses_tasks: bool = False  # workers before Cyme 0.6 know only the numbers of a limit
+    pauses_tasks: bool = False  # only a branch of 0.7 reads it
     identity: str = ""  # as its events state it
 
 
@@ -226,7 +226,7 @@ class RunningWorker(Struct, frozen=True, kw_only=True):
     paused_queues: tuple[str, ...] = ()
     published_queues: tuple[str, ...] = ()
     broker_faults: Mapping[str, str] = field(default_factory=dict)
-    pauses_tasks: bool = False
+    pauses_tasks: bool = False  # only a branch of 0.7 reads it
 
     def in_brief(self) -> RunningWorker:
         """Return the worker as a list has it, without what only its event leader needs."""

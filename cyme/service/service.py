@@ -76,7 +76,6 @@ class Service:
         self.lost_tasks = areas.task_area.lost_tasks
         self.mirroring = areas.task_area.mirroring
         self.purges = areas.task_area.purges
-        self.pause_reach = areas.task_area.pause_reach
         self.periodic_tasks = areas.task_area.periodic_tasks
         self.queue_pauses = areas.task_area.queue_pauses
         self.queue_tasks = areas.task_area.queue_tasks

@@ -8,7 +8,6 @@ from cyme.features.cancelling.freeing import IdFreeing
 from cyme.features.cancelling.run import CancelRun
 from cyme.features.cancelling.use_cases import TaskCancelling
 from cyme.features.diagnosis.periodic_tasks import PeriodicTasks
-from cyme.features.limits.pause_reach import PauseReach
 from cyme.features.limits.per_worker import TaskLimits
 from cyme.features.limits.purges import QueuePurges
 from cyme.features.limits.upkeep import LineUpkeep
@@ -71,7 +70,6 @@ class TaskArea:
             reporting.queue_monitor,
         )
         self.purges = QueuePurges(context, reporting.vitals, self.limits, parts.limit_reader)
-        self.pause_reach = PauseReach(context, controller.statuses, parts.surveys)
         self.task_limits = TaskLimits(context, applications, parts.brokers, workers)
         new_run = partial(
             CancelRun,
@@ -189,7 +187,6 @@ class TaskArea:
             self.id_freeing,
             self.queue_tasks,
             self.limits,
-            self.pause_reach,
             self.purges,
             self.task_limits,
             self.tasks,

@@ -12,8 +12,6 @@ GROUP_VARIABLE = "CYME_GROUP"
 #: In the first event of each message: the worker's identity, app, group, release and queues.
 STATEMENT_FIELD = "cyme_statement"
 STATED_QUEUES_MAX = 50
-#: The app alone in that event, for branches before 0.7.
-APP_FIELD = "cyme_app"
 
 #: The names of Celery's direct queues end with this.
 WORKER_DIRECT = ".dq2"

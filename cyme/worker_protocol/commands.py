@@ -83,7 +83,7 @@ RECEIPT_FIELD = "cyme_receipt"
 REPEATED_RECEIPT = "repeated"
 COPIED_RECEIPT = "copied"
 
-#: In a message: its sender reads the types above, which a branch before 0.7 does not.
+#: In a message: its sender reads the types above. A worker of 0.7 sends them only after this mark.
 READS_OWN_TYPES = "cyme_types"
 
 #: A terminated task has this long to clean up after TERM, in seconds.

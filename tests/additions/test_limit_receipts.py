@@ -1,6 +1,5 @@
 """Other monitors get one receipt of a limited task, however often it has waited."""
 
-import pytest
 from celery.worker import state
 
 from tests.additions import test_limiter
@@ -49,8 +48,7 @@ def test_a_countdown_is_shown_at_once_and_a_revoked_task_when_it_is_discarded(sh
     assert receipts_of(worker, "b") == [(False, None), (True, "copied")]
 
 
-@pytest.mark.parametrize(("identity", "is_earlier"), [("", False), ("of an outbox", True)])
-def test_a_receipt_that_cannot_be_hidden_gets_no_copy(shop, worker, identity, is_earlier):
-    worker.points.identity, worker.points.has_earlier_branch = identity, is_earlier
+def test_a_receipt_that_cannot_be_hidden_gets_no_copy(shop, worker):
+    worker.points.identity = ""
     shop.receive("a")
     assert receipts_of(worker, "a") == [(True, None)]

@@ -374,7 +374,7 @@ def test_a_pause_and_a_limit_name_the_workers_that_they_do_not_reach(branch, url
 
 
 def test_the_pause_of_a_task_that_no_worker_has_is_a_warning(watching, url, cli):
-    announced = Announcement(additions=frozenset({"limits", "rules"}), pauses_tasks=True)
+    announced = Announcement(additions=frozenset({"limits", "rules"}))
     attached = replace(PLAIN, announcement=announced, registered=("shop.export",))
     watching.surveys.workers["celery@box"] = attached
     cli("get workers")

@@ -7,8 +7,11 @@ from urllib.parse import urlsplit
 import pytest
 import redis
 from kombu import Exchange, Queue
+from kombu.utils.json import dumps
 
+from cyme.worker_protocol.limits.amqp import AmqpSession
 from cyme.worker_protocol.limits.definitions import SHARED, Line
+from cyme.worker_protocol.limits.redis import list_of
 from cyme.worker_protocol.limits.session import session_on
 from tests import own_servers, servers
 from tests.inside.limited_shop import opened
@@ -177,6 +180,16 @@ def test_a_discarded_task_leaves_its_turn_to_the_next(url, tmp_path):
         shop.until(lambda: started(shop) == ["holder", "last"])
 
 
+def park_as_cyme_0_2(session, line, message):
+    """Add a message to a line without its past, its label or a turn."""
+    if isinstance(session, AmqpSession):
+        session._open_line(line)
+        assert session._publish(line.name, session._waiting_copy(message))
+    else:
+        session._client.lpush(line.name, dumps(message._raw))
+        session._client.sadd(list_of(line.limit), line.entry)
+
+
 @pytest.mark.rare
 def test_tasks_in_the_lines_of_an_earlier_worker_run(url, tmp_path):
     with opened(url, tmp_path) as shop, shop.celery.connection_for_read() as connection:
@@ -188,7 +201,7 @@ def test_tasks_in_the_lines_of_an_earlier_worker_run(url, tmp_path):
             for name, key in zip(names, [SHARED, "a", "b", "b", "c"], strict=True):
                 shop.send(name, key)
                 message = eventually(queue.get, 10)
-                earlier.park(Line(shop.limit.name, shop.name, key), message)
+                park_as_cyme_0_2(earlier, Line(shop.limit.name, shop.name, key), message)
                 message.ack()
         shop.start("solo")
         shop.until(lambda: shop.names("end") == names and shop.usage() == (0, 0))

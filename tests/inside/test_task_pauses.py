@@ -2,10 +2,7 @@
 
 import pytest
 
-from cyme.features.limits.rules import with_pause, workers_file
-from cyme.models.limits import TaskLimit
 from tests.inside.limited_shop import opened
-from tests.system import releases
 from tests.system.marks import RABBITMQ, REDIS
 
 pytestmark = [pytest.mark.slow, pytest.mark.rabbitmq, pytest.mark.redis]
@@ -79,26 +76,3 @@ def test_a_pause_reaches_tasks_that_already_wait_for_the_limit(url, tmp_path):
 
         shop.set_limit()
         shop.until(lambda: shop.names("end") == ["a", "b", "c", "first"])
-
-
-@pytest.mark.rare
-def test_an_instance_of_the_last_release_obeys_a_whole_pause_and_survives_another(url, tmp_path):
-    def write(limit):
-        (tmp_path / "new").write_text(workers_file(shop.name, [limit]))
-        (tmp_path / "new").replace(tmp_path / "limits.json")
-
-    limit = TaskLimit(task="call", at_once=1, per="tenant")
-    with opened(url, tmp_path) as shop:
-        shop.set_limit(at_once=1, per="tenant")
-        write(with_pause(limit, None))
-        shop.start("prefork", source=releases.unpack("0.5.0", tmp_path))
-        [stats] = shop.celery.control.inspect([f"{shop.name}@0"], timeout=30).stats().values()
-        assert "pauses_tasks" not in stats["cyme_worker"]
-        shop.send("held", "a")
-        shop.send("free", task="other")
-        shop.until(lambda: shop.names("other") == ["free"] and shop.usage() == (0, 1))
-        shop.stays(lambda: shop.names("start") == [], 1.0)
-
-        write(with_pause(limit, "tenant=a"))
-        shop.until(lambda: shop.names("end") == ["held"])
-        assert "Traceback" not in shop.output()

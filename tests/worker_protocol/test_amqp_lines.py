@@ -208,13 +208,6 @@ def test_serving_is_tried_again_after_a_refusal(session, rabbit):
     assert session.is_served(LINE)
 
 
-def test_an_earlier_worker_learns_of_an_empty_line_and_of_a_refused_task(session, rabbit):
-    assert session.take(LINE, Connection(rabbit).channel()) is None
-    rabbit.full.add(LINE.name)
-    with pytest.raises(NotParked, match="has refused a message"):
-        session.park(LINE, waiter().message)
-
-
 def test_tasks_are_not_given_back_to_a_queue_that_is_full(session, rabbit):
     session.store([waiter()])
     rabbit.add("", "mail", Message(b"oldest"))

@@ -171,11 +171,6 @@ def test_only_the_lines_of_the_given_queues_are_listed(session, client):
     assert session.lines(ONE, ["mail"]) == {LINE: 0}
 
 
-def test_an_empty_line_gives_an_earlier_worker_no_task(session, client, connection):
-    client.answers[permits._TAKE] = None
-    assert session.take(LINE, connection.default_channel) is None
-
-
 def test_a_task_is_parked_on_a_channel_that_keeps_no_records(session, client):
     channel = SimpleNamespace(ack_emulation=False)
     message = SimpleNamespace(channel=channel, headers={}, _raw={"properties": {}})

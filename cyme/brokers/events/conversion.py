@@ -92,7 +92,7 @@ def events_of(
     first = batch[0]
     stated = _statement(first.cyme_statement) if first.cyme_statement else NO_STATEMENT
     # First, because the app decides whether arguments are shown.
-    note_app(_worker_id(first, stated), stated.app or first.cyme_app[:NAME_CHARS_MAX])
+    note_app(_worker_id(first, stated), stated.app)
     events = [_event(each, stated, now, text, shows_arguments) for each in batch]
     return [event for event in events if event is not None]
 

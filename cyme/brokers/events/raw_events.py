@@ -52,7 +52,6 @@ class RawEvent(msgspec.Struct, gc=False):
     release: str | None = None
     eta: Any = None
     expired: Any = None
-    cyme_app: str = ""
     cyme_statement: RawStatement | None = None
     cyme_type: str = ""
     cyme_receipt: str = ""

@@ -198,6 +198,11 @@ class AppLimits(UseCases):
         self._limit_reader.check(broker, app, TaskLimit(task=task), timeout_s=timeout_s)
         self._merge_stored(broker, timeout_s)  # an unrelated branch may have changed the limit
 
+    @remote(writes=False)
+    def pause_reach_here(self, app: str) -> str:  # noqa: ARG002 - a branch of 0.7 sends it
+        """Tell a branch of 0.7 that no instance ignores the pause of a task."""
+        return ""
+
     def delete(
         self, app: str, task: str, *, caller: Caller, if_match: int | None = None, timeout_s: float
     ) -> None:

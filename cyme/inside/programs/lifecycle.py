@@ -9,7 +9,6 @@ module runs in the application's own interpreter, as part of ``cyme.inside.progr
 from __future__ import annotations
 
 import inspect
-import sys
 import weakref
 from collections.abc import Iterator
 from typing import Any
@@ -75,7 +74,5 @@ def _name_of(code: Any) -> str:
 
 
 def _is_built_in(name: str) -> bool:
-    # The environment may have Cyme 0.2. A project's own package called cyme lacks ``ADDED``.
-    is_cyme = name.startswith("cyme.tasks.") and hasattr(sys.modules.get("cyme.tasks"), "ADDED")
     packages = ("celery.", "_cyme.", "cyme.inside.", "cyme.attach.", "cyme_worker.")
-    return is_cyme or name.startswith(packages)
+    return name.startswith(packages)

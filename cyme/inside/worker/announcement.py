@@ -96,7 +96,7 @@ class Announcement(bootsteps.StartStopStep):  # type: ignore[misc]
             "release": self.points.release,
             "celery": __version__,
             "additions": [name for name in additions.installed if name not in missing],
-            "pauses_tasks": True,
+            "pauses_tasks": True,  # or a branch of 0.7 warns that this worker ignores pauses
         }
         return {
             ANNOUNCEMENT_KEY: announcement,

@@ -22,12 +22,11 @@ from celery.worker.request import Request
 from kombu import Producer
 
 from cyme.inside.worker.command_queue import SpareQueue
-from cyme.inside.worker.hooks import Hooks, Points
+from cyme.inside.worker.hooks import Hooks
 from cyme.worker_protocol.commands import (
     ALSO,
     ANSWER_IN,
     BRIEF,
-    READS_OWN_TYPES,
     SCHEDULED_LISTED_MAX,
     UNLISTED_KEY,
 )
@@ -40,7 +39,7 @@ QUEUE_FIELDS = ("name", "alias", "auto_delete", "exclusive")
 
 
 def install(hooks: Hooks) -> None:
-    hooks.extend_control(Answering, points=hooks.points)
+    hooks.extend_control(Answering)
     hooks.extend_control(SpareQueue)
     if _has_two_urls(hooks.app):
         hooks.extend_consumer(_EventsAtReadUrl)
@@ -105,7 +104,6 @@ def _active_queues(command: Any, state: Any, brief: bool = False) -> Any:
 class Answering:
     """A mixin for ``kombu.pidbox.Node``, which handles one message at a time."""
 
-    points: Points
     mailbox: Any
     channel: Any
     state: Any
@@ -121,9 +119,6 @@ class Answering:
         answers = None if also is None else [self.dispatch(*each, **brief) for each in also]
         self._further_answers = answers
         self._answer_in = message.pop(ANSWER_IN, None)
-        reads_own_types = message.pop(READS_OWN_TYPES, False)
-        if self._answer_in:
-            self.points.has_earlier_branch = not reads_own_types
         if method == "hello" and arguments:  # a worker can send nothing beside the arguments
             self._answer_in = arguments.pop(ANSWER_IN, None)
         if message.pop(BRIEF, False) and method in {"active_queues", "scheduled"}:

@@ -59,8 +59,6 @@ class Points:
         self.release = ""
         #: What its events state as the identity of this process; empty while they state none.
         self.identity = ""
-        #: Whether the last command of a branch came from one before 0.7.
-        self.has_earlier_branch = False
 
 
 class Hooks:

@@ -36,7 +36,7 @@ from cyme.inside.worker.life.happenings import Happening
 from cyme.inside.worker.life.sleeping import sleep
 from cyme.inside.worker.spool import EventSpool
 from cyme.inside.worker.sqs import channel as sqs
-from cyme.worker_protocol.commands import ANSWER_IN, READS_OWN_TYPES
+from cyme.worker_protocol.commands import ANSWER_IN
 from cyme.worker_protocol.local_channel import CONTROL, FOLDERS, RUN_COMMAND, VARIABLE
 from cyme.worker_protocol.sockets import socket_address, socket_name
 
@@ -173,7 +173,7 @@ def _answer_next(listener: socket.socket, node: Any, is_connected: Callable[[], 
 
 def _answer(node: Any, command: str, arguments: dict[str, Any]) -> object:
     try:
-        return node.dispatch(command, arguments, **{ANSWER_IN: "json", READS_OWN_TYPES: True})
+        return node.dispatch(command, arguments, **{ANSWER_IN: "json"})
     except SystemExit:  # the command shutdown, which must reach the main thread
         os.kill(os.getpid(), signal.SIGTERM)
         return None

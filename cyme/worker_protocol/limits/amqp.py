@@ -7,8 +7,6 @@
   stays in the counter of *recent* starts for the period; no policy and no alarm affects that. Far
   from the limit, a stream of tasks counts several starts in advance. Those last longer by the time
   within which they must be used.
-* Workers before Cyme 0.6 have another log, which a policy can give a dead-letter exchange. They add
-  the counter of recent starts to it, and later workers add that log to their own count.
 * A line is a queue. AMQP cannot list queues, so each line has a *ticket* in the queue
   ``<limit>.lines``. One session at a time reads the tickets, and puts them back.
 
@@ -17,8 +15,7 @@ adds. A line and its ticket are deleted only while the line is empty and has no 
 session joins the counter ``closing`` and then reads the users; a new user joins the users and then
 reads ``closing``. So at least one of the two sees the other, and withdraws.
 
-A running worker of Cyme 0.2 may import this module after an upgrade, beside its own versions of the
-others. So this module uses only names that those have. ``amqp_lines`` has the rest of a session.
+``amqp_lines`` has the rest of a session.
 """
 
 from __future__ import annotations
@@ -95,14 +92,13 @@ class _Rate(NamedTuple):
     log: str
     logging: str
     recent: str
-    earlier_log: str
     unused_s: float
 
     @classmethod
     def of(cls, limit: Limit, key: str) -> _Rate:
         name = limit.window(key)
         unused_s = limit.period_s + UNUSED_S
-        return cls(f"{name}.log", f"{name}.logging", f"{name}.starting", name, unused_s)
+        return cls(f"{name}.log", f"{name}.logging", f"{name}.starting", unused_s)
 
 
 class AmqpSession:
@@ -130,7 +126,6 @@ class AmqpSession:
         self._messages = self._connection.channel()
         self._messages.auto_decode = False
         self._uses: dict[Line, _Use] = {}
-        self._taken: dict[int, Line] = {}
 
     def acquire(
         self, limit: Limit, key: str, spare: Mapping[str, str] | None = None
@@ -204,37 +199,12 @@ class AmqpSession:
         self._publisher.keep_alive()
         self._end_old_starts()
         now = time.monotonic()
-        busy = set(self._taken.values())
         for line, use in list(self._uses.items()):
-            if line not in busy and now - use.used_at > LINE_IDLE_S_MAX:
+            if now - use.used_at > LINE_IDLE_S_MAX:
                 self._messages.basic_cancel(self._uses.pop(line).tag)
         self._streams = {key: each for key, each in self._streams.items() if each.until > now}
         _forget_before(now - LINE_IDLE_S_MAX, self._declared_at)
         _forget_before(now - UNUSED_S, self._unused_since)
-
-    # Only workers of Cyme 0.2 call these three.
-
-    def park(self, line: Line, message: Any) -> None:
-        self._open_line(line)
-        if not self._publish(line.name, self._waiting_copy(message)):
-            raise NotParked(f"RabbitMQ has refused a message for the queue {line.name}")
-
-    def take(self, line: Line, channel: Any) -> Any:
-        raw = self._messages.basic_get(line.name) if self._enter(line) else None
-        if raw is None:
-            return None
-        message = channel.message_to_python(raw)
-        exchange, routing_key = (message.headers or {}).pop(ORIGIN_HEADER, ("", line.queue))
-        message.delivery_info.update(exchange=exchange, routing_key=routing_key)
-        self._taken[message.delivery_tag] = line
-        return message
-
-    def settle(self, tag: int, *, requeue: bool) -> None:
-        del self._taken[tag]
-        if requeue:
-            self._messages.basic_reject(tag, requeue=True)
-        else:
-            self._messages.basic_ack(tag)
 
     # Counters
 
@@ -297,15 +267,12 @@ class AmqpSession:
     def _logged(self, rate: _Rate) -> int:
         return int(self._declare(rate.log, rate.unused_s, EXPIRING).message_count)
 
-    def _logged_earlier(self, rate: _Rate) -> int:
-        return int(self._declare(rate.earlier_log, rate.unused_s).message_count)
-
     def _starts_left(self, rate: _Rate, most: int) -> int:
         self._end_old_starts()
         logged = self._logged(rate)
         if logged >= most:
             return 0
-        return most - max(logged, self._count(rate.recent)) - self._logged_earlier(rate)
+        return most - max(logged, self._count(rate.recent))
 
     def _log_start(self, limit: Limit, key: str, most: int) -> bool:
         """Count a start if there is room for it and for those that others are about to count."""
@@ -334,8 +301,7 @@ class AmqpSession:
             tag, adding = self._join_and_count(rate.logging)
             joined.callback(self._leave_soon, tag)
             logged = self._logged(rate)
-            earlier = self._logged_earlier(rate)
-            taken = max(recent, adding + logged) + earlier
+            taken = max(recent, adding + logged)
             if taken > most:
                 return 0
             advance = min(advance, max(0, int(ADVANCE_PART * most) - taken))
@@ -343,7 +309,7 @@ class AmqpSession:
             life_s = limit.period_s + (ADVANCE_S if advance else 0)
             if not self._add_to_log(rate, life_s, 1 + advance):
                 # The log may now have other starts than the counter has, so both count in full.
-                if room < 1 or recent + logged + earlier > most:
+                if room < 1 or recent + logged > most:
                     return 0
                 advance = 0
             tags += [self._join_soon(rate.recent) for _ in range(min(advance, room - 1))]
@@ -357,7 +323,7 @@ class AmqpSession:
     def _taken_starts(self, rate: _Rate) -> int:
         recent = self._recount(rate.recent)
         logged = self._recount(rate.logging) + self._logged(rate)
-        return max(recent, logged) + self._logged_earlier(rate)
+        return max(recent, logged)
 
     def _add_to_log(self, rate: _Rate, life_s: float, count: int) -> bool:
         entry = Message(b"", expiration=str(round(life_s * 1000)), delivery_mode=_PERSISTENT)

@@ -481,7 +481,7 @@ def _count_of(key: str, called: Sequence[Called]) -> int:
 
 
 def _calls_of(limit: Limit, key: str) -> str:
-    """Return a count of calls. Workers before Cyme 0.6 declare theirs with other arguments."""
+    """Return the name of the queue that counts the calls of a value."""
     return f"{limit.name}.calls.{key}"
 
 

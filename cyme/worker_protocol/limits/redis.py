@@ -9,8 +9,7 @@ argument names it too.
 A host may refuse to count subscribers, or count none. A new session tries that on itself. If it
 fails, the session takes all others for connected, so a dead worker's permits last until their time.
 
-A running worker of Cyme 0.2 may import this module after an upgrade, beside its own versions of the
-others. So this module uses only names that those have. ``redis_lines`` has the rest of a session.
+``redis_lines`` has the rest of a session.
 """
 
 from __future__ import annotations
@@ -22,7 +21,6 @@ from itertools import count
 from typing import Any, NamedTuple
 from uuid import uuid4
 
-from kombu.utils.json import dumps, loads
 from redis import Redis, ResponseError
 
 from cyme.worker_protocol.limits.definitions import Limit, Line
@@ -133,37 +131,6 @@ return 1
 
 _RELEASE = "release(session, ARGV[1], ARGV[2])"
 
-#: Kombu's record of the unacknowledged message goes in the same step, so no kill doubles the task.
-#: A channel that closes puts its messages back, and removes their records. On an open channel, a
-#: missing record proves nothing, because the copies of a message in several queues share one.
-_PARK = """
-if ARGV[4] == 'closed' and redis.call('HEXISTS', KEYS[5], ARGV[3]) == 0 then return end
-redis.call('LPUSH', KEYS[3], ARGV[2])
-redis.call('SADD', KEYS[4], ARGV[1])
-if ARGV[3] ~= '' then
-    redis.call('HDEL', KEYS[5], ARGV[3])
-    redis.call('ZREM', KEYS[6], ARGV[3])
-end
-"""
-
-_TAKE = f"""{_CHECK}
-local before = redis.call('HGET', session .. '.taken', ARGV[2])
-if before then return cjson.decode(before)[4] end
-local message = redis.call('LINDEX', KEYS[3], -1)
-if message then
-    local taken = cjson.encode({{KEYS[3], KEYS[4], ARGV[1], message}})
-    redis.call('HSET', session .. '.taken', ARGV[2], taken)
-    redis.call('RPOP', KEYS[3])
-end
-if redis.call('LLEN', KEYS[3]) == 0 then redis.call('SREM', KEYS[4], ARGV[1]) end
-return message
-"""
-
-_SETTLE = """
-if ARGV[2] == 'requeue' then put_back(session, ARGV[1])
-else redis.call('HDEL', session .. '.taken', ARGV[1]) end
-"""
-
 
 class _Permit(NamedTuple):
     id: str
@@ -190,7 +157,6 @@ class RedisSession:
         self._pinged_at = self._renewed_at = time.monotonic()
         self._is_used = True  # since the last renewal
         self._permits: set[_Permit] = set()
-        self._taken: dict[str, tuple[str, ...]] = {}  # the keys for each tag
         self._prelude = _PRELUDE
         self._shows_subscribers = self._sees_itself()
         if not self._shows_subscribers:
@@ -251,28 +217,6 @@ class RedisSession:
             self._subscription.ping()
             self._subscription.parse_response()
 
-    # Only workers of Cyme 0.2 call these three.
-
-    def park(self, line: Line, message: Any) -> None:
-        delivery, records = record_of(message)
-        raw = dumps(message._raw)  # noqa: SLF001 - as Kombu keeps what is not acknowledged
-        self._run(_PARK, (line.name, list_of(line.limit), *records), line.entry, raw, *delivery)
-
-    def take(self, line: Line, channel: Any) -> Any:
-        tag = self._new_id()
-        keys = (line.name, list_of(line.limit), f"{self._name}.taken")
-        raw = self._run(_TAKE, keys, line.entry, tag)
-        if raw is None:
-            return None
-        self._taken[tag] = keys
-        message = channel.Message(loads(raw), channel=channel)
-        message.delivery_tag = tag
-        return message
-
-    def settle(self, tag: str, *, requeue: bool) -> None:
-        if tag in self._taken:
-            self._run(_SETTLE, self._taken.pop(tag), tag, "requeue" if requeue else "")
-
     def _new_permit(self, limit: Limit, key: str) -> _Permit:
         return _Permit(self._new_id(), key, tuple(each.name for each in limit.counters(key)))
 
@@ -293,7 +237,10 @@ class RedisSession:
         return permit.id, json.dumps([self._prefix + each for each in permit.counters])
 
     def _clear(self, session: str) -> None:
-        """Release the permits of a session that has ended, and put back the tasks that it took."""
+        """Release the permits of a session that has ended.
+
+        Redis may still have the tasks that a session of Cyme 0.2 took. They return to their line.
+        """
         keys = [f"{session}.permits", f"{session}.taken"]
         permits, taken = map(self._read_hash, keys)
         named = {key for each in permits.values() for key in json.loads(each)}

@@ -37,8 +37,11 @@ GIVEN_BACK_BYTES_MAX = 4 * 1024 * 1024
 
 _CALLED = "cyme-call"
 
-#: This treats Kombu's record of the message as ``redis._PARK`` does. The end of a session of the
-#: reliable fetch also puts messages back, and a worker that was cut off learns of that only later.
+#: Kombu's record of the unacknowledged message goes in the same step, so no kill doubles the task.
+#: A channel that closes puts its messages back, and removes their records. On an open channel, a
+#: missing record proves nothing, because the copies of a message in several queues share one. The
+#: end of a session of the reliable fetch also puts messages back, and a worker that was cut off
+#: learns of that only later.
 #:
 #: A worker repeats this script if it gets no answer. The first try has then stored the message if
 #: only the session still lists its tag. That try may also arrive later, and finds ``repeated``.

@@ -11,7 +11,6 @@ from cyme.worker_protocol.limits.definitions import Limit, Line
 #: The broker ends the session of a worker that is silent for about this long, in seconds.
 SESSION_TIMEOUT_S = 60
 #: The broker has this long for one answer, in seconds.
-#: The name must stay: a running worker of an earlier release imports ``amqp`` late, which needs it.
 ANSWER_S = 10.0
 
 #: A called task counts as under way for at most this long, in seconds.

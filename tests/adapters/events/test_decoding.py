@@ -78,7 +78,7 @@ def test_the_statement_of_a_message_holds_for_all_its_events(statement, worker_i
 
 def test_the_app_of_a_message_is_known_before_its_arguments_are_read():
     apps = {}
-    body = json.dumps([RECEIVED | {"cyme_app": "shop"}, RECEIVED])
+    body = json.dumps([RECEIVED | {"cyme_statement": ["", "shop", "", "", []]}, RECEIVED])
     events = events_in(body, None, NOW, lambda node: node in apps, note_app=apps.__setitem__)
     assert (apps, [each.unmasked.args for each in events]) == (
         {"w1@b1#4711": "shop"},

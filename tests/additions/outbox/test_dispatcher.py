@@ -10,13 +10,13 @@ from celery.worker.consumer import Events
 from kombu import Queue
 from kombu.asynchronous import Hub
 
-from cyme.inside.worker import control, refused_messages
+from cyme.inside.worker import refused_messages
 from cyme.inside.worker.life.happenings import Happening
 from cyme.inside.worker.outbox import addition, batches, connection, event_routes
 from cyme.inside.worker.outbox.addition import BATCH_WAIT_S, BUSY_EVENTS, START_EVENT_WAIT_S
 from cyme.inside.worker.storage.unread_events import UnreadEvents
 from cyme.worker_protocol import local_channel
-from cyme.worker_protocol.commands import ANSWER_IN, READS_OWN_TYPES, TYPES_AT_BROKER
+from cyme.worker_protocol.commands import TYPES_AT_BROKER
 from tests.additions.outbox.routes import run
 from tests.doubles import double
 
@@ -84,7 +84,7 @@ def test_a_monitor_gets_the_message_that_celery_sends(scene, worker, kind):
     assert ours == message()
 
 
-@pytest.mark.parametrize(("marker", "named"), [(None, ["shop", None]), ("/w1", [None, None])])
+@pytest.mark.parametrize(("marker", "named"), [(None, "shop"), ("/w1", "")])
 def test_each_message_of_an_attached_worker_names_its_app_once(scene, monkeypatch, marker, named):
     monkeypatch.setenv("CYME_APP", "shop")
     monkeypatch.setenv("CYME_GROUP", "jobs")
@@ -99,9 +99,8 @@ def test_each_message_of_an_attached_worker_names_its_app_once(scene, monkeypatc
     scene.send("task-received", uuid="t1")
     scene.send("task-started", uuid="t1")
     [(_, events)] = scene.received()
-    assert [each.get("cyme_app") for each in events] == named
     identity = scene.worker.points.identity
-    statement = [identity, named[0] or "", "jobs", "", ["celery"]]
+    statement = [identity, named, "jobs", "", ["celery"]]
     assert identity
     assert [each.get("cyme_statement") for each in events] == [statement, None]
 
@@ -169,21 +168,6 @@ def test_an_event_of_cyme_changes_no_task_in_celerys_state(scene, worker, kind):
         state.event(receiver.event_from_message(event)[1])
     task = state.tasks["t1"]
     assert (len(events), task.state, task.worker.hostname) == (3, "REVOKED", "w1@box")
-
-
-def test_an_earlier_branch_gets_the_types_that_it_reads(scene, worker):
-    def type_after(**fields):
-        node = worker.app.control.mailbox.Node("w1@box", handlers={"ping": lambda _: None})
-        node.dispatch("ping", **fields)
-        scene.send("task-ignored", uuid="t1")
-        [(_, [event])] = scene.received()
-        return event["type"]
-
-    scene.start(control.install, addition.install)
-    assert type_after() == "cyme-ignored"
-    assert type_after(**{ANSWER_IN: "json"}) == "task-ignored"
-    assert type_after() == "task-ignored"
-    assert type_after(**{ANSWER_IN: "json", READS_OWN_TYPES: True}) == "cyme-ignored"
 
 
 @pytest.mark.parametrize("is_green", [False, True])

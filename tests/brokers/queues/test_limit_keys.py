@@ -1,5 +1,6 @@
 """Limits on Redis declare their keys, and outlast the loss of any that has no task in it."""
 
+import json
 from contextlib import ExitStack
 
 import pytest
@@ -79,17 +80,22 @@ def test_a_running_task_is_counted_again_and_its_end_needs_no_record(redis_url, 
     assert worker.session.running(worker.limit) == 0
 
 
-@pytest.mark.parametrize("lost", ["none", sessions.SESSIONS])
-def test_the_tasks_of_an_earlier_worker_return(redis_url, client, stack, lost):
+def test_a_task_that_cyme_0_2_left_in_an_unlisted_line_runs(redis_url, client, stack):
     worker = Worker(redis_url, stack, at_once=1)
     line = Line(worker.limit.name, worker.queue.name, SHARED)
     worker.send("all-1")
-    worker.session.park(line, worker.queue.get())
-    client.delete(sessions.list_of(line.limit))
-    eventually(lambda: worker.session.survey(worker.limit, [line.queue]))
-    taken = worker.session.take(line, worker.queue.channel)
-    worker.session.settle(taken.delivery_tag, requeue=True)
-    assert worker.session.take(line, worker.queue.channel)
+    client.rpoplpush(line.queue, line.name)
+    assert next_task(worker) == "all-1"
+
+
+@pytest.mark.parametrize("lost", ["none", sessions.SESSIONS])
+def test_a_task_that_a_dead_session_of_cyme_0_2_took_runs(redis_url, client, stack, lost):
+    worker = Worker(redis_url, stack, at_once=1)
+    line = Line(worker.limit.name, worker.queue.name, SHARED)
+    worker.send("all-1")
+    worker.session.acquire(worker.limit, SHARED)
+    taken = [line.name, sessions.list_of(line.limit), line.entry, client.rpop(line.queue).decode()]
+    client.hset(f"{worker.session._name}.taken", "tag", json.dumps(taken))
     client.delete(lost)
     replace_session(worker, client, stack, redis_url)
     assert next_task(worker) == "all-1"

@@ -177,17 +177,6 @@ def test_a_rate_counts_the_starts_of_a_worker_that_has_ended(url, stack):
     assert [session.acquire(ended.limit, "all") is None for _ in range(2)] == [False, True]
 
 
-def test_a_rate_shares_its_count_with_the_queues_of_earlier_workers(rabbitmq_url, stack):
-    worker = Worker(rabbitmq_url, stack, starts=3, period_s=3600.0)
-    session, log = worker.session, worker.limit.window("all")
-    assert session.acquire(worker.limit, "all")
-    worker.queue.channel.basic_publish_confirm(amqp.Message(b""), routing_key=log)
-    assert [session.acquire(worker.limit, "all") is None for _ in range(2)] == [False, True]
-    session.running(worker.limit)  # it answers after the refused start has left
-    declare = worker.queue.channel.queue_declare
-    eventually(lambda: declare(f"{log}.starting", passive=True).consumer_count == 2)
-
-
 def test_a_host_that_limits_consumers_keeps_a_rate_by_the_log(rabbitmq_url, stack, monkeypatch):
     monkeypatch.setattr(amqp.AmqpSession, "recent_starts_max", amqp.RECENT_STARTS_MAX)
     refused, worker = (Worker(rabbitmq_url, stack, starts=2, period_s=3600.0) for _ in range(2))
@@ -202,7 +191,8 @@ def test_a_host_that_limits_consumers_keeps_a_rate_by_the_log(rabbitmq_url, stac
 def test_a_queue_out_of_reach_ends_no_permit_of_another_limit(rabbitmq_url, stack):
     worker = Worker(rabbitmq_url, stack, at_once=1)
     broken = Limit(unique("shop"), "call", at_once=1, starts=1, period_s=1.0)
-    worker.queue.channel.queue_declare(broken.window("all"), durable=True, auto_delete=False)
+    log = f"{broken.window('all')}.log"
+    worker.queue.channel.queue_declare(log, durable=True, auto_delete=False)
     worker.session.acquire(worker.limit, "all")
     with pytest.raises(NotParked):
         worker.session.acquire(broken, "all")

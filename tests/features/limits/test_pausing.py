@@ -1,15 +1,12 @@
-"""Who may change limits and pause tasks, and which workers follow a pause."""
+"""Who may change limits and pause tasks."""
 
 import pytest
 
 from cyme.errors import BrokerRefused, Forbidden, InvalidRequest, PreconditionFailed, TooLarge
 from cyme.features.limits import use_cases
-from cyme.models.limits import LimitUsage, TaskLimit
-from cyme.models.running_workers import Announcement, WorkerProfile
+from cyme.models.limits import LimitUsage
 from tests.doubles import spy
 from tests.features.shop import RABBIT, made_shop  # noqa: F401 - the fixture "shop"
-
-FOR_ONE = TaskLimit(task="pay", paused_for=("tenant=acme",))
 
 
 def test_a_viewer_may_neither_change_nor_delete_a_limit(shop):
@@ -71,32 +68,3 @@ def test_no_worker_is_surveyed_for_a_limit_without_lines(shop):
     surveyed = spy(shop.service.running_workers, "unsupervised_on")
     shop.service.line_upkeep.step()
     surveyed.assert_not_called()
-
-
-def warning(shop, limit=FOR_ONE):
-    return shop.service.pause_reach.warning("shop", limit)
-
-
-def test_a_branch_of_an_earlier_cyme_is_named_as_ignoring_a_pause(shop):
-    shop.members.change("b2", version="0.5.0")
-    assert warning(shop).startswith("b2 runs an earlier Cyme")
-
-
-def test_the_pause_of_a_whole_task_needs_no_answer_from_the_workers(shop):
-    assert warning(shop) == "Cyme could not ask w1@b1 about the pause."
-    assert warning(shop, TaskLimit(task="pay", is_paused=True)) == ""
-
-
-@pytest.mark.parametrize("follows", [True, False])
-def test_only_a_worker_that_cannot_pause_tasks_is_named(shop, follows):
-    shop.surveys.workers["w1@b1"] = WorkerProfile(announcement=Announcement(pauses_tasks=follows))
-    assert ("w1@b1" in warning(shop)) is not follows
-
-
-def test_stopped_instances_and_those_on_another_broker_are_not_asked(shop):
-    shop.set_state("w1", "stopped")
-    shop.put("w2", broker=RABBIT)
-    shop.supervisor.runs("w2")
-    profiles = spy(shop.surveys, "profiles")
-    assert warning(shop) == ""
-    profiles.assert_not_called()

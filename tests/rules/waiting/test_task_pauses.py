@@ -8,7 +8,6 @@ from cyme.errors import Conflict, InvalidRequest
 from cyme.features.diagnosis.rules.findings import Diagnosis
 from cyme.features.diagnosis.rules.limits import LimitFacts, Rise, with_limits
 from cyme.features.limits.rules import PAUSED_VALUES_MAX, with_pause, without_pause, workers_file
-from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.limit_warnings import limit_warnings
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.running_workers import RunningWorker
@@ -71,24 +70,10 @@ def test_the_paused_values_have_a_bound():
 
 
 def test_the_workers_that_ignore_a_pause_are_named():
-    old = RunningWorker(node="old", announced_app="shop", additions=("limits", "rules"))
-    workers = {
-        "plain": RunningWorker(node="plain"),
-        "old": old,
-        "new": replace(old, node="new", pauses_tasks=True),
-    }
-    paused = TaskLimit(task="call", is_paused=True)
-    plain, old = limit_warnings("shop", workers, paused)
-    assert plain.startswith("plain ignores the pause, because")
-    assert old.startswith("old ignores the pause, and may also run")
-    assert limit_warnings("shop", {"new": workers["new"]}, paused) == []
-
-
-@pytest.mark.parametrize(
-    ("version", "pauses"), [("0.4.1", False), ("0.5.0", False), ("0.6.0", True)]
-)
-def test_an_earlier_branch_passes_no_pause_on(version, pauses):
-    assert BranchInfo(id="b", state=BranchState.ALIVE, version=version).pauses_tasks is pauses
+    attached = RunningWorker(node="attached", announced_app="shop", additions=("limits", "rules"))
+    workers = {"plain": RunningWorker(node="plain"), "attached": attached}
+    [warning] = limit_warnings("shop", workers, TaskLimit(task="call", is_paused=True))
+    assert warning.startswith("plain ignores the pause, because")
 
 
 @pytest.mark.parametrize(

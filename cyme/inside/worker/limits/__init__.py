@@ -73,7 +73,4 @@ Why no task stays in a line when the last worker stops (``departure``):
 A worker that is killed gives nothing back, and one that has lost power is a server until its
 session ends. A branch then gives its lines back (``cyme.features.limits.upkeep``). Without one,
 they stay until another worker with the limit has found them.
-
-Workers before Cyme 0.6 never count as servers, so they may have to park a task twice.
-Workers of Cyme 0.2 use the same counters, lines and lists. They run a task directly from its line.
 """

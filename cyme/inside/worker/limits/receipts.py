@@ -32,9 +32,7 @@ def on_received(points: Points, request: Any, fields: dict[str, Any]) -> None:
     was_shown = request.message.cyme_was_shown
     if was_shown is not None:
         fields[RECEIPT_FIELD] = REPEATED_RECEIPT
-    # Only the outbox can hide an event, and a branch before 0.7 does not read a hidden one.
-    can_hide = points.identity and not points.has_earlier_branch
-    if can_hide and (was_shown or not request.eta):
+    if points.identity and (was_shown or not request.eta):  # only the outbox can hide an event
         fields["cyme_type"] = _RECEIVED
         request.cyme_unshown = None if was_shown else fields
 

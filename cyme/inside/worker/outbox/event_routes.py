@@ -11,14 +11,14 @@ from amqp.exceptions import AccessRefused
 from kombu import Producer, serialization
 from kombu.exceptions import EncodeError
 
-from cyme.inside.worker.announcement import attached_app, statement
+from cyme.inside.worker.announcement import statement
 from cyme.inside.worker.hooks import Points
 from cyme.inside.worker.outbox.backlog import Item, first_within
 from cyme.inside.worker.outbox.connection import BrokerRoute, Routing, TooLarge
 from cyme.inside.worker.outbox.events import event_of, is_of_task, with_short_texts
 from cyme.inside.worker.redis_pools import pipelined
 from cyme.inside.worker.storage.unread_events import UnreadEvents
-from cyme.worker_protocol.additions import APP_FIELD, STATEMENT_FIELD
+from cyme.worker_protocol.additions import STATEMENT_FIELD
 from cyme.worker_protocol.commands import PRIVATE_EVENT, TYPES_AT_BROKER
 
 #: The bound of a batch, unless it is one event. Monitors decode a message in one piece.
@@ -45,13 +45,11 @@ class EventsToBroker(BrokerRoute):
     def __init__(self, dispatcher: Any, points: Points, *, sends_lists: bool) -> None:
         super().__init__(dispatcher.app)
         self._dispatcher = dispatcher
-        self._points = points
         self._sends_lists = sends_lists
         self._batch_bytes = EVENT_BATCH_BYTES
         self._routing: Routing | None = None
         self._in_doubt: set[int] = set()  # RabbitMQ may have had these items already
         self._unread = UnreadEvents()
-        self._app_name = attached_app()
         self._statement = statement(dispatcher.app, points)
 
     def open(self) -> None:
@@ -77,7 +75,7 @@ class EventsToBroker(BrokerRoute):
     def _event_of(self, item: Item) -> dict[str, Any]:
         """Return an event with the type that it has at the broker."""
         event = event_of(item)
-        if self._points.has_earlier_branch or item.kind == PRIVATE_EVENT:
+        if item.kind == PRIVATE_EVENT:
             return event
         if item.number in self._in_doubt or "cyme_type" in event:
             return {**event, "type": PRIVATE_EVENT, "cyme_type": item.kind}
@@ -138,8 +136,6 @@ class EventsToBroker(BrokerRoute):
         # A worker may end before it is asked, and others may answer under its node name.
         for each in events[:1] if is_list else events:
             each[STATEMENT_FIELD] = self._statement
-            if self._app_name:
-                each[APP_FIELD] = self._app_name
         if is_list:
             return [(BATCH_KEY, events)]
         return [(each["type"].replace("-", "."), each) for each in events]
