@@ -79,23 +79,11 @@ NAMES = {
     "ScheduleDetailsReply": "ScheduleInfo",
 }
 
-#: The value of a field that an older branch lacks, as code. ``TypedInfo`` has the usual defaults.
+#: The value of a field that a reply lacks, as code. ``TypedInfo`` has the usual defaults.
 DEFAULTS = {
-    "AlertInfo": {"holds": "True", "is_muted": "False"},
-    "CancelledInfo": {"terminated": "0", "running": "0", "unread": "0", "is_complete": "True"},
-    "ChildInfo": {"app": "''"},
     "DeployPlanInfo": {"periodic_origin": "''", "needs_beat": "False"},
     "DiagnosisInfo": {"is_whole": "True"},
     "EventInfo": {"data": "Info({})"},
-    "InstanceInfo": {"is_enabled": "True"},
-    "ScheduleInfo": {"is_enabled": "True"},
-    "TaskRetryInfo": {"refused": "0", "unsure": "0", "in_chord": "0", "cancelled": "0"},
-    "UnmanagedWorkerInfo": {"announced_app": "''", "app": "''", "group": "''"},
-}
-
-#: Import paths that a release has offered for classes that are not generated.
-EXPORTS = {
-    "cluster": "from cyme.client.replies.backups import BackupInfo as BackupInfo  # noqa: PLC0414",
 }
 
 #: How a type arrives in JSON.
@@ -127,7 +115,7 @@ class Module:
         self._name = name
         #: The module of each class so far. All modules share this table.
         self._homes = homes
-        self._imports = [EXPORTS.get(name, "")]
+        self._imports: list[str] = []
         self._classes: list[str] = []
 
     def code(self) -> str:

@@ -148,7 +148,7 @@ class Trial:
             "label": f"{self._label} release {release.number}",
             "state": release.state,
             "reason": release.reason,
-            "doubts": tuple(getattr(release, "doubts", None) or ()),  # An earlier Cyme has none.
+            "doubts": tuple(release.doubts or ()),
             "took_s": release.updated_at - release.created_at,
             "runs": len(runs),
             "struck": sum(each.is_struck for each in runs),

@@ -38,7 +38,6 @@ class BranchReply(KnownBranchReply, frozen=True, kw_only=True):
     port: int | None
     loglevel: str
     logfile: str | None
-    numc: int
     sup_interval: float
     version: str
     labels: Mapping[str, str]

@@ -55,7 +55,7 @@ def facts_of(
     directory = base.directory
     url = url_of(served_at, settings)
     is_public = served_at is not None and not is_loopback(served_at)
-    warnings = [*more_warnings, *_warnings(loaded, is_public)]
+    warnings = [*more_warnings, *_warnings(settings, is_public)]
     branch = RunningBranch(
         id=base.branch_id,
         url=url,
@@ -122,9 +122,8 @@ def _filled(rows: Mapping[str, object]) -> list[tuple[str, str]]:
     return [(label, str(text)) for label, text in rows.items() if text]
 
 
-def _warnings(loaded: Loaded, is_public: bool) -> Iterator[str]:
+def _warnings(settings: Settings, is_public: bool) -> Iterator[str]:
     """Yield warnings about risky or ineffective settings."""
-    settings = loaded.settings
     if is_public and not settings.serves_tls:
         option = "without --certfile" if settings.flower else "--insecure"
         yield (
@@ -143,8 +142,6 @@ def _warnings(loaded: Loaded, is_public: bool) -> Iterator[str]:
             "only this machine can reach the embedded broker; for branches on other machines, set "
             "CYME_BROKER to a broker that all can reach"
         )
-    if "numc" in loaded.sources:
-        yield "-C/--numc has no effect: one process serves all requests at once"
 
 
 def commands_for(

@@ -93,7 +93,6 @@ def _added(row: Setting, function: Any) -> Any:
         }
     return click.option(
         *names,
-        *row.aliases,
         row.field,
         help=row.help + _default(row),
         **kind,

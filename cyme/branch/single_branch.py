@@ -27,7 +27,6 @@ def own_info(base: Base, served_at: socket.socket | None) -> BranchInfo:
         port=None if served_at is None else served_at.getsockname()[1],
         loglevel=settings.loglevel,
         logfile=None if base.log is None else str(base.log),
-        numc=settings.numc,
         sup_interval_s=settings.sup_interval_s,
         instances_max=settings.capacity,
         version=build_version(),

@@ -13,10 +13,10 @@ from cyme.cli.reading.lookup import section_of
 from cyme.cli.reading.queues import limited, limits_of
 from cyme.cli.reading.workers import instance
 from cyme.cli.rows import ConsumerRow
-from cyme.client.durations import duration_text
-from cyme.client.errors import ClientError, ConnectionFailed, NotFound, PreconditionFailed
+from cyme.client.errors import ClientError, ConnectionFailed, PreconditionFailed
 from cyme.client.info import TypedInfo
 from cyme.client.replies.workers import AppInfo, ConcurrencyInfo, InstanceInfo, OkInfo
+from cyme.text.durations import duration_text
 from cyme.text.words import counted
 
 if TYPE_CHECKING:
@@ -155,7 +155,7 @@ def _deleted_copies(session: Session, app: str) -> str:
     try:
         count = session.client.apps.of(app).copies().count
     except ClientError:
-        return ""  # an older branch deletes none
+        return ""  # a branch of 0.7 deletes none, and the deletion reports other errors
     if count == 0:
         return ""
     tasks = "its failed tasks" if count is None else counted(count, "failed task")
@@ -209,18 +209,11 @@ def start(session: Session, row: InstanceInfo) -> None:
 
 def stop(session: Session, row: InstanceInfo) -> None:
     """Stop an instance until it is started, and report the tasks that its worker finishes."""
-    app = row.app
     name = row.name
     stop_timeout_s = session.given.stop_timeout_s
     for_s = session.given.for_s
-    try:
-        instances = _instances_beside(session, row)
-        answer = instances.stop(name, stop_timeout=stop_timeout_s, until=for_s)
-    except NotFound:  # an older branch has no stop endpoint and no time limits
-        if stop_timeout_s is not None or for_s is not None:
-            raise
-        change(session, kinds.INSTANCES, app, name, {"is_enabled": False}, what="will stop")
-        return
+    instances = _instances_beside(session, row)
+    answer = instances.stop(name, stop_timeout=stop_timeout_s, until=for_s)
     what = f"will stop for {duration_text(for_s)}" if for_s else "will stop"
     _report_end(session, name, answer, "stop", what)
 

@@ -57,11 +57,11 @@ def lines_of(session: Session, app: str) -> Iterator[str]:
     if notes:
         yield "application"
         yield from (f"  {one_line(each)}" for each in notes)
-    if order := application.restart_order:  # an older branch does not report it
+    if order := application.restart_order:
         yield "restarts"
         yield f"  {order}: {_ORDERS.get(order, 'see the manual')}"
         yield f"  reason: {one_line(application.restart_order_reason)}"
-    if deployed := application.deployed:  # an older branch does not report it
+    if deployed := application.deployed:
         yield "deployed code"
         yield from table(session, _CODE, deployed, indent="  ")
     yield "settings"
@@ -79,7 +79,7 @@ def _notes(application: ApplicationInfo | None) -> Sequence[str]:
     """Return the application's load errors and warnings."""
     if not application:
         return []
-    failures = application.load_failures  # an older branch does not report them
+    failures = application.load_failures
     notes = [f"Since {clock_time(each.since)} {each.summary}" for each in failures]
     is_repeated = any(each.error == application.error for each in failures)
     return [
@@ -91,6 +91,6 @@ def _notes(application: ApplicationInfo | None) -> Sequence[str]:
 
 def _read(session: Session, app: str) -> ApplicationInfo | None:
     application: ApplicationInfo | None = None
-    with suppress(ClientError):  # an older branch also answers with an error
+    with suppress(ClientError):  # the app may have no application
         application = session.client.apps.of(app).application()
     return application

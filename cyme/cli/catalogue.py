@@ -127,7 +127,6 @@ OVERVIEW: Mapping[str, Mapping[str, str]] = {
 ENTRIES: Mapping[str, Entry] = {
     name: entry for section in SECTIONS.values() for name, entry in section.items()
 }
-ALIASES: Mapping[str, str] = {"sh": "shell"}
 #: Types that are commands too: ``cyme tasks`` is ``cyme get tasks``.
 LISTS: Sequence[str] = ("tasks", "workers")
-NAMES: Sequence[str] = (*ENTRIES, *ALIASES, *LISTS)
+NAMES: Sequence[str] = (*ENTRIES, *LISTS)

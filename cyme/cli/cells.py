@@ -10,7 +10,6 @@ from cyme.cli.text import figures
 from cyme.cli.text.columns import text_of
 from cyme.cli.text.paint import Paint, state_paint
 from cyme.cli.text.tables import Column
-from cyme.client.durations import duration_text
 from cyme.client.info import plain
 from cyme.client.replies.apps import PastRunInfo, ScheduleInfo
 from cyme.client.replies.cluster import AuditEntryInfo, EventInfo, TokenInfo
@@ -24,6 +23,7 @@ from cyme.client.replies.tasks import (
     WorkflowRowInfo,
 )
 from cyme.client.replies.workers import InstanceInfo, WorkerInfo
+from cyme.text.durations import duration_text
 
 _NO_ARGUMENTS = frozenset({"()", "[]", "{}"})
 

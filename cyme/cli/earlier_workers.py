@@ -35,7 +35,7 @@ _TASKS: Sequence[Column[_Task]] = (
 def lines_of(session: Session, instance: str) -> Iterator[str]:
     """Yield the earlier workers of an instance and their tasks; nothing if it has none."""
     workers: Sequence[EarlierWorkerInfo] = ()
-    with suppress(ClientError):  # an older branch does not list them
+    with suppress(ClientError):  # the rest of the description does not depend on them
         workers = session.client.instances.of(instance).earlier_workers()
     if not workers:
         return

@@ -1,6 +1,6 @@
 """``-w``: prints the current rows, then every row that changes.
 
-Changes come from the cluster's event stream. A branch without a stream is polled.
+Changes come from the cluster's event stream. What the stream lacks is polled.
 """
 
 from __future__ import annotations
@@ -21,7 +21,6 @@ from cyme.cli.rows import AnyRow
 from cyme.cli.session import AWAY, Session
 from cyme.cli.text.columns import state
 from cyme.cli.text.tables import Row, Table
-from cyme.client.errors import BadReply, InvalidRequest, NotFound, NotSupported
 from cyme.client.info import plain
 from cyme.values import asdict
 
@@ -89,10 +88,7 @@ def _as_they_change(
 ) -> Iterator[_Rows]:
     """Yield all rows whenever some may have changed. The limit applies to every poll."""
     if kind in _STREAMED and row_filter.queue is None:  # its rows lack the queues of applications
-        try:
-            yield from _streamed(session, kind, row_filter, rows)
-        except (NotFound, NotSupported, InvalidRequest, BadReply):
-            session.warn("The branch has no event stream; polling it every two seconds.")
+        yield from _streamed(session, kind, row_filter, rows)
     is_away = False
     while True:
         time.sleep(ROWS_POLL_S)

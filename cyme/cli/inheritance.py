@@ -32,10 +32,9 @@ def warn_of_overrides(session: Session, app: AppInfo, members: Mapping[str, Any]
         return
     rows = infos(session.client.apps.of(app.name).instances.all())
     for member in members:
-        own = [row for row in rows if member in row.own]
-        if member == "env" and all("own_env" in row for row in own):  # else an older branch
+        if member == "env":
             _warn_of_variables(session, rows, app.env or {}, members["env"] or {})
-        elif names := [row.name for row in own]:
+        elif names := [row.name for row in rows if member in row.own]:
             session.warn(
                 f"This does not apply to {', '.join(names)}, where {member} is set on the "
                 f"instance; 'cyme set instance {' '.join(names)} {member}=' resets it."

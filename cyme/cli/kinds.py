@@ -20,7 +20,6 @@ from cyme.cli.text import figures
 from cyme.cli.text.columns import age, column, json_text, number, state
 from cyme.cli.text.paint import state_paint
 from cyme.cli.text.tables import Column, Row
-from cyme.client.durations import duration_text
 from cyme.client.info import InfoT
 from cyme.client.replies.apps import PastRunInfo, PeriodicTaskInfo, ScheduleInfo
 from cyme.client.replies.cluster import AuditEntryInfo, BranchInfo, EventInfo
@@ -40,6 +39,7 @@ from cyme.client.replies.workers import (
     UnmanagedWorkerInfo,
     WorkerGroupInfo,
 )
+from cyme.text.durations import duration_text
 
 
 @dataclass(frozen=True, slots=True, eq=False)

@@ -9,7 +9,7 @@ from datetime import datetime
 
 from cyme.cli.exits import BadUsage
 from cyme.cli.options import Decorator, option, together
-from cyme.client.durations import seconds_in
+from cyme.text.durations import seconds_in
 
 When = float | datetime | None
 

@@ -97,7 +97,7 @@ def together(*decorators: Decorator) -> Decorator:
 
 
 def _seconds(given: object) -> float:
-    from cyme.client.durations import seconds_in  # noqa: PLC0415 - the overview needs no client
+    from cyme.text.durations import seconds_in  # noqa: PLC0415 - the overview needs none
 
     seconds = seconds_in(str(given))
     if seconds is None:

@@ -75,7 +75,7 @@ NAMES: kinds.ResourceKind[RankedNameInfo] = kinds.ResourceKind(
 def warn_of_missing(session: Session, reply: RankingInfo | NamePerformanceInfo) -> None:
     if reply.missing:
         branches = listed(reply.missing)
-        session.warn(f"The figures lack the part of {branches}: no answer, or an earlier Cyme.")
+        session.warn(f"The figures lack the part of {branches}: no answer.")
 
 
 def regression_lines(regressions: list[RegressionInfo]) -> Iterator[str]:
@@ -86,7 +86,7 @@ def regression_lines(regressions: list[RegressionInfo]) -> Iterator[str]:
 
 def warn_of_regressions(session: Session, release: ReleaseInfo) -> None:
     """Name the tasks that a release has made clearly slower or larger."""
-    with suppress(ClientError):  # an earlier branch has no such figures
+    with suppress(ClientError):  # the release is done, even if this request fails
         every = session.patient_client.performance.regressions(app=release.app).regressions
         own = [each for each in every if each.release == release.number]
         for line in regression_lines(own):
@@ -145,7 +145,7 @@ def _figures(session: Session, name: NamePerformanceInfo) -> Iterator[str]:
     )
     yield "figures"
     yield from table(session, columns, measures, indent="  ")
-    if partial := name.partial_waits:  # an older branch does not count them
+    if partial := name.partial_waits:
         yield f"  The waiting of {counted(partial, 'run')} lacks the time in the queue."
         yield "  Set task_send_sent_event = True in the programs that send tasks."
 

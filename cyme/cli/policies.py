@@ -17,7 +17,6 @@ from cyme.cli.scaling import (
     policy_text,
     wanted_lines,
 )
-from cyme.client.errors import NotFound
 from cyme.client.replies.apps import ScalingInfo, WantedInfo
 from cyme.client.replies.workers import InstanceInfo
 from cyme.text.words import counted, does, listed
@@ -47,8 +46,6 @@ def set_policy(session: Session, app: str, group: Group, changes: Mapping[str, A
     before = policies_of(session, app)
     if "max" not in changes and not (policy_of(before) or policy_of(before, group)):
         raise BadUsage(f"The app {app} has no policy yet. Add --max N, the most workers.")
-    if group is not None:
-        _check_knows_groups(session, app)
     policy = _scaling_of(session, app, group).set(**changes)
     policies = policies_of(session, app)
     if group is None:
@@ -58,7 +55,6 @@ def set_policy(session: Session, app: str, group: Group, changes: Mapping[str, A
     else:
         session.info(group_text(policy, policies))
         _explain_group(session, policy, policy_of(policies))
-        scaler.warn_if_ignored(session, app)
     if paused := pause_text(policies):
         session.warn(paused)
     if session.given.output is not None:
@@ -68,15 +64,6 @@ def set_policy(session: Session, app: str, group: Group, changes: Mapping[str, A
 def _scaling_of(session: Session, app: str, group: Group) -> Scaling | GroupScaling:
     scaling = session.client.apps.of(app).scaling
     return scaling if group is None else scaling.group(group)
-
-
-def _check_knows_groups(session: Session, app: str) -> None:
-    try:
-        session.client.group_scaling_policies(app=app)
-    except NotFound as exc:
-        raise CommandFailed(
-            "This branch runs an earlier Cyme, which has no policies for groups. Upgrade it."
-        ) from exc
 
 
 def _explain_group(session: Session, policy: ScalingInfo, of_app: ScalingInfo | None) -> None:

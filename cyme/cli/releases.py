@@ -13,7 +13,6 @@ from cyme.cli.exits import CommandFailed, Exit
 from cyme.cli.options import COUNT_MAX
 from cyme.cli.printing import print_rows
 from cyme.cli.rows import infos
-from cyme.client.errors import NotFound
 from cyme.client.replies.releases import GroupVerdictInfo, ReleaseInfo, ShipmentInfo, VerdictInfo
 from cyme.models.status import ChangeState
 from cyme.text.words import counted, first_few
@@ -47,9 +46,6 @@ EXPLAIN_AFTER_S = 20.0
 BRANCHES_SHOWN_MAX = 5
 TASKS_SHOWN_MAX = 20
 
-#: All branches have read a change of an app after this many seconds.
-SEEN_S = 5.0
-
 _VERDICTS = {
     "good": (Exit.OK, "Release {} is good"),
     "failed": (Exit.FAILED, "Release {} has failed"),
@@ -61,10 +57,7 @@ _VERDICTS = {
 
 def open_release(session: Session, app: str) -> ReleaseInfo | None:
     """Return the release of an app that is under way."""
-    try:
-        latest = infos(session.client.apps.of(app).releases.all())[:1]
-    except NotFound:  # an earlier branch
-        return None
+    latest = infos(session.client.apps.of(app).releases.all())[:1]
     return latest[0] if latest and not (latest[0].ended_at or latest[0].label) else None
 
 
@@ -241,7 +234,7 @@ def show_output(session: Session, output: str | None, first: int = 0) -> None:
 
 
 def _warn(session: Session, release: ReleaseInfo, before: ReleaseInfo | None = None) -> None:
-    """Show what is new in the warnings of a release. An earlier branch reports none."""
+    """Show what is new in the warnings of a release."""
     shown = before or ReleaseInfo({})
     for warning in () if shown.warnings else release.warnings:
         session.warn(warning)
@@ -291,7 +284,7 @@ def follow(session: Session, release: ReleaseInfo, step_s: float = math.inf) -> 
 
 
 def _show_doubts(session: Session, release: ReleaseInfo | VerdictInfo) -> None:
-    """Show what a release has left open. An earlier branch reports nothing."""
+    """Show what a release has left open."""
     if unseen := release.unseen:
         session.info(f"not seen on the new code: {first_few(unseen, TASKS_SHOWN_MAX)}")
     for doubt in release.doubts:
@@ -300,7 +293,7 @@ def _show_doubts(session: Session, release: ReleaseInfo | VerdictInfo) -> None:
 
 def _explain_delay(session: Session, release: ReleaseInfo) -> None:
     for row in infos(session.client.apps.of(release.app).instances.all()):
-        is_held_up = waiting.change_of(row) not in (ChangeState.NONE, ChangeState.QUEUED)
+        is_held_up = row.change not in (ChangeState.NONE, ChangeState.QUEUED)
         if is_held_up or row.state not in ("running", "stopped"):
             session.info(f"{row.name}: {row.state}: {row.reason}")
     if release.state == "first" and release.kind == "deploy":
@@ -333,18 +326,9 @@ def roll_out(session: Session, app: str, members: Mapping[str, Any]) -> None:
         "start_timeout": step_s + ROLLING_WATCH_S,
     }
     history = session.client.apps.of(app).releases
-    try:
-        planned = history.add_with({**members, "dry_run": True}).info
-    except NotFound:  # an earlier branch, which restarts the workers one at a time by itself
-        planned = None
-    if (
-        planned is None
-        or session.given.local
-        or all(each.parameter == "link" for each in planned.changes)
-    ):
+    planned = history.add_with({**members, "dry_run": True}).info
+    if session.given.local or all(each.parameter == "link" for each in planned.changes):
         actions.change(session, kinds.APPS, app, app, members)
-        if planned is None:
-            _wait_for_workers(session, app)
         return
     release = follow(session, start(session, app, {**members, **options}), step_s)
     if release.state == "done":
@@ -356,10 +340,3 @@ def roll_out(session: Session, app: str, members: Mapping[str, Any]) -> None:
         history.rollback_with({"release": release.number})
         code = Exit.TIMED_OUT
     raise CommandFailed("The app is not changed.", Exit.PARTLY if release.passed else code)
-
-
-def _wait_for_workers(session: Session, app: str) -> None:
-    time.sleep(SEEN_S)
-    rows = infos(session.client.apps.of(app).instances.all())
-    names = [row.name for row in rows if row.is_enabled]
-    waiting.wait_for(session, names, waiting.is_running, "running")

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from cyme.cli.catalogue import ALIASES, ENTRIES, LISTS, NAMES, OVERVIEW
+from cyme.cli.catalogue import ENTRIES, LISTS, NAMES, OVERVIEW
 from cyme.cli.flower.celery_options import leading_options
 from cyme.cli.options import APP, CONNECTION, CONTEXT_SETTINGS, LOCAL, NOWAIT
 from cyme.text.words import did_you_mean
@@ -43,12 +43,11 @@ class Root(click.Group):
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         del ctx
-        name = ALIASES.get(cmd_name, cmd_name)
-        if name not in ENTRIES:
+        if cmd_name not in ENTRIES:
             return None
-        module = import_module(f"cyme.cli.commands.{ENTRIES[name].module or name}")
+        module = import_module(f"cyme.cli.commands.{ENTRIES[cmd_name].module or cmd_name}")
         commands = [each for each in vars(module).values() if isinstance(each, click.Command)]
-        return next(each for each in commands if each.name == name)
+        return next(each for each in commands if each.name == cmd_name)
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]

@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from cyme.cli.scaling import pause_text, policies_of
-from cyme.client.errors import ClientError, NotFound
+from cyme.client.errors import ClientError
 from cyme.client.replies.apps import ScalingInfo
 from cyme.client.replies.workers import InstanceInfo
 
@@ -32,31 +32,13 @@ def scaled_apps(session: Session, app: str | None) -> dict[str, list[ScalingInfo
 
 
 def pause(session: Session, app: str, for_s: float | None) -> None:
-    try:
-        session.client.apps.of(app).scaling.pause(for_s)
-    except NotFound:
-        session.warn(
-            f"This branch cannot pause the scaling of {app}, so the scaler may add workers again. "
-            f"'cyme scale {app} --off' ends it."
-        )
-        return
+    session.client.apps.of(app).scaling.pause(for_s)
     session.info(pause_text(policies_of(session, app)))
-    warn_if_ignored(session, app)
 
 
 def resume(session: Session, app: str) -> None:
     session.client.apps.of(app).scaling.resume()
     session.info(f"The scaling of {app} continues.")
-
-
-def warn_if_ignored(session: Session, app: str) -> None:
-    """Warn if an older branch scales an app."""
-    with suppress(ClientError):  # the change has succeeded even if this request fails
-        if len(session.client.branches) <= 1:
-            return
-        demand = session.client.apps.of(app).scaling.wanted()
-        if demand.is_outdated:
-            session.warn(f"This has no effect yet: {demand.obstacles[0]}.")
 
 
 def note_replacements(session: Session, rows: Sequence[InstanceInfo]) -> None:

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from datetime import datetime
 from typing import TYPE_CHECKING
 
 from cyme.cli.text.clean import one_line
-from cyme.client.durations import duration_text
-from cyme.client.errors import NotFound, NotSupported, Unavailable
+from cyme.client.errors import Unavailable
 from cyme.client.replies.apps import BoundsInfo, ScalingInfo, WantedInfo
 from cyme.client.replies.workers import MarkInfo
+from cyme.text.durations import duration_text
 from cyme.text.words import counted
 
 if TYPE_CHECKING:
@@ -20,11 +19,8 @@ if TYPE_CHECKING:
 
 def policies_of(session: Session, app: str | None) -> list[ScalingInfo]:
     """Return the policies of an app, or of all apps. Those of groups come last and have queues."""
-    policies: list[ScalingInfo] = []
-    with suppress(NotFound, NotSupported):  # an older branch has fewer kinds
-        policies += session.client.scaling_policies(app=app)
-        policies += session.client.group_scaling_policies(app=app)
-    return policies
+    client = session.client
+    return [*client.scaling_policies(app=app), *client.group_scaling_policies(app=app)]
 
 
 def policy_of(

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 def lines_of(session: Session, app: str) -> Iterator[str]:
     try:
         storage = session.client.apps.of(app).storage()
-    except ClientError:  # an older branch does not report it
+    except ClientError:  # the broker may not answer
         return
     yield "Cyme's data at the broker"
     figures: Sequence[tuple[str, int | None, Callable[[int], str]]] = (

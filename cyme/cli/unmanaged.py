@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from cyme.client.errors import ClientError, NotFound, NotSupported
+from cyme.client.errors import ClientError
 from cyme.client.replies.workers import UnmanagedWorkerInfo
 from cyme.text.words import does
 
@@ -15,16 +15,11 @@ if TYPE_CHECKING:
 
 
 def present(session: Session) -> list[UnmanagedWorkerInfo]:
-    """Return the unmanaged workers that have not ended; none if the branch cannot list them."""
-    try:
-        rows = session.client.unmanaged_workers()
-    except (NotFound, NotSupported):
-        return []
-    return [row for row in rows if row.state != "gone"]
+    """Return the unmanaged workers that have not ended."""
+    return [row for row in session.client.unmanaged_workers() if row.state != "gone"]
 
 
 def is_of(app: str, worker: UnmanagedWorkerInfo) -> bool:
-    """Return whether a worker belongs to an app. An earlier Cyme names only its queues' apps."""
     if worker.is_watched and worker.app:
         return worker.app == app
     return app in {worker.announced_app, *worker.apps}

@@ -13,7 +13,6 @@ from cyme.client.errors import NotFound
 from cyme.client.replies.cluster import BranchInfo
 from cyme.client.replies.workers import InstanceInfo
 from cyme.models.status import ChangeState
-from cyme.peers.sentences import change_in
 from cyme.text.words import first_few
 
 #: How long to wait for the workers of a drained branch to finish their tasks.
@@ -86,17 +85,12 @@ def is_running(name: str, row: InstanceInfo | None) -> bool:
             f"worker's log, 'cyme start {name}' tries again."
         )
     check_taken_up(name, row)
-    return row.state == "running" and change_of(row) == ChangeState.NONE
-
-
-def change_of(row: InstanceInfo) -> str:
-    """Return the ``ChangeState`` of an instance, also if an earlier branch answered."""
-    return str(row.change or change_in(row.reason))
+    return row.state == "running" and row.change == ChangeState.NONE
 
 
 def check_taken_up(name: str, row: InstanceInfo) -> None:
     """Raise if the old worker keeps running because no worker can run with the change."""
-    if row.state == "running" and change_of(row) == ChangeState.BLOCKED:
+    if row.state == "running" and row.change == ChangeState.BLOCKED:
         raise CommandFailed(f"The instance {name} keeps running unchanged: {row.reason}")
 
 
@@ -240,6 +234,6 @@ def _left(row: BranchInfo) -> str:
     """Describe the workers that remain on a branch; empty if there are none."""
     names = row.leaving
     if names is None:
-        # The branch is unreachable, or runs an earlier version.
+        # The branch is unreachable.
         return f"{row.instances} instances" if row.instances else ""
     return f"workers of {first_few(names, _NAMES_MAX)}" if names else ""

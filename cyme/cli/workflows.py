@@ -19,7 +19,7 @@ _WORDS = {"NOT_SENT": "not sent", "PLANNED": "planned"}
 
 
 def lines_of(session: Session, uuid: str) -> Iterator[str]:
-    """Yield the workflow of a task; nothing if it is in none, or if the branch is too old."""
+    """Yield the workflow of a task; nothing if it is in none, or if the request fails."""
     with suppress(ClientError):
         workflow = session.patient_client.workflow(uuid)
         if workflow.progress.total > 1:
@@ -53,8 +53,7 @@ def _waited(row: WorkflowRowInfo) -> str:
     seconds = _seconds(row, "wait")
     if seconds is None:
         return ""
-    is_whole = row.get("has_whole_wait", True)  # an earlier Cyme does not say
-    return figures.seconds(seconds) if is_whole else f">={figures.seconds(seconds)}"
+    return figures.seconds(seconds) if row.has_whole_wait else f">={figures.seconds(seconds)}"
 
 
 def _note(row: WorkflowRowInfo) -> str:

@@ -46,7 +46,6 @@ class Branch(Model):
     hub_lag_s: Field[float | None] = Field("The recent lag of its event loop.")
     loglevel: Field[str] = Field("Its log level.")
     logfile: Field[str | None] = Field("Its log file.")
-    numc: Field[int] = Field("The value of ``--numc``.")
     sup_interval: Field[float] = Field("How often its supervisor wakes, in seconds.")
     since: Field[datetime | None] = Field("When its state began.", moment)
     heard_s: Field[float] = Field("Seconds since its last message.")

@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from cyme.client.calls import Calls
-from cyme.client.errors import Conflict, ConnectionFailed, NotFound, NotSupported, Timeout
+from cyme.client.errors import Conflict, ConnectionFailed, NotFound, Timeout
 from cyme.client.messages import path_of
 from cyme.client.replies.releases import BundleInfo
 
@@ -25,7 +25,7 @@ _GZIP = 31  # as zlib's ``wbits``
 _HEADERS = {"Content-Type": "application/octet-stream", "Content-Encoding": "gzip"}
 #: These parameters of a deploy take part in making its bundle.
 _OF_BUNDLE = ("env", "python", "workdir", "requirements", "upgrade")
-#: A branch of 0.4 refuses these, so they are sent only when they are given.
+#: These are sent only when they are given, so that the app otherwise keeps its choice.
 _IF_GIVEN = ("extras", "groups", "build", "frozen")
 
 
@@ -53,10 +53,7 @@ def _send_rest(calls: Calls, project: Project) -> None:
 
 def included(calls: Calls, app: str) -> Sequence[str] | None:
     """Return the patterns of ignored files that an app keeps; None if its archive is lost."""
-    try:
-        patterns: Sequence[str] | None = calls.info("GET", path_of(app, "bundles"))["include"]
-    except (NotFound, NotSupported):  # the branch is too old
-        return ()
+    patterns: Sequence[str] | None = calls.info("GET", path_of(app, "bundles"))["include"]
     return patterns
 
 
@@ -108,7 +105,7 @@ def failure_text(made: BundleInfo) -> str:
 
 
 def shipment_members(project: Project | None, before: str | None = None) -> dict[str, Any]:
-    """Return the parameters of a release that only shipping has. Earlier branches refuse them."""
+    """Return the parameters of a release that only shipping has."""
     members: dict[str, Any] = {"before": before} if before else {}
     if project is not None and project.commit:
         members |= {"commit": project.commit, "has_changes": project.has_changes}

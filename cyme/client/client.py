@@ -177,7 +177,7 @@ class Client(Apps, TaskMethods, HistoryMethods):
     def all_limits(self, *, usage: bool = True, wait_s: float | None = None) -> list[Limit]:
         """Return the limits of all apps; without ``usage`` no broker is asked for their figures.
 
-        The branch waits ``wait_s`` for the brokers. An earlier Cyme refuses that argument.
+        The branch waits ``wait_s`` for the brokers.
         """
         query = {"usage": None if usage else False, "timeout": wait_s}
         rows = self._calls.read_all(LimitInfo, "GET", "/cluster/limits/", query=query)

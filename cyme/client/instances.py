@@ -317,8 +317,7 @@ class Instances(Section[Instance]):
     ) -> OkInfo:
         """Stop the worker of an instance; the answer has the ``tasks`` that it still finishes.
 
-        Through ``client.instances``, it also reaches a deleted instance's worker. A branch that
-        is too old for this request raises ``NotFound``.
+        Through ``client.instances``, it also reaches a deleted instance's worker.
 
         Args:
             stop_timeout: The seconds that its tasks have to finish; None uses the configured limit.

@@ -138,8 +138,7 @@ def path_of(*segments: str) -> str:
     """Return the path of a resource from its unquoted segments.
 
     Raises:
-        NotFound: A segment is empty, or has a slash where names cannot have one. An older branch
-            would read that as two segments, and find another resource.
+        NotFound: A segment is empty, or has a slash where names cannot have one.
     """
     for before, segment in pairwise(("", *(each for each in segments if each != ASYNC))):
         is_text = isinstance(segment, str) and segment

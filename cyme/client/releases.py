@@ -207,7 +207,7 @@ class Releases:
             "allow_stranded_tasks": allow_stranded_tasks,
             "allow_empty_data": allow_empty_data,
         }
-        options |= {name: True for name, is_set in flags.items() if is_set}  # for earlier branches
+        options |= {name: True for name, is_set in flags.items() if is_set}  # 0.7 lacks some
         members = {**changes, **options, "start_timeout": start_timeout, "dry_run": dry_run}
         members |= shipment_members(project, before)
         path = self._path("releases")
@@ -323,8 +323,7 @@ class Releases:
         raise ``Conflict`` unless that is the number of the release to undo. With ``to``, restore
         the code and the settings of that release.
         """
-        target = {} if to is None else {"to": to}  # an earlier branch refuses the member
-        return self.rollback_with({"release": release, "at_a_time": at_a_time, **target})
+        return self.rollback_with({"release": release, "at_a_time": at_a_time, "to": to})
 
     def rollback_with(self, parameters: Mapping[str, Any]) -> Release:
         """Roll back as ``rollback`` does, and send only these parameters of the HTTP API."""

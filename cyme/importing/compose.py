@@ -10,10 +10,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
-from cyme.client.durations import seconds_in
 from cyme.importing.compose_files import ComposeFiles, Definition, listed, table
 from cyme.importing.env_files import EnvFiles, imported_variables
 from cyme.importing.services import REPLICAS_MAX, Service, Sources, Unreadable, absolute
+from cyme.text.durations import seconds_in
 from cyme.text.sizes import bytes_in
 
 _OVERRIDDEN: Final = re.compile(r"(docker-)?compose\.ya?ml")

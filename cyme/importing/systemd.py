@@ -11,7 +11,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from cyme.client.durations import seconds_in
 from cyme.importing.services import (
     VARIABLE,
     Service,
@@ -21,6 +20,7 @@ from cyme.importing.services import (
     substituted,
     unknown,
 )
+from cyme.text.durations import seconds_in
 from cyme.text.sizes import bytes_in
 
 #: The directories of system units, from the lowest precedence to the highest.

@@ -38,7 +38,6 @@ class BranchInfo(Struct, frozen=True, kw_only=True):
     port: int | None = None
     loglevel: str = "INFO"
     logfile: str | None = None
-    numc: int = 2  # the value of ``--numc``, kept for the reference
     sup_interval_s: float = 60.0
     instances_max: int = INSTANCES_MAX
     version: str = ""

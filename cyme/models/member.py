@@ -46,7 +46,7 @@ class Profile(Struct, frozen=True, kw_only=True):
     port: int | None = None
     loglevel: str = "INFO"
     logfile: str | None = None
-    numc: int = 2
+    numc: int = 2  # unused; it keeps the places of the later fields on the wire
     sup_interval_s: float = 10.0
     instances_max: int = INSTANCES_MAX
     version: str = ""

@@ -36,7 +36,6 @@ class Setting:
     default: object
     help: str
     short: str = ""  # a one-letter flag
-    aliases: tuple[str, ...] = ()  # other long flags, with their dashes
     default_text: str = ""  # describes the default in the help, if its value is unclear
 
     @property

@@ -240,7 +240,6 @@ class Settings:
     without_http: bool = setting(
         kinds.switch,
         "Serve no HTTP; the branch only keeps its workers running.",
-        aliases=("--without-httpd",),
         section=SettingsSection.HTTP,
     )
     unix_socket: Path | None = setting(
@@ -524,13 +523,6 @@ class Settings:
         "The directory to change to first. Relative paths in other settings are resolved from "
         "there.",
         default_text="the current one",
-    )
-    numc: int = setting(
-        kinds.count(1, 1_000_000),
-        "Accepted for old command lines, and shown with the branch. It was the number of "
-        "controllers; one process now serves all requests at once.",
-        default=2,
-        short="C",
     )
 
     @property

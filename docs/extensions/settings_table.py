@@ -31,7 +31,7 @@ def _entry(setting: Setting) -> Iterator[str]:
         spelled = [setting.flag]
     else:
         short = [f"-{setting.short}{metavar}"] if setting.short else []
-        spelled = [*short, f"{setting.flag}{metavar}", *setting.aliases]
+        spelled = [*short, f"{setting.flag}{metavar}"]
     yield ", ".join(f"``{each}``" for each in spelled)
     yield f"    {marked_up(setting.help)}"
     yield ""

@@ -53,7 +53,7 @@ def test_a_branch_reports_all_about_itself(branch, here):
     assert branch.client.get("/branches/").json == ["branch1", "branch2"]
     reply = branch.client.get("/branches/branch1/")
     assert "age" not in reply.headers
-    is_known = {"id": "branch1", "state": "alive", "port": 8000, "sup_interval": 60.0, "numc": 2}
+    is_known = {"id": "branch1", "state": "alive", "port": 8000, "sup_interval": 60.0}
     has_vitals = {"instances": 1, "load": 1.5, "hub_lag_s": 0.25, "since": None}
     assert (is_known | has_vitals).items() <= reply.json.items()
     assert branch.client.get("/branches/none").status_code == 404

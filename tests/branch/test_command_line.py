@@ -22,7 +22,7 @@ def test_the_help_names_every_setting(command):
     done = command("--help")
     assert done.returncode == 0
     for row in TABLE:
-        for flag in (row.flag, *row.aliases, row.short and f"-{row.short},"):
+        for flag in (row.flag, row.short and f"-{row.short},"):
             assert flag in done.stdout
     assert "Examples:" in done.stdout
     assert "cyme create app shop celery_app=shop" in done.stdout

@@ -32,13 +32,12 @@ def notifications(home):
 def test_a_branch_comes_up_is_alone_and_goes_down(program):
     home, state = program.home, program.home / "state"
     secret = NO_BROKER.replace("//", "//user:hushhush@")
-    program.start("-i", "one", "-C", "5", "--state-dir", "state", broker=secret, is_copy=False)
+    program.start("-i", "one", "--state-dir", "state", broker=secret, is_copy=False)
     assert program.get("/readyz") == 200
     assert program.has_logged(
         f"branch 'one' is ready: HTTP http://127.0.0.1:{program.port}", str(program.directory)
     )
     assert program.has_logged("the branch keeps trying", "redis://user:********@127.0.0.1:1/0")
-    assert program.has_logged("-C/--numc has no effect")
     (found,) = running(state)
     assert (found.id, found.pid, found.token) == ("one", program.pid, program.admin_token)
     assert found.url == f"http://127.0.0.1:{program.port}"
@@ -214,7 +213,7 @@ def test_it_takes_on_a_group_before_it_opens_its_directory(program):
 
 
 def test_without_http_it_serves_none(program):
-    program.start("--without-httpd", wait=False)
+    program.start("--without-http", wait=False)
     eventually(lambda: program.has_logged("is ready: HTTP none"))
     with pytest.raises(ConnectionRefusedError):
         program.get("/ping/")

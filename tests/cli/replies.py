@@ -83,6 +83,7 @@ def model(kind, /, **members):
 
 def instance(name, **members):
     usual = {"app": "shop", "state": "running", "reason": "", "created_at": ""}
+    usual |= {"is_enabled": True, "change": "none"}
     return model(Instance, name=name, **usual | members)
 
 

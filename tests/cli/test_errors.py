@@ -79,7 +79,6 @@ pause nope -a shop | 3 | 'cyme create queue nope -a shop' declares it.
 wait task a b -a shop | 2 | Name only one task.
 wait instance w1 --wait-timeout nan | 2 | 'nan' is not a number of seconds, or a duration such as
 wait branch b | 2 | does not apply to branches
-token create x --branch a --all-branches | 2 | not both
 --url a --context b get apps | 2 | not both
 --url ftp://a get apps | 2 | is not a branch URL
 --url http://me:pw@a get apps | 2 | use token= or 'cyme login'

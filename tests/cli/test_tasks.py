@@ -5,6 +5,7 @@ from datetime import UTC, datetime
 
 import pytest
 
+from cyme.cli.exits import Exit
 from cyme.client import Client
 from cyme.models.open_tasks import Holdings, OpenTask
 from cyme.models.task_events import TaskEvent, TaskEventKind
@@ -91,7 +92,7 @@ def test_a_cancel_by_a_search_counts_the_tasks_whose_arguments_are_cut(cli, bran
         OpenTask("d", "shop.add", "orders", unmasked=Unmasked("(['item', ...], ...)")),
         OpenTask("e", "shop.add", "orders", unmasked=Unmasked("('bob',)")),
     ]
-    ran = cli("cancel -a foo -q ann --arguments --yes")
+    ran = cli("cancel -a foo -q ann --arguments --yes", code=Exit.PARTLY)
     assert "The arguments of 1 other task are cut" in ran.out + ran.err
 
 

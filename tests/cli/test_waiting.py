@@ -12,7 +12,7 @@ from cyme.cli.commands.wait import SEEN_S
 from cyme.cli.exits import Exit
 from cyme.cli.waiting import is_running
 from cyme.client import Instances
-from cyme.client.errors import ConnectionFailed, NotFound
+from cyme.client.errors import ConnectionFailed
 from cyme.client.replies.workers import InstanceInfo, OkInfo
 from cyme.client.tasks import Task
 from cyme.errors import Conflict
@@ -21,7 +21,7 @@ from cyme.models.application import Application, Declaration
 from cyme.models.releases import Verdict
 from cyme.models.tasks import TaskOutcome, TaskState
 from cyme.values import replace
-from tests.cli.conftest import put_in_state, shown
+from tests.cli.conftest import put_in_state
 from tests.doubles import double, recorder
 
 
@@ -286,16 +286,6 @@ def test_the_end_of_a_worker_reports_what_happens_to_its_tasks(
     assert f"Its worker {expected.format(verb)}" in cli(f"{verb} w1 {option}").err
 
 
-def test_a_branch_that_knows_no_stop_is_answered_in_older_words(cli, branch, monkeypatch):
-    def is_unknown(*_, **__):
-        raise NotFound("There is nothing at that path.")
-
-    monkeypatch.setattr(Instances, "stop", is_unknown)
-    cli("stop w1 --stop-timeout 0", code=Exit.NOT_FOUND)
-    assert cli("stop w1").err == "The instance w1 will stop.\n"
-    assert not shown(branch, "/instances/w1/")["is_enabled"]
-
-
 def test_who_was_asked_twice_is_named_once(cli, monkeypatch):
     cli("create instance w2 -a shop")
     restart, tries = actions.restart, count()
@@ -325,10 +315,9 @@ def test_one_that_had_failed_before_its_turn_has_its_time(cli, branch, on_restar
         ({"reason": "any words", "change": "delayed"}, False),
         ({"reason": "any words", "change": "a later state"}, False),
         ({"reason": "w2 runs anew, one after the other", "change": "none"}, True),
-        ({"reason": "it restarts when w2 runs anew, one after the other"}, False),  # Cyme 0.1
     ],
 )
-def test_a_pending_change_is_read_from_the_reason_only_if_the_branch_sends_no_data(row, runs):
+def test_a_pending_change_is_read_from_its_field_and_not_from_the_reason(row, runs):
     assert is_running("w1", InstanceInfo({"state": "running", **row})) is runs
 
 

@@ -8,7 +8,6 @@ from types import SimpleNamespace
 import pytest
 
 from cyme.cli import actions, kinds, waiting
-from cyme.cli.commands import token as token_commands
 from cyme.cli.exits import Exit
 from cyme.cli.given import Given
 from cyme.cli.session import Session
@@ -303,9 +302,7 @@ def test_the_tokens_of_the_cluster_are_listed_and_revoked_with_those_of_the_bran
         "own branch:branch1 access never -",
     ]
     assert "stays valid" in cli("token revoke ann --branch branch1", code=Exit.NOT_FOUND).err
-    cli("token create x --expires 1d --branch branch1", code=Exit.USAGE)
-    assert "--branch has no effect" in cli("token create ci -a shop --branch branch1").err
-    for name in ("ann", "bob", "m2", "own", "ci"):
+    for name in ("ann", "bob", "m2", "own"):
         assert "in the whole cluster" in cli(f"token revoke {name}").err
     assert json.loads(cli("token list -o json").out)["items"] == []
 
@@ -339,14 +336,9 @@ def test_a_token_for_all_branches_is_shown_where_one_of_them_cannot_be_reached(
     with served(branch.closed_app) as closed:
         monkeypatch.setenv("CYME_URL", closed)
         monkeypatch.setenv("CYME_TOKEN", ADMIN["Authorization"].removeprefix("Bearer "))
-        assert "not reached branch2" in cli("token create ann --all-branches").err
+        assert "not reached branch2" in cli("token create ann").err
         assert "not reached branch2" in cli("token revoke ann --all-branches --yes").err
         assert "check the name" in cli("token revoke anne", code=Exit.NOT_FOUND).err
-        monkeypatch.setattr(token_commands, "cluster_tokens", lambda _: None)  # as with Cyme 0.3
-        assert "too old" in cli("token create ann --expires 1d", code=Exit.USAGE).err
-        assert "branch2 knows it too" in cli("token create prometheus --all-branches").err
-        ran = cli("token revoke prometheus --all-branches --yes", code=Exit.PARTLY)
-        assert "Done: 1 of 2. Not done: 1." in ran.err
 
 
 @pytest.mark.parametrize("command", ["restart-all", "restart --all --at-a-time all"])

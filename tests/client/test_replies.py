@@ -5,7 +5,7 @@ import pickle
 import runpy
 
 from cyme.client.info import plain
-from cyme.client.replies.health import ClusterVitalsInfo
+from cyme.client.replies.health import ClusterVitalsInfo, DiagnosisInfo
 from cyme.client.replies.workers import InstanceInfo
 from tests.house.checkout import ROOT
 
@@ -21,7 +21,8 @@ def test_a_field_that_an_older_branch_lacks_has_a_default_and_is_no_member():
     sent = {"alerts": [{"kind": "queue-deep"}], "instances": {"w1": {}}, "tasks": {}}
     vitals = ClusterVitalsInfo(sent)
     assert (vitals.as_of, vitals.queues, vitals.branches) == (None, (), {})
-    assert (vitals.alerts[0].holds, vitals.instances["w1"].by_process) == (True, ())
+    assert (vitals.alerts[0].holds, vitals.instances["w1"].by_process) == (None, ())
+    assert DiagnosisInfo({}).is_whole is True
     assert vitals.tasks.rate is None
     assert plain(vitals) == sent
 

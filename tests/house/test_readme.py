@@ -137,7 +137,7 @@ def test_a_page_renders_where_only_docutils_is(name):
 
 
 def test_nothing_names_a_flag_that_there_is_not():
-    known = {row.flag for row in TABLE} | {alias for row in TABLE for alias in row.aliases}
+    known = {row.flag for row in TABLE}
     for command in (root, init, leave, *ALONE.values()):
         known |= set(_options_of(command))
     unknown = {

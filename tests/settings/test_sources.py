@@ -152,7 +152,7 @@ def test_a_file_of_somebody_else_is_read_only_when_it_is_named(tmp_path):
         ("sup-interval = '3'", ["sup-interval in ", "it takes a number"]),
         ("sup-interval = true", ["sup-interval in ", "it takes a number"]),
         ("insecure = 1", ["insecure in ", "true or false"]),
-        ("numc = 2.5", ["numc in ", "a whole number"]),
+        ("capacity = 2.5", ["capacity in ", "a whole number"]),
         ("webhook-allow = 'private'", ["webhook-allow in ", "a list of strings"]),
         ("webhook-allow = [1]", ["webhook-allow in ", "a list of strings"]),
         ("loglevel = 'loud'", ["loglevel in ", "not a log level"]),

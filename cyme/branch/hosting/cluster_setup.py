@@ -256,7 +256,6 @@ def node_settings(base: Base, links: ZmqLinks, info: BranchInfo) -> NodeSettings
             port=info.port,
             loglevel=info.loglevel,
             logfile=info.logfile,
-            numc=info.numc,
             sup_interval_s=info.sup_interval_s,
             instances_max=info.instances_max,
             version=info.version,

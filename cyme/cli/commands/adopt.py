@@ -109,9 +109,7 @@ def _warn_of_other_machines(session: Session, plans: Sequence[AdoptionInfo]) -> 
     for plan in plans:
         worker = f"{plan.node} (pid {plan.pid})"
         branch = plan.branch
-        if "boot_id" not in plan:  # an earlier Cyme does not report it
-            session.warn(f"{worker} runs on the machine of the branch {branch}.")
-        elif plan.boot_id != here:
+        if plan.boot_id != here:
             session.warn(f"{worker} runs on another machine: that of the branch {branch}.")
 
 

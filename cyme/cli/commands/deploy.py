@@ -129,7 +129,7 @@ def deploy(
     if len(names) > 1:
         raise BadUsage(f"{names[1]!r} is not a parameter; write it as workdir=/srv/shop-43.")
     app = session.need_app(*names)
-    # An earlier branch refuses a flag that it does not know, even if it is false.
+    # A flag that is not given must not override the project's table.
     flags = {
         name: value
         for name, value in {**given, "at_a_time": part}.items()

@@ -195,7 +195,7 @@ def _print_task_names(session: Session, names: Sequence[str], span: str) -> bool
             raise
         return False
     performance.warn_of_missing(session, rows[0])
-    warn_of_periods(session, read_missing_periods(session, RowFilter(since=hours * 3600.0)) or ())
+    warn_of_periods(session, read_missing_periods(session, RowFilter(since=hours * 3600.0)))
     if not form_of(session).is_table:
         print_rows(session, performance.NAMES, [*map(RankedNameInfo, rows)], single=len(rows) == 1)
         return True
@@ -299,7 +299,7 @@ def _traceback(task: TaskDetailsInfo) -> Row:
 
 
 def _relatives(session: Session, row: SeenTaskInfo | ListedWorkflowInfo) -> Iterator[str]:
-    """Yield a task's workflow, or its children if the branch is too old for that."""
+    """Yield a task's workflow, or its children if the workflow cannot be read."""
     if lines := list(workflows.lines_of(session, row.uuid)):
         yield from lines
     elif isinstance(row, TaskDetailsInfo) and row.children:
@@ -407,7 +407,7 @@ def _figures(session: Session, row: InstanceInfo) -> Iterator[str]:
         if measured:
             yield "figures"
             yield from _members(session, measured, leave_out={"by_process", "used_bytes"})
-            if processes := measured.by_process:  # an older branch lists none
+            if processes := measured.by_process:
                 yield "processes"
                 yield from table(session, _OF_PROCESSES, processes, indent="  ")
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence, Set
-from contextlib import suppress
 from typing import Any
 
 import click
@@ -30,7 +29,6 @@ from cyme.cli.session import Session
 from cyme.cli.text.columns import sorted_by
 from cyme.cli.text.figures import parsed
 from cyme.cli.type_names import split_types
-from cyme.client.errors import InvalidRequest
 from cyme.client.info import TypedInfo
 from cyme.client.replies.cluster import MissingPeriodInfo
 from cyme.client.replies.tasks import SeenTaskInfo
@@ -216,9 +214,8 @@ def _read_sorted(
         row_filter = row_filter._replace(limit=_EXPORTED_MAX)
     limit = row_filter.limit or _TASKS_LISTED
     if is_history and sort in _WHOLE_ORDERS and limit <= TASKS_IN_A_PAGE_MAX:
-        with suppress(InvalidRequest):  # an earlier Cyme, or a filter that is refused again below
-            tasks = read_sorted_tasks(session, row_filter, sort)
-            return tasks, read_missing_periods(session, row_filter)
+        tasks = read_sorted_tasks(session, row_filter, sort)
+        return tasks, read_missing_periods(session, row_filter)
     rows, missing = _read(session, kind, row_filter)
     if is_export and len(rows) >= limit:
         session.warn(f"These are the newest {limit} tasks. --until reaches older ones.")

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import click
 
-from cyme.cli.catalogue import ALIASES, NAMES, SECTIONS
+from cyme.cli.catalogue import NAMES, SECTIONS
 from cyme.cli.exits import BadUsage, Exit
 from cyme.cli.options import command, option
 from cyme.cli.session import Session
@@ -54,7 +54,7 @@ def _everything(ctx: click.Context) -> str:
     ctx.command.format_usage(ctx, formatter)
     for section, entries in SECTIONS.items():
         with formatter.section(section):
-            rows = [(_with_aliases(name), entry.summary) for name, entry in entries.items()]
+            rows = [(name, entry.summary) for name, entry in entries.items()]
             formatter.write_dl(rows, col_max=16)
     click.Command.format_options(ctx.command, ctx, formatter)
     for text in (_POSITION, _WHERE):
@@ -63,7 +63,3 @@ def _everything(ctx: click.Context) -> str:
     with formatter.section("Exit codes"):
         formatter.write_dl([(str(int(code)), code.meaning) for code in Exit], col_max=6)
     return formatter.getvalue().rstrip("\n")
-
-
-def _with_aliases(name: str) -> str:
-    return ", ".join((name, *(alias for alias, meant in ALIASES.items() if meant == name)))

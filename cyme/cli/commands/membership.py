@@ -144,10 +144,7 @@ def set_address(session: Session, address: str) -> AddressInfo:
     membership = session.client.membership
     made = membership.set_address(address)
     if made.unconfirmed:
-        session.warn(
-            f"The address has not reached {listed(made.unconfirmed)} yet. A branch of Cyme 0.4 "
-            "refuses requests to it until it is upgraded."
-        )
+        session.warn(f"The address has not reached {listed(made.unconfirmed)} yet.")
     fingerprint = membership.authority().fingerprint
     try:
         with pinned([f"https://{made.address}"], fingerprint):

@@ -16,10 +16,10 @@ from cyme.cli.session import Session
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.columns import column
 from cyme.cli.text.tables import Column
-from cyme.client.durations import duration_text
 from cyme.client.errors import ClientError
 from cyme.client.info import TypedInfo
 from cyme.client.replies.health import MuteInfo
+from cyme.text.durations import duration_text
 
 
 class _Problem(TypedInfo):
@@ -67,8 +67,6 @@ def mute(session: Session, cause: str | None, subject: str, for_s: float, note: 
         cause, subject, app=session.given.app, for_s=for_s, note=note
     )
     print_result(session, made, [f"{_named(made)} is muted for {duration_text(for_s)}."])
-    if too_old := made.ignored_by:
-        session.warn(f"These branches are too old, and still send alerts: {', '.join(too_old)}.")
     with suppress(ClientError):  # the mute is stored, and this only helps to notice a misspelling
         if cause != "failure" and not any(_is_covered(each, made) for each in _problems(session)):
             session.info("No finding or alert has this name now. 'cyme mute' lists them.")

@@ -133,7 +133,7 @@ def _cluster(session: Session) -> _Status:
         down = (each for each in findings if each.cause == "instance-not-running")
         named = {name for each in down for name in each.instances}
         bad = [row for row in instances if row.name in named]
-    else:  # the branch does not run, or is an older one that diagnoses only queues
+    else:  # the branch does not run, or could not diagnose
         bad = [row for row in instances if not _seems_well(row)]
         is_ok = is_ok and not (bad or lost or alerts or unheard or is_fenced)
     bad_names = {row.name for row in bad}

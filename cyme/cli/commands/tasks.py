@@ -345,7 +345,7 @@ def cancel(
 
 
 def _cancelled(result: CancelledInfo, *, dry_run: bool, terminate: bool) -> str:
-    """Return the counts of a cancel in words; a branch of release 0.1 has only the first."""
+    """Return the counts of a cancel in words."""
     count = result.count
     ended = result.terminated
     running = result.running

@@ -7,15 +7,13 @@ import sys
 import click
 
 from cyme.cli import environment, kinds
-from cyme.cli.actions import each_of
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.options import LISTED, OUTPUT, YES, Group, Named, command, on_branch, option
 from cyme.cli.printing import print_data, print_rows
 from cyme.cli.reading import rows_of
-from cyme.cli.reading.cluster import all_tokens, cluster_tokens, has_all_tokens, here
+from cyme.cli.reading.cluster import here
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.session import Session
-from cyme.client.replies.cluster import NewTokenInfo
 from cyme.models.access import FIRST_ADMIN
 from cyme.text.words import listed
 
@@ -48,71 +46,13 @@ token = Group(
     default="operator",
     show_default=True,
 )
-@on_branch("Also show it in this branch's own list, for older scripts.")
-@option("--all-branches", "This is the default.")
 @option("--expires SECONDS", "Expire after this time, such as 30d.")
 @OUTPUT
-def create(
-    session: Session,
-    name: str,
-    *,
-    role: str,
-    branch: str | None,
-    all_branches: bool,
-    expires: float | None,
-) -> Exit:
-    _check_scope(branch, all_branches=all_branches)
+def create(session: Session, name: str, *, role: str, expires: float | None) -> None:
     session.check_app()
     app = session.given.app  # a default app of the context does not count
-    branch = _listing_branch(session, branch, expires)
-    is_current = has_all_tokens(session)
-    if app and not is_current:
-        raise CommandFailed(
-            "This branch is too old for the token of an app. Upgrade it.", Exit.USAGE
-        )
-    if branch is None and cluster_tokens(session) is not None:
-        made = session.client.cluster_tokens.create(name, role, expires_s=expires, app=app)
-        _print(session, made, f"the app {app}" if app else "the cluster")
-        if made.warning:
-            session.warn(made.warning)
-        if made.unconfirmed:
-            session.warn(
-                f"It has not reached {listed(made.unconfirmed)} yet. A branch gets it when it "
-                "returns, unless it runs Cyme 0.3 or earlier."
-            )
-        return Exit.OK
-    if expires is not None:
-        raise CommandFailed(
-            "This branch is too old for tokens that expire. Upgrade it.", Exit.USAGE
-        )
-    first, *others = _branches(session, branch, all_branches=all_branches)
-
-    def know(branch: str, secret: str | None = None) -> NewTokenInfo:
-        return session.client.branch_of(branch).tokens.create(name, role, secret=secret)
-
-    made = know(first)
-    # Print the token first, so that it is not lost if sharing it with another branch fails.
-    _print(session, made, "the cluster" if is_current else f"the branch {first}")
-
-    def share(branch: str) -> None:
-        if branch != first:
-            know(branch, made.token)
-            session.info(f"The branch {branch} knows it too.")
-
-    return each_of(session, [first, *others], share)
-
-
-def _listing_branch(session: Session, branch: str | None, expires: float | None) -> str | None:
-    """Return the branch whose own list also shows a new token."""
-    if branch is not None and expires is not None:
-        raise BadUsage("A token works on all branches. Leave --branch out.")
-    if branch is not None and session.given.app:
-        session.warn("--branch has no effect here. The token of an app works on all branches.")
-        return None
-    return branch
-
-
-def _print(session: Session, made: NewTokenInfo, whose: str) -> None:
+    made = session.client.cluster_tokens.create(name, role, expires_s=expires, app=app)
+    whose = f"the app {app}" if app else "the cluster"
     session.info(f"This is the token {made.name!r} of {whose}, with the role {made.role}.")
     if environment.is_terminal(sys.stdout):
         session.info("Keep it: it is not shown again.")
@@ -121,6 +61,12 @@ def _print(session: Session, made: NewTokenInfo, whose: str) -> None:
     else:
         session.out(made.token)
     session.flush()
+    if made.warning:
+        session.warn(made.warning)
+    if made.unconfirmed:
+        session.warn(
+            f"It has not reached {listed(made.unconfirmed)} yet. A branch gets it when it returns."
+        )
 
 
 @command("list", "List all tokens and invitations, and who made them.", group=token)
@@ -150,42 +96,40 @@ def revoke(
     force: bool,
     branch: str | None,
     all_branches: bool,
-) -> Exit:
-    _check_scope(branch, all_branches=all_branches)
-    shared = cluster_tokens(session)
+) -> None:
+    if all_branches and branch is not None:
+        raise BadUsage("Use --branch or --all-branches, not both.")
     # All machines have a token of that name, and each needs its own.
     is_of_one = branch is not None or (name == FIRST_ADMIN and not all_branches)
-    if cascade and (is_of_one or not has_all_tokens(session)):
-        raise BadUsage("--cascade needs Cyme 0.5, and is not for the token of one branch.")
-    if shared is not None and not is_of_one:
-        return _revoke_everywhere(session, name, cascade=cascade, force=force, is_sure=all_branches)
-    if any(each.name == name for each in shared or ()) and not any(
-        each.name == name for each in session.client.tokens(branch).all()
-    ):
+    if not is_of_one:
+        _revoke_everywhere(session, name, cascade=cascade, force=force, is_sure=all_branches)
+    elif cascade:
+        raise BadUsage("--cascade is not for the token of one branch.")
+    else:
+        _revoke_at(session, name, branch or here(session), force=force)
+
+
+def _revoke_at(session: Session, name: str, branch: str, *, force: bool) -> None:
+    tokens = session.client.branch_of(branch).tokens
+    is_shared = any(each.name == name for each in session.client.cluster_tokens.infos())
+    if is_shared and not any(each.name == name for each in tokens.all()):
         session.warn(f"The cluster's token {name} stays valid. Leave --branch out to revoke it.")
-    branches = _branches(session, branch, all_branches=all_branches)
-    whose = "all branches" if all_branches else f"the branch {branches[0]}"
-    session.confirm(f"Revoke the token {name} of {whose}", 1)
-
-    def forget(branch: str) -> None:
-        session.client.branch_of(branch).tokens.revoke(name, force=force)
-        session.info(f"The token {name} of the branch {branch} is revoked.")
-
-    return each_of(session, branches, forget)
+    session.confirm(f"Revoke the token {name} of the branch {branch}", 1)
+    tokens.revoke(name, force=force)
+    session.info(f"The token {name} of the branch {branch} is revoked.")
 
 
 def _revoke_everywhere(
     session: Session, name: str, *, cascade: bool, force: bool, is_sure: bool
-) -> Exit:
-    access = all_tokens(session)
-    of_name = all_tokens(session, made_by=name)
-    made = sorted({each.name for each in of_name.tokens}) if of_name else []
+) -> None:
+    access = session.client.cluster_tokens.access()
+    made = sorted({each.name for each in session.client.cluster_tokens.access(made_by=name).tokens})
     also = f", and what it has made ({', '.join(made)})" if made and cascade else ""
     session.confirm(f"Revoke the token {name} of all branches{also}", 1)
     if made and not (cascade or session.given.yes) and environment.may_ask():
         cascade = click.confirm(f"{name} has made {', '.join(made)}. Revoke those too?", err=True)
     done = session.client.cluster_tokens.revoke(name, force=force, cascade=cascade)
-    if access and not (is_sure or made or any(it.name == name for it in access.tokens)):
+    if not (is_sure or made or any(it.name == name for it in access.tokens)):
         raise CommandFailed(
             f"No branch that answers has a valid token named {name}; check the name with 'cyme "
             "token list'. If a branch that is down has one, that token ends when it returns.",
@@ -206,17 +150,3 @@ def _revoke_everywhere(
             f"The revocation has not reached {listed(done.unconfirmed)} yet. A branch that is "
             "down learns it when it returns. One that is cut off accepts the token until then."
         )
-    return Exit.OK
-
-
-def _check_scope(branch: str | None, *, all_branches: bool) -> None:
-    if all_branches and branch is not None:
-        raise BadUsage("Use --branch or --all-branches, not both.")
-
-
-def _branches(session: Session, branch: str | None, *, all_branches: bool) -> list[str]:
-    """Return the selected branches. With ``all_branches``, the connected branch comes first."""
-    if not all_branches:
-        return [branch or here(session)]
-    asked = here(session)
-    return [asked, *(name for name in session.client.branches if name != asked)]

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
-from contextlib import suppress
 from typing import Any
 
 import click
@@ -16,16 +15,18 @@ from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.options import OUTPUT, WAIT_TIMEOUT, command, option
 from cyme.cli.reading import rows_of
 from cyme.cli.reading.row_filter import RowFilter
-from cyme.cli.releases import SEEN_S, await_verdict, check_outcome, open_release
+from cyme.cli.releases import await_verdict, check_outcome, open_release
 from cyme.cli.rows import infos
 from cyme.cli.session import Session
 from cyme.cli.text.figures import parsed
 from cyme.cli.type_names import split_types
-from cyme.client.errors import NotFound
 from cyme.client.replies.health import QueueVitalsInfo
 from cyme.client.replies.releases import ReleaseInfo
 from cyme.client.replies.workers import AppInfo, InstanceInfo
 from cyme.text.words import counted
+
+#: All branches have read a change of an app after this many seconds.
+SEEN_S = 5.0
 
 _AWAITED = (kinds.INSTANCES, kinds.APPS, kinds.TASKS, kinds.QUEUES, kinds.RELEASES)
 _STATES = ("running", "stopped", "deleted", "pending", "starting", "unresponsive", "disabled")
@@ -173,12 +174,11 @@ def _wait_for_queues(session: Session, names: Sequence[str]) -> None:
 
 def _waiting(session: Session, app: str, queue: str, stats: QueueVitalsInfo) -> int | None:
     """Return how many tasks of a queue wait, also for a limit; None if that is not known."""
-    counts = [stats.waiting if "waiting" in stats else stats.depth]  # an older branch lacks it
+    counts = [stats.waiting]
     if stats.hidden is not None:  # these include the tasks that workers have reserved
         counts.append(max(0, stats.hidden - (stats.reserved or 0)))
     # Tasks move from the queue to the lines of limits, so the lines are read last.
-    with suppress(NotFound):  # an earlier Cyme has no limits
-        for limit in infos(session.client.apps.of(app).limits.all()):
-            by_queue = limit.waiting_by_queue
-            counts.append(None if by_queue is None else by_queue.get(queue, 0))
+    for limit in infos(session.client.apps.of(app).limits.all()):
+        by_queue = limit.waiting_by_queue
+        counts.append(None if by_queue is None else by_queue.get(queue, 0))
     return None if None in counts else sum(filter(None, counts))

@@ -14,7 +14,7 @@ from cyme.cli.session import Session
 from cyme.cli.text import figures
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.paint import Paint
-from cyme.client.errors import ClientError, InvalidRequest
+from cyme.client.errors import ClientError
 from cyme.client.replies.health import DiagnosisInfo, FindingInfo
 from cyme.client.replies.tasks import StackInfo
 from cyme.text.words import counted
@@ -52,7 +52,7 @@ def why(session: Session, subject: str | None) -> int:
 
 
 def _point_to_review(session: Session, app: str | None) -> None:
-    with suppress(ClientError):  # a branch before 0.7 has no review
+    with suppress(ClientError):  # this is only a hint
         if items := session.client.review(app=app or None).open:
             mistakes = counted(len(items), "mistake")
             session.info(f"'cyme review' names {mistakes} that may do harm later.")
@@ -60,10 +60,7 @@ def _point_to_review(session: Session, app: str | None) -> None:
 
 def diagnose(session: Session, subject: str | None, app: str | None) -> DiagnosisInfo:
     """Return the diagnosis of a subject, or else of an app, or else of the cluster."""
-    try:
-        return session.client.why(subject, app=app or None)
-    except InvalidRequest:  # a branch of an older release takes no app
-        return session.client.why(subject or app)
+    return session.client.why(subject, app=app or None)
 
 
 def _diagnosis(session: Session, diagnosis: DiagnosisInfo, *, is_about_all: bool) -> Iterator[str]:

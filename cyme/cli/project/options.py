@@ -61,7 +61,7 @@ class DeployOptions:
 
     @property
     def choices(self) -> dict[str, Any]:
-        """The members of the request for a bundle. An earlier branch refuses unknown ones."""
+        """The members of the request for a bundle. An absent one keeps the app's choice."""
         given = {name: getattr(self, name) for name in _OF_BUNDLE}
         chosen = {name: each for name, each in given.items() if each not in (None, False)}
         return {"upgrade": self.upgrade, **chosen}

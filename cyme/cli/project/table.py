@@ -11,8 +11,8 @@ from typing import Any, Final
 from cyme.cli.exits import BadUsage
 from cyme.cli.files import read_bytes
 from cyme.cli.project.stated_workers import stated_workers
-from cyme.client.durations import seconds_in
 from cyme.text.decoding import decoded
+from cyme.text.durations import seconds_in
 from cyme.text.masking import is_secret_name, masked_text
 from cyme.text.words import did_you_mean
 

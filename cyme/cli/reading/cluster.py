@@ -8,8 +8,7 @@ from cyme.cli.reading.lookup import row_named, rows_named
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.rows import ContextRow, TokenRow, infos
 from cyme.client.contexts import read_config
-from cyme.client.errors import InvalidRequest, NotFound, NotSupported
-from cyme.client.replies.cluster import AccessInfo, BranchInfo, EventInfo, TokenInfo
+from cyme.client.replies.cluster import BranchInfo, EventInfo
 from cyme.client.replies.health import AlertInfo, AlertTargetInfo, ClusterVitalsInfo, MuteInfo
 from cyme.text.words import listed
 from cyme.values import asdict
@@ -54,8 +53,7 @@ def read_events(session: Session, row_filter: RowFilter) -> list[EventInfo]:
 
 
 def read_tokens(session: Session, row_filter: RowFilter) -> list[TokenRow]:
-    if (access := all_tokens(session)) is None:
-        return _tokens_of_earlier_version(session, row_filter)
+    access = session.client.cluster_tokens.access()
     if branch := row_filter.branch:
         session.client.tokens(branch).infos()  # it reports a branch that is unknown or away
     elif access.missing:
@@ -67,38 +65,6 @@ def read_tokens(session: Session, row_filter: RowFilter) -> list[TokenRow]:
         if (not branch or row.branch in {None, branch}) and app in {None, row.app}
     ]
     return rows_named(rows, lambda it: it.name, row_filter.names, "There is no token named")
-
-
-def all_tokens(session: Session, made_by: str | None = None) -> AccessInfo | None:
-    """Return the tokens of the cluster and of all branches; None if the branch is too old."""
-    try:
-        return session.client.cluster_tokens.access(made_by=made_by)
-    except (InvalidRequest, NotFound, NotSupported):
-        return None
-
-
-def has_all_tokens(session: Session) -> bool:
-    """Return whether the branch has Cyme 0.5 or later. For a maker, it asks no other branch."""
-    return all_tokens(session, made_by="local") is not None
-
-
-def _tokens_of_earlier_version(session: Session, row_filter: RowFilter) -> list[TokenRow]:
-    branch = row_filter.branch or here(session)
-    own = {"scope": "branch", "purpose": "access", "state": "valid", "expires_at": None}
-    rows = [TokenRow({**row, **own}) for row in session.client.tokens(branch).infos()]
-    rows += [TokenRow({**row, "scope": "cluster"}) for row in cluster_tokens(session) or ()]
-    rows.sort(key=lambda row: row.name)
-    return rows_named(
-        rows, lambda it: it.name, row_filter.names, f"The branch {branch!r} has no token named"
-    )
-
-
-def cluster_tokens(session: Session) -> list[TokenInfo] | None:
-    """Return the tokens of the cluster; None if the branch is too old to have any."""
-    try:
-        return session.client.cluster_tokens.infos()
-    except (InvalidRequest, NotFound, NotSupported):
-        return None
 
 
 def alerts_in(session: Session, report: ClusterVitalsInfo) -> list[AlertInfo]:

@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING
 
 from cyme.cli.exits import BadUsage
 from cyme.cli.reading.row_filter import RowFilter
-from cyme.client.errors import InvalidRequest, NotFound, NotSupported
 from cyme.client.replies.cluster import AuditEntryInfo, MissingPeriodInfo
 
 if TYPE_CHECKING:
@@ -32,12 +31,8 @@ def read_audit(
     return list(record.entries), list(record.missing_periods)
 
 
-def read_missing_periods(session: Session, row_filter: RowFilter) -> list[MissingPeriodInfo] | None:
-    """Return the periods that the task history lacks; None if the branch cannot tell."""
-    try:
-        periods = session.patient_client.missing_periods(
-            app=session.app, since=row_filter.since, until=row_filter.until
-        )
-    except (InvalidRequest, NotFound, NotSupported):  # an earlier Cyme
-        return None
-    return periods
+def read_missing_periods(session: Session, row_filter: RowFilter) -> list[MissingPeriodInfo]:
+    """Return the periods that the task history lacks."""
+    return session.patient_client.missing_periods(
+        app=session.app, since=row_filter.since, until=row_filter.until
+    )

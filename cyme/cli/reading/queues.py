@@ -11,7 +11,7 @@ from cyme.cli.reading.lookup import rows_in_apps
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.rows import LimitRow, QueueRow, infos
 from cyme.cli.task_pauses import pause_text
-from cyme.client.errors import ClientError, InvalidRequest, NotFound, NotSupported
+from cyme.client.errors import ClientError
 from cyme.client.replies.apps import LimitInfo
 from cyme.client.replies.health import AlertInfo, ClusterVitalsInfo, QueueVitalsInfo
 
@@ -79,7 +79,6 @@ def queues_in(vitals: ClusterVitalsInfo) -> list[QueueRow]:
         reasons = [row.error, stale, *(alert.reason for alert in alerts)]
         return QueueRow(
             {
-                "waiting": row.depth,  # an older branch counts no reserved tasks
                 **row,
                 "trouble": "; ".join(str(reason) for reason in reasons if reason),
                 "alerts": [alert.kind for alert in alerts],
@@ -102,21 +101,14 @@ def _trouble_of(limit: LimitInfo) -> str:
     return limit.warning
 
 
-def limits_of(session: Session, app: str | None = None) -> list[LimitInfo]:
-    """Return the limits of an app, or of all apps, with their figures."""
-    try:
-        limits = session.client.apps.of(app).limits.all() if app else session.client.all_limits()
-    except (NotFound, NotSupported):  # an earlier Cyme has no limits
-        return []
-    return infos(limits)
+def limits_of(session: Session, app: str) -> list[LimitInfo]:
+    """Return the limits of an app with their figures."""
+    return infos(session.client.apps.of(app).limits.all())
 
 
 def limits_at_hand(session: Session) -> list[LimitInfo]:
     """Return the limits of all apps, without the figures of brokers that do not answer soon."""
-    try:
-        return infos(session.client.all_limits(wait_s=_LIMITS_S))
-    except (InvalidRequest, NotFound, NotSupported):  # an earlier Cyme
-        return limits_of(session)
+    return infos(session.client.all_limits(wait_s=_LIMITS_S))
 
 
 def limited(

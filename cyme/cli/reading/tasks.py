@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import shlex
 import time
-from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from cyme.cli.reading.lookup import rows_named
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.client.arguments import TaskFilters
-from cyme.client.errors import InvalidRequest, NotFound, NotSupported
+from cyme.client.errors import InvalidRequest
 from cyme.client.replies.apps import PeriodicTaskInfo
 from cyme.client.replies.tasks import (
     FailureGroupInfo,
@@ -98,37 +97,32 @@ def _failures(session: Session, row_filter: RowFilter) -> FailuresInfo:
 
 def note_unsearched_arguments(session: Session) -> None:
     """Warn if a search for tasks cannot find some arguments."""
-    with suppress(InvalidRequest, NotFound, NotSupported):  # an earlier Cyme
-        if note := session.patient_client.argument_search(app=session.app).note:
-            session.warn(note)
+    if note := session.patient_client.argument_search(app=session.app).note:
+        session.warn(note)
 
 
 def note_reach_of_search(session: Session, row_filter: RowFilter) -> None:
     """Warn of all that a list of tasks has not searched."""
-    with suppress(InvalidRequest, NotFound, NotSupported):  # an earlier Cyme
-        filters = {name: getattr(row_filter, name) for name in _SEARCHED}
-        search = session.patient_client.argument_search(app=session.app, **filters)
-        for note in filter(None, (search.note, search.cut_note)):
-            session.warn(note)
-        if search.waiting_note:
-            line = f"cyme cancel -q {shlex.quote(row_filter.text or '')} --deep --dry-run"
-            session.warn(f"{search.waiting_note} This lists those that match: {line}")
-        return
-    note_unsearched_arguments(session)
+    filters = {name: getattr(row_filter, name) for name in _SEARCHED}
+    search = session.patient_client.argument_search(app=session.app, **filters)
+    for note in filter(None, (search.note, search.cut_note)):
+        session.warn(note)
+    if search.waiting_note:
+        line = f"cyme cancel -q {shlex.quote(row_filter.text or '')} --deep --dry-run"
+        session.warn(f"{search.waiting_note} This lists those that match: {line}")
 
 
 def note_unknown_queues(session: Session, row_filter: RowFilter) -> None:
     """Warn if a filter by queue leaves out tasks whose queue is not known."""
-    with suppress(InvalidRequest, NotFound, NotSupported):  # an earlier Cyme
-        counted = session.patient_client.count_tasks(
-            app=session.app,
-            queue=row_filter.queue,
-            name=row_filter.name,
-            since=row_filter.since,
-            until=row_filter.until,
-        )
-        if counted.note:
-            session.warn(counted.note)
+    counted = session.patient_client.count_tasks(
+        app=session.app,
+        queue=row_filter.queue,
+        name=row_filter.name,
+        since=row_filter.since,
+        until=row_filter.until,
+    )
+    if counted.note:
+        session.warn(counted.note)
 
 
 def read_workflows(session: Session, row_filter: RowFilter) -> list[ListedWorkflowInfo]:

@@ -12,7 +12,7 @@ from cyme.cli.reading.cluster import vitals
 from cyme.cli.reading.lookup import row_named, rows_in, rows_named
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.rows import ConsumerRow, WorkerRow
-from cyme.client.errors import ClientError, NotFound, NotSupported
+from cyme.client.errors import ClientError
 from cyme.client.replies.health import InstanceVitalsInfo
 from cyme.client.replies.workers import (
     AdoptionInfo,
@@ -59,8 +59,7 @@ def _with_queues(
     """Pair each instance with its queues, or with those of its application if it names none."""
     consumed: Mapping[str, Sequence[str]] = {}
     if any(application_of(row) and not row.queues for row in instances):
-        with suppress(NotFound):  # an earlier Cyme reports only the named queues
-            consumed = session.client.consumed_queues()
+        consumed = session.client.consumed_queues()
     return [(row, row.queues or consumed.get(row.name, ())) for row in instances]
 
 
@@ -91,10 +90,7 @@ def read_workers(session: Session, row_filter: RowFilter) -> list[WorkerRow]:
 
 
 def _running_workers(session: Session) -> list[RunningWorkerInfo]:
-    try:
-        return [each for each in session.client.workers() if each.state != "gone"]
-    except (NotFound, NotSupported):  # an earlier Cyme lists only the workers without an instance
-        return [RunningWorkerInfo(dict(each)) for each in unmanaged.present(session)]
+    return [each for each in session.client.workers() if each.state != "gone"]
 
 
 def _worker_row(worker: RunningWorkerInfo) -> WorkerRow:

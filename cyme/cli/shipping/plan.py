@@ -36,7 +36,7 @@ _WORKER_SETTINGS = {"pool": "worker_pool", "max_concurrency": "worker_concurrenc
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """``bundle`` and ``loaded`` are a branch's replies. An earlier branch has fewer members.
+    """``bundle`` and ``loaded`` are a branch's replies.
 
     What the project's Dockerfile adds to the usual packages is either ``taken`` or ``lacking``.
     """

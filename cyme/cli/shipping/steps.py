@@ -30,7 +30,7 @@ from cyme.cli.shipping.separation import check_apart, with_known_password
 from cyme.cli.shipping.workers import FirstWorkers, lacks_worker
 from cyme.cli.text.clean import one_line
 from cyme.client import bundles
-from cyme.client.errors import ClientError, Conflict, InvalidRequest, NotFound, NotSupported
+from cyme.client.errors import ClientError, Conflict, InvalidRequest, NotFound
 from cyme.client.packing import Project
 from cyme.client.replies.releases import BundleInfo, DeployPlanInfo, ReleaseInfo
 from cyme.client.replies.workers import AppInfo
@@ -183,10 +183,7 @@ class Shipping:
         return self._accepted(self._first_bundle(project, changes))
 
     def _first_bundle(self, project: Project, changes: Mapping[str, Any]) -> BundleInfo:
-        try:
-            self._model.releases.upload(project)
-        except NotFound as exc:
-            raise CommandFailed("The branch is too old for --from. Upgrade it.") from exc
+        self._model.releases.upload(project)
         return self._resolved(project, changes)
 
     def _resolved(
@@ -256,7 +253,7 @@ class Shipping:
         try:
             changes = {**draft.changes, **differs.choices(plain)}
             bundle = self._resolved(project, changes, f"those of {differs.origin}")
-        except (Conflict, InvalidRequest, NotSupported) as exc:  # such as an earlier branch
+        except (Conflict, InvalidRequest) as exc:
             return _FailedPackages(name, error_text(exc), "")
         if not bundle.bundle:
             return _FailedPackages(name, bundle.detail, bundle.log)
@@ -292,11 +289,7 @@ class Shipping:
             return DeployPlanInfo({})
         members = {**draft.changes, "bundle": bundle.bundle, "queues": draft.queues}
         members["start_timeout"] = self.options.rollout.get("start_timeout")
-        try:
-            return self._model.releases.plan(members, explain)
-        except (NotFound, NotSupported):
-            warning = "The branch is too old to check whether another app has the same queues."
-            return DeployPlanInfo({"warnings": [warning]})
+        return self._model.releases.plan(members, explain)
 
     def _check(self, plan: Plan) -> None:
         if plan.loaded.failed_step:

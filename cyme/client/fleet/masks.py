@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from cyme.client.client import Client
-from cyme.client.errors import Forbidden, InvalidRequest, NotFound, NotSupported, TooLarge
+from cyme.client.errors import Forbidden, InvalidRequest, NotSupported, TooLarge
 from cyme.client.fleet.model import Fleet, Parameters
 from cyme.client.fleet.values import Outdated
 from cyme.text.urls import MASK
@@ -56,8 +56,8 @@ def _ask(client: Client, records: list[dict[str, Any]]) -> list[dict[str, Any]]:
         return list(
             client.calls.value("POST", "/cluster/comparison/", members=members, is_idempotent=True)
         )
-    except (Forbidden, InvalidRequest, NotFound, NotSupported, TooLarge):
-        return []  # the caller is a viewer, or the branch is of an earlier release
+    except (Forbidden, InvalidRequest, NotSupported, TooLarge):
+        return []  # the caller is a viewer, or the branch cannot compare these records
 
 
 def _with_outdated(parameters: Parameters, names: Collection[str], prefix: str = "") -> Parameters:

@@ -6,9 +6,9 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from cyme.client.durations import duration_text, seconds_in
 from cyme.models.fields import Kind
 from cyme.models.records import parameters_of_kind
+from cyme.text.durations import duration_text, seconds_in
 from cyme.text.sizes import bytes_in, size_text
 
 

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from contextlib import suppress
 from typing import Any
 from urllib.parse import quote
 
 from cyme.client.client import Client
-from cyme.client.errors import NotFound, NotSupported
 from cyme.client.fleet import scaling
 from cyme.client.fleet.masks import compared
 from cyme.client.fleet.model import (
@@ -46,14 +44,10 @@ def _observed(client: Client, wanted: Fleet | None) -> Fleet:
     own = scaling.in_fleet(client, client.instances.all(), wanted)
     instances = _by_app(own, instance_parameters)
     policies = scaling.policies(client)
-    schedules: Mapping[str, Mapping[str, Parameters]] = {}
-    with suppress(NotFound, NotSupported):  # an older branch has none
-        # Schedules that follow the application do not belong in a fleet file.
-        explicit = [each for each in client.all_schedules(runs=False) if not each.source]
-        schedules = _by_app(explicit, schedule_parameters)
-    limits: Mapping[str, Mapping[str, Parameters]] = {}
-    with suppress(NotFound, NotSupported):  # as above
-        limits = _by_app(client.all_limits(usage=False), limit_parameters)
+    # Schedules that follow the application do not belong in a fleet file.
+    explicit = [each for each in client.all_schedules(runs=False) if not each.source]
+    schedules = _by_app(explicit, schedule_parameters)
+    limits = _by_app(client.all_limits(usage=False), limit_parameters)
     return Fleet(
         {
             app.name: FleetApp(
@@ -83,10 +77,9 @@ def _by_app(
 def app_parameters(info: Info) -> Parameters:
     """Return the parameters that were set explicitly on an app, from its representation.
 
-    The representation always has a broker. An older branch does not list the explicit parameters,
-    but it shows no others.
+    The representation always has a broker, also one that was not set.
     """
-    explicit = info.get("told", WORKER_PARAMETERS)
+    explicit = info["told"]
     return {
         name: value
         for name in WORKER_PARAMETERS
@@ -117,7 +110,7 @@ def instance_parameters(info: Info) -> Parameters:
     The representation also has the inherited parameters and the defaults.
     """
     parameters = {name: value for name in info["own"] if (value := _of(info, name)) is not None}
-    if info.get("own_env") is not None:  # an older branch has it in ``env``
+    if info.get("own_env") is not None:  # ``env`` also has the app's variables
         parameters["env"] = plain(info["own_env"])
     if info.get("unset_env"):  # ``own`` lacks it for an instance that Cyme 0.2 stored
         parameters["unset_env"] = list(info["unset_env"])

@@ -311,7 +311,7 @@ def refusals(client: Client, plan: Plan, *, file: str = "fleet.toml") -> tuple[F
     members = {"changes": tried}
     try:
         refused = client.calls.value("POST", "/cluster/trial/", members=members, is_idempotent=True)
-    except (InvalidRequest, NotFound, NotSupported, TooLarge):
+    except (InvalidRequest, NotSupported, TooLarge):
         return ()
     return tuple(
         FleetFault(

@@ -9,13 +9,12 @@ table declares all of them, so an empty table declares that there are none.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
 from cyme.client.calls import object_of
 from cyme.client.client import Client
-from cyme.client.errors import NotFound, NotSupported, PreconditionFailed
+from cyme.client.errors import NotFound, PreconditionFailed
 from cyme.client.fleet.changes import Action, Change, FieldChange, Kind, Prune
 from cyme.client.fleet.model import (
     SCALING_DEFAULTS,
@@ -40,10 +39,8 @@ _Policies = dict[str, Parameters]
 
 def policies(client: Client) -> Fields:
     """Return the standing policies of each app that has some."""
-    rows = []
-    with suppress(NotFound, NotSupported):  # an older branch has fewer kinds
-        rows += client.calls.value("GET", "/cluster/scaling/")
-        rows += client.calls.value("GET", "/cluster/scaling/queues/")
+    rows = client.calls.value("GET", "/cluster/scaling/")
+    rows += client.calls.value("GET", "/cluster/scaling/queues/")
     apps: dict[str, dict[str, Any]] = {}
     for each in rows:
         if (standing := _standing(each)) is None:
@@ -229,7 +226,7 @@ def perform(client: Client, change: Change) -> None:
         shown = object_of(reply)
         now = _standing(shown) or {}
         headers = conditions(reply.headers.get("etag"))
-        if not group and SCALING_PAUSED in shown:  # an older branch knows no groups
+        if not group:
             query = {"keep_groups": True}
     if change.found is not None and now != change.found:
         whose = f"the queues {group!r} of " if group else ""

@@ -130,7 +130,7 @@ class ScheduleInfo(TypedInfo):
     timezone: str
     missed: str
     overlap: str
-    is_enabled: bool = True
+    is_enabled: bool
     source: str
     hook: str
     next_runs: Sequence[NextRunInfo]

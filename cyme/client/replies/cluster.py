@@ -4,7 +4,6 @@
 from collections.abc import Mapping, Sequence
 
 from cyme.client.info import Info, TypedInfo
-from cyme.client.replies.backups import BackupInfo as BackupInfo  # noqa: PLC0414
 
 
 class KnownBranchInfo(TypedInfo):
@@ -32,7 +31,6 @@ class BranchInfo(KnownBranchInfo):
     port: int | None
     loglevel: str
     logfile: str | None
-    numc: int
     sup_interval: float
     version: str
     labels: Mapping[str, str]

@@ -89,8 +89,8 @@ class AlertInfo(TypedInfo):
     app: str | None
     reason: str
     since: str
-    holds: bool = True
-    is_muted: bool = False
+    holds: bool
+    is_muted: bool
 
 
 class ClusterVitalsInfo(TypedInfo):

@@ -84,7 +84,7 @@ class ChildInfo(TypedInfo):
     uuid: str
     name: str
     state: str
-    app: str = ""
+    app: str
 
 
 class WorkflowProgressInfo(ProgressInfo):
@@ -218,13 +218,13 @@ class CancelledInfo(TypedInfo):
     """
 
     count: int
-    terminated: int = 0
-    running: int = 0
+    terminated: int
+    running: int
     missed: int
-    unread: int = 0
+    unread: int
     out_of_reach: int
     unreached: Sequence[str]
-    is_complete: bool = True
+    is_complete: bool
     warnings: Sequence[str]
     selection: str | None
     tasks: Sequence[ChosenTaskInfo]
@@ -385,11 +385,11 @@ class TaskRetryInfo(TypedInfo):
     kept: int
     sent: int
     succeeded: int
-    refused: int = 0
-    unsure: int = 0
+    refused: int
+    unsure: int
     not_kept: int | None
-    in_chord: int = 0
-    cancelled: int = 0
+    in_chord: int
+    cancelled: int
     gave_way: int
     tasks: Sequence[ChosenTaskInfo]
 

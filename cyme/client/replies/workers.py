@@ -83,7 +83,6 @@ class InstanceInfo(WorkerInfo):
     variables: those of its app that ``unset_env`` does not name, and ``own_env``.
     """
 
-    is_enabled: bool | None = True
     app: str
     branch: str
     queues: Sequence[str]
@@ -200,13 +199,13 @@ class UnmanagedWorkerInfo(TypedInfo):
     busy: int | None
     running: Sequence[UnmanagedTaskInfo]
     load: Sequence[float]
-    announced_app: str = ""
+    announced_app: str
     additions: Sequence[str]
     announced_release: str
     missing_additions: Sequence[str]
     is_attached: bool
-    app: str = ""
-    group: str = ""
+    app: str
+    group: str
 
 
 class RunningWorkerInfo(UnmanagedWorkerInfo):

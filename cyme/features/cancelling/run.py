@@ -428,11 +428,8 @@ class CancelRun(UseCases):
             self._reports.append(remark(note_on_deeper(len(search.deeper))))
         if cut := len(search.cut):
             tasks = counted(cut, "other task")
-            # A released line keeps its exit code.
-            report = shortfall if self._request.wanted.is_deep else remark
-            self._reports.append(
-                report(f"The arguments of {tasks} are cut, and the search has not read the rest.")
-            )
+            why = f"The arguments of {tasks} are cut, and the search has not read the rest."
+            self._reports.append(shortfall(why))
         if self._request.lasting_id is None:
             self._reports += self._waiting.take_unreadable()
 

@@ -194,7 +194,6 @@ class ClusterMembers:
             port=profile.port,
             loglevel=profile.loglevel,
             logfile=profile.logfile,
-            numc=profile.numc,
             sup_interval_s=profile.sup_interval_s,
             instances_max=profile.instances_max,
             version=profile.version,

@@ -9,33 +9,22 @@ from cyme.cli import logins
 from cyme.cli.exits import Exit
 from cyme.client.addresses import address_of
 from cyme.client.branches import ClusterTokens, Tokens
-from cyme.client.client import Client
 from cyme.client.contexts import Config, Context, read_config
-from cyme.client.errors import NotFound, Unavailable
+from cyme.client.errors import Unavailable
 from cyme.client.membership import Membership
 from cyme.client.pinning import Pinned
 from cyme.client.replies.cluster import (
     AccessInfo,
     InvitationInfo,
     LoginInfo,
-    NewTokenInfo,
     RotationInfo,
     RotationPlanInfo,
 )
 from cyme.text.invitations import Guest, Invitation
-from tests.cli.replies import piped
 
 pytestmark = pytest.mark.usefixtures("still_branch")
 
 PLAN = RotationPlanInfo({"branches": ["b1"], "shut_out": ["b2"]})
-TOKEN = NewTokenInfo({"name": "ci", "role": "operator", "token": "cyme_o_new"})
-
-
-@pytest.fixture
-def as_of_first_release(answer):
-    """The branch knows no tokens of the cluster."""
-    for name in ("access", "infos"):
-        answer(ClusterTokens, name, NotFound("There is nothing at that path."))
 
 
 def test_an_invitation_in_json_is_all_of_the_output(cli, answer):
@@ -88,36 +77,10 @@ def test_a_rotation_gives_up_on_a_cluster_that_does_not_settle(cli, answer):
 
 
 def test_the_token_of_one_branch_is_not_revoked_with_a_cascade(cli, answer):
-    answer(ClusterTokens, "infos", [])
     revoked = answer(Tokens, "revoke", {})
     refusal = cli("token revoke ci --branch branch1 --cascade", code=Exit.USAGE).err
     assert "is not for the token of one branch" in refusal
     assert revoked == []
-
-
-def test_an_old_branch_makes_no_token_that_would_reach_beyond_its_app(cli, answer):
-    answer(ClusterTokens, "access", NotFound("There is nothing at that path."))
-    answer(ClusterTokens, "infos", [])
-    made = answer(ClusterTokens, "create", TOKEN)
-    assert "too old for the token of an app" in cli("token create ci -a shop", code=2).err
-    assert made == []
-
-
-@pytest.mark.usefixtures("as_of_first_release")
-def test_a_token_is_made_on_the_branch_that_was_named(cli, answer):
-    made = answer(Tokens, "create", TOKEN)
-    assert "of the branch b2," in cli("token create ci --branch b2").err
-    assert len(made) == 1
-
-
-@pytest.mark.usefixtures("as_of_first_release")
-def test_a_new_token_reaches_a_pipe_before_other_branches_are_asked(cli, monkeypatch):
-    arrived = piped(monkeypatch, "stdout")
-    seen = []
-    monkeypatch.setattr(Client, "branches", ["branch1", "branch2"])
-    monkeypatch.setattr(Tokens, "create", lambda *_, **__: seen.append(arrived.getvalue()) or TOKEN)
-    cli("token create ci --all-branches")
-    assert seen == [b"", b"cyme_o_new\n"]
 
 
 def test_a_shell_completes_the_names_of_tokens(cli, answer, monkeypatch):

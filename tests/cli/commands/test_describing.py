@@ -37,6 +37,7 @@ def test_a_queue_has_its_own_apps_consumers_and_only_the_advice_that_exists(cli,
     consumers = [instance("w1", queues=["orders"]), instance("w2", app="blog", queues=["orders"])]
     queue = {"app": "shop", "name": "orders", "depth": 1}
     alert = {"kind": "queue-of-a-later-cyme", "app": "shop", "subject": "orders", "reason": "odd"}
+    alert["holds"] = True
     answer(Instances, "all", consumers)
     answer(Client, "vitals", ClusterVitalsInfo({"queues": [queue], "alerts": [alert]}))
     lines = words_of(cli("describe queue orders"))
@@ -44,7 +45,7 @@ def test_a_queue_has_its_own_apps_consumers_and_only_the_advice_that_exists(cli,
     assert [line[0] for line in lines[-3:]] == ["instances", "NAME", "w1"]
 
 
-def test_an_app_on_an_old_branch_is_described_without_its_application(cli, answer):
+def test_an_app_is_described_where_its_application_cannot_be_read(cli, answer):
     answer(App, "application", NOTHING)
     titles = [line for line in cli("describe app shop").lines if not line.startswith(" ")]
     assert "instances" in titles

@@ -5,7 +5,7 @@ import pytest
 from cyme.cli import actions, waiting
 from cyme.cli.exits import Exit
 from cyme.client import App, Apps, Branch, Client, Instance, Instances, Scaling
-from cyme.client.errors import ConnectionFailed, NotFound, PreconditionFailed
+from cyme.client.errors import ConnectionFailed, PreconditionFailed
 from cyme.client.replies.apps import ScalingInfo
 from cyme.client.replies.workers import OkInfo
 from cyme.client.sections import Written
@@ -46,15 +46,6 @@ def test_starting_all_leaves_out_an_instance_that_the_scaler_retires(cli, answer
     started = answer(Instance, "start", None)
     assert cli("start --all").err == "The instance w1 will start.\n"
     assert started == []
-
-
-def test_stopping_all_does_not_advise_a_pause_that_the_branch_lacks(cli, answer):
-    answer(Client, "scaling_policies", [ScalingInfo(POLICY)])
-    answer(Scaling, "pause", NotFound("There is nothing at that path."))
-    answer(Instances, "stop", OkInfo({}))
-    printed = cli("stop -a shop --all").err
-    assert "'cyme scale shop --off' ends it" in printed
-    assert "--pause" not in printed
 
 
 def test_a_number_of_instances_ignores_the_workers_and_the_beat_of_another_app(

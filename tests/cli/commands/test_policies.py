@@ -5,7 +5,6 @@ import json
 import pytest
 
 from cyme.client import Client, GroupScaling, Instances, Scaling
-from cyme.client.errors import NotFound
 from cyme.client.replies.apps import ScalingInfo, WantedInfo
 from tests.cli.replies import instance
 
@@ -46,13 +45,6 @@ def test_an_instance_with_further_queues_is_named_as_of_another_group(set_for_ma
 def test_a_group_without_instances_gets_the_settings_of_the_app(set_for_mails):
     (warning,) = set_for_mails(w1=["orders"])
     assert warning.endswith("so the scaler adds its own, with the settings of the app.")
-
-
-def test_an_old_branch_gets_no_policy_of_a_group(cli, answer):
-    answer(Client, "group_scaling_policies", NotFound("There is nothing at that path."))
-    stored = answer(GroupScaling, "set", policy("mails"))
-    assert "has no policies for groups" in cli("scale shop -q mails --max 9", code=1).err
-    assert stored == []
 
 
 def test_only_the_instances_that_the_scaler_cannot_remove_are_named(cli, answer):

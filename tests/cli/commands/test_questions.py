@@ -61,7 +61,8 @@ def test_a_rebalance_asks_about_the_instances_that_can_move(cli, answer):
 
 
 def test_a_script_retries_several_tasks_only_with_yes(cli, answer):
-    asked = answer(Client, "retry_tasks", [TaskRetryInfo({"kept": 2, "ended_at": "now"})])
+    counts = {"kept": 2, "refused": 0, "unsure": 0, "in_chord": 0, "cancelled": 0}
+    asked = answer(Client, "retry_tasks", [TaskRetryInfo({**counts, "ended_at": "now"})])
     assert "Run 2 failed tasks again?" in cli("retry --all", code=Exit.REFUSED).err
     assert [each.get("dry_run") for each in asked] == [True]
 

@@ -3,14 +3,11 @@
 import pytest
 
 from cyme.cli.exits import Exit
-from cyme.client import Apps, Instances, Release
-from cyme.client.apps import App
-from cyme.client.errors import NotFound
+from cyme.client import Instances, Release
 from cyme.client.performance import Performance
 from cyme.client.releases import Releases
 from cyme.client.replies.performance import RegressionsInfo
 from cyme.client.replies.releases import VerdictInfo
-from cyme.client.sections import Written
 from tests.cli.replies import instance, model
 
 pytestmark = pytest.mark.usefixtures("still_branch")
@@ -97,11 +94,3 @@ def test_a_verdict_is_shown_once_until_it_changes(cli, answer):
     answer(Releases, "verdict", pending, pending, good)
     lines = cli("wait release v2 -a shop").err.splitlines()
     assert lines == ["pending: it is on trial", "Release v2 is good: it ran."]
-
-
-def test_a_rolling_change_on_an_old_branch_waits_for_the_enabled_instances(cli, answer):
-    answer(Releases, "add_with", NotFound("There is nothing at that path."))
-    answer(Apps, "write", Written(model(App, name="shop").info, existed=True))
-    answer(Instances, "all", [instance("w1"), instance("off", is_enabled=False)])
-    answer(Instances, "get", instance("w1"))
-    assert cli("set app shop pool=solo --rolling").err == "The app shop is changed.\nw1: running\n"

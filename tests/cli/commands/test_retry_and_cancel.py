@@ -11,7 +11,13 @@ pytestmark = pytest.mark.usefixtures("still_branch")
 
 def retry(**members):
     usual = {"id": "r1", "broker": "mq", "state": "done", "ended_at": "now", "rate": 50}
+    usual |= {"refused": 0, "unsure": 0, "in_chord": 0, "cancelled": 0}
     return TaskRetryInfo({**usual, "matched": 2, "sent": 2, **members})
+
+
+def cancelled(**members):
+    usual = {"count": 0, "terminated": 0, "running": 0, "unread": 0, "is_complete": True}
+    return CancelledInfo(usual | members)
 
 
 def test_the_retry_of_a_group_reports_its_counts(cli, answer):
@@ -55,10 +61,10 @@ def test_a_workflow_with_an_unsent_task_does_not_continue(cli, answer):
     ],
 )
 def test_a_cancel_by_id_reports_what_became_of_the_task(cli, answer, outcome, option, text):
-    answer(Client, "cancel", CancelledInfo({"count": 0, **outcome}))
+    answer(Client, "cancel", cancelled(**outcome))
     assert cli(f"cancel t1 {option}").err.startswith(text)
 
 
 def test_an_empty_app_does_not_matter_for_tasks_that_are_named(cli, answer):
-    answer(Client, "cancel", CancelledInfo({"count": 1}))
+    answer(Client, "cancel", cancelled(count=1))
     assert "The task t1 is cancelled." in cli("cancel t1 -a ''").err

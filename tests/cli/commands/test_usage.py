@@ -42,7 +42,6 @@ send shop -a shop | Name an app and a task.
 set instance pool=solo | Which instance?
 stop w1 --for 0 | --for needs a duration over 0
 token create ci -a '' | -a is empty
-token create ci --branch branch1 --expires 1d | A token works on all branches.
 token revoke ci --branch branch1 --all-branches | Use --branch or --all-branches, not both.
 wait instance | Which instance?
 wait release v1 v2 -a shop | Name only one release, and no state.
@@ -83,11 +82,6 @@ def test_windows_is_sent_to_wsl_for_what_runs_a_branch(cli, monkeypatch, module,
     refusal = cli(words, code=Exit.USAGE).err
     assert name in refusal
     assert "WSL" in refusal
-
-
-def test_the_full_help_has_an_alias_only_beside_its_command(cli):
-    names = [line.strip().partition("  ")[0] for line in cli("help --all").lines]
-    assert [name for name in names if name.endswith(", sh")] == ["shell, sh"]
 
 
 def test_the_examples_of_a_help_have_no_empty_lines():

@@ -55,7 +55,7 @@ def test_a_workflow_shows_the_time_of_each_kind_that_has_ended(session, answer):
     progress = {"total": 2, "succeeded": 1}
     rows = [
         {"kind": "group", "depth": 0, "follows": False, "progress": progress},
-        {"name": "pay", "depth": 1, "follows": False, "spans": spans},
+        {"name": "pay", "depth": 1, "follows": False, "spans": spans, "has_whole_wait": True},
     ]
     answer(Client, "workflow", WorkflowInfo({"progress": progress, "rows": rows}))
     *_, group, task = (" ".join(line.split()) for line in workflows.lines_of(session, "t1"))

@@ -17,7 +17,7 @@ from cyme.client.branches import ClusterTokens, Tokens
 from cyme.client.errors import NotFound
 from cyme.client.mutes import Mutes
 from cyme.client.replies.apps import PeriodicTaskInfo
-from cyme.client.replies.cluster import AccessInfo, AuditInfo, TokenInfo
+from cyme.client.replies.cluster import AccessInfo, AuditInfo
 from cyme.client.replies.health import ClusterVitalsInfo, MuteInfo, QueueVitalsInfo
 from cyme.client.replies.tasks import ChosenTaskInfo, WorkflowInfo, WorkflowListInfo
 from cyme.client.replies.workers import AdoptionInfo, RunningWorkerInfo, UnmanagedWorkerInfo
@@ -85,16 +85,6 @@ def test_tokens_are_chosen_by_branch_and_by_app(names, answer):
     answer(Tokens, "infos", [])
     assert names("tokens --branch b2") == ["ann", "ci", "two"]
     assert names("tokens -a shop") == ["ci"]
-
-
-def test_an_old_branch_lists_its_own_tokens_with_those_of_the_cluster(items, answer):
-    answer(ClusterTokens, "access", NotFound("There is nothing at that path."))
-    answer(ClusterTokens, "infos", [TokenInfo({"name": "ann"})])
-    answer(Tokens, "infos", [TokenInfo({"name": "own"})])
-    assert {it["name"]: it["scope"] for it in items("tokens")} == {
-        "ann": "cluster",
-        "own": "branch",
-    }
 
 
 def test_consumers_are_chosen_by_queue_and_by_the_state_of_their_instance(names, answer):

@@ -361,7 +361,8 @@ def test_only_masked_values_are_sent_for_a_comparison():
 
 
 def test_a_null_in_a_reply_is_no_parameter():
-    shown = Info({"pool": "solo", "workdir": None, "own": ["pool", "workdir"]})
+    names = ["pool", "workdir"]
+    shown = Info({"pool": "solo", "workdir": None, "own": names, "told": names})
     assert app_parameters(shown) == instance_parameters(shown) == {"pool": "solo"}
 
 

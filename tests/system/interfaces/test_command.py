@@ -94,13 +94,13 @@ def figures(cyme):
 
 def tokens(cyme, *branches):
     """One token, as Prometheus wants it, that every branch knows."""
-    token = cyme("token", "create", "prometheus", "-r", "viewer", "--all-branches").out.strip()
+    token = cyme("token", "create", "prometheus", "-r", "viewer").out.strip()
     for branch in branches:
         known = {
             each["name"] for each in cyme.data("token", "list", "--branch", branch.name)["items"]
         }
         assert "prometheus" in known
-    assert cyme("token", "create", "prometheus", "--all-branches", code=Exit.CONFLICT).out == ""
+    assert cyme("token", "create", "prometheus", code=Exit.CONFLICT).out == ""
     cyme("token", "revoke", "prometheus", "--all-branches", "--yes")
     assert token.startswith("cyme_")
 

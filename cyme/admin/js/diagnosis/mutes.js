@@ -68,10 +68,7 @@ async function ask(
     /** @type {Schema.NewMuteReply} */
     let made;
     for (const subject of subjects) made = await api.post(MUTES, { body: { ...given, subject: subject || undefined } });
-    const old = made.ignored_by.join(", ");
-    toast(`Muted until ${shortly(made.until)}`, {
-      detail: old && `These branches are too old, and still send alerts: ${old}.`,
-    });
+    toast(`Muted until ${shortly(made.until)}`);
     return true;
   };
   const about = `${cause} of ${subjects.join(", ")} stays listed. It sends no alert, and fails no command.`;

@@ -4,8 +4,8 @@
    lines.take(line)        each line of the log, in order
    lines.with(records)     the task's lines, given the records that its worker has noted for it
 
-   The worker notes every record that does not name its task in Celery's way. A worker of an earlier Cyme notes
-   nothing. Then a line also counts if it has no id but the task's, and so does a traceback after it. */
+   The worker notes every record that does not name its task in Celery's way. Without the addition task-logs it
+   notes nothing. Then a line also counts if it has no id but the task's, and so does a traceback after it. */
 
 const UUID = /[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}/gi;
 /** A field of JSON or logfmt, but not one such as parent_task_id. */

@@ -61,7 +61,7 @@ export function whyUnknown(
   const greenlets = pools.find((pool) => GREENLETS.includes(pool));
   if (greenlets) return `The tasks of a ${greenlets} pool share one thread and their memory.`;
   return isOwn
-    ? "The worker did not measure it. An earlier Cyme may have started that worker, or written this history."
+    ? "The worker did not measure it. It may lack the addition task-usage, or an earlier Cyme wrote this history."
     : "A plain worker does not measure it, and no worker with a gevent or eventlet pool can.";
 }
 

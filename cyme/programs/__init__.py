@@ -1,1 +1,0 @@
-"""Earlier names of what programs may use; they go on working."""
