@@ -25,7 +25,6 @@ extensions = [
     "metrics_table",
     "pictures",
     "ratio_bars",
-    "redirects",
     "route_table",
     "settings_table",
 ]

@@ -1,7 +1,6 @@
-"""The manual keeps its form: short guides that begin with an example, and names that last."""
+"""The manual keeps its form: short guides that begin with an example."""
 
 import re
-import runpy
 import shlex
 
 import pytest
@@ -27,13 +26,6 @@ VERSION_IN_PROSE = re.compile(
     re.IGNORECASE,
 )
 
-RELEASED_PAGES = (
-    "alerts", "applications", "architecture", "brokers", "cli", "client", "cluster", "dev",
-    "development", "diagnosis", "differences", "getting-started", "guide", "http-api", "index",
-    "limits", "migrating", "monitoring", "operations", "performance", "releases", "scaling",
-    "schedules", "security", "shipping", "tasks", "watch", "workers", "workflows",
-)  # fmt: skip
-
 
 def test_no_guide_is_long():
     assert GUIDES
@@ -57,13 +49,6 @@ def test_a_guide_begins_with_its_goal_and_a_command_with_output(guide):
 def test_a_slow_test_plays_the_first_example_of_a_guide(guide):
     assert examples(guide.stem)[0]
     assert hasattr(test_guides, f"test_{guide.stem.replace('-', '_')}")
-
-
-def test_every_released_page_still_leads_somewhere():
-    redirects = runpy.run_path(DOCS / "extensions/redirects.py")["REDIRECTS"]
-    assert not [name for name in redirects if (DOCS / f"{name}.rst").exists()]
-    targets = [redirects.get(name, name) for name in RELEASED_PAGES]
-    assert not [name for name in targets if not (DOCS / f"{name}.rst").exists()]
 
 
 def test_only_the_page_of_versions_tells_users_about_other_versions():
