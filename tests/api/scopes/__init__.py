@@ -1,0 +1,1 @@
+"""The token of an app reaches only what belongs to that app."""
