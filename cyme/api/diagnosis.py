@@ -83,8 +83,8 @@ class BasisReply(msgspec.Struct, frozen=True, kw_only=True):
     counts the workers that Cyme did not start, ``died`` the watched ones that have just ended
     without a shutdown, and ``uncounted`` the queues whose messages they could drop unseen.
     ``postponed`` counts the tasks that wait for an ETA which is unusually late for their names,
-    and ``overdue`` the names whose tasks came at fixed intervals and have stopped. ``earlier``
-    counts the brokers that a branch of an earlier version has checked, which the rest leaves out.
+    and ``overdue`` the names whose tasks came at fixed intervals and have stopped. ``earlier`` is
+    always 0.
     """
 
     queues: int
@@ -97,7 +97,7 @@ class BasisReply(msgspec.Struct, frozen=True, kw_only=True):
     plain: int
     postponed: int
     overdue: int
-    earlier: int
+    earlier: int = 0
 
 
 class FileNoteReply(msgspec.Struct, frozen=True, kw_only=True):

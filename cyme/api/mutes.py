@@ -48,7 +48,7 @@ class MuteReply(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class NewMuteReply(MuteReply, frozen=True, kw_only=True):
-    """A mute, and the branches of an earlier release, which still send their alerts."""
+    """A new mute. ``ignored_by`` is always empty."""
 
     ignored_by: Sequence[str]
 
@@ -62,7 +62,7 @@ class MutesResource(Resource):
     def put_mute(self, req: ApiRequest) -> NewMuteReply:
         """Mute on all branches. It replaces a mute with the same cause, subject and app."""
         given = req.given
-        mute, too_old = self._service.mutes.put(
+        mute = self._service.mutes.put(
             given["cause"],
             given["subject"],
             app=given.get("app") or "",
@@ -70,7 +70,7 @@ class MutesResource(Resource):
             note=given["note"],
             caller=req.caller,
         )
-        return reply(NewMuteReply, mute, ignored_by=too_old)
+        return reply(NewMuteReply, mute, ignored_by=())
 
     @operation("End a mute", f"DELETE {_ALL}/{{name}}")
     def delete_mute(self, req: ApiRequest, name: str) -> Ok:

@@ -150,8 +150,8 @@ class GroupReply(Figures, frozen=True, kw_only=True):
 class WantedReply(Struct, frozen=True, kw_only=True):
     """How many workers an app has, and how many it should have.
 
-    ``obstacles`` explain why the waiting time is over its bound. ``branch`` measured it. If that
-    ``is_outdated``, it ignores pauses and the policies of groups.
+    ``obstacles`` explain why the waiting time is over its bound. ``branch`` measured it.
+    ``is_outdated`` is always false.
     """
 
     app: str
@@ -300,6 +300,7 @@ class ScalingResource(Resource):
             waiting=sum(each.waiting for each in groups),
             obstacles=[each for each in obstacles if each],
             groups=groups,
+            is_outdated=False,
         )
 
     def _tagged(self, req: ApiRequest, app: str) -> ScalingReply:

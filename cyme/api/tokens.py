@@ -166,7 +166,7 @@ class TokensResource(Resource):
         app = app_of_token(req)
         made = tokens.issue(name, role, Purpose.ACCESS, life_s=life_s, app=app, caller=req.caller)
         created(req.resp, path_of("cluster", "tokens", name))
-        unconfirmed = tokens.lacking(made.token)
+        unconfirmed = tokens.lacking()
         return reply(
             NewClusterTokenReply,
             made,

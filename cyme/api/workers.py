@@ -24,7 +24,6 @@ from cyme.models.fields import SCALAR_TYPES, Kind
 from cyme.models.records import PARAMETERS, App, Broker, Instance, WorkerSpec, env_map
 from cyme.models.scaling import Mark
 from cyme.models.status import ChangeState, InstanceState
-from cyme.peers.sentences import change_in
 from cyme.service.service import Service
 from cyme.text.masking import harmless_options
 from cyme.text.urls import MASK, has_one_password, masked, masked_in, normal, restored
@@ -160,7 +159,7 @@ def instance_reply(
         scaling=None if mark.is_blank else mark,
         state=status.state,
         reason=status.reason,
-        change=status.change or change_in(status.reason),
+        change=status.change or ChangeState.NONE,
         since=status.since or instance.created_at,
         pids=status.pids,
         restarts=status.restarts,

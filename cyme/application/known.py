@@ -215,12 +215,6 @@ class KnownApplications:
         """Return whether earlier code is in use, because the present code has not loaded."""
         return self._code.fallback(_user(instance, app)) is not None
 
-    def is_outdated(self, instance: Instance | None, app: App | None) -> bool:
-        """Return whether the answers for an instance or app are those of earlier code."""
-        source = self._source(self._declared(instance, app))
-        good = None if source is None else self._answering_for(source)
-        return good is not None and self._source(good.spec) != source
-
     def is_here(self, spec: WorkerSpec) -> bool:
         source = self._source(spec)
         return source is not None and self.known(source) is not None

@@ -55,9 +55,6 @@ _FALSE = frozenset({"False", "0"})
 #: The error in the report of an outbox is cut to this length.
 _ERROR_CHARS_MAX = 300
 
-#: A worker of Cyme 0.3 lacks ``DISABLED_KEY``, and gives this reason instead.
-_RELEASED_DISABLED = "disabled_additions names it"
-
 #: A UUID, with or without its dashes.
 _MADE_UP = re.compile(r"[0-9a-f]{8}(?:-?[0-9a-f]{4}){3}-?[0-9a-f]{12}")
 
@@ -176,10 +173,9 @@ def _by_addition(stats: object, key: str) -> dict[str, str]:
 
 def _disabled_additions(stats: object) -> tuple[str, ...]:
     named = stats.get(DISABLED_KEY) if isinstance(stats, Mapping) else None
-    missing = missing_additions(stats)
-    if isinstance(named, list):
-        return tuple(name for name in missing if name in named)
-    return tuple(name for name, reason in missing.items() if reason == _RELEASED_DISABLED)
+    if not isinstance(named, list):
+        return ()
+    return tuple(name for name in missing_additions(stats) if name in named)
 
 
 def slots(stats: object) -> int | None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from itertools import chain, filterfalse
-from typing import Any, TypeVar
+from typing import TypeVar
 
 import gevent
 from msgspec import Struct
@@ -180,16 +180,6 @@ class Applications(UseCases):
             return None
         spec = homes.with_home(good.spec, None)  # the user belongs to this machine
         return LastGood(spec=spec, application=good.application.without_details())
-
-    @remote(writes=False)
-    def application_here(self, app: str, instance: str | None = None) -> Application | None:
-        """Return the known settings of the application of an app, or of one instance."""
-        record = self._records.app(app)
-        own = self._records.instance(instance) if instance is not None else None
-        if self._known.is_outdated(own, record):
-            return None  # the caller, an older Cyme, would conclude that the new code loads
-        application = self._find_application(own, record)
-        return application and application.without_details()
 
     def learn(self) -> None:
         """Ask other branches for the application settings that this branch lacks."""
@@ -393,16 +383,9 @@ class Applications(UseCases):
 
     def _ask(self, owner: BranchId, app: App, instance: Instance | None) -> LastGood | None:
         names = {"app": app.name, "instance": instance.name if instance is not None else None}
-
-        def ask_old(branch: BranchId, **arguments: Any) -> LastGood | None:
-            """Ask an older Cyme, which reports only the current code."""
-            application = self._peers.ask(branch, self.application_here, **arguments)
-            spec = explicit_spec(instance, app)
-            return None if application is None else LastGood(spec=spec, application=application)
-
         try:
             return self._peers.ask(
-                owner, self.last_good_here, ask_old, timeout_s=APPLICATION_QUERY_TIMEOUT_S, **names
+                owner, self.last_good_here, timeout_s=APPLICATION_QUERY_TIMEOUT_S, **names
             )
         except CymeError:
             return None  # the owner is unreachable for now

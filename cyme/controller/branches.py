@@ -17,7 +17,6 @@ from cyme.errors import (
     Conflict,
     DeadlineExceeded,
     NotFound,
-    NotSupported,
     Remedy,
     TooLarge,
     Unavailable,
@@ -142,14 +141,6 @@ class Branches(UseCases):
             spec = replace(spec, broker=self._find.broker_of(app))
         labels = spec.labels or ()
         needs = needs_of(spec)
-        too_old = {
-            each.branch: self._too_old_for(each.branch, needs) or self._lacks(each.branch, spec)
-            for each in candidates
-        }
-        candidates = [each for each in candidates if not too_old[each.branch]]
-        if not candidates:
-            branch, why = min(too_old.items())
-            raise Conflict(f"Branch {branch!r} cannot run the instance: {why}. Upgrade it first.")
         if sum(each.free > 0 and each.suits(labels) for each in candidates) > 1:
             candidates = self._with_resources(candidates, {needs})
         return place(candidates, wanted=wanted, labels=labels, needs=needs, seed=name)
@@ -170,21 +161,6 @@ class Branches(UseCases):
         if bound and able:
             raise Conflict(only_on(bound, app.name))
         return candidates  # none is able, and placement names the reason
-
-    def _lacks(self, branch: BranchId, spec: WorkerSpec) -> str:
-        """Return why a branch would run a worker without its command; empty if it would not."""
-        info = self._members.info(branch)
-        if info is None or spec.worker_command is None or info.runs_commands:
-            return ""
-        return f"it has Cyme {info.version}, which lacks the parameter worker_command"
-
-    def _too_old_for(self, branch: BranchId, needs: Needs) -> str:
-        """Return why the version of a branch does not meet the needs; empty if it does."""
-        info = self._members.info(branch)
-        if info is None or needs.suit_version_of(info):
-            return ""
-        what = "run shipped code" if needs.bundle else "use this kind of broker"
-        return f"it has Cyme {info.version}, which cannot {what}"
 
     def _unreached_by(self, branch: BranchId, needs: Needs) -> str:
         """Return that a branch is cut off from the needed broker; empty if it is not."""
@@ -235,7 +211,7 @@ class Branches(UseCases):
             default=UNKNOWN,
         )
         assumed = replace(worst, instances=0, slots=0, missing=())
-        for branch in set(branches) - resources_by_branch.failed_with(NotSupported):
+        for branch in branches:
             resources_by_branch.setdefault(branch, Resources(missing=(SILENT,) * len(all_needs)))
         return [
             self._equipped(each, resources_by_branch.get(each.branch, assumed), all_needs)
@@ -248,11 +224,7 @@ class Branches(UseCases):
         missing = {
             need: lacks
             for need in needs
-            if (
-                lacks := self._too_old_for(each.branch, need)
-                or reported.get(need)
-                or self._unreached_by(each.branch, need)
-            )
+            if (lacks := reported.get(need) or self._unreached_by(each.branch, need))
         }
         return replace(each, resources=resources, missing=missing)
 

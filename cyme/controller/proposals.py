@@ -18,7 +18,6 @@ from cyme.errors import Conflict, Fault, InvalidRequest, NotFound, Remedy
 from cyme.models import bundles
 from cyme.models.access import Caller, Role, require
 from cyme.models.application import Application, FindApplication
-from cyme.models.branches import BranchInfo
 from cyme.models.changes import instance_spec_with, spec_with, what_changed
 from cyme.models.declarations import checked_declaration
 from cyme.models.names import DIRECT_QUEUE_PREFIX, check_name
@@ -73,13 +72,11 @@ class Judge:
         find_application: FindApplication,
         default_broker: Broker,
         changed_schedule: Callable[..., Schedule],
-        branches: Callable[[], Iterable[BranchInfo]],
     ) -> None:
         self._records = records
         self._find_application = find_application
         self._default_broker = default_broker
         self._changed_schedule = changed_schedule
-        self._branches = branches
 
     def app(self, before: App, changes: Mapping[str, object], caller: Caller) -> Proposal[App]:
         check_name("app", before.name)
@@ -97,7 +94,6 @@ class Judge:
     def app_spec(self, before: WorkerSpec, changes: Mapping[str, object]) -> WorkerSpec:
         """Return an app's spec. It has the default broker unless an application may name one."""
         spec = bundles.with_one_place(before, spec_with(before, changes))
-        self.check_versions(before, spec)
         if spec.application_name is None:
             # An app that came with an instance leaves the broker to that instance's application.
             is_left = not (before.broker or before.application_name or "broker" in changes)
@@ -160,7 +156,6 @@ class Judge:
         application = self._find_application(None, replace(app, spec=spec))
         if application is None:
             return None
-        # An older branch reports only ``accept_content``.
         return application.accepts_pickle or has_pickle(application.broker_options.accepts)
 
     def check_fits(self, app: App) -> None:
@@ -193,7 +188,6 @@ class Judge:
         check_name("instance", before.name)
         check_changes(changes)
         spec = instance_spec_with(before.spec, changes)
-        self.check_versions(before.spec, spec)
         spec = self.connected_by(caller, app, spec, changes, before)
         queues = queues_after(changes, before.queues)
         after = replace(before, spec=spec, queues=queues)
@@ -235,23 +229,6 @@ class Judge:
         """Return the time zone of an app's schedules that name none."""
         application = self._find_application(None, app)
         return (application.timezone if application is not None else "") or "UTC"
-
-    def check_versions(self, before: WorkerSpec, after: WorkerSpec) -> None:
-        """Refuse a worker command or a bundle while a branch could run a worker without it."""
-        has_new_bundle = after.bundle not in (None, before.bundle)
-        has_new_command = before.worker_command is None and after.worker_command is not None
-        for info in self._branches() if has_new_bundle or has_new_command else ():
-            if has_new_bundle and not (info.ships or info.is_absent):
-                raise Conflict(
-                    f"Branch {info.id!r} has Cyme {info.version}, which cannot run shipped code. "
-                    "Upgrade it first."
-                )
-            if not (info.runs_commands or info.is_absent):
-                raise Conflict(
-                    f"Branch {info.id!r} has Cyme {info.version}, which lacks the parameter "
-                    "worker_command. After a takeover, it would run the worker without that "
-                    "command. Upgrade it first."
-                )
 
     def _check_together(self, instance: Instance | None, app: App) -> None:
         given = explicit_spec(instance, app)
@@ -311,9 +288,8 @@ class Trial(Judge):
         now: float,
         *,
         learn: Callable[[str, str | None, Mapping[str, object], Role], None],
-        branches: Callable[[], Iterable[BranchInfo]],
     ) -> None:
-        super().__init__(records, find_application, default_broker, changed_schedule, branches)
+        super().__init__(records, find_application, default_broker, changed_schedule)
         self._find_branch = find_branch
         self._caller = caller if caller.role >= Role.OPERATOR else replace(caller, role=Role.ADMIN)
         self._learn = learn

@@ -18,7 +18,7 @@ from typing import Final, Generic, TypeVar
 import msgspec
 from gevent.lock import RLock
 
-from cyme.errors import CymeError, NotSupported, Unavailable
+from cyme.errors import CymeError, Unavailable
 from cyme.greenlets.gather import Results
 from cyme.greenlets.threads import in_thread
 from cyme.models.records import BranchId
@@ -68,7 +68,6 @@ class SharedList(Generic[T]):
         self.is_unreadable = False
         self._is_loaded = self._is_unwritten = False
         self._sent: dict[tuple[BranchId, int], tuple[T, ...] | None] = {}
-        self._too_old: set[tuple[BranchId, int]] = set()
 
     def load(self) -> None:
         """Read the file, unless that is done."""
@@ -102,8 +101,8 @@ class SharedList(Generic[T]):
                 self.changed()
             return self.items
 
-    def share(self, *, again: bool = False) -> list[BranchId]:
-        """Exchange the items with the branches that lack them; return those that are too old.
+    def share(self, *, again: bool = False) -> None:
+        """Exchange the items with the branches that lack them.
 
         ``again`` includes the branches that have them.
         """
@@ -113,27 +112,17 @@ class SharedList(Generic[T]):
         others = (it for it in self.peers.infos() if it.id != self.peers.here)
         lives = {each.id: (each.id, each.boot) for each in others if not each.is_absent}
         self._sent = {life: self._sent.get(life) for life in lives.values()}
-        self._too_old &= self._sent.keys()
         lacking = [branch for (branch, _), sent in self._sent.items() if again or sent != ours]
         answers = self.exchange(lacking, ours)
-        for branch in answers.failed_with(NotSupported):
-            if ours and not self._sent.get(lives[branch]):  # once in each life
-                logger.warning(
-                    "branch %s is too old to use the %s of the cluster", branch, self.what
-                )
-            self._sent[lives[branch]] = ours
-            self._too_old.add(lives[branch])
         for branch, theirs in answers.items():
             with suppress(CymeError):  # the file cannot be written; the next round tries again
                 now_ours = self.merge(theirs)
                 # The same object compares at once in all later rounds.
                 self._sent[lives[branch]] = now_ours if now_ours == theirs else theirs
-        return sorted(branch for branch, _ in self._too_old)
 
     def confirmed(self) -> set[BranchId]:
         """Return the branches that had the current items at the latest exchange."""
-        has_them = {life for life, sent in self._sent.items() if sent == self.items}
-        return {branch for branch, _ in has_them - self._too_old}
+        return {branch for (branch, _), sent in self._sent.items() if sent == self.items}
 
     def _read(self) -> tuple[T, ...]:
         if self.path is None:

@@ -23,7 +23,6 @@ class History(Struct, frozen=True):
 
 def history_of(pages: Mapping[BranchId, Page], wanted: EventFilter, limit: int) -> History:
     """Return the latest matching events of the branches that answered."""
-    # A branch of version 0.1.0 ignores ``until``.
     events = in_order(
         [each for page in pages.values() for each in page.events if wanted.wants(each)]
     )

@@ -19,7 +19,7 @@ from collections.abc import Callable, Set
 import gevent
 from gevent.lock import BoundedSemaphore
 
-from cyme.errors import CymeError, NotSupported
+from cyme.errors import CymeError
 from cyme.events.event import Cursor, Event
 from cyme.events.journal_calls import JournalCalls
 from cyme.greenlets.periodic_task import PeriodicTask
@@ -44,9 +44,6 @@ EVENT_REPLY_MARGIN_S = 5.0
 #: The first and the longest pause after a failed poll. The pause doubles each time.
 RETRY_S_FIRST = 0.5
 RETRY_S_MAX = 5.0
-
-#: The pause after a branch does not know the call, because it runs an older Cyme.
-NOT_SUPPORTED_RETRY_S = 60.0
 
 #: The period of the check for present branches, in seconds.
 PRESENCE_POLL_S = 1.0
@@ -90,8 +87,6 @@ class Pullers:
             try:
                 pause_s = self._pull(branch)
                 retry_s = RETRY_S_FIRST
-            except NotSupported:
-                pause_s = NOT_SUPPORTED_RETRY_S
             except CymeError as exc:
                 logger.debug("cannot fetch %s of branch %s: %s", self._what, branch, exc)
                 pause_s = retry_s

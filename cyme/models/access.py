@@ -67,7 +67,7 @@ class Caller:
     name: str  # of the token or the user; otherwise ``local`` or ``anonymous``
     has_token: bool = True
     #: The only app that the caller may use. The asked branch enforces that before it forwards a
-    #: call, because an earlier version ignores this field.
+    #: call.
     app: str | None = None
     #: Whether this is a person with a password, or one for whom a proxy vouches.
     is_user: bool = False

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from enum import StrEnum
-from typing import Final
 
 from msgspec import Struct
 
+from cyme.models.unknown import OpenEnum
 
-class AlertKind(StrEnum):
+
+class AlertKind(OpenEnum):
     """The kinds of alerts, the most severe first. The subject names the affected object."""
 
     BROKER_LOST = "broker-lost"
@@ -44,42 +44,6 @@ class AlertKind(StrEnum):
     ALERT_UNDELIVERED = "alert-undelivered"
 
 
-#: A branch of the previous release refuses a message that contains one of these kinds.
-NEWER_KINDS: Final = frozenset(
-    {
-        AlertKind.RESULT_BACKEND_LOST,
-        AlertKind.APP_NOT_LOADING,
-        AlertKind.RELEASE_FAILED,
-        AlertKind.QUEUE_STUCK,
-        AlertKind.UNMANAGED_WORKER,
-        AlertKind.TASKS_NOT_RUN,
-        AlertKind.TASKS_FAILING,
-        AlertKind.SCHEDULE_NOT_SENT,
-        AlertKind.SCHEDULE_DOUBLED,
-        AlertKind.MEMORY_GROWING,
-        AlertKind.SCALING_LIMITED,
-        AlertKind.ALERT_UNDELIVERED,
-    }
-)
-
-#: A branch that knows the ``NEWER_KINDS`` may still refuse these, so they have their own field.
-LATEST_KINDS: Final = frozenset(
-    {
-        AlertKind.BROKER_MOVED,
-        AlertKind.BRANCH_CUT_OFF,
-        AlertKind.PARTITION,
-        AlertKind.BRANCH_NOT_JOINED,
-        AlertKind.DISK_NEARLY_FULL,
-    }
-)
-
-#: A branch of 0.5 knows both of those sets, and refuses these.
-KINDS_SINCE_0_6: Final = frozenset({AlertKind.EVENTS_MISSING, AlertKind.FAILURES_NOT_KEPT})
-
-#: The kinds that a branch of any release can read.
-FIRST_KINDS: Final = frozenset(AlertKind) - NEWER_KINDS - LATEST_KINDS - KINDS_SINCE_0_6
-
-
 class AlertKey(Struct, frozen=True):
     """Identifies the problem that an alert is about.
 
@@ -102,7 +66,7 @@ class Alert(Struct, frozen=True, kw_only=True):
         holds: False while the problem is gone and the alert waits to be resolved.
         is_muted: Whether a mute covers it, so that its branch does not send it.
         stable_key: The same in all alerts about this problem, on any branch and at any time. It is
-            empty if a branch of 0.6 or before may have to resolve the alert, or has fired it.
+            empty if the alert ``is_shared``, or was fired before the upgrade to 0.7.
     """
 
     id: str
@@ -130,9 +94,6 @@ class Alert(Struct, frozen=True, kw_only=True):
         return self.kind is AlertKind.BRANCH_FAILED
 
 
-_GRAVITY: Final = {kind: place for place, kind in enumerate(AlertKind)}
-
-
 def gravest_first(alerts: Iterable[Alert]) -> tuple[Alert, ...]:
     """Return alerts sorted by severity, and then the newest first."""
-    return tuple(sorted(alerts, key=lambda each: (_GRAVITY[each.kind], -each.since, each.subject)))
+    return tuple(sorted(alerts, key=lambda each: (each.kind.rank, -each.since, each.subject)))

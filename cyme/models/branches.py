@@ -2,17 +2,26 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from enum import StrEnum
 
 from msgspec import Struct
 
-from cyme.models.broker import BrokerKind
 from cyme.models.records import BranchId
 from cyme.text.urls import is_loopback, parts_of
 
 #: Default maximum number of instances on one branch.
 INSTANCES_MAX = 1000
+
+#: The first two numbers of a version of Cyme.
+Version = tuple[int, int]
+
+
+def is_before(text: str, version: Version) -> bool:
+    """Return whether a branch's version, such as ``0.7.0+g1a2b3c4d``, is earlier than another."""
+    found = re.match(r"(\d+)\.(\d+)", text)
+    return found is not None and (int(found[1]), int(found[2])) < version
 
 
 class BranchState(StrEnum):
@@ -66,60 +75,6 @@ class BranchInfo(Struct, frozen=True, kw_only=True):
         """The host of its address; empty if no other machine can reach it."""
         host = parts_of(self.address or "").hostname or ""
         return "" if is_loopback(host) else host
-
-    @property
-    def relays(self) -> bool:
-        """Whether its version can run and watch the workers of a relayed broker."""
-        return not self.version.startswith(("0.1.", "0.2."))
-
-    @property
-    def runs_commands(self) -> bool:
-        """Whether its version knows the parameter ``worker_command``."""
-        return not self.version.startswith(("0.1.", "0.2.", "0.3."))
-
-    @property
-    def ships(self) -> bool:
-        """Whether its version knows the parameter ``bundle``."""
-        return self.runs_commands
-
-    @property
-    def knows_doubts(self) -> bool:
-        """Whether its version can keep a release with a doubt, or refuse it for one."""
-        return self.ships and not self.version.startswith("0.4.")
-
-    @property
-    def runs_one_off_commands(self) -> bool:
-        """Whether its version knows ``cyme exec``."""
-        return self.knows_doubts
-
-    @property
-    def knows_build_options(self) -> bool:
-        """Whether its version knows the extras, the groups and the build command of a bundle."""
-        return self.knows_doubts
-
-    @property
-    def hands_events_over(self) -> bool:
-        """Whether its version passes its unfinished tasks to the next event leader."""
-        return self.knows_doubts
-
-    @property
-    def knows_alert_keys(self) -> bool:
-        """Whether its version resolves an incident by the stable key of its alert."""
-        return self.knows_doubts and not self.version.startswith(("0.5.", "0.6."))
-
-    @property
-    def keeps_audit(self) -> bool:
-        """Whether its version has the audit record."""
-        return self.knows_doubts
-
-    @property
-    def pauses_tasks(self) -> bool:
-        """Whether its version passes the pause of a task on to workers."""
-        return self.knows_doubts and not self.version.startswith("0.5.")
-
-    def can_use(self, kind: BrokerKind) -> bool:
-        """Return whether its version can run and watch the workers on a kind of broker."""
-        return self.relays or not kind.needs_local_channel
 
 
 class BranchVitals(Struct, frozen=True, kw_only=True):

@@ -53,10 +53,6 @@ class Profile(Struct, frozen=True, kw_only=True):
     labels: tuple[tuple[str, str], ...] = ()
     drained: bool = False
 
-    @property
-    def keeps_old_tombstones(self) -> bool:
-        return not self.version.startswith(("0.1.", "0.2.", "0.3.", "0.4."))
-
 
 class Statement(Struct, frozen=True, kw_only=True):
     """One branch's claim about the state of a branch."""

@@ -58,7 +58,7 @@ class Moments(Struct, frozen=True):
     Attributes:
         by_key: The moment of each app, and of each schedule that is ahead of its app.
         floor: The moment of all apps, written by a release that stores only one; 0 for none.
-        checkpoints: By the fingerprint of each schedule. A holder of 0.4 or before drops them.
+        checkpoints: By the fingerprint of each schedule.
     """
 
     by_key: Mapping[str, float] = field(default_factory=dict)

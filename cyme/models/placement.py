@@ -16,7 +16,6 @@ from hashlib import blake2b
 from msgspec import Struct, field
 
 from cyme.errors import Conflict, NotFound, Remedy, TooLarge
-from cyme.models.branches import BranchInfo
 from cyme.models.labels import Labels, labels_text
 from cyme.models.records import BranchId, Broker, Instance, InstanceName, WorkerSpec
 from cyme.values import replace
@@ -34,19 +33,14 @@ class Needs(Struct, frozen=True):
     python: str | None = None  # absolute path of its interpreter, None for the branch's own
     #: Absolute path of its working directory, or None for a directory of its own.
     workdir: str | None = None
-    is_relayed: bool = False  # its broker
     broker: Broker | None = None
     bundle: str | None = None
     beside: BranchId | None = None  # a branch on the machine of its embedded broker
 
-    def suit_version_of(self, branch: BranchInfo) -> bool:
-        return (branch.relays or not self.is_relayed) and (branch.ships or not self.bundle)
-
 
 def needs_of(spec: WorkerSpec, owner: BranchId | None = None) -> Needs:
-    needs_channel = spec.broker is not None and spec.broker.kind.needs_local_channel
     beside = owner if spec.broker is not None and spec.broker.is_embedded else None
-    return Needs(spec.python, spec.workdir, needs_channel, spec.broker, spec.bundle, beside)
+    return Needs(spec.python, spec.workdir, spec.broker, spec.bundle, beside)
 
 
 class Resources(Struct, frozen=True, kw_only=True):

@@ -142,7 +142,7 @@ class RunningWorker(Struct, frozen=True, kw_only=True):
 
     Attributes:
         node: Its node name. That is a label, which other workers may share.
-        id: Tells it from the other workers of its broker; empty from a branch before 0.7.
+        id: Tells it from the other workers of its broker.
         app: The app that it belongs to; empty if that is not known.
         group: The name of its group; empty if its queues are not known.
         release: The name that it announces, or the number of the deploy that it runs.

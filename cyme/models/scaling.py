@@ -1,9 +1,8 @@
 """Scaling by waiting time: the policies of an app and its groups, and the marks on instances.
 
 All are stored as policies (``cyme.models.policies``). Callers write the app's policy, those of its
-groups, and the pause. Each is a record of its own, so a branch of 0.2 reads the app's policy as
-before. The scaler writes marks, and never changes the parameters of an instance, so it does not
-compete with a caller or with a fleet file.
+groups, and the pause. Each is a record of its own. The scaler writes marks, and never changes the
+parameters of an instance, so it does not compete with a caller or with a fleet file.
 """
 
 from __future__ import annotations

@@ -6,8 +6,7 @@ from enum import StrEnum
 
 from msgspec import Struct
 
-#: Cyme 0.1 has no ``ChangeState``. Its command searches a reason for these two phrases, so their
-#: wording has to stay.
+#: Parts of the reason of a change that is queued, and of one that is blocked.
 IN_TURN = "runs anew, one after the other"
 NOT_TAKEN_UP = "what it was changed to cannot be taken up"
 

@@ -186,16 +186,9 @@ class Collecting(PeriodicTask):
         known_s = min(self.clock.monotonic() - self._began_at, LEDGER_RETENTION_S)
         return not self.choice.has_relayed() and moment >= self.clock.wall() - known_s
 
-    def note_cut(
-        self,
-        branch: BranchId,
-        keys: Collection[str],
-        unaware: Collection[BranchId],
-        *,
-        for_s: float,
-    ) -> None:
-        """Let others lead the brokers that a branch cannot reach, but none of ``unaware``."""
-        self.choice.note_cut(branch, keys, unaware, for_s=for_s)
+    def note_cut(self, branch: BranchId, keys: Collection[str], *, for_s: float) -> None:
+        """Let others lead the brokers that a branch cannot reach."""
+        self.choice.note_cut(branch, keys, for_s=for_s)
         self.wake()
 
     def judge(self) -> None:

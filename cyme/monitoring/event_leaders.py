@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final, TypeVar
 
-from cyme.errors import NotSupported, OwnerUnreachable
+from cyme.errors import OwnerUnreachable
 from cyme.greenlets.deadlines import Deadlines
 from cyme.models.records import BranchId, Broker
 from cyme.peers.peers import Peers
@@ -48,7 +48,6 @@ class EventLeaders:
         self,
         broker: Broker,
         call: Callable[..., T],
-        if_too_old: Callable[..., T] | None = None,
         /,
         *,
         timeout_s: float,
@@ -63,9 +62,7 @@ class EventLeaders:
                 self._peers.check_answers(leader, timeout_s=ANSWER_PART * timeout_s)
                 left_s = self._deadlines.left_s(deadline)
                 may_have_run = True
-                return self._peers.ask(leader, call, if_too_old, timeout_s=left_s, **arguments)
-            except NotSupported:
-                pass
+                return self._peers.ask(leader, call, timeout_s=left_s, **arguments)
             except OwnerUnreachable:
                 if may_have_run and not CALLS[call.__name__].is_idempotent:
                     raise

@@ -23,7 +23,7 @@ from typing import Final
 import gevent
 import msgspec
 
-from cyme.errors import Conflict, CymeError, NotFound, NotSupported, TooLarge
+from cyme.errors import Conflict, CymeError, NotFound, TooLarge
 from cyme.formats.compressed import UnpacksTooLarge, inflated
 from cyme.models.branches import BranchState
 from cyme.models.records import BranchId
@@ -93,7 +93,7 @@ class Handover:
         info = self._peers.info(branch)
         if info is None or info.is_absent:
             return False
-        return listens or (info.state is BranchState.LEAVING and info.hands_events_over)
+        return listens or info.state is BranchState.LEAVING
 
     @remote(writes=True)
     def adopt_tasks_here(self, key: str, packed: bytes) -> None:
@@ -127,8 +127,6 @@ class Handover:
                     ):
                         gevent.sleep(OVERLAP_S)
                         return branch
-                except NotSupported:
-                    break
                 except CymeError as exc:
                     logger.debug("the next event leader is not ready: %s", exc.detail)
                 gevent.sleep(HANDOVER_POLL_S)

@@ -24,11 +24,10 @@ APPLICATION_READ_S_MAX: Final = 60.0
 
 
 class _Cut(NamedTuple):
-    """Until when a branch cannot reach the brokers of some keys, and who does not know of that."""
+    """Until when a branch cannot reach the brokers of some keys."""
 
     until: float
     keys: Collection[str]
-    unaware: Collection[BranchId]
 
 
 class LeaderChoice:
@@ -49,7 +48,7 @@ class LeaderChoice:
         self._default_broker = default_broker
         self._brokers: Mapping[Access, Broker] = {}
         self._owners: Mapping[str, frozenset[BranchId]] = {}
-        self._relayed: Collection[str] = ()  # the keys of the relayed brokers
+        self._has_relayed = False
         self._cuts: dict[BranchId, _Cut] = {}
         self._is_outdated = True
         self._applications: list[Application | None] = []
@@ -75,7 +74,7 @@ class LeaderChoice:
     def has_relayed(self) -> bool:
         """Return whether any broker in use carries no events itself."""
         self._refresh()
-        return bool(self._relayed)
+        return self._has_relayed
 
     def leader(self, broker: Broker) -> BranchId | None:
         return self.leader_of_key(broker_key(broker))
@@ -87,7 +86,7 @@ class LeaderChoice:
     def leader_of_key(self, key: str) -> BranchId | None:
         self._refresh()
         key = self._namespace_of(key)
-        able = [each for each in self._peers.infos() if each.relays or key not in self._relayed]
+        able = self._peers.infos()
         owners = self._owners.get(key, frozenset())
         cut_off = self.cut_off(key)
         if self._default_broker.is_embedded and key == broker_key(self._default_broker):
@@ -97,25 +96,17 @@ class LeaderChoice:
         leader = leader_of(key, able, owners)
         if leader not in cut_off:
             return leader
-        unfit = cut_off.union(*(self._cuts[each].unaware for each in cut_off))
-        return leader_of(key, [each for each in able if each.id not in unfit], owners) or leader
+        return leader_of(key, [each for each in able if each.id not in cut_off], owners) or leader
 
     def keys_in_use(self) -> set[str]:
         self._refresh()
         return {key for key, _ in self._brokers}
 
-    def note_cut(
-        self,
-        branch: BranchId,
-        keys: Collection[str],
-        unaware: Collection[BranchId],
-        *,
-        for_s: float,
-    ) -> None:
-        """Let others lead the brokers that a branch cannot reach, but none of ``unaware``."""
+    def note_cut(self, branch: BranchId, keys: Collection[str], *, for_s: float) -> None:
+        """Let others lead the brokers that a branch cannot reach."""
         now = self._clock.monotonic()
         self._cuts = {each: cut for each, cut in self._cuts.items() if cut.until > now}
-        self._cuts[branch] = _Cut(now + for_s, keys, unaware)
+        self._cuts[branch] = _Cut(now + for_s, keys)
 
     def cut_off(self, key: str) -> set[BranchId]:
         """Return the branches that cannot reach a broker."""
@@ -137,8 +128,7 @@ class LeaderChoice:
                 self._find_application,
                 partial(running_app, self._records),
             )
-            kinds = {key: each.kind for (key, _), each in self._brokers.items()}
-            self._relayed = {key for key, kind in kinds.items() if not kind.carries_events}
+            self._has_relayed = not all(each.kind.carries_events for each in self._brokers.values())
 
     def by_namespace(self) -> Iterator[tuple[Access, Broker]]:
         """Return the brokers by the keys of their namespaces, those with the key's own host first.

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, Final
+from typing import Final
 
 from cyme.brokers.relay import EVENTS_PERIOD_S
 from cyme.errors import CymeError
@@ -195,7 +195,6 @@ class LostTasks(PeriodicTask):
                 holders = self.peers.ask(
                     branch,
                     self.workers.task_holders_here,
-                    self._ask_old_branch,
                     instances=tuple(sorted(names)),
                     timeout_s=CALL_TIMEOUT_S,
                 )
@@ -203,7 +202,3 @@ class LostTasks(PeriodicTask):
                     f"{name}@{branch}": holders.get(name, _NOBODY) for name in names
                 }
         return holders_by_node
-
-    def _ask_old_branch(self, branch: BranchId, **arguments: Any) -> Mapping[str, TaskHolders]:
-        uptimes = self.peers.ask(branch, self.workers.uptimes_here, **arguments)
-        return {name: TaskHolders(uptime_s) for name, uptime_s in uptimes.items()}

@@ -60,7 +60,7 @@ _DETAILS: Final[dict[str, str]] = {
     Reason.EVENTS_OFF: "a worker ran tasks while its events were off",
     Reason.BROKER_ALARM: "the broker had an alarm, so the task events of plain workers were off",
     Reason.EXPIRED: "entries are not kept for so long",
-    Reason.EARLIER_VERSION: "a branch runs an earlier Cyme, which cannot report what it lacks",
+    Reason.EARLIER_VERSION: "an earlier Cyme did not record when it listened",
     Reason.TURNED_OFF: "the history is turned off, so only recent tasks are known",
     Reason.WRITE_REFUSED: "SQLite refused to store the entries; the branch's log has its error",
 }

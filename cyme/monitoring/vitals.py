@@ -308,9 +308,9 @@ class BranchShare(Struct, frozen=True, kw_only=True):
         queues: The queues on the brokers for which it is the event leader.
         tasks: The totals of the tasks whose events it collects or recently collected.
         busy: The number of active tasks of each worker whose events it collects, by node name.
-        newer_alerts: Alerts of the ``NEWER_KINDS``; an older release ignores this field.
-        latest_alerts: The same for the ``LATEST_KINDS``.
-        alerts_since_0_6: The same for the ``KINDS_SINCE_0_6``.
+        newer_alerts: Cyme 0.7 sends some kinds of alerts here, and not in ``alerts``.
+        latest_alerts: The same.
+        alerts_since_0_6: The same.
     """
 
     branch: BranchVitals

@@ -17,7 +17,7 @@ from gevent import GreenletExit
 
 from cyme.errors import CymeError, DeadlineExceeded, NotSupported, OwnerUnreachable, Unavailable
 from cyme.greenlets.gather import Results, for_all
-from cyme.models.branches import ABSENT, BranchInfo, BranchState
+from cyme.models.branches import ABSENT, BranchInfo, BranchState, is_before
 from cyme.models.cluster import Members
 from cyme.models.records import BranchId
 from cyme.peers.late_branches import note_late
@@ -35,7 +35,7 @@ ANSWER_PART: Final = 0.1
 ANSWER_RESERVE_S_MAX: Final = 0.5
 #: Maximum number of characters of an unknown call's name that the error quotes.
 NAME_CHARS_MAX: Final = 64
-#: A call without arguments that branches of all releases answer at once.
+#: A call without arguments that a branch answers at once.
 _PING: Final = "vitals_here"
 
 T = TypeVar("T")
@@ -87,6 +87,18 @@ class Peers:
                 retry_after_s=ABSENT_RETRY_AFTER_S,
             )
 
+    def check_knows(self, branches: Iterable[BranchId], call: Callable[..., object]) -> None:
+        """Raise ``NotSupported`` if a branch still runs a version that lacks a call."""
+        since = CALLS[call.__name__].since
+        if since is None:
+            return
+        for info in filter(None, map(self.info, branches)):
+            if is_before(info.version, since):
+                raise NotSupported(
+                    f"Branch {info.id!r} still runs Cyme {info.version}, which cannot do this. "
+                    "Finish the upgrade, and try again."
+                )
+
     def check_answers(self, branch: BranchId, *, timeout_s: float) -> None:
         """Check that another branch answers, before a call that may take long."""
         try:
@@ -102,26 +114,17 @@ class Peers:
         self,
         branch: BranchId,
         call: Callable[..., T],
-        if_too_old: Callable[..., T] | None = None,
         /,
         *,
         timeout_s: float,
         **arguments: object,
     ) -> T:
-        """Return the result of a call on a branch, or raise its error or ``OwnerUnreachable``.
-
-        ``if_too_old`` replaces the call for a branch that does not know it. It receives the
-        branch's id and the arguments.
-        """
+        """Return the result of a call on a branch, or raise its error or ``OwnerUnreachable``."""
         if branch == self.here:
             return call(timeout_s=timeout_s, **arguments)
         self.check_present(branch)
-        try:
-            result = self._forward(branch, call.__name__, arguments, timeout_s)
-        except NotSupported:
-            if if_too_old is None:
-                raise
-            return if_too_old(branch, timeout_s=timeout_s, **arguments)
+        self.check_knows([branch], call)
+        result = self._forward(branch, call.__name__, arguments, timeout_s)
         for listener in self._listeners:
             listener(result)
         return cast(T, result)
@@ -130,20 +133,19 @@ class Peers:
         self,
         branches: Iterable[BranchId],
         call: Callable[..., T],
-        if_too_old: Callable[..., T] | None = None,
         /,
         *,
         timeout_s: float,
         **arguments: object,
     ) -> Results[BranchId, T]:
-        """Ask several branches concurrently. Those that are too old fail with ``NotSupported``.
+        """Ask several branches concurrently.
 
         ``late_branches`` learns of the present ones that do not answer.
         """
         asked = list(branches)
         answers = for_all(
             asked,
-            lambda branch: self.ask(branch, call, if_too_old, timeout_s=timeout_s, **arguments),
+            lambda branch: self.ask(branch, call, timeout_s=timeout_s, **arguments),
             timeout_s=timeout_s,
         )
         late = set(asked) - answers.keys() - answers.errors.keys()
@@ -194,7 +196,7 @@ class Peers:
         """Return the first live branch for a key that passes a check, or else this branch.
 
         So the next branch takes over within seconds and without an election. ``check`` asks another
-        branch, and raises if that is silent, unable or too old.
+        branch, and raises if that is silent or unable.
         """
         for branch in self.ranking(key, lambda info: info.is_alive and suits(info.id)):
             if branch == self.here:

@@ -14,6 +14,8 @@ from typing import Any, Final, TypeVar, cast, get_type_hints
 
 from msgspec import Struct
 
+from cyme.models.branches import Version
+
 _TIMEOUT: Final = "timeout_s"
 
 Method = TypeVar("Method", bound=Callable[..., object])
@@ -25,11 +27,13 @@ class RemoteCall(Struct, frozen=True, dict=True):
     Attributes:
         writes: Whether it changes something, so that its outcome is kept for a retry.
         is_idempotent: Whether it may run a second time when the outcome of the first is unknown.
+        since: The version that has added it, if the release before that may be in the cluster.
     """
 
     method: Callable[..., object]
     writes: bool
     is_idempotent: bool
+    since: Version | None
 
     @functools.cached_property
     def _hints(self) -> Mapping[str, Any]:
@@ -57,7 +61,9 @@ class RemoteCall(Struct, frozen=True, dict=True):
 CALLS: Final[dict[str, RemoteCall]] = {}
 
 
-def remote(*, writes: bool, is_idempotent: bool = False) -> Callable[[Method], Method]:
+def remote(
+    *, writes: bool, is_idempotent: bool = False, since: Version | None = None
+) -> Callable[[Method], Method]:
     """Declare a method as callable by other branches.
 
     Add its object to the ``remote_targets`` of its area in ``service``, or to
@@ -66,7 +72,7 @@ def remote(*, writes: bool, is_idempotent: bool = False) -> Callable[[Method], M
 
     def declare(method: Method) -> Method:
         assert method.__name__ not in CALLS, f"two remote methods are named {method.__name__}"
-        CALLS[method.__name__] = RemoteCall(method, writes, is_idempotent or not writes)
+        CALLS[method.__name__] = RemoteCall(method, writes, is_idempotent or not writes, since)
         if _TIMEOUT in inspect.signature(method).parameters:
             return method
 

@@ -33,7 +33,6 @@ class ControllerArea:
             parts.find_application,
             parts.default_broker,
             changed_schedule,
-            parts.peers.infos,
         )
         self.applications = Applications(
             context,

@@ -39,7 +39,7 @@ class ReportingArea:
         self.task_charts = TaskCharts(context, core.feed, telemetry)
         self.task_sorting = TaskSorting(context, self.task_reports, telemetry)
         self.missing_periods = MissingPeriods(context, telemetry)
-        self.account_reports = AccountReports(context, self.task_reports, telemetry)
+        self.account_reports = AccountReports(context, telemetry)
         self.performance = PerformanceReports(context, telemetry)
         coverage = WatchCoverage()
         self.watched_events = WatchedEvents(

@@ -179,7 +179,6 @@ class Service:
             caller,
             now,
             learn=learn,
-            branches=self.parts.peers.infos,
         )
 
     def leads(self, broker: Broker) -> bool:

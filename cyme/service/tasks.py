@@ -110,11 +110,11 @@ class TaskArea:
             parts.limit_reader,
         )
         retry_facts = RetryFacts(context, reports, telemetry, cancelled, workers)
-        self.workflow_facts = WorkflowFacts(context, reports, telemetry)
+        self.workflow_facts = WorkflowFacts(context, telemetry)
         self.chords = Chords(context, self.workflow_facts, applications, gateway)
         self.task_retries = TaskRetries(context, self.chords, retry_facts, telemetry, gateway)
         self.workflow_lists = WorkflowLists(
-            context, self.workflow_facts, reports, telemetry, reporting.missing_periods
+            context, self.workflow_facts, telemetry, reporting.missing_periods
         )
         self.workflows = Workflows(
             context,

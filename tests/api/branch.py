@@ -7,7 +7,6 @@ import pytest
 from falcon import testing
 
 from cyme.branch.offline.stand_ins import NoApplications
-from cyme.features.diagnosis.rules.compatibility import findings_behind
 from cyme.http.peers import PEER, Peer
 from cyme.models.access import Caller, Role
 from cyme.models.branches import BranchInfo
@@ -15,6 +14,7 @@ from cyme.models.records import BranchId, Broker
 from cyme.values import replace
 from tests.api.routing import quick_app
 from tests.controller.house import House
+from tests.rules.diagnosis.from_alerts import findings_behind
 
 BRANCH_ID = "branch1"
 

@@ -125,7 +125,7 @@ def test_an_instance_keeps_its_answers_while_a_release_holds_back_broken_code(br
     blocked = started(branch.app, revisions, ReleaseKind.CHANGE, state=ReleaseState.FAILED)
     branch.records.merge([blocked], 5)
     named = branch.records.instance("w2"), branch.app
-    assert (branch.known(*named), branch.known.is_outdated(*named)) == (OLD, True)
+    assert branch.known(*named) == OLD
     branch.set_instance("w2", deleted=True)
     assert branch.known(*named) is None
 

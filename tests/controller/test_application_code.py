@@ -89,17 +89,10 @@ def test_the_owners_are_asked_until_one_has_the_new_code(town, ahead, asked):
     assert (known(town["b1"]), [branch for branch, _ in town.asked]) == (NEW, asked)
 
 
-@pytest.mark.parametrize("is_old", [False, True])
-def test_the_own_application_of_an_instance_is_learned_even_from_an_earlier_cyme(town, is_old):
+def test_the_own_application_of_an_instance_is_learned(town):
     put(town, "w2", celery_app="new")
     here, owner = town["b1"], town["b2"]
     app, instance = here.records.app("shop"), here.records.instance("w2")
-
-    def refuse(**_):
-        raise NotSupported("Too old.")
-
-    if is_old:
-        owner.service.applications.last_good_here = refuse
     owner.code.there["new"] = NEW
     owner.known.load_for(instance.spec.over(app.spec))
     here.service.applications.learn()

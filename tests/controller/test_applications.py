@@ -87,14 +87,13 @@ def test_shows_what_an_app_runs_with_wherever_its_code_is_or_why_it_cannot(town)
     assert found.settings == here.settings, "its workers run with them still"
 
 
-def test_another_branch_learns_the_last_good_code_and_an_earlier_release_learns_nothing(town):
+def test_another_branch_learns_the_last_good_code(town):
     one, two = town["b1"], town["b2"]
     one.known.load_for(one.service.find.app("shop").spec)
     one.admin.apps.put("shop", {"celery_app": "broken"})
     town.gossip()
     assert send(two).url == SHOP.broker_url
     assert two.known.spec_in_use(None, two.service.find.app("shop")).celery_app == "shop"
-    assert one.service.applications.application_here("shop") is None
 
 
 def api_of(house):

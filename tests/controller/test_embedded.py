@@ -5,9 +5,10 @@ from pathlib import Path
 import pytest
 
 from cyme.brokers.embedded.directory import PORTS, Rendezvous, new_rendezvous
-from cyme.errors import Conflict, NotSupported
+from cyme.errors import Conflict, OwnerUnreachable
 from cyme.models.application import Application
 from cyme.models.branches import BranchInfo
+from cyme.models.placement import Resources
 from cyme.models.records import BranchId, Broker
 from tests.controller.house import House
 from tests.controller.town import create
@@ -22,12 +23,14 @@ def embedded():
 
 @pytest.fixture
 def house():
-    def too_old(*_):
-        raise NotSupported("It is too old.")
+    def answer(_branch, call, _arguments):
+        if call != "resources_here":
+            raise OwnerUnreachable("Away.")
+        return Resources()
 
     infos = (BranchInfo(id=BranchId(it), address=f"tcp://{HOSTS[it]}:7700") for it in HOSTS)
     house = House(*infos, default_broker=embedded())
-    house.members.answer = too_old  # type: ignore[assignment]
+    house.members.answer = answer  # type: ignore[assignment]
     house.code.there |= {"shop": Application(), "blog": Application(broker_url="redis://cache/0")}
     house.admin.apps.put("shop", {"celery_app": "shop"})
     yield house

@@ -262,6 +262,6 @@ def test_results_that_all_can_reach_and_tasks_of_nobody_are_looked_up_here(town,
     for changes in ({"broker": Broker("redis://h")}, {"result_backend": "redis://r"}):
         admin.apps.put("shop", changes)
         assert admin.tasks.outcome("shop", sent).state is TaskState.PENDING
-    assert {call for _, call in town.asked} == {"task_sighting_here"}
+    assert {call for _, call in town.asked} == {"task_sightings_here"}
     admin.apps.put("shop", {"result_backend": "rpc://"})
     assert admin.tasks.outcome("shop", sent).state is TaskState.SUCCESS

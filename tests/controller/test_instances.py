@@ -310,24 +310,6 @@ def test_a_worker_runs_on_while_its_application_is_loaded_and_a_second_restart_b
     eventually(lambda: house.supervisor.restarted == ["w1", "w1"])
 
 
-def test_a_worker_command_is_refused_while_a_branch_could_take_over_without_it(house):
-    command = {"worker_command": "shop work"}
-    house.members.change("b2", version="0.3.0", state=BranchState.ALIVE)
-    with pytest.raises(Conflict, match=r"'b2' has Cyme 0\.3\.0.*After a takeover"):
-        house.operator.apps.put("shop", command)
-    with pytest.raises(Conflict, match="After a takeover"):
-        _put(house, changes=command, branch="b1")
-    house.members.change("b2", state=BranchState.LEFT)
-    assert house.admin.apps.put("shop", command).created
-
-
-def test_a_branch_that_would_ignore_a_worker_command_gets_no_such_instance(house):
-    house.admin.apps.put("shop", {"worker_command": "shop work"})
-    house.members.change("b2", version="0.2.0", instances_max=100, state=BranchState.ALIVE)
-    with pytest.raises(Conflict, match=r"cannot run the instance.*lacks the parameter"):
-        _put(house, branch="b2")
-
-
 def test_a_key_does_not_keep_a_named_instance_from_changing(house):
     _put(house, idempotency_key="k")
     assert _put(house, changes={"pool": "solo"}, idempotency_key="k").changed

@@ -88,7 +88,7 @@ def test_an_app_without_an_application_serializes_nothing(house):
 @pytest.mark.parametrize(
     ("failure", "error", "words"),
     [
-        (NotSupported("It is too old."), NotSupported, "too old"),
+        (NotSupported("It has no serializer."), NotSupported, "no serializer"),
         (WorkerStartFailed("No key."), BrokerUnavailable, "only its own serializer. No key"),
         (still_loading("It imports"), BrokerUnavailable, "has to serialize the message"),
     ],

@@ -2,14 +2,10 @@
 
 from collections import Counter
 
-import pytest
-
 from cyme.brokers.keys import broker_key
-from cyme.errors import Conflict, NotSupported
 from cyme.models.placement import Needs, Resources
 from cyme.models.records import Broker, WorkerSpec
 from cyme.monitoring.vitals import InstanceVitals
-from cyme.values import replace
 from tests.controller.house import BROKER
 from tests.controller.town import put
 
@@ -34,29 +30,6 @@ def test_a_branch_that_does_not_answer_gets_no_new_instance(three):
     assert placed(three) == {"b1": 4}
 
 
-def test_a_branch_of_an_earlier_version_is_no_better_than_the_others(three, monkeypatch):
-    for branch in ("b1", "b2"):
-        three[branch].load_average = 30.0
-
-    def refuse(**_):
-        raise NotSupported("'resources_here' is no call that branch 'b3' performs.")
-
-    monkeypatch.setattr(three["b3"].service.branches, "resources_here", refuse)
-    assert placed(three, 6) == {"b1": 2, "b2": 2, "b3": 2}
-
-
-def test_a_branch_that_reports_nothing_counts_as_the_busiest_of_the_others(three):
-    def refuse(**_):
-        raise NotSupported("It is too old.")
-
-    three["b3"].service.branches.resources_here = refuse
-    three["b1"].machine.size, three["b1"].load_average = 2, 0.0
-    for processors, load, busiest in ((7, 3, "b2"), (9, 3, "b1"), (1, 0, "b2")):
-        three["b2"].machine.size, three["b2"].load_average = processors, load
-        found = {it.branch: it.resources for it in three["b1"].service.branches.candidates_for([])}
-        assert found["b3"] == found[busiest]
-
-
 def test_only_branches_with_room_are_asked_and_only_if_there_is_a_choice(three):
     def asked():
         three.asked.clear()
@@ -74,24 +47,8 @@ def test_only_branches_with_room_are_asked_and_only_if_there_is_a_choice(three):
 
 def test_a_branch_that_is_cut_off_from_the_broker_of_the_app_gets_no_instance(town):
     town["b1"].admin.apps.put("shop", {"celery_app": "shop"})
-    town["b1"].service.telemetry.collecting.note_cut("b1", [broker_key(BROKER)], (), for_s=60.0)
+    town["b1"].service.telemetry.collecting.note_cut("b1", [broker_key(BROKER)], for_s=60.0)
     assert placed(town) == {"b2": 4}
-
-
-@pytest.mark.parametrize(
-    ("spec", "what"),
-    [
-        (WorkerSpec(bundle="0123456789abcdef"), "run shipped code"),
-        (WorkerSpec(broker=Broker("sqs://k:s@127.0.0.1:7000")), "use this kind of broker"),
-    ],
-)
-def test_a_branch_gets_nothing_that_its_version_cannot_run(town, spec, what):
-    town.change("b2", version="0.2.0")
-    branches, why = town["b1"].service.branches, f"it has Cyme 0.2.0, which cannot {what}"
-    with pytest.raises(Conflict, match=why):
-        branches.place("w1", spec, wanted="b2")
-    candidates = branches.candidates_for([replace(town["b1"].put(), spec=spec)])
-    assert [list(each.missing.values()) for each in candidates] == [[], [why]]
 
 
 def test_a_worker_that_has_not_reported_its_slots_counts_as_one(house):
@@ -106,5 +63,14 @@ def test_a_worker_that_has_not_reported_its_slots_counts_as_one(house):
 
 def test_an_instance_with_its_own_broker_is_placed_by_that(town):
     own = Broker("redis://127.0.0.1:7001/0")
-    town["b1"].service.telemetry.collecting.note_cut("b1", [broker_key(own)], (), for_s=60.0)
+    town["b1"].service.telemetry.collecting.note_cut("b1", [broker_key(own)], for_s=60.0)
     assert placed(town, broker=own) == {"b2": 4}
+
+
+def test_a_branch_that_is_not_asked_counts_as_the_busiest_of_the_others(three):
+    three.change("b3", drained=True)
+    three["b1"].machine.size, three["b1"].load_average = 2, 0.0
+    for processors, load, busiest in ((7, 3, "b2"), (9, 3, "b1"), (1, 0, "b2")):
+        three["b2"].machine.size, three["b2"].load_average = processors, load
+        found = {it.branch: it.resources for it in three["b1"].service.branches.candidates_for([])}
+        assert found["b3"] == found[busiest]

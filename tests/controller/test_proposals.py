@@ -5,7 +5,6 @@ import pytest
 from cyme.controller.proposals import check_followed
 from cyme.errors import Conflict, InvalidRequest, NotFound
 from cyme.models.application import Application
-from cyme.models.branches import BranchState
 from cyme.models.records import EPOCH_STAMP, Broker, Schedule
 from cyme.values import replace
 from tests.controller.house import ADMIN, BROKER
@@ -35,17 +34,6 @@ def test_only_a_broker_that_nobody_chose_gives_way_to_an_application(
 ):
     house.admin.apps.put("shop", before)
     assert house.admin.apps.put("shop", changes).record.spec.broker == broker
-
-
-def test_new_shipped_code_is_refused_while_a_branch_cannot_run_it(house, trial):
-    shipped = {"celery_app": "shop", "bundle": "0123456789abcdef"}
-    house.members.change("b2", version="0.3.0")
-    with pytest.raises(Conflict, match="cannot run shipped code"):
-        trial.put_app("shop", shipped)
-    house.members.change("b2", state=BranchState.LEFT)
-    trial.put_app("shop", shipped)
-    house.members.change("b2", state=BranchState.ALIVE)
-    trial.put_app("shop", {"max_concurrency": 2})
 
 
 @pytest.mark.parametrize("application", [{"celery_app": "shop"}, {"worker_command": "shop work"}])

@@ -7,7 +7,7 @@ import pytest
 
 from cyme.controller import shared_list
 from cyme.controller.shared_list import SharedList
-from cyme.errors import NotSupported, OwnerUnreachable, Unavailable
+from cyme.errors import OwnerUnreachable, Unavailable
 from cyme.greenlets.gather import for_all
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.peers.peers import Peers
@@ -103,20 +103,6 @@ def test_branches_are_asked_until_they_have_the_same_list(news):
     assert branch.shares_with() == ["b3"]
     branch.members.change("b3", state=BranchState.FAILED)
     assert branch.shares_with(again=True) == ["b1"]
-
-
-def test_a_branch_that_is_too_old_is_logged_once_and_named_until_its_upgrade(caplog):
-    branch = Branch(None)
-    numbers, branch.others["b3"] = branch.numbers, NotSupported("It is too old.")
-    assert (numbers.share(), caplog.messages) == (["b3"], [])
-    for number in (1, 2, 3):
-        numbers.merge([number])
-        assert numbers.confirmed() == set()
-        assert (numbers.share(), numbers.confirmed()) == (["b3"], {"b1"})
-    assert caplog.messages == ["branch b3 is too old to use the numbers of the cluster"]
-    branch.others["b3"] = ()
-    branch.members.change("b3", boot=2)
-    assert (numbers.share(), numbers.confirmed()) == ([], {"b1", "b3"})
 
 
 def test_a_reader_does_not_wait_for_a_write(path, disk):

@@ -113,5 +113,5 @@ def past(node, *names, **more):
 
 
 def stranger(node, *names, **more):
-    usual = {"broker": BROKER.masked_url, "state": Presence.RUNNING, "seen_at": NOW}
+    usual = {"id": node, "broker": BROKER.masked_url, "state": Presence.RUNNING, "seen_at": NOW}
     return RunningWorker(node=node, queues=names, **usual | more)

@@ -59,9 +59,8 @@ def test_a_restarted_branch_is_checked_and_has_no_news_from_that(town):
     assert (receivers(town, "b1"), len(town.asked), receivers(town, "b2")) == (["b2"], 1, [])
 
 
-@pytest.mark.parametrize("changes", [{"version": "0.4.0"}, {"state": BranchState.FAILED}])
-def test_a_branch_that_cannot_keep_the_record_is_passed_over(town, changes):
-    town.change("b2", **changes)
+def test_a_branch_that_cannot_keep_the_record_is_passed_over(town):
+    town.change("b2", state=BranchState.FAILED)
     town.cut.add("b3")
     write(town["b1"])
     assert (receivers(town, "b1"), receivers(town, "b1")) == (["b3", "b4"], ["b3"])
@@ -120,13 +119,6 @@ def test_the_time_before_the_record_is_missing(town):
     missing, start = town["b1"].audit.missing_periods, WALL_S - AUDIT_KEPT_S
     assert missing(AuditFilter(since=start - 0.5)) == [], "the request took a moment"
     assert missing(AuditFilter(since=start - 1.5)) == [Span(start - 1.5, start, Reason.EXPIRED)]
-
-
-def test_a_branch_of_an_earlier_version_makes_any_time_incomplete(town):
-    town.change("b2", version="0.4.0")
-    wanted = AuditFilter(since=WALL_S - 9, until=WALL_S - 5)
-    expected = Span(wanted.since, wanted.until, Reason.EARLIER_VERSION)
-    assert town["b1"].audit.missing_periods(wanted) == [expected]
 
 
 def test_a_branch_that_is_away_is_passed_over(town):

@@ -252,11 +252,6 @@ def test_the_owner_masks_the_secrets_that_only_it_still_knows(town):
         assert "the-present-key" in text, "the caller masks this one, according to the role"
 
 
-def test_an_earlier_cyme_has_no_log_of_a_task(town):
-    stub(town["b2"].members, "answer", side_effect=NotSupported("It is too old."))
-    assert town["b2"].service.logs.of_task("w1", "u7") == ()
-
-
 @pytest.mark.parametrize("follow", [False, True])
 def test_an_unfinished_line_is_withheld_only_from_a_follower(town, follow):
     begin = spy(town["b1"].logs, "begin")

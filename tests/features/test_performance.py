@@ -62,7 +62,7 @@ def test_the_parts_of_all_leaders_add_up_and_a_silent_one_is_named(shop):
     shop.cut.add(first.records.branch_id)
     ranking = asked.service.performance.ranking(168, Criterion.TIME)
     assert (ranking.names[0].totals.runs, ranking.missing) == (6, [first.records.branch_id])
-    with pytest.raises(NotFound, match="no answer, or an earlier Cyme"):
+    with pytest.raises(NotFound, match="no answer"):
         asked.service.performance.of_name("exprot", 1)
 
 

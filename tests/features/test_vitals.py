@@ -5,6 +5,7 @@ import pytest
 
 from cyme.brokers.keys import broker_key
 from cyme.errors import BrokerUnavailable, Conflict, DeadlineExceeded, NotFound
+from cyme.hosting.cluster.codec.calls import decode, encode
 from cyme.models.alerts import Alert, AlertKind
 from cyme.models.application import Application
 from cyme.models.branches import BranchState
@@ -180,44 +181,6 @@ def alert_of(kind=AlertKind.QUEUE_DEEP, subject="mails", app="shop"):
     return Alert(id=f"{kind} {subject}", kind=kind, subject=subject, app=app, reason="", since=1.0)
 
 
-def test_newer_kinds_of_alerts_travel_in_fields_that_an_earlier_cyme_ignores(town):
-    kinds = AlertKind.QUEUE_DEEP, AlertKind.RELEASE_FAILED, AlertKind.PARTITION
-    old, newer, latest = town["b2"].alerts = tuple(map(alert_of, kinds))
-    share = town["b2"].service.vitals.vitals_share_here()
-    assert (share.alerts, share.newer_alerts, share.latest_alerts) == ((old,), (newer,), (latest,))
-    assert {each.kind for each in town["b1"].service.vitals.cluster().alerts} == set(kinds)
-
-
-def test_the_kinds_of_alerts_that_0_5_refuses_have_their_own_field(town):
-    alerts = town["b2"].alerts = (alert_of(AlertKind.EVENTS_MISSING),)
-    share = town["b2"].service.vitals.vitals_share_here()
-    assert (share.alerts, share.newer_alerts, share.latest_alerts) == ((), (), ())
-    assert town["b1"].service.vitals.cluster().alerts == alerts
-
-
-def test_an_earlier_cyme_is_believed_about_a_relayed_broker_only_for_its_own_instances(town):
-    sqs, old, asked = Broker("sqs://key:hush@127.0.0.1:7000"), town["b2"], town["b1"]
-    asked.admin.apps.put("blog", {"broker": sqs})
-    old.queue_monitor.queue_vitals = ROW, replace(ROW, app="blog")
-    old.alerts = (
-        alert_of(),
-        alert_of(subject="posts", app="blog"),
-        alert_of(AlertKind.RELEASE_FAILED, sqs.masked_url, app=None),
-    )
-
-    def reported():
-        asked.service.vitals.expire()
-        vitals = asked.service.vitals.cluster()
-        return [each.app for each in vitals.queues], {each.app for each in vitals.alerts}
-
-    assert reported() == (["blog", "shop"], {"blog", "shop", None})
-    town.change("b2", version="0.2.0")
-    assert reported() == (["shop"], {"shop"})
-    asked.admin.instances.put("blog", "w9", {}, branch="b1")
-    asked.give_away("w9")
-    assert reported() == (["shop"], {"blog", "shop", None})
-
-
 def test_a_worker_is_as_busy_as_its_heartbeat_reports(unwatched):
     unwatched.supervisor.instance_vitals = [InstanceVitals(name=each) for each in ("w1", "w2")]
     unwatched.beats("w1@b1", active=3)
@@ -280,3 +243,24 @@ def test_an_earlier_event_leader_reports_no_busy_workers(unwatched):
     assert vitals.vitals_share_here().busy == {"a@h": 0}
     stub(unwatched.service.telemetry.collecting, "listening", return_value={})
     assert vitals.vitals_share_here().busy == {}
+
+
+def test_the_alerts_that_0_7_sends_in_other_fields_are_read(town):
+    kinds = AlertKind.PARTITION, AlertKind.RELEASE_FAILED, AlertKind.EVENTS_MISSING
+    latest, newer, since_0_6 = ((alert_of(each),) for each in kinds)
+    vitals = town["b2"].service.vitals
+    share = replace(
+        vitals.vitals_share_here(),
+        newer_alerts=newer,
+        latest_alerts=latest,
+        alerts_since_0_6=since_0_6,
+    )
+    stub(town["b1"].members, "answer", return_value=share)
+    assert {each.kind for each in town["b1"].service.vitals.cluster().alerts} == set(kinds)
+
+
+def test_a_kind_of_alert_of_a_later_version_is_read_as_text_and_comes_last(town):
+    sent = (alert_of("not-invented-yet"), alert_of(AlertKind.ALERT_UNDELIVERED))
+    town["b2"].alerts = decode(encode(sent), tuple[Alert, ...])
+    kinds = [each.kind for each in town["b1"].service.vitals.cluster().alerts]
+    assert kinds == ["alert-undelivered", "not-invented-yet"]

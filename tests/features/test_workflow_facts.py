@@ -27,7 +27,7 @@ def knowing(house, *tasks):
         known=double(KnownTasks, tied=tied),
         copies=double(HistoryCopies, needed=lambda: ["b1", "b2"], has_several_volumes=bool),
     )
-    house.peers.serve(made := facts.WorkflowFacts(house.service.context, None, telemetry))
+    house.peers.serve(made := facts.WorkflowFacts(house.service.context, telemetry))
     return made
 
 

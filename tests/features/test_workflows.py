@@ -4,7 +4,7 @@ import sqlite3
 
 import pytest
 
-from cyme.errors import Conflict, NotFound, NotSupported, Unavailable
+from cyme.errors import Conflict, NotFound, Unavailable
 from cyme.features.workflows import facts, listing, use_cases
 from cyme.features.workflows.rules.continuing import Continuation
 from cyme.models.application import Application
@@ -80,21 +80,6 @@ def test_any_id_leads_to_the_whole_workflow_on_disk_and_in_memory(town, monkeypa
         other.service.workflows.show("unknown", members=3)
 
 
-def test_a_branch_of_an_earlier_release_adds_the_tasks_that_it_can_list(town):
-    leader, other = collector(town)
-    chord(leader, 3)
-    answer = other.members.answer
-
-    def as_earlier(branch, method, *arguments):
-        if method == "workflow_tasks_here":
-            raise NotSupported("unknown call")
-        return answer(branch, method, *arguments)
-
-    other.members.answer = as_earlier
-    progress = other.service.workflows.show("m1", members=3).progress
-    assert (progress.succeeded, progress.failed) == (2, 1)
-
-
 def listed(house, state=None, **wanted):
     """Return the workflows of all pages by their ids, the newest first."""
     found, cursor = {}, None
@@ -149,22 +134,6 @@ def test_workflows_are_listed_by_state_page_by_page(town, monkeypatch, is_writte
         assert listed(other, state) == expected
     assert listed(other, names=("other",)) == {}
     assert list(listed(other, text="child")) == ["parent"]
-
-
-def test_a_branch_of_an_earlier_release_adds_its_workflows_and_a_silent_one_is_named(town):
-    leader, other = collector(town)
-    chord(leader, 3)
-    answer, refusal = other.members.answer, [NotSupported("unknown call")]
-
-    def as_earlier(branch, method, *arguments):
-        if method == "workflow_leads_here":
-            raise refusal[0]
-        return answer(branch, method, *arguments)
-
-    other.members.answer = as_earlier
-    assert listed(other) == {"G": ("FAILURE", 4)}
-    refusal[0] = Unavailable("it is busy")
-    assert other.service.workflow_lists.page(TaskFilter(), None).missing_branches
 
 
 def test_tasks_are_sent_only_after_their_chord_was_reopened(town):
@@ -310,15 +279,9 @@ def test_a_page_ends_where_the_search_of_one_branch_has_stopped(town):
     assert (page.workflows, page.cursor) == ([], stopped)
 
 
-def test_a_plain_task_of_an_earlier_release_leads_to_no_workflow(town):
+def test_a_silent_branch_is_named_in_the_list(town):
     leader, other = collector(town)
-    run(leader, "alone")
-
-    def as_earlier(branch, method, arguments):
-        if method == "workflow_leads_here":
-            raise NotSupported("unknown call")
-        return town.carry(branch, method, arguments)
-
-    other.members.answer = as_earlier
-    assert listed(other) == {}
-    assert "workflow_tasks_here" not in {call for _, call in town.asked}
+    chord(leader, 3)
+    town.cut.add(leader.records.branch_id)
+    listing = other.service.workflow_lists.page(TaskFilter(), None)
+    assert listing.missing_branches == [leader.records.branch_id]

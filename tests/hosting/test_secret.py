@@ -12,7 +12,6 @@ from cyme.errors import (
     Forbidden,
     InvalidRequest,
     NotAuthenticated,
-    NotSupported,
     OwnerUnreachable,
     StorageUnavailable,
     Unavailable,
@@ -218,12 +217,6 @@ def test_a_branch_has_time_to_report_a_port_that_never_answers(house, applicant)
     spy(house.peers, "ask_all")
     house.service.hosting.joining.examine(token, applicant)
     assert house.peers.ask_all.call_args.kwargs["timeout_s"] > joining.CALL_BACK_S
-
-
-def test_a_branch_of_an_earlier_version_prevents_a_rotation(house):
-    stub(house.members, "answer", side_effect=NotSupported("There is no such call."))
-    with pytest.raises(Conflict, match="earlier runs on b2 and b3"):
-        house.admin.hosting.rotation.rotate(())
 
 
 def test_a_rotation_under_way_blocks_another_and_is_no_finding(town, house):

@@ -55,7 +55,7 @@ def test_only_the_page_of_versions_tells_users_about_other_versions():
     for_maintainers = {DOCS / "architecture.rst", DOCS / "development.rst"}
     pages = set(DOCS.rglob("*.rst")) - for_maintainers
     with_versions = [page for page in pages if VERSION_IN_PROSE.search(page.read_text())]
-    assert with_versions == [DOCS / "reference/versions.rst"]
+    assert sorted(with_versions) == [DOCS / "howto/upgrade.rst", DOCS / "reference/versions.rst"]
 
 
 def test_the_reference_has_each_name_of_the_client():

@@ -30,22 +30,6 @@ def test_no_branch_leads_while_none_is_present(house, choice):
     assert choice.leaders() == set()
 
 
-def test_a_branch_that_cannot_relay_leads_only_brokers_that_carry_events(house, choice):
-    relayed = Broker("sqs://")
-    house.members.change("b1", version="0.2.0")
-    house.members.change("b2", state=BranchState.FAILED)
-    use(house, BROKER, relayed)
-    assert [choice.leader_of_key(key) for key in sorted(choice.keys_in_use())] == ["b1", None]
-
-
-def test_a_leader_stays_although_it_does_not_know_that_another_is_cut_off(house, choice):
-    house.members.change("b2", state=BranchState.ALIVE)
-    use(house, BROKER)
-    leader = choice.leader(BROKER)
-    choice.note_cut("b3", [broker_key(BROKER)], [leader], for_s=60)
-    assert choice.leader(BROKER) == leader
-
-
 @pytest.mark.parametrize(
     ("first", "other", "namespace", "url"),
     [

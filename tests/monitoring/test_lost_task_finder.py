@@ -1,11 +1,10 @@
 import pytest
 from msgspec import structs
 
-from cyme.errors import NotFound, NotSupported
+from cyme.errors import NotFound
 from cyme.models.branches import BranchState
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.models.task_events import WorkerEvent
-from cyme.monitoring.local_workers import LocalWorkers
 from cyme.monitoring.lost_task_finder import UNREAD_S
 from tests.controller.house import BROKER
 from tests.controller.town import Town, put
@@ -84,20 +83,6 @@ def test_an_earlier_worker_keeps_only_the_tasks_that_it_lists(town, node):
     town[branch].supervisor.running_s[name] = 1.0  # the worker that ran u2 was killed
     town[branch].supervisor.listed[name] = ("u1",)
     assert polled(listening, "u1", "u2") == ["STARTED", "LOST"]
-
-
-def test_an_older_branch_is_asked_how_long_its_workers_have_run(town, monkeypatch):
-    other, node = elsewhere(town)
-    listening = take(town, task_event("started", node=node))
-
-    def task_holders_here(*_, **__):
-        raise NotSupported("no such call")
-
-    monkeypatch.setattr(LocalWorkers, "task_holders_here", task_holders_here)
-    other.supervisor.running_s[node.partition("@")[0]] = 99.0
-    assert polled(listening) == ["STARTED"]
-    other.supervisor.running_s.clear()
-    assert polled(listening) == ["LOST"]
 
 
 def test_a_task_that_is_acknowledged_late_is_delivered_again(town):

@@ -4,7 +4,7 @@ import pytest
 from cyme.errors import Conflict, NotSupported, OwnerUnreachable
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.peers.peers import Peers
-from cyme.peers.remote import remote
+from cyme.peers.remote import CALLS, RemoteCall, remote
 from tests.support import FakeMembers
 
 KEY = "releases of shop"  # it ranks the branches c, b, a, e, d
@@ -12,6 +12,11 @@ KEY = "releases of shop"  # it ranks the branches c, b, a, e, d
 
 def greet_here(*, timeout_s, name):
     return f"{name} at a"
+
+
+@pytest.fixture(autouse=True)
+def _greeting_is_new_in_0_8(monkeypatch):
+    monkeypatch.setitem(CALLS, "greet_here", RemoteCall(greet_here, False, True, since=(0, 8)))
 
 
 def peers_with(**replies):
@@ -28,19 +33,21 @@ def peers_with(**replies):
     return Peers(members, "a"), members
 
 
-def test_answers_are_kept_apart_from_silent_old_and_refusing_branches():
+def test_answers_are_kept_apart_from_silent_and_refusing_branches():
     peers, _ = peers_with(c=NotSupported("No such call."), d=Conflict("No."), e=60)
     answers = peers.ask_all(peers.present(), greet_here, name="x", timeout_s=0.5)
     assert answers == {"a": "x at a", "b": "x at b"}
     assert (answers.failed_with(NotSupported), answers.failed_with(Conflict)) == ({"c"}, {"d"})
 
 
-def test_only_a_branch_that_is_too_old_gets_the_other_call():
-    peers, _ = peers_with(c=NotSupported("No such call."), d=Conflict("No."))
-    answers = peers.ask_all(
-        "bcd", greet_here, lambda branch, **_: f"old {branch}", name="x", timeout_s=5
-    )
-    assert answers == {"b": "x at b", "c": "old c"}
+def test_a_call_that_a_branch_lacks_is_not_sent_and_asks_to_finish_the_upgrade():
+    peers, members = peers_with()
+    members.change("b", version="0.7.0+g1a2b3c4d")
+    members.change("c", version="0.10.0")
+    with pytest.raises(NotSupported, match=r"'b' still runs Cyme 0\.7\.0.* Finish the upgrade"):
+        peers.ask("b", greet_here, name="x", timeout_s=5)
+    assert members.forwarded == []
+    assert peers.ask("c", greet_here, name="x", timeout_s=5) == "x at c"
 
 
 def test_nothing_is_sent_to_an_absent_branch():

@@ -1,7 +1,6 @@
 """Who keeps a volume, which periods are missing, and how requests fold in the audit record."""
 
 from cyme.features.audit import rules as audit
-from cyme.models.branches import BranchInfo
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.monitoring.history.volumes import Mark, Volume, in_order, is_spare
 from cyme.monitoring.missing_periods import (
@@ -66,11 +65,6 @@ def test_an_adopted_task_ends_with_its_name():
     recents = RecentTasks()
     recents.adopt(SeenTask("u", TaskEventKind.STARTED, name="add"))
     assert recents.take(TaskEvent(TaskEventKind.SUCCEEDED, "u", "w", 1.0)).name == "add"
-
-
-def test_a_branch_of_0_4_neither_hands_over_nor_audits():
-    infos = [BranchInfo(id="b", version=each) for each in ("0.4.0", "0.5.0")]
-    assert [(it.hands_events_over, it.keeps_audit) for it in infos] == [(False,) * 2, (True,) * 2]
 
 
 def entry(pool, at, **more):

@@ -4,7 +4,6 @@ from itertools import permutations
 
 import pytest
 
-from cyme.features.diagnosis.rules.compatibility import findings_behind
 from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding, subjects_of
 from cyme.features.mutes.rules import (
     FAILURE,
@@ -21,6 +20,7 @@ from cyme.features.mutes.rules import (
 )
 from cyme.models.alerts import Alert, AlertKind
 from cyme.values import replace
+from tests.rules.diagnosis.from_alerts import findings_behind
 
 
 def finding(cause, **fields):

@@ -4,7 +4,6 @@ import pytest
 
 from cyme.errors import Conflict
 from cyme.hosting.shipping.rules.one_off import title_of, user_of
-from cyme.models.branches import BranchInfo
 from cyme.models.records import WorkerSpec
 
 
@@ -30,8 +29,3 @@ def test_a_command_has_the_user_of_the_workers():
     assert user_of(plain, []) == ("", "")
     with pytest.raises(Conflict, match="--instance"):
         user_of(plain, [ann, plain])
-
-
-def test_an_earlier_cyme_runs_no_command():
-    branches = (BranchInfo(id="b", version=each) for each in ("0.4.0", "0.5.0"))
-    assert [each.runs_one_off_commands for each in branches] == [False, True]

@@ -8,13 +8,10 @@ from cyme.application.specs import WorkerDefaults, broker_of, effective_spec
 from cyme.brokers.keys import channel_name, shares_queues
 from cyme.errors import InvalidRequest
 from cyme.models.application import Application
-from cyme.models.branches import BranchInfo
 from cyme.models.parameters import check_spec
-from cyme.models.placement import needs_of
-from cyme.models.records import Broker, WorkerSpec
+from cyme.models.records import Broker
 from cyme.monitoring.vitals import QueueVitals
 from cyme.values import replace
-from cyme.version import __version__
 from tests.rules import records
 
 SQS = Broker("sqs://key:hush@")
@@ -65,24 +62,10 @@ def test_the_user_learns_what_the_broker_does_not_allow():
     assert "limits are refused" in doubt
 
 
-@pytest.mark.parametrize(
-    ("version", "relays"), [("0.1.0", False), ("0.2.1", False), ("0.10.0", True)]
-)
-def test_only_a_later_branch_relays(version, relays):
-    assert BranchInfo(id="b1", version=version).relays is relays
-
-
 @pytest.mark.parametrize(("url", "is_direct"), [("sqs://", False), ("redis://host", True)])
-def test_only_a_direct_broker_carries_commands_and_events_and_suits_every_version(url, is_direct):
-    broker, old = Broker(url), BranchInfo(id="b1", version="0.2.0")
+def test_only_a_direct_broker_carries_commands_and_events(url, is_direct):
+    broker = Broker(url)
     assert broker.kind.has_remote_control is broker.kind.carries_events is is_direct
-    assert old.can_use(broker.kind) is is_direct
-    assert needs_of(WorkerSpec(broker=broker)).suit_version_of(old) is is_direct
-
-
-@pytest.mark.parametrize(("version", "runs"), [("0.3.1", False), (f"{__version__}+g1", True)])
-def test_only_a_later_branch_runs_worker_commands(version, runs):
-    assert BranchInfo(id="b1", version=version).runs_commands is runs
 
 
 @pytest.mark.parametrize(("is_relayed", "place"), [(True, "url?app=shop"), (False, "url")])

@@ -10,7 +10,6 @@ from cyme.models.application import Application
 from cyme.models.branches import BranchInfo
 from cyme.models.bundles import Build, CommandRun, Shipment
 from cyme.models.parameters import check_changes, check_command
-from cyme.models.placement import needs_of
 from cyme.models.records import (
     EPOCH_STAMP,
     App,
@@ -81,11 +80,6 @@ def test_a_bundle_is_no_path_and_a_command_has_no_shell():
     check_command("before", "python -c 'a; b'")
     with pytest.raises(InvalidRequest, match=r"before.*no shell runs it"):
         check_command("before", "migrate && seed")
-
-
-def test_an_earlier_cyme_gets_no_shipped_instance():
-    suits = needs_of(WorkerSpec(bundle=BUNDLE)).suit_version_of
-    assert [suits(BranchInfo(id="b", version=it)) for it in ("0.3.0", "0.4.0")] == [False, True]
 
 
 def test_a_release_is_ready_after_all_builds_and_its_command():

@@ -190,14 +190,6 @@ def test_an_outlived_branch_adds_its_list_but_not_the_branches_that_it_misses():
     assert not catch_up.outlived
 
 
-def test_an_earlier_version_keeps_the_app_and_a_merge_restores_the_rest():
-    whole = ANN.issued(token(rules.for_app("t1", "shop"), makers=("bob",), used_at=5.0))
-    (plain,) = rules.without_details([whole])
-    assert (plain.tokens[0].app, plain.tokens[0].makers) == ("shop", ())
-    assert "t1" not in valid(plain), "it finds no token under the hash of the secret"
-    assert joined(plain, whole) == whole
-
-
 def test_a_branch_without_the_role_support_has_a_viewer_and_a_merge_restores_the_role():
     whole = ANN.issued(token(role=Role.VIEWER, is_support=True))
     (plain,) = rules.without_support([whole])

@@ -25,7 +25,6 @@ from cyme.hosting.cluster.protocol.messages import (
     Heartbeat,
     Hello,
     Items,
-    Missed,
     PingRequest,
     Sender,
 )
@@ -223,7 +222,6 @@ class Attacks:
         sender = self._it.sender
         self._it.say(Digest(sender=sender, digest=self._random.getrandbits(64)))
         self._it.say(Buckets(sender=sender, digests=(0,) * 64))
-        self._it.say(Missed(sender=sender, first=0, last=2**53 - 1))
 
     def calls(self):
         for method, arguments, budget_s in (

@@ -1,4 +1,4 @@
-"""The earlier releases of Cyme, from the history of the repository."""
+"""The last release of Cyme, from the history of the repository."""
 
 import shutil
 import subprocess
@@ -11,8 +11,8 @@ import pytest
 
 from tests.house.checkout import ROOT
 
-#: The commits of the last two releases, the older one first. Change this line after a release.
-RELEASES = {"0.6.0": "0237a06", "0.7.0": "30c0054"}
+#: The commit of the release from which a rolling upgrade works. Change this line after a release.
+RELEASES = {"0.7.0": "30c0054"}
 LATEST = list(RELEASES)[-1]
 
 
@@ -34,9 +34,10 @@ def install(home, source):
     [packages] = prefix.glob("lib/*/site-packages")
     (packages / "libraries.pth").write_text(sysconfig.get_path("purelib"))
     shutil.rmtree(packages / "cyme", ignore_errors=True)
-    # Other processes write bytecode under such names, and rename it during the copy.
+    # Other processes write bytecode under such names, and rename it during the copy. A running
+    # branch may also create its directory of bytecode again.
     unfinished = shutil.ignore_patterns("*.pyc.*")
-    shutil.copytree(source / "cyme", packages / "cyme", ignore=unfinished)
+    shutil.copytree(source / "cyme", packages / "cyme", ignore=unfinished, dirs_exist_ok=True)
     for name in ("cyme", "cyme-branch"):
         code = Path(sys.executable).with_name(name).read_text().partition("\n")[2]
         (prefix / "bin" / name).write_text(f"#!{prefix}/bin/python\n{code}")

@@ -91,7 +91,7 @@ def wanted_tasks(req: ApiRequest, service: Service) -> TaskFilter:
     if of_lists and not is_list:
         word = "scheduled" if selection.due_after else "cured"
         raise InvalidRequest.of("state", f"{word} only filters lists; name the tasks by their ids")
-    if selection.hidden and not is_list:  # an earlier Cyme would act on the hidden tasks too
+    if selection.hidden and not is_list:
         raise InvalidRequest.of("hide", "only filters lists; choose the tasks by their name")
     return with_arguments(selection, req, service)
 

@@ -23,7 +23,6 @@ class MoveReply(msgspec.Struct, frozen=True, kw_only=True):
     source: str
     target: str | None
     reason: str
-    # Add no field: the client of Cyme 0.1 refuses a move with an unknown one.
 
 
 class PlacementResource(Resource):

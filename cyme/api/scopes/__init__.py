@@ -6,6 +6,6 @@ Laws:
 * The asked branch checks the request before it asks any other, and narrows the reply afterwards.
   So no other branch, of whatever version, needs to know the scope.
 * The exception is a task that may belong to either of two apps, because they share its queue and
-  its name. A retry or a cancel leaves it alone if the event leader has Cyme 0.6 or later.
+  its name. A retry or a cancel leaves it alone.
 * The role of the token applies as well.
 """

@@ -42,7 +42,6 @@ from cyme.hosting.joining.use_cases import Credentials
 from cyme.models.branches import BranchInfo
 from cyme.models.member import Profile
 from cyme.models.records import BranchId
-from cyme.models.records.tombstones import is_old
 from cyme.peers.peers import Peers
 from cyme.settings import Settings
 from cyme.text.urls import authority_of, host_and_port, is_loopback
@@ -271,7 +270,6 @@ def node_settings(base: Base, links: ZmqLinks, info: BranchInfo) -> NodeSettings
         is_restored=remembered.boot == 1 and (base.directory / RESTORED_FILE).exists(),
         policy=OwnershipPolicy(takeover_s=settings.takeover_s),
         size_of=wire.size_of,
-        is_old=lambda record: is_old(record, base.clock.wall()),
     )
 
 

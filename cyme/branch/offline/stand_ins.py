@@ -78,7 +78,7 @@ class NoApplications:
     def _nothing(self, *_: object) -> None:
         return None
 
-    last_good = is_behind = is_outdated = is_here = is_due = has_failed = source = _nothing
+    last_good = is_behind = is_here = is_due = has_failed = source = _nothing
     load_for = of_spec = check_for = checked = break_off_for = doubt_password_of = _nothing
     failures = tuple
     spec_in_use = staticmethod(explicit_spec)

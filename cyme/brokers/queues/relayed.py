@@ -38,7 +38,7 @@ class RelayedProbe(Struct, frozen=True, eq=False):
             return {}
         hidden = {}
         if self.broker.kind.hides_messages:
-            with suppress(CymeError):  # the interpreter of an earlier Cyme does not know them
+            with suppress(CymeError):  # the depths count without them
                 hidden = self.relay.at_broker(self.broker, "hidden", [*depths], timeout_s=HIDDEN_S)
         return {name: QueueStatus.of(depth, hidden.get(name)) for name, depth in depths.items()}
 

@@ -16,7 +16,7 @@ from cyme.brokers.task_interfaces import FailedTask
 from cyme.brokers.tasks.kept_details import kept_details
 from cyme.brokers.tasks.messages import readdressed
 from cyme.brokers.tasks.relayed_sender import RelayedSender
-from cyme.errors import BrokerRefused, BrokerUnavailable, NotSupported
+from cyme.errors import BrokerRefused, BrokerUnavailable
 from cyme.greenlets.gather import for_all
 from cyme.models.prepared_tasks import PreparedTask
 from cyme.models.records import BranchId, Broker
@@ -51,11 +51,7 @@ class FailedTaskFiles:
         names_by_branch = for_all(
             branches, lambda each: list_at(each, FAILED), timeout_s=LIST_TIMEOUT_S
         )
-        if (
-            silent := branches.keys()
-            - names_by_branch.keys()
-            - names_by_branch.failed_with(NotSupported)
-        ):
+        if silent := branches.keys() - names_by_branch.keys():
             raise BrokerUnavailable(f"Branch {min(silent)!r} does not list its failed tasks.")
         self._files = {}
         for name, branch in sorted(

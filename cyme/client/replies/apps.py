@@ -247,8 +247,8 @@ class GroupInfo(TypedInfo):
 class WantedInfo(TypedInfo):
     """How many workers an app has, and how many it should have.
 
-    ``obstacles`` explain why the waiting time is over its bound. ``branch`` measured it. If that
-    ``is_outdated``, it ignores pauses and the policies of groups.
+    ``obstacles`` explain why the waiting time is over its bound. ``branch`` measured it.
+    ``is_outdated`` is always false.
     """
 
     app: str

@@ -146,7 +146,7 @@ class MuteInfo(TypedInfo):
 
 
 class NewMuteInfo(MuteInfo):
-    """A mute, and the branches of an earlier release, which still send their alerts."""
+    """A new mute. ``ignored_by`` is always empty."""
 
     ignored_by: Sequence[str]
 
@@ -159,8 +159,8 @@ class BasisInfo(TypedInfo):
     counts the workers that Cyme did not start, ``died`` the watched ones that have just ended
     without a shutdown, and ``uncounted`` the queues whose messages they could drop unseen.
     ``postponed`` counts the tasks that wait for an ETA which is unusually late for their names,
-    and ``overdue`` the names whose tasks came at fixed intervals and have stopped. ``earlier``
-    counts the brokers that a branch of an earlier version has checked, which the rest leaves out.
+    and ``overdue`` the names whose tasks came at fixed intervals and have stopped. ``earlier`` is
+    always 0.
     """
 
     queues: int

@@ -11,11 +11,9 @@ Laws:
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Sequence
-from functools import partial
 from typing import Final
 
-from cyme.errors import ProtocolError
-from cyme.models.alerts import FIRST_KINDS, KINDS_SINCE_0_6, Alert, AlertKind
+from cyme.models.alerts import Alert
 from cyme.models.branches import BranchState
 from cyme.models.records import BranchId
 from cyme.peers.peers import Peers
@@ -69,14 +67,13 @@ class AlertCopies:
         at_first = None if self._has_had_alerts else given
         self._given = {life: self._given.get(life, at_first) for life in others}
         lacking = [life for life, before in self._given.items() if before != given]
-        ask = partial(self._peers.ask_all, branch=self._here, timeout_s=GIVE_S)
-        answers = ask([branch for branch, _ in lacking], self.keep_alerts_here, alerts=copied)
-        older = answers.failed_with(ProtocolError)  # they refuse the newer kinds
-        for kinds in (set(AlertKind) - KINDS_SINCE_0_6, FIRST_KINDS):
-            readable = tuple(each for each in copied if each.kind in kinds)
-            again = ask(older, self.keep_alerts_here, alerts=readable)
-            answers |= again
-            older = again.failed_with(ProtocolError)
+        answers = self._peers.ask_all(
+            [branch for branch, _ in lacking],
+            self.keep_alerts_here,
+            branch=self._here,
+            alerts=copied,
+            timeout_s=GIVE_S,
+        )
         self._given |= {life: given for life in lacking if life[0] in answers}
         return set().union(*answers.values())
 

@@ -101,8 +101,6 @@ class AlertSources(Struct, frozen=True, kw_only=True):
 
 def stable_key_of(sources: AlertSources, key: AlertKey, cluster: str) -> str:
     """Return the key that an alert has on every branch, whichever login that uses."""
-    if not all(each.knows_alert_keys or each.is_gone for each in sources.peers.infos()):
-        return ""  # such a branch would resolve the alert by its id
     named = (broker for broker, _ in sources.brokers.views() if broker.masked_url == key.subject)
     if (broker := next(named, None)) is not None:
         return stable_key(replace(key, subject=""), [cluster, broker_key(broker)])

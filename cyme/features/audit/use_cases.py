@@ -138,7 +138,7 @@ class Audit(UseCases):
             return
         here = self._peers.here
         sent = dict[BranchId, tuple[int, int]]()
-        able = (each for each in self._peers.infos() if each.is_alive and each.keeps_audit)
+        able = (each for each in self._peers.infos() if each.is_alive)
         for info in sorted(able, key=lambda each: (each.id <= here, each.id)):
             if info.id == here or len(sent) == FOLLOWERS:
                 break
@@ -228,8 +228,6 @@ class Audit(UseCases):
             Span(each.at, each.last_at, Reason.MACHINE_LOST)
             for each in entries_in(self.audit_here(gaps))
         )
-        if any(not each.keeps_audit and not each.is_absent for each in self._peers.infos()):
-            periods.append(Span(kept_since, now, Reason.EARLIER_VERSION))
         if wanted.since is not None and wanted.since < kept_since - 1:
             periods.append(Span(wanted.since, kept_since, Reason.EXPIRED))
         return within(periods, wanted.since or kept_since, wanted.until or now)

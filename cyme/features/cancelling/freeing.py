@@ -80,7 +80,7 @@ class IdFreeing(UseCases):
         for broker in brokers:
             self._store_at(broker)
 
-    @remote(writes=True)
+    @remote(writes=True, since=(0, 8))
     def keep_tombstones_here(
         self, tombstones: tuple[tuple[str, float], ...], *, caller: Caller
     ) -> None:

@@ -11,7 +11,7 @@ import logging
 import random
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
-from typing import Any, Final
+from typing import Final
 from uuid import uuid4
 
 from cyme.brokers.keys import broker_key
@@ -326,7 +326,6 @@ class TaskCancelling(UseCases):
             kept = self._peers.ask_all(
                 [each for each in others if each not in missing],
                 self.keep_cancelled_here,
-                self._keep_at_old_branch,
                 uuids=some,
                 at=at,
                 caller=caller,
@@ -344,25 +343,6 @@ class TaskCancelling(UseCases):
     def keep_cancelled_here(self, uuids: tuple[str, ...], at: float, *, caller: Caller) -> None:
         require(caller, Role.OPERATOR, "cancel tasks")
         self._cancelled.add(dict.fromkeys(uuids, at), renews=True)
-
-    def _keep_at_old_branch(self, branch: BranchId, **arguments: Any) -> None:
-        self._peers.ask(branch, self.cancel_tasks_here, terminate=False, **arguments)
-
-    @remote(writes=True)
-    def cancel_tasks_here(
-        self, uuids: tuple[str, ...], at: float, *, terminate: bool, caller: Caller
-    ) -> tuple[str, ...]:
-        """Store the ids of cancelled tasks, and revoke them on the brokers that this branch leads.
-
-        Branches of release 0.1 cancel tasks with this call.
-
-        Returns:
-            The brokers that could not be reached.
-        """
-        require(caller, Role.OPERATOR, "cancel tasks")
-        self._cancelled.add(dict.fromkeys(uuids, at))
-        mine = [each for each in self._in_use() if self._leaders.is_here(each)]
-        return tuple(each.masked_url for each in mine if not self._revoke(each, uuids, terminate))
 
     # --- catching up on missed cancels -----------------------------------------------------------
 

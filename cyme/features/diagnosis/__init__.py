@@ -10,13 +10,10 @@ Every problem is a ``Finding``, and an alert is a finding that lasts. The module
 
 * ``observations`` makes a branch's own findings. A feature below ``diagnosis`` only describes its
   fault in a clause, and ``branch.duties`` gives that its cause.
-* ``catalogue`` has the released names of each cause: the kinds of its alerts, and the cause that an
-  older branch reads.
+* ``catalogue`` has the released names of each cause, which are the kinds of its alerts.
 * ``cluster`` lists the rules with which the asked branch adds branches and instances to the
   brokers' findings.
 * ``scope`` chooses the findings that a question about one subject shows.
-* ``compatibility`` reads the alerts of a branch of 0.4 or before as findings. No other code
-  converts in that direction.
 
 A task keeps the times of its worker's clock. Convert them with ``monitoring.worker_clocks`` before
 you subtract them from the branch's time.

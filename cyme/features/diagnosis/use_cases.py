@@ -24,7 +24,6 @@ from cyme.features.diagnosis.facts.question import Asked
 from cyme.features.diagnosis.facts.subjects import SubjectFinder
 from cyme.features.diagnosis.led_brokers import AT_A_TIME, DIAGNOSIS_TIMEOUT_S, LedBrokers
 from cyme.features.diagnosis.rules.cluster import with_cluster
-from cyme.features.diagnosis.rules.compatibility import as_received, for_any_release
 from cyme.features.diagnosis.rules.diagnose import over
 from cyme.features.diagnosis.rules.findings import (
     Cause,
@@ -310,7 +309,7 @@ class Diagnoses(UseCases):
         diagnosis = self._led_brokers.diagnose([*with_queues, *others], task, timeout_s)
         if queues is None:
             diagnosis = replace(_shortened(diagnosis), state=diagnosis.state if task else "")
-        return for_any_release(diagnosis)
+        return diagnosis
 
     def _ask(self, asked: Iterable[Asked], timeout_s: float, *, task: str = "") -> Diagnosis:
         by_key: dict[str, list[Asked]] = {}
@@ -341,7 +340,7 @@ class Diagnoses(UseCases):
             why = " (no answer in time)" if error is None else f": {error.detail}"
             gaps.append(f"the state of {url}{why}")
         rest = Diagnosis(unknown=tuple(gaps), is_whole=not gaps)
-        received = [as_received(answers[key]) for key in by_key if key in answers]
+        received = [answers[key] for key in by_key if key in answers]
         return together([*received, rest])
 
 

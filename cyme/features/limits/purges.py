@@ -55,6 +55,9 @@ class QueuePurges(UseCases):
         require(caller, Role.OPERATOR, "purge queues")
         deadline = self._deadlines.after(timeout_s)
         in_lines = self.in_lines(app, queue, timeout_s=COUNTING_PART * timeout_s)
+        if in_lines:  # before anything is deleted
+            brokers = (self._find.broker_of(self._find.app(it)) for it in self._limited_apps(app))
+            self._peers.check_knows(self._leaders.of(brokers), self.purge_lines_here)
         # Workers move a backlog into its lines quickly, and out of them slowly. So lines come last.
         purged = self._vitals.purge_queue(
             app,
@@ -81,7 +84,7 @@ class QueuePurges(UseCases):
             return Purge(purged, self.in_lines(app, queue, timeout_s=COUNTING_PART * timeout_s))
         return Purge(purged)
 
-    @remote(writes=True)
+    @remote(writes=True, since=(0, 8))
     def purge_lines_here(self, app: str, queue: str, *, caller: Caller, timeout_s: float) -> int:
         require(caller, Role.OPERATOR, "purge queues")
         broker = self._find.broker_of(self._find.app(app))

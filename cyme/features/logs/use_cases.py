@@ -22,7 +22,6 @@ from cyme.errors import (
     DeadlineExceeded,
     NotFound,
     NotOwner,
-    NotSupported,
     Overloaded,
     Unavailable,
 )
@@ -164,10 +163,7 @@ class Logs(UseCases):
         """Return the records that an instance's worker has noted for a task, the oldest first."""
         owner = self._find.instance(name).owner
         call = self.task_log_here
-        try:
-            return self._peers.ask(owner, call, name=name, uuid=uuid, timeout_s=PIECE_TIMEOUT_S)
-        except NotSupported:  # the workers of an earlier Cyme note nothing
-            return ()
+        return self._peers.ask(owner, call, name=name, uuid=uuid, timeout_s=PIECE_TIMEOUT_S)
 
     @remote(writes=False)
     def task_log_here(self, name: str, uuid: str) -> tuple[str, ...]:

@@ -19,10 +19,10 @@ from typing import Final
 from msgspec import Struct
 
 from cyme.features.diagnosis.rules.catalogue import (
-    CATALOGUE,
     alert_of,
     alert_reason,
     by_alert,
+    entry_of,
 )
 from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding, subjects_of
 from cyme.features.review.rules.items import Check, Item
@@ -169,7 +169,7 @@ def _names(finding: Finding, subject: str) -> set[_Name]:
     """Return the names under which a mute covers one subject of a finding."""
     names: set[_Name] = {(finding.cause, subject)}
     if finding.observation is None:  # it is shown in place of a branch's own finding
-        names |= {(kind, subject) for kind in CATALOGUE[finding.cause].observed}
+        names |= {(kind, subject) for kind in entry_of(finding.cause).observed}
     # A queue without a consumer is only an effect of an instance that is down.
     is_effect = finding.cause is Cause.INSTANCE_NOT_RUNNING and finding.queue
     if not is_effect and (key := alert_of(finding)):

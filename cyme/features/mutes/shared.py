@@ -9,7 +9,6 @@ from cyme.controller.shared_list import SHARE_TIMEOUT_S, SharedList
 from cyme.errors import Conflict, NotFound
 from cyme.features.mutes.rules import MUTES_MAX, Mute, crowded_out, merged
 from cyme.models.clock import Clock
-from cyme.models.records import BranchId
 from cyme.peers.peers import Peers
 from cyme.peers.remote import remote
 from cyme.store.group_releases import foremost_release
@@ -67,10 +66,10 @@ class SharedMutes:
                     return self._change(replace(each, until=0.0, note=""))
         raise NotFound.of("mute", mute_id, "It may have ended. GET /cluster/mutes/ lists them.")
 
-    def share(self) -> list[BranchId]:
-        """Exchange the mutes with the branches that lack them; return those that are too old."""
+    def share(self) -> None:
+        """Exchange the mutes with the branches that lack them."""
         self._shared.load()
-        return self._shared.share()
+        self._shared.share()
 
     @remote(writes=False)  # merging twice changes nothing
     def merge_mutes_here(self, mutes: tuple[Mute, ...]) -> tuple[Mute, ...]:

@@ -11,7 +11,6 @@ from cyme.features.diagnosis.use_cases import FINDINGS_MAX
 from cyme.features.mutes.rules import CAUSES, MUTE_S_MAX, Mute, without_muted
 from cyme.features.mutes.shared import SharedMutes
 from cyme.models.access import Caller, Role, require
-from cyme.models.records import BranchId
 from cyme.models.releases import needs_attention
 from cyme.store.group_releases import foremost_release
 from cyme.text.durations import duration_text
@@ -34,8 +33,8 @@ class Mutes(UseCases):
 
     def put(
         self, cause: str, subject: str, *, app: str, until: float, note: str, caller: Caller
-    ) -> tuple[Mute, list[BranchId]]:
-        """Mute on all branches; return the mute, and the branches that are too old for it."""
+    ) -> Mute:
+        """Mute on all branches."""
         require(caller, Role.OPERATOR, _ACTION)
         if cause not in CAUSES:
             meant = "".join(f" Did you mean {it}?" for it in get_close_matches(cause, CAUSES, 1))
@@ -59,7 +58,8 @@ class Mutes(UseCases):
         because = f" ({mute.note})" if mute.note else ""
         action = f"{mute.what} muted for {duration_text(for_s)}{because}"
         self._record("cluster.muted", mute, caller, action)
-        return mute, self._mutes.share()
+        self._mutes.share()
+        return mute
 
     def _failed_release(self, app: str) -> int:
         """Return the number of an app's latest release if that has failed; else 0."""

@@ -1,7 +1,7 @@
 """Use cases that report which tasks are slow or large, and since when.
 
 Any branch may have been the event leader, so all are asked for their summaries. A report names the
-branches whose part is missing, such as those of an earlier version.
+branches whose part is missing.
 """
 
 from __future__ import annotations
@@ -119,7 +119,7 @@ class PerformanceReports(UseCases):
             if missing:
                 hint = (
                     f"It may be in the figures of {', '.join(sorted(missing))}, which are missing: "
-                    "no answer, or an earlier Cyme."
+                    "no answer."
                 )
             raise NotFound.of("task", name, hint)
         app = apps[0] if app is None else app

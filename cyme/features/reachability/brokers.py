@@ -9,7 +9,6 @@ from cyme.brokers.interfaces import Inspections
 from cyme.brokers.keys import broker_key
 from cyme.brokers.monitors import Brokers
 from cyme.controller.use_cases import Context, UseCases
-from cyme.errors import NotSupported
 from cyme.features.reachability.rules import Contact, is_shared
 from cyme.greenlets.gather import for_all
 from cyme.models.records import BranchId, Broker
@@ -41,7 +40,6 @@ class BrokerContacts(UseCases):
         self._collecting = collecting
         self.contacts: Mapping[Broker, Contact] = {}
         self._has_reported = False
-        self._unaware: tuple[BranchId, ...] = ()
 
     def witnesses(self, broker: Broker, *, timeout_s: float) -> tuple[BranchId, ...]:
         """Return other branches that use a broker: those of the last check, or else fresh ones."""
@@ -96,22 +94,24 @@ class BrokerContacts(UseCases):
         keys = tuple({broker_key(it) for it, contact in self.contacts.items() if contact.witnesses})
         if keys or self._has_reported:
             self._has_reported = bool(keys)
-            answers = self._peers.ask_all(
+            self._peers.ask_all(
                 self._peers.present(),
                 self.note_cut_here,
                 branch=self._peers.here,
                 keys=keys,
-                unaware=self._unaware,
+                unaware=(),
                 timeout_s=REACH_TIMEOUT_S,
             )
-            self._unaware = tuple(answers.failed_with(NotSupported))
 
     @remote(writes=False)
     def note_cut_here(
-        self, branch: BranchId, keys: tuple[str, ...], unaware: tuple[BranchId, ...]
+        self,
+        branch: BranchId,
+        keys: tuple[str, ...],
+        unaware: tuple[BranchId, ...],  # noqa: ARG002 - Cyme 0.7 sends it, and requires it
     ) -> None:
-        """Note all brokers that a branch is cut off from. ``unaware`` are too old to follow it."""
-        self._collecting.note_cut(branch, keys, unaware, for_s=LEAD_AGAIN_AFTER_S)
+        """Note all brokers that a branch is cut off from."""
+        self._collecting.note_cut(branch, keys, for_s=LEAD_AGAIN_AFTER_S)
 
     def cut(self) -> str:
         """Describe the brokers that only this branch cannot reach; empty if there is none."""

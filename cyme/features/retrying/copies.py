@@ -180,7 +180,7 @@ class KeptCopies(UseCases):
             timeout_s=timeout_s,
         )
 
-    @remote(writes=True, is_idempotent=True)
+    @remote(writes=True, is_idempotent=True, since=(0, 8))
     def drop_copies_here(
         self, place: AppAtBroker, dry_run: bool, *, caller: Caller, timeout_s: float
     ) -> int:

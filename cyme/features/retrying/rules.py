@@ -70,7 +70,7 @@ class TaskRetry(Struct, frozen=True, kw_only=True):
     in_chord: int = 0  # kept tasks of a chord that has failed; its callback will not run
     cancelled: int = 0  # tasks that match and were cancelled; they are left out
     gave_way: int = 0  # those of ``not_kept`` whose copies are known to have given way
-    app: str = ""  # the only app whose tasks it sends; empty for several, and from Cyme 0.5
+    app: str = ""  # the only app whose tasks it sends; empty for several
     tasks: tuple[ChosenTask, ...] = ()  # the first of those that a dry run would send
 
     def is_for(self, caller: Caller) -> bool:

@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
 from itertools import chain
-from typing import Any, Final, Protocol
+from typing import Final, Protocol
 from uuid import uuid4
 
 import gevent
@@ -127,11 +127,10 @@ class TaskRetries(UseCases):
         for broker in self._facts.brokers_of(task_filter):
             _, scope = queues_at((broker_key(broker), broker.options))  # a key prefix, or an app
             if (broker.masked_url, scope) in by_broker:
-                continue  # an older leader answers for several brokers at once
+                continue  # a leader answers for all brokers that share their queues
             retries = self._leaders.ask(
                 broker,
                 self.retry_on_broker_here,
-                self._retry_at_old_branch,
                 broker=broker,
                 wanted=task_filter,
                 uuid=uuid,
@@ -141,16 +140,6 @@ class TaskRetries(UseCases):
             )
             by_broker |= {(each.broker, scope): each for each in retries}
         return list(by_broker.values())
-
-    def _retry_at_old_branch(
-        self, branch: BranchId, *, broker: Broker, wanted: TaskFilter, **arguments: Any
-    ) -> tuple[TaskRetry, ...]:
-        """Ask an earlier Cyme, which skips a broker unless it sees itself as the leader."""
-        # A branch of release 0.1 would ignore the failure, and send all failed tasks.
-        call = self.retry_tasks_here if wanted.failure is None else self.retry_failure_here
-        narrowed = self._facts.narrowed(wanted, broker)
-        retries = self._peers.ask(branch, call, wanted=narrowed, **arguments)
-        return retries or self.retry_on_broker_here(broker, wanted, **arguments)
 
     @remote(writes=True)
     def retry_on_broker_here(
@@ -172,21 +161,6 @@ class TaskRetries(UseCases):
         # This branch may reach the same queues under another URL, or not know the broker yet.
         same = [each for each in in_use if shares_queues(each, broker, self._namespace_of)]
         return self._retry_on(same or [broker], wanted, uuid, rate, caller, timeout_s)
-
-    @remote(writes=True)
-    def retry_tasks_here(
-        self, wanted: TaskFilter, uuid: str | None, rate: float, *, caller: Caller, timeout_s: float
-    ) -> tuple[TaskRetry, ...]:
-        """Like ``retry_on_broker_here``, for earlier releases, which do not name the broker."""
-        brokers = self._leaders.asked_about(self._facts.brokers_of(wanted))
-        return self._retry_on(brokers, wanted, uuid, rate, caller, timeout_s)
-
-    @remote(writes=True)
-    def retry_failure_here(
-        self, wanted: TaskFilter, uuid: str | None, rate: float, *, caller: Caller, timeout_s: float
-    ) -> tuple[TaskRetry, ...]:
-        """Like ``retry_tasks_here``, for a filter that names a group of failures."""
-        return self.retry_tasks_here(wanted, uuid, rate, caller=caller, timeout_s=timeout_s)
 
     def _retry_on(
         self,
@@ -309,15 +283,16 @@ class TaskRetries(UseCases):
         require(caller, Role.OPERATOR, "run tasks again")
         running = (each for each in self.retries() if each.state is RetryState.RUNNING)
         branches = {each.branch for each in running if each.is_for(caller)}
-        # Cyme 0.5 would stop those of all apps, so the token of an app has its own call.
-        call = self.stop_retries_here if caller.app is None else self.stop_own_retries_here
         stopped: list[TaskRetry] = []
         for branch in sorted(branches):
-            stopped += self._peers.ask(BranchId(branch), call, caller=caller, timeout_s=timeout_s)
+            stopped += self._peers.ask(
+                BranchId(branch), self.stop_retries_here, caller=caller, timeout_s=timeout_s
+            )
         return stopped
 
     @remote(writes=True)
     def stop_own_retries_here(self, *, caller: Caller, timeout_s: float) -> tuple[TaskRetry, ...]:
+        """Only Cyme 0.7 makes this call."""
         return self.stop_retries_here(caller=caller, timeout_s=timeout_s)
 
     @remote(writes=True)

@@ -80,7 +80,7 @@ class Reviews(UseCases):
     def _review(self, asked: Asked, app: str, timeout_s: float) -> Review:
         if not self._leaders.is_here(asked.broker):
             why = f"the branch that reads the events of {asked.broker.masked_url} does not review"
-            return Review(unknown=(Unknown("", f"{why} them (it is away, or older than 0.7)"),))
+            return Review(unknown=(Unknown("", f"{why} them (it is away)"),))
         apps = [app] if app else sorted(asked.apps)
         return review(self._review_facts.gather(asked, apps, timeout_s=DIAGNOSIS_PART * timeout_s))
 

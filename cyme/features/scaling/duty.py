@@ -9,9 +9,8 @@ The scaler also ends what people have asked for a limited time: temporary instan
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
 from math import inf
-from typing import Any, Final
+from typing import Final
 
 from gevent.lock import BoundedSemaphore
 from msgspec import Struct, field
@@ -19,7 +18,7 @@ from msgspec import Struct, field
 from cyme.brokers.interfaces import LoadProbe
 from cyme.controller.applications import Applications
 from cyme.controller.use_cases import Context, UseCases
-from cyme.errors import CymeError, DeadlineExceeded, NotSupported, Unavailable
+from cyme.errors import CymeError, DeadlineExceeded, Unavailable
 from cyme.features.diagnosis.rules.findings import Cause, Finding
 from cyme.features.diagnosis.rules.observations import observed
 from cyme.features.scaling.expiry import Expiry
@@ -66,7 +65,6 @@ class ScalingStatus(Struct, frozen=True, kw_only=True):
     Attributes:
         obstacle: Why the scaler cannot look at the app or change it; empty if it can.
         is_blind: Whether the look failed, so that there are no figures.
-        is_outdated: Whether the obstacle is a branch that does not know all of the app's policies.
     """
 
     branch: str
@@ -74,7 +72,6 @@ class ScalingStatus(Struct, frozen=True, kw_only=True):
     groups: tuple[GroupReport, ...] = ()
     obstacle: str = ""
     is_blind: bool = False
-    is_outdated: bool = False
 
 
 class _AppState(Struct, kw_only=True):
@@ -208,15 +205,13 @@ class Scaler(UseCases):
         self._find.app(app)
         branch = self.duty.in_charge(app)
         if group is not None:
-            with suppress(NotSupported):  # an earlier Cyme knows a group only by its queues
-                call = self.note_group_question_here
-                self._peers.ask(branch, call, app=app, group=group, timeout_s=timeout_s)
+            call = self.note_group_question_here
+            self._peers.ask(branch, call, app=app, group=group, timeout_s=timeout_s)
         # The policies travel with the question, because the caller may have just changed them.
         of_app = [records.policy_or_tombstone(app, each) for each in (SCALING, PAUSE)]
         return self._peers.ask(
             branch,
             self.scaling_figures_here,
-            self._status_of_older,
             app=app,
             policies=(*filter(None, of_app), *records.policies_of(app, GROUP_SCALING)),
             wait_under_s=wait_under_s,
@@ -229,35 +224,6 @@ class Scaler(UseCases):
         """Note that a caller scales a group, so that a backlog wakes it."""
         if group_record(self._records, app, group) is not None:
             self._state(app).asked_groups[group] = self._clock.monotonic()
-
-    def _status_of_older(
-        self, branch: BranchId, *, app: str, policies: Sequence[Policy], **arguments: Any
-    ) -> ScalingStatus:
-        policy = next((each for each in policies if each.kind == SCALING), None)
-        call = self.scaling_status_here
-        status = self._peers.ask(branch, call, app=app, policy=policy, **arguments)
-        knows_all = all(each.deleted or each is policy for each in policies)
-        if status.is_blind or knows_all:
-            return status
-        obstacle = (
-            f"the branch {branch} scales the app with an earlier Cyme, which ignores pauses and "
-            "the policies of groups; upgrade that branch"
-        )
-        return replace(status, obstacle=obstacle, is_outdated=True)
-
-    @remote(writes=False)
-    def scaling_status_here(
-        self,
-        app: str,
-        policy: Policy | None,
-        wait_under_s: float | None,
-        queue: str | None,
-        *,
-        timeout_s: float,
-    ) -> ScalingStatus:
-        """Answer a branch of 0.2, which knows only the app's policy."""
-        policies = () if policy is None else (policy,)
-        return self.scaling_figures_here(app, policies, wait_under_s, queue, timeout_s=timeout_s)
 
     @remote(writes=False)
     def scaling_figures_here(

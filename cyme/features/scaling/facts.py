@@ -19,7 +19,6 @@ from cyme.features.scaling.rules.inputs import GroupLoad, Outcome, Phase, Worker
 from cyme.features.scaling.rules.queues import Claim, Remembered, scaled_to_zero, shares
 from cyme.features.scaling.unmanaged import (
     group_of,
-    id_of,
     namesakes_among,
     queues_of,
     unmanaged_in,
@@ -145,7 +144,7 @@ class ScalingFacts(UseCases):
         groups = self._measure(app, question, probe, with_outcomes)
         # A platform may have replaced a worker since the last survey.
         silent = {it.name for each in groups for it in each.workers if it.load is None}
-        has_lost = any(id_of(it) in silent for it in self._unmanaged if self._shows_load(it))
+        has_lost = any(it.id in silent for it in self._unmanaged if self._shows_load(it))
         if question.is_advice and has_lost and surveyed_at == self._surveyed_at:
             self._surveyed_at = -inf
             groups = self._measure(app, question, probe, with_outcomes)
@@ -306,7 +305,7 @@ class ScalingFacts(UseCases):
         namesakes = [each for each in unmanaged if each.id in self._namesakes]
         unique = [each for each in unmanaged if each.id not in self._namesakes]
         by_node = self._ask(probe, instances, unique, calm_s)
-        by_id = {id_of(each): by_node[each.node] for each in unique if each.node in by_node}
+        by_id = {each.id: by_node[each.node] for each in unique if each.node in by_node}
         by_id |= self._workers.loads(self._find.broker_of(app), namesakes)
         return by_node, by_id
 

@@ -11,7 +11,7 @@ from cyme.brokers.monitors import Brokers
 from cyme.controller.branches import Branches
 from cyme.controller.instances import Instances
 from cyme.controller.use_cases import Context, UseCases
-from cyme.errors import Conflict, CymeError, NotSupported
+from cyme.errors import Conflict, CymeError
 from cyme.features.scaling.facts import ScalingFacts
 from cyme.features.scaling.marks import SCALER, Marks
 from cyme.features.scaling.question import Question
@@ -93,25 +93,17 @@ class ScalingSteps(UseCases):
     def _create_somewhere(
         self, app: App, name: str, spec: WorkerSpec, queues: Queues, concurrency: int | None
     ) -> tuple[Instance | Policy, ...]:
-        older: list[str] = []
-        while True:  # placing raises when no branch is left
-            branch = self._branches.place(
-                name, spec.over(app.spec), wanted=None, without=older, app=app
-            )
-            try:
-                return self._peers.ask(
-                    branch,
-                    self.add_scaled_instance_here,
-                    app=app.name,
-                    name=name,
-                    spec=spec,
-                    queues=tuple(map(QueueName, queues)),
-                    concurrency=concurrency,
-                    context=self._find.context(app.name, queues),
-                    timeout_s=WRITE_TIMEOUT_S,
-                )
-            except NotSupported:
-                older.append(branch)
+        return self._peers.ask(
+            self._branches.place(name, spec.over(app.spec), wanted=None, app=app),
+            self.add_scaled_instance_here,
+            app=app.name,
+            name=name,
+            spec=spec,
+            queues=tuple(map(QueueName, queues)),
+            concurrency=concurrency,
+            context=self._find.context(app.name, queues),
+            timeout_s=WRITE_TIMEOUT_S,
+        )
 
     @remote(writes=True)
     def add_scaled_instance_here(

@@ -13,11 +13,6 @@ from cyme.models.running_workers import RunningWorker
 from cyme.models.scaling import WorkerLoad
 
 
-def id_of(worker: RunningWorker) -> str:
-    """A branch before 0.7 lists its workers without ids."""
-    return worker.id or worker.node
-
-
 def namesakes_among(workers: Sequence[RunningWorker]) -> set[str]:
     counts = Counter((each.node, each.broker) for each in workers)
     return {each.id for each in workers if counts[each.node, each.broker] > 1}
@@ -42,11 +37,11 @@ def unmanaged_in(
 ) -> list[Worker]:
     """Return the unmanaged workers of a group. One without an answer may be too busy for it."""
     own = (each for each in unmanaged if group_of(each) == group)
-    return [_unmanaged_worker(each, loads.get(id_of(each)), depth) for each in own]
+    return [_unmanaged_worker(each, loads.get(each.id), depth) for each in own]
 
 
 def _unmanaged_worker(worker: RunningWorker, load: WorkerLoad | None, depth: int) -> Worker:
     slots = (load.slots if load else None) or worker.slots or 1
     # All slots of a silent worker count as busy. Without a backlog, it may as well be stopping.
     usable = slots if load or depth else 1
-    return Worker(name=id_of(worker), slots_min=usable, slots_max=slots, is_added=True, load=load)
+    return Worker(name=worker.id, slots_min=usable, slots_max=slots, is_added=True, load=load)

@@ -10,7 +10,7 @@ from cyme.controller.applications import Applications
 from cyme.controller.results import Written
 from cyme.controller.use_cases import Context, UseCases
 from cyme.controller.writes import check_match
-from cyme.errors import Conflict, NotFound, TooLarge
+from cyme.errors import NotFound, TooLarge
 from cyme.features.scaling.marks import Marks, without_policy
 from cyme.features.scaling.rules.policies import (
     Changes,
@@ -21,7 +21,7 @@ from cyme.features.scaling.rules.policies import (
 )
 from cyme.models.access import Caller, Role, require
 from cyme.models.groups import Queues
-from cyme.models.records import App, Instance, Policy
+from cyme.models.records import Instance, Policy
 from cyme.models.scaling import (
     PAUSE,
     SCALING,
@@ -109,8 +109,6 @@ class Scalings(UseCases):
             # The record of an expired policy may still exist, but a caller no longer sees it.
             existing = self._records.policy(app, SCALING) if self.find(app) else None
             check_match("scaling policy", existing, if_match)
-            if existing is None:
-                self._check_versions(record)
             before = scaling_of(self._records, app) or Scaling()
             after = changed(before, changes, until, self._clock.wall())
             if existing is not None and after == before:
@@ -145,8 +143,6 @@ class Scalings(UseCases):
             others = {each.queues: (policy, each) for policy, each in self.groups(app)}
             existing, before = others.pop(queues, (None, GroupScaling(queues=queues)))
             check_match("scaling policy", existing, if_match)
-            if existing is None:
-                self._check_versions(record)
             if len(others) >= GROUP_POLICIES_PER_APP_MAX:
                 raise TooLarge(f"{len(others)} groups of {app!r} have a policy. Delete one first.")
             of_app = self.of_app(app)
@@ -162,16 +158,6 @@ class Scalings(UseCases):
             action = f"{', '.join(queues)}: {_described(bounds, after.until)}, set"
             self._writes.record("scaling.changed", caller, action, app=app, queues=list(queues))
         return Written(policy, created=existing is None, changed=True)
-
-    def _check_versions(self, app: App) -> None:
-        """Raise ``Conflict`` if a branch might scale the app although it cannot run its workers."""
-        kind = self._find.broker_of(app).kind
-        for info in self._peers.infos():
-            if not (info.can_use(kind) or info.is_absent):
-                raise Conflict(
-                    f"Branch {info.id!r} has Cyme {info.version}, which cannot scale an app on "
-                    f"{kind.name}. Upgrade it first."
-                )
 
     def _check_queues(self, app: str, queues: Queues) -> None:
         """Raise ``NotFound`` for a queue that no worker of the app could consume from."""

@@ -125,13 +125,9 @@ class ApplicationRuns(UseCases):
     ) -> Sending:
         """Send the task of a schedule through the application, at most once."""
         deadline = self._deadlines.after(timeout_s)
-        try:
-            sender = self._sender_of(
-                app, is_to_be_current=False, timeout_s=min(LOAD_TIMEOUT_S, timeout_s)
-            )
-        except NotSupported:
-            # Only older branches have the application. They would send the stored message too.
-            return self.send_stored(app, schedule, task_id, due, self._deadlines.left_s(deadline))
+        sender = self._sender_of(
+            app, is_to_be_current=False, timeout_s=min(LOAD_TIMEOUT_S, timeout_s)
+        )
         return self._peers.ask(
             sender,
             self.send_run_here,
@@ -184,7 +180,6 @@ class ApplicationRuns(UseCases):
             else:
                 self._senders[app.name] = branch
                 return branch
-        failures.sort(key=lambda failure: isinstance(failure, NotSupported))
         raise failures[0] if failures else Unavailable("No branch has the application's code.")
 
     def _candidates(self, app: App) -> list[BranchId]:

@@ -116,6 +116,7 @@ class BeatSchedules(UseCases):
         self._applications.insist_on(app, timeout_s)  # it may name the broker
         broker = self._find.broker_of(app)
         branches = [self._peers.here, *self._peers.others()]
+        self._peers.check_knows(branches, self.beats_here)
         answers = self._peers.ask_all(
             branches, self.beats_here, app=app, broker=broker, timeout_s=SEARCH_TIMEOUT_S
         )
@@ -127,7 +128,7 @@ class BeatSchedules(UseCases):
                     f"taken over. Stop that beat, and run 'cyme take-over {app.name}'."
                 )
 
-    @remote(writes=False)
+    @remote(writes=False, since=(0, 8))
     def beats_here(self, app: App, broker: Broker) -> Sequence[int]:
         """Return the pids of an app's beats on this machine."""
         return self._machine.beats_of(app.spec.application_name or "", app.spec.workdir, broker)

@@ -11,7 +11,7 @@ from uuid import uuid4
 from cyme.brokers.task_interfaces import TaskGateway
 from cyme.controller.applications import Applications
 from cyme.controller.use_cases import Context, UseCases
-from cyme.errors import Conflict, InvalidRequest, NotSupported
+from cyme.errors import Conflict, InvalidRequest
 from cyme.features.sending.access import check_may_send
 from cyme.features.workers.use_cases import Workers
 from cyme.greenlets.rate_limit import RateLimit
@@ -130,29 +130,18 @@ class TaskSending(UseCases):
             if queue is not None and not is_unchecked:
                 self._find.destination(app, queue)  # or a typo would create a queue
             left_s = self._deadlines.left_s(deadline)
-            request = replace(request, id=self._send_by_application(record, request, left_s))
+            sent_as = self._applications.at(
+                record, self.apply_task_here, request=request, timeout_s=left_s
+            )
+            request = replace(request, id=sent_as)
         self._record(app, request, caller)
         return request.id
-
-    def _send_by_application(self, app: App, request: TaskRequest, timeout_s: float) -> str:
-        """Return the id of the task that the application has sent."""
-        at = self._applications.at
-        try:
-            return at(app, self.apply_task_here, request=request, timeout_s=timeout_s)
-        except NotSupported:  # a branch of an earlier version, which has sent nothing yet
-            at(app, self.send_task_here, request=request, timeout_s=timeout_s)
-            return request.id
 
     @remote(writes=True)
     def apply_task_here(self, app: App, request: TaskRequest, *, timeout_s: float) -> str:
         source = self._applications.sender_of(app, timeout_s)
         sending = self._gateway.send_by_application(source, request, timeout_s=timeout_s)
         return id_of(sending, request.name)
-
-    @remote(writes=True)
-    def send_task_here(self, app: App, request: TaskRequest, *, timeout_s: float) -> None:
-        """Serve branches of earlier versions, which expect no id."""
-        self.apply_task_here(app, request, timeout_s=timeout_s)
 
     def _record(self, app: str, request: TaskRequest, caller: Caller) -> None:
         """Record who sent a task, with a rate limit so that bulk senders cannot fill the log."""

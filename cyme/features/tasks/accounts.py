@@ -2,28 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from functools import partial
 from itertools import chain
 from math import inf
 from typing import Final
 
 from cyme.controller.use_cases import Context, UseCases
-from cyme.features.tasks.use_cases import TaskReports
 from cyme.greenlets.gather import for_all
 from cyme.models.records import BranchId
-from cyme.models.tasks import TaskState
-from cyme.monitoring.accounts.endings import ENDED_STATES, ending_of_row
-from cyme.monitoring.accounts.parents import Origin
 from cyme.monitoring.accounts.record import Account, Accounts
 from cyme.monitoring.accounts.storage import decoded, decoded_parts, encoded
-from cyme.monitoring.accounts.work import Work
-from cyme.monitoring.accounts.worker_counts import Interval
-from cyme.monitoring.listing.filters import LIMIT_MAX, TaskFilter
-from cyme.monitoring.performance.runs import Series
-from cyme.monitoring.performance.worker_releases import release_at
 from cyme.monitoring.tasks import TaskMonitor
-from cyme.monitoring.vitals import TaskSighting
 from cyme.peers.remote import remote
 
 #: The timeout for all branches to answer, in seconds.
@@ -37,9 +27,8 @@ ANSWER_COUNTS_MAX: Final = 1_200
 
 
 class AccountReports(UseCases):
-    def __init__(self, context: Context, task_reports: TaskReports, telemetry: TaskMonitor) -> None:
+    def __init__(self, context: Context, telemetry: TaskMonitor) -> None:
         super().__init__(context)
-        self._task_reports = task_reports
         self._telemetry = telemetry
 
     def of_app(self, app: str, *, since: float) -> list[Account] | None:
@@ -51,17 +40,11 @@ class AccountReports(UseCases):
         return list(record) if answers else None
 
     def with_workers(
-        self,
-        app: str,
-        *,
-        since: float,
-        workers: tuple[str, ...] = (),
-        release_of: Callable[[TaskSighting], int] | None = None,
+        self, app: str, *, since: float, workers: tuple[str, ...] = ()
     ) -> list[Account] | None:
         """Return the same with the counts of some workers, or of all.
 
-        If not all fit into an answer, the first ``workers`` have precedence. An earlier Cyme has
-        only the rows of its tasks, whose releases ``release_of`` tells.
+        If not all fit into an answer, the first ``workers`` have precedence.
         """
         accounts = self.of_app(app, since=since)
         if accounts is None:
@@ -69,7 +52,6 @@ class AccountReports(UseCases):
         answers = self._peers.ask_all(
             self._sources(),
             self.worker_counts_here,
-            partial(self._counts_of_old_branch, release_of=release_of),
             app=app,
             workers=workers,
             timeout_s=RECORD_TIMEOUT_S,
@@ -102,10 +84,8 @@ class AccountReports(UseCases):
             self._telemetry.accounts.adopt(records)
 
     def _ask(self, branches: Iterable[BranchId], app: str, since: float) -> list[list[Account]]:
-        call = self.error_record_here
-        fallback = self._of_old_branch
         answers = self._peers.ask_all(
-            branches, call, fallback, app=app, since=since, timeout_s=RECORD_TIMEOUT_S
+            branches, self.error_record_here, app=app, since=since, timeout_s=RECORD_TIMEOUT_S
         )
         return [decoded(each) for each in answers.values()]
 
@@ -128,54 +108,6 @@ class AccountReports(UseCases):
             Account(app, name, workers={(counts.worker, counts.release): counts})
             for name, counts in found[:ANSWER_COUNTS_MAX]
         )
-
-    def _counts_of_old_branch(
-        self,
-        branch: BranchId,
-        *,
-        app: str,
-        workers: tuple[str, ...],
-        timeout_s: float,
-        release_of: Callable[[TaskSighting], int] | None,
-    ) -> bytes:
-        """Count the latest tasks of an earlier Cyme, which keeps no workers and no durations."""
-        if release_of is None:
-            return encoded([])
-        latest = TaskFilter(apps=(app,), instances=workers, states=ENDED_STATES, limit=LIMIT_MAX)
-        call = self._task_reports.recent_tasks_here
-        tasks = self._peers.ask(branch, call, wanted=latest, timeout_s=timeout_s)
-        accounts = Accounts()
-        for task in sorted(tasks, key=lambda each: each.at):
-            _count_row(accounts, task, Series(app, task.name, release_of(task)))
-        return encoded(accounts)
-
-    def _of_old_branch(
-        self, branch: BranchId, *, app: str, since: float, timeout_s: float
-    ) -> bytes:
-        """Make a record of the latest tasks of an earlier Cyme, which keeps none."""
-        latest = TaskFilter(apps=(app,), states=ENDED_STATES, limit=LIMIT_MAX)
-        call = self._task_reports.recent_tasks_here
-        tasks = self._peers.ask(branch, call, wanted=latest, timeout_s=timeout_s)
-        record = Accounts()
-        releases = self._records.releases_of(app)
-        for task in sorted(tasks, key=lambda each: each.at):
-            release = release_at(task.started_at or task.at, task.instance or "", releases)
-            record.take(ending_of_row(task, release), task.at)
-        return encoded(_excerpts(list(record), since))
-
-
-def _count_row(accounts: Accounts, task: TaskSighting, series: Series) -> None:
-    is_retried = task.state == TaskState.RETRY
-    work = Work(repeated=int(is_retried or task.retries > 0))
-    work.count_other_run(task.runtime_s or task.at - (task.started_at or task.at))
-    accounts.add_work(Origin(series, ""), work, task.at)
-    run = Interval(task.at, task.at)
-    if is_retried:
-        run.retried = 1
-    else:
-        run.ended = 1
-        run.failed = int(task.state != TaskState.SUCCESS)
-    accounts.of(series.app, series.name).count_for_worker(task.instance or "", series.release, run)
 
 
 def _excerpts(records: list[Account], since: float) -> Iterator[Account]:

@@ -10,7 +10,6 @@ import msgspec
 from cyme.application.specs import broker_of
 from cyme.brokers.keys import broker_key
 from cyme.controller.use_cases import Context, UseCases
-from cyme.errors import NotSupported
 from cyme.features.tasks.use_cases import TASK_QUERY_TIMEOUT_S
 from cyme.models.records import BranchId
 from cyme.monitoring.missing_periods import BrokerUse, Reason, Span, explained, uncovered, within
@@ -64,8 +63,6 @@ class MissingPeriods(UseCases):
             for each in part.spans
         ]
         causes = self._telemetry.copies.away(answers)
-        if answers.failed_with(NotSupported):
-            causes.append(Span(0.0, now, Reason.EARLIER_VERSION))
         if not all(each.kept_s for each in parts):
             causes.append(Span(0.0, now, Reason.TURNED_OFF))
         if late or without:

@@ -6,7 +6,6 @@ from itertools import chain
 
 from cyme.controller.use_cases import Context, UseCases
 from cyme.features.tasks.use_cases import FIND_S, SELECTED_MAX, TASK_QUERY_TIMEOUT_S, TaskReports
-from cyme.models.records import BranchId
 from cyme.monitoring.listing.filters import CURED, LIMIT_MAX, TaskFilter
 from cyme.monitoring.listing.merging import FoundTasks, found_tasks, latest_by_id, tasks_in
 from cyme.monitoring.listing.orders import TaskOrder
@@ -30,7 +29,6 @@ class TaskSorting(UseCases):
         parts = self._peers.ask_all(
             self._members.ids(),
             self.first_tasks_here,
-            self._newest_at_old_branch,
             timeout_s=FIND_S,
             wanted=wanted,
             order=order,
@@ -47,10 +45,3 @@ class TaskSorting(UseCases):
         limit = min(max(0, wanted.limit), LIMIT_MAX)
         tasks = self._telemetry.known.first(wanted, order, limit, timeout_s=timeout_s)
         return found_tasks(tasks, is_whole=len(tasks) < limit)
-
-    def _newest_at_old_branch(
-        self, branch: BranchId, *, wanted: TaskFilter, timeout_s: float, **_: object
-    ) -> FoundTasks:
-        """An earlier Cyme cannot sort, so only its newest tasks take part."""
-        call = self._task_reports.find_tasks_here
-        return self._peers.ask(branch, call, wanted=wanted, limit=LIMIT_MAX, timeout_s=timeout_s)

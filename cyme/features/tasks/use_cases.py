@@ -16,7 +16,7 @@ from typing import Final, TypeVar
 import gevent
 
 from cyme.controller.use_cases import Context, UseCases
-from cyme.errors import NotFound, NotSupported, Unavailable
+from cyme.errors import NotFound, Unavailable
 from cyme.features.tasks.reach import GAPS_COUNTED_MAX
 from cyme.models.records import App, BranchId, Instance
 from cyme.models.tasks import TaskState
@@ -26,7 +26,6 @@ from cyme.monitoring.attempts.timeline import timeline
 from cyme.monitoring.failure_groups import failure_id
 from cyme.monitoring.listing.filters import (
     CURED,
-    LIMIT_MAX,
     TaskCount,
     TaskFilter,
     by_state,
@@ -106,7 +105,6 @@ class TaskReports(UseCases):
         parts = self._peers.ask_all(
             self._members.ids(),
             self.find_tasks_here,
-            self._find_at_old_branch,
             timeout_s=timeout_s,
             wanted=wanted,
             limit=wanted.limit,
@@ -134,17 +132,15 @@ class TaskReports(UseCases):
         unsure = [task.uuid for task in tasks if task.state != TaskState.SUCCESS or not task.name]
         sightings = self.sightings(unsure, timeout_s=timeout_s) if unsure else {}
         latest = (sightings.get(task.uuid, task) for task in tasks)
-        # The sighting of an earlier Cyme may lack the arguments that its task was found by.
+        # A later sighting may lack the arguments that its task was found by.
         recheck = replace(wanted, text=None) if wanted.in_arguments else wanted
         matches = matcher(recheck, self._telemetry.locate)
         return tuple(task for task in latest if matches(task))
 
     def count(self, wanted: TaskFilter) -> TaskCount:
         """Count the matching tasks."""
-        if wanted.due_after is not None:  # an earlier Cyme would ignore that, and lacks this call
-            parts = self._ask_all(self.task_counts_here, filters=(wanted,))
-            return self._total(wanted, list(chain(*parts)))
-        return self._total(wanted, list(self._ask_all(self.count_tasks_here, wanted=wanted)))
+        parts = self._ask_all(self.task_counts_here, filters=(wanted,))
+        return self._total(wanted, list(chain(*parts)))
 
     def note_on_unknown_queues(self, wanted: TaskFilter) -> str:
         """Explain which tasks a filter by queue cannot find; empty if there are none."""
@@ -207,6 +203,7 @@ class TaskReports(UseCases):
 
     @remote(writes=False)
     def count_tasks_here(self, wanted: TaskFilter, *, timeout_s: float) -> TaskCount:
+        """Only Cyme 0.7 makes this call."""
         return self._telemetry.known.counts([wanted], timeout_s=timeout_s)[0]
 
     @remote(writes=False)
@@ -288,29 +285,6 @@ class TaskReports(UseCases):
         sightings = self._telemetry.known.search(wanted, limit, timeout_s=timeout_s)
         return found_tasks(sightings, is_whole=len(sightings) < limit)
 
-    def _find_at_old_branch(
-        self, branch: BranchId, *, wanted: TaskFilter, limit: int, timeout_s: float
-    ) -> FoundTasks:
-        """Ask an earlier Cyme, and filter again here, as it ignores filters that it lacks."""
-        most = replace(wanted, limit=LIMIT_MAX)
-        seen = self._peers.ask(branch, self.recent_tasks_here, wanted=most, timeout_s=timeout_s)
-        matches = matcher(wanted, self._telemetry.locate)
-        return found_tasks([task for task in seen if matches(task)][:limit], is_whole=True)
-
-    @remote(writes=False)
-    def recent_tasks_here(self, wanted: TaskFilter) -> tuple[TaskSighting, ...]:
-        """Return the recent tasks that this branch collected.
-
-        Branches of earlier versions use this call.
-        """
-        limit = min(max(0, wanted.limit), LIMIT_MAX)
-        matches = matcher(wanted, self._telemetry.locate)
-        return tuple(
-            self._telemetry.sighting(task)
-            for ledger in self._telemetry.collecting.ledgers().values()
-            for task in ledger.recents.newest(matches, limit)
-        )
-
     def find(self, uuid: str, *, timeout_s: float = TASK_QUERY_TIMEOUT_S) -> TaskSighting:
         """Return what the branches know of a task.
 
@@ -325,10 +299,10 @@ class TaskReports(UseCases):
         for branches in (collecting.sources(), set(self._members.ids())):
             asked = sorted(branches - answered)
             answers = self._peers.ask_all(
-                asked, self.task_sighting_here, timeout_s=timeout_s / 2, uuid=uuid
+                asked, self.task_sightings_here, timeout_s=timeout_s / 2, uuids=(uuid,)
             )
-            answered |= answers.keys() | answers.failed_with(NotSupported)
-            seen = sorted([*seen, *filter(None, answers.values())], key=_age)
+            answered |= answers.keys()
+            seen = sorted(chain(seen, *answers.values()), key=_age)
             if any(each.name for each in seen) and (
                 seen[-1].state == TaskState.SUCCESS or collecting.knows_sources_since(seen[-1].at)
             ):
@@ -371,6 +345,7 @@ class TaskReports(UseCases):
 
     @remote(writes=False)
     def task_sighting_here(self, uuid: str, *, timeout_s: float) -> TaskSighting | None:
+        """Only Cyme 0.7 makes this call."""
         return next(iter(self._telemetry.known.find((uuid,), timeout_s=timeout_s)), None)
 
     def attempts(self, task: TaskSighting) -> tuple[list[Attempt], bool]:

@@ -26,7 +26,7 @@ invitation
 own token
     A token that is not in the list and works on one branch, such as the one in ``admin.token``.
 copy
-    A token of the list that a branch has as an own token, because it is too old for the list.
+    A token of the list that a branch also has as an own token, from before its upgrade.
 change
     A ``TokenName`` with what is new. A branch applies it by merging it into the list.
 behind, caught up

@@ -39,7 +39,7 @@ class BranchTokens(UseCases):
         check_manages_tokens(caller)
         id_ = self._branches.get(branch).id
         theirs = self._peers.ask(id_, self.tokens_here, caller=caller, timeout_s=timeout_s)
-        return self._with_listed(id_, *theirs)  # an earlier version reports only its own
+        return self._with_listed(id_, *theirs)  # its list may be behind
 
     @remote(writes=False)
     def tokens_here(self, *, caller: Caller) -> tuple[TokenInfo, ...]:

@@ -6,9 +6,8 @@ Laws of the list:
   over a concurrent creation, no clock takes part, and the name is free again afterwards.
 * The token that an invitation becomes has seen only what the invitation had seen.
   If both sides of a partition redeem an invitation, the earlier token stays.
-* The app of a token is a part of its digest. Cyme 0.4 drops the fields that it does not know, but
-  passes a digest on unchanged, and finds no secret with such a digest. So it refuses the token.
-* The other fields that Cyme 0.4 drops grant nothing. They only grow, so a merge restores them.
+* The app of a token is a part of its digest.
+* The details of a token, such as its makers, only grow.
 * A token for support is a viewer's with a mark. Cyme 0.7 drops the mark, and a merge restores it.
 * Only a crowded list forgets: revoked tokens, whose revocation stays, and names whose tokens all
   expired more than a week ago. The revocation of a token that never expires stays for ever.
@@ -17,7 +16,7 @@ Laws of the list:
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from enum import StrEnum
 from hashlib import sha256
 from itertools import chain
@@ -81,7 +80,7 @@ class ClusterToken(Struct, frozen=True, kw_only=True):
         expires_at: None if it never expires.
         seen: The ids of the revocations of its name that its issuer knew.
         became: The digest of the token that an invitation was exchanged for, or ``ENDED``.
-        copies: The branches that are too old for the list and have it as a token of their own,
+        copies: The branches that got it as a token of their own while they ran an early Cyme,
             each with the moment of creation that it reports.
         makers: The name of the token that made it, the name of that one's maker, and so on.
         invitation: The digest of the invitation that it came from.
@@ -251,24 +250,12 @@ def made_by(maker: str, names: Collection[TokenName], now: float) -> list[str]:
         found |= made
 
 
-def without_details(names: Iterable[TokenName]) -> tuple[TokenName, ...]:
-    """Return a list as Cyme 0.4 keeps it."""
-
-    def plain(token: ClusterToken) -> ClusterToken:
-        return replace(token, makers=(), invitation="", listed_at=(), used_at=0.0)
-
-    return _with_each(plain, without_support(names))
-
-
 def without_support(names: Iterable[TokenName]) -> tuple[TokenName, ...]:
     """Return a list as Cyme 0.7 keeps it."""
-    return _with_each(lambda token: replace(token, is_support=False), names)
-
-
-def _with_each(
-    change: Callable[[ClusterToken], ClusterToken], names: Iterable[TokenName]
-) -> tuple[TokenName, ...]:
-    return tuple(replace(each, tokens=tuple(map(change, each.tokens))) for each in names)
+    return tuple(
+        replace(name, tokens=tuple(replace(token, is_support=False) for token in name.tokens))
+        for name in names
+    )
 
 
 def entries(names: Iterable[TokenName]) -> int:

@@ -20,7 +20,6 @@ from cyme.errors import (
     CymeError,
     NotAuthenticated,
     NotFound,
-    NotSupported,
     Unavailable,
 )
 from cyme.features.tokens.catch_up import CatchUp, Standing
@@ -36,7 +35,6 @@ from cyme.features.tokens.rules import (
     merged,
     state_of,
     valid_in,
-    without_details,
     without_support,
 )
 from cyme.greenlets.gather import Results
@@ -70,14 +68,12 @@ class TokenList(Struct, frozen=True):
 
     names: tuple[TokenName, ...]
     standing: Standing
-    has_details: bool = False  # Cyme 0.4 drops some fields of a token
-    has_support: bool = False  # Cyme 0.7 drops one
+    has_details: bool = True  # without this mark, Cyme 0.7 expects that fields were dropped
+    has_support: bool = False  # Cyme 0.7 drops that field of a token
 
     def kept_of(self, names: tuple[TokenName, ...]) -> tuple[TokenName, ...]:
         """Return what the branch that has answered can keep of a list."""
-        if self.has_support:
-            return names
-        return without_support(names) if self.has_details else without_details(names)
+        return names if self.has_support else without_support(names)
 
 
 class SharedTokens:
@@ -278,17 +274,16 @@ class SharedTokens:
         self.check_whole()
         self._list.merge(names)
 
-    def share(self) -> list[BranchId]:
-        """Exchange the tokens with the branches that lack them; return those that are too old."""
+    def share(self) -> None:
+        """Exchange the tokens with the branches that lack them."""
         self._list.load()
         self._observe()
         if used := dict(self._used):
             self.take([TokenName(each.name, (each,)) for each in used.values()])
             self._used = {key: each for key, each in self._used.items() if key not in used}
-        too_old = self._list.share(again=not self._catch_up.has_caught_up)
+        self._list.share(again=not self._catch_up.has_caught_up)
         self.keep_outlived()
         self._sweep()
-        return too_old
 
     def others(self) -> set[BranchId]:
         """Return all other branches, also those that only an earlier life has met."""
@@ -304,7 +299,7 @@ class SharedTokens:
             self.take(names)
         self.keep_outlived()  # before it vouches for a branch that has returned
         standing = self._catch_up.standing(is_whole=self._is_whole())
-        return TokenList(self._list.items, standing, has_details=True, has_support=True)
+        return TokenList(self._list.items, standing, has_support=True)
 
     def _exchange(
         self, branches: list[BranchId], ours: tuple[TokenName, ...]
@@ -315,7 +310,7 @@ class SharedTokens:
         )
         lists = Results[BranchId, tuple[TokenName, ...]]()
         lists.errors.update(answers.errors)
-        standings = dict.fromkeys(answers.failed_with(NotSupported), Standing())  # they know none
+        standings: dict[BranchId, Standing] = {}
         # An unreadable file stays as it is until a list can replace it, also across restarts.
         if self._is_whole() or any(each.standing.has_caught_up for each in answers.values()):
             for branch, answer in answers.items():

@@ -1,18 +1,15 @@
-"""Use cases of the cluster's tokens. A secret is returned once, and only its hash is stored.
-
-A branch that is too old for the list gets a copy of each new token as one of its own. The other
-branches remove that copy when the token is revoked or expires.
-"""
+"""Use cases of the cluster's tokens. A secret is returned once, and only its hash is stored."""
 
 from __future__ import annotations
 
 import os
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Final
 
 from cyme.controller.shared_list import SHARE_TIMEOUT_S
 from cyme.controller.use_cases import Context, UseCases
-from cyme.errors import Conflict, InvalidRequest, NotFound
+from cyme.errors import Conflict, CymeError, InvalidRequest, NotFound
 from cyme.features.tokens.of_branches import BranchTokens, check_manages_tokens, check_not_in_use
 from cyme.features.tokens.rules import (
     LIFE_S_MAX,
@@ -28,7 +25,6 @@ from cyme.features.tokens.rules import (
 )
 from cyme.features.tokens.separation import warning_about
 from cyme.features.tokens.shared import SharedTokens
-from cyme.greenlets.gather import for_all
 from cyme.interpreter import app_users
 from cyme.models.access import Caller, Role, TokenInfo, TokenMade, digest_of
 from cyme.models.names import check_name
@@ -50,8 +46,8 @@ class ClusterTokens(UseCases):
         super().__init__(context)
         self._shared = shared
         self._own = own
-        #: The endings that each life of a branch has been searched for copies of.
-        self._searched: dict[tuple[BranchId, int], object] = {}
+        #: The endings for which this branch's own tokens were last searched.
+        self._searched: object = None
 
     def authenticate(self, own: Callable[[str], Caller | None], secret: str) -> Caller | None:
         """Return the caller of a token of the cluster or of the branch; None if it is unknown.
@@ -180,13 +176,6 @@ class ClusterTokens(UseCases):
         self._shared.share()
         return TokenMade(name=name, role=role, token=secret, created=branch not in known.listed_at)
 
-    @remote(writes=True)
-    def put_token_here(
-        self, name: str, role: Role, *, secret: str | None = None, caller: Caller
-    ) -> TokenMade:
-        """Serve a branch of an earlier version. In the other direction, this call makes a copy."""
-        return self.issue_at(self._peers.here, name, role, secret=secret, caller=caller)
-
     def _new(self, name: str, role: Role, digest: str, caller: Caller) -> ClusterToken:
         self._check_room(check_name("token", name))
         self._shared.share()  # a revocation that this branch has not seen would cover the token
@@ -263,7 +252,7 @@ class ClusterTokens(UseCases):
             digest=digest,
             timeout_s=2 * SHARE_TIMEOUT_S,
         )
-        # The second version has the fields that an earlier Cyme drops.
+        # The second version has the fields that Cyme 0.7 drops.
         again = [
             redeemed(invitation, digest, it.created_at) for it in name.tokens if it.digest == digest
         ]
@@ -353,70 +342,38 @@ class ClusterTokens(UseCases):
         return made, sorted(self._share_revocations().union(unconfirmed))
 
     def _share_revocations(self) -> set[BranchId]:
-        """Exchange the list, and return the branches that could keep it but still lack it."""
-        too_old = self._shared.share()
-        return set(self._shared.lacking()).difference(too_old)
+        """Exchange the list, and return the branches that still lack it."""
+        self._shared.share()
+        return set(self._shared.lacking())
 
-    def lacking(self, secret: str) -> list[BranchId]:
-        """Return the branches that do not have a new token yet, without those that are gone."""
-        token = self._shared.token(digest_of(secret))
-        with_copy = {branch for branch, _ in token.copies}
+    def lacking(self) -> list[BranchId]:
+        """Return the branches that do not have the latest list, without those that are gone."""
         counted = {each.id for each in self._peers.counted()}
-        without_list = counted.intersection(self._shared.lacking())
-        return sorted(without_list - with_copy)
+        return sorted(counted.intersection(self._shared.lacking()))
 
     def step(self) -> None:
-        """Exchange the list, and remove the copies of tokens that have ended."""
+        """Exchange the list, and remove this branch's copies of tokens that have ended."""
         self._take_pending()
-        too_old = self._shared.share()
-        may_have_copies = {self._peers.here, *too_old}
-        lives = [(each.id, each.boot) for each in self._peers.infos() if each.id in may_have_copies]
-        self._searched = {life: self._searched.get(life) for life in lives}
+        self._shared.share()
         names = self._shared.names()
-        if not names:
-            return
         # A copy ends when the list changes, or when its original expires.
         endings = (names, _states_of_copied(names, self._clock.wall()))
-        due = [life for life, searched in self._searched.items() if searched != endings]
-        for life in for_all(due, lambda life: self._end_copies(life[0]), timeout_s=SHARE_TIMEOUT_S):
-            self._searched[life] = endings
+        if names and endings != self._searched:
+            with suppress(CymeError):  # the file cannot be written; the next step tries again
+                self._end_copies()
+                self._searched = endings
 
-    def _end_copies(self, branch: BranchId) -> None:
-        ask = self._peers.ask
-        own = self._own
-        for each in ask(branch, own.tokens_here, caller=_CLUSTER, timeout_s=SHARE_TIMEOUT_S):
+    def _end_copies(self) -> None:
+        for each in self._own.tokens_here(caller=_CLUSTER):
             name = self._shared.named(each.name)
-            now = self._clock.wall()
             # This branch has dealt with each revocation when it arrived.
-            if name.ends_own(branch, each, now, only_known=branch == self._peers.here):
-                ask(
-                    branch,
-                    own.revoke_token_here,
-                    name=each.name,
-                    caller=_CLUSTER,
-                    timeout_s=SHARE_TIMEOUT_S,
-                )
+            if name.ends_own(self._peers.here, each, self._clock.wall(), only_known=True):
+                self._own.revoke_token_here(name=each.name, caller=_CLUSTER)
 
     def _offered(self, secret: str) -> TokenMade:
-        """Send a new token to the other branches, and copy it to those that are too old."""
+        """Send a new token to the other branches."""
         token = self._shared.token(digest_of(secret))
-        ask = self._peers.ask
-        own = self._own
-
-        def copy(branch: BranchId) -> float:
-            self._end_copies(branch)  # an expired one may still have the name
-            given = {"name": token.name, "role": token.role, "secret": secret}
-            ask(branch, self.put_token_here, **given, caller=_CLUSTER, timeout_s=SHARE_TIMEOUT_S)
-            theirs = ask(branch, own.tokens_here, caller=_CLUSTER, timeout_s=SHARE_TIMEOUT_S)
-            return next((each.created_at for each in theirs if each.name == token.name), 0.0)
-
-        too_old = self._shared.share()
-        # A copy would be good for all apps.
-        if too_old and token.purpose is Purpose.ACCESS and token.app is None:
-            created_at = for_all(too_old, copy, timeout_s=SHARE_TIMEOUT_S)
-            copied = replace(token, copies=tuple(sorted(created_at.items())))
-            self._shared.take([TokenName(token.name, (copied,))])
-            self._shared.share()
+        self._shared.share()
         return TokenMade(
             name=token.name,
             role=token.full_role,

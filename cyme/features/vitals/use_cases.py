@@ -17,17 +17,13 @@ from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import BrokerUnavailable, Conflict, DeadlineExceeded, NotFound
 from cyme.models.access import Caller, Role, require
 from cyme.models.alerts import (
-    FIRST_KINDS,
-    KINDS_SINCE_0_6,
-    LATEST_KINDS,
-    NEWER_KINDS,
     Alert,
     AlertKey,
     gravest_first,
 )
 from cyme.models.broker import BrokerStorage
 from cyme.models.names import node_name
-from cyme.models.records import BranchId, Broker
+from cyme.models.records import Broker
 from cyme.models.status import InstanceState
 from cyme.models.tasks import WaitingTask
 from cyme.monitoring.queues import QueueMonitor
@@ -43,7 +39,6 @@ from cyme.monitoring.vitals import (
 )
 from cyme.peers.remote import remote
 from cyme.runtime.timers import timer_s
-from cyme.text.arguments import Unmasked
 from cyme.text.words import counted
 from cyme.values import replace
 
@@ -107,11 +102,7 @@ class Vitals(UseCases):
         shares_by_branch = self._peers.ask_all(
             asked, self.vitals_share_here, timeout_s=BRANCHES_TIMEOUT_S
         )
-        shares = {
-            each: self._credible(each, shares_by_branch[each])
-            for each in asked
-            if each in shares_by_branch
-        }
+        shares = {each: shares_by_branch[each] for each in asked if each in shares_by_branch}
         answers = shares.values()
         busy = {node: count for share in answers for node, count in share.busy.items()}
         queues = {(row.app, row.name, row.broker): row for share in answers for row in share.queues}
@@ -141,29 +132,6 @@ class Vitals(UseCases):
             missing=tuple(branch for branch in asked if branch not in shares),
         )
 
-    def _credible(self, branch: BranchId, share: BranchShare) -> BranchShare:
-        """Leave out what a branch reports about brokers that its version cannot use."""
-        info = self._members.info(branch)
-        if info is None or info.relays:
-            return share
-        brokers = {app.name: self._find.broker_of(app) for app in self._records.apps()}
-        urls = {
-            app: each.masked_url for app, each in brokers.items() if not info.can_use(each.kind)
-        }
-        # The branch is right to report that it cannot run its own instances.
-        apps = urls.keys() - {each.app for each in self._records.instances_owned(branch)}
-        subjects = {urls[app] for app in apps}
-
-        def credible(alerts: Iterable[Alert]) -> tuple[Alert, ...]:
-            return tuple(it for it in alerts if it.app not in apps and it.subject not in subjects)
-
-        return replace(
-            share,
-            queues=tuple(row for row in share.queues if row.app not in urls),
-            alerts=credible(share.alerts),
-            newer_alerts=credible(share.newer_alerts),
-        )
-
     @remote(writes=False)
     def vitals_share_here(self) -> BranchShare:
         """Return the vitals of this branch, its workers, and the queues that it watches."""
@@ -171,7 +139,6 @@ class Vitals(UseCases):
         collecting = self._telemetry.collecting
         ledgers = collecting.ledgers()
         listening = collecting.listening()
-        alerts = self._alerts()
         return BranchShare(
             branch=self._branches.vitals_here(),
             instances=tuple(map(self._with_slots, self._supervisor.vitals())),
@@ -184,10 +151,7 @@ class Vitals(UseCases):
                 for worker in ledger.workers(now)
                 if worker.is_up
             },
-            alerts=tuple(each for each in alerts if each.kind in FIRST_KINDS),
-            newer_alerts=tuple(each for each in alerts if each.kind in NEWER_KINDS),
-            latest_alerts=tuple(each for each in alerts if each.kind in LATEST_KINDS),
-            alerts_since_0_6=tuple(each for each in alerts if each.kind in KINDS_SINCE_0_6),
+            alerts=tuple(self._alerts()),
             earlier_workers=tuple(
                 replace(each, tasks=()) for each in self._supervisor.earlier_workers()
             ),
@@ -269,9 +233,7 @@ class Vitals(UseCases):
         )
         if caller.role < Role.SUPPORT:
             return tuple(replace(each, args=None, kwargs=None) for each in tasks)
-        # A leader of an earlier Cyme has not masked them.
-        answered = (replace(it, unmasked=Unmasked(it.args or "", it.kwargs or "")) for it in tasks)
-        return tuple(self._telemetry.values.shown_waiting(app, each) for each in answered)
+        return tasks
 
     @remote(writes=False)
     def waiting_tasks_here(

@@ -9,7 +9,7 @@ from typing import Final
 from cyme.brokers.task_interfaces import TaskGateway
 from cyme.controller.applications import Applications
 from cyme.controller.use_cases import Context, UseCases
-from cyme.errors import CymeError, NotSupported
+from cyme.errors import CymeError
 from cyme.features.tasks.use_cases import SELECTED_MAX
 from cyme.features.workflows.facts import WorkflowFacts
 from cyme.features.workflows.rules import continuing
@@ -67,17 +67,14 @@ class Chords(UseCases):
     ) -> None:
         if self._applications.source_of(app) is None:
             raise continuing.final(f"the app {app.name!r} has no application to read results with")
-        try:
-            self._applications.at(
-                app,
-                self.reopen_chords_here,
-                chords=tuple(plan.chords),
-                again=tuple(plan.again),
-                is_dry_run=is_dry_run,
-                timeout_s=self._deadlines.left_s(deadline),
-            )
-        except NotSupported as exc:
-            raise continuing.final("the branch of its application has an earlier Cyme") from exc
+        self._applications.at(
+            app,
+            self.reopen_chords_here,
+            chords=tuple(plan.chords),
+            again=tuple(plan.again),
+            is_dry_run=is_dry_run,
+            timeout_s=self._deadlines.left_s(deadline),
+        )
 
     @remote(writes=True)
     def reopen_chords_here(

@@ -11,24 +11,19 @@ import msgspec
 from msgspec import Struct
 
 from cyme.controller.use_cases import Context, UseCases
-from cyme.features.tasks.use_cases import YIELD_S, TaskReports
+from cyme.features.tasks.use_cases import YIELD_S
 from cyme.features.workflows.rules.shape import SUCCESS, plan_in
 from cyme.greenlets.gather import for_all
 from cyme.models.records import BranchId
-from cyme.monitoring.listing.filters import TaskFilter
-from cyme.monitoring.listing.merging import BYTES_MAX, PAGE_MAX, task_list
+from cyme.monitoring.listing.merging import BYTES_MAX
 from cyme.monitoring.positions import position_of
 from cyme.monitoring.tasks import TaskMonitor
-from cyme.monitoring.vitals import TaskSighting
-from cyme.monitoring.workflows import Ties, WorkflowTask, workflow_task
+from cyme.monitoring.workflows import Ties, WorkflowTask
 from cyme.peers.remote import remote
 
 #: One call has at most this many ids of each kind, and returns at most this many tasks.
 TIES_MAX: Final = 4_000
 TASKS_MAX: Final = 1_500
-
-#: A branch of an earlier release answers for one root or group at a time. So many are asked.
-OLD_TIES_MAX: Final = 10
 
 #: The timeout for a branch to return one page of tasks, in seconds.
 TASK_PAGE_S: Final = 2.0
@@ -77,9 +72,8 @@ class _Leads:
 
 
 class WorkflowFacts(UseCases):
-    def __init__(self, context: Context, task_reports: TaskReports, telemetry: TaskMonitor) -> None:
+    def __init__(self, context: Context, telemetry: TaskMonitor) -> None:
         super().__init__(context)
-        self._task_reports = task_reports
         self._telemetry = telemetry
 
     def gather(
@@ -177,7 +171,6 @@ class WorkflowFacts(UseCases):
             page = self._peers.ask(
                 branch,
                 self.workflow_tasks_here,
-                self._ask_old_branch,
                 ties=ties,
                 cursor=cursor,
                 limit=limit + 1,
@@ -199,31 +192,6 @@ class WorkflowFacts(UseCases):
             tasks = tasks[: len(tasks) // 2]
             last = position_of(tasks[-1].at, tasks[-1].uuid)
         return WorkflowPage(packed=packed, cursor=last)
-
-    def _ask_old_branch(
-        self, branch: BranchId, *, ties: Ties, timeout_s: float, **_page: int
-    ) -> WorkflowPage:
-        """Ask an earlier Cyme, which records no plans and finds tasks by one root or group."""
-        reports = self._task_reports
-        seen: list[TaskSighting] = []
-        filters = [
-            *(TaskFilter(group=each, limit=PAGE_MAX) for each in ties.groups[:OLD_TIES_MAX]),
-            *(TaskFilter(root=each, limit=PAGE_MAX) for each in ties.roots[:OLD_TIES_MAX]),
-        ]
-        for task_filter in filters:
-            part = self._peers.ask(
-                branch,
-                reports.find_tasks_here,
-                wanted=task_filter,
-                limit=PAGE_MAX,
-                timeout_s=timeout_s,
-            )
-            seen += task_list([part], task_filter).tasks
-        if uuids := ties.uuids[:PAGE_MAX]:
-            call = reports.task_sightings_here
-            seen += self._peers.ask(branch, call, uuids=uuids, timeout_s=timeout_s)
-        tasks = [workflow_task(each, each.app, each.instance) for each in seen]
-        return WorkflowPage(packed=_encode(tasks))
 
 
 def _time_of(task: WorkflowTask) -> float:

@@ -17,18 +17,17 @@ from msgspec import Struct
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import Unavailable
 from cyme.features.tasks.missing_periods import MissingPeriods
-from cyme.features.tasks.use_cases import YIELD_S, TaskReports
+from cyme.features.tasks.use_cases import YIELD_S
 from cyme.features.workflows.facts import Gathered, WorkflowFacts
 from cyme.features.workflows.rules import listing
 from cyme.features.workflows.rules.listing import Summary
 from cyme.features.workflows.rules.shape import FAILED, SUCCESS
 from cyme.models.records import BranchId
 from cyme.monitoring.listing.filters import TaskFilter
-from cyme.monitoring.listing.merging import PAGE_MAX, task_list
 from cyme.monitoring.missing_periods import Span
-from cyme.monitoring.positions import moment_at, position_of
+from cyme.monitoring.positions import moment_at
 from cyme.monitoring.tasks import TaskMonitor
-from cyme.monitoring.workflows import Lead, Leads, Tally, Ties, key_of
+from cyme.monitoring.workflows import Leads, Tally, Ties
 from cyme.peers.remote import remote
 from cyme.values import replace
 
@@ -74,13 +73,11 @@ class WorkflowLists(UseCases):
         self,
         context: Context,
         facts: WorkflowFacts,
-        task_reports: TaskReports,
         telemetry: TaskMonitor,
         missing_periods: MissingPeriods,
     ) -> None:
         super().__init__(context)
         self._facts = facts
-        self._task_reports = task_reports
         self._telemetry = telemetry
         self._missing_periods = missing_periods
 
@@ -90,7 +87,6 @@ class WorkflowLists(UseCases):
         parts = self._peers.ask_all(
             everyone,
             self.workflow_leads_here,
-            self._ask_old_branch,
             timeout_s=LEADS_S,
             wanted=replace(wanted, states=_TASK_STATES.get(state or ""), limit=LIMIT_MAX),
             only_open=state == listing.RUNNING,
@@ -161,14 +157,3 @@ class WorkflowLists(UseCases):
     @remote(writes=False)
     def workflow_tally_here(self, ties: Ties, *, timeout_s: float) -> tuple[Tally, ...]:
         return tuple(self._telemetry.known.tally(ties, timeout_s=timeout_s))
-
-    def _ask_old_branch(
-        self, branch: BranchId, *, wanted: TaskFilter, timeout_s: float, **_only_open: bool
-    ) -> Leads:
-        """Ask an earlier Cyme for a page of all its tasks, and take the leads from that."""
-        wanted = replace(wanted, limit=PAGE_MAX)
-        call = self._task_reports.find_tasks_here
-        part = self._peers.ask(branch, call, wanted=wanted, limit=PAGE_MAX, timeout_s=timeout_s)
-        page = task_list([part], wanted)
-        leads = (Lead(position_of(it.at, it.uuid), key) for it in page.tasks if (key := key_of(it)))
-        return Leads(leads=tuple(leads), cursor=page.cursor)

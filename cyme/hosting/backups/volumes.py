@@ -43,11 +43,11 @@ class VolumeReader(UseCases):
     def members(self, warnings: list[str]) -> Iterator[Member]:
         """Yield each volume once, and add a warning for each branch whose part may be missing."""
         inventories = self._telemetry.copying.inventories.exchange_with(self._peers.present())
-        for branch in self._telemetry.copies.needed():
-            info = self._peers.info(branch)
-            if branch not in inventories or not (info and info.hands_events_over):
-                why = "runs an earlier Cyme" if branch in inventories else "does not answer"
-                warnings.append(f"Branch {branch} {why}, so its task history may be missing.")
+        warnings.extend(
+            f"Branch {branch} does not answer, so its task history may be missing."
+            for branch in self._telemetry.copies.needed()
+            if branch not in inventories
+        )
         for key in sorted({key for each in inventories.values() for key in each.volumes}):
             kept = {by: it.volumes[key] for by, it in inventories.items() if key in it.volumes}
             branch = in_order(kept)[0]

@@ -7,6 +7,8 @@ Laws:
 * Performing an action never waits. Slow work (the disk, a broker, a worker, a call) goes to a
   bounded pool or queue, and its result returns to the node as an input.
 * After a stall the sockets are drained before the node sees the time.
+* A branch before ``EARLIEST_PEER`` is refused: calls to it and from it fail. It stays a member. If
+  it looked dead, each side would take over the instances of the other.
 """
 
 from __future__ import annotations
@@ -24,7 +26,7 @@ from gevent.event import AsyncResult
 from gevent.event import Event as Signalled
 from gevent.pool import Pool
 
-from cyme.errors import CymeError, ProtocolError
+from cyme.errors import CymeError, OwnerUnreachable, ProtocolError
 from cyme.events.log import Journal
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.rate_limit import RateLimit
@@ -32,7 +34,7 @@ from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.hosting.cluster.background import KnownAddresses, RecordMerger, run_in
 from cyme.hosting.cluster.clock_differences import ClockDifferences
 from cyme.hosting.cluster.codec import wire
-from cyme.hosting.cluster.codec.calls import decode, encode
+from cyme.hosting.cluster.codec.call_errors import encode_error
 from cyme.hosting.cluster.interfaces import Links
 from cyme.hosting.cluster.protocol.actions import (
     Abandon,
@@ -52,12 +54,19 @@ from cyme.hosting.cluster.protocol.actions import (
     Write,
 )
 from cyme.hosting.cluster.protocol.fence import STALL_S
-from cyme.hosting.cluster.protocol.messages import Heartbeat, Hello, Message, Published
+from cyme.hosting.cluster.protocol.messages import (
+    Answer,
+    Call,
+    Heartbeat,
+    Hello,
+    Message,
+    Published,
+)
 from cyme.hosting.cluster.protocol.node import LAG_S_MAX, TICK_S, Node, NodeSettings
 from cyme.hosting.cluster.protocol.ownership_policy import Verdict
 from cyme.hosting.cluster.rpc import RpcServer
 from cyme.hosting.supervisor.supervisor import Supervisor
-from cyme.models.branches import BranchVitals
+from cyme.models.branches import is_before
 from cyme.models.clock import Clock
 from cyme.models.records import BranchId, Instance, Record
 from cyme.models.status import InstanceStatus
@@ -81,9 +90,12 @@ HEARTBEATS_MISSING_AFTER_S = 15.0
 #: The period of the search for records that a wrong clock stamped, in seconds.
 STAMPS_PERIOD_S = 60.0
 
-#: If there are such records, this many branches are asked for their time, with this timeout.
-TIME_ASKED_MAX = 3
-TIME_TIMEOUT_S = 5.0
+#: The earliest version of Cyme with which this one forms a cluster.
+EARLIEST_PEER = (0, 7)
+
+#: A branch asks with this call whether the last worker of an instance has ended. It starts the next
+#: worker if it gets no answer, so even a refused branch is asked and answered.
+_NEVER_REFUSED = "uptimes_here"
 
 #: Extra seconds to wait after a call's deadline, for the tick that settles the call.
 CALL_END_MARGIN_S = 1.0
@@ -271,6 +283,8 @@ class Driver:
 
     def call(self, branch: BranchId, method: str, arguments: bytes, *, timeout_s: float) -> Settle:
         id_ = secrets.token_hex(16)
+        if refusal := self._refusal(branch, method):
+            return Settle(id_, ok=False, value=encode_error(refusal))
         result = self._calls[id_] = AsyncResult()
         try:
             self.do(
@@ -337,7 +351,31 @@ class Driver:
                 self._beat_at[endpoint] = self._clock.monotonic()
         if isinstance(message, Hello) and message.profile.nonce == self.node.cluster.profile.nonce:
             self._has_greeted_itself = True
-        self.do(self.node.on_message(self.now(), link, message))
+        if link is not None and isinstance(message, Call):
+            self._take_call(link, message)
+        else:
+            self.do(self.node.on_message(self.now(), link, message))
+
+    def _take_call(self, link: bytes, call: Call) -> None:
+        if refusal := self._refusal(call.sender.branch, call.method):
+            me = self.node.cluster.local.sender
+            answer = Answer(sender=me, id=call.id, ok=False, value=encode_error(refusal))
+            self.do([SendBack(link, answer)])
+        else:
+            self.do(self.node.on_message(self.now(), link, call))
+
+    def _refusal(self, branch: BranchId, method: str) -> OwnerUnreachable | None:
+        """Return the error for a call to or from a branch whose version is too old."""
+        member = self.node.cluster.members.get(branch)
+        version = "" if member is None else member.statement.profile.version
+        if method == _NEVER_REFUSED or not is_before(version, EARLIEST_PEER):
+            return None
+        why = (
+            f"Upgrade or stop branch {branch!r}: it runs Cyme {version}, and branch "
+            f"{self.node.cluster.me!r} works only with 0.7 or later."
+        )
+        self._log.warn("a branch is refused", why)
+        return OwnerUnreachable(why)
 
     def on_found(self, endpoint: str) -> None:
         self.do(self.node.on_found(self.now(), endpoint))
@@ -352,20 +390,8 @@ class Driver:
 
     def _stamp_anew(self) -> None:
         """Restamp the records written while this clock was far ahead, once it is right again."""
-        if not self._records.is_stamped_ahead():
-            return
-        for member in self.node.cluster.members.present()[:TIME_ASKED_MAX]:
-            self._ask_time(member.id)
-        if self._clocks.agree(self.now()):
+        if self._records.is_stamped_ahead() and self._clocks.agree(self.now()):
             self._records.stamp_anew(WRITE_TIMEOUT_S)
-
-    def _ask_time(self, branch: BranchId) -> None:
-        """Ask a branch for its time, because the heartbeats of older versions lack it."""
-        settled = self.call(branch, "vitals_here", encode({}), timeout_s=TIME_TIMEOUT_S)
-        if settled.ok and settled.value is not None:
-            vitals = decode(settled.value, BranchVitals)
-            assert isinstance(vitals, BranchVitals)
-            self._clocks.note(branch, self.now(), self._clock.wall() - vitals.as_of)
 
     # --- actions --------------------------------------------------------------------------------
 

@@ -17,7 +17,6 @@ from cyme.models.records import BranchId, Instance
 from cyme.models.records.sync_items import StatusUpdate
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.peers.remote import CALLS
-from cyme.peers.sentences import completed
 from cyme.store.records import RecordStore
 from cyme.values import replace
 
@@ -122,7 +121,7 @@ class ClusterMembers:
             is_blocked=status_update.is_blocked,
             since=status_update.since,
         )
-        return completed(status), age_s
+        return status, age_s
 
     def _left_alone(self, instance: Instance, status_update: StatusUpdate | None) -> InstanceStatus:
         """Return the status of an instance whose branch is absent, using its last update if any."""

@@ -68,10 +68,7 @@ class RpcServer:
             raise Unavailable("The branch is starting or stopping.")
         described = CALLS.get(asked.method)
         if described is None:
-            raise NotSupported(
-                f"This branch does not know the call {asked.method!r}; it may run an older Cyme. "
-                "Upgrade all branches to the same version."
-            )
+            raise NotSupported(f"This branch does not know the call {asked.method!r}.")
         given = decode_arguments(asked.arguments, described.arguments, described.required)
         left_s = max(0.0, asked.deadline - self._clock.monotonic())
         return self._use_cases(asked.method, given, timeout_s=left_s)

@@ -8,9 +8,8 @@ A deployed revision names the directories that its links led to. ``application.r
 into every spec, so no caller follows a link by itself. Only a deploy, a requested restart and
 ``describe`` compare the links with the record.
 
-A release is not part of its app's record. An earlier Cyme would drop its fields, and a step of the
-driver would compete with a caller for the last write. Releases and policies have sync buckets and a
-field in gossip that earlier versions do not read.
+A release is not part of its app's record, because a step of the driver would compete with a caller
+for the last write.
 
 ``checks`` does each branch's work: it loads the code, runs the gate and ends a hung worker.
 ``facts`` gathers the rest of the report. ``trial_tasks`` compares the tasks of instances.

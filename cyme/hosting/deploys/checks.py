@@ -115,7 +115,6 @@ class ReleaseChecks(UseCases):
             check=self._reported_check(release, work),
             workers=tuple(workers),
             gate=work.gate,
-            knows_groups=True,
             broker_back_s=back_s,
             outages_s=facts.outages_s(release, instances),
             finishing=facts.finishing(app),

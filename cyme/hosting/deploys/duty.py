@@ -13,7 +13,7 @@ from functools import partial
 from cyme.application.specs import broker_of
 from cyme.brokers.monitors import Brokers
 from cyme.controller.use_cases import Context, UseCases
-from cyme.errors import Conflict, CymeError, NotSupported, Unavailable
+from cyme.errors import Conflict, CymeError, Unavailable
 from cyme.features.releases.groups import enabled, loading
 from cyme.features.releases.inquiries import Inquiries
 from cyme.features.releases.rules.fleet import Fleet
@@ -56,7 +56,7 @@ STANDBY_S = timer_s(2.0)
 BRANCH_ANSWER_S = 1.5
 WORKER_ANSWER_S = 1.5
 
-#: A release names this as its author when an earlier Cyme, or a concurrent write, changed the app.
+#: A release names this as its author when a concurrent write changed the app.
 UNKNOWN_AUTHOR = "another branch"
 
 CUT_OFF = "its branch seems cut off from the others; if those are gone, run 'cyme delete branch'"
@@ -334,13 +334,11 @@ class ReleaseDriver(UseCases):
         )
         if reports.failed_with(Conflict):  # those branches know a later step
             self._catch_up(app.name)
-        older = reports.failed_with(NotSupported)
         return Fleet(
             driver=self._records.branch_id,
             instances=enabled(app, instances),
             reports=dict(reports),
-            silent=frozenset(present - reports.keys() - older),
-            older=older,
+            silent=frozenset(present - reports.keys()),
             retiring=frozenset(
                 each.name for each in instances if mark_of(self._records, each).is_retiring
             ),

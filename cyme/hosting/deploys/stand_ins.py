@@ -12,7 +12,7 @@ from contextlib import suppress
 from cyme.controller.branches import Branches
 from cyme.controller.instances import Instances
 from cyme.controller.use_cases import Context, UseCases
-from cyme.errors import CymeError, NotSupported
+from cyme.errors import CymeError
 from cyme.features.releases.groups import enabled, kind_of
 from cyme.models.access import Caller, Role
 from cyme.models.groups import Queues
@@ -124,32 +124,23 @@ class StandIns(UseCases):
             spec, arguments=own_without_beat(spec.arguments, release.after.spec.arguments)
         )
         # The code has to be where the stopped instance will start.
-        home = [model.owner] if model and not self._peers.is_absent(model.owner) else []
-        older: list[str] = []
-        known = app if app.spec.application_name else None  # or its broker is yet to be chosen
-        while True:  # placing raises when no branch is left
-            if home:
-                branch = home.pop()
-            else:
-                with_release = spec.over(release.after.spec)
-                branch = self._branches.place(
-                    name, with_release, wanted=None, without=older, app=known
-                )
-            try:
-                instance = self._peers.ask(
-                    branch,
-                    self.create_stand_in_here,
-                    app=app,
-                    release=release,
-                    name=name,
-                    spec=spec,
-                    timeout_s=WRITE_TIMEOUT_S,
-                )
-            except NotSupported:
-                older.append(branch)
-            else:
-                self._owners.merge([instance])
-                return
+        if model and not self._peers.is_absent(model.owner):
+            branch = model.owner
+        else:
+            known = app if app.spec.application_name else None  # or its broker is yet to be chosen
+            branch = self._branches.place(
+                name, spec.over(release.after.spec), wanted=None, app=known
+            )
+        instance = self._peers.ask(
+            branch,
+            self.create_stand_in_here,
+            app=app,
+            release=release,
+            name=name,
+            spec=spec,
+            timeout_s=WRITE_TIMEOUT_S,
+        )
+        self._owners.merge([instance])
 
     @remote(writes=True)
     def create_stand_in_here(

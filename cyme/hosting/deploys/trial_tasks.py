@@ -7,9 +7,8 @@ asks the workers.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Container, Mapping, Sequence
+from collections.abc import Collection, Container, Sequence
 from contextlib import suppress
-from functools import partial
 from math import inf
 
 from msgspec import Struct, field
@@ -256,18 +255,8 @@ class TrialTasks(UseCases):
             release.app,
             since=release.created_at - DETAILED_S,
             workers=tuple(dict.fromkeys(workers)),
-            release_of=partial(self._release_of, release, _successors(fleet, new)),
         )
         return accounts and [each for each in accounts if each.name != release.gate]
-
-    def _release_of(self, release: Release, since: Mapping[str, float], task: TaskSighting) -> int:
-        instance = task.instance or ""
-        began_at = task.started_at or task.at
-        if began_at >= since.get(instance, inf):
-            return release.number
-        stored = self._records.releases_of(release.app)
-        earlier = [each for each in stored if each.number < release.number]
-        return worker_releases.release_at(began_at, instance, earlier)
 
     def _sides(self, release: Release, fleet: Fleet) -> Sides:
         outages = (each.broker_back_s for each in fleet.reports.values())

@@ -8,7 +8,7 @@ from cyme.controller.applications import Applications
 from cyme.controller.proposals import Judge, allow_change
 from cyme.controller.use_cases import Context, UseCases
 from cyme.controller.writes import check_match
-from cyme.errors import Conflict, NotSupported
+from cyme.errors import Conflict
 from cyme.features.releases.groups import enabled, loading
 from cyme.features.releases.listing import ReleaseLists
 from cyme.features.releases.rules import code
@@ -24,7 +24,7 @@ from cyme.hosting.deploys.stand_ins import StandIns
 from cyme.hosting.shipping.shipments import Shipments
 from cyme.models import releases
 from cyme.models.access import Caller, Role, require
-from cyme.models.changes import spec_with, what_changed
+from cyme.models.changes import what_changed
 from cyme.models.parameters import check_changes
 from cyme.models.records import App, Release, ReleaseKind, ReleaseState, Revision
 from cyme.models.releases import STRANDING, CodeLocations, RolloutOptions
@@ -90,10 +90,6 @@ class Releases(UseCases):
             require(caller, Role.ADMIN, "run a command before a release")
         check_changes(changes)
         record = self._find.app(app)
-        # A driver of an earlier version would only answer that it does not know a parameter.
-        self._judge.check_versions(record.spec, spec_with(record.spec, changes))
-        if options.is_strict:
-            self._check_knows_doubts()
         return self._at_driver(
             record,
             self.deploy_here,
@@ -104,15 +100,6 @@ class Releases(UseCases):
             caller=caller,
             timeout_s=timeout_s,
         )
-
-    def _check_knows_doubts(self) -> None:
-        """Any branch may come to drive a release, and an earlier Cyme would not be strict."""
-        for info in self._peers.infos():
-            if not (info.knows_doubts or info.is_absent):
-                raise Conflict(
-                    f"Branch {info.id!r} has Cyme {info.version}, which cannot drive a strict "
-                    "deploy. Upgrade it first."
-                )
 
     @remote(writes=True)
     def deploy_here(
@@ -178,8 +165,7 @@ class Releases(UseCases):
         present = sorted(each for each in owners if not self._peers.is_absent(each))
         check = self._release_checks.check_code_here
         answers = self._peers.ask_all(present, check, app=app, release=release, timeout_s=timeout_s)
-        older = answers.failed_with(NotSupported)
-        checks = {each: answers.get(each, CodeCheck()) for each in present if each not in older}
+        checks = {each: answers.get(each, CodeCheck()) for each in present}
         review = self._references.review(app, release, checks.values())
         return code.previewed(release, checks, review.warnings, review.objection)
 
@@ -286,21 +272,15 @@ class Releases(UseCases):
     ) -> Release:
         """Start a release that returns to an earlier one. Return that one if the app has it."""
         require(caller, Role.OPERATOR, "roll back")
-        try:
-            return self._at_driver(
-                self._find.app(app),
-                self.restore_here,
-                number=number,
-                at_a_time=at_a_time,
-                dry_run=dry_run,
-                caller=caller,
-                timeout_s=timeout_s,
-            )
-        except NotSupported as exc:
-            raise Conflict(
-                "The branch that drives the app's releases needs Cyme 0.5 for --to. Upgrade it, or "
-                f"deploy the earlier code with 'cyme deploy {app} bundle=NAME'."
-            ) from exc
+        return self._at_driver(
+            self._find.app(app),
+            self.restore_here,
+            number=number,
+            at_a_time=at_a_time,
+            dry_run=dry_run,
+            caller=caller,
+            timeout_s=timeout_s,
+        )
 
     @remote(writes=True)
     def restore_here(

@@ -53,7 +53,7 @@ class Credentials(Struct, frozen=True, kw_only=True):
     fingerprint: str
     earlier: tuple[str, ...]  # the certificates of the authorities before it
     secret: bytes
-    is_rotated: bool  # whether a rotation has made the secret; Cyme 0.4 knows no sealed tokens
+    is_rotated: bool  # whether a rotation has made the secret
     is_exposed: bool  # whether the branch was given an address for other machines' branches
     #: The settings that a new branch takes over, by their keys in a settings file.
     settings: Mapping[str, str]

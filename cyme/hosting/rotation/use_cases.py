@@ -11,7 +11,7 @@ from msgspec import Struct
 
 from cyme.controller.shared_list import SHARE_TIMEOUT_S
 from cyme.controller.use_cases import Context, UseCases
-from cyme.errors import Conflict, NotSupported, StorageUnavailable, Unavailable
+from cyme.errors import Conflict, StorageUnavailable, Unavailable
 from cyme.features.diagnosis.rules.findings import Cause, Finding
 from cyme.greenlets.gather import Results, for_all
 from cyme.hosting.joining.use_cases import Joining
@@ -73,11 +73,6 @@ class Rotation(UseCases):
         self._check_unfenced()
         present = sorted(self._peers.present())
         standings = self._standings(present)
-        if old := sorted(standings.failed_with(NotSupported)):
-            raise Conflict(
-                f"Cyme 0.4 or earlier runs on {listed(old)}, and cannot change its secret. Nothing "
-                "was changed. Upgrade all branches first."
-            )
         # The evidence outlasts a restart for some seconds, and a present branch gets the offer.
         if parted := sorted({it for each in standings.values() for it in each.parted} - {*present}):
             raise Conflict(

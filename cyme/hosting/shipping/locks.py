@@ -12,7 +12,7 @@ from cyme.hosting.shipping.programs import BuildFailed
 #: The last line of the pins if the project's tool installs the project too.
 ITSELF = "\n-e .  # the project itself"
 
-#: Cyme 0.4 ignores unknown fields. It refuses a lock whose format has this ending.
+#: The format of a stored lock may have this ending, which means nothing.
 _WITH_OPTIONS = " with options"
 
 
@@ -30,7 +30,6 @@ class Lock(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     resolved_with: str = ""  # the Python with its patch, if Cyme has resolved the pins
     wished_python: str = ""  # comes first on a machine that has it
     fallback_python: str = ""  # for a machine that can neither find nor download ``python``
-    is_beyond_0_4: bool = False
     member: str = ""
     extras: tuple[str, ...] = ()
     groups: tuple[str, ...] = ()
@@ -40,23 +39,11 @@ class Lock(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     other_extras: dict[str, list[str]] = {}
     other_groups: dict[str, list[str]] = {}
 
-    @property
-    def novelties(self) -> list[str]:
-        """What Cyme 0.4 lacks to build it."""
-        given = {
-            "--extra": self.extras,
-            "--group": self.groups,
-            "--build": self.build,
-            f"a reader for this {self.file}": self.is_beyond_0_4,
-        }
-        return [name for name, value in given.items() if value]
-
     def selection(self, python: str) -> Selection:
         return Selection(python=python, extras=self.extras, groups=self.groups, member=self.member)
 
     def encoded(self) -> bytes:
-        format_ = self.format + (_WITH_OPTIONS if self.novelties else "")
-        return msgspec.json.encode(msgspec.to_builtins(self) | {"format": format_})
+        return msgspec.json.encode(self)
 
     @classmethod
     def read(cls, path: Path) -> Lock:

@@ -108,7 +108,6 @@ class Resolver:
             wished_python=allowed.wish,
             # All machines have the same minor version.
             fallback_python=allowed.fallback if pythons.minor_of(allowed.fallback) == minor else "",
-            is_beyond_0_4=dependencies.is_beyond_0_4,
             member=selection.member,
             extras=selection.extras,
             groups=selection.groups,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 
 from cyme.controller.use_cases import Context, UseCases
-from cyme.errors import Conflict, CymeError, InvalidRequest, NotSupported
+from cyme.errors import Conflict, CymeError, InvalidRequest
 from cyme.features.releases.rules.keeping import could_run
 from cyme.hosting.shipping.commands import ReleaseCommands
 from cyme.hosting.shipping.duty import Builder
@@ -105,8 +105,6 @@ class Shipments(UseCases):
         reports = self._peers.ask_all(
             asked, self._builder.build_here, app=app, release=release, timeout_s=REPORT_TIMEOUT_S
         )
-        for branch in reports.failed_with(NotSupported):
-            reports[branch] = Build(branch, StepState.FAILED, "its Cyme is too old; upgrade it")
         return list((builds | reports).values())
 
     def _report_of(self, run: CommandRun, app: App, release: Release) -> CommandRun:

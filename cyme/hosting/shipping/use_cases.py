@@ -38,7 +38,6 @@ from cyme.models.latest import Latest
 from cyme.models.parameters import check_changes, check_command
 from cyme.models.records import WorkerSpec
 from cyme.models.requests.bundles import Choices
-from cyme.text.words import listed
 
 RESOLUTIONS_MAX = 8
 #: A request waits this many seconds for a resolution. The same request then waits again.
@@ -181,7 +180,6 @@ class Bundles(UseCases):
             workdir = bundles.subdirectory(spec.workdir)
             resolver = Resolver(tools, code, workdir, request.choices, earlier or NO_LOCK)
             lock = resolver.lock(has_own_python=spec.python is not None)
-        self._check_branches(lock)
         digest = "" if lock == NO_LOCK else self._blobs.add(lock.encoded())
         return Resolution(
             state=StepState.DONE,
@@ -199,16 +197,6 @@ class Bundles(UseCases):
             unused_groups=tuple(lock.other_groups),
             warnings=(*resolver.warnings, *([] if earlier else [_LOST])),
         )
-
-    def _check_branches(self, lock: Lock) -> None:
-        """An earlier branch could not build the bundle, and would drop its options in a deploy."""
-        for info in self._peers.infos() if lock.novelties else ():
-            if not (info.is_absent or info.knows_build_options):
-                export = ", or export the lock for --requirements" if lock.is_beyond_0_4 else ""
-                raise BuildFailed(
-                    f"branch {info.id} has Cyme {info.version}, which lacks "
-                    f"{listed(lock.novelties)}. Upgrade it first{export}"
-                )
 
     def _lock_of(self, bundle: str | None) -> Lock | None:
         """Return None if the lock is lost."""

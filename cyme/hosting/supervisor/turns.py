@@ -73,7 +73,7 @@ class RestartTurns(PeriodicTask):
                 self._answers[app, instance] = answer
 
     def _ask(self, app: str, instance: str, *, leave: bool) -> str:
-        """Ask the branch that keeps the turns; try the next if it is silent or too old."""
+        """Ask the branch that keeps the turns; try the next if it is silent."""
         holders: list[str] = []
 
         def ask(branch: BranchId) -> None:

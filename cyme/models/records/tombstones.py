@@ -11,7 +11,7 @@ from collections.abc import Iterable
 
 from cyme.models.records import Record
 
-#: No tombstone is forgotten within this many seconds. Cyme 0.4 forgets all of them after it.
+#: No tombstone is forgotten within this many seconds.
 TOMBSTONE_S = 7 * 24 * 3600.0
 
 #: The latest tombstones of each kind of record are kept at any age, up to this many.

@@ -26,7 +26,7 @@ Why this is safe without consensus:
    they meet, all branches keep the same step.
 3. A release writes its app with the least possible stamp, so a concurrent write of a caller wins.
    Afterwards the app and the release may disagree. ``is_overtaken`` detects that, and the
-   difference becomes the next release. The same happens when an earlier Cyme changes the app.
+   difference becomes the next release.
 
 Two limits remain. During a partition each side follows the latest release that it knows. And a
 branch that learns of an app's very first change before it learns of the release restarts its

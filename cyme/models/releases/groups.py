@@ -1,8 +1,7 @@
 """What a release of attached workers has shown in one group.
 
 The record of a release stands for its name in the whole app. A platform reaches each group at its
-own time, so each group has a trial of its own. It is stored as a policy (``cyme.models.policies``),
-which a branch of 0.5 passes on without reading it.
+own time, so each group has a trial of its own. It is stored as a policy (``cyme.models.policies``).
 """
 
 from __future__ import annotations

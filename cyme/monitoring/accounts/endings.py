@@ -16,11 +16,9 @@ from cyme.monitoring.accounts.record import Ending
 from cyme.monitoring.attempts.states import STATES
 from cyme.monitoring.performance.runs import ENDS, Series
 from cyme.monitoring.seen_task import SeenTask
-from cyme.monitoring.vitals import TaskSighting
 
-#: The events that the record counts, and the states that they lead to.
+#: The events that the record counts.
 ENDINGS: Final = ENDS | {TaskEventKind.REJECTED, TaskEventKind.LOST}
-ENDED_STATES: Final = tuple(sorted(STATES[each] for each in ENDINGS))
 
 _IMPLIED: Final = {"FAILURE": "Exception()", "REJECTED": REJECTED, "LOST": LOST}
 
@@ -39,19 +37,6 @@ def ending_of_event(
         is_retried=state == "RETRY",
         group=group,
         is_expected=event.is_expected,
-    )
-
-
-def ending_of_row(task: TaskSighting, release: int) -> Ending:
-    exception = _exception(task.state, task.exception or "")
-    return Ending(
-        Series(task.app or "", task.name or unregistered_name(exception), release),
-        task.uuid,
-        task.worker,
-        task.queue or "",
-        exception,
-        task.place or "",
-        is_retried=task.state == "RETRY",
     )
 
 

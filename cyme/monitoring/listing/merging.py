@@ -18,7 +18,7 @@ from msgspec import Struct
 
 from cyme.models.tasks import TaskState
 from cyme.monitoring.attempts.fields import Scope
-from cyme.monitoring.listing.filters import NOWHERE, TaskFilter, matcher
+from cyme.monitoring.listing.filters import TaskFilter
 from cyme.monitoring.positions import position_of
 from cyme.monitoring.seen_task import SeenTask
 from cyme.monitoring.vitals import TaskSighting, fields_of
@@ -131,23 +131,11 @@ def found_tasks(tasks: Sequence[TaskSighting], *, is_whole: bool) -> FoundTasks:
 
 def task_list(parts: Iterable[FoundTasks], wanted: TaskFilter) -> TaskList:
     """Return one page of matching tasks from the results of several branches."""
-    # Branches of earlier versions do not know these filters, so apply them again.
-    newer = TaskFilter(
-        releases=wanted.releases,
-        group=wanted.group,
-        due_after=wanted.due_after,
-        fields=wanted.fields,
-        has_gap=wanted.has_gap,
-        hidden=wanted.hidden,
-    )
-    matches = matcher(newer, lambda _node: NOWHERE)
     latest: dict[str, tuple[int, TaskSighting]] = {}
     whole_to = 0
     for part in parts:
         ordered = [(position_of(task.at, task.uuid), task) for task in tasks_in(part)]
         for position, task in ordered:
-            if not matches(task):
-                continue
             at, other = latest.get(task.uuid, (position, task))
             latest[task.uuid] = (
                 max(at, position),

@@ -121,17 +121,6 @@ def test_an_incident_from_before_an_upgrade_is_resolved_by_its_id(new_watch, pag
     assert not pager.incidents
 
 
-@pytest.mark.parametrize(("version", "is_id"), [("0.6.0", True), ("0.7.0", False)])
-def test_beside_an_older_branch_the_key_is_the_id(version, is_id):
-    branch = Lookout()
-    branch.house.members.change("b2", version=version)
-    branch.findings = BROKEN
-    branch.wait(5)
-    [alert] = branch.watch.firing()
-    assert (alert.dedup_key == alert.id) is is_id
-    branch.house.stop()
-
-
 @pytest.fixture
 def cluster(three, pager):  # noqa: F811 - the fixture
     for each in three.values():

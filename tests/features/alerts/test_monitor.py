@@ -3,7 +3,7 @@
 import pytest
 
 from cyme.brokers.interfaces import BrokerView
-from cyme.errors import ProtocolError, StorageUnavailable
+from cyme.errors import StorageUnavailable
 from cyme.features.alerts import duty as monitor
 from cyme.features.alerts.facts import Thresholds
 from cyme.features.diagnosis.rules.findings import Cause, Finding
@@ -244,23 +244,6 @@ def test_a_finding_that_lasts_raises_an_alert_until_a_diagnosis_lacks_it(lookout
     lookout.wait(5.0)
     assert [each.holds for each in lookout.watch.firing()] == [False]
     assert lookout.wait() == []
-
-
-def test_a_branch_of_the_release_before_gets_the_kinds_that_it_knows(lookout):
-    kept = []
-
-    def old_branch(_branch, _call, arguments):
-        kinds = [each.kind for each in arguments["alerts"]]
-        if AlertKind.TASKS_FAILING in kinds:
-            raise ProtocolError("must be a member of AlertKind")
-        kept[:] = kinds
-        return ()
-
-    lookout.house.members.answer = old_branch
-    lookout.findings = [Finding(cause=Cause.TASKS_FAILING, name="mail", app="shop", reason="So.")]
-    lookout.status(InstanceState.DISABLED)
-    assert len(lookout.wait(5.0)) == 2
-    assert kept == [AlertKind.INSTANCE_DISABLED]
 
 
 def test_a_beat_beside_another_one_is_reported(lookout):

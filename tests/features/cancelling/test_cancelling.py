@@ -2,7 +2,7 @@
 
 import pytest
 
-from cyme.errors import BrokerUnavailable, NotFound, NotSupported
+from cyme.errors import BrokerUnavailable, NotFound
 from cyme.features.cancelling import file as cancelled_tasks
 from cyme.features.cancelling.run import CancelRun
 from cyme.models.access import Caller, Role
@@ -222,18 +222,6 @@ def test_a_broker_that_is_away_makes_the_cancel_incomplete(town):
     done = cancel(town)
     assert not done.is_complete
     assert "It is away." in done.warnings[0]
-
-
-def test_a_branch_of_the_last_release_gets_the_ids_by_its_own_call(town):
-    def carry(branch, call, arguments):
-        if call in {"keep_cancelled_here", "cancel_on_broker_here"}:
-            raise NotSupported("It is no call.")
-        return town.carry(branch, call, arguments)
-
-    town["b1"].members.answer = carry
-    town["b1"].browser.tasks = list(mails("a"))
-    assert cancel(town).count == 1
-    assert cancelled(town) == {"a"}
 
 
 def test_an_application_that_is_not_loaded_is_waited_for_or_named(town):

@@ -281,14 +281,6 @@ def test_a_branch_alone_keeps_its_cancels(scene):
     assert scene.ids == {"a"}
 
 
-def test_an_earlier_version_has_only_the_leader_tell_the_workers(town):
-    town["b1"].admin.instances.put("shop", "w1", {}, branch="b2")
-    town.gossip()
-    for house in town:
-        house.operator.task_cancelling.cancel_tasks_here(("a",), WALL_S, terminate=False)
-    assert [len(house.controls.calls_of("revoke")) for house in town] == [0, 1]
-
-
 @pytest.mark.parametrize(
     ("can_terminate", "outcomes", "words"),
     [

@@ -4,7 +4,7 @@ from ast import literal_eval
 
 import pytest
 
-from cyme.errors import Conflict, InvalidRequest, NotSupported, Unavailable
+from cyme.errors import Conflict, InvalidRequest, Unavailable
 from cyme.features.cancelling import use_cases
 from cyme.features.cancelling.report import Cancelled, remark
 from cyme.features.cancelling.run import CancelRun
@@ -190,21 +190,6 @@ def test_an_application_has_a_part_of_the_time_to_load_and_none_for_an_id(house,
     assert (cancelling.cancel("a").is_complete, load.called) == (True, False)
     assert not cancelling.cancel_all(TaskFilter()).is_complete
     load.assert_called_with(app, 5.0 * use_cases.LOADING_PART)
-
-
-def test_a_branch_of_the_first_release_is_not_asked_to_end_tasks(house, cancelling, search):
-    search.found = ["a"]
-    stub(house.members, "answer", side_effect=[NotSupported("No."), ()])
-    assert cancelling.cancel_all(TaskFilter(), terminate=True) == Cancelled()
-    _, call, arguments = house.members.answer.call_args.args
-    assert (call, arguments["terminate"]) == ("cancel_tasks_here", False)
-
-
-def test_a_branch_of_the_first_release_learns_of_a_silent_broker(house, cancelling):
-    assert cancelling.cancel_tasks_here(("a",), WALL_S, terminate=False) == ()
-    assert revokes(house) == [revoke_of("a")]
-    house.controls.down.add(BROKER.url)
-    assert cancelling.cancel_tasks_here(("b",), WALL_S, terminate=False) == (BROKER.masked_url,)
 
 
 def test_missed_cancels_are_fetched_in_pages_for_the_own_workers(

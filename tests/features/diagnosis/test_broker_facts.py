@@ -292,11 +292,11 @@ def test_a_history_counts_the_recent_failures_and_names_the_last(shop):
 def test_a_shared_result_backend_has_a_fault_for_each_app(shop):
     shop.put("w2", app="blog")
     finder = BackendFactFinder(shop.context, shop.inspections, RESULTS)
-    assert finder.backend_fault_here("w1") == ""
+    assert finder.backend_failure_here("w1") is None
     shop.inspections.backend_faults[RESULTS] = Failure("Refused.")
     shop.has_application(Application(said=("redis_password",)))
     url = RESULTS.replace("hush", "********")
-    assert finder.backend_fault_here("w1") == "Refused."
+    assert finder.backend_failure_here("w1") == Failure("Refused.")
     assert finder.faults(shop.records.instances()) == (
         BackendFault(url=url, fault="Refused.", app="blog", instances=("w2",)),
         BackendFault(url=url, fault="Refused.", app="shop", instances=("w1",)),
@@ -310,14 +310,6 @@ def test_the_result_backend_of_an_application_is_checked_once_that_is_loaded(sho
     assert finder.backend_failure_here("w2") is None
     shop.has_application(Application(result_backend="db+sqlite://"))
     assert finder.backend_failure_here("w2") == Failure("own")
-
-
-@pytest.mark.parametrize(("reason", "faults"), [("Refused.", ["Refused."]), ("", [])])
-def test_an_earlier_branch_reports_its_result_backend_in_words(shop, reason, faults):
-    shop.members.change("b2")
-    stub(shop.members, "answer", side_effect=[NotSupported("Too old."), reason])
-    finder = BackendFactFinder(shop.context, shop.inspections, RESULTS)
-    assert [each.fault for each in finder.faults([shop.give_away("w1")])] == faults
 
 
 def test_a_retiring_worker_is_expected_only_at_its_direct_queue(shop, gather):

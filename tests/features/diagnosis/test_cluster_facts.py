@@ -5,7 +5,6 @@ from unittest.mock import ANY
 import pytest
 
 from cyme.controller.results import FreshStatus
-from cyme.errors import NotSupported, OwnerUnreachable
 from cyme.features.diagnosis.facts.cluster import LOADS_OF_START, ClusterFactFinder
 from cyme.features.diagnosis.rules.findings import Cause, Finding
 from cyme.features.diagnosis.rules.inputs import WorkerFacts
@@ -92,18 +91,6 @@ def test_a_branch_reports_refused_tokens_first_and_then_what_it_observed(shop, f
     shop.shared_tokens.refusal = lambda *, only_lasting: "for long" if only_lasting else "briefly"
     first, _, _ = finder.observed_here().findings
     assert "for long" in repr(first)
-
-
-def test_an_earlier_branch_is_silent_only_if_its_vitals_are_missing_too(shop, finder, vitals):
-    errors = {"b2": NotSupported, "b3": NotSupported, "b4": OwnerUnreachable}
-
-    def answer(branch, *_):
-        raise errors[branch]("No.")
-
-    for branch in errors:
-        shop.members.change(branch)
-    shop.members.answer, vitals.missing = answer, ("b3",)
-    assert finder.ask_branches() == ([], ("b3", "b4"))
 
 
 def test_the_ages_of_a_worker_follow_the_clock_of_its_branch(shop, finder):

@@ -2,7 +2,6 @@
 
 import pytest
 
-from cyme.errors import NotSupported
 from cyme.features.diagnosis.rules.findings import Cause
 from cyme.features.diagnosis.rules.observations import WORDS, observed
 from cyme.models.application import Application
@@ -12,7 +11,7 @@ from cyme.models.task_events import WorkerEvent
 from tests.controller.house import BROKER
 from tests.features.diagnosis import test_diagnoses
 from tests.features.diagnosis.test_diagnoses import TASK, runs
-from tests.rules.diagnosis.test_views import OF_APP, lasted, own, views_of
+from tests.rules.diagnosis.test_views import OF_APP, own, views_of
 
 town = test_diagnoses.town
 
@@ -44,20 +43,9 @@ def deliver(town, event):
             house.listeners.deliver(BROKER, event)
 
 
-@pytest.mark.parametrize("is_earlier", [False, True])
 @pytest.mark.parametrize("cause", sorted(WORDS.keys() - FRESH))
-def test_the_finding_of_one_branch_is_in_every_view(town, monkeypatch, cause, is_earlier):
-    finding, perform = own(cause, broker=BROKER.masked_url), town["b2"].peers.perform
-
-    def earlier(call, *args, **kwargs):
-        if call == "observed_here":
-            raise NotSupported("It is too old.")
-        return perform(call, *args, **kwargs)
-
-    town["b2"].findings = [finding]
-    if is_earlier:
-        town["b2"].alerts = lasted(finding).firing()
-        monkeypatch.setattr(town["b2"].peers, "perform", earlier)
+def test_the_finding_of_one_branch_is_in_every_view(town, cause):
+    town["b2"].findings = [own(cause, broker=BROKER.masked_url)]
     assert [causes(house) for house in town] == [[cause]] * 3
     assert town["b1"].service.diagnoses.why().is_whole
     assert {it for it in OF_APP.values() if causes(town["b1"], it) == [cause]} == views_of(cause)

@@ -5,6 +5,7 @@ import pytest
 from cyme.errors import BrokerUnavailable, Conflict, NotSupported
 from cyme.models.limits import LimitUsage
 from cyme.models.records import Broker
+from tests.doubles import stub
 from tests.features.shop import Shop
 
 
@@ -52,10 +53,19 @@ def test_nothing_is_purged_if_queue_and_lines_have_many_more_than_expected(shop,
 
 
 def test_lines_that_cannot_be_purged_are_reported(shop):
-    shop.reader.purge.side_effect = NotSupported("an earlier Cyme")
+    shop.reader.purge.side_effect = BrokerUnavailable("away")
     assert purge(shop) == (3, 200)
 
 
 def test_lines_that_cannot_be_counted_stay(shop):
     shop.reader.usage.side_effect = BrokerUnavailable("away")
     assert (purge(shop), shop.reader.purge.called) == ((3, None), False)
+
+
+def test_nothing_is_purged_while_the_event_leader_cannot_purge_lines(shop):
+    shop.members.change("b2", version="0.7.0")
+    stub(shop.service.purges, "in_lines", return_value=200)
+    stub(shop.context.leaders, "of", return_value=["b2"])
+    with pytest.raises(NotSupported, match="Finish the upgrade"):
+        purge(shop)
+    assert shop.queue_monitor.depths["orders"] == 3

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cyme.errors import Conflict, Forbidden, InvalidRequest, NotFound, NotSupported
+from cyme.errors import Conflict, Forbidden, InvalidRequest, NotFound
 from cyme.features.alerts.copies import AlertCopies
 from cyme.features.alerts.facts import Thresholds
 from cyme.features.diagnosis.rules.findings import Cause, Finding
@@ -26,7 +26,7 @@ def subjects(house):
 
 def test_a_branch_that_was_away_gets_the_changes_and_brings_back_no_ended_mute(three):
     three["b1"].clock.advance(100)  # its clock is ahead
-    made, _ = mute(three["b1"])
+    made = mute(three["b1"])
     three.cut.add("b3")
     three["b2"].operator.mutes.end(made.id)
     mute(three["b2"], subject="w2")
@@ -49,20 +49,10 @@ def test_a_new_branch_fetches_the_mutes_and_keeps_them_over_a_restart(three, tmp
     assert [each.subject for each in restarted.lasting()] == ["w1"]
 
 
-def test_the_branches_of_an_earlier_release_are_named(three):
-    def answer(branch, *rest):
-        if branch == "b3":
-            raise NotSupported("It does not know the call.")
-        return three.carry(branch, *rest)
-
-    three["b1"].members.answer = answer
-    assert (mute(three["b1"])[1], subjects(three["b2"])) == (["b3"], ["w1"])
-
-
 def test_a_mute_is_recorded_without_passwords(three):
     house = three["b1"]
     url = "redis://:hush@127.0.0.1:1/0"
-    made, _ = mute(house, "broker-away", url, note=f"moving\n{url}")
+    made = mute(house, "broker-away", url, note=f"moving\n{url}")
     assert made.subject == "redis://:********@127.0.0.1:1/0"
     (event,) = house.journal.recent(1)
     assert (event.kind, "hush" in repr([event, made])) == ("cluster.muted", False)

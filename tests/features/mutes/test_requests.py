@@ -9,7 +9,7 @@ from tests.features.shop import NOW
 
 
 def mute(shop, cause="no-consumer", subject="", *, app="", for_s=60, note=""):
-    return shop.operator.mutes.put(cause, subject, app=app, until=NOW + for_s, note=note)[0]
+    return shop.operator.mutes.put(cause, subject, app=app, until=NOW + for_s, note=note)
 
 
 def test_a_mute_ends_within_a_bounded_future(shop):

@@ -75,15 +75,6 @@ def test_a_report_of_a_cut_expires(town, lost):
     assert leaders(town) == {lost.peers.here}
 
 
-def test_a_branch_that_does_not_know_of_the_cut_is_not_the_next_leader(town, lost):
-    lost.service.contacts.check()
-    [old] = leaders(town)
-    del town[old].peers._served["note_cut_here"]
-    for _ in range(2):
-        lost.service.contacts.check()
-    assert lost.service.telemetry.collecting.choice.leader(BROKER) not in {old, lost.peers.here}
-
-
 @pytest.mark.parametrize("restarts", [False, True])
 def test_instances_are_lent_and_return(town, lost, restarts):
     assert after(town, lost, 29) == lost.peers.here

@@ -2,9 +2,8 @@
 
 import pytest
 
-from cyme.errors import NotSupported, OwnerUnreachable
+from cyme.errors import OwnerUnreachable
 from cyme.models.branches import BranchState
-from cyme.monitoring.listing.filters import TaskFilter
 from tests.controller.house import BROKER
 from tests.controller.town import create
 from tests.support.tasks import FakeFailedTasks
@@ -30,24 +29,6 @@ def test_a_kept_message_is_retried(views):
     caller, leader = views
     [retry] = caller.operator.retries_by_id.retry("failed")
     assert (retry.sent, retry.branch) == (1, leader.records.branch_id)
-
-
-def test_the_call_of_an_earlier_release_is_carried_out(views):
-    _, leader = views
-    [retry] = leader.operator.task_retries.retry_tasks_here(TaskFilter(), "failed", 50.0)
-    assert retry.sent == 1
-
-
-def test_the_caller_retries_what_an_earlier_release_skips(views, town):
-    def earlier_release(branch, call, arguments):
-        if call == "retry_on_broker_here":
-            raise NotSupported("There is no such call.")
-        return () if call == "retry_tasks_here" else town.carry(branch, call, arguments)
-
-    caller, _ = views
-    caller.members.answer = earlier_release
-    [retry] = caller.operator.retries_by_id.retry("failed")
-    assert (retry.sent, retry.branch) == (1, caller.records.branch_id)
 
 
 def test_the_caller_retries_if_the_leader_is_silent(views, town):

@@ -5,9 +5,9 @@ from unittest.mock import Mock
 import gevent
 import pytest
 
-from cyme.errors import BrokerUnavailable, Conflict, DeadlineExceeded, Forbidden, NotSupported
+from cyme.errors import BrokerUnavailable, Conflict, DeadlineExceeded, Forbidden
 from cyme.features.retrying import use_cases
-from cyme.features.retrying.rules import RetryState, TaskRetry
+from cyme.features.retrying.rules import RetryState
 from cyme.features.retrying.run import RetryRun
 from cyme.models.access import Caller, Role
 from cyme.models.records import Broker
@@ -97,31 +97,6 @@ def test_a_broker_that_this_branch_does_not_know_yet_is_retried_too(retries):
     new = Broker("redis://127.0.0.1:7001/0")
     (retry,) = retries.retry_on_broker_here(new, TaskFilter(), "a", 50.0)
     assert retry.broker == new.masked_url
-
-
-@pytest.mark.parametrize(
-    ("failure", "call"), [(None, "retry_tasks_here"), ("f1", "retry_failure_here")]
-)
-def test_an_earlier_release_is_asked_once_for_the_brokers_that_it_leads(town, failure, call):
-    house, urls = town["b1"], [f"redis://127.0.0.1:{port}/0" for port in (1, 2, 3)]
-    for app, url, branch in zip("abc", urls, ("b2", "b2", "b1"), strict=True):
-        house.admin.apps.put(app, {"broker": Broker(url)})
-        house.admin.instances.put(app, app, {}, branch=branch)
-    town.gossip()
-    begun = {"id": "r", "branch": "b2", "by": "otto", "dry_run": True, "rate": 0, "began_at": 0}
-    calls = []
-
-    def earlier_release(branch, name, arguments):
-        if name == "retry_on_broker_here":
-            raise NotSupported("There is no such call.")
-        if not name.startswith("retry_"):
-            return town.carry(branch, name, arguments)
-        calls.append(name)
-        return tuple(TaskRetry(broker=url, **begun) for url in urls[:2])
-
-    house.members.answer = earlier_release
-    retries = house.operator.task_retries.ask_leaders(TaskFilter(failure=failure), rate=0.0)
-    assert ([each.broker for each in retries], calls) == (urls, [call])
 
 
 @pytest.mark.parametrize(

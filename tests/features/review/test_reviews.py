@@ -15,7 +15,7 @@ def test_a_branch_that_does_not_read_the_events_reviews_nothing(shop):
     shop.set_leaders(is_here=lambda _broker: False)
     review = shop.service.reviews.review_here(key, "shop", timeout_s=5.0)
     (unknown,) = review.unknown
-    assert unknown.why.endswith("does not review them (it is away, or older than 0.7)")
+    assert unknown.why.endswith("does not review them (it is away)")
     assert review.passed == ()
 
 

@@ -6,10 +6,10 @@ import gevent
 import pytest
 from gevent.event import Event
 
-from cyme.errors import BrokerUnavailable, DeadlineExceeded, NotSupported, Unavailable
-from cyme.features.scaling.duty import ASKED_S, BUSY_PERIOD_S, IDLE_PERIOD_S, ScalingStatus
+from cyme.errors import BrokerUnavailable, DeadlineExceeded, Unavailable
+from cyme.features.scaling.duty import ASKED_S, BUSY_PERIOD_S, IDLE_PERIOD_S
 from cyme.models.records import ReleaseState
-from cyme.models.scaling import SCALING, Bounds, Scaling, WorkerLoad
+from cyme.models.scaling import WorkerLoad
 from cyme.peers.duty import Duty
 from tests.doubles import double, spy, stub
 from tests.features.scaling.test_facts import remember, unmanaged
@@ -109,7 +109,7 @@ def test_a_question_does_not_wait_for_a_slow_look_beyond_its_timeout(shop, scale
     looking = gevent.spawn(scaler.duty.step, "shop")
     gevent.sleep(0)
     with pytest.raises(DeadlineExceeded):
-        scaler.scaling_status_here("shop", None, None, None, timeout_s=0.001)
+        scaler.scaling_figures_here("shop", (), None, None, timeout_s=0.001)
     looking.kill()
 
 
@@ -155,46 +155,6 @@ def test_a_temporary_instance_retires_at_its_end_without_a_policy(shop, scaler):
     shop.mark("w1", until=NOW)
     scaler.scale("shop")
     assert shop.last_event().kind == "scaling.down"
-
-
-@pytest.mark.parametrize(
-    ("actions", "is_blind", "is_outdated"),
-    [
-        ([], False, False),
-        (["pause"], False, True),
-        (["pause"], True, False),
-        (["pause", "resume"], False, False),
-    ],
-)
-def test_an_earlier_branch_is_outdated_only_if_it_ignores_something(
-    shop, scaler, actions, is_blind, is_outdated
-):
-    policy = shop.operator.scaling.put("shop", {"max": 3}).record
-    for action in actions:
-        getattr(shop.operator.scaling, action)("shop")
-    shop.members.change("b2")
-    scaler.duty = double(Duty, in_charge=lambda _app: "b2")
-    reply = ScalingStatus(branch="b2", as_of=NOW, is_blind=is_blind)
-    stub(shop.members, "answer", side_effect=[NotSupported("Too old."), reply])
-    assert status(scaler).is_outdated is is_outdated
-    assert shop.members.forwarded[-1][2]["policy"] == policy
-
-
-def test_the_policy_that_an_earlier_branch_sends_with_its_question_applies(shop, scaler):
-    scaling = Scaling(standing=Bounds(min=3, max=3))
-    policy = shop.context.writes.policy_with(shop.records.app("shop"), SCALING, scaling)
-    reply = scaler.scaling_status_here("shop", policy, None, None, timeout_s=5.0)
-    assert [each.wanted for each in reply.groups] == [3]
-
-
-def test_an_earlier_branch_gets_no_policy_of_a_group_for_that_of_the_app(shop, scaler):
-    shop.operator.scaling.put_group("shop", ("orders",), {"max": 2})
-    shop.members.change("b2")
-    scaler.duty = double(Duty, in_charge=lambda _app: "b2")
-    reply = ScalingStatus(branch="b2", as_of=NOW)
-    stub(shop.members, "answer", side_effect=[NotSupported("Too old."), reply])
-    assert status(scaler).is_outdated
-    assert shop.members.forwarded[-1][2]["policy"] is None
 
 
 def test_a_group_that_nobody_asks_for_any_more_gives_up_its_share(shop, scaler):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cyme.errors import Conflict, InvalidRequest, NotFound, NotSupported
+from cyme.errors import Conflict, InvalidRequest, NotFound
 from cyme.models.application import Application, Declaration
 from cyme.models.branches import BranchInfo
 from cyme.models.names import direct_queue, stand_in_name
@@ -233,28 +233,6 @@ def test_the_next_branch_keeps_the_policy_of_a_group(three):
         look(house)
         three.gossip()
     assert [added(house) for house in three] == [[MAILS, MAILS]] * 3
-
-
-def test_an_older_branch_in_charge_is_named(town, monkeypatch):
-    town["b1"].declare("mails")
-    town["b1"].operator.scaling.put("shop", {"max": 2})
-    town.gossip()
-    older = town["b1"].service.scaler.duty.in_charge("shop")
-    (house,) = (each for each in town if each is not town[older])
-    forward = house.members.forward
-
-    def as_older(branch, call, *arguments, **options):
-        if call == "scaling_figures_here":
-            raise NotSupported("It does not know the call.")
-        return forward(branch, call, *arguments, **options)
-
-    monkeypatch.setattr(house.members, "forward", as_older)
-    assert not house.viewer.scaler.status("shop").obstacle
-    house.operator.scaling.put_group("shop", MAILS, {"max": 1})
-    assert (
-        f"branch {older} scales the app with an earlier"
-        in house.viewer.scaler.status("shop").obstacle
-    )
 
 
 def test_the_stand_in_of_a_release_is_no_worker_of_the_scaler(shop):

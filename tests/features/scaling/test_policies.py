@@ -4,12 +4,9 @@ from functools import partial
 
 import pytest
 
-from cyme.errors import Conflict, Forbidden, NotFound, PreconditionFailed, TooLarge
+from cyme.errors import Forbidden, NotFound, PreconditionFailed, TooLarge
 from cyme.features.scaling import use_cases
-from cyme.models.branches import BranchState
-from cyme.models.records import Broker
 from cyme.models.scaling import Pause
-from tests.doubles import stub
 
 ORDERS, MAIL = ("orders",), ("mail",)
 LATER, LATER_TEXT = 4_102_444_800.0, "2100-01-01 00:00:00 UTC"
@@ -56,15 +53,6 @@ def test_a_new_limit_for_pools_lowers_the_raised_ones(shop, put, limit, raised):
     shop.mark("w1", concurrency=8)
     put({"max": 4, "max_concurrency": limit})
     assert mark(shop).concurrency == raised
-
-
-def test_no_policy_begins_beside_a_branch_that_cannot_use_the_broker(shop, put):
-    stub(shop.context.find, "broker_of", return_value=Broker("sqs://"))
-    shop.members.change("b2", version="0.2.0")
-    with pytest.raises(Conflict, match=r"'b2' has Cyme 0\.2\.0"):
-        put({"max": 3})
-    shop.members.change("b2", state=BranchState.LEFT)
-    assert put({"max": 3}).created
 
 
 def test_the_policies_of_groups_are_limited_in_number(scaling, monkeypatch):

@@ -59,29 +59,19 @@ def test_a_holder_without_the_application_finds_a_branch_that_answers(three, run
         runs.send(run)
 
 
-@pytest.mark.parametrize(
-    ("call", "error", "stored"),
-    [("send_run_here", DeadlineExceeded, 0), ("find_application_here", NotSupported, 1)],
-)
-def test_sending_is_never_repeated_and_older_branches_get_the_stored_message(
-    three, run, call, error, stored
-):
-    def carry(branch, called, arguments):
-        if called == call:
+def test_sending_is_never_repeated(three, run):
+    def carry(branch, call, arguments):
+        if call == "send_run_here":
             calls.append(branch)
-            raise error("no")
-        return three.carry(branch, called, arguments)
+            raise DeadlineExceeded("no")
+        return three.carry(branch, call, arguments)
 
     calls, house = [], three["b1"]
     house.machine.missing.add("/shop")
     house.members.answer = carry
-    if stored:
-        assert house.service.application_runs.send(run).id == run.id
-    else:
-        with pytest.raises(error):
-            house.service.application_runs.send(run)
-        assert calls == ["b2"]
-    assert (len(house.tasks.prepared), senders(three)) == (stored, [])
+    with pytest.raises(DeadlineExceeded):
+        house.service.application_runs.send(run)
+    assert (calls, len(house.tasks.prepared), senders(three)) == (["b2"], 0, [])
 
 
 def test_the_event_leader_learns_of_a_declined_run(three, run):

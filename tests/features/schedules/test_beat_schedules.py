@@ -298,3 +298,11 @@ def test_a_schedule_that_goes_is_reported_once_as_refused_or_as_deleted(house):
     house.tasks.beat = beat_with(BeatEntry(name="odd", why="it runs once"))
     taken = [(each.name, each.done) for each in take_over(house)]
     assert taken == [("odd", "refused"), ("gone", "deleted")]
+
+
+def test_nothing_is_taken_over_while_a_branch_cannot_search_for_a_beat(house):
+    house.tasks.beat = beat_with(entry())
+    house.members.change("b2", version="0.7.0")
+    with pytest.raises(NotSupported, match="Finish the upgrade"):
+        take_over(house)
+    assert schedule(house) is None

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cyme.errors import NotSupported, Unavailable
+from cyme.errors import Unavailable
 from cyme.features.tasks import accounts as errors
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.monitoring.accounts.record import Accounts
@@ -51,17 +51,8 @@ def leader(town):  # noqa: F811
     return leader
 
 
-@pytest.mark.parametrize("is_old", [False, True])
-def test_another_branch_reads_the_errors_and_takes_them_over(town, leader, monkeypatch, is_old):  # noqa: F811
+def test_another_branch_reads_the_errors_and_takes_them_over(town, leader):  # noqa: F811
     other = next(house for house in town if house is not leader)
-    forward = other.members.forward
-
-    def to_old_branch(branch, call, *arguments, **more):
-        if is_old and call == "error_record_here":
-            raise NotSupported("It is too old.")
-        return forward(branch, call, *arguments, **more)
-
-    monkeypatch.setattr(other.members, "forward", to_old_branch)
     (pay,) = other.service.account_reports.of_app("shop", since=0.0)
     assert [each.exception for each in pay.kinds.values()] == ["KeyError()"]
     other.service.account_reports.take_over(["shop"])
@@ -135,11 +126,3 @@ def test_the_counts_of_workers_are_not_given_without_the_record(town, leader):  
     other = next(house for house in town if house is not leader)
     refuse(other, "error_record_here", Unavailable("It is busy."))
     assert other.service.account_reports.with_workers("shop", since=0.0) is None
-
-
-def test_an_earlier_cyme_has_no_counts_of_workers_unless_their_releases_are_known(town, leader):  # noqa: F811
-    other = next(house for house in town if house is not leader)
-    refuse(other, "worker_counts_here", NotSupported("It is too old."))
-    (pay,) = other.service.account_reports.with_workers("shop", since=0.0)
-    assert pay.workers == {}
-    assert "recent_tasks_here" not in {call for _, call in town.asked}

@@ -3,7 +3,6 @@
 import pytest
 
 from cyme.brokers.keys import broker_key
-from cyme.errors import NotSupported
 from cyme.greenlets.gather import for_all
 from cyme.models.records import Broker
 from cyme.monitoring.missing_periods import IN_FLIGHT_S, Reason, Span
@@ -11,7 +10,6 @@ from cyme.monitoring.task_charts import ChartFilter
 from cyme.peers.late_branches import late_branches
 from tests.controller.house import BROKER
 from tests.controller.town import Town, put
-from tests.doubles import stub
 from tests.monitoring.collecting import collector, judged
 from tests.monitoring.history.tasks import writer
 from tests.support import WALL_S
@@ -65,11 +63,6 @@ def test_a_listener_under_another_name_of_the_broker_leaves_no_gap(keeping):
     keeping["b1"].namespace_of.answer_with(lambda _key: broker_key(BROKER))
     history(keeping["b2"]).note_span(span(0, 500, broker=OTHER))
     assert missing(keeping) == []
-
-
-def test_a_gap_is_explained_by_a_branch_that_is_too_old_to_report(keeping):
-    stub(keeping["b1"].members, "answer", side_effect=NotSupported("It is too old."))
-    assert missing(keeping) == [(0, 500, "earlier-version")]
 
 
 def test_expired_time_is_missing_only_for_who_asks_for_it(keeping):

@@ -2,7 +2,6 @@
 
 import pytest
 
-from cyme.errors import NotSupported
 from cyme.models.branches import BranchState
 from cyme.monitoring.failure_groups import failure_id
 from cyme.monitoring.listing.filters import TaskCount, TaskFilter, WorkerLocation
@@ -48,23 +47,6 @@ def test_a_task_that_has_succeeded_since_is_no_longer_a_failure(town):
     assert [each.uuid for each in reports.up_to_date(before, failures, 5.0)] == ["b"]
 
 
-def test_the_list_of_an_earlier_cyme_is_filtered_again(town):
-    hear(town, 1, 2)
-    _, other = collector(town)
-
-    def as_earlier(branch, call, arguments):
-        if call == "find_tasks_here":
-            raise NotSupported("It is too old.")
-        if call == "recent_tasks_here":
-            arguments = {**arguments, "wanted": TaskFilter()}
-        return town.carry(branch, call, arguments)
-
-    other.members.answer = as_earlier
-    assert [
-        each.uuid for each in other.service.task_reports.recent(TaskFilter(text="u1", limit=1))
-    ] == ["u1"]
-
-
 def test_a_recent_success_is_found_without_the_branches_that_collect_nothing(town):
     leader = hear(town, 1)
     town.asked.clear()
@@ -74,7 +56,7 @@ def test_a_recent_success_is_found_without_the_branches_that_collect_nothing(tow
 
 @pytest.mark.parametrize(
     ("states", "calls"),
-    [(("SUCCESS",), {"count_tasks_here"}), (None, {"count_tasks_here", "find_tasks_here"})],
+    [(("SUCCESS",), {"task_counts_here"}), (None, {"task_counts_here", "find_tasks_here"})],
 )
 def test_a_count_of_successes_looks_for_no_later_rows(town, states, calls):
     leader = hear(town, 1)

@@ -4,7 +4,7 @@ import sqlite3
 
 import pytest
 
-from cyme.errors import DeadlineExceeded, NotFound, NotSupported, Unavailable
+from cyme.errors import DeadlineExceeded, NotFound, Unavailable
 from cyme.monitoring.failure_groups import failure_id
 from cyme.monitoring.history import search
 from cyme.monitoring.listing.filters import TaskCount, TaskFilter
@@ -75,6 +75,7 @@ def test_a_single_branch_searches_its_tasks_only_once(unwatched):
 
 
 def test_the_two_rounds_of_a_search_by_id_share_its_time(house):
+    stub(house.members, "answer", return_value=())
     ask = spy(house.peers, "ask_all")
     with pytest.raises(NotFound):
         house.service.task_reports.find("a", timeout_s=5.0)
@@ -100,13 +101,6 @@ def test_a_branch_that_was_slow_is_asked_once_more_for_a_task(shop):
     found = telemetry.known.find(["u1"], timeout_s=5.0)
     stub(telemetry.known, "find", side_effect=[DeadlineExceeded("The request timed out."), found])
     assert collector(shop)[1].service.task_reports.find("u1").state == "SUCCESS"
-
-
-def test_a_branch_that_is_too_old_for_a_search_by_id_is_not_waited_for(shop):
-    leader, other = collector(shop)
-    stub(leader.service.telemetry.known, "find", side_effect=NotSupported("It lacks the call."))
-    with pytest.raises(NotFound):
-        other.service.task_reports.find("u1")
 
 
 def test_a_slow_history_hides_no_task_in_memory_and_denies_no_other(shop, monkeypatch):
@@ -135,11 +129,9 @@ def test_an_answer_without_one_branch_is_known_to_be_incomplete(shop):
     assert reports.without_news(since) == set(), "the silent branch may have seen it"
 
 
-def test_scheduled_tasks_are_counted_by_a_call_that_an_earlier_cyme_refuses(shop):
+def test_scheduled_tasks_are_counted(shop):
     write(shop, task_event("received", has_eta=True, eta=WALL_S + 60), task_event("received", "u2"))
-    shop.asked.clear()
     assert shop["b1"].service.task_reports.count(TaskFilter(due_after=WALL_S)) == TaskCount(1)
-    assert {call for _, call in shop.asked} == {"task_counts_here"}
 
 
 def test_the_tasks_of_one_group_of_failures_are_listed_page_by_page(unwatched):

@@ -2,12 +2,10 @@ from itertools import chain
 
 import pytest
 
-from cyme.errors import NotSupported
 from cyme.monitoring.history import history as keeping
 from cyme.monitoring.listing import merging
 from cyme.monitoring.listing.filters import CURED, TaskFilter
 from cyme.monitoring.listing.orders import TaskOrder
-from cyme.monitoring.task_charts import ChartFilter
 from tests.controller.house import BROKER
 from tests.controller.town import Town
 from tests.monitoring.collecting import collector, judged, leave, task_event
@@ -108,22 +106,6 @@ def test_tasks_that_are_too_many_for_one_answer_come_in_several(town, monkeypatc
     found = pages(town["b2"], limit=15)
     assert list(chain(*found)) == [f"u{number}" for number in range(19, -1, -1)]
     assert len(found) > 2
-
-
-def test_a_branch_of_an_earlier_version_is_asked_as_it_knows(town):
-    listening = hear(town, 1, 2, 3)
-    _, other = collector(town)
-    carry = town.carry
-
-    def carry_as_before(branch, call, arguments):
-        if call in {"find_tasks_here", "task_series_here"}:
-            raise NotSupported("It is not a call that this branch performs.")
-        return carry(branch, call, arguments)
-
-    other.members.answer = carry_as_before
-    assert pages(other, names=("add",), until=WALL_S + 3) == [["u2", "u1"]]
-    assert other.service.task_charts.series(ChartFilter()) == ()
-    assert listening.service.task_charts.series(ChartFilter())
 
 
 def test_what_was_heard_since_it_was_written_counts(town):

@@ -10,7 +10,7 @@ from cyme.features.tokens.rules import LIFE_S_MAX, REMEMBERED_S, Purpose
 from cyme.models.access import Role
 from cyme.store.token_secrets import new_secret
 from tests.doubles import double
-from tests.features.tokens.test_tokens import issue, make_old, revoke, statuses, step
+from tests.features.tokens.test_tokens import issue, revoke, statuses, step
 
 
 @pytest.fixture
@@ -94,24 +94,3 @@ def test_a_token_is_revoked_once(town, house):
     assert (revoke(house), statuses(town, secret)) == ([], [401, 401])
     with pytest.raises(NotFound):
         revoke(house)
-
-
-def test_an_old_branch_is_searched_for_copies_only_after_a_change_or_a_restart(town, house):
-    def searches():
-        town.asked.clear()
-        step(house)
-        return town.asked.count(("b2", "tokens_here"))
-
-    make_old(town, "b2")
-    issue(house)
-    assert [searches(), searches()] == [1, 0]
-    town.change("b2", boot=99)
-    assert [searches(), searches()] == [1, 0]
-
-
-def test_the_own_tokens_of_an_old_branch_are_told_from_its_copies(town, house, tokens):
-    make_old(town, "b2")
-    for name in ("al", "zoe"):
-        town["b2"].kept_tokens.put(name, Role.VIEWER, None)
-    issue(house)
-    assert [each.name for _, each in tokens.of_branches()[0]] == ["al", "zoe"]

@@ -6,11 +6,9 @@ from cyme.errors import InvalidRequest, TooLarge
 from cyme.features.tokens import rules
 from cyme.models.access import Role
 from cyme.values import replace
-from tests.doubles import spy
 from tests.features.tokens.test_tokens import (  # noqa: F401 - a fixture
     issue,
     made_cluster,
-    make_old,
     restart,
     revoke,
     statuses,
@@ -40,43 +38,11 @@ def test_a_branch_that_is_behind_refuses_nothing_while_there_are_no_tokens(clust
     assert cluster["b1"].shared_tokens.refusal() == ""
 
 
-def test_without_tokens_no_branch_is_searched_for_copies(three, tmp_path):
-    restart(three["b1"], tmp_path)
-    make_old(three, "b2")
-    step(three["b1"])
-    assert "tokens_here" not in {call for _, call in three.asked}
-
-
 def test_a_branch_that_has_the_list_is_not_searched_for_copies(cluster):
     issue(cluster["b1"])
     cluster.asked.clear()
     step(cluster["b1"])
     assert "tokens_here" not in {call for _, call in cluster.asked}
-
-
-def test_the_end_of_a_token_without_copies_causes_no_search(cluster):
-    issue(cluster["b1"], life_s=60)
-    make_old(cluster, "b2")
-    step(cluster["b1"])
-    ask = spy(cluster["b1"].peers, "ask")
-    cluster["b1"].clock.advance(60)
-    step(cluster["b1"])
-    assert "tokens_here" not in {each.args[1].__name__ for each in ask.mock_calls}
-
-
-def test_a_branch_that_drops_the_details_of_a_token_has_confirmed_it(cluster):
-    def without_details(branch, call, arguments):
-        answer = cluster.carry(branch, call, arguments)
-        if call != "merge_tokens_here":
-            return answer
-        names = rules.without_details(answer.names)
-        return replace(answer, names=names, has_details=False, has_support=False)
-
-    house = cluster["b1"]
-    house.members.answer = without_details
-    issue(house)
-    assert house.shared_tokens.named("ann").tokens[0].makers
-    assert house.shared_tokens.lacking() == []
 
 
 def test_a_branch_without_the_role_support_keeps_a_viewer_and_takes_the_role_from_nobody(cluster):

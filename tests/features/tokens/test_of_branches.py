@@ -74,7 +74,6 @@ def test_only_administrators_manage_tokens_also_where_they_are_kept(town):
         (town["b1"].operator.cluster_tokens.issue_at, ("b1", "ci", Role.VIEWER)),
         (tokens.revoke, ("b1", "ci")),
         (tokens.tokens_here, ()),
-        (town["b1"].operator.cluster_tokens.put_token_here, ("ci", Role.VIEWER)),
         (tokens.revoke_token_here, ("ci",)),
     ):
         with pytest.raises(Forbidden):

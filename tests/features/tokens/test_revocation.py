@@ -7,8 +7,9 @@ from cyme.branch.tokens import TokenFile
 from cyme.errors import Conflict, InvalidRequest, NotFound, TooLarge, Unavailable
 from cyme.features.tokens import rules
 from cyme.features.tokens.rules import Purpose
-from cyme.models.access import Role, TokenInfo
+from cyme.models.access import Role, digest_of
 from cyme.models.branches import BranchState
+from cyme.values import replace
 from tests.api.branch import (
     ADMIN,
     made_branch,  # noqa: F401 - the fixture "branch"
@@ -16,7 +17,6 @@ from tests.api.branch import (
 from tests.features.tokens.test_tokens import (
     down,
     issue,
-    make_old,
     restart,
     revoke,
     status,
@@ -116,18 +116,6 @@ def test_an_expiry_spares_a_branchs_own_token_of_the_same_name(town, house):
     assert status(town["b2"], "own") == 200
 
 
-def test_the_copy_at_an_earlier_version_expires_beside_other_tokens(town, house, monkeypatch):
-    own = town["b2"].kept_tokens
-    listed = own.list
-    monkeypatch.setattr(own, "list", lambda: [TokenInfo("admin", Role.ADMIN, 7.0), *listed()])
-    make_old(town, "b2")
-    issue(house, life_s=1)
-    assert list(own.kept) == ["ann"]
-    house.clock.advance(2)
-    step(house)
-    assert list(own.kept) == []
-
-
 def test_a_revoked_token_is_not_found_at_the_branches_that_listed_it(house):
     made = house.admin.cluster_tokens.issue_at("b1", "ann", Role.VIEWER)
     house.admin.cluster_tokens.issue_at("b2", "ann", Role.VIEWER, secret=made.token)
@@ -184,4 +172,20 @@ def test_the_maker_learns_that_a_crowded_list_has_dropped_its_revoked_token(hous
     secret = issue(house)
     revoke(house)
     with pytest.raises(Conflict, match="revoked meanwhile"):
-        house.service.cluster_tokens.lacking(secret)
+        house.shared_tokens.token(digest_of(secret))
+
+
+def test_a_copy_from_before_an_upgrade_is_removed_when_its_original_expires(house):
+    issue(house, life_s=60)
+    own = house.kept_tokens
+    own.put("ann", Role.VIEWER, None)
+    [copy] = own.list()
+    [token] = house.shared_tokens.named("ann").tokens
+    copied = replace(token, copies=(("b1", copy.created_at),))
+    house.shared_tokens.take([rules.TokenName("ann", (copied,))])
+    step(house)
+    assert list(own.kept) == ["ann"]
+
+    house.clock.advance(60)
+    step(house)
+    assert list(own.kept) == []

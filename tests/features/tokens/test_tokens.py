@@ -13,7 +13,6 @@ from cyme.errors import (
     InvalidRequest,
     NotAuthenticated,
     NotFound,
-    NotSupported,
     OwnerUnreachable,
     StorageUnavailable,
     TooLarge,
@@ -92,18 +91,6 @@ def up(town, directory, *branches):
         town.cut.discard(each)
         town.change(each, state=BranchState.ALIVE, boot=town[each].peers.info(each).boot + 1)
         restart(town[each], directory)
-
-
-def make_old(town, old):
-    def answer(branch, call, arguments):
-        if branch == old and call == "merge_tokens_here" and old not in town.cut:
-            raise NotSupported("It does not know the call.")
-        if branch == old and call == "put_token_here":
-            return town[old].kept_tokens.put(*map(arguments.get, ("name", "role", "secret")))
-        return town.carry(branch, call, arguments)
-
-    for house in town:
-        house.members.answer = answer
 
 
 @pytest.fixture(name="cluster")
@@ -333,37 +320,6 @@ def test_the_copies_of_an_earlier_version_end_also_on_a_branch_that_was_down(clu
     issue(cluster["b1"], "carl")
     step(*cluster)
     assert status(cluster["b3"], again) == 200, "a later token of the branch is no copy"
-
-
-def test_a_branch_that_is_too_old_gets_a_copy_until_the_token_ends(cluster):
-    make_old(cluster, "b3")
-    old = cluster["b3"].kept_tokens.kept
-    secret = issue(cluster["b1"])
-    issue(cluster["b1"], "brief", life_s=60)
-    issue(cluster["b1"], "m4", Purpose.JOIN)
-    issue(cluster["b1"], "ci", app="shop")
-    assert (list(old), old["ann"].token) == (["ann", "brief"], secret)
-    assert cluster["b1"].service.cluster_tokens.lacking(secret) == []
-    assert revoke(cluster["b2"]) == []
-    assert list(old) == ["brief"]
-    issue(cluster["b2"])
-    step(cluster["b1"], cluster["b2"])
-    assert list(old) == ["brief", "ann"], "the revocation does not cover the new copy"
-    cluster["b2"].clock.advance(60)
-    step(cluster["b2"])
-    assert list(old) == ["ann"]
-
-
-def test_a_branch_that_is_too_old_loses_its_copy_when_it_returns(cluster):
-    make_old(cluster, "b3")
-    issue(cluster["b1"])
-    down(cluster, "b3")
-    assert revoke(cluster["b1"]) == ["b3"]
-    assert cluster["b1"].service.cluster_tokens.lacking(issue(cluster["b1"], "bob")) == ["b3"]
-    cluster.cut.clear()
-    cluster.change("b3", state=BranchState.ALIVE)
-    step(cluster["b2"])
-    assert not cluster["b3"].kept_tokens.kept
 
 
 def test_what_is_refused(cluster, monkeypatch):

@@ -13,7 +13,7 @@ from msgspec.structs import fields
 from cyme.hosting.cluster.codec import messages as rows
 from cyme.hosting.cluster.protocol.messages import Gossip, Heartbeat, Items, Message, Sender
 from cyme.models.member import Statement
-from cyme.models.records import Broker, Policy, Release, Schedule
+from cyme.models.records import Broker
 from cyme.models.records.sync_items import Item, key_of
 
 #: Machines differ, and the figure counts for each of several kinds of messages.
@@ -98,20 +98,7 @@ items: st.SearchStrategy[Item] = st.one_of(
 _MADE[rows.ITEM] = items
 _MADE[rows.KEY] = items.map(key_of)
 gossip_items = every(rows.GOSSIP_ITEM)
-
-
-def _age(item):
-    """Return what grows with items that fewer older branches know: they come last on the wire."""
-    return (
-        2 if rows._is_oddly_named(item) else {Schedule: 1, Release: 3, Policy: 3}.get(type(item), 0)
-    )
-
-
-_gossiped_items = tuples_of(gossip_items).map(
-    lambda drawn: tuple(sorted(drawn, key=lambda each: _age(each.item)))
-)
-_synced_items = tuples_of(items).map(lambda drawn: tuple(sorted(drawn, key=rows._is_oddly_named)))
-_special = {Gossip: {"gossip_items": _gossiped_items}, Items: {"items": _synced_items}}
+_special = {Gossip: {"gossip_items": tuples_of(gossip_items)}, Items: {"items": tuples_of(items)}}
 _messages = {row.cls: every(row, **_special.get(row.cls, {})) for row in rows.MESSAGES.values()}
 published: st.SearchStrategy[Message] = _messages[Heartbeat] | _messages[Gossip]
 directed: st.SearchStrategy[Message] = st.one_of(

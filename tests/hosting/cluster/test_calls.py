@@ -31,7 +31,7 @@ from cyme.models.records import (
     Stamp,
     WorkerSpec,
 )
-from cyme.models.status import ChangeState, InstanceState, InstanceStatus
+from cyme.models.status import InstanceState, InstanceStatus
 from cyme.models.tasks import TaskOutcome, TaskState
 from cyme.peers.remote import CALLS
 from tests.hosting.cluster import messages
@@ -237,7 +237,7 @@ def test_what_nobody_encodes_is_refused(plain, type_):
 def test_fields_that_are_not_known_are_ignored_and_missing_ones_have_their_defaults():
     later = {"$InstanceStatus": {"state": "running", "reason": "it answers", "more": [{}]}}
     assert decode(packed(later), InstanceStatus) == InstanceStatus(
-        state=InstanceState.RUNNING, reason="it answers", change=ChangeState.NONE, is_blocked=False
+        state=InstanceState.RUNNING, reason="it answers"
     )
 
 

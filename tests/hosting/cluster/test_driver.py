@@ -6,10 +6,9 @@ import gevent
 import pytest
 from gevent.event import Event
 
-from cyme.errors import Overloaded
+from cyme.errors import Overloaded, OwnerUnreachable
 from cyme.events.log import Journal
 from cyme.greenlets.rate_limit import RateLimit
-from cyme.hosting.cluster.clock_differences import AGE_S_MAX
 from cyme.hosting.cluster.codec import wire
 from cyme.hosting.cluster.codec.call_errors import decode_error
 from cyme.hosting.cluster.codec.calls import encode
@@ -25,7 +24,7 @@ from cyme.hosting.cluster.protocol.node import NodeSettings
 from cyme.hosting.cluster.protocol.ownership import REHOMED_MAX
 from cyme.hosting.cluster.protocol.ownership_policy import OwnershipPolicy
 from cyme.hosting.cluster.rpc import PERFORMING_MAX
-from cyme.models.branches import BranchVitals
+from cyme.monitoring.local_workers import LocalWorkers
 from cyme.peers.remote import CALLS, RemoteCall
 from cyme.store.records import RecordStore
 from cyme.values import replace
@@ -195,29 +194,6 @@ def test_what_was_written_by_a_wrong_clock_is_announced_anew_once_it_is_right(dr
     assert driver.node.cluster.app("wrong") == records.app("wrong")
 
 
-def test_a_branch_that_does_not_report_its_time_is_asked_for_it(driver, clock, links):
-    def answer(_endpoint, frames):
-        message = wire.unpack(frames, cluster=TAG, published=False)
-        if isinstance(message, Call) and message.method == "vitals_here":
-            vitals = BranchVitals(load=0.0, hub_lag_s=0.0, instances=0, as_of=right_s)
-            value = encode(vitals)
-            gevent.spawn(
-                _hear, driver, Answer(sender=sender("a"), id=message.id, ok=True, value=value)
-            )
-
-    links.send = answer
-    _hear(driver, hello("a"))
-    records, right_s, days_s = driver._records, clock.wall(), 40 * 24 * 3600.0
-    clock._wall_s += days_s
-    records.commit([replace(known.app("wrong"), stamp=records.next_stamp())], 1.0)
-    driver._stamp_anew()
-    assert records.app("wrong").stamp.time_ms > 1000 * (right_s + days_s) - 1000
-    clock._wall_s -= days_s
-    clock.advance(AGE_S_MAX)
-    driver._stamp_anew()
-    assert records.app("wrong").stamp.time_ms <= 1000 * clock.wall()
-
-
 def test_who_moves_an_instance_learns_why_it_did_not_come(driver):
     deleted = replace(known.instance("w1"), deleted=True)
     assert driver.take(deleted, timeout_s=5.0) == "it was deleted"
@@ -258,3 +234,32 @@ def test_a_branch_whose_heartbeats_do_not_arrive_is_unheard(driver, clock):
     clock.advance(HEARTBEATS_MISSING_AFTER_S + 1)
     driver.on_published(wire.pack(beat("a"), cluster=TAG))
     assert driver.unheard() == ["b"]
+
+
+def test_a_branch_before_0_7_is_refused_in_both_directions_and_stays_a_member(driver, links):
+    _hear(driver, hello("a", version="0.6.0"))
+    _hear(driver, _call(1, "vitals_here"))
+    asked = driver.call("a", "vitals_here", encode({}), timeout_s=0.1)
+    for answer in (asked, *links.answers):
+        error = decode_error(answer.value)
+        assert isinstance(error, OwnerUnreachable)
+        assert error.detail == (
+            "Upgrade or stop branch 'a': it runs Cyme 0.6.0, and branch 'me' works only with 0.7 "
+            "or later."
+        )
+    assert len(links.answers) == 1
+    assert driver.node.cluster.members["a"].present
+
+
+@pytest.mark.parametrize(
+    ("version", "method"), [("0.7.0", "vitals_here"), ("0.6.0", LocalWorkers.uptimes_here.__name__)]
+)
+def test_a_branch_of_0_7_and_the_search_for_an_earlier_worker_are_not_refused(
+    driver, links, monkeypatch, version, method
+):
+    monkeypatch.setitem(CALLS, method, double(RemoteCall, writes=False, arguments={}, required=()))
+    driver.serve(lambda *_, **__: None)
+    _hear(driver, hello("a", version=version))
+    _hear(driver, _call(1, method))
+    [answer] = eventually(lambda: links.answers)
+    assert answer.ok

@@ -6,7 +6,7 @@ import pytest
 from cyme.errors import InvalidRequest, ProtocolError
 from cyme.hosting.cluster.codec import calls, messages
 from cyme.hosting.cluster.codec.rows import converted
-from cyme.hosting.cluster.codec.wire import pack, unpack
+from cyme.hosting.cluster.codec.wire import unpack
 from cyme.hosting.cluster.protocol.messages import (
     GOSSIP_ITEMS_MAX,
     ITEMS_MAX,
@@ -20,7 +20,6 @@ from cyme.hosting.cluster.protocol.messages import (
     Heartbeat,
     Hello,
     Items,
-    Missed,
     Ping,
     Summaries,
     Welcome,
@@ -60,7 +59,6 @@ ORDER = {
     "Ping": "sender number target about",
     "Pong": "sender number about is_stale",
     "PingRequest": "sender number about",
-    "Missed": "sender first last",
     "Digest": "sender digest ages_s newer_digest release_digest extra_digest",
     "Buckets": "sender digests newer_digests release_digests extra_digests",
     "Summaries": "sender buckets summaries",
@@ -127,35 +125,6 @@ ODDLY_NAMED = (
 )
 
 
-def test_gossip_holds_nothing_that_older_branches_cannot_read():
-    gossip = Gossip(
-        sender=SENDER,
-        number=1,
-        gossip_items=tuple(
-            GossipItem("b", 1, number, item)
-            for number, item in enumerate(
-                [known.release(), known.policy(), known.schedule("s"), known.app("a"), *ODDLY_NAMED]
-            )
-        ),
-    )
-    _, _, gossiped, schedules, odd, releases = body(gossip)
-    assert [[item[3][0] for item in each] for each in (gossiped, schedules, odd, releases)] == [
-        ["a"],
-        ["c"],
-        ["i", "a", "c"],
-        ["r", "p"],
-    ]
-    again = unpack(pack(gossip, cluster=TAG), cluster=TAG, published=True)
-    assert set(again.gossip_items) == set(gossip.gossip_items)
-
-
-def test_a_sync_of_queues_that_only_applications_name_so_holds_up_nothing_in_older_branches():
-    message = items(ODDLY_NAMED[0], known.app("a"), *ODDLY_NAMED[1:])
-    _, others, _, odd = body(message)
-    assert [[letter for letter, _ in each] for each in (others, odd)] == [["a"], ["i", "a", "c"]]
-    assert set(read(message).items) == set(message.items)
-
-
 def test_what_has_no_row_cannot_be_part_of_a_message():
     for stranger in (object(), Caller(Role.ADMIN, "x"), BranchState):
         with pytest.raises(TypeError, match="cannot be part of a message"):
@@ -217,7 +186,6 @@ GOSSIP = Gossip(sender=SENDER, number=1, gossip_items=(GOSSIP_ITEM,))
         Hello(sender=SENDER, profile=PROFILE, checked=True),
         Welcome(sender=SENDER, admitted=True, statements=(STATEMENT,)),
         Ping(sender=SENDER, number=1, target="b2", about=STATEMENT),
-        Missed(sender=SENDER, first=1, last=2),
         Digest(sender=SENDER, digest=1, ages_s=(("b2", 1.0),)),
         Buckets(sender=SENDER, digests=(1,) * BUCKETS),
         Summaries(sender=SENDER, buckets=(1,), summaries=((KEY, 1),)),
@@ -341,3 +309,17 @@ def test_a_message_holds_so_much_and_no_more(most, message_of):
     assert read(message_of(most)) == message_of(most)
     with pytest.raises(ProtocolError):
         read(message_of(most + 1))
+
+
+def test_items_are_sent_in_one_field_and_read_from_those_that_0_7_fills():
+    kinds = [known.app("a"), known.schedule("s"), known.instance("w"), known.release()]
+    gossip_items = tuple(GossipItem("b", 1, number, item) for number, item in enumerate(kinds))
+    gossip = Gossip(sender=SENDER, number=1, gossip_items=gossip_items)
+    sender, number, sent = body(gossip)
+    of_0_7 = frames_of(gossip, [sender, number, *([each] for each in sent)])
+    assert unpack(of_0_7, cluster=TAG, published=True) == gossip
+
+    message = items(*kinds)
+    sender, sent, wanted = body(message)
+    of_0_7 = frames_of(message, [sender, sent[:2], wanted, sent[2:]])
+    assert unpack(of_0_7, cluster=TAG, published=False) == message

@@ -6,7 +6,7 @@ from unittest.mock import call
 import pytest
 
 from cyme.brokers.monitors import Brokers
-from cyme.errors import BrokerUnavailable, Conflict, NotSupported, OwnerUnreachable, Unavailable
+from cyme.errors import BrokerUnavailable, Conflict, OwnerUnreachable, Unavailable
 from cyme.features.releases.inquiries import Inquiries
 from cyme.features.releases.rules.blame import Health
 from cyme.features.releases.rules.fleet import BranchReport, CodeCheck
@@ -214,22 +214,19 @@ def test_the_new_code_is_reviewed_between_its_load_and_its_trial(
 
 
 @pytest.mark.parametrize(
-    ("error", "silent", "older", "version"),
+    ("error", "version"),
     [
-        (OwnerUnreachable, {"b2"}, set(), 1),
-        (NotSupported, set(), {"b2"}, 1),
-        (Conflict, {"b2"}, set(), 9),
+        (OwnerUnreachable, 1),
+        (Conflict, 9),
     ],
 )
-def test_a_branch_without_a_report_is_silent_too_old_or_ahead(
-    shop, driver, begin, rule, error, silent, older, version
-):
+def test_a_branch_without_a_report_is_silent_or_ahead(shop, driver, begin, rule, error, version):
     release = begin("first")
     later = replace(release, version=9, stamp=release.stamp.next(0, "b2"))
     shop.members.answer.side_effect = [error("No."), later]
     assert driven(shop, driver).version == version
     fleet = rule.call_args.args[1]
-    assert (fleet.silent, fleet.older) == (silent, older)
+    assert fleet.silent == {"b2"}
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ from functools import partial
 import gevent
 import pytest
 
-from cyme.errors import Conflict, DeadlineExceeded, NotSupported
+from cyme.errors import DeadlineExceeded
 from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding
 from cyme.hosting.deploys import gate as gates
 from cyme.models.application import Application
@@ -64,15 +64,6 @@ def test_callers_at_different_branches_get_different_numbers(town):
     assert len({driver(town, each) for each in town.houses}) == 1
 
 
-@pytest.mark.parametrize("changes", [{"bundle": "0123456789abcdef"}, {"worker_command": "work"}])
-def test_the_asked_branch_names_a_driver_that_lacks_a_feature(town, changes):
-    old = driver(town)
-    asked = next(name for name in town.houses if name != old)
-    town[asked].members.change(old, version="0.3.0")
-    with pytest.raises(Conflict, match=rf"'{old}' has Cyme 0\.3\.0.*Upgrade it first"):
-        deploy(town, asked, **changes)
-
-
 def test_the_next_branch_carries_a_release_on(town):
     deploy(town, pool="threads")
     dead = driver(town)
@@ -119,23 +110,6 @@ def test_a_moved_link_is_found_on_the_branches_that_have_it(town):
     release = deploy(town)
     assert release.before.links == (("/srv/43", "/srv/42"),)
     assert release.is_in_place, "the other machines have no link"
-
-
-def test_an_earlier_branch_neither_drives_nor_holds_a_release_up(town):
-    old, carry = driver(town), town.carry
-
-    def without_releases(branch, call, arguments):
-        if branch == old:
-            raise NotSupported(f"does not know the call {call}")
-        return carry(branch, call, arguments)
-
-    for house in town:
-        house.members.answer = without_releases
-    asked = next(name for name in town.houses if name != old)
-    deploy(town, asked, pool="threads")
-    done = driven(town[driver(town, asked)])
-    assert done.state is ReleaseState.DONE
-    assert f"the branches of w{old[1]} run an earlier Cyme" in done.reason
 
 
 def on_trial(town, **options):
@@ -367,12 +341,6 @@ def test_a_cut_off_worker_that_is_older_than_a_deploy_is_behind(
     behind = {f"w{gone[1]}"} if is_behind else set()
     assert (done.state, set(done.behind or ())) == ("done", behind)
     assert house.service.release_lists.out_of_reach(done) == behind
-
-
-def test_a_strict_deploy_is_refused_beside_a_branch_that_knows_no_doubts(town):
-    town["b1"].members.change("b2", version="0.4.0")
-    with pytest.raises(Conflict, match="cannot drive a strict deploy"):
-        town["b1"].admin.hosting.releases.deploy("shop", {}, RolloutOptions(is_strict=True))
 
 
 def test_a_branch_that_is_cut_off_passes_no_verdict(town, monkeypatch):

@@ -7,7 +7,6 @@ from cyme.errors import (
     DeadlineExceeded,
     Forbidden,
     InvalidRequest,
-    NotSupported,
     OwnerUnreachable,
     PreconditionFailed,
 )
@@ -59,11 +58,6 @@ def test_only_an_admin_undoes_parameters_of_a_later_version(shop):
         shop.operator.hosting.releases.roll_back("shop")
 
 
-def test_an_earlier_branch_that_has_left_does_not_prevent_a_strict_deploy(shop, releases):
-    shop.members.change("b2", version="0.4.0", state=BranchState.LEFT)
-    assert releases.deploy("shop", {}, RolloutOptions(is_strict=True)).is_strict
-
-
 @pytest.mark.parametrize(
     ("changes", "waived", "is_in_place"),
     [({}, None, True), ({"pool": "solo"}, None, False), ({"broker": RABBIT}, (STRANDING,), False)],
@@ -84,7 +78,6 @@ def test_a_dry_run_shows_the_release_and_writes_nothing(
     [
         (CodeCheck(has_ended=True, error="KeyError"), "does not load on branch b2: KeyError"),
         (OwnerUnreachable("Away."), "has not loaded on b2 yet"),
-        (NotSupported("Too old."), "None"),
     ],
 )
 def test_a_dry_run_reports_how_the_code_loads_on_other_branches(shop, releases, reply, words):
@@ -92,7 +85,7 @@ def test_a_dry_run_reports_how_the_code_loads_on_other_branches(shop, releases, 
 
     def forward(_branch, call, _arguments, *, timeout_s):
         if call != "check_code_here":
-            raise NotSupported("Too old.")
+            raise OwnerUnreachable("Away.")
         return check(timeout_s)
 
     shop.members.change("b2")
@@ -159,14 +152,6 @@ def test_a_restore_undoes_all_later_releases(shop, releases, history):
     assert release.warnings == tuple(f"A rollback does not undo 'migrate {n}'." for n in (3, 2))
 
 
-def test_a_driver_that_cannot_restore_is_explained(shop, releases):
-    shop.members.change("b2")
-    shop.service.hosting.release_driver.duty.in_charge = lambda _app: "b2"
-    stub(shop.members, "answer", side_effect=NotSupported("Too old."))
-    with pytest.raises(Conflict, match=r"needs Cyme 0\.5"):
-        releases.restore("shop", 1)
-
-
 @pytest.mark.parametrize(
     ("action", "arguments"), [("deploy", ({}, USUAL)), ("roll_back", ()), ("restore", (1,))]
 )
@@ -186,18 +171,11 @@ def test_the_release_of_a_stopped_app_waits_for_its_command(shop, releases):
     assert (release.state, release.version) == (ReleaseState.CHECKING, 1)
 
 
-@pytest.mark.parametrize(
-    ("changes", "error", "words"),
-    [
-        ({"colour": "red"}, InvalidRequest, "colour"),
-        ({"worker_command": "shop work"}, Conflict, "Upgrade it first"),
-    ],
-)
-def test_a_deploy_that_cannot_work_is_not_sent_to_its_driver(shop, releases, changes, error, words):
-    shop.members.change("b2", version="0.3.0")
+def test_a_deploy_that_cannot_work_is_not_sent_to_its_driver(shop, releases):
+    shop.members.change("b2")
     shop.service.hosting.release_driver.duty.in_charge = lambda _app: "b2"
-    with pytest.raises(error, match=words):
-        releases.deploy("shop", changes, USUAL)
+    with pytest.raises(InvalidRequest, match="colour"):
+        releases.deploy("shop", {"colour": "red"}, USUAL)
     assert shop.members.forwarded == []
 
 

@@ -4,7 +4,6 @@ from itertools import count
 
 import pytest
 
-from cyme.errors import NotSupported
 from cyme.models.records import ReleaseState
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.models.workers import WorkerProgress
@@ -88,25 +87,3 @@ def test_a_task_that_polls_without_end_fails_a_deploy(trial):
         assert trial.after(15.0).state is ReleaseState.FIRST
     trial.run(9, "retried", retries=10)
     assert "only retries poll" in trial.after(15.0).reason
-
-
-def test_the_rows_of_an_earlier_cyme_give_the_counts_and_the_durations(trial, monkeypatch):
-    other = next(house for house in trial.town if house is not trial.leader)
-    forward = other.members.forward
-
-    def to_old_branch(branch, call, *arguments, **more):
-        if call in {"worker_counts_here", "error_record_here"}:
-            raise NotSupported("It is too old.")
-        return forward(branch, call, *arguments, **more)
-
-    monkeypatch.setattr(other.members, "forward", to_old_branch)
-    began_at = other.clock.wall()
-    trial.run(2, "failed", exception="KeyError()")
-    trial.run(1, "retried")
-    worker = trial.node.partition("@")[0]
-    (account,) = other.service.account_reports.with_workers(
-        "shop", since=0.0, workers=(worker,), release_of=lambda task: int(task.at >= began_at)
-    )
-    totals = [account.workers[worker, release].within(0.0) for release in (0, 1)]
-    assert [(each.ended, each.failed, each.retried) for each in totals] == [(5, 0, 0), (2, 2, 1)]
-    assert sum(runs for it in account.periods for runs in it.work.other_durations.values()) == 8

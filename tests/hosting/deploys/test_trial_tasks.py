@@ -128,14 +128,6 @@ def test_the_gate_is_not_among_the_tasks_of_a_trial(trial):
     assert (work.tasks, work.running) == ([], [])
 
 
-def test_a_row_of_an_earlier_version_gets_the_release_that_its_worker_had(shop, trial):
-    shop.release(1, created_at=NOW - 900, updated_at=NOW - 800)
-    trial.compare()
-    release_of = trial.accounts.with_workers.call_args.kwargs["release_of"]
-    tasks = (TaskSighting(uuid="1", instance="w1", at=NOW - age_s) for age_s in (10, 60))
-    assert list(map(release_of, tasks)) == [2, 1]
-
-
 def test_a_slow_task_is_compared_with_old_code_that_was_not_rolled_back(shop, trial, monkeypatch):
     monkeypatch.setattr(TrialWork, "slow_tasks", lambda _work: ["pay"])
     shop.release(

@@ -3,18 +3,14 @@
 import subprocess
 import sys
 
-import msgspec
 import pytest
 from uv import find_uv_bin
 
 from cyme.application.known import KnownApplications
 from cyme.controller.use_cases import Context
 from cyme.hosting.shipping.duty import Builder
-from cyme.hosting.shipping.locks import Lock
 from cyme.hosting.shipping.programs import BuildFailed
 from cyme.hosting.shipping.transfer import Transfers
-from cyme.models.branches import BranchInfo
-from cyme.models.bundles import parts_of
 from cyme.models.records import WorkerSpec
 from tests import package_index
 from tests.doubles import double
@@ -155,20 +151,13 @@ def test_a_build_command_begins_afresh_and_changes_no_other_bundle(site):
     assert site.directories.written_in(second.name) == ["invoice"]
 
 
-def test_a_build_command_runs_with_an_own_interpreter_and_never_on_an_earlier_branch(site):
+def test_a_build_command_runs_with_an_own_interpreter(site):
     site.changes = {"python": sys.executable, "workdir": "/bundle/api"}
     bundle = site.ship(
         {"api/build.py": "import celery; open('made', 'x')"}, build="python build.py"
     )
     assert (bundle / "api/made").exists()
     assert site.directories.is_ready(bundle.name)
-    with pytest.raises(msgspec.ValidationError):  # as 0.4 reads it
-        msgspec.json.decode(site.blobs.path(parts_of(bundle.name)[1]).read_bytes(), type=Lock)
-    site.peers = [
-        double(BranchInfo, id="old", version="0.4.0", is_absent=False, knows_build_options=False)
-    ]
-    with pytest.raises(BuildFailed, match=r"old has Cyme 0\.4\.0, which lacks --build"):
-        site.ship({})
 
 
 def test_a_lock_that_cyme_does_not_understand_is_read_by_its_tool(site, monkeypatch):

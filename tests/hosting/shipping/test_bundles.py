@@ -4,6 +4,7 @@ import errno
 from contextlib import nullcontext
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 from gevent.event import Event
 from msgspec import structs
@@ -14,12 +15,12 @@ from cyme.formats.archives import ARCHIVE_BYTES_MAX
 from cyme.hosting.shipping import use_cases
 from cyme.hosting.shipping.blobs import Blobs
 from cyme.hosting.shipping.directories import BundleDirectories
+from cyme.hosting.shipping.locks import Lock
 from cyme.hosting.shipping.programs import BuildFailed
 from cyme.hosting.shipping.resolving import NO_LOCK
 from cyme.hosting.shipping.tools import Tools
 from cyme.hosting.shipping.transfer import Transfers
 from cyme.hosting.shipping.use_cases import RESOLUTIONS_MAX, Bundles, Resolution
-from cyme.models.branches import BranchState
 from cyme.models.bundles import StepState
 from cyme.models.requests.bundles import Choices
 from cyme.values import replace
@@ -121,20 +122,6 @@ def test_a_failure_is_reported_and_not_remembered(bundles, parts, error, log):
     assert make(bundles) == PLAIN
 
 
-@pytest.mark.parametrize(
-    ("is_beyond", "end"), [(False, "Upgrade it first"), (True, "--requirements")]
-)
-def test_a_present_branch_that_could_not_build_the_bundle_fails_it(
-    shop, bundles, parts, is_beyond, end
-):
-    shop.members.change("b2", version="0.4.0")
-    assert make(bundles) == PLAIN
-    parts.lock.return_value = structs.replace(LOCK, is_beyond_0_4=is_beyond)
-    assert make(bundles).detail.endswith(end)
-    shop.members.change("b2", state=BranchState.LEFT)
-    assert make(bundles).state is StepState.DONE
-
-
 def test_equal_requests_share_a_resolution_and_too_many_others_are_refused(
     bundles, parts, monkeypatch
 ):
@@ -158,3 +145,10 @@ def test_an_app_keeps_the_patterns_that_its_archive_was_packed_with(
     assert bundles.included("new-app", caller=ADMIN) == []
     parts.transfers.fetch.side_effect = BuildFailed("Lost.")
     assert bundles.included("blog", caller=ADMIN) is None
+
+
+def test_a_lock_that_0_7_has_stored_is_read(tmp_path):
+    fields = msgspec.to_builtins(LOCK) | {"is_beyond_0_4": True}
+    fields["format"] += " with options"
+    (tmp_path / "lock").write_bytes(msgspec.json.encode(fields))
+    assert Lock.read(tmp_path / "lock") == LOCK

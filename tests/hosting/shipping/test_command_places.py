@@ -30,10 +30,9 @@ def test_the_named_branch_or_that_of_a_worker_is_asked_once(house, instance, nam
     assert [each.args[0] for each in house.members.answer.mock_calls] == [asked]
 
 
-def test_an_unknown_an_absent_and_an_old_branch_are_not_asked(house):
+def test_an_unknown_and_an_absent_branch_are_not_asked(house):
     house.members.change("b2", state=BranchState.FAILED)
-    house.members.change("b3", version="0.3.0")
-    for branch, words in {"b9": "b9", "b2": "is away", "b3": "Upgrade it"}.items():
+    for branch, words in {"b9": "b9", "b2": "is away"}.items():
         with pytest.raises((NotFound, Conflict), match=words):
             house.admin.hosting.commands.start("shop", MIGRATE, branch)
     with pytest.raises(OwnerUnreachable, match="before you repeat it"):

@@ -108,7 +108,6 @@ def test_packages_from_git_and_from_a_path(read, tmp_path, file):
     it = read({file: SOURCES[file]})
     assert it.requirements == ["a @ git+ssh://git@example.org/a.git@1f", "-e ./b"]
     assert absent_paths(tmp_path, it) == ["./b"]
-    assert it.is_beyond_0_4 is (file != "pdm.lock")
 
 
 @pytest.mark.parametrize(

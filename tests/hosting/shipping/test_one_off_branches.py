@@ -42,13 +42,9 @@ def test_a_command_needs_a_branch_that_could_run_the_app(shop):
         start(shop, branch="b9")
 
 
-@pytest.mark.parametrize(
-    ("change", "words"),
-    [({"state": BranchState.LEFT}, "is away"), ({"version": "0.4.0"}, "Upgrade")],
-)
-def test_a_named_branch_that_is_unable_is_not_replaced(shop, change, words):
-    shop.members.change("b2", **change)
-    with pytest.raises(Conflict, match=words):
+def test_a_named_branch_that_is_away_is_not_replaced(shop):
+    shop.members.change("b2", state=BranchState.LEFT)
+    with pytest.raises(Conflict, match="is away"):
         start(shop, branch="b2")
 
 

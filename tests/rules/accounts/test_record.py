@@ -7,8 +7,8 @@ import pytest
 from cyme.models.records import ReleaseState
 from cyme.models.task_events import TaskEvent, TaskEventKind, call_in
 from cyme.monitoring.accounts import record
-from cyme.monitoring.accounts.endings import ending_of_event, ending_of_row
-from cyme.monitoring.accounts.kinds import LOST, Nature, nature_of
+from cyme.monitoring.accounts.endings import ending_of_event
+from cyme.monitoring.accounts.kinds import Nature, nature_of
 from cyme.monitoring.accounts.periods import PARTS_MAX, PERIODS_MAX, joined
 from cyme.monitoring.failure_groups import grouped, release_behind
 from cyme.monitoring.performance.runs import Series
@@ -138,12 +138,6 @@ def test_a_retry_has_the_place_of_its_error():
 
 def row(**fields):
     return TaskSighting(**{"uuid": "a", "name": "pay", "app": "shop", "at": 1.0} | fields)
-
-
-def test_a_row_gives_the_ending_of_its_task():
-    unknown = row(name="", state="FAILURE", exception="NotRegistered('mail')")
-    assert ending_of_row(unknown, 3).series == ("shop", "mail", 3)
-    assert ending_of_row(row(state="LOST", exception="its worker ended"), 3).exception == LOST
 
 
 def test_a_group_of_failures_names_the_release_that_brought_it():

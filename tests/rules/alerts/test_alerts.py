@@ -2,9 +2,9 @@ import pytest
 
 from cyme.features.alerts.rules import firing as rules
 from cyme.features.alerts.rules.firing import DELAYS, FLAP_FACTOR_MAX, FLAP_S, AlertBook, Unseen
-from cyme.features.diagnosis.rules.compatibility import findings_behind
 from cyme.models.alerts import Alert, AlertKey, AlertKind
 from cyme.values import asdict, replace
+from tests.rules.diagnosis.from_alerts import findings_behind
 
 WALL = 1_700_000_000.0
 DEEP = AlertKey(AlertKind.QUEUE_DEEP, "tasks", "shop")

@@ -8,7 +8,6 @@ from cyme.features.alerts.rules.incidents import Incidents, stable_key
 from cyme.features.diagnosis.rules.findings import Cause
 from cyme.features.diagnosis.rules.observations import observed
 from cyme.models.alerts import Alert, AlertKind
-from cyme.models.branches import BranchInfo
 from cyme.values import replace
 
 ALERT = Alert(
@@ -32,12 +31,6 @@ def test_a_failed_branch_keeps_its_shared_id_as_its_key():
     assert (failed.dedup_key, full.dedup_key) == (failed.id, "k")
     book.see(findings[:1], lambda _key: Unseen.OVER, now=1.0, wall=1.0)
     assert (book.is_met(failed.key), book.is_met(full.key)) == (True, False)
-
-
-def test_only_later_versions_know_keys():
-    versions = ("0.4.1", "0.5.0", "0.6.0", "0.7.0")
-    known = [it for it in versions if BranchInfo(id="b", version=it).knows_alert_keys]
-    assert known == ["0.7.0"]
 
 
 def test_a_resolution_waits_for_the_last_alert_with_its_key(monkeypatch):

@@ -5,7 +5,7 @@ import pytest
 from cyme.hosting.cluster.protocol import membership, peers
 from cyme.hosting.cluster.protocol.actions import Examine
 from cyme.hosting.cluster.protocol.membership import GONE_S
-from cyme.hosting.cluster.protocol.messages import Farewell, Items, Pong
+from cyme.hosting.cluster.protocol.messages import Farewell, Pong
 from cyme.hosting.cluster.protocol.ownership_policy import OwnershipPolicy, Verdict
 from cyme.values import replace
 from tests.rules import records
@@ -158,17 +158,6 @@ def test_a_restored_branch_does_not_wait_for_the_owners_in_its_records(is_restor
     known = [records.app(), *(instance(f"w{n}", home=f"lost{n}") for n in range(3))]
     me = network.add("me", records=known, is_restored=is_restored)
     assert network.until(lambda: len(me.did(Examine)) == 3, 200) == pytest.approx(wait_s, abs=2)
-
-
-@pytest.mark.parametrize(("version", "sent"), [("0.4.0", ["had"]), ("0.5.0", ["had", "other"])])
-def test_an_earlier_version_gets_only_the_old_tombstones_that_it_needs(version, sent):
-    deleted = [instance(name, deleted=True) for name in ("had", "other")]
-    me = Network().add("me", records=deleted, is_old=lambda record: record.deleted)
-    me.hear(hello("b", version=version))
-    wanted = (("instance", "had"), ("instance", "other"))
-    asked = Items(sender=sender("b"), items=(instance("had"),), wanted=wanted)
-    [answer] = messages(Items, me.hear(asked))
-    assert [each.name for each in answer.items] == sent
 
 
 def test_stale_branches_wait_for_one_that_has_kept_running():

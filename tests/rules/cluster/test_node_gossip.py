@@ -5,7 +5,7 @@ from collections import Counter
 import pytest
 
 from cyme.hosting.cluster.protocol.actions import Publish, Send
-from cyme.hosting.cluster.protocol.messages import Digest, Gossip, Missed, Pong
+from cyme.hosting.cluster.protocol.messages import Digest, Gossip, Pong
 from cyme.models.records.sync_items import key_of
 from cyme.values import replace
 from tests.rules.cluster import known
@@ -78,17 +78,16 @@ def test_a_difference_that_stays_is_looked_at_once():
         network.run(0.6)
     assert len(me.sent(Digest, began)) == 2
     me.overhear(replace(beat("stranger"), digest=4))
-    me.hear(Missed(sender=sender("a"), first=1, last=2))  # as older branches ask
     network.run(0.6)
-    assert len(me.sent(Digest, began)) == 3
+    assert len(me.sent(Digest, began)) == 2
 
 
 def test_branches_that_may_know_more_are_asked_in_turn():
     network, me = lone("a", "b")
     network.run(1.0)
     began = network.now
-    for branch in ("a", "b", "a"):
-        me.hear(Missed(sender=sender(branch), first=1, last=1))
+    for branch in ("a", "a", "b", "b", "a"):
+        me.overhear(replace(beat(branch), digest=1))
     network.run(1.0)
     asked = [send.endpoint for send in me.did(Send, began) if isinstance(send.message, Digest)]
     assert asked == [calls_at("a"), calls_at("b")]

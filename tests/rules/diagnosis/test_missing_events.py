@@ -3,7 +3,6 @@
 import pytest
 
 from cyme.features.diagnosis.rules.catalogue import alert_of
-from cyme.features.diagnosis.rules.compatibility import as_received, for_any_release
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.findings import LATELY_S, Cause, Finding
 from cyme.features.diagnosis.rules.silence import rests_on_gap
@@ -62,9 +61,6 @@ def test_the_report_of_an_outbox_gives_the_cause_and_the_numbers():
         "the error is: NOPERM",
     ]
     assert alert_of(finding) == AlertKey(AlertKind.EVENTS_MISSING, "shop", "shop")
-    sent = for_any_release(diagnosis)
-    assert sent.findings[0].cause is not Cause.EVENTS_MISSING
-    assert as_received(sent).findings == (finding,)
 
 
 def test_a_worker_whose_events_are_off_is_a_note():

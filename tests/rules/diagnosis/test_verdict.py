@@ -2,14 +2,9 @@
 
 import pytest
 
-from cyme.features.diagnosis.rules.catalogue import alert_reason, by_alert
+from cyme.features.diagnosis.rules.catalogue import alert_of, alert_reason, by_alert
 from cyme.features.diagnosis.rules.cluster import ClusterFacts, with_cluster
-from cyme.features.diagnosis.rules.compatibility import (
-    as_received,
-    findings_behind,
-    for_any_release,
-)
-from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding
+from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding, together
 from cyme.features.diagnosis.rules.inputs import WorkerFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.alerts import Alert, AlertKind
@@ -17,6 +12,7 @@ from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.status import InstanceState
 from cyme.values import replace
 from tests.rules.diagnosis.builders import supervised
+from tests.rules.diagnosis.from_alerts import findings_behind
 
 
 def verdict(*of_brokers, alerts=(), **facts):
@@ -104,11 +100,10 @@ def test_a_branch_that_does_not_answer_leaves_the_diagnosis_incomplete():
         (AlertKind.MEMORY_GROWING, "cyme restart w1"),
     ],
 )
-def test_the_alert_of_an_earlier_branch_is_a_finding_while_it_lasts(kind, command):
+def test_the_finding_behind_an_alert_has_a_command(kind, command):
     (found,) = verdict(alerts=(alert(kind),)).findings
     assert found.command == command
     assert "w1" in found.reason
-    assert not verdict(alerts=(alert(kind, holds=False),)).stuck
 
 
 def test_a_reason_that_is_a_question_gets_no_full_stop():
@@ -160,28 +155,6 @@ def test_findings_raise_one_alert_for_each_kind_and_subject():
     ]
 
 
-def test_a_newer_cause_travels_beside_one_that_the_release_before_knows():
-    causes_sent = (Cause.MESSAGE_REFUSED, Cause.SLOTS_BUSY)
-    found = Diagnosis(findings=tuple(Finding(cause=each, reason="r") for each in causes_sent))
-    sent = for_any_release(found)
-    assert causes(sent) == [Cause.TASK_NOT_REGISTERED, Cause.SLOTS_BUSY]
-    assert as_received(sent) == found
-    later = Diagnosis(findings=(replace(sent.findings[0], newer_cause="not-invented-yet"),))
-    assert causes(as_received(later)) == [Cause.TASK_NOT_REGISTERED]
-
-
-def test_the_diagnosis_of_an_earlier_branch_is_not_taken_for_an_empty_check():
-    of_earlier = as_received(Diagnosis())
-    assert of_earlier.verdict(has_muted=False) == (
-        "Nothing is stuck, but an earlier version of Cyme, which knows fewer causes, has checked "
-        "1 broker. That version does not count what it has checked."
-    )
-    of_later = as_received(for_any_release(Diagnosis()))
-    assert (
-        of_later.verdict(has_muted=False) == "Cyme has no finding. No queue or worker was checked."
-    )
-
-
 @pytest.mark.parametrize("action", RemedyAction)
 def test_each_action_has_a_command(action):
     assert Remedy(action, instances=("w1",), task="t1", size=2).command.startswith("cyme ")
@@ -208,3 +181,16 @@ def test_what_only_waits_for_an_unusable_broker_is_no_second_finding(cause, stat
 
     assert [each.instances for each in with_broker("mq")] == [(), ("w2",)]
     assert len(with_broker("other")) == len(with_broker("mq", replace(outage, queue="q"))) == 5
+
+
+def test_a_cause_that_0_7_sends_as_another_is_restored():
+    sent = Finding(cause=Cause.TASK_NOT_REGISTERED, newer_cause="message-refused", reason="r")
+    assert sent == Finding(cause=Cause.MESSAGE_REFUSED, reason="r")
+
+
+def test_the_cause_of_a_later_version_comes_last_and_raises_no_alert():
+    later = Finding(cause=Cause.read("not-invented-yet"), reason="r")
+    known = Finding(cause=Cause.MESSAGE_REFUSED, reason="r")
+    whole = together([Diagnosis(findings=(later, known))])
+    assert causes(whole) == ["message-refused", "not-invented-yet"]
+    assert alert_of(later) is None

@@ -5,7 +5,6 @@ import pytest
 from cyme.features.alerts.rules.firing import AlertBook, Unseen
 from cyme.features.diagnosis.rules.catalogue import CATALOGUE
 from cyme.features.diagnosis.rules.cluster import ClusterFacts, with_cluster
-from cyme.features.diagnosis.rules.compatibility import findings_behind
 from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding, subjects_of
 from cyme.features.diagnosis.rules.observations import WORDS, observed
 from cyme.features.diagnosis.rules.scope import Scope
@@ -65,13 +64,6 @@ def test_an_alert_lasts_and_is_muted_with_its_finding(finding):
     mutes = [Mute(cause=finding.cause, subject=subjects_of(finding)[0])]
     assert mutes_of(finding, mutes)
     assert marked([alert], [finding], mutes)[0].is_muted
-
-
-@pytest.mark.parametrize("cause", WORDS)
-def test_an_earlier_branch_reports_the_same_finding_as_an_alert(cause):
-    [alert] = lasted(own(cause)).firing()
-    assert (alert.subject, alert.reason) == (SUBJECTS[WORDS[cause].about], "so")
-    assert list(findings_behind([alert])) == [own(cause)]
 
 
 @pytest.mark.parametrize("cause", WORDS)

@@ -36,11 +36,6 @@ def test_a_page_ends_where_a_branch_has_more_tasks_than_it_returned():
     assert listed(TaskFilter(), cut, whole) == ["new"]
 
 
-def test_a_filter_that_an_earlier_branch_ignores_is_applied_again():
-    part = found_tasks([seen("a", at=2.0, release="v2"), seen("b", at=1.0)], is_whole=True)
-    assert listed(TaskFilter(releases=("v2",)), part) == ["a"]
-
-
 def test_an_attempt_is_not_outdated_by_a_retry_that_has_not_ended():
     task = seen(state="STARTED", started_at=1.0)
     assert not is_outdated(task, seen(state="STARTED", retries=1, at=5.0))

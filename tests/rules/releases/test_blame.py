@@ -49,7 +49,7 @@ def test_a_finding_from_before_or_of_another_app_fails_nothing():
     assert not fault(found(), waived=(STRANDING,))
 
 
-def test_only_the_record_shows_the_age_of_an_earlier_branchs_finding():
+def test_only_the_record_shows_the_age_of_a_finding_without_a_start():
     assert not fault(found(since=None))
     assert fault(found(since=None), known_findings=())
 

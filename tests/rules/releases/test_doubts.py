@@ -4,7 +4,6 @@ import pytest
 
 from cyme.features.releases.rules.errors import ErrorVerdict
 from cyme.features.releases.rules.rollout import next_step
-from cyme.models.branches import BranchInfo
 from cyme.values import replace
 from tests.rules.releases.samples import change, deploy
 from tests.rules.releases.test_blame import last
@@ -69,10 +68,3 @@ def test_one_killed_worker_is_a_doubt_and_its_second_end_a_fault():
     release = next_step(release, fleet())  # its branch has forgotten the failure
     assert next_step(release, fleet()).has_passed
     assert next_step(release, fleet(w2=killed)).state is REVERTING
-
-
-def test_a_branch_knows_doubts_from_version_0_5():
-    versions = ("0.3.0", "0.4.0", "0.5.0", "0.40.0")
-    knows = [BranchInfo(id="b1", version=each).knows_doubts for each in versions]
-    assert knows == [False, False, True, True]
-    assert knows == [BranchInfo(id="b1", version=each).knows_build_options for each in versions]

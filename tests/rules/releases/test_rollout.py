@@ -26,10 +26,10 @@ def ran(ended, **more):
 BUSY = ran(20, failed=1)
 
 
-def fleet(*, checks=None, gate=None, tasks=None, without=(), own=None, without_groups=(), **more):
+def fleet(*, checks=None, gate=None, tasks=None, without=(), own=None, **more):
     """Return a fleet in which every worker is up, except for what ``more`` says by its name."""
     workers = {name: WorkerProgress(instance=name, **more.pop(name, UP)) for name in OWNERS}
-    unheard = {*without, *more.get("silent", ()), *more.get("older", ())}
+    unheard = {*without, *more.get("silent", ())}
     return Fleet(
         driver="b1",
         instances=[
@@ -43,7 +43,6 @@ def fleet(*, checks=None, gate=None, tasks=None, without=(), own=None, without_g
                 check=(checks or {}).get(branch, LOADED),
                 workers=tuple(each for name, each in workers.items() if OWNERS[name] == branch),
                 gate=gate or GateRun(),
-                knows_groups=branch not in without_groups,
             )
             for branch in {"b1", "b2"} - unheard
         },
@@ -82,7 +81,6 @@ def test_code_that_hangs_while_it_loads_fails_a_deploy_and_only_delays_a_change(
     [
         ({}, "w2"),
         ({"without": ["b2"]}, "w1"),
-        ({"older": {"b2"}}, "w1"),
         ({"own": {"w2": OLD, "w1": NEW}}, "w3"),
         ({"w2": {"is_failing": True}}, "w1"),
         ({"retiring": {"w2"}}, "w1"),
@@ -162,7 +160,6 @@ def test_the_release_waits_for_its_first_worker():
 def test_another_worker_is_first_when_the_branch_of_the_first_is_gone():
     assert next_step(first(), fleet(without=["b2"])).first == "w1"
     assert waits(first(), without=["b1", "b2"])
-    assert next_step(first(), fleet(older={"b1", "b2"})).state is DONE
 
 
 def test_a_release_goes_on_when_its_first_instance_stops_and_the_others_were_failing():
@@ -211,26 +208,10 @@ def test_a_later_worker_fails_the_release_only_if_it_fails_twice_and_worked_befo
     assert next_step(excused, fleet(w1={"failures": 2})).reached == EVERYONE
 
 
-@pytest.mark.parametrize(
-    ("spec", "how", "note"),
-    [
-        (NEW, {"without": ["b2"]}, "the branches of w2 are away, and will follow later"),
-        (
-            NEW,
-            {"older": {"b1"}},
-            "the branches of w1, w3 run an earlier Cyme: those instances restart without checks",
-        ),
-        (
-            OLD,
-            {"older": {"b2"}},
-            "of w2 run an earlier Cyme: restart those instances to load the new code",
-        ),
-    ],
-)
-def test_the_reason_names_instances_that_the_release_could_not_reach(spec, how, note):
-    done = next_step(deploy(spec, state=RUNNING, reached=EVERYONE), fleet(**how))
+def test_the_reason_names_instances_that_the_release_could_not_reach():
+    done = next_step(deploy(NEW, state=RUNNING, reached=EVERYONE), fleet(without=["b2"]))
     assert done.state is DONE
-    assert done.reason.endswith(note)
+    assert done.reason.endswith("the branches of w2 are away, and will follow later")
 
 
 def test_workers_go_back_a_part_at_a_time():
@@ -335,7 +316,7 @@ def test_only_so_many_groups_are_watched_at_a_time(monkeypatch):
 
 @pytest.mark.parametrize(
     ("fields", "how"),
-    [({"excused": ("w3",)}, {}), ({}, {"without": ["b1"]}), ({}, {"without_groups": ["b1"]})],
+    [({"excused": ("w3",)}, {}), ({}, {"without": ["b1"]})],
 )
 def test_the_verdict_names_a_group_that_could_not_be_tried(fields, how):
     step = next_step(first(**fields), fleet(groups=GROUPS, **how))
@@ -439,7 +420,7 @@ def test_a_doubt_about_the_code_stays_with_its_deploy():
     assert next_step(deploy(), fleet(doubts=("it lacks sweep",))).doubts == ("it lacks sweep",)
 
 
-def test_an_outage_that_an_earlier_branch_reports_has_no_start():
+def test_an_outage_without_a_start_covers_all_earlier_time():
     reports = {
         "b1": BranchReport(broker_back_s=3.0, outages_s=((9.0, 3.0),)),
         "b2": BranchReport(broker_back_s=4.0),

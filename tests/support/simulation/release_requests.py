@@ -140,7 +140,7 @@ def report_of(release: Release, branch: str, workers: Iterable[WorkerProgress]) 
     if behaviour_of(spec) != "unloadable":
         digest = "other" if (behaviour_of(spec), branch) == ("uneven", "b2") else tag_of(spec)
         check = CodeCheck(has_ended=True, digest=digest, packages=(("", "shop", digest),))
-    return BranchReport(check=check, workers=tuple(workers), knows_groups=True)
+    return BranchReport(check=check, workers=tuple(workers))
 
 
 def progress_of(release: Release, instance: str, spec: WorkerSpec, age_s: float) -> WorkerProgress:

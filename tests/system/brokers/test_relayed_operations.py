@@ -9,8 +9,6 @@ import psutil
 import pytest
 
 from cyme.brokers.events import files
-from cyme.errors import Conflict
-from cyme.models.alerts import Alert, AlertKind
 from cyme.models.records import Broker
 from cyme.monitoring.collector import JUDGE_PERIOD_S
 from cyme.monitoring.history.charts import chart
@@ -240,11 +238,6 @@ def town():
         yield town
 
 
-def downgrade(town, house):
-    town.change(house.records.branch_id, version="0.2.0")
-    judge(*town.houses.values())
-
-
 @pytest.mark.rare
 def test_a_task_is_lost_only_after_the_last_events_of_its_worker_were_read(town):
     put(town, "w1", branch="b1")
@@ -281,40 +274,6 @@ def test_a_task_whose_end_another_branch_took_is_neither_running_nor_lost(tmp_pa
             assert [each.service.task_reports.find("u1").state for each in town] == ["SUCCESS"] * 2
         assert leader.service.telemetry.known.seen("u1") is None
         history.stop(5)
-
-
-@pytest.mark.rare
-def test_a_branch_of_an_earlier_release_is_no_event_leader(town):
-    old, new = collector(town, SQS)
-    downgrade(town, old)
-    assert SQS.url in new.listeners.listening
-
-
-@pytest.mark.rare
-def test_a_branch_of_an_earlier_release_gets_no_instance_and_prevents_scaling(town):
-    downgrade(town, town["b2"])
-    admin = town["b1"].admin
-    for name in ("w1", "w2", "w3"):
-        put(town, name, branch=None)
-    assert town["b1"].records.count_owned("b1") == 3
-    with pytest.raises(Conflict, match=r"'b2' cannot run the instance: it has Cyme 0\.2\.0"):
-        put(town, "w4", branch="b2")
-    moves = admin.hosting.draining.drain("b1", dry_run=True)
-    assert [(each.target, "Cyme 0.2.0" in each.reason) for each in moves] == [(None, True)] * 3
-    with pytest.raises(Conflict, match="cannot scale an app on Amazon SQS"):
-        admin.scaling.put("shop", {"max": 2})
-
-
-@pytest.mark.rare
-def test_the_alerts_of_an_earlier_release_about_the_app_are_left_out(town, monkeypatch):
-    downgrade(town, town["b2"])
-    kind = AlertKind.SCHEDULE_NOT_SENT
-    alerts = tuple(
-        Alert(id=app, kind=kind, subject=app, app=app, reason="", since=0.0)
-        for app in ("shop", "other")
-    )
-    monkeypatch.setattr(town["b2"].service.vitals, "_alerts", lambda: alerts)
-    assert [each.app for each in town["b1"].service.vitals.cluster().alerts] == ["other"]
 
 
 @pytest.mark.rare

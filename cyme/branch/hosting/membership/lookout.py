@@ -51,7 +51,7 @@ _REQUEST = b"GET /cluster/authority/ HTTP/1.1\r\nHost: localhost\r\nConnection: 
 
 class _Sighting(Struct, frozen=True):
     fingerprint: str
-    endpoint: str | None = None  # Cyme 0.4 names none
+    endpoint: str | None = None
 
 
 class Lookout:

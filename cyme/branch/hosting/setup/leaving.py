@@ -5,7 +5,6 @@ from __future__ import annotations
 import secrets
 import signal
 import sys
-from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -21,7 +20,7 @@ from cyme.branch.hosting.setup.wiping import current_secrets, has_uncopied_histo
 from cyme.branch.options import options, split
 from cyme.client.calls import Calls
 from cyme.client.messages import path_of
-from cyme.errors import Conflict, CymeError, InvalidRequest, NotFound, SettingsError, StartupError
+from cyme.errors import Conflict, CymeError, SettingsError, StartupError
 from cyme.models.branches import ABSENT
 from cyme.models.status import InstanceState
 from cyme.text.words import counted
@@ -158,10 +157,9 @@ def _await_copies(calls: Calls) -> None:
     def is_copied() -> bool:
         return not calls.value("GET", "/cluster/tasks/uncopied/")["sending"]
 
-    with suppress(InvalidRequest, NotFound):  # the running branch is an earlier Cyme
-        if not is_copied():
-            click.echo("Copying the task history to other machines.")
-            wait_for(is_copied, HISTORY_COPY_TIMEOUT_S)
+    if not is_copied():
+        click.echo("Copying the task history to other machines.")
+        wait_for(is_copied, HISTORY_COPY_TIMEOUT_S)
 
 
 def _farewell(calls: Calls, branch: str) -> _Farewell | None:

@@ -15,7 +15,7 @@ from cyme.features.diagnosis.rules.inputs import (
 from cyme.greenlets.gather import for_all
 from cyme.models.application import Application
 from cyme.models.inspection import Failure
-from cyme.models.records import BranchId, Instance
+from cyme.models.records import Instance
 from cyme.peers.remote import remote
 from cyme.text.urls import masked
 
@@ -49,7 +49,6 @@ class BackendFactFinder(UseCases):
             return self._peers.ask(
                 first.owner,
                 self.backend_failure_here,
-                self._backend_failure_in_words,
                 instance=first.name,
                 timeout_s=2 * BACKEND_S,
             )
@@ -78,19 +77,6 @@ class BackendFactFinder(UseCases):
         has_login = application is not None and not _BACKEND_LOGINS.isdisjoint(application.said)
         lacks_password = failure is not None and failure.kind is FailureKind.NO_PASSWORD
         return None if lacks_password and has_login else failure
-
-    @remote(writes=False)
-    def backend_fault_here(self, instance: str) -> str:
-        """The same for Cyme 0.3, which knows only the reason; empty if no fault is found."""
-        failure = self.backend_failure_here(instance)
-        return "" if failure is None else failure.reason
-
-    def _backend_failure_in_words(
-        self, branch: BranchId, *, instance: str, timeout_s: float
-    ) -> Failure | None:
-        call = self.backend_fault_here
-        reason = self._peers.ask(branch, call, instance=instance, timeout_s=timeout_s)
-        return Failure(reason) if reason else None
 
     def _application_of(self, instance: Instance) -> Application | None:
         return self._find_application(instance, self._records.released_app(instance))

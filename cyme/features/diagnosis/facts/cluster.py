@@ -9,16 +9,11 @@ from typing import Final
 from cyme.controller.results import FreshStatus
 from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.use_cases import Context, UseCases
-from cyme.errors import CymeError, NotSupported
+from cyme.errors import CymeError
 from cyme.events.event import EventFilter
 from cyme.events.feed import Feed
 from cyme.features.diagnosis.rules.case import MINUTE_S
 from cyme.features.diagnosis.rules.cluster import STARTING, ClusterFacts, refuses_tokens
-from cyme.features.diagnosis.rules.compatibility import (
-    as_received,
-    findings_behind,
-    for_any_release,
-)
 from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding
 from cyme.features.diagnosis.rules.inputs import RecentMemory, WorkerFacts
 from cyme.features.diagnosis.rules.memory import MINUTES
@@ -128,18 +123,14 @@ class ClusterFactFinder(UseCases):
         own = [each for each in self._lasting_findings() if each.observation is not None]
         if refusal := self._tokens.refusal(only_lasting=True):
             own.insert(0, refuses_tokens(self._peers.here, refusal))
-        return for_any_release(Diagnosis(findings=tuple(own)[:OBSERVED_MAX]))
+        return Diagnosis(findings=tuple(own)[:OBSERVED_MAX])
 
     def ask_branches(self) -> tuple[list[Finding], tuple[str, ...]]:
         """Return the own findings of all branches, the oldest first, and the silent branches."""
         asked = [each.id for each in self._members.view().branches if not each.is_absent]
         answers = self._peers.ask_all(asked, self.observed_here, timeout_s=BRANCHES_TIMEOUT_S)
-        findings = [it for each in answers.values() for it in as_received(each).findings]
+        findings = [it for each in answers.values() for it in each.findings]
         silent = set(asked) - answers.keys()
-        if earlier := set(answers.failed_with(NotSupported)):
-            vitals = self._vitals.cluster()
-            findings += findings_behind(vitals.alerts)
-            silent -= earlier.difference(vitals.missing)
         return sorted(findings, key=lambda each: each.since or 0.0), tuple(sorted(silent))
 
     def _fresh(self) -> Iterator[Finding]:

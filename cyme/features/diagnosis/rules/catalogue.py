@@ -32,14 +32,11 @@ class Entry(Struct, frozen=True):
         raises: The alert that a finding of a broker raises.
         observed: The alert that a branch's own finding raises (see ``observations``). If there is
             a second one, an uncertain finding raises that.
-        older: The nearest cause that a branch of any release can read (see ``compatibility``). A
-            new cause that the diagnosis of a broker can find needs one.
     """
 
     raises: AlertKind | None = None
     observed: tuple[AlertKind, ...] = ()
     ends: Ends = Ends.WITH_ITS_RULE
-    older: Cause | None = None
 
 
 _STUCK: Final = AlertKind.QUEUE_STUCK
@@ -51,10 +48,10 @@ _DRAINS: Final = Ends.WHEN_QUEUE_DRAINS
 CATALOGUE: Final = {
     Cause.BROKER_AWAY: Entry(observed=(AlertKind.BROKER_LOST,)),
     Cause.BROKER_FULL: Entry(AlertKind.BROKER_LOST),
-    Cause.BROKER_MOVED: Entry(AlertKind.BROKER_MOVED, older=Cause.BROKER_AWAY),
-    Cause.BROKER_DROPS: Entry(_NOT_RUN, older=Cause.BROKER_FULL),
-    Cause.RESULT_BACKEND_DOWN: Entry(AlertKind.RESULT_BACKEND_LOST, older=Cause.BROKER_AWAY),
-    Cause.BRANCH_CUT_OFF: Entry(observed=(AlertKind.BRANCH_CUT_OFF,), older=Cause.BROKER_AWAY),
+    Cause.BROKER_MOVED: Entry(AlertKind.BROKER_MOVED),
+    Cause.BROKER_DROPS: Entry(_NOT_RUN),
+    Cause.RESULT_BACKEND_DOWN: Entry(AlertKind.RESULT_BACKEND_LOST),
+    Cause.BRANCH_CUT_OFF: Entry(observed=(AlertKind.BRANCH_CUT_OFF,)),
     Cause.PARTITION: Entry(observed=(AlertKind.PARTITION,)),
     Cause.BRANCH_FAILED: Entry(observed=(AlertKind.BRANCH_FAILED,)),
     Cause.BRANCH_NOT_JOINED: Entry(observed=(AlertKind.BRANCH_NOT_JOINED,)),
@@ -64,58 +61,53 @@ CATALOGUE: Final = {
     Cause.CONSUMER_TIMEOUT: Entry(_STUCK),
     Cause.VISIBILITY_TIMEOUT: Entry(_STUCK),
     Cause.TASK_ENDS_WORKERS: Entry(_STUCK),
-    Cause.TASK_LOOPS: Entry(_STUCK, ends=_DRAINS, older=Cause.TASK_ENDS_WORKERS),
-    Cause.WORKER_RESTARTS: Entry(_STUCK, older=Cause.TASK_ENDS_WORKERS),
+    Cause.TASK_LOOPS: Entry(_STUCK, ends=_DRAINS),
+    Cause.WORKER_RESTARTS: Entry(_STUCK),
     Cause.TASKS_STRANDED: Entry(_STUCK),
-    Cause.LIMIT_NOT_PERMITTED: Entry(_STUCK, older=Cause.NO_CONSUMER),
+    Cause.LIMIT_NOT_PERMITTED: Entry(_STUCK),
     Cause.QUEUE_PAUSED: Entry(_UNCONSUMED),
     Cause.INSTANCE_NOT_RUNNING: Entry(
         _UNCONSUMED, observed=(AlertKind.INSTANCE_DISABLED, AlertKind.INSTANCE_UNRESPONSIVE)
     ),
     Cause.NO_CONSUMER: Entry(_UNCONSUMED),
-    Cause.SUBTASK_DEADLOCK: Entry(_STUCK, ends=_MOVES, older=Cause.TASK_HANGS),
+    Cause.SUBTASK_DEADLOCK: Entry(_STUCK, ends=_MOVES),
     Cause.PREFETCH_FULL: Entry(_STUCK, ends=_DRAINS),
     Cause.CONSUMER_STALLED: Entry(_STUCK, ends=_MOVES),
-    Cause.SLOTS_UNUSED: Entry(_STUCK, ends=_DRAINS, older=Cause.CONSUMER_STALLED),
+    Cause.SLOTS_UNUSED: Entry(_STUCK, ends=_DRAINS),
     Cause.TASKS_HELD: Entry(_STUCK, ends=Ends.WHEN_ITS_TASKS_MOVE),
     Cause.TASK_HANGS: Entry(_STUCK),
-    Cause.WORKER_DIFFERS: Entry(_STUCK, older=Cause.SLOTS_BUSY),
-    Cause.TASK_SLOWER: Entry(_STUCK, ends=_DRAINS, older=Cause.SLOTS_BUSY),
-    Cause.TASK_FLOODS: Entry(_STUCK, ends=_DRAINS, older=Cause.SLOTS_BUSY),
-    Cause.QUEUE_FULL: Entry(_STUCK, older=Cause.SLOTS_BUSY),
-    Cause.LIMIT_TOO_LOW: Entry(_STUCK, older=Cause.SLOTS_BUSY),
+    Cause.WORKER_DIFFERS: Entry(_STUCK),
+    Cause.TASK_SLOWER: Entry(_STUCK, ends=_DRAINS),
+    Cause.TASK_FLOODS: Entry(_STUCK, ends=_DRAINS),
+    Cause.QUEUE_FULL: Entry(_STUCK),
+    Cause.LIMIT_TOO_LOW: Entry(_STUCK),
     Cause.SLOTS_BUSY: Entry(_STUCK, ends=_DRAINS),
-    Cause.UNMANAGED_WORKER: Entry(AlertKind.UNMANAGED_WORKER, older=Cause.SENT_ELSEWHERE),
-    Cause.NO_PROGRESS: Entry(_STUCK, ends=_MOVES, older=Cause.CONSUMER_STALLED),
-    Cause.FALLING_BEHIND: Entry(_STUCK, ends=_DRAINS, older=Cause.SLOTS_BUSY),
-    Cause.QUEUE_SHARED: Entry(_NOT_RUN, older=Cause.TASK_NOT_REGISTERED),
+    Cause.UNMANAGED_WORKER: Entry(AlertKind.UNMANAGED_WORKER),
+    Cause.NO_PROGRESS: Entry(_STUCK, ends=_MOVES),
+    Cause.FALLING_BEHIND: Entry(_STUCK, ends=_DRAINS),
+    Cause.QUEUE_SHARED: Entry(_NOT_RUN),
     Cause.TASK_NOT_REGISTERED: Entry(_NOT_RUN),
-    Cause.MESSAGE_REFUSED: Entry(_NOT_RUN, older=Cause.TASK_NOT_REGISTERED),
-    Cause.TASKS_EXPIRED: Entry(_NOT_RUN, older=Cause.SLOTS_BUSY),
+    Cause.MESSAGE_REFUSED: Entry(_NOT_RUN),
+    Cause.TASKS_EXPIRED: Entry(_NOT_RUN),
     Cause.SENT_ELSEWHERE: Entry(_STUCK),
-    Cause.WORKFLOW_BROKEN: Entry(_NOT_RUN, older=Cause.TASKS_STRANDED),
-    Cause.WORKFLOW_STALLED: Entry(_NOT_RUN, older=Cause.TASKS_STRANDED),
-    Cause.TASKS_FAILING: Entry(AlertKind.TASKS_FAILING, older=Cause.TASKS_STRANDED),
-    Cause.TASKS_DYING: Entry(AlertKind.TASKS_FAILING, older=Cause.TASKS_STRANDED),
-    Cause.TASKS_LOST: Entry(_NOT_RUN, older=Cause.TASKS_STRANDED),
-    Cause.TASKS_DOUBLED: Entry(_STUCK, older=Cause.VISIBILITY_TIMEOUT),
-    Cause.TASKS_DISCARDED: Entry(_NOT_RUN, older=Cause.TASKS_STRANDED),
-    Cause.TASKS_POSTPONED: Entry(_NOT_RUN, older=Cause.TASKS_STRANDED),
-    Cause.TASKS_STOPPED: Entry(_NOT_RUN, older=Cause.SENT_ELSEWHERE),
+    Cause.WORKFLOW_BROKEN: Entry(_NOT_RUN),
+    Cause.WORKFLOW_STALLED: Entry(_NOT_RUN),
+    Cause.TASKS_FAILING: Entry(AlertKind.TASKS_FAILING),
+    Cause.TASKS_DYING: Entry(AlertKind.TASKS_FAILING),
+    Cause.TASKS_LOST: Entry(_NOT_RUN),
+    Cause.TASKS_DOUBLED: Entry(_STUCK),
+    Cause.TASKS_DISCARDED: Entry(_NOT_RUN),
+    Cause.TASKS_POSTPONED: Entry(_NOT_RUN),
+    Cause.TASKS_STOPPED: Entry(_NOT_RUN),
     Cause.SCHEDULE_NOT_SENT: Entry(observed=(AlertKind.SCHEDULE_NOT_SENT,)),
-    Cause.BEAT_DOUBLED: Entry(
-        AlertKind.SCHEDULE_DOUBLED, observed=(AlertKind.BEAT_DOUBLED,), older=Cause.SENT_ELSEWHERE
-    ),
+    Cause.BEAT_DOUBLED: Entry(AlertKind.SCHEDULE_DOUBLED, observed=(AlertKind.BEAT_DOUBLED,)),
     Cause.DISK_NEARLY_FULL: Entry(observed=(AlertKind.DISK_NEARLY_FULL,)),
-    Cause.MEMORY_GROWING: Entry(
-        AlertKind.MEMORY_GROWING, observed=(AlertKind.MEMORY_GROWING,), older=Cause.SLOTS_BUSY
-    ),
+    Cause.MEMORY_GROWING: Entry(AlertKind.MEMORY_GROWING, observed=(AlertKind.MEMORY_GROWING,)),
     Cause.SCALING_LIMITED: Entry(observed=(AlertKind.SCALING_LIMITED,)),
-    # An older branch must not take these for a fault of a release.
-    Cause.EVENTS_MISSING: Entry(AlertKind.EVENTS_MISSING, older=Cause.TASKS_STRANDED),
-    Cause.FAILURES_NOT_KEPT: Entry(AlertKind.FAILURES_NOT_KEPT, older=Cause.TASKS_STRANDED),
+    Cause.EVENTS_MISSING: Entry(AlertKind.EVENTS_MISSING),
+    Cause.FAILURES_NOT_KEPT: Entry(AlertKind.FAILURES_NOT_KEPT),
     # These stop no task, so they wake nobody.
-    Cause.ADDITION_MISSING: Entry(older=Cause.SENT_ELSEWHERE),
+    Cause.ADDITION_MISSING: Entry(),
     Cause.BRANCH_FENCED: Entry(),
     Cause.ROTATION_UNFINISHED: Entry(),
     Cause.TOKENS_REFUSED: Entry(),
@@ -123,14 +115,19 @@ CATALOGUE: Final = {
     Cause.ALERT_UNDELIVERED: Entry(observed=(AlertKind.ALERT_UNDELIVERED,)),
     Cause.SCHEDULE_LATE: Entry(observed=(AlertKind.SCHEDULE_LATE,)),
     Cause.SCHEDULE_FAILING: Entry(observed=(AlertKind.SCHEDULE_FAILING,)),
-    Cause.WAITS_LONGER: Entry(_STUCK, older=Cause.SLOTS_BUSY),
+    Cause.WAITS_LONGER: Entry(_STUCK),
     Cause.QUEUE_DEEP: Entry(observed=(AlertKind.QUEUE_DEEP,)),
 }
 
 
+def entry_of(cause: Cause) -> Entry:
+    """Return the entry of a cause. One that only a later version knows raises no alert here."""
+    return CATALOGUE.get(cause, Entry())
+
+
 def alert_of(finding: Finding) -> AlertKey | None:
     """Return the alert that a finding raises when it lasts, if it raises one."""
-    entry = CATALOGUE[finding.cause]
+    entry = entry_of(finding.cause)
     kind = entry.raises
     subject = finding.broker or finding.name or finding.queue or finding.app
     if finding.observation is not None and entry.observed:

@@ -74,8 +74,8 @@ def _by_cluster(schedule: DoubledSchedule) -> Finding:
         name=schedule.name,
         reason=f"The schedule {schedule.name} runs twice: another cluster sends {task} too.",
         evidence=(Evidence(f"{task} arrives every {every} with the ids of another schedule"),),
-        advice="Delete the schedule in one of the clusters. Or give both the same CYME_CLUSTER, an "
-        "equal schedule and Cyme 0.5 or later; they then send each run once.",
+        advice="Delete the schedule in one of the clusters. Or give both the same CYME_CLUSTER and "
+        "an equal schedule; they then send each run once.",
         is_certain=False,
     )
 

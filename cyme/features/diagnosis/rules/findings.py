@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from enum import StrEnum
 from typing import Final
 
 from msgspec import Struct, structs
 
 from cyme.features.diagnosis.rules.remedies import Remedy
+from cyme.models.unknown import OpenEnum
 from cyme.monitoring.recent_tasks import ENDED_MAX
 from cyme.text.words import counted, duration
 from cyme.values import astuple
@@ -27,10 +27,11 @@ MANY_FAILURES: Final = 200
 ASK_AGAIN: Final = "ask again in a minute"
 
 
-class Cause(StrEnum):
+class Cause(OpenEnum):
     """The cause of a problem. A cause is listed before the causes that it explains.
 
-    Each cause has an entry in ``catalogue``.
+    Each cause has an entry in ``catalogue``. A branch of 0.7 refuses a diagnosis with a cause that
+    it lacks, so a cause that 0.8 adds must travel in ``Finding.newer_cause``.
     """
 
     BROKER_AWAY = "broker-away"
@@ -103,15 +104,13 @@ class Cause(StrEnum):
     QUEUE_DEEP = "queue-deep"
 
 
-_ORDER: Final = {cause: rank for rank, cause in enumerate(Cause)}
-
 #: These are effects of other causes, so they come last, even after uncertain causes.
-_EFFECTS: Final = frozenset(each for each in Cause if _ORDER[each] >= _ORDER[Cause.SCHEDULE_LATE])
+_EFFECTS: Final = frozenset(each for each in Cause if each.rank >= Cause.SCHEDULE_LATE.rank)
 
 
 def stops_a_queue(cause: Cause) -> bool:
     """Return whether a cause concerns more than single tasks."""
-    return _ORDER[cause] < _ORDER[Cause.QUEUE_SHARED]
+    return cause.rank < Cause.QUEUE_SHARED.rank
 
 
 class Evidence(Struct, frozen=True):
@@ -133,7 +132,7 @@ class Finding(Struct, frozen=True, kw_only=True):
         command: The remedy as a command line, or a command of another program; may be empty.
         advice: How to prevent it from happening again; may be empty.
         is_certain: Whether it was observed, and not only inferred.
-        newer_cause: Carries the cause between branches; see ``compatibility``.
+        newer_cause: Cyme 0.7 sends some causes here, with another one in ``cause``.
         since: When it opened, in seconds since 1970 UTC; None if that is not known.
         may_pass: Whether it may be a brief burst. It raises no alert until it is known to last.
         observation: What a branch has observed by itself; None for the finding of a diagnosis.
@@ -160,6 +159,9 @@ class Finding(Struct, frozen=True, kw_only=True):
     until: float | None = None
 
     def __post_init__(self) -> None:
+        if self.newer_cause:
+            structs.force_setattr(self, "cause", Cause.read(self.newer_cause))
+            structs.force_setattr(self, "newer_cause", "")
         if self.remedy is not None and not self.command:
             structs.force_setattr(self, "command", self.remedy.command)
 
@@ -188,7 +190,6 @@ class Basis(Struct, frozen=True):
         plain: The workers that Cyme did not start.
         postponed: The tasks that wait for a late ETA, although those of their names used not to.
         overdue: The names whose tasks came at fixed intervals, and have stopped.
-        earlier: The brokers that a branch of an earlier version has checked. It counts nothing.
     """
 
     queues: int = 0
@@ -201,15 +202,12 @@ class Basis(Struct, frozen=True):
     plain: int = 0
     postponed: int = 0
     overdue: int = 0
-    earlier: int = 0
 
     def __add__(self, other: Basis) -> Basis:
         return Basis(*map(sum, zip(astuple(self), astuple(other), strict=True)))
 
     def __str__(self) -> str:
         if not (self.queues or self.workers):
-            if self.earlier:
-                return "That version does not count what it has checked."
             return "No queue or worker was checked."
         ended = f"over {ENDED_MAX}" if self.ended >= ENDED_MAX else self.ended
         return (
@@ -230,7 +228,7 @@ class Diagnosis(Struct, frozen=True, kw_only=True):
         depth: The messages in the queues that it is about.
         reserved: The tasks of these queues that workers have taken and not begun.
         backlogs: The sum of both for each queue in which tasks wait.
-        has_basis: Marks a diagnosis between branches; see ``compatibility``.
+        has_basis: Without this mark, Cyme 0.7 discards ``basis``.
         notes: Clauses about what is no finding, and is still worth knowing.
     """
 
@@ -244,7 +242,7 @@ class Diagnosis(Struct, frozen=True, kw_only=True):
     reserved: int = 0
     backlogs: tuple[tuple[str, int], ...] = ()
     basis: Basis = Basis()
-    has_basis: bool = False
+    has_basis: bool = True
     notes: tuple[str, ...] = ()
 
     @property
@@ -297,18 +295,13 @@ class Diagnosis(Struct, frozen=True, kw_only=True):
                 "Cyme cannot see whether watched workers drop messages (the senders need "
                 "task_send_sent_event)"
             )
-        if basis.earlier:
-            buts.append(
-                f"an earlier version of Cyme, which knows fewer causes, has checked "
-                f"{counted(basis.earlier, 'broker')}"
-            )
         return buts
 
 
 def _rank(finding: Finding) -> tuple[bool, bool, bool, int]:
     """Sort causes that stop a queue before those that affect single tasks, and effects last."""
     cause = finding.cause
-    return cause in _EFFECTS, not stops_a_queue(cause), not finding.is_certain, _ORDER[cause]
+    return cause in _EFFECTS, not stops_a_queue(cause), not finding.is_certain, cause.rank
 
 
 def together(parts: Iterable[Diagnosis]) -> Diagnosis:

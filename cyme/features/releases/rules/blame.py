@@ -289,7 +289,7 @@ def _is_new(release: Release, finding: Finding) -> bool | None:
     """Return whether a finding of the app began with the release; None if nothing shows that."""
     if finding.app != release.app or _key(finding) in (release.known_findings or ()):
         return False
-    if finding.since is None:  # an earlier Cyme gave it, so only the record shows its age
+    if finding.since is None:  # only the record shows its age
         earlier_keys = release.known_findings
         return None if earlier_keys is None or _INCOMPLETE in earlier_keys else True
     return finding.since >= release.created_at

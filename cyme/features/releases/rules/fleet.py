@@ -50,13 +50,13 @@ class BranchReport(Struct, frozen=True, kw_only=True):
     check: CodeCheck = CodeCheck()
     workers: tuple[WorkerProgress, ...] = ()
     gate: GateRun = GateRun()
-    knows_groups: bool = False  # an earlier Cyme gives a release only to the first worker
+    knows_groups: bool = True  # without this mark, Cyme 0.7 tries no other group on the branch
     #: Since when a broker of its workers answers again, in seconds, if it was down during the
     #: release. It is 0 while the broker is down.
     broker_back_s: float | None = None
     finishing: tuple[TaskRun, ...] = ()  # the tasks of its earlier workers
     waits_for: str = ""  # as in ``Release``
-    #: How many seconds ago the outages of those brokers began and ended. Cyme 0.6 reports none.
+    #: How many seconds ago the outages of those brokers began and ended.
     outages_s: Outages = ()
 
 
@@ -67,7 +67,6 @@ class Fleet(Struct, frozen=True, kw_only=True):
     instances: Sequence[Instance]  # sorted by name
     reports: Mapping[BranchId, BranchReport]
     silent: frozenset[BranchId] = frozenset()  # owners that are present and did not answer
-    older: frozenset[BranchId] = frozenset()  # owners that know no releases
     tasks: Comparison = field(default_factory=Comparison)
     health: Health = field(default_factory=Health)
     retiring: frozenset[str] = frozenset()  # instances that have left their queues
@@ -92,4 +91,4 @@ class Fleet(Struct, frozen=True, kw_only=True):
         return tuple(outages)
 
     def is_away(self, branch: BranchId) -> bool:
-        return branch not in self.reports and branch not in self.silent | self.older
+        return branch not in self.reports and branch not in self.silent

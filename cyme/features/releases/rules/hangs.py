@@ -35,7 +35,7 @@ ENDLESS_S: Final = 150.0
 
 
 class TaskRun(Struct, frozen=True, kw_only=True):
-    """A task that a worker runs. Only earlier versions read ``has_ended``."""
+    """A task that a worker runs."""
 
     name: str
     instance: str = ""

@@ -88,18 +88,11 @@ def untried(release: Release, fleet: Fleet) -> str:
     return f"{loaded}no worker was running to try it on{gate}"
 
 
-def unchecked(release: Release, away: Collection[str], older: Collection[str]) -> list[str]:
+def unchecked(release: Release, away: Collection[str]) -> list[str]:
     """Return a note for each kind of instance that a finished release has not checked."""
     notes = []
     if release.excused:
         notes.append(f"{named(release.excused)} had failed before, and went unchecked")
-    if older:
-        how = (
-            "restart those instances to load the new code"
-            if release.before.code != release.after.code
-            else "those instances restart without checks"
-        )
-        notes.append(f"the branches of {named(older)} run an earlier Cyme: {how}")
     return notes + absentees(away)
 
 

@@ -18,8 +18,8 @@ Laws:
 * No second worker restarts before the first has passed the gate. No part restarts before every
   worker on trial has passed, or before the last part runs.
 * A step needs only the record and fresh reports. A branch that takes over remembers nothing.
-* A branch that is silent delays the release. A branch that is gone, or runs an earlier Cyme, does
-  not. The reason names its instances at the end.
+* A branch that is silent delays the release. A branch that is gone does not. The reason names its
+  instances at the end.
 * An instance that was failing before the release gets the new revision, and cannot fail it.
 * A deploy passes its trial, and is done, only when no sign of a fault is open. A sign that the
   diagnosis has not explained after ``EXPLAINED_S`` is a doubt. The reason names what the
@@ -366,18 +366,15 @@ class Rollout:
         if not self.is_deploy:
             return []
         group_of = self.fleet.groups.get
-        reports = self.fleet.reports
         chosen = {group_of(name): "" for name in self.on_trial}  # these groups need nobody
         for name in sorted(self.workers, key=self._rank_for_trial):
-            own = reports.get(self.owners[name])
-            if own is None or own.knows_groups:
-                chosen.setdefault(group_of(name), name)
+            chosen.setdefault(group_of(name), name)
         room = TRIAL_MAX - len(self.release.trial or ())
         return [name for name in chosen.values() if name][:room]
 
     def _joined_by(self, names: list[str]) -> Release:
         if any(self.owners[name] in self.fleet.silent for name in names):
-            return self.release  # it may run an earlier Cyme
+            return self.release
         reason = f"{named([*self.on_trial, *names])} run it first, each for its group"
         return replace(self.release, trial=(*(self.release.trial or ()), *names), reason=reason)
 
@@ -460,10 +457,9 @@ class Rollout:
         return replace(release, reached=EVERYONE if is_last_part else waiting[size - 1])
 
     def _done(self, release: Release, verdict: str) -> Release:
-        older = [name for name, owner in self.owners.items() if owner in self.fleet.older]
         behind = self.fleet.behind[:EXCUSED_MAX]
         away = [name for name in self._away() if name not in behind]
-        notes = [*report.in_part(behind), verdict, *report.unchecked(release, away, older)]
+        notes = [*report.in_part(behind), verdict, *report.unchecked(release, away)]
         notes += report.without_workers(release.removed_tasks, "new")
         done = replace(release, state=ReleaseState.DONE, is_declared=True, behind=behind or None)
         return replace(done, reason="; ".join(notes))

@@ -129,4 +129,4 @@ class GroupReport(Struct, frozen=True, kw_only=True):
     runtime_s: float | None
     wait_s: float | None  # how long a task that is sent now will wait
     obstacle: str = ""  # why it cannot keep the waiting time under the bound; empty if it can
-    name: str = ""  # empty from a branch of 0.5
+    name: str = ""

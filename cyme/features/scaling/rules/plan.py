@@ -36,8 +36,7 @@ from cyme.features.scaling.rules.inputs import (
 from cyme.models.scaling import WORKERS_MAX, Bounds
 from cyme.values import replace
 
-#: A retiring worker has this long to leave its queues, in seconds. A branch of an earlier Cyme does
-#: not make it leave them.
+#: A retiring worker has this long to leave its queues, in seconds.
 LEAVE_QUEUES_TIMEOUT_S: Final = 30.0
 
 #: After a longer gap between two looks, the calm time begins again. In seconds.

@@ -18,7 +18,6 @@ from cyme.models.tasks import KeptChord, KeptDetails
 from cyme.monitoring.workflows import WorkflowTask
 from cyme.values import replace
 
-#: A branch of Cyme 0.3 has no ``CannotContinue``, and searches for the first sentence.
 _FOR_GOOD = "Nothing was sent. Send the workflow again from the application."
 _FOR_NOW = "Nothing was sent. Continue when its running tasks have ended."
 

@@ -35,7 +35,6 @@ from cyme.hosting.cluster.codec.rows import (
     whole,
 )
 from cyme.hosting.cluster.codec.wire import packed
-from cyme.peers.sentences import class_of
 from cyme.values import astuple
 
 logger = logging.getLogger(__name__)
@@ -101,7 +100,7 @@ def decode_error(data: bytes) -> CymeError:
             attributes = untagged(fields)
         case _:
             raise ProtocolError("must be an error")
-    cls = class_of(next((_CLASSES[name] for name in names if name in _CLASSES), CymeError), detail)
+    cls = next((_CLASSES[name] for name in names if name in _CLASSES), CymeError)
     # Skip the constructor: it would build the message, which is already complete.
     error = cls.__new__(cls)
     CymeError.__init__(error, detail)

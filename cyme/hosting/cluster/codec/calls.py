@@ -53,7 +53,7 @@ from cyme.hosting.cluster.codec.rows import (
 from cyme.hosting.cluster.codec.wire import packed
 from cyme.models.access import Role
 from cyme.models.records import Broker
-from cyme.peers.sentences import completed
+from cyme.models.unknown import OpenEnum
 from cyme.values import field_names, has_fields
 
 #: The maximum size of a value. It leaves room for the rest of the message.
@@ -64,7 +64,7 @@ VALUE_BYTES_MAX = 768 * 1024
 _TAG = "$"
 _BROKER = _TAG + Broker.__name__
 
-#: The old names of renamed classes, which branches of earlier versions still expect.
+#: The old names of renamed classes, which Cyme 0.7 expects.
 _NAMES = {
     "CodeLocations": "Places",
     "PlannedMove": "Move",
@@ -331,6 +331,8 @@ _READERS: Mapping[object, Callable[..., _Read]] = {
 
 def _member(enum: type[Enum]) -> _Read:
     def read(value: object) -> object:
+        if issubclass(enum, OpenEnum) and type(value) is str:
+            return enum.read(value)
         for member in enum:
             if type(value) is type(member.value) and value == member.value:
                 return member
@@ -351,7 +353,7 @@ def _with_fields(cls: Any, arguments: tuple[object, ...]) -> _Read:
             name: readers[name](item) for name, item in untagged(value).items() if name in readers
         }
         try:
-            return completed(cls(**given))
+            return cls(**given)
         except TypeError:
             raise ProtocolError(f"{cls.__name__} lacks a field") from None
 

@@ -9,7 +9,7 @@ than those of ``models.parameters`` and ``models.declarations``.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from operator import attrgetter
 from typing import Annotated, Any, Literal
 
@@ -49,7 +49,6 @@ from cyme.hosting.cluster.protocol.messages import (
     Hello,
     Items,
     Message,
-    Missed,
     Ping,
     PingRequest,
     Pong,
@@ -317,8 +316,7 @@ SENDER_ALONE = shape("Message", [("sender", TYPES[Sender])], lambda read: made_o
 
 GOSSIP_ITEM = RowFormat(GossipItem, item=ITEM)
 
-# Older branches drop a message that contains an item they cannot read. So such items go into
-# trailing fields, which those branches ignore.
+# Cyme 0.7 sends some kinds of items in trailing fields. It reads all kinds in the first one too.
 
 
 class _GossipRow(RowFormat[Gossip]):
@@ -328,28 +326,10 @@ class _GossipRow(RowFormat[Gossip]):
         first_fields = [("sender", TYPES[Sender]), ("number", TYPES[int]), ("gossip_items", items)]
         newer = [("schedules", items, ()), ("oddly_named", items, ()), ("releases", items, ())]
         self.type = shape("Gossip", [*first_fields, *newer], self.made)
-        self.plain = _plain_gossip
 
     def made(self, read: Any) -> Gossip:
         read.gossip_items += read.schedules + read.oddly_named + read.releases
         return super().made(read)
-
-
-def _plain_gossip(gossip: Gossip) -> object:
-    others = []
-    schedules = []
-    odd = []
-    releases = []
-    for each in gossip.gossip_items:
-        if _is_oddly_named(each.item):
-            odd.append(each)
-        elif isinstance(each.item, Schedule):
-            schedules.append(each)
-        elif isinstance(each.item, Release | Policy):
-            releases.append(each)
-        else:
-            others.append(each)
-    return (gossip.sender, gossip.number, others, *_without_end(schedules, odd, releases))
 
 
 class _ItemsRow(RowFormat[Items]):
@@ -359,38 +339,10 @@ class _ItemsRow(RowFormat[Items]):
         super().__init__(Items, items=items, wanted=wanted_keys)
         first_fields = [("sender", TYPES[Sender]), ("items", items), ("wanted", wanted_keys)]
         self.type = shape("Items", [*first_fields, ("oddly_named", items, ())], self.made)
-        self.plain = _plain_items
 
     def made(self, read: Any) -> Items:
         read.items += read.oddly_named
         return super().made(read)
-
-
-def _plain_items(message: Items) -> object:
-    odd = [each for each in message.items if _is_oddly_named(each)]
-    others = [each for each in message.items if not _is_oddly_named(each)]
-    return (message.sender, others, message.wanted, *_without_end(odd))
-
-
-def _is_oddly_named(item: Item) -> bool:
-    """Return whether an item names a queue whose name Cyme would refuse to declare."""
-    match item:
-        case Instance():
-            names = item.queues
-        case App():
-            names = item.paused_queues
-        case Schedule(queue=str(name)):
-            names = (name,)
-        case _:
-            return False
-    return not all(re.match(_pattern(_declared), name) for name in names)
-
-
-def _without_end(*fields: Sequence[object]) -> Sequence[object]:
-    """Return the fields without the trailing empty ones."""
-    while fields and not fields[-1]:
-        fields = fields[:-1]
-    return fields
 
 
 #: The format of each message, by the byte that identifies its kind.
@@ -410,7 +362,6 @@ MESSAGES: Mapping[bytes, RowFormat[Message]] = {
     b"o": RowFormat(Pong, appended=1),
     b"f": RowFormat(Farewell, nonce=_short),
     b"q": RowFormat(PingRequest),
-    b"m": RowFormat(Missed),
     b"d": RowFormat(
         Digest,
         appended=3,

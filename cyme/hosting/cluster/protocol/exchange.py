@@ -7,8 +7,6 @@ sync.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from cyme.hosting.cluster.protocol.actions import Link, MergeRecords, NodeAction, SendBack
 from cyme.hosting.cluster.protocol.cluster_state import ClusterState
 from cyme.hosting.cluster.protocol.gossip import GossipOutbox
@@ -21,7 +19,6 @@ from cyme.hosting.cluster.protocol.messages import (
     GossipItem,
     Heartbeat,
     Items,
-    Missed,
     Summaries,
 )
 from cyme.hosting.cluster.protocol.peers import PeerTracker
@@ -72,7 +69,6 @@ class ItemExchange:
         syncs: SyncSchedule,
         outbox: GossipOutbox,
         peers: PeerTracker,
-        is_old: Callable[[Record], bool],
         actions: list[NodeAction],
     ) -> None:
         self._cluster = cluster
@@ -82,7 +78,6 @@ class ItemExchange:
         self._syncs = syncs
         self._outbox = outbox
         self._peers = peers
-        self._is_old = is_old
         self._actions = actions
         self.merges = PendingMerges(cluster.table)
         self.statuses = StatusUpdates(cluster, outbox)
@@ -125,11 +120,9 @@ class ItemExchange:
             self._syncs.soon(member.id)
 
     def on_message(
-        self, now: float, link: Link, message: Missed | Digest | Buckets | Summaries | Items
+        self, now: float, link: Link, message: Digest | Buckets | Summaries | Items
     ) -> None:
         match message:
-            case Missed():
-                self._syncs.soon(message.sender.branch)
             case Digest():
                 for branch, age_s in message.ages_s:
                     self._cluster.members.heard_of(now - age_s, branch)
@@ -137,10 +130,10 @@ class ItemExchange:
             case Buckets():
                 self._actions += self._syncs.on_buckets(now, link, message)
             case Summaries():
-                self._send_items(now, message, self._sync.on_summaries(link, message))
+                self._send_items(now, self._sync.on_summaries(link, message))
             case _:
                 items, answers = self._sync.on_items(link, message)
-                self._send_items(now, message, answers)
+                self._send_items(now, answers)
                 for item in items:
                     # Do not gossip synced items, because the other branches sync too. If every
                     # branch did, the traffic for a newcomer would be cubic in the members.
@@ -148,8 +141,7 @@ class ItemExchange:
                 if len(items) >= MANY_ITEMS:
                     self._syncs.soon(message.sender.branch)
 
-    def _send_items(self, now: float, asked: Summaries | Items, answers: list[NodeAction]) -> None:
-        is_useless = self._useless_for(asked)
+    def _send_items(self, now: float, answers: list[NodeAction]) -> None:
         with_age = self._cluster.members.with_age
         for answer in answers:
             assert isinstance(answer, SendBack)
@@ -157,20 +149,8 @@ class ItemExchange:
             items = (
                 with_age(now, each) if isinstance(each, Statement) else each
                 for each in answer.message.items
-                if not is_useless(each)
             )
             self._actions.append(SendBack(answer.link, replace(answer.message, items=tuple(items))))
-
-    def _useless_for(self, asked: Summaries | Items) -> Callable[[Item], bool]:
-        """Return a test for the items that a peer would refuse, and then ask for again at once.
-
-        Earlier versions accept an old tombstone only if they still have its record.
-        """
-        peer = self._cluster.members.get(asked.sender.branch)
-        if peer is None or peer.statement.profile.keeps_old_tombstones:
-            return lambda _: False
-        has = set(map(key_of, asked.items) if isinstance(asked, Items) else dict(asked.summaries))
-        return lambda it: isinstance(it, Record) and self._is_old(it) and key_of(it) not in has
 
     def _take(self, now: float, item: Item) -> bool:
         """Handle an item; return whether it is plausible, and so may be passed on."""

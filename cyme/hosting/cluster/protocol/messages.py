@@ -51,7 +51,7 @@ class Heartbeat(Struct, frozen=True, kw_only=True):
         head: The number of its latest ``Gossip`` message, 0 before the first.
         digest: The 64-bit digest of its items.
         lag_ms: The recent delay of its event loop.
-        wall_ms: The time of its clock, milliseconds since 1970 UTC; 0 from older branches.
+        wall_ms: The time of its clock, milliseconds since 1970 UTC. The driver sets it.
         newer_digest: As in ``Digest``.
         release_digest: As in ``Digest``.
         extra_digest: As in ``Digest``.
@@ -70,8 +70,7 @@ class Heartbeat(Struct, frozen=True, kw_only=True):
 class Gossip(Struct, frozen=True, kw_only=True):
     """The sender's own items, and the items that it passes on.
 
-    ``number`` counts the sender's gossip messages from 1. Older branches use it to ask for the
-    messages that they missed.
+    ``number`` counts the sender's gossip messages from 1.
     """
 
     sender: Sender
@@ -139,14 +138,6 @@ class Farewell(Struct, frozen=True, kw_only=True):
 
     sender: Sender
     nonce: str
-
-
-class Missed(Struct, frozen=True, kw_only=True):
-    """The sender, an older branch, lacks ``Gossip`` messages from ``first`` to ``last``."""
-
-    sender: Sender
-    first: int
-    last: int
 
 
 class Digest(Struct, frozen=True, kw_only=True):
@@ -235,7 +226,6 @@ Directed = (
     | Pong
     | PingRequest
     | Farewell
-    | Missed
     | Gossip
     | Digest
     | Buckets

@@ -25,7 +25,6 @@ from cyme.hosting.cluster.protocol.messages import (
     Heartbeat,
     Items,
     Message,
-    Missed,
     Summaries,
 )
 from cyme.hosting.cluster.protocol.ownership import Ownership
@@ -69,7 +68,6 @@ class NodeSettings(Struct, frozen=True, kw_only=True):
         is_stale: Whether the branch was off for very long (``fence``).
         is_restored: Whether the records come from the backup of a cluster that is lost.
         size_of: Estimates the bytes that an item takes in a message.
-        is_old: Returns whether a record is a tombstone that earlier versions have forgotten.
     """
 
     branch: BranchId
@@ -84,7 +82,6 @@ class NodeSettings(Struct, frozen=True, kw_only=True):
     is_restored: bool = False
     policy: OwnershipPolicy = field(default_factory=OwnershipPolicy)
     size_of: Callable[[Item], int] = lambda _item: 400
-    is_old: Callable[[Record], bool] = lambda _record: False
 
 
 class Node:
@@ -135,7 +132,6 @@ class Node:
             syncs=self._syncs,
             outbox=self._outbox,
             peers=self._peers,
-            is_old=settings.is_old,
             actions=self._actions,
         )
         self.ownership = Ownership(settings.policy, self.cluster)
@@ -255,7 +251,7 @@ class Node:
                 self._actions += self._calls.on_call(now, link, message)
             case Answer():
                 self._actions += self._calls.on_answer(message)
-            case Missed() | Digest() | Buckets() | Summaries() | Items():
+            case Digest() | Buckets() | Summaries() | Items():
                 self._exchange.on_message(now, link, message)
             case _:
                 self._peers.on_message(now, link, message)

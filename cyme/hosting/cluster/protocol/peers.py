@@ -254,7 +254,6 @@ class PeerTracker:
             self._changed = True
         if member is None or member.present or member.statement.deletes:
             return
-        # Versions that do not know deletions read this statement as a stop on request.
         incarnation = member.statement.incarnation + 1
         left = replace(member.statement, state=BranchState.LEFT, incarnation=incarnation)
         self._take(now, replace(left, by=self._me.id))

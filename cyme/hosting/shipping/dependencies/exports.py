@@ -32,6 +32,6 @@ def read(exported: Path, lock: str, selection: Selection) -> Dependencies:
     into = Dependencies(file=lock, directory=str(finding.directory_of(Path(lock))), extras=None)
     into.groups = {name: set() for name in selection.groups}
     requirements.read(exported.parent, exported, into)
-    into.is_pinned = into.is_beyond_0_4 = True
+    into.is_pinned = True
     take_logins({}, into)
     return into

@@ -28,7 +28,6 @@ def read(lock: Table, project: Table, selection: Selection, into: Dependencies) 
     pyproject.offer(project, into)
     _check_locked(lock, project, selection)
     into.add(index_options(at(project, "tool", "pdm", "source")))
-    into.is_beyond_0_4 = bool(into.options)  # otherwise the pins are all that it needs
     entries = lock.get("package", ())
     older_files = at(lock, "metadata", "files")
     for entry, marker in _selected(entries, project, selection):

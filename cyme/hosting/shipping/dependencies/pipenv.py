@@ -32,7 +32,6 @@ def read(lock: Table, selection: Selection, into: Dependencies) -> None:
     into.add(index_options(lock["_meta"].get("sources", ())))
     into.groups = {name: set(map(normal, packages)) for name, packages in _groups(lock).items()}
     for name, entry in _selected(lock, selection).items():
-        into.is_beyond_0_4 |= bool(entry.keys() & {"git", "path", "file"})
         hashes = () if "git" in entry else entry.get("hashes", ())
         into.add([line_of(_requirement(name, entry), _marker(entry), hashes)])
 

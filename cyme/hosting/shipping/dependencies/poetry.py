@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -33,14 +32,12 @@ _HEADS = ("HEAD", "master")
 
 def read(lock: Table, project: Table, selection: Selection, into: Dependencies) -> None:
     entries = lock.get("package", ())
-    older = Counter(normal(each["name"]) for each in entries if "groups" not in each)
     older_files = {normal(name): it for name, it in at(lock, "metadata", "files").items()}
     for entry, marker in _selected(entries, project, selection):
         name = normal(entry["name"])
         source = at(entry, "source")
         hashes = (each["hash"] for each in entry.get("files", older_files.get(name, ())))
         into.add([line_of(_requirement(entry), marker, hashes)])
-        into.is_beyond_0_4 |= bool(source) or "files" not in entry or older[name] > 1
         has_own_index = source.get("type") == "legacy" and not is_public(source["url"])
         if has_own_index and applies(marker, selection.python):
             into.indexes[name] = source["reference"], source["url"]

@@ -57,7 +57,6 @@ class Dependencies(Struct, kw_only=True):
     arguments: list[str] = field(default_factory=list)  # for uv
     #: The name and the URL of an index, by the packages that must come from it.
     indexes: dict[str, tuple[str, str]] = field(default_factory=dict)
-    is_beyond_0_4: bool = False  # whether Cyme 0.4 would refuse or misread the file
     installs_itself: bool = False  # whether its tool adds the project, which the file omits
     #: The packages of each extra and of each group. ``extras`` is None if only a build knows them.
     extras: dict[str, set[str]] | None = field(default_factory=dict)

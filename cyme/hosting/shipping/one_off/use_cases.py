@@ -99,7 +99,6 @@ class OneOffCommands(UseCases):
             key=lambda it: (
                 self._embedded.reaches(it.id, app.name),
                 it.id in owners,
-                it.runs_one_off_commands,
                 it.id == peers.here,
                 it.id not in peers.unanswered,
             ),
@@ -111,11 +110,6 @@ class OneOffCommands(UseCases):
             raise NotFound.of("branch", branch)
         if info.is_absent:
             raise Conflict(f"Branch {branch!r} is away. Name another branch with --branch.")
-        if not info.runs_one_off_commands:
-            raise Conflict(
-                f"Branch {branch!r} has Cyme {info.version}, which lacks 'cyme exec'. Upgrade it, "
-                "or name another branch with --branch."
-            )
         return info.id
 
     def _branch_of(self, command_id: str) -> BranchId:

@@ -163,14 +163,9 @@ class Inventories:
 
     def exchange_with(self, branches: list[BranchId]) -> dict[BranchId, Inventory]:
         """Return the inventories of those branches that answer."""
-
-        def if_too_old(*_: object, **__: object) -> bytes:
-            return msgspec.msgpack.encode(Inventory())
-
         answers = self._peers.ask_all(
             branches,
             self.history_inventory_here,
-            if_too_old,
             timeout_s=INVENTORY_TIMEOUT_S,
             by=self._peers.here,
             packed=msgspec.msgpack.encode(self.own()),

@@ -118,11 +118,6 @@ def test_a_package_that_is_locked_for_another_system_satisfies_nothing(tmp_path)
 # --- Poetry --------------------------------------------------------------------------------------
 
 
-def test_two_versions_in_a_lock_of_poetry_2_need_no_newer_branch(read):
-    lock = "".join(package("a", each, 'groups = ["main"]\nfiles = []') for each in "12")
-    assert not read({"poetry.lock": lock}).is_beyond_0_4
-
-
 @pytest.mark.parametrize(("extra", "names"), [("cache", ["redis==1"]), ("images", [])])
 def test_an_optional_package_comes_only_with_its_own_extra(read, extra, names):
     project = (
