@@ -123,7 +123,7 @@ app.steps["worker"] |= {Quiet, Probe}
 """
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_only_hooks_whose_code_takes_nothing_are_harmless(tmp_path):
     hooks = (
         f"@signals.worker_ready.connect\n@wrapped\ndef {kind}{number}(**given):\n    {body}\n"

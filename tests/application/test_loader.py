@@ -81,7 +81,7 @@ def test_reports_what_is_known(project):
     assert loads(project)[0].endswith("bin/celery")
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_loads_once_more_after_a_refused_login(project):
     kept = applications(project)
     url = kept.load(source(project)).broker_url
@@ -94,7 +94,7 @@ def test_loads_once_more_after_a_refused_login(project):
     assert len(loads(project)) == 2
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_finds_the_tasks_of_packages_that_stand_beside_it(project):
     (project / "shop.py").write_text(f'{SHOP}\napp.autodiscover_tasks(["orders"])\n')
     (project / "orders").mkdir()
@@ -111,7 +111,7 @@ def test_only_celerys_built_in_tasks_are_left_out(project):
     assert dict(application.routes).keys() == {"celery.report", "pay"}
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_modules_are_imported_before_the_application_is_finalized(project):
     (project / "shop.py").write_text(f'{SHOP}\napp.conf.include = ["late"]\n')
     (project / "late.py").write_text(
@@ -122,7 +122,7 @@ def test_modules_are_imported_before_the_application_is_finalized(project):
     assert applications(project).load(source(project)).tasks == ("late", "pay")
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_task_class_may_import_the_models_of_django(project):
     (project / "site_settings.py").write_text('INSTALLED_APPS = ["django.contrib.contenttypes"]\n')
     (project / "base.py").write_text(
@@ -135,7 +135,7 @@ def test_a_task_class_may_import_the_models_of_django(project):
     assert applications(project).load(source(project)).tasks == ("pay",)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("name", "path"),
     [
@@ -154,7 +154,7 @@ def test_a_project_may_have_any_name(project, name, path):
     assert (application.tasks, application.has_own_tasks) == (("pay",), True)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_settings_and_a_broker_set_in_cyme_are_distinguished(project):
     env = (("CELERY_BROKER_URL", "amqp://told"), ("CYME_SETS_BROKER", "1"))
     configured = source(project, env=env, settings=("worker_concurrency=(int)9",))
@@ -164,7 +164,7 @@ def test_settings_and_a_broker_set_in_cyme_are_distinguished(project):
     assert applications(project, inherited).load(source(project)).broker_url == "amqp://inherited"
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_module_that_loads_its_parts_late_is_left_alone(project):
     lazy = """
 class Lazy:
@@ -177,7 +177,7 @@ app.conf.worker_concurrency = "auto"
     assert 1 <= applications(project).load(source(project)).concurrency <= os.cpu_count()
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_link_to_another_release_is_a_change(project):
     for release, most in (("one", 1), ("two", 2)):
         (project / release).mkdir()
@@ -191,7 +191,7 @@ def test_a_link_to_another_release_is_a_change(project):
     assert found == [1, 2]
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("setting", "namespace"),
     [("CELERY_WORKER_SEND_TASK_EVENTS", "CELERY"), ("CELERY_SEND_EVENTS", None)],
@@ -218,7 +218,7 @@ def test_is_loaded_once_for_each_change(project):
     assert len(loads(project)) == 2
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_changed_configuration_file_is_a_change_and_changed_data_is_none(project):
     reading = """
 from pathlib import Path
@@ -236,7 +236,7 @@ Path("cache.json").read_text()
     assert (found, len(loads(project))) == ([1, 1, 2], 2)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_what_changes_while_it_is_loaded_is_loaded_again(project):
     """As by a deployment that is under way."""
     (project / "limits.py").write_text("most = 4\n")
@@ -294,7 +294,7 @@ def test_is_known_after_a_restart_without_being_loaded(project):
     assert applications(project).known(source(project)) is None
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_the_answers_that_an_earlier_version_kept_are_known_and_not_current(project):
     application = applications(project).load(source(project))
     (kept,) = (project / "kept").glob("*.said")
@@ -306,7 +306,7 @@ def test_the_answers_that_an_earlier_version_kept_are_known_and_not_current(proj
     assert len(loads(project)) == 2
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_bounded_number_of_files_is_kept(project, monkeypatch):
     monkeypatch.setattr(loader, "FILES_MAX", 2)
     here = applications(project)
@@ -346,7 +346,7 @@ def test_what_keeps_it_from_loading_is_the_reason(project, code, reason):
     assert "hello" in output.read_text()
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("module", "reason"),
     [("celery.py", "No module named 'stripe'"), ("other.py", "has no attribute 'celery'")],
@@ -359,7 +359,7 @@ def test_an_import_error_that_celery_hides_is_the_reason(project, module, reason
         applications(project).load(source(project, celery_app="store"))
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_what_keeps_the_settings_of_django_from_loading_is_the_reason(project):
     """Celery would name a setting of its own."""
     (project / "project_settings.py").write_text('import os\nURL = os.environ["SHOP_BROKER"]\n')
@@ -372,7 +372,7 @@ def test_what_keeps_the_settings_of_django_from_loading_is_the_reason(project):
         applications(project).load(source(project))
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_broker_that_cannot_work_is_refused_unless_another_is_set_in_cyme(project):
     (project / "shop.py").write_text(
         "from celery import Celery\napp = Celery('shop', broker='rediscluster://key:s3cret@h')\n"
@@ -419,7 +419,7 @@ def test_an_application_that_does_not_end_loading_is_given_up(project, monkeypat
     assert "most recent call first" in output.read_text(), "it tells where in its code it was"
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_load_that_is_broken_off_ends_for_all_and_the_next_is_a_new_one(project):
     (project / "shop.py").write_text("open('begun', 'w')\nimport time\ntime.sleep(60)\n")
     here = applications(project)
@@ -469,7 +469,7 @@ app.conf.worker_soft_shutdown_timeout = 25
 """
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_details_that_cannot_be_read_do_not_fail_the_load(project):
     (project / "shop.py").write_text(SHOP + AWKWARD)
     application = applications(project).load(source(project))
@@ -478,7 +478,7 @@ def test_details_that_cannot_be_read_do_not_fail_the_load(project):
     assert ("visibility_timeout" in application.left_out, application.soft_shutdown_s) == (True, 25)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_loads_on_a_python_without_files_in_memory(project, monkeypatch):
     monkeypatch.delattr(os, "memfd_create", raising=False)
     assert applications(project).load(source(project)).tasks == ("pay",)

@@ -106,7 +106,7 @@ def started(project, inherited, **parameters):
     return seen
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.parametrize("is_inherited", [False, True])
 def test_variables_win_over_the_settings(tmp_path, is_inherited):
     variables = {
@@ -135,7 +135,7 @@ def test_variables_win_over_the_settings(tmp_path, is_inherited):
     }
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("inherited", "parameters", "differences"),
     [

@@ -37,7 +37,7 @@ def load(project, code, command="./serve now"):
     return applications(project).load(source_of(spec, sys.executable))
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("command", "code"),
     [

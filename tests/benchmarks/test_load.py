@@ -58,27 +58,27 @@ def test_requests_are_numbered(run, server, url):
     assert asked == [("PUT", 1 + n % 256, n) for n in range(first, first + len(latencies_ms))]
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_request_that_fails_fails_the_measurement(run, url):
     with pytest.raises(BenchmarkFailed, match=r"GET .*/missing failed"):
         flood(run, 0.2, f"{url}/missing", connections=3)
     assert "404" in (run.directory / "log").read_text()
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_server_that_is_not_there_fails_the_measurement(run):
     with pytest.raises(BenchmarkFailed, match="failed"):
         flood(run, 0.1, "http://127.0.0.1:1/")
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_stall_is_charged_to_all_requests_that_it_kept_waiting(run, server, url):
     with loading(run, f"{url}/stall", rate=50.0) as latencies_ms:
         eventually(lambda: len(server.seen) >= 40)
     assert len([each for each in latencies_ms if each > 1e3 * STALL_S / 4]) > 5
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_followers_tell_how_late_events_came_to_each_of_them(run):
     branch = FakeBranch()
     server = HttpServer(branch.app, ("127.0.0.1", 0))

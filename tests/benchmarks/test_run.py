@@ -5,7 +5,7 @@ from benchmarks.run import BenchmarkFailed
 pytestmark = pytest.mark.processes
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.slow
 def test_branches_know_each_other_and_are_gone_afterwards(run):
     one, two = run.branches("one", "two")
@@ -17,7 +17,7 @@ def test_branches_know_each_other_and_are_gone_afterwards(run):
     assert not two.process.is_running()
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_branch_that_does_not_come_up_fails_the_question_at_once(run):
     (run.directory / "one").write_text("a file where the directory should be")
     with pytest.raises(BenchmarkFailed, match="A process failed before the branches run"):

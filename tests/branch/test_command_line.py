@@ -74,7 +74,7 @@ def test_nothing_heavy_is_loaded_before_a_branch_starts(home, arguments):
     assert ended(home, *arguments)[1] == set()
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_database_that_cannot_be_reached_is_reported_by_its_driver(home):
     url = "postgresql://user:hushhush@127.0.0.1:1/cyme"
     done, loaded = ended(home, ":0", "-D", "branch", "-b", NO_BROKER, variables={"CYME_DB": url})
@@ -83,7 +83,7 @@ def test_a_database_that_cannot_be_reached_is_reported_by_its_driver(home):
     assert "psycopg" in loaded
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_branch_on_sqlite_loads_no_driver_of_servers(home):
     done, loaded = ended(home, "--workdir", "/no")
     refused(done, 2, "--workdir")

@@ -25,7 +25,7 @@ HEAVY = {
 IMPORT_IN_FUNCTION = re.compile(r"from (cyme[\w.]+) import .*# noqa: .*PLC0415")
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_branch_that_has_answered_has_loaded_no_heavy_module(program):
     program.start(is_copy=False, variables={"PYTHONVERBOSE": "1"}, wait=False)
     eventually(program.answers, 100)  # it writes thousands of lines first

@@ -84,7 +84,7 @@ def embedded(home, command):
     command("broker", "stop", *STATE)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_person_at_a_terminal_sees_what_happens_and_how_to_go_on(embedded, terminal, command):
     process = subprocess.Popen(
         [sys.executable, "-m", "cyme", ":0", "-i", "branch1", "-D", "branch", *STATE],
@@ -124,7 +124,7 @@ def test_a_person_at_a_terminal_sees_what_happens_and_how_to_go_on(embedded, ter
     assert command("broker", "status", *STATE).returncode == 3
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.slow
 def test_workers_stop_with_their_branch_where_that_is_wished_and_then_nobody_needs_the_broker(
     embedded,
@@ -152,7 +152,7 @@ def run_changed(home, change, *arguments):
     return process.wait(RUN_TIMEOUT_S), output.read_text()
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_workers_that_stop_with_their_branch_do_so_before_it_is_ready(home):
     """An earlier run may have left them."""
     stopping = """

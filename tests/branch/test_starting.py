@@ -75,7 +75,7 @@ def test_what_only_a_start_finds_out_is_refused(home):
     assert not (home / "branch").exists()
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_directory_in_which_a_file_cannot_be_written_is_reported_as_any_other(home):
     (home / "branch").mkdir(mode=0o700)
     (home / "branch" / "cluster.json").mkdir()
@@ -220,7 +220,7 @@ def test_without_http_it_serves_none(program):
     assert program.stop() == 0
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_branch_in_the_background_is_ready_when_the_command_returns(program):
     done = _detach(program)
     assert done.returncode == 0, done.stderr

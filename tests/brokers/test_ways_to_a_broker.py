@@ -152,7 +152,7 @@ USUAL_WAYS = ("prefixes", "exchanges and msgpack")
 
 @pytest.fixture(
     params=[
-        each if each in USUAL_WAYS else pytest.param(each, marks=pytest.mark.rare) for each in WAYS
+        each if each in USUAL_WAYS else pytest.param(each, marks=pytest.mark.long) for each in WAYS
     ]
 )
 def way(request, tmp_path):
@@ -179,7 +179,7 @@ def worker(way, directory, name):
         started.stop()
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_all_connections_take_the_way_of_the_application(way, tmp_path):
     name, idle = unique("q"), unique("idle")
     broker = way.broker

@@ -16,7 +16,7 @@ signals.worker_init.connect(lambda **_: os._exit(3), weak=False)
 """
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.timeout(180)
 def test_a_chat_is_added_and_an_undelivered_alert_is_an_alert(
     start_branch, open_page, axe, tmp_path

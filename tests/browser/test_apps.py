@@ -60,7 +60,7 @@ def test_an_app_is_created_and_changed_once_the_change_was_shown(workshop, open_
     assert workshop.instance("store", "says")["pool"] == "solo"
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_it_is_shown_what_workers_run_with_and_who_says_so(workshop, open_page, tmp_path):
     code = tmp_path / "kiosk.py"
     code.write_text(
@@ -76,7 +76,7 @@ def test_it_is_shown_what_workers_run_with_and_who_says_so(workshop, open_page, 
     expect(shown).to_contain_text("no key")
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_an_app_goes_with_all_that_is_in_it(workshop, open_page):
     workshop.put("/mall/")
     workshop.put("/mall/queues/orders/")
@@ -95,7 +95,7 @@ def test_an_app_goes_with_all_that_is_in_it(workshop, open_page):
     assert "mall" not in str(workshop.get("/"))
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_the_review_knows_the_pool_of_each_instance(workshop, open_page):
     page = open_page(workshop, "/admin/about")
     found = page.evaluate(
@@ -110,7 +110,7 @@ def test_the_review_knows_the_pool_of_each_instance(workshop, open_page):
     assert (found["adjusting"], found["restarting"]) == (["prefork"], ["threads"])
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_change_names_the_workers_that_restart(workshop, open_page):
     workshop.put("/redo/")
     workshop.put("/redo/instances/redone/")
@@ -134,7 +134,7 @@ def test_a_change_names_the_workers_that_restart(workshop, open_page):
     expect(page.locator(".event-list")).to_contain_text("its settings changed", timeout=40_000)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_the_list_of_apps_teaches_and_finds(workshop, open_page):
     workshop.put("/findable/", celery_app="proj.mail:app")
     workshop.put("/another/")

@@ -13,7 +13,7 @@ from tests.system.branches import Branch
 Cluster = tuple[Branch, Branch]
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_branch_is_drained_and_undrained(cluster, open_page):
     page = open_page(cluster[0], "/admin/branches")
     line = page.get_by_role("row", name=re.compile("branch2"))
@@ -36,7 +36,7 @@ def test_a_branch_is_drained_and_undrained(cluster, open_page):
     assert cluster[0].member("/branches/branch2/", "drained") is False
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_what_would_move_is_told_before_it_moves(cluster, open_page):
     page = open_page(cluster[0], "/admin/branches")
     asked = []
@@ -52,7 +52,7 @@ def test_what_would_move_is_told_before_it_moves(cluster, open_page):
     assert rebalanced == ["dry_run=true"]
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_the_search_stays_in_the_address(cluster, open_page):
     page = open_page(cluster[0], "/admin/branches")
     page.get_by_role("searchbox").fill("branch2")
@@ -65,7 +65,7 @@ def test_the_search_stays_in_the_address(cluster, open_page):
     expect(page.get_by_text("Nothing matches")).to_be_visible()
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_the_memory_of_a_branch_is_told_apart_from_that_of_its_workers(cluster, open_page):
     page = open_page(cluster[0], "/admin/instances")
     expect(page.get_by_role("row", name="resizer")).to_contain_text("running")

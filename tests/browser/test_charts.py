@@ -72,7 +72,7 @@ def test_the_keyboard_zooms_and_moves(page):
     shows(page, 100, 101)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.timeout(180)
 def test_a_queue_lists_every_consumer_that_it_counts_and_has_charts(workshop, open_page, tmp_path):
     (tmp_path / "twofold.py").write_text(

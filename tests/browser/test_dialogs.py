@@ -52,7 +52,7 @@ def test_enter_in_a_field_is_as_a_press_and_counts_once(workshop, open_page):
     assert len(waiting) == 1
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_press_that_failed_keeps_the_focus(workshop, open_page):
     app = f"focus-{token_hex(3)}"
     page = open_page(workshop, "/admin/apps")
@@ -70,7 +70,7 @@ def test_a_press_that_failed_keeps_the_focus(workshop, open_page):
     no_dialog(page)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_what_fails_after_its_dialog_was_closed_is_told_all_the_same(workshop, open_page):
     app = f"late-{token_hex(3)}"
     page = open_page(workshop, "/admin/apps")

@@ -30,7 +30,7 @@ FINISHING = """async () => {
 }"""
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_an_earlier_worker_is_shown_and_ended(workshop, open_page, axe, tmp_path):
     (tmp_path / "slow.py").write_text(APPLICATION)
     workshop.put("/slow/", celery_app="slow", workdir=str(tmp_path))

@@ -45,7 +45,7 @@ def test_events_appear_by_themselves_unless_they_are_held_back(cluster, open_pag
         assert cluster[0].ask("DELETE", f"/{app}/", headers=headers).status == 200
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_filters_are_kept_in_the_address_and_what_is_shown_can_be_kept(
     cluster, open_page, tmp_path
 ):
@@ -70,7 +70,7 @@ def test_filters_are_kept_in_the_address_and_what_is_shown_can_be_kept(
     expect(page).to_have_url(re.compile(r"/admin/events$"))
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_the_overview_tells_what_needs_somebody_and_what_waits(cluster, open_page):
     alert = {
         "kind": "instance-disabled",

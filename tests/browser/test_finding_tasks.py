@@ -46,7 +46,7 @@ def branch(start_branch, tmp_path):
     return branch
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.timeout(240)
 def test_an_order_is_found_by_its_number(branch, open_page, axe):
     charge_all(branch, 90_001, 1, 1)
@@ -88,7 +88,7 @@ def test_an_order_is_found_by_its_number(branch, open_page, axe):
     expect(page.get_by_text("No task matches")).to_be_visible()
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.timeout(240)
 def test_the_filter_counts_the_states_and_finds_a_scheduled_task(branch, open_page):
     charge_all(branch, 1, 3, 3)
@@ -106,7 +106,7 @@ def test_the_filter_counts_the_states_and_finds_a_scheduled_task(branch, open_pa
     expect(page.locator(".task-story")).to_contain_text(re.compile(r"Duein 1\d min"))
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.timeout(240)
 def test_a_search_offers_the_waiting_tasks_and_a_cancel_lists_them(branch, open_page):
     branch.put("/shop/", show_arguments=True)

@@ -34,7 +34,7 @@ def test_a_finding_is_one_line_that_opens_and_has_an_id_once(cluster, open_page,
     assert barriers(page, axe) == []
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.timeout(180)
 def test_a_finding_is_muted_on_the_overview_and_unmuted_among_the_alerts(
     start_branch, open_page, axe

@@ -22,7 +22,7 @@ def _state(page, word):
     expect(page.locator(".instance-state")).to_have_text(word, timeout=WORKER_MS)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_an_instance_from_its_creation_to_its_end(workshop, open_page):
     workshop.put("/life/")
     workshop.put("/life/queues/first/")
@@ -94,7 +94,7 @@ def test_a_pin_is_removed_and_set(workshop, open_page):
     expect(page.get_by_role("region", name="Settings")).to_contain_text("solo")
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_news_of_queues_leave_alone_what_is_being_chosen(workshop, open_page):
     workshop.put("/choice/")
     for queue in ("first", "second", "third"):
@@ -110,7 +110,7 @@ def test_news_of_queues_leave_alone_what_is_being_chosen(workshop, open_page):
     expect(choice).to_have_value("third")
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_what_is_pressed_and_drawn_anew_leaves_the_focus_near(workshop, open_page):
     workshop.put("/near/")
     for queue in ("left", "right"):
@@ -191,7 +191,7 @@ def test_a_change_is_shown_before_it_is_made_and_never_over_another(workshop, op
     assert workshop.instance("edit", "editor")["own"] == ["is_enabled"]
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_many_are_found_by_filters_and_told_at_once(workshop, open_page):
     for number in range(12):
         labels = {"zone": "a"} if number % 2 else {}
@@ -240,7 +240,7 @@ def test_many_are_found_by_filters_and_told_at_once(workshop, open_page):
     expect(page).to_have_url(re.compile("/admin/instances$"))
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_the_list_is_walked_by_keys(workshop, open_page):
     for name in ("k1", "k2", "k3"):
         workshop.put(f"/keys/instances/{name}/", is_enabled=False)
@@ -258,7 +258,7 @@ def test_the_list_is_walked_by_keys(workshop, open_page):
     expect(page).to_have_url(re.compile("/admin/instances/k3$"))
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_details_and_forms_have_no_barrier(workshop, open_page, axe):
     workshop.put("/plain/")
     workshop.put("/plain/queues/orders/")
@@ -344,7 +344,7 @@ class Busy:
         return seconds * 1000
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_thousand_instances_are_there_within_a_second(workshop, open_page):
     workshop.put("/fleet/instances/f0003/", is_enabled=False)
     real = workshop.instance("fleet", "f0003")

@@ -25,7 +25,7 @@ from tests.monitoring.history.tasks import task, writer
 from tests.system.clusters import know_each_other, together
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.rare, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(240)]
 
 STEPS_MAX = 4
 WORKER_S = WORKER_MS / 1000

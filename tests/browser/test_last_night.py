@@ -16,7 +16,7 @@ def tile(page, name):
     return page.locator(".tile", has=page.get_by_text(name, exact=True)).locator(".tile-value")
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.timeout(180)
 def test_a_past_period_counts_its_own_restarts(start_branch, open_page):
     today = datetime.now().astimezone()

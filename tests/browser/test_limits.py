@@ -7,7 +7,7 @@ from tests.browser.actions import GO, WORKER_MS, dialog, log_in, press, told
 from tests.browser.chromium import DESKTOP, PHONE, overflow_px, violations
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_limit_is_created_shows_its_figures_and_is_deleted(workshop, open_page, axe, target):
     workshop.put("/bound/")
     workshop.put("/bound/queues/hooks/")

@@ -35,7 +35,7 @@ def test_a_list_that_comes_late_hides_nothing_newer(workshop, open_page):
     assert page.evaluate(TOLD)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_what_changes_before_the_stream_is_there_is_known_all_the_same(workshop, open_page):
     def open_late(route):
         page.wait_for_function("fromPage('live').then((m) => m.live.instances.loaded)")
@@ -48,7 +48,7 @@ def test_what_changes_before_the_stream_is_there_is_known_all_the_same(workshop,
     expect(page.get_by_role("rowheader", name="early")).to_be_visible()
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_stream_that_is_back_is_not_taken_for_none(workshop, open_page):
     page = open_page(workshop, "/admin/about", alone=True)
     page.watch.allow("reply: GET .*/events/.*: 503")  # type: ignore[attr-defined]
@@ -68,7 +68,7 @@ def test_a_stream_that_is_back_is_not_taken_for_none(workshop, open_page):
     expect(state).to_have_text("Live")
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_trouble_with_a_list_is_told_and_goes_once_it_is_over(workshop, open_page):
     workshop.put("/calm/")
     page = open_page(workshop, "/admin/apps")
@@ -91,7 +91,7 @@ def test_trouble_with_a_list_is_told_and_goes_once_it_is_over(workshop, open_pag
     expect(trouble).to_have_count(0)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_what_a_queue_could_not_tell_it_tells_by_its_next_figures(workshop, open_page):
     workshop.put("/mute/")
     workshop.put("/mute/queues/mute/")
@@ -110,7 +110,7 @@ def test_what_a_queue_could_not_tell_it_tells_by_its_next_figures(workshop, open
     expect(page.locator(".failed")).to_have_count(0)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_the_chart_shows_the_first_tasks_of_a_cluster_at_once(workshop, open_page):
     page = open_page(workshop)
     page.evaluate(

@@ -12,7 +12,7 @@ from tests.browser.chromium import violations
 from tests.browser.conftest import wait_live
 from tests.system.branches import Branch
 
-pytestmark = pytest.mark.rare
+pytestmark = pytest.mark.long
 
 StartBranch = Callable[..., Branch]
 

@@ -14,7 +14,7 @@ def _lines(page):
     return page.locator(".log-line").count()
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_log_is_followed_paused_searched_and_taken_home(workshop, open_page):
     workshop.put("/diary/")
     workshop.put("/diary/queues/days/")
@@ -93,7 +93,7 @@ _DEAF = """() => {
 }"""
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_logs_of_several_instances_come_in_the_order_of_their_writing(workshop, open_page, axe):
     workshop.put("/duet/")
     for name in ("alto", "tenor"):
@@ -134,7 +134,7 @@ def test_logs_of_several_instances_come_in_the_order_of_their_writing(workshop, 
     expect(page).to_have_url(re.compile(r"instance=alto$"))
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_pattern_that_takes_too_long_is_given_up_and_the_page_lives_on(workshop, open_page):
     workshop.put("/sleepy/")
     workshop.put("/sleepy/instances/sloth/", pool="threads")
@@ -153,7 +153,7 @@ def test_a_pattern_that_takes_too_long_is_given_up_and_the_page_lives_on(worksho
     expect(page.locator(".log-line mark")).to_have_count(1)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_log_that_cannot_be_shown_says_why(workshop, open_page):
     page = open_page(workshop, "/admin/logs?instance=nobody", phone=True)
     expect(page.get_by_text("The log of nobody cannot be shown")).to_be_visible()
@@ -188,7 +188,7 @@ _FLOOD = """async () => {
 }"""
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_no_more_lines_are_kept_than_a_page_can_bear(workshop, open_page):
     page = open_page(workshop, "/admin/about")
     found = page.evaluate(_FLOOD)
@@ -198,7 +198,7 @@ def test_no_more_lines_are_kept_than_a_page_can_bear(workshop, open_page):
     assert "late" in found["first"]
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_the_command_for_too_many_logs_follows_the_same_instances(workshop, open_page):
     names = [f"crowd{number}" for number in range(9)]
     for name in names:

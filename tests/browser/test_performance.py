@@ -10,7 +10,7 @@ from tests.browser.chromium import barriers
 from tests.browser.test_jobs import Job, tile
 from tests.browser.week import ODD_NAME
 
-pytestmark = pytest.mark.rare
+pytestmark = pytest.mark.long
 
 #: The measure that each fault raises, and about what it is afterwards.
 FAULTS = {

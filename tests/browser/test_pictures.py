@@ -108,7 +108,7 @@ def take(page, path):
     assert size == (page.viewport_size["width"], page.viewport_size["height"])
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.timeout(300)  # a busy machine takes its time to start workers
 def test_the_documentation_has_its_pictures(start_branch, open_page, target):
     options = ("--restarts-max", "2")
@@ -123,7 +123,7 @@ def test_the_documentation_has_its_pictures(start_branch, open_page, target):
     take_all(page, SCREENS)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_the_documentation_has_its_pictures_of_a_week(week, open_page):
     take_all(open_page(week, "/admin/about"), OF_A_WEEK)
 

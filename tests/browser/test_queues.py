@@ -11,7 +11,7 @@ from tests.browser.actions import WORKER_MS, dialog, press, queue_urls, told
 from tests.waiting import eventually
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_queue_from_its_declaration_to_its_end(workshop, open_page):
     workshop.put("/post/")
     workshop.put("/post/instances/reader/", is_enabled=False)
@@ -68,7 +68,7 @@ def test_a_queue_from_its_declaration_to_its_end(workshop, open_page):
     assert workshop.get("/post/queues/") == ["taken"]
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_purge_that_would_take_more_than_was_shown_is_refused(workshop, open_page):
     workshop.put("/surge/")
     workshop.put("/surge/queues/hour/")
@@ -97,7 +97,7 @@ def test_an_exchange_of_a_plugin_stays_what_it_is(workshop, open_page):
     assert (queue["routing_key"], queue["exchange_type"]) == ("soon", "x-delayed-message")
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_the_page_warns_before_an_instance_loses_its_last_queue(workshop, open_page, tmp_path):
     code = "import celery\napp = celery.Celery()\napp.conf.task_default_queue = 'usual'\n"
     (tmp_path / "lone.py").write_text(code)
@@ -113,7 +113,7 @@ def test_the_page_warns_before_an_instance_loses_its_last_queue(workshop, open_p
     expect(dialog(page, "Delete the queue only")).to_contain_text(warning)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_queue_on_a_relayed_broker_has_only_the_consumers_of_its_app(
     workshop, open_page, tmp_path
 ):

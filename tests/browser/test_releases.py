@@ -11,7 +11,7 @@ from tests.browser.chromium import violations
 from tests.waiting import eventually
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_release_shows_its_values_and_the_way_back(workshop, open_page, axe):
     workshop.put("/rolled/", env={"TOKEN": "very-secret"})
     workshop.put("/rolled/instances/rolled1/")
@@ -40,7 +40,7 @@ def test_a_release_shows_its_values_and_the_way_back(workshop, open_page, axe):
     expect(page.locator(".chart-flag")).to_have_count(2)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_several_instances_restart_one_after_the_other(workshop, open_page):
     for name in ("turn1", "turn2"):
         workshop.put(f"/turning/instances/{name}/")
@@ -60,7 +60,7 @@ def test_several_instances_restart_one_after_the_other(workshop, open_page):
     assert kinds[-4:] == ["instance.restart-asked", "instance.started"] * 2
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_shipped_releases_show_their_doubts_and_what_the_role_may_do(
     workshop, open_page, axe, tmp_path
 ):

@@ -36,7 +36,7 @@ def press_remedy(page, label, confirmation):
         page.get_by_role("dialog").get_by_role("button", name=confirmation).click()
 
 
-@pytest.mark.seldom
+@pytest.mark.soak
 @pytest.mark.timeout(400)
 @pytest.mark.parametrize(
     ("action", "label", "confirmation"),
@@ -73,7 +73,7 @@ def test_the_button_of_a_limit_keeps_its_other_options(workshop, open_page):
     assert workshop.member("/tight/limits/mail/", "rate") == "5/m"
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_the_remedy_of_a_paused_queue_is_one_press(workshop, open_page, axe):
     workshop.put("/halt/")
     workshop.put("/halt/queues/halted/")
@@ -96,7 +96,7 @@ def test_the_remedy_of_a_paused_queue_is_one_press(workshop, open_page, axe):
     eventually(lambda: workshop.member("/halt/queues/halted/stats/", "depth") == 0, 20)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.timeout(180)
 def test_a_queue_gets_one_more_worker_and_loses_it_again(workshop, open_page):
     workshop.put("/rush/")
@@ -132,7 +132,7 @@ def report():
 """
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.timeout(180)
 def test_a_queue_that_is_only_routed_to_has_no_worker_until_it_gets_one(
     workshop, open_page, tmp_path

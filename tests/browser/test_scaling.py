@@ -15,7 +15,7 @@ def left_s(instance, member):
     return datetime.fromisoformat(instance["scaling"][member]).timestamp() - time.time()
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.timeout(180)
 def test_a_policy_is_set_and_turned_off(workshop, open_page, axe):
     workshop.put("/tide/", pool="threads")
@@ -40,7 +40,7 @@ def test_a_policy_is_set_and_turned_off(workshop, open_page, axe):
     assert workshop.instance("tide", "tide-auto-1")["scaling"] is None
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.timeout(180)
 def test_plus_and_minus_last_for_an_hour(workshop, open_page):
     workshop.put("/hourly/", pool="threads")
@@ -63,7 +63,7 @@ def test_plus_and_minus_last_for_an_hour(workshop, open_page):
     assert left_s(stopped, "stopped_until") == pytest.approx(3600, abs=60)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("app", "of_app", "own", "copied"),
     [
@@ -85,7 +85,7 @@ def test_a_copy_runs_no_second_beat(workshop, open_page, app, of_app, own, copie
     assert open_page(workshop, "/admin/about").evaluate(copy, app)["arguments"] == copied
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_copy_gets_the_secrets_of_its_model_and_never_their_masks(workshop, open_page):
     options = "--include=state?key=of-the-app"
     workshop.put("/keyed/", is_enabled=False, env={"KEY": "of-the-app"}, arguments=f"-B {options}")
@@ -108,7 +108,7 @@ def test_a_copy_gets_the_secrets_of_its_model_and_never_their_masks(workshop, op
     )
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.timeout(180)
 def test_a_group_gets_its_own_policy_and_the_scaling_pauses(workshop, open_page, axe):
     workshop.put("/delta/", pool="threads")

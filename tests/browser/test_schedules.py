@@ -34,7 +34,7 @@ def scheduled(branch, app, **schedules):
         )
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_schedule_is_created_and_what_is_wrong_is_told_at_its_field(workshop, open_page, axe):
     scheduled(workshop, "rota")
     page = open_page(workshop, "/admin/schedules?app=rota")
@@ -66,7 +66,7 @@ def test_a_schedule_is_created_and_what_is_wrong_is_told_at_its_field(workshop, 
     expect(next_runs).to_contain_text(re.compile(r"Pacific/Auckland.* 08:30in \d+ "))
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_task_is_sent_once_at_a_time(workshop, open_page):
     scheduled(workshop, "party")
     page = open_page(workshop, "/admin/schedules?app=party")
@@ -85,7 +85,7 @@ def test_a_task_is_sent_once_at_a_time(workshop, open_page):
     expect(page.get_by_role("table", name="Next runs").locator(ROWS)).to_have_count(1)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_schedule_runs_now_then_often_and_pauses(workshop, open_page):
     scheduled(workshop, "turnus", tidy={"cron": "0 3 * * *"})
     workshop.put("/turnus/instances/turner/", queues=["turns"], pool="threads")
@@ -124,7 +124,7 @@ def test_a_schedule_runs_now_then_often_and_pauses(workshop, open_page):
     assert workshop.get("/turnus/schedules/") == []
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_what_others_change_is_seen_at_once(workshop, open_page):
     scheduled(workshop, "shared", kept={"cron": "0 3 * * *"}, gone={"every": 3600})
     page = open_page(workshop, "/admin/schedules?app=shared")
@@ -138,7 +138,7 @@ def test_what_others_change_is_seen_at_once(workshop, open_page):
     expect(page.get_by_text("Nothing matches")).to_be_visible()
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_schedules_are_found_and_run_by_a_few_letters(workshop, open_page):
     scheduled(workshop, "letters", nightly={"cron": "0 3 * * *"})
     page = open_page(workshop)
@@ -153,7 +153,7 @@ def test_schedules_are_found_and_run_by_a_few_letters(workshop, open_page):
     expect(page).to_have_url(re.compile("/admin/schedules/letters/nightly$"))
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_what_beat_sent_is_taken_over_and_changed_where_it_stands(workshop, open_page, tmp_path):
     (tmp_path / "beaten.py").write_text(BEATEN)
     workshop.put("/beaten/", celery_app="beaten", workdir=str(tmp_path))

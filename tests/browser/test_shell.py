@@ -37,7 +37,7 @@ SCREENS = {
 KINDS = {"", "instances", "logs", "events", "about"}
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_every_screen_has_its_address_and_no_barrier(cluster, open_page, axe):
     page = open_page(cluster[0], "/admin/none/at/all")
     found = {}
@@ -49,7 +49,7 @@ def test_every_screen_has_its_address_and_no_barrier(cluster, open_page, axe):
     assert {path: words for path, words in found.items() if words} == {}
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_names_that_break_nowhere_stay_inside_the_window(workshop, open_page):
     app, queue, name = "W" * 60, "Q" * 60, "M" * 60
     workshop.put(f"/{app}/")
@@ -96,7 +96,7 @@ def cut_px(page):
     return found
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_keys_lead_everywhere(cluster, open_page):
     page = open_page(cluster[0])
     page.keyboard.press("g")
@@ -136,7 +136,7 @@ def test_the_palette_finds_screens_and_things(cluster, open_page):
     expect(page).to_have_url(re.compile(r"/admin/tasks\?q=zzzz$"))
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_the_palette_finds_what_can_be_done_and_asks_before_it_ends_a_worker(cluster, open_page):
     page = open_page(cluster[0])
     expect(page.locator(".tiles")).to_contain_text("2 of 2")
@@ -168,7 +168,7 @@ def test_the_palette_finds_what_can_be_done_and_asks_before_it_ends_a_worker(clu
     expect(page.get_by_role("dialog")).to_have_count(0)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_the_menu_of_who_is_there_goes_when_something_else_is_pressed(cluster, open_page):
     page = open_page(cluster[0])
     menu = page.get_by_role("button", name="Log in with a token")
@@ -183,7 +183,7 @@ def test_the_menu_of_who_is_there_goes_when_something_else_is_pressed(cluster, o
     expect(menu).to_be_hidden()
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_the_chosen_colours_are_kept(cluster, open_page):
     page = open_page(cluster[0])
     body = page.locator("body")
@@ -197,7 +197,7 @@ def test_the_chosen_colours_are_kept(cluster, open_page):
     expect(body).to_have_css("background-color", light)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_going_back_brings_the_screen_before(cluster, open_page):
     page = open_page(cluster[0], "/admin/branches")
     page.set_viewport_size({"width": 600, "height": 400})
@@ -215,7 +215,7 @@ def test_going_back_brings_the_screen_before(cluster, open_page):
     expect(page.locator("h1")).to_have_text("branch2")
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_the_first_tab_skips_to_the_screen(cluster, open_page):
     page = open_page(cluster[0])
     page.keyboard.press("Tab")
@@ -224,7 +224,7 @@ def test_the_first_tab_skips_to_the_screen(cluster, open_page):
     expect(page.locator("#main")).to_be_focused()
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_phone_has_the_screens_in_a_drawer(cluster, open_page):
     page = open_page(cluster[0], phone=True)
     links = page.get_by_role("navigation", name="Screens")
@@ -236,7 +236,7 @@ def test_a_phone_has_the_screens_in_a_drawer(cluster, open_page):
     expect(links).not_to_be_visible()
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_reply_that_lacks_a_slow_branch_brings_a_warning(cluster, open_page):
     def without_b9(route):
         reply = route.fetch()
@@ -269,7 +269,7 @@ def test_a_screen_that_fails_leaves_the_others_alone(cluster, open_page):
     expect(page.locator("h1")).to_have_text("Overview")
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_the_page_lives_through_what_becomes_of_its_branch(start_branch, open_page):
     branch = start_branch()  # type: ignore[operator]
     page = open_page(branch, "/admin/tasks?create=url", alone=True)

@@ -25,7 +25,7 @@ def go(page, *names, key):
         expect(page.locator("h1")).to_have_text(name)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.timeout(240)  # a busy machine takes its time to start workers and to miss a branch
 def test_a_night_with_the_page(start_branch, open_page, axe):
     first, second = start_branch(name="branch1"), start_branch(name="branch2")

@@ -83,7 +83,7 @@ def drawn(page):
     )
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_thousand_rows_paint_at_once_and_change_without_a_jerk(page):
     first_paint_ms = busy_ms(page, lambda: page.evaluate(BUILD, ROWS))
     update_ms = busy_ms(page, lambda: page.evaluate(UPDATE, ROUNDS)) / ROUNDS
@@ -99,7 +99,7 @@ def test_a_thousand_rows_paint_at_once_and_change_without_a_jerk(page):
     assert page.get_by_role("table").get_attribute("aria-rowcount") == str(ROWS + 1)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_every_row_is_reached_by_scrolling(page):
     for size in (PHONE, DESKTOP):
         page.set_viewport_size(size)
@@ -185,7 +185,7 @@ def test_only_cells_that_changed_are_drawn_again(page):
     assert "w7" not in drawn(page)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_row_that_moves_keeps_the_focus(page):
     page.evaluate(BUILD, 40)
     page.evaluate("window.table.sortBy('cpu', true)")

@@ -7,7 +7,7 @@ from tests.browser.actions import queue_urls
 from tests.browser.conftest import wait_live
 from tests.waiting import eventually
 
-pytestmark = pytest.mark.rare
+pytestmark = pytest.mark.long
 
 TABS = 8
 

@@ -30,7 +30,7 @@ def state(page, word):
     expect(page.locator(".task-state")).to_have_text(word, timeout=WORKER_MS)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_url_is_queued_and_followed_to_its_result(workshop, open_page, target, axe):
     workshop.put("/web/")
     workshop.put("/web/queues/calls/")
@@ -74,7 +74,7 @@ def test_a_url_is_queued_and_followed_to_its_result(workshop, open_page, target,
     expect(page.get_by_role("link", name="caller", exact=True)).to_be_visible()
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_what_a_form_has_wrong_is_told_at_its_place(workshop, open_page):
     workshop.put("/wrong/")
     workshop.put("/wrong/queues/line/")
@@ -99,7 +99,7 @@ def test_a_task_is_followed_from_the_queue_to_its_end(workshop, open_page):
     expect(page.locator(".task-result")).to_contain_text("pong")
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_trouble_is_told_and_goes_away_when_it_is_over(workshop, open_page):
     page = open_page(workshop, "/admin/about")
     page.watch.allow("request: |reply: GET .*/cluster/tasks/.*: 503")  # type: ignore[attr-defined]
@@ -120,7 +120,7 @@ def test_trouble_is_told_and_goes_away_when_it_is_over(workshop, open_page):
     expect(page.locator(".failed")).to_have_count(0)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_the_list_of_tasks_is_held_still_while_it_is_paused(workshop, open_page):
     page = open_page(workshop, alone=True)
     page.clock.install()
@@ -146,7 +146,7 @@ def test_no_more_failed_tasks_run_again_than_are_of_the_chosen_time(workshop, op
     assert timedelta(hours=6) <= age < timedelta(hours=7)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_the_list_of_tasks_keeps_to_the_chosen_time(workshop, open_page):
     page = open_page(workshop, "/admin/about")
     asked = "**/cluster/tasks/?*"
@@ -164,7 +164,7 @@ def test_the_list_of_tasks_keeps_to_the_chosen_time(workshop, open_page):
     assert "since" not in parse_qs(urlsplit(request.value.url).query)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_why_a_task_failed_is_told_where_its_result_is_kept_elsewhere(workshop, open_page):
     uuid = "faa20e2c-4c04-4350-9588-9a990725f2cc"
     seen = {"uuid": uuid, "name": "shop.sell", "app": "shop", "instance": "seller", "queue": None,
@@ -179,7 +179,7 @@ def test_why_a_task_failed_is_told_where_its_result_is_kept_elsewhere(workshop, 
     expect(page.locator(".task-state")).to_have_text("failed")
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_the_screens_of_the_history_name_a_missing_period(workshop, open_page):
     page = open_page(workshop, "/admin/about")
     period = {"since": "2030-01-31T09:00:00Z", "until": "2030-01-31T09:41:00Z"}

@@ -40,7 +40,7 @@ def large(browser):
         yield branch
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.parametrize("role", ["viewer", "admin"])
 def test_the_overview_takes_at_most_100_kb_and_then_2_kb_a_second(large, open_page, role):
     page = open_page(large, "/admin/about", alone=True)

@@ -8,7 +8,7 @@ from playwright.sync_api import expect
 
 from tests.browser.actions import WORKER_MS, dialog, press, queue_urls
 
-pytestmark = pytest.mark.rare
+pytestmark = pytest.mark.long
 
 #: The page has looked again by then.
 PAGE_LOOKS_MS = 2_500

@@ -9,7 +9,7 @@ from tests.browser.chromium import violations
 from tests.system.by_hand import started_by_hand
 from tests.waiting import eventually
 
-pytestmark = pytest.mark.rare
+pytestmark = pytest.mark.long
 
 
 @pytest.mark.redis

@@ -15,7 +15,7 @@ REFUSED = {
 }
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_viewer_learns_why_nothing_can_be_changed(workshop, open_page):
     workshop.put("/seen/")
     workshop.put("/seen/queues/sea/")
@@ -51,7 +51,7 @@ def test_a_viewer_learns_why_nothing_can_be_changed(workshop, open_page):
     assert workshop.instance("seen", "seen")["is_enabled"] is False
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_viewer_follows_a_task_whose_result_is_not_shown(workshop, open_page):
     workshop.put("/hidden/")
     uuid = "d2c1a0e4-6b1f-4a86-9a55-6a3f5a0b1c2d"

@@ -14,7 +14,7 @@ from tests.browser.chromium import violations
 from tests.browser.conftest import wait_live
 from tests.system.by_hand import started_by_hand
 
-pytestmark = pytest.mark.rare
+pytestmark = pytest.mark.long
 
 PREFIX = "/ops/cyme"
 

@@ -16,7 +16,7 @@ from tests.browser.pods import pod
 from tests.system.branches import Branch
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.rare, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(300)]
 
 ODD_GROUP = "<b>a/b</b> 50% #1? " + "W" * 40
 

@@ -10,7 +10,7 @@ from tests.system.conftest import redis_url  # noqa: F401 - a fixture
 from tests.system.post_office import PostOffice
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.rare, pytest.mark.redis, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.long, pytest.mark.redis, pytest.mark.timeout(240)]
 
 LOGGING = """
 import logging

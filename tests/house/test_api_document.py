@@ -6,7 +6,7 @@ from tests.api.branch import FakeBranch
 
 
 @pytest.mark.slow
-@pytest.mark.rare
+@pytest.mark.long
 def test_the_description_is_valid_openapi():
     from openapi_spec_validator import OpenAPIV31SpecValidator  # noqa: PLC0415 - slow to import
 

@@ -30,7 +30,7 @@ shop.prepare is sent before its row is committed.
 
 pytestmark = [
     pytest.mark.processes,
-    pytest.mark.rare,
+    pytest.mark.long,
     pytest.mark.slow,
     pytest.mark.timeout(3 * DEMO_S),
 ]

@@ -79,7 +79,7 @@ def test_a_release_refuses_a_wheel_whose_version_is_not_that_of_the_changes(rele
         release.wheel_of("cyme_worker", "1.2.1", tmp_path)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.processes
 @pytest.mark.timeout(300)
 def test_the_wheel_holds_the_package_and_nothing_else(distributions):
@@ -103,7 +103,7 @@ def test_the_wheel_holds_the_package_and_nothing_else(distributions):
     assert "cyme = cyme.cli.main:main" in entry_points
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.processes
 @pytest.mark.timeout(300)
 def test_the_source_distribution_can_be_tested_and_documented(distributions):
@@ -136,7 +136,7 @@ def _only(archive, names, suffix):
     return archive.read(name).decode()
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.processes
 @pytest.mark.timeout(300)
 def test_a_wheel_knows_its_commit_and_has_nothing_uncommitted(release, checkout, distributions):

@@ -102,7 +102,7 @@ def test_the_first_transcript_runs_as_shown(stage):
         stage.play(exchange)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.timeout(240)
 def test_the_walk_through_runs_as_shown(stage):
@@ -112,7 +112,7 @@ def test_the_walk_through_runs_as_shown(stage):
         stage.play(exchange)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.timeout(240)
 def test_the_commands_in_a_terminal_run_as_shown(stage, tmp_path):

@@ -165,7 +165,7 @@ def summary(runner, capsys, *steps):
     return code, [" ".join(line.split()) for line in lines]
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_test_that_passes_in_a_new_process_is_named_and_fails_nothing(runner, capsys):
     code, lines = summary(runner, capsys, pytest_step(runner, PASS_LATER.format(count=1)))
     assert code == 0
@@ -176,14 +176,14 @@ def test_a_test_that_passes_in_a_new_process_is_named_and_fails_nothing(runner, 
     ]
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_test_that_fails_twice_fails_the_run(runner, capsys):
     code, lines = summary(runner, capsys, pytest_step(runner, PASS_LATER.format(count=1) + BROKEN))
     assert (code, lines[1]) == (1, "1.0 s altogether: 1 passed, 1 failed, 0 skipped")
     assert lines[-2:] == ["FAILED test_it.py::test_broken", "test_it.py:17: ValueError: always"]
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_failed_test_that_its_second_try_skips_fails_the_run(runner, capsys):
     step = pytest_step(runner, PASS_LATER.format(count=1) + SKIPPED_LATER)
     code, lines = summary(runner, capsys, step)
@@ -191,7 +191,7 @@ def test_a_failed_test_that_its_second_try_skips_fails_the_run(runner, capsys):
     assert "FAILED test_it.py::test_skipped_later" in lines
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_test_without_processes_gets_no_second_try(runner, capsys):
     step = pytest_step(runner, PASS_LATER.format(count=1) + WITHOUT_PROCESSES)
     code, lines = summary(runner, capsys, step)
@@ -199,14 +199,14 @@ def test_a_test_without_processes_gets_no_second_try(runner, capsys):
     assert lines[-2] == "FAILED test_it.py::test_that_computes"
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_many_failed_tests_get_no_second_try(runner, capsys):
     step = pytest_step(runner, PASS_LATER.format(count=runner.SECOND_TRIES_MAX + 1))
     code, lines = summary(runner, capsys, step)
     assert (code, lines[1]) == (1, "1.0 s altogether: 0 passed, 9 failed, 0 skipped")
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_step_without_a_second_try_runs_once(runner):
     step = replace(pytest_step(runner, PASS_LATER.format(count=1)), second_try="")
     runner.run([step])
@@ -222,12 +222,12 @@ def test_only_the_steps_with_processes_get_a_second_try(bin_test, flags, title):
     assert repeated == {title, "tests of the page"}
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_only_a_test_with_processes_has_a_wall_clock_limit(runner, capsys):
     assert summary(runner, capsys, pytest_step(runner, LIMITS))[0] == 0
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_timeout_has_its_full_length_after_a_test_that_never_waits(runner, capsys):
     step = replace(pytest_step(runner, AFTER_COMPUTING), second_try="")
     assert summary(runner, capsys, step)[0] == 0
@@ -245,7 +245,7 @@ def test_a_step_that_checked_nothing_does_not_read_ok(runner, capsys):
     ]
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_test_that_computes_without_end_fails(runner, capsys):
     endless = (
         "import tests.plugin\ntests.plugin.PROCESSOR_TIME_S = 0.1\ndef test_it():\n while 1: 0"

@@ -15,7 +15,7 @@ from cyme.worker_protocol.additions import (
 )
 from tests.brokers.tasks.ground import CHECKOUT, Worker, celery_app, queue, running, unique
 from tests.inside import later_celery
-from tests.system.marks import rare
+from tests.system.marks import soak
 from tests.waiting import eventually
 
 NEEDED = sorted({name for each in ALL for _, name in needed_names(each)})
@@ -53,7 +53,7 @@ celery.Celery(broker="memory://").Worker()
 
 @pytest.mark.slow
 @pytest.mark.redis
-@pytest.mark.parametrize("name", [NEEDED[0], *map(rare, NEEDED[1:])])
+@pytest.mark.parametrize("name", [NEEDED[0], *map(soak, NEEDED[1:])])
 def test_a_worker_runs_its_tasks_and_names_what_it_lacks(name, redis_url, tmp_path):
     (tmp_path / "shop.py").write_text(APPLICATION)
     limit = '"app": "shop", "task": "note", "at_once": 1, "period_s": 0'
@@ -87,12 +87,12 @@ def test_a_worker_runs_its_tasks_and_names_what_it_lacks(name, redis_url, tmp_pa
     [
         ("kombu.utils.scheduling.CYCLE_ALIASES", {"reliable-fetch"}),
         ("celery.worker.autoscale.Autoscaler", {"slots"}),  # other additions import that module
-        rare(
+        soak(
             "celery.worker.control.inspect_command",
             {"cancel", "deep-arguments", "outline", "stacks"},
         ),
-        rare("celery.worker.state.SOFTWARE_INFO", {"deep-arguments", "own-states", "release"}),
-        rare("billiard.common.TERM_SIGNAL", {"cancel"}),
+        soak("celery.worker.state.SOFTWARE_INFO", {"deep-arguments", "own-states", "release"}),
+        soak("billiard.common.TERM_SIGNAL", {"cancel"}),
     ],
 )
 def test_a_name_that_cannot_be_imported_costs_only_the_additions_that_use_it(

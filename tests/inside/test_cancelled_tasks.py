@@ -47,7 +47,7 @@ def test_a_worker_that_starts_discards_them(shop, redis_url):
         assert f"Discarding revoked task: cyme.tasks.webhook[{uuid}]" in log
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_so_does_one_whose_connection_broke(shop, redis_url):
     proxy = FreezingProxy(redis_url)
     proxy.start()

@@ -19,7 +19,7 @@ def answers(worker):
     return worker.celery.control.ping([worker.node], timeout=1.0)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize("pool", ["gevent", "eventlet", "prefork", "threads", "solo"])
 def test_a_worker_uses_five_connections_or_six_with_threads_or_greenlets(redis_url, tmp_path, pool):
     def count_while_it_runs(batch):
@@ -46,7 +46,7 @@ def test_a_worker_uses_five_connections_or_six_with_threads_or_greenlets(redis_u
         count_while_it_runs("b")
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize("pool", ["gevent", "eventlet"])
 def test_a_pool_of_greenlets_answers_after_its_subscription_was_closed(redis_url, tmp_path, pool):
     with started(redis_url, tmp_path, "-P", pool) as worker, redis.from_url(redis_url) as client:
@@ -56,7 +56,7 @@ def test_a_pool_of_greenlets_answers_after_its_subscription_was_closed(redis_url
         eventually(lambda: worker.proxy.open_connections in {4, 5, 6})
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize("pool", ["prefork", "gevent"])
 def test_a_message_that_was_taken_and_not_recorded_runs_once(
     redis_url, tmp_path, pool, monkeypatch

@@ -14,7 +14,7 @@ from cyme.models.records import Broker
 from tests.brokers.tasks.ground import Worker, queue, running, unique
 from tests.doubles import double
 from tests.inside.installing import install
-from tests.system.marks import rare
+from tests.system.marks import soak
 from tests.waiting import eventually
 
 pytestmark = [
@@ -63,9 +63,9 @@ def forget(url):
     ("broker", "pool"),
     [
         ("rabbitmq", "prefork"),
-        rare("rabbitmq", "solo"),
+        soak("rabbitmq", "solo"),
         ("redis", "threads"),
-        rare("redis", "gevent"),
+        soak("redis", "gevent"),
     ],
 )
 @pytest.mark.long

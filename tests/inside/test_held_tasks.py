@@ -7,7 +7,7 @@ import pytest
 from cyme.brokers.control.control import CeleryControl
 from cyme.models.records import Broker
 from tests.brokers.tasks.ground import Worker, celery_app, queue, running, unique
-from tests.system.marks import rare
+from tests.system.marks import soak
 from tests.waiting import eventually
 
 APPLICATION = """
@@ -23,7 +23,7 @@ def note():
 @pytest.mark.slow
 @pytest.mark.redis
 @pytest.mark.long
-@pytest.mark.parametrize(("disabled", "count"), [("", 2), rare("cancel", 0)])
+@pytest.mark.parametrize(("disabled", "count"), [("", 2), soak("cancel", 0)])
 def test_a_task_that_waits_for_its_rate_is_held(redis_url, tmp_path, disabled, count):
     (tmp_path / "shop.py").write_text(APPLICATION)
     to = queue(unique("q"))

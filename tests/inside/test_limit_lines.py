@@ -45,7 +45,7 @@ def hold(shop, **options):
 
 @pytest.mark.parametrize(
     ("pool", "last_signal"),
-    [("prefork", signal.SIGTERM), pytest.param("gevent", signal.SIGQUIT, marks=pytest.mark.rare)],
+    [("prefork", signal.SIGTERM), pytest.param("gevent", signal.SIGQUIT, marks=pytest.mark.soak)],
 )
 def test_only_the_last_worker_gives_the_waiting_tasks_back(url, tmp_path, pool, last_signal):
     with opened(url, tmp_path) as shop, shop.celery.connection_for_read() as connection:
@@ -105,7 +105,7 @@ def test_each_copy_of_a_message_returns_to_its_own_queue_as_it_was(url, tmp_path
         assert shop.most_at_once() == 1
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_rejected_task_is_a_dead_letter_under_its_routing_key(rabbitmq_url, tmp_path):
     with (
         opened(rabbitmq_url, tmp_path, TWO_QUEUES, task_acks_late=True) as shop,
@@ -132,7 +132,7 @@ def test_a_rejected_task_is_a_dead_letter_under_its_routing_key(rabbitmq_url, tm
         assert started(shop) == ["holder", "bad", "bad"]
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_task_that_waits_between_its_crashes_reaches_the_delivery_limit(rabbitmq_url, tmp_path):
     quorum = {"x-queue-type": "quorum", "x-delivery-limit": 2}
     more = f"app.conf.task_queues = [Queue('counted', queue_arguments={quorum!r})]"
@@ -148,7 +148,7 @@ def test_a_task_that_waits_between_its_crashes_reaches_the_delivery_limit(rabbit
         shop.stays(lambda: started(shop) == ["bad", "bad", "bad", "behind"], 3)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_waiting_tasks_start_by_priority_and_then_by_age(url, tmp_path):
     with opened(url, tmp_path, task_queue_max_priority=9) as shop:
         shop.set_limit(at_once=1)
@@ -166,7 +166,7 @@ def test_waiting_tasks_start_by_priority_and_then_by_age(url, tmp_path):
         assert started(shop)[1:] == ["high-1", "high-2", "low-1", "low-2"]
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_discarded_task_leaves_its_turn_to_the_next(url, tmp_path):
     with opened(url, tmp_path) as shop:
         shop.set_limit(at_once=1)
@@ -190,7 +190,7 @@ def park_as_cyme_0_2(session, line, message):
         session._client.sadd(list_of(line.limit), line.entry)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_tasks_in_the_lines_of_an_earlier_worker_run(url, tmp_path):
     with opened(url, tmp_path) as shop, shop.celery.connection_for_read() as connection:
         shop.set_limit(at_once=1, per="tenant", total=1)
@@ -235,7 +235,7 @@ def forbidding(kind, request, directory):
     yield url, permit
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize("kind", ["redis", "classic", "quorum"])
 def test_other_tasks_go_on_while_the_broker_forbids_the_limit(kind, request, tmp_path):
     arguments = {} if kind == "redis" else {"x-queue-type": kind}
@@ -258,7 +258,7 @@ def test_other_tasks_go_on_while_the_broker_forbids_the_limit(kind, request, tmp
         shop.until(lambda: shop.names("end") == names)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_waiting_tasks_keep_the_order_of_their_queues(redis_url, tmp_path):
     options = {"queue_order_strategy": "priority"}
     with opened(redis_url, tmp_path, broker_transport_options=options) as shop:

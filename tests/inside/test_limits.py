@@ -20,7 +20,7 @@ def url(request):
     return request.getfixturevalue(f"{request.param}_url")
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_workers_of_all_pools_share_a_limit_whatever_brings_a_task(url, tmp_path):
     prefixed = {"broker_transport_options": {"global_keyprefix": "shop:"}}
     with opened(url, tmp_path, task_compression="gzip", **prefixed) as shop:
@@ -71,7 +71,7 @@ def test_a_blocked_tenant_blocks_nobody_and_a_changed_limit_applies(url, tmp_pat
         assert len(set(shop.names("end"))) == 21
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_permit_outlasts_a_pause_and_a_reconnect_but_not_a_kill(url, tmp_path):
     with opened(url, tmp_path) as shop:
         shop.set_limit(at_once=1)
@@ -94,7 +94,7 @@ def test_a_permit_outlasts_a_pause_and_a_reconnect_but_not_a_kill(url, tmp_path)
         assert shop.names("start") == ["t0", "t1", "t2", "t3"]
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_pool_that_has_grown_takes_no_permit_for_a_task_that_it_cannot_start(redis_url, tmp_path):
     with opened(redis_url, tmp_path) as shop:
         shop.set_limit(at_once=10)
@@ -114,7 +114,7 @@ def test_a_pool_that_has_grown_takes_no_permit_for_a_task_that_it_cannot_start(r
         shop.until(lambda: shop.names("end") == ["a", "b", "c", "first"])
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_replaced_process_takes_no_permit_for_a_task_that_it_cannot_start(redis_url, tmp_path):
     with opened(redis_url, tmp_path, worker_max_tasks_per_child=1) as shop:
         shop.set_limit(at_once=10)
@@ -133,7 +133,7 @@ def test_a_replaced_process_takes_no_permit_for_a_task_that_it_cannot_start(redi
         shop.until(lambda: shop.names("end") == ["a", "b", "c", "d", "first"])
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_spare_permit_goes_to_a_worker_of_another_queue(url, tmp_path):
     with opened(url, tmp_path) as shop:
         shop.set_limit(at_once=1)
@@ -146,7 +146,7 @@ def test_a_spare_permit_goes_to_a_worker_of_another_queue(url, tmp_path):
         assert shop.most_at_once() == 1
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize("pool", ["prefork", "solo"])
 def test_workers_that_share_no_queue_take_turns(url, tmp_path, pool):
     with opened(url, tmp_path) as shop:
@@ -164,7 +164,7 @@ def test_workers_that_share_no_queue_take_turns(url, tmp_path, pool):
         assert shop.most_at_once() == 1
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_waiting_tasks_run_after_redis_has_evicted_the_other_keys(redis_url, tmp_path):
     prefixed = {"broker_transport_options": {"global_keyprefix": "[shop]:"}}
     with (

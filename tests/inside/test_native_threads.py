@@ -13,7 +13,7 @@ from benchmarks.environments import cached_python, create_venv
 from tests import servers
 from tests.inside.attached.workers import attached_worker
 from tests.own_servers import redis_over_tls
-from tests.system.marks import rare
+from tests.system.marks import soak
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.long, pytest.mark.timeout(400)]
@@ -113,7 +113,7 @@ def assert_renewed_while_blocked(worker, client, directory):
 
 @pytest.mark.parametrize(
     ("pool", "broker"),
-    [("eventlet", "redis"), rare("gevent", "redis"), rare("eventlet", "rabbitmq")],
+    [("eventlet", "redis"), soak("gevent", "redis"), soak("eventlet", "rabbitmq")],
 )
 def test_no_native_thread_takes_a_lock_of_the_log_or_of_a_tracer(
     request, tmp_path, tracers, pool, broker
@@ -131,7 +131,7 @@ def test_no_native_thread_takes_a_lock_of_the_log_or_of_a_tracer(
         assert not any(outbox[name] for name in outbox if name != "waiting_events")
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize("pool", ["gevent", "eventlet"])
 def test_a_blocked_worker_keeps_its_mark_over_tls_and_with_a_login(tmp_path, pool):
     with redis_over_tls(tmp_path) as (port, authority):

@@ -15,7 +15,7 @@ from tests.brokers.tasks.ground import Worker, queue, running, unique
 from tests.inside.attached.workers import attached_worker
 from tests.own_servers import rabbitmq_server, redis_behind_sentinel
 from tests.proxy import FreezingProxy
-from tests.system.marks import rare
+from tests.system.marks import soak
 from tests.waiting import eventually
 
 real = [pytest.mark.slow, pytest.mark.rabbitmq, pytest.mark.redis]
@@ -71,10 +71,10 @@ def beat(state):
 NEVER_S = 3600.0
 KINDS = ["task-received", "task-started", "task-succeeded"]
 POOLS = [
-    rare("rabbitmq", "prefork"),
-    rare("rabbitmq", "solo"),
+    soak("rabbitmq", "prefork"),
+    soak("rabbitmq", "solo"),
     ("redis", "threads"),
-    rare("redis", "gevent"),
+    soak("redis", "gevent"),
 ]
 
 
@@ -173,7 +173,7 @@ def on(*pools):
     return mark
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @on(*POOLS)
 def test_every_event_of_a_busy_worker_arrives_once_and_in_order(scene, pool):
     with scene.running(pool, wait_s=1.0):
@@ -189,7 +189,7 @@ def test_every_event_of_a_busy_worker_arrives_once_and_in_order(scene, pool):
         assert clocks == sorted(clocks)
 
 
-@on(rare("rabbitmq", "prefork"), ("redis", "gevent"))
+@on(soak("rabbitmq", "prefork"), ("redis", "gevent"))
 def test_only_a_busy_worker_waits_and_it_sends_the_rest_as_it_stops(scene, pool):
     with scene.running(pool, NEVER_S):
         lone = scene.run(1)
@@ -200,7 +200,7 @@ def test_only_a_busy_worker_waits_and_it_sends_the_rest_as_it_stops(scene, pool)
         eventually(lambda: scene.has_all(ids))
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @on(("rabbitmq", "solo"), ("redis", "gevent"))
 def test_a_task_that_blocks_its_worker_is_seen_to_start(scene, pool):
     with scene.running(pool, wait_s=1.0):
@@ -210,7 +210,7 @@ def test_a_task_that_blocks_its_worker_is_seen_to_start(scene, pool):
         assert all(scene.kinds(uuid)[:2] == KINDS[:2] for uuid in ids)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @on(("redis", "prefork"))
 def test_no_heartbeat_overtakes_the_events_of_tasks(scene, pool):
     with scene.running(pool, NEVER_S):
@@ -221,7 +221,7 @@ def test_no_heartbeat_overtakes_the_events_of_tasks(scene, pool):
         assert {each["uuid"] for each in scene.events[:before]} == set(ids)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @on(("redis", "prefork"))
 def test_events_that_wait_outlast_a_lost_connection(scene, pool, redis_url):
     proxy = FreezingProxy(redis_url)
@@ -238,7 +238,7 @@ def test_events_that_wait_outlast_a_lost_connection(scene, pool, redis_url):
         assert "task-succeeded" not in scene.kinds(later[-1])
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @on(("rabbitmq", "prefork"))
 def test_an_older_pool_reports_a_task_that_outlasts_a_reconnect(
     scene, pool, rabbitmq_url, request, tmp_path
@@ -255,7 +255,7 @@ def test_an_older_pool_reports_a_task_that_outlasts_a_reconnect(
         eventually(lambda: "task-succeeded" in scene.kinds(held))
 
 
-@on(("rabbitmq", "prefork"), rare("rabbitmq", "gevent"), rare("redis", "solo"))
+@on(("rabbitmq", "prefork"), soak("rabbitmq", "gevent"), soak("redis", "solo"))
 def test_tasks_go_on_while_the_way_out_is_frozen_or_cut(scene, pool, request, broker):
     proxy = FreezingProxy(request.getfixturevalue(f"{broker}_url"))
     proxy.start()
@@ -276,7 +276,7 @@ def test_tasks_go_on_while_the_way_out_is_frozen_or_cut(scene, pool, request, br
 @pytest.mark.timeout(1200)
 @pytest.mark.parametrize(
     ("thousands", "growth_max_mib"),
-    [pytest.param(4, 9, marks=pytest.mark.rare), pytest.param(25, 10, marks=pytest.mark.soak)],
+    [pytest.param(4, 9, marks=pytest.mark.soak), pytest.param(25, 10, marks=pytest.mark.soak)],
 )
 @on(("redis", "prefork"))
 def test_a_worker_whose_events_are_refused_grows_little(
@@ -299,7 +299,7 @@ def test_a_worker_whose_events_are_refused_grows_little(
     assert growth_mib < growth_max_mib
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.slow
 @pytest.mark.processes
 @pytest.mark.timeout(300)
@@ -326,7 +326,7 @@ def test_an_alarm_of_rabbitmq_stops_no_task_and_loses_no_failure(tmp_path):
     assert "has an alarm" in scene.worker.log.read_text()
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.slow
 @pytest.mark.processes
 @pytest.mark.timeout(300)
@@ -358,7 +358,7 @@ def fail():
 """
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_silent_sentinel_holds_up_no_copy(tmp_path):
     with redis_behind_sentinel(tmp_path) as port:
         first = FreezingProxy(f"sentinel://127.0.0.1:{port}")

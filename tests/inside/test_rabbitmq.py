@@ -71,7 +71,7 @@ def has_logged(worker, text):
     return eventually(lambda: text in worker.log.read_text(), 30)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize("arguments", [{}, {"delivery_limit": 5, "dead_letter_exchange": "dead"}])
 def test_a_worker_consumes_from_a_quorum_queue_that_it_does_not_know_as_one(
     rabbitmq_url, connection, tmp_path, arguments
@@ -86,7 +86,7 @@ def test_a_worker_consumes_from_a_quorum_queue_that_it_does_not_know_as_one(
         assert "global qos" not in worker.log.read_text()
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_worker_learns_from_the_refusal_of_global_qos(rabbitmq_url, connection, tmp_path):
     name = quorum(connection)
     with worker_of(rabbitmq_url, tmp_path, name, code=BLIND) as worker:
@@ -94,7 +94,7 @@ def test_a_worker_learns_from_the_refusal_of_global_qos(rabbitmq_url, connection
         has_logged(worker, "ran first")
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_running_worker_takes_on_a_quorum_queue_and_keeps_its_connection(
     rabbitmq_url, connection, tmp_path
 ):
@@ -110,7 +110,7 @@ def test_a_running_worker_takes_on_a_quorum_queue_and_keeps_its_connection(
         assert worker.log.read_text().count("Connected to") == 1
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_restarts_use_up_no_deliveries_of_a_task_that_waits(rabbitmq_url, connection, tmp_path):
     name = quorum(connection, delivery_limit=1)
     send(rabbitmq_url, name, "later", countdown=600, compression="gzip")
@@ -122,7 +122,7 @@ def test_restarts_use_up_no_deliveries_of_a_task_that_waits(rabbitmq_url, connec
     assert eventually(Queue(name)(connection).get).decode()[0] == ["later"]
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_queue_whose_node_is_down_is_not_missing(connection, monkeypatch):
     def status_of(name):
         return statuses(connection.channel(), RABBITMQ, [name], float("inf"))[name]

@@ -13,7 +13,7 @@ from kombu import Queue
 from tests.brokers.tasks.ground import unique
 from tests.house.checkout import ROOT
 from tests.proxy import FreezingProxy
-from tests.system.marks import rare
+from tests.system.marks import soak
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.rabbitmq, pytest.mark.redis]
@@ -116,8 +116,8 @@ def started(url, place, *options, arguments=None, **settings):
         worker.celery.close()
 
 
-@pytest.mark.parametrize("pool", ["prefork", rare("gevent"), rare("eventlet")])
-@pytest.mark.parametrize("broker", [rare("rabbitmq_url"), "redis_url"])
+@pytest.mark.parametrize("pool", ["prefork", soak("gevent"), soak("eventlet")])
+@pytest.mark.parametrize("broker", [soak("rabbitmq_url"), "redis_url"])
 def test_an_idle_worker_has_all_slots_after_a_reconnect_and_a_new_limit(
     request, tmp_path, broker, pool
 ):
@@ -135,7 +135,7 @@ def test_an_idle_worker_has_all_slots_after_a_reconnect_and_a_new_limit(
         worker.runs(5, "b")
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize("options", [("--autoscale=4,1",), ("-P", "threads", "-c", "4")])
 def test_the_slots_of_tasks_from_before_a_reconnect_are_used_as_those_end(
     rabbitmq_url, tmp_path, options
@@ -150,21 +150,21 @@ def test_the_slots_of_tasks_from_before_a_reconnect_are_used_as_those_end(
         worker.runs(4, "b")
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_tasks_whose_countdown_ends_get_their_processes_at_once(redis_url, tmp_path):
     with started(redis_url, tmp_path, "--autoscale=3,1") as worker:
         worker.send("a", 3, countdown=1)
         worker.runs(3, timeout_s=15)  # Celery alone looks every 30 s
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_pool_of_greenlets_takes_many_tasks_at_once(rabbitmq_url, tmp_path):
     with started(rabbitmq_url, tmp_path, "-P", "gevent", "--autoscale=60,1") as worker:
         worker.send("a", 70)
         worker.runs(60)  # Celery alone adds one greenlet a second
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_higher_limit_reaches_the_consumer_of_a_quorum_queue(rabbitmq_url, tmp_path):
     quorum = {"x-queue-type": "quorum"}
     with started(rabbitmq_url, tmp_path, "--autoscale=2,1", arguments=quorum) as worker:
@@ -174,7 +174,7 @@ def test_a_higher_limit_reaches_the_consumer_of_a_quorum_queue(rabbitmq_url, tmp
         worker.runs(4)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_higher_limit_counts_where_prefetching_is_disabled(redis_url, tmp_path):
     with started(redis_url, tmp_path, "--autoscale=2,1", worker_disable_prefetch=True) as worker:
         worker.send("a", 6)
@@ -183,7 +183,7 @@ def test_a_higher_limit_counts_where_prefetching_is_disabled(redis_url, tmp_path
         worker.runs(4)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize("pool", ["prefork", "gevent"])
 def test_a_lower_limit_holds_for_a_worker_that_is_never_idle(rabbitmq_url, tmp_path, pool):
     options = ("-P", pool, "--autoscale=4,1", "--prefetch-multiplier=4")
@@ -199,7 +199,7 @@ def test_a_lower_limit_holds_for_a_worker_that_is_never_idle(rabbitmq_url, tmp_p
         assert worker.running("b") == 2
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_pool_that_shrinks_after_a_reconnect_spares_its_busy_processes(
     redis_url, tmp_path, monkeypatch
 ):
@@ -217,7 +217,7 @@ def test_a_pool_that_shrinks_after_a_reconnect_spares_its_busy_processes(
         worker.runs(0)  # a task that was killed leaves its file
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize("pool", ["gevent", "eventlet"])
 def test_a_pool_of_greenlets_with_events_takes_more_than_ten_tasks_a_second(
     rabbitmq_url, tmp_path, pool

@@ -17,9 +17,9 @@ def url(request):
     "numbers",
     [
         pytest.param({"at_once": 1}, id="one-limit"),
-        pytest.param({}, id="no-limit", marks=pytest.mark.rare),
-        pytest.param({"at_once": 1, "per": "tenant"}, id="same-argument", marks=pytest.mark.rare),
-        pytest.param({"at_once": 1, "per": "then"}, id="other-argument", marks=pytest.mark.rare),
+        pytest.param({}, id="no-limit", marks=pytest.mark.soak),
+        pytest.param({"at_once": 1, "per": "tenant"}, id="same-argument", marks=pytest.mark.soak),
+        pytest.param({"at_once": 1, "per": "then"}, id="other-argument", marks=pytest.mark.soak),
     ],
 )
 @pytest.mark.long
@@ -41,7 +41,7 @@ def test_a_paused_value_waits_and_the_limit_holds_before_and_after(url, tmp_path
         assert "Traceback" not in shop.output()
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_the_last_worker_leaves_paused_calls_in_their_line(url, tmp_path):
     with opened(url, tmp_path) as shop:
         shop.set_limit(at_once=0)
@@ -53,7 +53,7 @@ def test_the_last_worker_leaves_paused_calls_in_their_line(url, tmp_path):
         assert shop.usage() == (0, 1)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_pause_reaches_tasks_that_already_wait_for_the_limit(url, tmp_path):
     with opened(url, tmp_path) as shop:
         shop.set_limit(at_once=1)

@@ -90,7 +90,7 @@ def test_a_load_that_times_out_leaves_no_process(directory, use, monkeypatch):
     eventually(lambda: not directory.processes())
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @each_user
 def test_a_branch_that_stops_during_a_load_leaves_no_process(directory, use):
     directory.write(HANGS)
@@ -102,7 +102,7 @@ def test_a_branch_that_stops_during_a_load_leaves_no_process(directory, use):
     using.kill()
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @each_user
 def test_a_branch_that_is_killed_during_a_load_leaves_no_process(directory, use):
     directory.write(HANGS)

@@ -20,17 +20,17 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 SERVERS = {"redis-7.0": ["redis-server"], "valkey-9": ["valkey-server", *BUNDLED_VALKEY]}
 SETUP = {**UNTROUBLED, "is_attached": False}
 READERS = ["--readers", "--set=pool=eventlet"]
-rare = pytest.mark.rare
+soak = pytest.mark.soak
 
 
 @pytest.mark.parametrize(
     ("broker", "seed", "options"),
     [
         pytest.param("valkey-9", 49, [], id="canvases on one slot"),
-        pytest.param("valkey-9", 63, [], id="countdowns and a kill", marks=rare),
-        pytest.param("redis-7.0", 76, [], id="retries and closed connections", marks=rare),
-        pytest.param("redis-7.0", 39, [], id="large messages and a restart", marks=rare),
-        pytest.param("valkey-9", 49, READERS, id="eventlet and readers of events", marks=rare),
+        pytest.param("valkey-9", 63, [], id="countdowns and a kill", marks=soak),
+        pytest.param("redis-7.0", 76, [], id="retries and closed connections", marks=soak),
+        pytest.param("redis-7.0", 39, [], id="large messages and a restart", marks=soak),
+        pytest.param("valkey-9", 49, READERS, id="eventlet and readers of events", marks=soak),
     ],
 )
 @pytest.mark.long

@@ -147,8 +147,8 @@ def settle(holds):
     params=[
         pytest.param(("redis", "supervised"), marks=pytest.mark.redis),
         pytest.param(("rabbitmq", "attached"), marks=pytest.mark.rabbitmq),
-        pytest.param(("redis", "attached"), marks=[pytest.mark.redis, pytest.mark.in_turn]),
-        pytest.param(("rabbitmq", "supervised"), marks=[pytest.mark.rabbitmq, pytest.mark.in_turn]),
+        pytest.param(("redis", "attached"), marks=[pytest.mark.redis, pytest.mark.soak]),
+        pytest.param(("rabbitmq", "supervised"), marks=[pytest.mark.rabbitmq, pytest.mark.soak]),
     ],
     ids="-".join,
 )

@@ -24,9 +24,9 @@ PATIENT = OwnershipPolicy()
 TOGETHER: tuple[Rule, ...] = (everybody_acts, views_are_equal, members_are_what_they_are)
 
 
-def with_seeds(usual, rare):
-    """Parametrize a test with ``seeds``: the first ``usual`` ones, and up to ``rare`` rarely."""
-    parts = [range(usual), pytest.param(range(usual, rare), marks=pytest.mark.rare)]
+def with_seeds(usual, in_ci):
+    """Parametrize a test with ``seeds``: the first ``usual`` ones, and up to ``in_ci`` in CI."""
+    parts = [range(usual), pytest.param(range(usual, in_ci), marks=pytest.mark.long)]
     return pytest.mark.parametrize("seeds", parts, ids=["first", "more"])
 
 

@@ -45,7 +45,7 @@ def passes_everything(release, fleet):
     return rollout.next_step(release, replace(fleet, tasks=replace(fleet.tasks, fault="")))
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("module", "name", "mistake", "rule"),
     [
@@ -66,7 +66,7 @@ def test_a_mistake_in_the_rules_is_found(monkeypatch, module, name, mistake, rul
 MANY_SEEDS = range(2000)
 
 
-@with_seeds(300, rare=len(MANY_SEEDS))
+@with_seeds(300, in_ci=len(MANY_SEEDS))
 def test_the_laws_of_releases_hold_for_many_seeds(seeds):
     assert [(seed, broken) for seed in seeds if (broken := violation_of(seed))] == []
 
@@ -88,7 +88,7 @@ def writes_with_a_fresh_stamp(app, spec, writer):
     return next_version(app, writer.stamp, writer.now, spec=spec)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("module", "name", "mistake", "rule"),
     [

@@ -40,7 +40,7 @@ MEMORY_BYTES_MAX = 8 * 1024 * 1024
     [
         2,
         10,
-        pytest.param(50, marks=pytest.mark.rare),
+        pytest.param(50, marks=pytest.mark.long),
         pytest.param(500, marks=pytest.mark.soak),
     ],
 )
@@ -59,7 +59,7 @@ def test_all_survivors_know_of_a_death_within_ten_seconds(branches):
     [
         (5, "both reach the broker"),
         (5, "one side reaches the broker"),
-        pytest.param(50, "one side reaches the broker", marks=pytest.mark.rare),
+        pytest.param(50, "one side reaches the broker", marks=pytest.mark.long),
         pytest.param(200, "one side reaches the broker", marks=pytest.mark.soak),
     ],
 )
@@ -86,7 +86,7 @@ def test_views_are_equal_soon_after_a_split_in_forty_and_sixty(branches, broker)
     assert world.watch.figures.writes == 2 * taken_over
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_healthy_branches_are_not_declared_failed_while_others_pause():
     lines = []
     world = formed(25, transcript=Transcript(lines.append))
@@ -108,7 +108,7 @@ def test_healthy_branches_are_not_declared_failed_while_others_pause():
     assert failed == paused
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("branches", "writes_per_s"), [(50, 0), (50, 1), pytest.param(200, 1, marks=pytest.mark.soak)]
 )
@@ -134,7 +134,7 @@ def test_gossip_costs_a_branch_little(branches, writes_per_s):
     assert 100 < per_s <= GOSSIP_BYTES_PER_S, dict(spent)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_mass_failure_floods_nobody_and_fills_no_memory():
     world = formed(60)
     world.run(5.0)

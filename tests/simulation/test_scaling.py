@@ -53,7 +53,7 @@ def reversals(plant):
     return sum(a != b and then - first < CALM_S for (first, a), (then, b) in pairwise(changes))
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("seed", "runtime_s", "prefetch"),

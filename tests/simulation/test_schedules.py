@@ -7,7 +7,7 @@ from tests.support.simulation.schedules import Simulation
 from tests.support.simulation.watch import Violation
 
 
-@with_seeds(60, rare=300)
+@with_seeds(60, in_ci=300)
 def test_every_run_is_sent_once_and_in_time_whatever_becomes_of_branches(seeds):
     assert sum(Simulation(seed).run() for seed in seeds) > 17 * len(seeds)
 

@@ -19,7 +19,7 @@ def described(verdict):
     return f"{verdict.command}\n{verdict.violation}\n{latest}"
 
 
-@with_seeds(10, rare=300)
+@with_seeds(10, in_ci=300)
 def test_small_clusters_keep_every_rule(seeds):
     assert_no_rule_is_broken(seeds)
 

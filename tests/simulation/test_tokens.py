@@ -19,7 +19,7 @@ def run(seed):
     return simulate(seed, 3, events=events)
 
 
-@with_seeds(20, rare=300)
+@with_seeds(20, in_ci=300)
 def test_no_revoked_token_is_accepted(seeds):
     runs = [run(seed) for seed in seeds]
     assert [(each.seed, each.violation) for each in runs if each.violation] == []

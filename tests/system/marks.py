@@ -1,16 +1,16 @@
-"""Parameters of tests with real processes, and which of them run only with ``bin/test --all``."""
+"""Parameters of tests with real processes, and which of them run only in CI or for a release."""
 
 import pytest
 
 
-def rare(*values):
-    """Return a set of parameters that a change rarely breaks."""
-    return pytest.param(*values, marks=pytest.mark.rare)
+def soak(*values):
+    """Return a set of parameters that only a release runs."""
+    return pytest.param(*values, marks=pytest.mark.soak)
 
 
 REDIS = pytest.param("redis", marks=pytest.mark.redis)
 RABBITMQ = pytest.param("rabbitmq", marks=pytest.mark.rabbitmq)
 
-#: For a test that reaches code that differs between the brokers. One of them runs by default.
-BROKERS = (REDIS, pytest.param("rabbitmq", marks=(pytest.mark.rabbitmq, pytest.mark.rare)))
-RABBITMQ_FIRST = (RABBITMQ, pytest.param("redis", marks=(pytest.mark.redis, pytest.mark.rare)))
+#: For a test that reaches code that differs between the brokers. Only CI runs the second.
+BROKERS = (REDIS, pytest.param("rabbitmq", marks=(pytest.mark.rabbitmq, pytest.mark.long)))
+RABBITMQ_FIRST = (RABBITMQ, pytest.param("redis", marks=(pytest.mark.redis, pytest.mark.long)))

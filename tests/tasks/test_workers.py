@@ -7,7 +7,7 @@ import pytest
 
 from cyme.models.tasks import TaskState
 from tests.brokers.tasks.ground import Gateway, Worker, queue, running, unique
-from tests.system.marks import rare
+from tests.system.marks import soak
 from tests.system.target import http_target
 
 pytestmark = [
@@ -37,7 +37,7 @@ def gateway(rabbitmq_url):
 
 
 # That of threads runs the tasks in the tests of the gateway.
-@pytest.mark.parametrize("pool", ["prefork", rare("solo"), rare("gevent"), rare("eventlet")])
+@pytest.mark.parametrize("pool", ["prefork", soak("solo"), soak("gevent"), soak("eventlet")])
 @pytest.mark.long
 def test_every_other_pool_requests_urls_and_consumes_from_declared_queues(
     gateway, rabbitmq_url, target, tmp_path, pool
@@ -61,7 +61,7 @@ def test_every_other_pool_requests_urls_and_consumes_from_declared_queues(
     }
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_the_users_application_stays_itself(gateway, rabbitmq_url, redis_url, target, tmp_path):
     (tmp_path / "theirs.py").write_text(USERS_APP)
     plain = queue(unique("plain"))
@@ -133,14 +133,14 @@ def events_of(url, place, pool, naps, on_event=lambda worker, kinds: None):
     return events
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_solo_worker_reports_a_task_while_it_runs_it(rabbitmq_url, tmp_path):
     events = events_of(rabbitmq_url, tmp_path, "solo", naps=[5])
     assert [kind for kind, _ in events] == ["task-received", "task-started", "task-succeeded"]
     assert events[2][1] - events[1][1] > 2.0, "it is not reported with the end"
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_worker_that_stops_reports_each_task_as_it_ends(rabbitmq_url, tmp_path):
     def stop_once_both_run(worker, kinds):
         if kinds[-1] == "task-started" and kinds.count("task-started") == 2:

@@ -84,7 +84,7 @@ def test_the_users_own_certificate_wins_except_for_the_name_of_the_cluster(tmp_p
         assert serial_of(port, "127.0.0.1", cafile=certificate) != before
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.processes
 def test_certificates_renew_under_requests_without_a_failed_one():

@@ -171,7 +171,7 @@ def test_reports_what_workers_answer_and_refuse(control, workers):
         control.stats(NOBODY, timeout_s=0.3)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_ends_workers_on_command(url, control, workers, tmp_path):
     multi, worker = (
         CeleryMulti(tmp_path, Interpreter(tmp_path, os.environ)),

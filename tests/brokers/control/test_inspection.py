@@ -110,7 +110,7 @@ def test_redis_reports_tasks_that_workers_have_not_acknowledged(url, node, inspe
     assert found == (waiting if is_redis else set())
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_who_is_silent_is_left_out_in_time(url, node):
     def answered():
         began, nodes = time.monotonic(), [node, "no@body"]

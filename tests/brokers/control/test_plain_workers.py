@@ -41,7 +41,7 @@ def own(url):
     return Broker(url, options=BrokerOptions(control_exchange=unique("shop")))
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_silent_worker_is_connected_until_it_ends(url):
     broker, surveys = own(url), CelerySurveys("test")
 
@@ -80,7 +80,7 @@ def test_a_roll_call_reports_a_slow_load_before_its_survey_ends(redis_url, part)
     assert error.value.suggests(AWAIT_LOAD)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.redis
 def test_two_workers_of_one_name_are_noticed(redis_url):
     broker, surveys = own(redis_url), CelerySurveys("test")

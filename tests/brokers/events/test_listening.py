@@ -98,7 +98,7 @@ def test_what_is_no_event_is_counted_and_passed_over(listen, new_publisher):
     assert hearing.losses == []
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_what_is_too_much_is_left_out_and_counted(listen, new_publisher, monkeypatch):
     monkeypatch.setattr(intake, "BACKLOG_BYTES_MAX", 20_000)
     monkeypatch.setattr(amqp, "WAITING_MAX", 50)

@@ -118,7 +118,7 @@ def strict_line(rabbitmq_url):
     return line
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_quorum_queue_loses_nothing_however_often_it_is_read(strict_line, monkeypatch):
     monkeypatch.setattr(amqp_pass, "WINDOW", 4)
     monkeypatch.setattr(copies, "UNCONFIRMED_MAX", 3)

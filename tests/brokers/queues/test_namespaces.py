@@ -18,7 +18,7 @@ def test_two_names_of_a_broker_are_one_namespace_and_a_silent_one_is_left_out(ur
     assert ids[direct] == ids[proxied]
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.rabbitmq
 def test_two_virtual_hosts_of_rabbitmq_are_two_namespaces(rabbitmq_url):
     with servers.rabbitmq() as other:

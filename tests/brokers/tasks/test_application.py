@@ -85,7 +85,7 @@ def test_reads_what_the_application_keeps(shop, keep):
     }
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_reports_what_json_has_no_form_for_as_text(shop, keep, load):
     load(APPLICATION)
     keep(
@@ -106,7 +106,7 @@ def test_reports_what_json_has_no_form_for_as_text(shop, keep, load):
     assert "ResultUnreadable" in str(found["a"].result)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_program_that_has_ended_is_started_again(shop, keep):
     keep(RESULTS)
     assert outcomes(shop, "done")
@@ -127,7 +127,7 @@ def test_explains_why_no_result_can_be_read(load, backend, note):
         assert note in outcome.note
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("program", "why"),
     [
@@ -166,7 +166,7 @@ while not os.path.exists("go"):
     assert (shop._process, (tmp_path / "loads").read_text()) == (first, "once ")
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_an_application_that_loads_for_ever_is_given_up(load, monkeypatch):
     monkeypatch.setattr(application, "APPLICATION_REPLY_TIMEOUT_S", 0.5)
     monkeypatch.setattr(application, "LOAD_S_MAX", 0.2)
@@ -179,7 +179,7 @@ def test_an_application_that_loads_for_ever_is_given_up(load, monkeypatch):
 # --- tasks ---------------------------------------------------------------------------------------
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_reports_which_tasks_are_acknowledged_late(shop, load):
     names = {"shop.add", "shop.late", "shop.unknown"}
     assert shop.late_tasks(names) == {"shop.late"}
@@ -212,7 +212,7 @@ def test_what_the_task_does_not_take_is_refused(shop):
         shop.beat_schedule("", is_new=True, is_dry_run=False, timeout_s=0.0)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_the_entries_of_beat_are_read_without_a_load_while_the_code_is_unchanged(load, tmp_path):
     shop = load('open("loads", "a").write("x")' + APPLICATION, BROKER="memory://")
 

@@ -163,13 +163,13 @@ def test_a_countdown_begins_with_each_run_and_an_eta_is_the_same_for_all(load):
     assert dated.headers["eta"] == "2100-01-02T00:00:00+00:00"
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_broker_that_is_away_is_no_fault_of_the_entries(load):
     with pytest.raises(BrokerUnavailable, match="refused"):
         beat(load(APPLICATION, BROKER="redis://127.0.0.1:1/"))
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_tables_of_django_are_read_where_they_have_changed_and_updated_with_runs(load, django):
     django(ROWS)
     sender = load(DJANGO + APPLICATION, BROKER="memory://")
@@ -193,7 +193,7 @@ def test_tables_of_django_are_read_where_they_have_changed_and_updated_with_runs
     assert (entries["once"].is_enabled, entries["tick"].since) == (False, 1e9)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_what_changes_in_the_code_is_written_into_the_tables_of_django_as_by_beat(load, django):
     django(ROWS)
     sender = load(DJANGO + APPLICATION, BROKER="memory://")
@@ -209,7 +209,7 @@ def test_what_changes_in_the_code_is_written_into_the_tables_of_django_as_by_bea
     assert (often.every_s, often.priority, often.is_enabled) == (120, None, False)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_tables_with_times_without_a_zone_are_read_by_the_clock_of_django(load, django):
     local = "USE_TZ = DJANGO_CELERY_BEAT_TZ_AWARE = False\nTIME_ZONE = 'Asia/Tokyo'\n"
     rows = ROWS.replace("datetime.now(UTC)", "datetime.now()").replace(", tzinfo=UTC", "")
@@ -235,7 +235,7 @@ connection.cursor().execute("update django_celery_beat_crontabschedule set timez
 """
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_wrong_row_is_named_and_left_as_it_is_and_the_others_are_read(load, django, tmp_path):
     def tables():
         with closing(sqlite3.connect(tmp_path / "beat.sqlite")) as database:
@@ -275,7 +275,7 @@ def plan(sender, **_): sender.add_periodic_task(7, report.s(1), name="late")
     assert (entries["often"].timezone, entries["late"].every_s) == ("Europe/Vienna", 7)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("setting", "why"),
     [
@@ -309,7 +309,7 @@ class Picky(beat.Scheduler):
 
 @pytest.mark.parametrize(
     ("named", "method"),
-    [("'shop:Tenants'", "apply_entry"), pytest.param("Picky", "is_due", marks=pytest.mark.rare)],
+    [("'shop:Tenants'", "apply_entry"), pytest.param("Picky", "is_due", marks=pytest.mark.long)],
 )
 def test_a_scheduler_that_sends_in_its_own_way_is_refused(load, named, method):
     code = f"{APPLICATION}{SCHEDULERS}app.conf.beat_scheduler = {named}"
@@ -318,7 +318,7 @@ def test_a_scheduler_that_sends_in_its_own_way_is_refused(load, named, method):
     assert found.refusal.endswith(f"decides how its entries are sent ({method})")
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("scheduler", "is_named", "has_rows"),
     [

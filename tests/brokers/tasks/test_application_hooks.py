@@ -209,7 +209,7 @@ def test_new_code_replaces_a_resident_application_only_if_it_loads(load, acts, r
         resident.loaded(source, 4, 60)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_an_interpreter_that_ends_while_it_sends_is_not_asked_again(load, acts):
     shop = load(SHOP + "signals.after_task_publish.connect(lambda **_: os._exit(1), weak=False)")
     with pytest.raises(BrokerUnavailable, match="could not confirm that it sent the task"):
@@ -217,7 +217,7 @@ def test_an_interpreter_that_ends_while_it_sends_is_not_asked_again(load, acts):
     assert [each["id"] for each in acts()] == ["t"]
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_resident_application_goes_on_loading_when_its_caller_has_no_more_time(
     load, acts, request
 ):
@@ -232,7 +232,7 @@ def test_a_resident_application_goes_on_loading_when_its_caller_has_no_more_time
     assert acts() == ["loaded"]
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_an_urgent_caller_gets_the_earlier_code_while_new_code_loads(load, request, monkeypatch):
     code = "import os, time\nwhile os.path.exists('slow'): time.sleep(0.05)\n"
     source, clock = load(SHOP + code)._source, SystemClock()
@@ -249,7 +249,7 @@ def test_an_urgent_caller_gets_the_earlier_code_while_new_code_loads(load, reque
     eventually(lambda: resident.updated(source, 2, 60, is_urgent=True) is not earlier, 60)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_row_of_django_is_sent_through_the_hooks_with_its_own_options(load, django, acts):
     day = json.dumps([{"__type__": "date", "__value__": "2027-01-02"}])
     row = {"name": "row", "task": "once", "args": day, "queue": "rows", "headers": '{"a": 1}'}

@@ -63,7 +63,7 @@ def waiting(url, queue):
         return [message.headers["id"] for message in messages]
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.parametrize("kind", BROKERS)
 def test_a_task_and_a_run_are_sent_with_the_new_password(request, load, tmp_path, kind):
     url, queue = request.getfixturevalue(f"{kind}_url"), unique("q")
@@ -80,7 +80,7 @@ def test_a_task_and_a_run_are_sent_with_the_new_password(request, load, tmp_path
         assert waiting(url, queue) == ["a", "b", "c", "d"]
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.redis
 def test_a_password_that_stays_wrong_is_reported(load, tmp_path, redis_url):
     with user_of(redis_url, tmp_path / "vault") as user:
@@ -92,7 +92,7 @@ def test_a_password_that_stays_wrong_is_reported(load, tmp_path, redis_url):
         assert acts(tmp_path).count("load") == 2
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.redis
 def test_the_result_backend_gets_the_new_password_too(load, tmp_path, redis_url):
     queue = unique("q")
@@ -108,7 +108,7 @@ def test_the_result_backend_gets_the_new_password_too(load, tmp_path, redis_url)
         assert waiting(redis_url, queue) == ["a", "b"]
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.mysql
 def test_a_database_as_the_broker_gets_the_new_password(load, tmp_path, mysql_url):
     def depth():

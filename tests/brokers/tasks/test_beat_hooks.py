@@ -61,7 +61,7 @@ def test_sentry_is_set_up_once_and_other_hooks_are_named(load, acts):
         assert (check_in, message["monitor"]) == (["plain", 5], "plain")
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_wrapper_sees_the_name_and_the_schedule_of_a_row(load, acts, django):
     django(ROWS)
     shop = load(f"{DJANGO}{APPLICATION}{MONITOR}watch_entries()", BROKER="memory://")

@@ -62,7 +62,7 @@ class TestOnRabbitMQ:
         with pytest.raises(BrokerRefused, match="Change its"):
             gateway.send(queue(unique("odd"), options=options))
 
-    @pytest.mark.rare
+    @pytest.mark.long
     def test_tasks_that_wait_hold_up_no_others_on_a_quorum_queue(self, gateway, target, tmp_path):
         to = queue(
             unique("quorum"),

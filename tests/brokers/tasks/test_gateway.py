@@ -55,7 +55,7 @@ def test_a_failure_comes_with_its_exception_and_traceback(gateway, work):
     assert "hidden" not in f"{outcome}"
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_target_that_fails_at_first_is_tried_again(gateway, work):
     answer = answering(response(status="503 Busy"), response(b"at last"))
     with raw_target(answer) as target:
@@ -147,7 +147,7 @@ def test_a_connection_lost_while_somebody_waits_is_replaced(make_gateway, proxy,
     assert waiter.get(timeout=20).state is TaskState.SUCCESS
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_send_over_a_connection_that_was_lost_works(
     make_gateway, proxy, work, target, monkeypatch
 ):
@@ -213,7 +213,7 @@ def test_a_broker_that_is_away_is_unavailable_and_no_secret_is_shown(make_gatewa
         assert "hidden" not in str(caught.value)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_all_connections_are_closed_when_it_stops(make_gateway, proxy, work, target):
     gateway = make_gateway(proxy.url)
     gateway.wait(gateway.send(work, target.url))

@@ -64,7 +64,7 @@ def test_a_result_stays_with_the_broker_until_it_is_kept(make_gateway, work, tar
     eventually(lambda: waiting_replies(connection, gateway.branch) == 0)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_broker_that_hangs_while_results_are_awaited_is_left_at_the_missing_heartbeat(
     make_gateway, proxy, work, target, monkeypatch
 ):
@@ -124,7 +124,7 @@ def test_what_is_no_reply_to_us_is_dropped_and_stops_nothing(
     assert "nobody's" not in gateway.kept
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_results_come_back_through_redis_too_where_that_is_wanted(
     make_gateway, redis_url, target, tmp_path
 ):

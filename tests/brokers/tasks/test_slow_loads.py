@@ -15,7 +15,7 @@ app = Celery("shop", broker="memory://")
 """
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_beat_is_not_read_in_the_little_time_that_a_load_has_left(load, monkeypatch):
     shop = load(SHOP)
     loads = Path(shop._source.workdir, "loads")

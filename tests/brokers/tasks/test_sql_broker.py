@@ -35,7 +35,7 @@ def decline(shop):
     assert shop.send(TaskRequest(id="a", name="declined"), timeout_s=60).is_declined
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.parametrize("before", [prepare, decline])
 def test_a_task_reaches_a_queue_that_another_process_has_created_since(load, mysql_url, before):
     url = mysql_url.replace("mysql:", "sqla+mysql+pymysql:", 1)

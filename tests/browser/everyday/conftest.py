@@ -15,7 +15,7 @@ def _set_up(kind, broker):
     marks = [getattr(pytest.mark, broker)]
     if (kind, broker) != USUAL:
         # All jobs of a shop take their turn together, because its start takes the time.
-        marks.append(pytest.mark.rare if has_story_turn(f"{kind}-{broker}") else pytest.mark.soak)
+        marks.append(pytest.mark.long if has_story_turn(f"{kind}-{broker}") else pytest.mark.soak)
     return pytest.param((kind, broker), marks=marks, id=f"{kind}-{broker}")
 
 

@@ -33,7 +33,7 @@ def test_see_the_first_error_of_a_task_that_later_succeeded(shop, person, axe):
     assert barriers(person.page, axe) == []
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_see_that_the_broker_delivered_a_task_again(shop, person):
     uuid = shop.reaches(shop.send("resize", new_order()), "SUCCESS")
     person.go("Tasks")

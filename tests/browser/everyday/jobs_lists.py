@@ -97,7 +97,7 @@ def test_see_the_progress_and_the_wait_of_a_long_task(shop, recording, person):
         assert "task_send_sent_event" in shop.cyme("describe", "task", uuid).out
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_see_a_task_that_another_timer_sends(shop, person):
     def is_listed():
         time.sleep(2.5 - time.time() % 2.5)

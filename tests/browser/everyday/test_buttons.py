@@ -10,7 +10,7 @@ from tests.browser.everyday.shop import KINDS, new_order, open_shop
 from tests.browser.pods import pod
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.rare, pytest.mark.redis, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.long, pytest.mark.redis, pytest.mark.timeout(900)]
 
 BUTTONS = "#main button:visible:enabled:not(.sort)"
 NAMES = "nodes => nodes.map((each) => each.ariaLabel ?? each.textContent.replace(/\\d/g, ''))"

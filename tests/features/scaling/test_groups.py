@@ -118,7 +118,7 @@ def test_the_policy_of_the_app_goes_alone_or_with_all_others(shop):
     assert (len(names(shop)), shop.records.policies_of("shop")) == (4, [])
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.parametrize("other", [None, "app", "group"])
 def test_a_policy_of_a_group_for_an_hour_takes_its_workers_with_it(shop, other):
     scaling = shop.operator.scaling

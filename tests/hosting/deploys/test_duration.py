@@ -69,7 +69,7 @@ ANSWERS = {
 }
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.parametrize("when", ANSWERS)
 def test_late_diagnoses_add_only_seconds_and_few_compete_with_the_restarts(when):
     took_s, diagnoses = deployed(ANSWERS[when])

@@ -19,7 +19,7 @@ from tests.hosting.shipping.test_builds import PACKAGE, PROJECT, printed
 from tests.hosting.shipping.test_dependencies import write
 from tests.package_index import PASSWORD
 
-pytestmark = [pytest.mark.processes, pytest.mark.rare]
+pytestmark = [pytest.mark.processes, pytest.mark.long]
 
 site = test_builds.site
 

@@ -32,7 +32,7 @@ from tests.doubles import double
 from tests.hosting.shipping.test_dependencies import write
 from tests.package_index import LOGIN, PASSWORD
 
-pytestmark = [pytest.mark.processes, pytest.mark.rare]
+pytestmark = [pytest.mark.processes, pytest.mark.long]
 
 PROJECT = '[project]\nname = "shop"\nversion = "1"\ndependencies = ["tool<2"]\n'
 # uv has this backend built in, so the index needs none.

@@ -47,7 +47,7 @@ def test_the_small_wheel_needs_only_celery_and_shares_no_file_with_the_other(sit
         assert f"Celery {OLDEST}" in (ROOT / "docs" / page).read_text()
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_the_small_wheel_has_all_additions_with_the_oldest_celery(url, tmp_path, site):
     options = {"code": "import cyme_worker.attach", "python": oldest_celery()}
     with attached_worker(url, tmp_path, **options, PYTHONPATH=str(site)) as worker:
@@ -129,7 +129,7 @@ def test_a_stopping_worker_stays_alive_and_returns_its_reserved_tasks_at_once(ur
         assert "has waited" in worker.log
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_term_to_every_process_lets_a_task_end_in_a_soft_shutdown(url, tmp_path):
     code = "import cyme.attach; app.conf.worker_soft_shutdown_timeout = 60"
     with attached_worker(url, tmp_path, code=code, REMAP_SIGTERM="SIGQUIT") as worker:

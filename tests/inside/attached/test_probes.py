@@ -11,7 +11,7 @@ import pytest
 from cyme.inside.worker.probes.server import CONNECTIONS_MAX
 from tests.inside.attached.workers import attached_worker
 from tests.proxy import FreezingProxy
-from tests.system.marks import rare
+from tests.system.marks import soak
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.processes, pytest.mark.timeout(180)]
@@ -52,7 +52,7 @@ def age_health_file(directory):
     os.utime(path, (0, 0))
 
 
-@pytest.mark.parametrize("pool", ["prefork", rare("gevent")])
+@pytest.mark.parametrize("pool", ["prefork", soak("gevent")])
 @pytest.mark.long
 def test_a_connected_worker_that_takes_nothing_fails_once_a_task_waits(url, tmp_path, pool):
     with attached_worker(url, tmp_path, "-P", pool, code=QUICK) as worker:
@@ -66,7 +66,7 @@ def test_a_connected_worker_that_takes_nothing_fails_once_a_task_waits(url, tmp_
         assert (ended.returncode, "tasks wait in its queues" in ended.stdout) == (1, True)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize("pool", ["prefork", "gevent"])
 def test_a_loop_that_hangs_fails_only_while_the_broker_answers(url, tmp_path, pool):
     proxy = FreezingProxy(url)
@@ -104,7 +104,7 @@ worker_process_init.connect(lambda **_: time.sleep(600), weak=False)
         worker.process.wait(30)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.redis
 def test_a_rate_limit_is_no_fault(redis_url, tmp_path):
     with attached_worker(redis_url, tmp_path, code=f"{QUICK}note.rate_limit = '1/h'") as worker:
@@ -116,7 +116,7 @@ def test_a_rate_limit_is_no_fault(redis_url, tmp_path):
 
 
 @pytest.mark.redis
-@pytest.mark.parametrize("pool", ["solo", rare("threads"), rare("gevent"), rare("eventlet")])
+@pytest.mark.parametrize("pool", ["solo", soak("threads"), soak("gevent"), soak("eventlet")])
 def test_a_task_that_blocks_all_threads_fails_no_probe(redis_url, tmp_path, pool):
     with attached_worker(redis_url, tmp_path, "-P", pool) as worker:
         worker.send("block")
@@ -148,7 +148,7 @@ def test_idle_connections_and_an_emptied_directory_disturb_no_probe(redis_url, t
         assert (worker.get("/"), worker.probe("well").returncode) == (404, 2)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.redis
 def test_a_wrong_address_is_logged_and_the_command_still_works(redis_url, tmp_path):
     with attached_worker(redis_url, tmp_path, CYME_PROBE_ADDRESS="http") as worker:

@@ -104,7 +104,7 @@ module.connect = lambda it, connect=module.connect: time.sleep(1) or connect(it)
         assert f"ran {unwanted}" not in worker.log
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_an_id_that_a_worker_has_discarded_is_free_on_the_next_one(url, tmp_path):
     reused = unique("id")
     with open_store(url) as store:

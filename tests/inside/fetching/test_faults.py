@@ -14,7 +14,7 @@ from cyme.worker_protocol.sessions.store import SessionStore
 from tests.inside.fetching.ground import WITHOUT_KOMBU_TIMERS, is_settled, sessions_of, store_of
 from tests.inside.limited_shop import opened
 from tests.redis_scripts import only_declared_keys
-from tests.system.marks import rare
+from tests.system.marks import soak
 
 pytestmark = [pytest.mark.slow, pytest.mark.redis]
 
@@ -85,7 +85,7 @@ def waiting(shop, client):
     ]
 
 
-@pytest.mark.parametrize("keys", ["*", *map(rare, ("unacked", "unacked_index", "unacked.cyme*"))])
+@pytest.mark.parametrize("keys", ["*", *map(soak, ("unacked", "unacked_index", "unacked.cyme*"))])
 def test_a_reconnect_after_a_loss_of_keys_runs_each_task_once(url, client, tmp_path, keys):
     with opened(url, tmp_path, task_acks_late=True) as shop, only_declared_keys(url):
         fill(shop)
@@ -111,7 +111,7 @@ def test_many_lost_countdowns_return_behind_a_due_task(url, client, tmp_path):
         assert soon.id in received[121]
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_stopping_worker_returns_the_tasks_that_only_it_has(url, client, tmp_path):
     with opened(url, tmp_path) as shop:
         fill(shop)
@@ -154,7 +154,7 @@ def test_each_end_of_a_session_empties_an_inbox_that_was_empty_before(url, clien
     assert 0 < client.ttl(keys.inboxes) <= client.ttl(keys.closed) + 1
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize("keys", ["unacked_index", "unacked.cyme*"])
 def test_the_tasks_of_a_dead_worker_return_after_a_loss_of_keys(url, client, tmp_path, keys):
     with opened(url, tmp_path, task_acks_late=True) as shop:
@@ -166,7 +166,7 @@ def test_the_tasks_of_a_dead_worker_return_after_a_loss_of_keys(url, client, tmp
         shop.until(lambda: waiting(shop, client) == [["running", "reserved"], ["low"]])
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize("has_script", [True, False])
 def test_a_message_that_a_frozen_worker_has_awaited_returns(url, client, tmp_path, has_script):
     patient = "from cyme.inside.worker.fetching import fetcher; fetcher.WAIT_TIMEOUT_S = 60"
@@ -187,7 +187,7 @@ def test_a_message_that_a_frozen_worker_has_awaited_returns(url, client, tmp_pat
         shop.until(lambda: "out of reach" in shop.output() and "a" in shop.names("end"))
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_worker_waits_for_a_redis_that_stands_still_but_not_on_a_dead_connection(url, tmp_path):
     with opened(url, tmp_path, QUICK_TIMERS + WITHOUT_KOMBU_TIMERS) as shop:
         shop.start("prefork")
@@ -203,7 +203,7 @@ def test_a_worker_waits_for_a_redis_that_stands_still_but_not_on_a_dead_connecti
         shop.until(lambda: shop.names("end") == ["a", "b"])
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_worker_extends_its_records_without_the_list_of_its_session(url, client, tmp_path):
     with opened(url, tmp_path, QUICK_TIMERS, task_acks_late=True) as shop:
         fill(shop)
@@ -212,7 +212,7 @@ def test_a_worker_extends_its_records_without_the_list_of_its_session(url, clien
         shop.until(lambda: client.zcount("unacked_index", client.time()[0], "+inf") == 3)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_an_event_that_a_lost_connection_has_not_confirmed_is_sent_again(url, client, tmp_path):
     def is_reported():
         published = events.get_message(ignore_subscribe_messages=True)
@@ -229,7 +229,7 @@ def test_an_event_that_a_lost_connection_has_not_confirmed_is_sent_again(url, cl
         assert not shop.proxy.awaits_word
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_running_task_outlasts_a_pool_that_forgets_its_jobs(url, client, tmp_path):
     with opened(url, tmp_path, FORGETFUL_POOL, task_acks_late=True) as shop:
         fill(shop)
@@ -240,7 +240,7 @@ def test_a_running_task_outlasts_a_pool_that_forgets_its_jobs(url, client, tmp_p
         assert shop.names("start") == ["low", "reserved", "running"]
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize("is_late", [True, False])
 def test_an_acknowledgement_that_the_loop_has_dropped_is_repeated(url, client, tmp_path, is_late):
     with opened(url, tmp_path, FAILING_CALL, task_acks_late=is_late) as shop:
@@ -251,7 +251,7 @@ def test_an_acknowledgement_that_the_loop_has_dropped_is_repeated(url, client, t
         assert shop.names("start") == ["once"]
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_solo_worker_goes_on_after_redis_has_closed_its_idle_connections(url, client, tmp_path):
     with opened(url, tmp_path, task_acks_late=True) as shop:
         shop.start("solo", options=["-E"])
@@ -265,7 +265,7 @@ def test_a_solo_worker_goes_on_after_redis_has_closed_its_idle_connections(url, 
         assert "broker lost" not in shop.output()
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_the_far_countdowns_of_a_dead_worker_return_behind_due_tasks(url, client, tmp_path):
     with opened(url, tmp_path) as shop:
         shop.start("prefork")

@@ -10,7 +10,7 @@ from cyme.inside.worker.fetching import keeper
 from tests.inside.fetching.ground import BLOCKING, WITHOUT_KOMBU_TIMERS, is_settled
 from tests.inside.limited_shop import opened
 from tests.redis_scripts import recorded_commands
-from tests.system.marks import rare
+from tests.system.marks import soak
 
 pytestmark = [pytest.mark.slow, pytest.mark.redis]
 
@@ -35,7 +35,7 @@ def run_one(shop, **options):
     shop.until(lambda: len(shop.names("other")) > count)
 
 
-@pytest.mark.parametrize(("pool", "priorities"), [("prefork", [6]), rare("gevent", [0, 3, 9])])
+@pytest.mark.parametrize(("pool", "priorities"), [("prefork", [6]), soak("gevent", [0, 3, 9])])
 def test_a_worker_takes_turns_with_a_plain_one(url, tmp_path, pool, priorities):
     with opened(url, tmp_path, FIRST_IS_PLAIN) as shop:
         shop.start("prefork", pool)
@@ -45,7 +45,7 @@ def test_a_worker_takes_turns_with_a_plain_one(url, tmp_path, pool, priorities):
         assert min(shares[each.pid] for each in shop.workers) >= 6
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize("is_plain", [True, False])
 def test_only_a_plain_worker_on_many_lists_makes_a_worker_pop(url, tmp_path, is_plain):
     queues = [f"q{number}" for number in range(30)]
@@ -59,7 +59,7 @@ def test_only_a_plain_worker_on_many_lists_makes_a_worker_pop(url, tmp_path, is_
         assert Counter(each[3] for each in shop.notes("other"))[shop.workers[1].pid] >= 6 * is_plain
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_each_idle_worker_gets_one_task_of_a_burst(url, client, tmp_path):
     with opened(url, tmp_path) as shop:
         shop.start("prefork", "threads", "gevent", options=["-c1"])
@@ -70,7 +70,7 @@ def test_each_idle_worker_gets_one_task_of_a_burst(url, client, tmp_path):
         shop.until(lambda: shop.names("start") == ["a", "b", "c"])
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize("rule", ["+@all", "-@dangerous"])
 def test_a_solo_worker_takes_nothing_while_a_countdown_blocks_it(url, client, tmp_path, rule):
     client.execute_command("ACL", "SETUSER", "shop", "on", ">secret", "&*", "~*", "+@all", rule)
@@ -84,7 +84,7 @@ def test_a_solo_worker_takes_nothing_while_a_countdown_blocks_it(url, client, tm
         shop.until(lambda: shop.names("end") == ["next"] and is_settled(client))
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize("queues", [1, 50, 900])
 def test_a_task_costs_few_commands_however_many_lists_there_are(url, client, tmp_path, queues):
     names = [f"q{number}" for number in range(queues)]
@@ -99,7 +99,7 @@ def test_a_task_costs_few_commands_however_many_lists_there_are(url, client, tmp
         assert sum(each.client == "lua" for each in commands) < 20 * 16
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_large_messages_come_one_at_a_time(url, client, tmp_path):
     client.config_set("client-output-buffer-limit", "normal 2mb 0 0")
     with opened(url, tmp_path, worker_prefetch_multiplier=50) as shop:
@@ -110,7 +110,7 @@ def test_large_messages_come_one_at_a_time(url, client, tmp_path):
         assert "broker lost" not in shop.output()
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_renewal_does_not_write_the_records_of_countdowns(url, client, tmp_path):
     def scores(key):
         return client.zrange(key, 0, -1, withscores=True)
@@ -123,7 +123,7 @@ def test_a_renewal_does_not_write_the_records_of_countdowns(url, client, tmp_pat
         shop.stays(lambda: scores("unacked_index") == times, 1.2 * keeper.KEEPER_ROUND_PERIOD_S)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_full_redis_refuses_the_wait_and_still_gives_out_its_tasks(url, client, tmp_path):
     with opened(url, tmp_path) as shop:
         shop.start("prefork", options=["--without-heartbeat"])
@@ -136,7 +136,7 @@ def test_a_full_redis_refuses_the_wait_and_still_gives_out_its_tasks(url, client
         assert "broker lost" not in shop.output()
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize("pool", ["prefork", "gevent"])
 def test_reserved_tasks_do_not_wait_for_an_answer_of_redis(url, client, tmp_path, pool):
     with opened(url, tmp_path, WITHOUT_KOMBU_TIMERS, task_acks_late=True) as shop:
@@ -150,7 +150,7 @@ def test_reserved_tasks_do_not_wait_for_an_answer_of_redis(url, client, tmp_path
         shop.until(lambda: is_settled(client))
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_process_of_the_pool_sends_over_one_connection(url, tmp_path):
     with opened(url, tmp_path) as shop:
         shop.start("prefork", options=["-c1"])

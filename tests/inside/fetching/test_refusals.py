@@ -5,7 +5,7 @@ import signal
 import pytest
 
 from tests.inside.limited_shop import WAIT_S, opened
-from tests.system.marks import rare
+from tests.system.marks import soak
 
 pytestmark = [pytest.mark.slow, pytest.mark.redis]
 
@@ -29,11 +29,11 @@ def shop(url, client, tmp_path):
     ("pool", "before", "rules"),
     [
         ("prefork", "", NO_SCRIPTS),
-        pytest.param("prefork", "", KOMBU_KEYS, marks=pytest.mark.rare),
-        pytest.param("threads", "", NO_SCRIPTS, marks=pytest.mark.rare),
-        pytest.param("gevent", "", KOMBU_KEYS, marks=pytest.mark.rare),
-        pytest.param("prefork", "", "-mget", marks=pytest.mark.rare),
-        pytest.param("prefork", "-client", NO_SCRIPTS, marks=pytest.mark.rare),
+        pytest.param("prefork", "", KOMBU_KEYS, marks=pytest.mark.soak),
+        pytest.param("threads", "", NO_SCRIPTS, marks=pytest.mark.soak),
+        pytest.param("gevent", "", KOMBU_KEYS, marks=pytest.mark.soak),
+        pytest.param("prefork", "", "-mget", marks=pytest.mark.soak),
+        pytest.param("prefork", "-client", NO_SCRIPTS, marks=pytest.mark.soak),
     ],
 )
 def test_a_worker_falls_back_and_runs_each_task_once(shop, client, pool, before, rules):
@@ -55,8 +55,8 @@ def test_a_worker_falls_back_and_runs_each_task_once(shop, client, pool, before,
     assert shop.celery.control.ping([f"{shop.name}@0"], timeout=WAIT_S)
 
 
-@pytest.mark.rare
-@pytest.mark.parametrize("rules", [NO_SCRIPTS, rare(KOMBU_KEYS)])
+@pytest.mark.soak
+@pytest.mark.parametrize("rules", [NO_SCRIPTS, soak(KOMBU_KEYS)])
 def test_a_stopping_worker_settles_its_messages(shop, client, rules):
     shop.start("prefork")
     shop.send("later", options={"countdown": 600})

@@ -18,12 +18,12 @@ from tests.inside.fetching.ground import (
     store_of,
 )
 from tests.inside.limited_shop import opened
-from tests.system.marks import rare
+from tests.system.marks import soak
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.redis]
 
-POOLS = ["prefork", *map(rare, ("threads", "gevent", "eventlet"))]
+POOLS = ["prefork", *map(soak, ("threads", "gevent", "eventlet"))]
 
 
 @pytest.mark.parametrize("pool", POOLS)
@@ -47,7 +47,7 @@ def test_a_reconnect_returns_the_reserved_tasks_and_repeats_no_running_one(
         assert shop.names("start") == ["later", *names]
 
 
-@pytest.mark.parametrize("acks_late", [False, rare(True)])
+@pytest.mark.parametrize("acks_late", [False, soak(True)])
 def test_a_task_on_its_way_to_a_process_of_the_pool_runs_once(url, client, tmp_path, acks_late):
     with opened(url, tmp_path, task_acks_late=acks_late) as shop:
         shop.start("prefork")
@@ -67,7 +67,7 @@ def test_a_task_on_its_way_to_a_process_of_the_pool_runs_once(url, client, tmp_p
         assert sorted(shop.names("start")) == ["later", "sent"]
 
 
-@pytest.mark.parametrize("pool", [*POOLS, rare("solo")])
+@pytest.mark.parametrize("pool", [*POOLS, soak("solo")])
 def test_a_message_whose_answer_never_arrives_runs_once(url, client, tmp_path, pool):
     with opened(url, tmp_path) as shop:
         shop.start(pool)
@@ -78,7 +78,7 @@ def test_a_message_whose_answer_never_arrives_runs_once(url, client, tmp_path, p
         assert "Connection to broker lost" in shop.output()
 
 
-@pytest.mark.parametrize("pool", ["prefork", rare("gevent")])
+@pytest.mark.parametrize("pool", ["prefork", soak("gevent")])
 def test_an_acknowledgement_that_is_lost_is_repeated(url, client, tmp_path, pool):
     with opened(url, tmp_path, task_acks_late=True) as shop:
         shop.start(pool)
@@ -92,7 +92,7 @@ def test_an_acknowledgement_that_is_lost_is_repeated(url, client, tmp_path, pool
         assert shop.names("start") == ["next", "once"]
 
 
-@pytest.mark.parametrize("strategy", ["round_robin", rare("priority"), rare("sorted")])
+@pytest.mark.parametrize("strategy", ["round_robin", soak("priority"), soak("sorted")])
 def test_tasks_arrive_in_the_order_of_brpop(url, tmp_path, strategy):
     def order_in(place, more):
         place.mkdir()
@@ -112,7 +112,7 @@ def test_tasks_arrive_in_the_order_of_brpop(url, tmp_path, strategy):
     assert order_in(tmp_path / "reliable", "") == (plain, 1)
 
 
-@pytest.mark.parametrize("pool", ["gevent", *map(rare, ("solo", "eventlet"))])
+@pytest.mark.parametrize("pool", ["gevent", *map(soak, ("solo", "eventlet"))])
 @pytest.mark.long
 def test_a_blocked_worker_keeps_its_tasks_against_a_plain_one(url, client, tmp_path, pool):
     options = {"broker_transport_options": {"visibility_timeout": 1}, "task_acks_late": True}
@@ -148,7 +148,7 @@ def test_a_task_behind_a_hung_one_returns_by_the_visibility_timeout(url, client,
         assert shop.names("start") == ["hangs", "last", "reserved"]
 
 
-@pytest.mark.parametrize("pool", ["prefork", rare("threads")])
+@pytest.mark.parametrize("pool", ["prefork", soak("threads")])
 def test_a_worker_that_has_counted_as_dead_drops_what_it_has_not_begun(url, client, tmp_path, pool):
     with opened(url, tmp_path, task_acks_late=True) as shop:
         shop.start(pool, options=["-c1"])
@@ -167,7 +167,7 @@ def test_a_worker_that_has_counted_as_dead_drops_what_it_has_not_begun(url, clie
         assert shop.names("start") == ["reserved", "running", "running"]
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize(
     ("rules", "warning", "sessions"),
     [
@@ -189,7 +189,7 @@ def test_a_worker_does_what_its_user_may(url, client, tmp_path, rules, warning, 
         assert ("Redis refuses" in shop.output()) == bool(warning)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_an_idle_worker_sends_few_commands_and_wakes_at_once(url, client, tmp_path):
     def commands():
         return client.info("stats")["total_commands_processed"]
@@ -209,7 +209,7 @@ def test_an_idle_worker_sends_few_commands_and_wakes_at_once(url, client, tmp_pa
         assert commands() - before < 3 * 5 + 10  # a plain one sends one a second
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_the_script_is_sent_again_and_a_queue_without_acknowledgement_leaves_no_record(
     url, client, tmp_path
 ):
@@ -224,7 +224,7 @@ def test_the_script_is_sent_again_and_a_queue_without_acknowledgement_leaves_no_
         assert "broker lost" not in shop.output()
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_full_redis_lets_no_mark_expire_and_one_that_refuses_writes_shows_no_death(
     url, client, tmp_path
 ):
@@ -241,7 +241,7 @@ def test_a_full_redis_lets_no_mark_expire_and_one_that_refuses_writes_shows_no_d
             store.survey()
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize("pool", ["prefork", "gevent"])
 @pytest.mark.parametrize("way", ["tls", "sentinel", "socket"])
 def test_every_way_to_redis_has_a_session_that_is_renewed(tmp_path, way, pool):

@@ -282,7 +282,7 @@ def test_another_task_is_missed_only_if_it_came_around_the_clock(hours, is_misse
     assert broker.reason() == ""  # a release has removed the task
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [1, 2])
 def test_a_week_with_a_daily_rhythm_and_nightly_batches_has_no_finding(seed):
     chance, broker = random.Random(seed), Broker()

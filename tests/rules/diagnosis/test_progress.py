@@ -159,7 +159,7 @@ HEALTHY = {
 }
 
 
-SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.rare) for seed in (1, 2))]
+SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in (1, 2))]
 
 
 @pytest.mark.parametrize("seed", SEEDS)

@@ -70,7 +70,7 @@ def mysql_url(mysql_room):
     params=[
         "sqlite",
         pytest.param("postgres", marks=pytest.mark.postgres),
-        pytest.param("mysql", marks=[pytest.mark.mysql, pytest.mark.rare]),
+        pytest.param("mysql", marks=[pytest.mark.mysql, pytest.mark.long]),
     ]
 )
 def url(request):
@@ -81,7 +81,7 @@ def url(request):
 @pytest.fixture(
     params=[
         pytest.param("postgres", marks=pytest.mark.postgres),
-        pytest.param("mysql", marks=[pytest.mark.mysql, pytest.mark.rare]),
+        pytest.param("mysql", marks=[pytest.mark.mysql, pytest.mark.long]),
     ]
 )
 def server_url(request):

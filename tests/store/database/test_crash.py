@@ -8,7 +8,7 @@ pytestmark = pytest.mark.processes
 ACKNOWLEDGED_MIN = 100
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_what_was_acknowledged_outlives_a_kill(sqlite_url, tmp_path, database):
     program = "tests.store.database.writing_program"
     process = subprocess.Popen(

@@ -19,7 +19,7 @@ def by_key(found):
     return {key_of(record): record for record in found}
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_returns_what_was_written_last_also_after_a_restart(url, database):
     first = database(url)
     for written in ([app("shop", version=2)], ALIKE):

@@ -20,14 +20,14 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 LOWEST_KOMBU = "5.2.4"
 
 KINDS = (
-    pytest.param("sqs", marks=pytest.mark.rare),
-    pytest.param("sqlalchemy", marks=pytest.mark.rare),
-    pytest.param("mariadb", marks=(pytest.mark.rare, pytest.mark.mysql)),
-    pytest.param("sqs-lowest", marks=pytest.mark.seldom),
-    pytest.param("sqlalchemy-lowest", marks=pytest.mark.seldom),
-    pytest.param("rabbitmq", marks=(pytest.mark.rare, pytest.mark.rabbitmq)),
-    pytest.param("redis", marks=(pytest.mark.rare, pytest.mark.redis)),
-    pytest.param("redis-with-provider", marks=(pytest.mark.seldom, pytest.mark.redis)),
+    pytest.param("sqs", marks=pytest.mark.soak),
+    pytest.param("sqlalchemy", marks=pytest.mark.soak),
+    pytest.param("mariadb", marks=(pytest.mark.soak, pytest.mark.mysql)),
+    pytest.param("sqs-lowest", marks=pytest.mark.soak),
+    pytest.param("sqlalchemy-lowest", marks=pytest.mark.soak),
+    pytest.param("rabbitmq", marks=(pytest.mark.soak, pytest.mark.rabbitmq)),
+    pytest.param("redis", marks=(pytest.mark.soak, pytest.mark.redis)),
+    pytest.param("redis-with-provider", marks=(pytest.mark.soak, pytest.mark.redis)),
     pytest.param("mongodb", marks=pytest.mark.soak),
     pytest.param("pgmq", marks=(pytest.mark.soak, pytest.mark.postgres)),
 )
@@ -173,7 +173,7 @@ def test_a_limit_is_refused_only_where_it_cannot_work(shop):
         shop.cyme("delete limit mail -a shop")
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.redis
 def test_a_retry_reaches_two_apps_that_differ_only_in_their_key_prefix(redis_url):
     options = "dict(global_keyprefix=os.environ['PREFIX'])"
@@ -193,7 +193,7 @@ def test_a_retry_reaches_two_apps_that_differ_only_in_their_key_prefix(redis_url
         shop.ran("bar", 30)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize("kind", ["sqlalchemy", pytest.param("redis", marks=pytest.mark.redis)])
 def test_the_end_of_a_task_is_known_everywhere_after_a_restart_of_its_branch(kind, tmp_path):
     with ExitStack() as stack:

@@ -12,7 +12,7 @@ from tests.redis_scripts import recorded_commands
 from tests.system.post_office import PostOffice
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.slow, pytest.mark.rare, pytest.mark.redis, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.slow, pytest.mark.soak, pytest.mark.redis, pytest.mark.timeout(300)]
 
 WIDE = """
 app.conf.broker_transport_options = {"priority_steps": list(range(10))}

@@ -99,7 +99,7 @@ def runs_on(shop, name, branch):
     shop.branch.running("shop", name, 120)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_drained_branch_finishes_its_task_and_the_logs_follow_the_instance():
     with on_sqs() as shop:
         start_movable(shop, "w1")
@@ -115,7 +115,7 @@ def test_a_drained_branch_finishes_its_task_and_the_logs_follow_the_instance():
         assert shop.runs() == {"long": 1, "quick": 1}
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_forked_worker_that_exceeds_its_memory_is_replaced_and_finishes_its_task():
     with on_sqs() as shop:
         shop.start("w1", preload=True, max_memory="300M")
@@ -131,7 +131,7 @@ def test_a_forked_worker_that_exceeds_its_memory_is_replaced_and_finishes_its_ta
         assert shop.runs()["leak"] == 1
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_an_app_grows_from_zero_and_shrinks_again():
     with on_sqs() as shop:
         shop.cyme("scale shop --wait-under 2s --min 0 --max 2 --max-concurrency 1 --calm 3s")
@@ -143,7 +143,7 @@ def test_an_app_grows_from_zero_and_shrinks_again():
         assert shop.runs().total() == 12
 
 
-@pytest.mark.seldom
+@pytest.mark.soak
 def test_an_app_that_has_shrunk_to_zero_makes_at_most_ten_requests_a_minute():
     with on_sqs(COUNT_REQUESTS) as shop:
         shop.python("mail.delay('first')")
@@ -161,7 +161,7 @@ def test_an_app_that_has_shrunk_to_zero_makes_at_most_ten_requests_a_minute():
         assert 0 < requests <= 10
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_an_instance_is_taken_over_when_its_machine_dies():
     with on_sqs() as shop:
         start_movable(shop, "w1")
@@ -170,7 +170,7 @@ def test_an_instance_is_taken_over_when_its_machine_dies():
         shop.reaches(shop.cyme("send shop mail after --queue dq.w1"), "SUCCESS")
 
 
-@pytest.mark.seldom
+@pytest.mark.soak
 def test_one_worker_remains_when_a_killed_branch_returns_after_a_takeover():
     with on_sqs() as shop:
         start_movable(shop, "w1")
@@ -188,7 +188,7 @@ def test_one_worker_remains_when_a_killed_branch_returns_after_a_takeover():
         assert shop.runs() == {"long": 1}
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_two_apps_with_one_url_have_their_own_failures_findings_and_metrics():
     with on_sqs() as shop:
         env = {**shop.env, "PREFIX": "bar-"}
@@ -238,7 +238,7 @@ def town():
         yield town
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_task_is_lost_only_after_the_last_events_of_its_worker_were_read(town):
     put(town, "w1", branch="b1")
     town.gossip()
@@ -252,7 +252,7 @@ def test_a_task_is_lost_only_after_the_last_events_of_its_worker_were_read(town)
         assert leader.service.task_reports.find("u1").state == state
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_task_whose_end_another_branch_took_is_neither_running_nor_lost(tmp_path):
     town = Town(2, lambda it: HistoryWriter(tmp_path / it, kept_s=3600, bytes_max=2**30))
     town["b1"].admin.apps.put("shop", {"broker": SQS})
@@ -276,7 +276,7 @@ def test_a_task_whose_end_another_branch_took_is_neither_running_nor_lost(tmp_pa
         history.stop(5)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_the_chart_adds_up_the_depths_of_two_apps_with_one_url(tmp_path):
     rows = [
         QueueVitals(app=app, name="celery", broker=SQS.url, depth=7, is_relayed=True)

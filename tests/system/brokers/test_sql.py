@@ -11,7 +11,7 @@ from tests.waiting import eventually
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(700)]
 
 
-@pytest.mark.seldom
+@pytest.mark.soak
 @pytest.mark.postgres
 def test_a_worker_whose_connection_hangs_is_replaced():
     with servers.postgres_database() as url:
@@ -32,7 +32,7 @@ def test_a_worker_whose_connection_hangs_is_replaced():
         proxy.stop()
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.mysql
 def test_the_workers_of_all_branches_get_a_rotated_password(mysql_url, tmp_path):
     vault = tmp_path / "vault"

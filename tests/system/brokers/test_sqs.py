@@ -20,7 +20,7 @@ from tests.waiting import eventually
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 
 
-@pytest.mark.seldom
+@pytest.mark.soak
 @pytest.mark.parametrize("kombu", ["5.2.4", "5.3.7", "5.4.2", "5.5.4", "5.6.2"])
 def test_an_earlier_kombu_takes_tasks_from_both_queues_through_a_restart(kombu):
     with on_sqs() as shop:
@@ -33,7 +33,7 @@ def test_an_earlier_kombu_takes_tasks_from_both_queues_through_a_restart(kombu):
             shop.cyme("restart w1 --wait")
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_predefined_fifo_queue_is_all_that_a_worker_and_its_gate_need():
     def predefined(port):
         made = call(port, "CreateQueue", QueueName="mail.fifo", Attributes={"FifoQueue": "true"})
@@ -53,7 +53,7 @@ def test_a_predefined_fifo_queue_is_all_that_a_worker_and_its_gate_need():
         eventually(lambda: "Nothing is stuck" in shop.cyme("why", None), 60)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_user_who_may_not_create_or_purge_queues_uses_those_that_exist():
     with on_sqs() as shop:
         for name in ("celery", "parked"):
@@ -68,7 +68,7 @@ def test_a_user_who_may_not_create_or_purge_queues_uses_those_that_exist():
         assert "AccessDenied" in shop.cyme("purge parked -a shop --yes", None)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_user_who_may_not_list_queues_learns_the_remedy():
     with on_sqs() as shop:
         shop.front.faults = {"ListQueues": DENIED}
@@ -77,7 +77,7 @@ def test_a_user_who_may_not_list_queues_learns_the_remedy():
         assert "Start it" not in shop.cyme("why", None)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_slow_start_and_a_distant_broker_are_no_outage():
     with on_sqs("slow=time.sleep(2)") as shop:
         shop.front.delay_s = 0.6
@@ -92,7 +92,7 @@ def test_a_slow_start_and_a_distant_broker_are_no_outage():
         eventually(lambda: shop.depth("d") == 0, 60)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_worker_outlives_server_errors_and_is_silent_while_they_last():
     with on_sqs(timer_factor=1) as shop:
         shop.start("w1")
@@ -106,7 +106,7 @@ def test_a_worker_outlives_server_errors_and_is_silent_while_they_last():
         assert shop.branch.main_pid("shop", "w1") == pid
 
 
-@pytest.mark.seldom
+@pytest.mark.soak
 @pytest.mark.parametrize("pool", ["prefork", "threads", "gevent"])
 @pytest.mark.parametrize("fault", [None, (503, {})], ids=["silence", "error"])
 def test_a_worker_whose_request_went_wrong_takes_tasks_again(fault, pool):
@@ -125,8 +125,8 @@ def test_a_worker_whose_request_went_wrong_takes_tasks_again(fault, pool):
 @pytest.mark.parametrize(
     "pool",
     [
-        pytest.param("prefork", marks=pytest.mark.rare),
-        pytest.param("threads", marks=pytest.mark.seldom),
+        pytest.param("prefork", marks=pytest.mark.soak),
+        pytest.param("threads", marks=pytest.mark.soak),
     ],
 )
 def test_a_throttled_worker_polls_slowly_and_goes_on(pool):
@@ -144,7 +144,7 @@ def test_a_throttled_worker_polls_slowly_and_goes_on(pool):
         assert shop.branch.main_pid("shop", "w1") == pid
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_the_direct_queue_is_created_without_the_attributes_of_fifo_queues():
     attributes = {"ContentBasedDeduplication": "true", "MessageRetentionPeriod": "600"}
     options = {"sqs-creation-attributes": attributes}
@@ -160,7 +160,7 @@ def test_the_direct_queue_is_created_without_the_attributes_of_fifo_queues():
         assert created == {"mail.fifo": set(attributes), "dq-w1": {"MessageRetentionPeriod"}}
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_queue_with_hidden_messages_is_not_empty():
     with on_sqs() as shop:
         url = call(shop.port, "CreateQueue", QueueName="parked")["QueueUrl"]
@@ -183,7 +183,7 @@ def with_backoff(port):
     return {"predefined_queues": {"celery": {"url": made["QueueUrl"], **backoff}}}
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_failed_task_is_cancelled_during_its_backoff():
     with on_sqs("task_acks_late=True, task_acks_on_failure_or_timeout=False", with_backoff) as shop:
         shop.start("w1")
@@ -197,7 +197,7 @@ def test_a_failed_task_is_cancelled_during_its_backoff():
         assert shop.runs() == {}
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_stopping_worker_returns_all_its_tasks_in_spite_of_a_backoff_policy():
     with on_sqs("task_acks_late=True", with_backoff) as shop:
         shop.start("w1")
@@ -210,7 +210,7 @@ def test_a_stopping_worker_returns_all_its_tasks_in_spite_of_a_backoff_policy():
         eventually(lambda: shop.runs() == {"1": 1, "2": 1, "3": 1}, 60)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_events_wait_for_a_branch_that_is_away():
     with on_sqs() as shop:
         shop.start("w1", 1, pool="gevent")
@@ -225,7 +225,7 @@ def test_events_wait_for_a_branch_that_is_away():
         assert shop.branch.main_pid("shop", "w1") == pid
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_stopped_worker_leaves_no_open_request_that_hides_a_task():
     with on_sqs(transport=lambda _: {"wait_time_seconds": 12}) as shop:
         shop.start("w1")
@@ -247,7 +247,7 @@ mail.delay("paused")
 """
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize("kombu", [None, "5.6.2"])
 def test_a_paused_queue_leaves_no_open_request_that_hides_a_task_or_polls_twice(kombu):
     own = {"python": python_with(kombu)} if kombu else {}
@@ -286,7 +286,7 @@ def test_a_paused_queue_leaves_no_open_request_that_hides_a_task_or_polls_twice(
         assert shop.branch.main_pid("shop", "w1") == pid
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_an_app_without_an_application_requests_urls(start_branch, target):
     with own_servers.moto_server() as (_, port):
         shop = Shop([start_branch()], "", own_servers.aws_variables(port))
@@ -298,7 +298,7 @@ def test_an_app_without_an_application_requests_urls(start_branch, target):
         assert "GET was here" in shop.cyme(f"queue shop urls {target.url}/ -X GET --wait")
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_task_that_outlasts_the_visibility_timeout_of_its_queue_is_a_finding():
     with on_sqs("task_acks_late=True", lambda _: {"visibility_timeout": 3600}) as shop:
         call(shop.port, "CreateQueue", QueueName="celery", Attributes={"VisibilityTimeout": "3"})
@@ -310,7 +310,7 @@ def test_a_task_that_outlasts_the_visibility_timeout_of_its_queue_is_a_finding()
         assert "VisibilityTimeout of the queue celery" in shop.cyme("why", None)
 
 
-@pytest.mark.seldom
+@pytest.mark.soak
 def test_a_paused_worker_is_replaced_and_a_broken_release_goes_back():
     with on_sqs(timer_factor=1) as shop:
         shop.start("w1")
@@ -328,7 +328,7 @@ def test_a_paused_worker_is_replaced_and_a_broken_release_goes_back():
         assert back_s < 60
 
 
-@pytest.mark.seldom
+@pytest.mark.soak
 @pytest.mark.parametrize("is_silent", [False, True])
 def test_an_outage_is_reported_and_restarts_no_worker(is_silent):
     with on_sqs(timer_factor=1) as shop:

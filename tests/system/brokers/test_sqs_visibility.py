@@ -17,7 +17,7 @@ from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 
-rare, seldom = pytest.mark.rare, pytest.mark.seldom
+soak = pytest.mark.soak
 
 #: The visibility timeout of the queue, and a task that outlasts it and its first extension.
 SHORT_S, LONG_S = 6, 20
@@ -59,10 +59,10 @@ def releases(shop):
 @pytest.mark.parametrize(
     ("pool", "kombu"),
     [
-        pytest.param("solo", None, marks=rare),
-        pytest.param("gevent", None, marks=rare),
-        *(pytest.param(each, None, marks=seldom) for each in ("prefork", "threads", "eventlet")),
-        *(pytest.param("prefork", each, marks=seldom) for each in ("5.2.4", "5.5.4", "5.6.2")),
+        pytest.param("solo", None, marks=soak),
+        pytest.param("gevent", None, marks=soak),
+        *(pytest.param(each, None, marks=soak) for each in ("prefork", "threads", "eventlet")),
+        *(pytest.param("prefork", each, marks=soak) for each in ("5.2.4", "5.5.4", "5.6.2")),
     ],
 )
 def test_a_blocked_worker_keeps_its_messages_while_its_branch_is_away(pool, kombu):
@@ -79,7 +79,7 @@ def test_a_blocked_worker_keeps_its_messages_while_its_branch_is_away(pool, komb
 
 
 @pytest.mark.parametrize(
-    "pool", [pytest.param("prefork", marks=rare), pytest.param("solo", marks=seldom)]
+    "pool", [pytest.param("prefork", marks=soak), pytest.param("solo", marks=soak)]
 )
 def test_a_task_behind_a_long_one_goes_to_another_worker_and_runs_once(pool):
     with on_sqs("task_acks_late=True", with_timeout(SHORT_S)) as shop:
@@ -95,7 +95,7 @@ def test_a_task_behind_a_long_one_goes_to_another_worker_and_runs_once(pool):
         assert shop.runs() == {"long": 1, "long-done": 1, "next": 1, "last": 1}
 
 
-@rare
+@soak
 def test_a_worker_that_finishes_its_last_task_keeps_it_and_that_is_no_finding():
     with on_sqs("task_acks_late=True", with_timeout(SHORT_S)) as shop:
         shop.start("w1")
@@ -108,7 +108,7 @@ def test_a_worker_that_finishes_its_last_task_keeps_it_and_that_is_no_finding():
         assert (shop.runs()["long"], releases(shop)) == (1, 0)
 
 
-@rare
+@soak
 def test_the_tasks_of_a_killed_worker_return_once_its_branch_is_back():
     with on_sqs("task_acks_late=True") as shop:
         shop.start("w1", 1)
@@ -126,7 +126,7 @@ def test_the_tasks_of_a_killed_worker_return_once_its_branch_is_back():
         eventually(lambda: shop.branch.ask("GET", path).json.get("returned"), 60)
 
 
-@seldom
+@soak
 @pytest.mark.parametrize("pool", ["prefork", "threads", "solo", "gevent"])
 def test_the_task_of_a_killed_worker_runs_again_within_ten_seconds(pool):
     with on_sqs("task_acks_late=True", lambda _: {"wait_time_seconds": 10}, timer_factor=1) as shop:
@@ -139,7 +139,7 @@ def test_the_task_of_a_killed_worker_runs_again_within_ten_seconds(pool):
         assert took_s < 10
 
 
-@rare
+@soak
 def test_the_open_poll_of_a_killed_worker_does_not_take_its_task_again():
     with on_sqs("task_acks_late=True", lambda _: {"wait_time_seconds": 20}) as shop:
         shop.start("w1", stop_timeout=1)
@@ -153,7 +153,7 @@ def test_the_open_poll_of_a_killed_worker_does_not_take_its_task_again():
         eventually(lambda: shop.runs()["long"] == 2, 40)
 
 
-@rare
+@soak
 def test_a_solo_worker_does_not_run_what_returned_while_its_answer_lay_unread():
     with on_sqs("task_acks_late=True", with_timeout(SHORT_S, wait_time_seconds=10)) as shop:
         call(shop.port, "CreateQueue", QueueName="other")
@@ -174,7 +174,7 @@ def test_a_solo_worker_does_not_run_what_returned_while_its_answer_lay_unread():
         assert shop.runs()["next"] == 1
 
 
-@seldom
+@soak
 def test_a_countdown_runs_once_and_a_backoff_follows_an_extension():
     def options(port):
         with_timeout(SHORT_S)(port)
@@ -189,7 +189,7 @@ def test_a_countdown_runs_once_and_a_backoff_follows_an_extension():
         assert (shop.runs(), shop.front.count("ChangeMessageVisibility")) == ({"y": 1}, 1)
 
 
-@rare
+@soak
 def test_the_tasks_of_a_deleted_instance_return():
     with on_sqs("task_acks_late=True") as shop:
         shop.start("w1", stop_timeout=1)
@@ -201,7 +201,7 @@ def test_the_tasks_of_a_deleted_instance_return():
         show("tasks return", seconds_of(lambda: eventually(lambda: visible(shop), 30)))
 
 
-@rare
+@soak
 def test_a_task_that_ran_at_three_deaths_waits_and_its_neighbour_does_not():
     with on_sqs("task_acks_late=True") as shop:
         shop.python("block.delay('fatal', 600); mail.apply_async(['later'], countdown=600)")
@@ -216,7 +216,7 @@ def test_a_task_that_ran_at_three_deaths_waits_and_its_neighbour_does_not():
         assert (visible(shop), releases(shop)) == ([], 5)
 
 
-@rare
+@soak
 def test_a_worker_that_may_not_extend_runs_its_tasks_and_the_timeout_is_a_finding():
     with on_sqs("task_acks_late=True", with_timeout(3)) as shop:
         shop.front.faults = {"ChangeMessageVisibilityBatch": DENIED}

@@ -6,7 +6,7 @@ from tests import servers
 from tests.system.brokers.shop import Shop
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.redis
 @pytest.mark.timeout(240)
 def test_the_worker_answers_and_reports_where_it_consumes(start_branch, empty_broker_url):

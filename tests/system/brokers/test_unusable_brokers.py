@@ -6,7 +6,7 @@ from tests.branch.running import start_refused
 from tests.system.brokers.shop import Shop
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize(
     ("url", "reason"),
     [
@@ -22,7 +22,7 @@ def test_the_app_is_not_created(start_branch, url, reason):
     assert "created" not in shop.cyme("events")
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_program_asks_for_the_check_and_a_fleet_file_gets_it(start_branch):
     shop = Shop([start_branch()], "broker_url='memory://'", {})
     app = f'[apps.shop]\ncelery_app = "shop"\nworkdir = "{shop.code}"\n'
@@ -36,7 +36,7 @@ def test_a_program_asks_for_the_check_and_a_fleet_file_gets_it(start_branch):
     assert shop.branch.get("/") == ["other", "shop"]
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_relayed_broker_cannot_be_watched(room):
     start_refused(
         room, 2, "cannot be watched", arguments=("--watch", "--broker", "sqla+sqlite:///b")

@@ -140,7 +140,7 @@ def test_the_instances_of_a_dead_machine_run_elsewhere_until_it_is_back_but_for_
     assert moved.member("branch") != taken_by
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_workers_that_outlive_their_branch_are_left_alone_and_adopted(three):
     one, two, other = three
     owned_by(two, "orphan")
@@ -172,7 +172,7 @@ def test_workers_that_outlive_their_branch_are_left_alone_and_adopted(three):
     assert copies(three, "orphan") == ["branch2"]
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_nothing_is_forgotten_of_a_machine_that_does_not_come_back(three):
     one, two, other = three
     for name in ("deleted", "moved"):
@@ -198,7 +198,7 @@ def test_nothing_is_forgotten_of_a_machine_that_does_not_come_back(three):
     assert one.owner("foo", "moved") != "branch2"
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_branch_that_stood_still_does_nothing_with_what_it_lost(three):
     one, two, other = three
     owned_by(two, "lost")
@@ -236,7 +236,7 @@ def refused(branch):
     return branch.log.read_text()[before:]
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_second_branch_of_the_same_id_is_refused_and_so_is_a_copied_directory(three):
     one = three[0]
     one.put("/foo/instances/w1/", is_enabled=False)
@@ -251,7 +251,7 @@ def test_a_second_branch_of_the_same_id_is_refused_and_so_is_a_copied_directory(
     assert one.get("/foo/instances/") == ["w1"]
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_other_clusters_and_other_secrets_do_not_meet(three):
     one = three[0]
     secret = one.directory.parent / "other.secret"
@@ -267,7 +267,7 @@ def test_other_clusters_and_other_secrets_do_not_meet(three):
         other.clean_up()
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_drained_branch_hands_its_instances_over(three):
     one, two, last = three
     owned_by(one, "w1")
@@ -289,7 +289,7 @@ def test_a_drained_branch_hands_its_instances_over(three):
     one.running("foo", "w1")
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_cluster_that_was_wholly_down_finds_itself_again(three):
     three[0].put("/foo/instances/w1/", is_enabled=False)
     agree(three)

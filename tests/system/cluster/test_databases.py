@@ -4,7 +4,7 @@ import sys
 
 import pytest
 
-pytestmark = [pytest.mark.rare, pytest.mark.slow, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.soak, pytest.mark.slow, pytest.mark.timeout(240)]
 
 
 @pytest.fixture(params=["postgres", "mysql"])

@@ -44,7 +44,7 @@ class Story:
         self.follower.client.socket.close()
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_events_are_streamed_on_every_branch_whatever_dies_meanwhile(start_branch):
     first = start_branch("--takeover", "off", name="branch1")
     second = start_branch("--takeover", "off", name="branch2")

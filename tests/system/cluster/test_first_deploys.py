@@ -16,7 +16,7 @@ from tests.system.shipped import company as open_company
 from tests.waiting import eventually
 
 pytestmark = [
-    pytest.mark.seldom,
+    pytest.mark.soak,
     pytest.mark.redis,
     pytest.mark.timeout(1200),
 ]

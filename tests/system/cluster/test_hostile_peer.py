@@ -21,7 +21,7 @@ from tests.system.branches import lives
 from tests.system.clusters import agree, know_each_other, together
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.rare, pytest.mark.slow, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.soak, pytest.mark.slow, pytest.mark.timeout(240)]
 
 GROWN_MIB_MAX = 50.0
 #: The hub serves the API beside an attack; a machine with other work to do is slow by itself.

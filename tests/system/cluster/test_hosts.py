@@ -32,7 +32,7 @@ from tests.system.clusters import (
 from tests.system.hosts import HostedBranch, Network, network
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.rare, pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.soak, pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(240)]
 
 #: A branch is declared failed within this, in seconds, also where the machine is busy.
 FAILED_S = 25.0
@@ -309,7 +309,6 @@ def silence_s(observer, branch):
 # --- minutes ------------------------------------------------------------------------------------
 
 
-@pytest.mark.seldom
 def test_a_branch_that_stood_still_for_two_minutes_goes_on(site):
     branches = site.three()
     one, two, three = branches

@@ -14,7 +14,7 @@ from tests.system.computers import office as open_office
 from tests.system.computers import token_after
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.rare, pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(400)]
 
 SHOP = """
 import pathlib, time
@@ -41,7 +41,7 @@ def readme_lines():
     return re.findall(r"^    (\w+)\$ (.*)$", shown, re.MULTILINE)
 
 
-@pytest.mark.each_commit
+@pytest.mark.long
 @pytest.mark.feature("joining")
 def test_the_readme_makes_a_cluster_that_outlasts_its_first_machine(office, record_property):
     lines = readme_lines()
@@ -82,6 +82,7 @@ def test_the_readme_makes_a_cluster_that_outlasts_its_first_machine(office, reco
             assert token.encode() not in Path(f"/proc/{pid}/{part}").read_bytes()
 
 
+@pytest.mark.soak
 def test_a_second_run_changes_nothing_and_starts_a_branch_that_has_ended(office):
     first, second = office.computer("machine1"), office.computer("machine2")
     printed = first.output("cyme-branch", "init", "--label", "zone=a", CYME_BROKER=office.broker)
@@ -105,6 +106,7 @@ def test_a_second_run_changes_nothing_and_starts_a_branch_that_has_ended(office)
     eventually(lambda: second.alive() == 2)
 
 
+@pytest.mark.soak
 def test_a_machine_leaves_after_its_task_has_ended(office, tmp_path):
     first, second = office.computer("machine1"), office.computer("machine2")
     printed = first.output("cyme-branch", "init", "-i", "m1", CYME_BROKER=office.broker)
@@ -143,6 +145,7 @@ def test_a_machine_leaves_after_its_task_has_ended(office, tmp_path):
     second.invitation("--machine")
 
 
+@pytest.mark.soak
 def test_a_cluster_that_was_set_up_by_hand_keeps_its_certificate_and_takes_a_machine(office):
     old, new, laptop = (office.computer(name) for name in ("old", "new", "laptop"))
     certificate, key = self_signed(old.home, "DNS:old.test")
@@ -168,6 +171,7 @@ def test_a_cluster_that_was_set_up_by_hand_keeps_its_certificate_and_takes_a_mac
     assert "role admin" in laptop.run("cyme", "invite", "--machine").stderr
 
 
+@pytest.mark.soak
 def test_init_keeps_the_data_and_the_secret_of_a_branch_that_exists(office):
     machine = office.computer("machine1")
     machine.output("cyme-branch", "--detach", "-i", "old", CYME_BROKER=office.broker)
@@ -183,6 +187,7 @@ def test_init_keeps_the_data_and_the_secret_of_a_branch_that_exists(office):
     assert (machine.home / "instances/cluster.secret").read_text() == secret
 
 
+@pytest.mark.soak
 def test_init_warns_of_a_broker_that_is_no_use_to_the_cluster(office):
     machine = office.computer("machine1")
     done = machine.run("cyme-branch", "init", CYME_BROKER="redis://:hush-hush@localhost:6379/0")
@@ -193,6 +198,7 @@ def test_init_warns_of_a_broker_that_is_no_use_to_the_cluster(office):
     assert machine.output("cyme-branch", "token", "create", "rescue").startswith("cyme_o_")
 
 
+@pytest.mark.soak
 def test_init_asks_for_the_address_if_several_could_be_right(office):
     machine = office.computer("machine1")
     machine.output("ip", "address", "add", "192.0.2.7/24", "dev", "eth0")

@@ -10,7 +10,7 @@ import cyme
 from tests.system.clusters import know_each_other
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.rare, pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.soak, pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(300)]
 
 WAIT_S = 60
 COLOUR = '    colour: str | None = declared(None, Parameter(Kind.TEXT, "Colour"))\n'

@@ -24,7 +24,7 @@ from tests.system.clusters import (
 )
 from tests.waiting import millisecond
 
-pytestmark = [pytest.mark.rare, pytest.mark.slow, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.soak, pytest.mark.slow, pytest.mark.timeout(240)]
 
 BRANCHES = 5
 READY_S = 90.0

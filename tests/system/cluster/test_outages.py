@@ -33,7 +33,7 @@ def state(branch, name):
     return branch.instance("foo", name)["state"]
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_an_outage_restarts_nothing_and_harms_no_other_broker(start_branch, proxy, broker_url):
     proxy.cut()
     branch = start_branch(*PATIENCE)

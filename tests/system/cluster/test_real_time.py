@@ -15,7 +15,7 @@ FAILED_S = (7.0, 25.0)
 TAKEN_OVER_S = (37.0, 70.0)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_the_instance_of_a_dead_machine_is_taken_over_in_the_documented_time():
     with together(branch1=(), branch2=(), timer_factor=1.0) as (one, two):
         owned_by(two, "w1")

@@ -13,7 +13,7 @@ from tests.certificates import self_signed
 from tests.system.computers import Computer, Office, office, token_after
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.rare, pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.soak, pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(240)]
 
 WITH_WRONG_CLOCK = """
 import sys, time

@@ -13,7 +13,7 @@ from tests.system.computers import office as open_office
 from tests.system.computers import token_after
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.rare, pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.soak, pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(600)]
 
 SHOP = """
 from celery import Celery

@@ -105,7 +105,7 @@ def start(machine):
     return machine.run("cyme-branch", "--config", machine.directory / "cyme.toml", "--detach")
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_logins_outlast_rotations_and_an_absent_machine_needs_a_new_token(team):
     first, second = team.form(2)
     invitation, old = team.laptop.invitation("ann"), secret_of(first)
@@ -171,7 +171,7 @@ def interrupt(team, victim, step):
     assert "is not finished" not in team.laptop.run("cyme", "status").stdout
 
 
-@pytest.mark.seldom
+@pytest.mark.soak
 def test_a_proposer_that_switched_alone_learns_that_the_others_went_on(team):
     first, second, _ = team.form(3)
     team.doom(first, "after decide")
@@ -184,7 +184,7 @@ def test_a_proposer_that_switched_alone_learns_that_the_others_went_on(team):
     team.wait_whole()
 
 
-@pytest.mark.seldom
+@pytest.mark.soak
 def test_rotations_at_the_same_time_end_with_one_secret_and_touch_no_worker(team):
     machines = team.form(3)
     team.laptop.output("cyme", "create", "app", "shop")
@@ -206,7 +206,7 @@ def test_rotations_at_the_same_time_end_with_one_secret_and_touch_no_worker(team
     team.laptop.output("cyme", "status")
 
 
-@pytest.mark.seldom
+@pytest.mark.soak
 def test_a_branch_behind_a_partition_is_shut_out_only_after_its_deletion(team):
     first, second, third = team.form(3)
     team.laptop.output("cyme", "create", "app", "shop")
@@ -224,7 +224,7 @@ def test_a_branch_behind_a_partition_is_shut_out_only_after_its_deletion(team):
     assert team.wait_whole() != old
 
 
-@pytest.mark.seldom
+@pytest.mark.soak
 def test_a_load_balancer_leads_to_the_cluster_after_all_known_machines_are_gone(team):
     balancer = team.office.computer("balancer")
     team.spawn(balancer, BALANCER)

@@ -21,7 +21,7 @@ from tests.system.clusters import know_each_other, launch_all, show
 from tests.system.links import Links, two_ports
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.rare, pytest.mark.slow, pytest.mark.timeout(7200)]
+pytestmark = [pytest.mark.soak, pytest.mark.slow, pytest.mark.timeout(7200)]
 
 BRANCHES = 3
 PERIODS_S = {"second": 1.0, "tenth": 0.1}

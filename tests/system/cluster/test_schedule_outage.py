@@ -13,7 +13,7 @@ from tests.system.clusters import know_each_other
 from tests.waiting import eventually
 
 # The holder must return within a few seconds, which a busy machine does not allow.
-pytestmark = [pytest.mark.seldom, pytest.mark.redis, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.soak, pytest.mark.redis, pytest.mark.timeout(240)]
 
 
 @contextmanager

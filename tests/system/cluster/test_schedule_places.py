@@ -11,7 +11,7 @@ from tests.system.branches import Branch
 from tests.system.clusters import know_each_other, launch_all, show
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.rare, pytest.mark.slow, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.soak, pytest.mark.slow, pytest.mark.timeout(1200)]
 
 EVERY_S = 2.0
 READY_S = 120.0

@@ -11,7 +11,7 @@ from tests.system.shipped import PACE, SECRET
 from tests.system.shipped import company as open_company
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.rare, pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(900)]
 
 SOON = ("--takeover", "10")
 
@@ -28,7 +28,7 @@ def readme_lines():
     return [shlex.split(each, comments=True) for each in re.findall(r"\$ (.*)", shown)]
 
 
-@pytest.mark.each_commit
+@pytest.mark.long
 def test_the_readme_ships_a_project_that_outlasts_all_its_first_machines(company):
     first = [company.add_machine(name) for name in ("m1", "m2", "m3")]
     ship, ship_again, roll_back = readme_lines()
@@ -77,6 +77,7 @@ def test_the_readme_ships_a_project_that_outlasts_all_its_first_machines(company
     assert SECRET not in printed
 
 
+@pytest.mark.soak
 def test_a_failed_build_or_command_restarts_no_worker_and_runs_nothing_twice(company):
     for name in ("m1", "m2"):
         company.add_machine(name)

@@ -10,7 +10,7 @@ from tests.system.computers import office as open_office
 from tests.system.computers import token_after
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.rare, pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.soak, pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(400)]
 
 
 @pytest.fixture
@@ -37,7 +37,7 @@ def branch_pid(computer):
 
 
 @pytest.mark.parametrize(
-    "number", [signal.SIGTERM, pytest.param(signal.SIGKILL, marks=pytest.mark.seldom)]
+    "number", [signal.SIGTERM, pytest.param(signal.SIGKILL, marks=pytest.mark.soak)]
 )
 def test_an_upgrade_keeps_the_worker_and_a_shutdown_without_a_branch_frees_it(pair, number):
     _, first, second, _ = pair
@@ -54,7 +54,6 @@ def test_an_upgrade_keeps_the_worker_and_a_shutdown_without_a_branch_frees_it(pa
     assert "gone       m2" in first.run("cyme", "status").stdout
 
 
-@pytest.mark.seldom
 def test_a_dead_machine_becomes_a_note_and_a_new_one_may_have_its_name_and_address(pair):
     _, first, second, token = pair
     second.kill_all()
@@ -68,7 +67,6 @@ def test_a_dead_machine_becomes_a_note_and_a_new_one_may_have_its_name_and_addre
     eventually(lambda: second.run("cyme", "status").returncode == 0, 90)
 
 
-@pytest.mark.seldom
 def test_an_upgrade_fails_until_the_branch_reaches_another(pair):
     office, first, second, _ = pair
     second.kill_all()
@@ -78,7 +76,6 @@ def test_an_upgrade_fails_until_the_branch_reaches_another(pair):
         assert (done.returncode, "compare its records with m1" in done.stderr) == (1, True)
 
 
-@pytest.mark.seldom
 def test_a_machine_that_boots_into_a_partition_starts_no_second_worker(pair):
     office, first, second, token = pair
     second.output("cyme-branch", "shutdown", "-D", second.directory)

@@ -54,7 +54,7 @@ def test_no_branch_that_was_away_accepts_a_revoked_token(start_branch):
     assert not any(ann in each.log.read_text() for each in (first, second, third))
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_paused_branch_catches_up_first_and_the_dead_can_be_deleted(start_branch):
     first, second = start_branch(), start_branch(name="branch2")
     know_each_other([first, second])
@@ -81,7 +81,7 @@ def test_a_paused_branch_catches_up_first_and_the_dead_can_be_deleted(start_bran
     assert status(second, bob) == 200
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_ci_ships_and_inspects_its_app_and_sees_no_other(start_branch, room):
     branch, project = start_branch("--require-token"), room / "project"
     project.mkdir()

@@ -13,7 +13,7 @@ from tests.system.computers import token_after
 from tests.system.shipped import company as open_company
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.rare, pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(1200)]
 
 BROKER = "redis://broker.example.com:6379/0"
 #: These change nothing, so a reader who was too quick types them again.
@@ -91,7 +91,7 @@ def accept_ctrl_c():
     signal.signal(signal.SIGINT, signal.SIG_DFL)
 
 
-@pytest.mark.each_commit
+@pytest.mark.long
 def test_the_tutorial_runs_as_shown(tmp_path):
     with open_company(tmp_path) as company:
         reader = Reader(company)

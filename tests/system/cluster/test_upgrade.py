@@ -13,7 +13,7 @@ from tests.system.computers import token_after
 from tests.system.releases import LATEST, install, unpack
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.rare, pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(900)]
 
 SHOP = """
 import time
@@ -34,7 +34,7 @@ for number in itertools.count():
 """
 
 
-@pytest.mark.each_commit
+@pytest.mark.long
 def test_each_machine_needs_the_installation_and_one_command(tmp_path, record_property):
     earlier = unpack(LATEST, tmp_path)
     with open_office(tmp_path) as office:

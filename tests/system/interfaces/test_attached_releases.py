@@ -18,7 +18,7 @@ from tests.system.interfaces.test_attached_rules import Watch
 from tests.system.proxy import proxy_to
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.rare, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.soak, pytest.mark.timeout(600)]
 
 SHOP = """
 import random
@@ -130,7 +130,6 @@ def test_a_good_release_passes_and_a_broken_one_fails(platform):
     eventually(lambda: platform.releases() == history, 60)
 
 
-@pytest.mark.seldom
 def test_each_kind_of_fault_fails_its_release(platform):
     worker = platform.start("renames")
     assert "failed: pay raised NotRegistered" in platform.verdict("renames")
@@ -144,7 +143,6 @@ def test_each_kind_of_fault_fails_its_release(platform):
     assert platform.releases()[-1] == ("crashes", "failed")
 
 
-@pytest.mark.seldom
 def test_a_trial_outlasts_its_watch(platform, start_branch):
     platform.start("v2")
     eventually(lambda: not platform.verdict("v2", 0).startswith("absent"), 60)
@@ -161,7 +159,6 @@ def test_a_trial_outlasts_its_watch(platform, start_branch):
     assert platform.releases() == [("v2", "unknown"), ("raises", "failed")]
 
 
-@pytest.mark.seldom
 def test_good_releases_pass_beside_a_task_that_fails_now_and_then(platform):
     old = platform.first
     for number in range(2, 10):
@@ -174,7 +171,6 @@ def test_good_releases_pass_beside_a_task_that_fails_now_and_then(platform):
     assert len(platform.releases()) == 9
 
 
-@pytest.mark.seldom
 @pytest.mark.parametrize(
     ("fault", "length_s", "release", "verdict"),
     [("cut", 3, "v2", "good"), ("hang", 50, "v2", "good"), ("cut", 3, "raises", "failed: pay")],

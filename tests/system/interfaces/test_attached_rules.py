@@ -9,7 +9,7 @@ from tests.inside.attached.workers import APPLICATION, attached_worker
 from tests.system.command import Cyme
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.rare, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.soak, pytest.mark.timeout(300)]
 
 PAYING = """
 import cyme.attach

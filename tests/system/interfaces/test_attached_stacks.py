@@ -6,12 +6,12 @@ import pytest
 
 from cyme.client import Client, Conflict, NotFound
 from tests.inside.attached.workers import attached_worker
-from tests.system.marks import rare
+from tests.system.marks import soak
 from tests.waiting import eventually
 
 
 @pytest.mark.timeout(180)
-@pytest.mark.parametrize("pool", ["prefork", rare("threads"), rare("gevent")])
+@pytest.mark.parametrize("pool", ["prefork", soak("threads"), soak("gevent")])
 @pytest.mark.feature("running_tasks")
 def test_the_stack_is_shown_and_the_task_goes_on(start_branch, room, redis_url, pool):
     with attached_worker(redis_url, room, "-P", pool) as worker:

@@ -43,7 +43,7 @@ def test_a_redis_that_is_full_takes_no_clients_or_is_away(start_branch, tmp_path
     assert "refused" in comes_to(branch, "orders", "broker-away")
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.rabbitmq
 def test_a_rabbitmq_that_takes_a_task_away_and_then_is_full(start_branch, tmp_path):
     impatient = ("{consumer_timeout,5000}", "{channel_tick_interval,1000}")

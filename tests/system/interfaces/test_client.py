@@ -41,7 +41,7 @@ def client_of(branches):
     return Client(first, urls=others, token=tokens)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_program_manages_a_cluster(pair, target, redis_url):
     with client_of(pair) as client:
         stream = client.stream(app="shop", timeout_s=3 * DEADLINE_S).connect()
@@ -198,7 +198,7 @@ def one_branch_dies_and_the_client_goes_on(client, pair, worker):
         Client(first.url, retries=0).all()
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_directory_is_worked_on_whatever_its_branch_does(start_branch, redis_url, monkeypatch):
     branch = start_branch("--broker", redis_url)
     monkeypatch.setenv("CYME_STATE_DIR", str(branch.directory.parent / "state"))

@@ -4,17 +4,10 @@ import pytest
 
 from tests.system.incidents import INCIDENTS, incident_of
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(500)]
-
-#: The findings of these actions need about a minute.
-SLOW = ("limit-", "restart-now", "terminate", "take-over")
-ACTIONS = [
-    pytest.param(each, marks=pytest.mark.seldom if each.startswith(SLOW) else pytest.mark.rare)
-    for each in INCIDENTS
-]
+pytestmark = [pytest.mark.soak, pytest.mark.slow, pytest.mark.timeout(500)]
 
 
-@pytest.mark.parametrize("action", ACTIONS)
+@pytest.mark.parametrize("action", list(INCIDENTS))
 def test_the_advised_command_ends_the_finding(action, start_branch, redis_url, room):
     with incident_of(action, start_branch, redis_url, room) as shop:
         shop.run(shop.first_finding(action)["command"])

@@ -126,7 +126,7 @@ def test_a_periodic_task_runs_on_its_routed_queue_and_nothing_is_left(dev):
     assert {each.name for each in dev.project.iterdir()} <= {"shop.py", "__pycache__"}
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_periodic_tasks_can_be_left_out(dev):
     dev.command.append("--no-schedules")
     dev.start({"shop.py": SHOP + BEAT})
@@ -135,7 +135,7 @@ def test_periodic_tasks_can_be_left_out(dev):
     dev.interrupt()
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_queue_that_only_a_call_has_is_named(dev):
     calls = "add.apply_async(queue='sums')\nadd.apply_async(queue='urgent')"
     dev.start({"shop.py": SHOP, "views.py": calls})
@@ -143,7 +143,7 @@ def test_a_queue_that_only_a_call_has_is_named(dev):
     dev.interrupt()
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_slow_start_has_ten_minutes_and_a_save_ends_it(dev):
     dev.start({"shop.py": SHOP + STUCK})
     dev.shows("The worker is still starting")
@@ -154,7 +154,7 @@ def test_a_slow_start_has_ten_minutes_and_a_save_ends_it(dev):
     dev.interrupt()
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_missing_worker_command_needs_an_environment_and_no_save(dev):
     dev.command += ["--worker-command", "shop-server celery worker"]
     dev.options["env"] |= {"VIRTUAL_ENV": "", "CONDA_PREFIX": ""}
@@ -164,7 +164,7 @@ def test_a_missing_worker_command_needs_an_environment_and_no_save(dev):
     dev.interrupt()
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_unread_variables_and_an_application_without_tasks_are_named(dev):
     bare = "from celery import Celery\napp = Celery()\n"
     dev.start({"shop.py": bare + "raise ValueError('no\\nhost')", ".env.local": "HOST=db"})
@@ -173,7 +173,7 @@ def test_unread_variables_and_an_application_without_tasks_are_named(dev):
     dev.shows("registers no task")
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_each_save_takes_effect_also_after_code_that_does_not_load(dev):
     dev.start({"shop.py": SHOP + "import missing\n", "lazy.py": "VALUE = 'one'"})
     dev.shows(r"import missing\n(.*\n)*.*does not load: ModuleNotFoundError")
@@ -192,7 +192,7 @@ def test_each_save_takes_effect_also_after_code_that_does_not_load(dev):
     dev.shows(r"SUCCESS +shop.add")
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_the_worker_has_the_saved_variables_and_the_pool_of_a_procfile(dev):
     lazy = "import os, threading\nVALUE = os.environ['PW'], threading.current_thread().name"
     dev.start({"shop.py": SHOP, "lazy.py": lazy, ".env": "PW=a$b-${UNSET:-c}"})
@@ -206,7 +206,7 @@ def test_the_worker_has_the_saved_variables_and_the_pool_of_a_procfile(dev):
     dev.interrupt()
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_second_command_is_refused_and_a_hanging_task_ends_with_the_first(dev):
     dev.start({"shop.py": SHOP})
     dev.shows("ready")
@@ -219,7 +219,7 @@ def test_a_second_command_is_refused_and_a_hanging_task_ends_with_the_first(dev)
     dev.interrupt()
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_an_interpreter_without_the_client_of_the_embedded_broker_is_named(dev):
     dev.options["env"]["VIRTUAL_ENV"] = str(dev.room)
     script = f'#!/bin/sh\nPYTHONPATH={dev.room}/lib exec {sys.executable} "$@"\n'
@@ -230,7 +230,7 @@ def test_an_interpreter_without_the_client_of_the_embedded_broker_is_named(dev):
     assert dev.process.wait(WAIT_S) == 1
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_breakpoint_opens_the_debugger_in_the_terminal(dev):
     dev.save({"shop.py": SHOP})
     with Terminal(dev.room, columns=160, rows=50, variables={"VIRTUAL_ENV": sys.prefix}) as shell:
@@ -245,7 +245,7 @@ def test_a_breakpoint_opens_the_debugger_in_the_terminal(dev):
         shell.wait_for(has_prompt)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_worker_command_runs_and_a_breakpoint_names_the_option_for_it(dev):
     work = "from shop import app\napp.worker_main(['worker'])"
     dev.start({"shop.py": SHOP, "Procfile": "w: python -m work", "work.py": work})
@@ -256,7 +256,7 @@ def test_a_worker_command_runs_and_a_breakpoint_names_the_option_for_it(dev):
     dev.interrupt()
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_missing_environment_is_not_left_to_a_save(dev):
     del dev.options["env"]["VIRTUAL_ENV"]
     dev.start({"api/shop.py": f"import absent\n{SHOP}", "api/requirements.txt": "absent"})

@@ -5,7 +5,7 @@ import pytest
 from tests.house.tutorial import Command, SavedFile, steps
 from tests.system.interfaces.test_guides import desk, office, start_redis  # noqa: F401 - fixtures
 
-pytestmark = [pytest.mark.slow, pytest.mark.redis, pytest.mark.rare, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.redis, pytest.mark.soak, pytest.mark.timeout(600)]
 
 
 def test_a_worker_is_watched_and_then_attached(desk):  # noqa: F811

@@ -298,8 +298,7 @@ def compare_consumers(monitors):
     assert replies[0] == replies[1]
 
 
-@pytest.mark.rare
-@pytest.mark.each_commit
+@pytest.mark.long
 @pytest.mark.timeout(300)
 def test_each_route_and_metric_answers_as_in_flower(monitors):
     flower, cyme = monitors

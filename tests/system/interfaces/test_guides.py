@@ -27,7 +27,7 @@ from tests.system.computers import office as open_office
 from tests.system.desk import Desk
 from tests.system.shipped import company as open_company
 
-pytestmark = [pytest.mark.in_turn, pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.soak, pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(600)]
 
 SHOP = """\
 import os, time

@@ -226,7 +226,7 @@ def test_every_dry_run_and_every_command_that_looks_is_tried():
     assert SECTIONS["Look"].keys() - asked == {"top", "watch", "flower", "inspect"}
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("command", DRY_RUNS)
@@ -238,7 +238,7 @@ def test_a_dry_run_changes_nothing(scene, command):
     assert traces.differences(before, scene.snapshot()) == {}
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_a_command_that_looks_changes_nothing(scene):
@@ -248,7 +248,7 @@ def test_a_command_that_looks_changes_nothing(scene):
     assert traces.differences(before, scene.snapshot()) == {}
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_a_command_that_acts_is_seen_in_each_place(scene):

@@ -9,7 +9,7 @@ from tests.api.branch import OPERATOR, FakeBranch
 from tests.cli.conftest import served
 from tests.system.terminal import Terminal, program
 
-pytestmark = [pytest.mark.rare, pytest.mark.slow, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.soak, pytest.mark.slow, pytest.mark.timeout(240)]
 
 FLEET = """
 [apps.shop]

@@ -6,7 +6,7 @@ from http.client import HTTPConnection
 import pytest
 
 from tests.system.curl import curl
-from tests.system.marks import rare
+from tests.system.marks import soak
 from tests.system.remote import consumed_queues
 from tests.system.target import VERBS, Seen
 from tests.waiting import eventually
@@ -14,7 +14,7 @@ from tests.waiting import eventually
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
 
 
-@pytest.fixture(params=["embedded", rare("redis"), rare("rabbitmq")])
+@pytest.fixture(params=["embedded", soak("redis"), soak("rabbitmq")])
 def broker_arguments(request):
     if request.param == "embedded":
         return ()

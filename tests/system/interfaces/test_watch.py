@@ -89,7 +89,7 @@ def plain_worker(room, url, code=SHOP, options=("-c", "1")):
         process.wait()
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.timeout(300)
 def test_a_plain_worker_is_watched_until_its_queue_has_none(start_branch, room, empty_broker_url):
     url = empty_broker_url
@@ -120,7 +120,7 @@ def test_a_plain_worker_is_watched_until_its_queue_has_none(start_branch, room, 
     eventually(lambda: "No worker consumes from orders." in cyme("status", code=None).out, 60)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.timeout(300)
 def test_a_worker_without_cyme_is_inspected_and_controlled(start_branch, room, empty_broker_url):
     url, branch = empty_broker_url, start_branch("--watch", "--broker", empty_broker_url)
@@ -190,7 +190,7 @@ def test_a_worker_without_cyme_is_inspected_and_controlled(start_branch, room, e
         assert worker.wait(60) == 0
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("serializer", ["own", "pickle"])
 def test_the_application_decides_how_its_workers_are_reached(
@@ -216,7 +216,7 @@ def test_the_application_decides_how_its_workers_are_reached(
     assert "ContentDisallowed" not in (room / "plain.log").read_text()
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.redis
 @pytest.mark.timeout(300)
 def test_a_key_prefix_is_named_and_then_followed(start_branch, room, redis_url):
@@ -237,13 +237,13 @@ def test_a_key_prefix_is_named_and_then_followed(start_branch, room, redis_url):
         eventually(lambda: "SUCCESS" in cyme("describe", "task", uuid, code=None).out, 60)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_an_application_that_does_not_load_ends_the_branch(room):
     arguments = ("--watch", "--watch-app", "missing")
     start_refused(room, 2, "does not load", "missing", arguments=arguments)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.redis
 @pytest.mark.timeout(300)
 def test_the_pool_of_a_plain_worker_grows_and_shrinks(start_branch, room, redis_url):
@@ -256,7 +256,7 @@ def test_the_pool_of_a_plain_worker_grows_and_shrinks(start_branch, room, redis_
         eventually(lambda: len(client.inspect("plain@box").stats["pool"]["processes"]) == 2, 30)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.redis
 @pytest.mark.timeout(300)
 def test_a_fleet_file_runs_a_worker_whose_lines_reach_the_output(start_branch, room, redis_url):
@@ -279,7 +279,7 @@ def test_a_fleet_file_runs_a_worker_whose_lines_reach_the_output(start_branch, r
 @pytest.mark.parametrize(
     ("text", "fault"),
     [
-        pytest.param(FLEET, "ROOM", marks=pytest.mark.rare, id="unreadable"),
+        pytest.param(FLEET, "ROOM", marks=pytest.mark.soak, id="unreadable"),
         pytest.param(
             "[apps.a.instances.w1]\nmax_concurrency = -1", "max_concurrency", id="refused"
         ),
@@ -290,7 +290,7 @@ def test_a_fleet_file_with_a_fault_ends_the_branch(room, text, fault):
     start_refused(room, 2, "--apply", fault, arguments=("--apply", str(room / "fleet.toml")))
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.redis
 @pytest.mark.timeout(300)
 def test_a_pruned_schedule_sends_no_last_run(start_branch, room, redis_url):

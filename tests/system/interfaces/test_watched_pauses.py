@@ -11,7 +11,7 @@ from tests.inside.attached.workers import attached_worker
 from tests.system.interfaces.test_attached_rules import Watch
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.rare, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.soak, pytest.mark.timeout(300)]
 
 #: Its queue has a declaration that a name alone does not give.
 PLAIN = """

@@ -96,7 +96,7 @@ def shop(url):
         yield shop
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_task_in_a_greenlet_shows_where_it_waits(shop):
     shop.add("green", pool="gevent", max_concurrency=2)
     uuids = [shop.send("green", "nap", FOR_EVER) for _ in range(2)]
@@ -127,7 +127,7 @@ def test_tasks_were_sent_to_a_name_with_a_slip(shop):
         delete_queue(shop.url, "spares")
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_all_slots_are_busy_and_then_one_worker_holds_what_another_could_do(shop):
     shop.add("holder")
     shop.add("spare")
@@ -149,7 +149,7 @@ def test_all_slots_are_busy_and_then_one_worker_holds_what_another_could_do(shop
     assert shop.comes_to("holder", "tasks-held", 120)["command"] == "cyme restart holder"
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_worker_takes_nothing_from_its_queue(shop):
     shop.add("stalled")
     with Celery(broker=shop.url, set_as_current=False) as celery:
@@ -165,7 +165,7 @@ def test_no_worker_knows_the_task(shop):
     assert shop.comes_to(uuid, "task-not-registered")["tasks"] == [uuid]
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_workers_refuse_a_serializer_and_discard_what_has_expired(shop):
     shop.add("picky", pool="solo")
     shop.send("picky", "nap", 3)
@@ -175,7 +175,7 @@ def test_workers_refuse_a_serializer_and_discard_what_has_expired(shop):
     assert shop.comes_to("picky", "message-refused")["tasks"] == [pickled]
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_the_rest_of_a_failed_chain_is_never_sent(shop):
     shop.add("chained")
     with Celery(broker=shop.url, set_as_current=False) as celery:
@@ -185,7 +185,7 @@ def test_the_rest_of_a_failed_chain_is_never_sent(shop):
     assert "workflow-broken" in [each["cause"] for each in shop.why()["findings"]]
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_rate_limit_holds_others_up(shop):
     shop.add("limited")
     shop.send("limited", "limited", times=4)
@@ -193,7 +193,7 @@ def test_a_rate_limit_holds_others_up(shop):
     assert "1/m" in shop.comes_to("limited", "prefetch-full")["reason"]
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_tasks_with_a_countdown_hold_others_up(shop):
     shop.add("planned", extra_config="worker_prefetch_multiplier=2 worker_eta_task_limit=2")
     shop.send("planned", "nap", 1, times=4, countdown=FOR_EVER)
@@ -201,7 +201,7 @@ def test_tasks_with_a_countdown_hold_others_up(shop):
     assert "ETA" in shop.comes_to("planned", "prefetch-full")["reason"]
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_task_ends_each_worker_that_takes_it(shop):
     shop.add("deadly", pool="solo", disabled_additions=["reliable-fetch"])
     uuid = shop.send("deadly", "deadly")
@@ -236,7 +236,7 @@ def test_a_muted_finding_is_listed_apart_until_its_mute_ends(shop):
     shop.comes_to("resting", "instance-not-running")
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_tasks_were_sent_to_another_place_on_the_server(shop):
     shop.add("well", max_concurrency=4)
     other = f"{shop.url.rpartition('/')[0]}/{'0' if shop.url.startswith('redis') else '/'}"
@@ -250,7 +250,7 @@ def test_tasks_were_sent_to_another_place_on_the_server(shop):
         delete_queue(other, queue)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_nothing_is_reported_of_queues_that_are_fine(shop):
     shop.add("well", max_concurrency=4)
     for queue in WELL:
@@ -266,7 +266,7 @@ def test_nothing_is_reported_of_queues_that_are_fine(shop):
             assert time.monotonic() - began < 10
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize("url", [REDIS], indirect=True)
 def test_redis_delivers_again_what_takes_longer_than_its_visibility_timeout(shop):
     options = "'{\"visibility_timeout\": 5}'"
@@ -279,7 +279,7 @@ def test_redis_delivers_again_what_takes_longer_than_its_visibility_timeout(shop
     assert not shop.why("keeping")["stuck"]
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_branch_that_hangs_keeps_nobody_from_finding_out(redis_url):
     with together(one=("--broker", redis_url), two=("--broker", redis_url)) as (one, two):
         one.put("/shop/")

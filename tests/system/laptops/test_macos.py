@@ -63,7 +63,7 @@ def test_dev_runs_tasks_reloads_and_leaves_nothing(room):
         dev.process.wait(WAIT_S)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_dev_runs_a_worker_command_and_its_branch_stops_when_it_is_killed(room):
     dev = Dev(room)
     dev.options["env"] |= MACOS

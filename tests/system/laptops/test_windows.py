@@ -117,7 +117,7 @@ def test_a_login_serves_the_everyday_commands(laptop, start_branch):
     assert laptop.python("-c", client, stdin=branch.admin_token) == "True\n"
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.redis
 def test_a_shipped_project_runs_its_script(laptop, start_branch, room, redis_url):
     package_index.add_installed(room / "index", "celery", "redis", "packaging")

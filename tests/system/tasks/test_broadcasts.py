@@ -14,7 +14,7 @@ from tests.system.clusters import together
 from tests.waiting import eventually
 
 pytestmark = [
-    pytest.mark.rare,
+    pytest.mark.soak,
     pytest.mark.slow,
     pytest.mark.timeout(300),
 ]

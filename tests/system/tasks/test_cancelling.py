@@ -64,7 +64,7 @@ def test_waiting_tasks_are_cancelled_and_later_ones_run(open_post, broker):
     eventually(lambda: post.runs("mail") == ["later", "latest"], 30)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize("broker", BROKERS)
 def test_an_id_of_the_application_is_free_after_its_message_and_a_restart(open_post, broker):
     post = open_post(broker)
@@ -78,7 +78,7 @@ def test_an_id_of_the_application_is_free_after_its_message_and_a_restart(open_p
     assert post.runs("mail") == ["first", "second"]
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize("broker", BROKERS)
 def test_another_app_keeps_its_task_of_a_cancelled_id(open_post, broker):
     post = open_post(broker)
@@ -98,7 +98,7 @@ def test_another_app_keeps_its_task_of_a_cancelled_id(open_post, broker):
     eventually(lambda: post.runs("mail") == ["twin", "later"], 30)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize("broker", BROKERS)
 def test_a_group_is_cancelled_by_its_id(open_post, broker):
     post = open_post(broker)
@@ -119,7 +119,7 @@ def test_a_group_is_cancelled_by_its_id(open_post, broker):
     assert post.runs("mail") == ["wanted"] * 11
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize("delivery_limit", [0, 1])
 def test_a_cancel_costs_a_quorum_queue_no_message(open_post, delivery_limit):
     post = open_post("rabbitmq")
@@ -141,7 +141,7 @@ def test_a_cancel_costs_a_quorum_queue_no_message(open_post, delivery_limit):
     assert (post.runs("mail"), post.runs("stamp")) == (["0", "2"], ["after-first"])
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_terminate_ends_a_task_that_ignores_term_and_its_child(open_post):
     post = open_post("redis")
     uuid = post.send("stubborn")
@@ -154,7 +154,7 @@ def test_terminate_ends_a_task_that_ignores_term_and_its_child(open_post):
     assert [each["uuid"] for each in post.tasks("state=REVOKED")] == [uuid]
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize(
     ("broker", "pool"),
     [("rabbitmq", "threads"), ("redis", "solo"), ("redis", "gevent")],
@@ -179,7 +179,7 @@ def test_every_pool_discards_waiting_tasks_and_says_whether_it_ended_one(open_po
     eventually(lambda: post.branch.get(f"/cluster/tasks/{running}/")["state"] == state)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize("pool", ["solo", "gevent"])
 def test_a_worker_that_cannot_list_its_messages_is_named_with_their_number(open_post, pool):
     post = open_post("rabbitmq", pool=pool)
@@ -192,7 +192,7 @@ def test_a_worker_that_cannot_list_its_messages_is_named_with_their_number(open_
     assert len(post.runs("mail")) == 20 - cancelled <= most
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_hundreds_of_tasks_that_wait_for_a_slot_of_a_grown_pool_are_discarded(open_post):
     post = open_post("rabbitmq", min_concurrency=1, max_concurrency=3)
     for label in "abc":
@@ -209,7 +209,7 @@ def test_hundreds_of_tasks_that_wait_for_a_slot_of_a_grown_pool_are_discarded(op
     assert post.branch.instance("post", "w1")["restarts"] == 0
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_hundreds_of_prefetched_tasks_are_discarded_without_exhausting_the_stack(open_post):
     post = open_post("redis", extra_config="worker_prefetch_multiplier=900")
     block(post)

@@ -7,7 +7,7 @@ from celery import Celery
 
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.rare, pytest.mark.slow, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.soak, pytest.mark.slow, pytest.mark.timeout(240)]
 
 DAY_S = 24 * 3600
 STOP_S = 60.0

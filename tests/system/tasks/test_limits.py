@@ -65,7 +65,7 @@ def test_waiting_tasks_are_shown_explained_cancelled_and_released(open_post, bro
 
 
 @pytest.mark.parametrize("broker", BROKERS)
-@pytest.mark.rare
+@pytest.mark.soak
 def test_paused_calls_are_listed_removed_and_resumed_within_their_limit(open_post, broker):
     post = open_post(broker, max_concurrency=3)
     post.branch.put("/post/", show_arguments=True)
@@ -98,7 +98,7 @@ def test_paused_calls_are_listed_removed_and_resumed_within_their_limit(open_pos
     assert sorted(post.runs("sorted")) == ["acme", "other", "other"]
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_task_is_paused_and_listed_on_the_embedded_broker(start_branch, target):
     branch = start_branch()
     branch.put("/shop/")
@@ -117,7 +117,7 @@ def test_a_task_is_paused_and_listed_on_the_embedded_broker(start_branch, target
     eventually(lambda: len(target.seen) == 1 and stages() == [], 30)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_missing_permission_is_named(start_branch, room, redis_url):
     port = own_servers.free_port()
     server = redis.Redis(port=port)

@@ -107,7 +107,7 @@ def shop(start_branch, redis_url, tmp_path, monkeypatch):
             yield shop
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_four_faults_of_a_release_are_found_and_measured_as_the_tasks_measure(shop):
     shop.start("w1", min_concurrency=2, max_concurrency=2)
     shop.send_rounds()
@@ -144,9 +144,9 @@ def test_four_faults_of_a_release_are_found_and_measured_as_the_tasks_measure(sh
     ("pool", "cpu_s", "has_memory"),
     [
         ("prefork", 0.3, True),
-        pytest.param("solo", 0.3, True, marks=pytest.mark.rare),
-        pytest.param("threads", 0.1, False, marks=pytest.mark.rare),
-        pytest.param("gevent", None, False, marks=pytest.mark.rare),
+        pytest.param("solo", 0.3, True, marks=pytest.mark.soak),
+        pytest.param("threads", 0.1, False, marks=pytest.mark.soak),
+        pytest.param("gevent", None, False, marks=pytest.mark.soak),
     ],
 )
 @pytest.mark.long

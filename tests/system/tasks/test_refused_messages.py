@@ -21,7 +21,7 @@ def publish(post, body, **options):
         producer.publish(body, exchange="", routing_key=post.queue, **options)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_refused_messages_are_listed_and_run_after_the_cause_is_fixed(post):
     def headers(uuid, **more):
         return {"id": uuid, "task": "post.mail", **more}
@@ -57,7 +57,7 @@ def test_refused_messages_are_listed_and_run_after_the_cause_is_fixed(post):
     assert "6 were sent again" in post.cyme("retry -a post --yes")
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.redis
 def test_an_item_of_a_redis_list_that_is_no_message_is_refused_and_the_worker_goes_on(open_post):
     post = open_post("redis")
@@ -71,7 +71,7 @@ def test_an_item_of_a_redis_list_that_is_no_message_is_refused_and_the_worker_go
     assert post.branch.instance("post", "w1")["restarts"] == 0
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_worker_started_by_hand_is_listed_with_the_messages_that_it_discarded(post):
     assert post.branch.get("/cluster/unmanaged-workers/") == []
     with post.worker_by_hand("-E"), post.stopped():

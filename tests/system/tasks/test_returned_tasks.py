@@ -111,7 +111,7 @@ def test_the_tasks_of_a_killed_worker_run_again_and_the_history_shows_why(shop):
     assert "3 tasks returned: the worker w1@branch1 ended" in shop.cyme("get", "events")
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_after_a_reboot_they_return_to_the_front_and_those_of_a_plain_worker_stay(shop):
     for name in ("a", "b"):
         shop.send("late", name, True)
@@ -146,7 +146,7 @@ def test_after_a_reboot_they_return_to_the_front_and_those_of_a_plain_worker_sta
     assert not shop.redis.exists("unacked.cyme")
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_an_earlier_worker_keeps_its_task_even_while_paused_and_loses_it_when_killed(shop):
     shop.send("late", "long", True)
     eventually(shop.runs)
@@ -168,7 +168,7 @@ def test_an_earlier_worker_keeps_its_task_even_while_paused_and_loses_it_when_ki
     eventually(lambda: shop.runs() == ["long", "long*"])
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_task_that_kills_three_workers_waits_and_its_neighbour_runs(shop):
     shop.branch.put("/shop/instances/w1/", max_concurrency=1, is_enabled=False)
     eventually(lambda: shop.branch.instance("shop", "w1")["state"] == "stopped", 60)
@@ -188,7 +188,7 @@ def test_a_task_that_kills_three_workers_waits_and_its_neighbour_runs(shop):
     eventually(lambda: poison not in shop.cyme("why"))
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_describe_app_names_what_a_redis_forbids(start_branch, tmp_path):
     port = own_servers.free_port()
     with own_servers.redis_server(tmp_path, port=port), redis.Redis(port=port) as client:

@@ -116,7 +116,7 @@ def test_the_application_sends_each_run_once_whichever_branch_dies(start_branch,
     assert noted(room / "calls").count(None) == 1, "the task that was sent by hand"
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_serializer_of_the_project_serves_for_all(
     start_branch, room, broker_url, redis_url, target
 ):

@@ -23,7 +23,7 @@ def send_express(post):
     post.send("stamp", "routed", queue=express, routing_key="express.north")
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize("broker", BROKERS)
 def test_tasks_have_their_queue_when_a_worker_has_several(open_post, broker):
     post = open_post(broker, code=QUEUES)
@@ -34,7 +34,7 @@ def test_tasks_have_their_queue_when_a_worker_has_several(open_post, broker):
     assert queues == {"post.mail": post.queue, "post.stamp": f"{post.queue}.express"}
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.redis
 def test_a_queue_has_rates_when_its_worker_has_several(open_post):
     post = open_post(code=QUEUES)

@@ -12,7 +12,7 @@ from celery import chain, chord, group
 from redis import Redis
 
 from tests.system.clusters import know_each_other
-from tests.system.marks import rare
+from tests.system.marks import soak
 from tests.system.post_office import PostOffice
 from tests.waiting import eventually
 
@@ -162,7 +162,7 @@ def office(request, branch, room, kinds):
             post.app.backend.result_consumer.drainer.stop()
 
 
-KINDS = ["redis+redis", *map(rare, ["redis+database", "rabbitmq+redis", "rabbitmq+database"])]
+KINDS = ["redis+redis", *map(soak, ["redis+database", "rabbitmq+redis", "rabbitmq+database"])]
 
 
 @pytest.fixture
@@ -211,7 +211,7 @@ def test_each_kind_of_workflow_ends_as_if_it_had_not_failed(post):
     }
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize("post", KINDS, indirect=True)
 def test_a_chord_continues_in_stages_while_it_runs_and_after_retries(post):
     once = Counter(["a", "bad", "bad2", "end"])
@@ -263,7 +263,7 @@ def test_a_chord_continues_in_stages_while_it_runs_and_after_retries(post):
     assert (twice.runs(), singly.runs(), early.runs()["end"]) == (once, once, 1)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize("post", KINDS, indirect=True)
 def test_nothing_is_sent_if_the_callback_could_not_run(post):
     run = Run(post, "expired", lambda s: chord([s("a"), s("bad")], s("end"))).stops()
@@ -289,7 +289,7 @@ def test_nothing_is_sent_if_the_callback_could_not_run(post):
     assert "whose tasks Celery revoked" in fanned.ask().json["detail"]
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize("kinds", ["redis+redis", "rabbitmq+database"])
 def test_of_several_continues_on_two_branches_one_sends(request, start_branch, room, kinds):
     first = start_branch()

@@ -52,7 +52,7 @@ app.conf.update(task_serializer="pickle", accept_content=["json", "pickle"])
 """
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_commands_name_the_additions_that_a_worker_lacks(open_post, tmp_path):
     later = later_celery.without("_limit_post_eta", tmp_path)
     post = open_post(env={"PYTHONPATH": later}, disabled_additions=["limits", "failed-tasks"])
@@ -83,7 +83,7 @@ def test_commands_name_the_additions_that_a_worker_lacks(open_post, tmp_path):
     assert "w1 runs without the addition cancel, failed-tasks and limits" in post.cyme("why w1")
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.parametrize("name", ["_to_keys", "_keys"])
 def test_an_application_with_a_namespace_runs_without_a_private_name(open_post, tmp_path, name):
     code = 'app.config_from_object({"CELERY_WORKER_CONCURRENCY": 2}, namespace="CELERY")'
@@ -93,7 +93,7 @@ def test_an_application_with_a_namespace_runs_without_a_private_name(open_post, 
     assert post.branch.instance("post", "w1")["max_concurrency"] == 2
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_task_with_its_own_strategy_is_cancelled_or_named(open_post):
     post = open_post(code=OWN_PARTS)
     assert "has its own Strategy" in post.cyme("limit post.bundle -a post --at-once 1")
@@ -111,7 +111,7 @@ def test_a_task_with_its_own_strategy_is_cancelled_or_named(open_post):
     assert post.app.AsyncResult(taken).state == "PENDING"
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_the_pool_grows_for_the_jobs_of_a_strategy(open_post):
     post = open_post(
         code=OWN_PARTS.replace("post:Generous", "celery.worker.autoscale:Autoscaler"),
@@ -122,7 +122,7 @@ def test_the_pool_grows_for_the_jobs_of_a_strategy(open_post):
     eventually(lambda: len(post.runs("sort")) == 3, 25)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_an_autoscaler_that_raises_its_own_limit_is_not_set_back(open_post):
     post = open_post(code=OWN_PARTS, max_concurrency=2)
     for label in "abc":
@@ -136,7 +136,7 @@ def test_an_autoscaler_that_raises_its_own_limit_is_not_set_back(open_post):
     assert post.branch.instance("post", "w1")["restarts"] == 0
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_neighbour_that_answers_in_pickle_does_not_stop_a_start(open_post, room):
     post = open_post()
     revoked = post.send("mail", "revoked", countdown=3600)
@@ -151,7 +151,7 @@ def test_a_neighbour_that_answers_in_pickle_does_not_stop_a_start(open_post, roo
     assert "may not know all tasks that were revoked: ContentDisallowed" in log.read_text()
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_command_of_another_application_is_no_failed_task(open_post):
     post = open_post()
     other = Celery(broker=post.env["POST_BROKER"], set_as_current=False)
@@ -164,7 +164,7 @@ def test_a_command_of_another_application_is_no_failed_task(open_post):
     assert [each["uuid"] for each in eventually(lambda: post.tasks("state=FAILURE"))] == [refused]
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_only_a_neighbour_with_other_revokes_answers_a_starting_worker(open_post):
     post = open_post()
 

@@ -82,7 +82,7 @@ def test_an_adoption_survives_a_broken_twin_and_the_death_of_its_branch(
     assert SECRET not in (branch.directory / "adoptions.json").read_text()
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.slow
 @pytest.mark.redis
 @pytest.mark.timeout(180)

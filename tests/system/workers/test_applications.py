@@ -66,7 +66,7 @@ def requests(branch, instance, url):
     assert done.member("state") == "SUCCESS", done
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_an_application_keeps_its_own_results_and_its_worker_requests_urls_too(
     branch, tmp_path, redis_url, target
 ):
@@ -89,7 +89,7 @@ def test_an_application_keeps_its_own_results_and_its_worker_requests_urls_too(
     requests(branch, "shop", f"{target.url}/hello")
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_the_interpreter_of_another_virtual_environment_runs_the_worker(
     branch, tmp_path, redis_url
 ):
@@ -110,7 +110,7 @@ def test_the_interpreter_of_another_virtual_environment_runs_the_worker(
     assert described(branch, "abroad", redis_url)["prefix"] == str(place)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_every_pool_requests_urls(branch, target):
     for pool in POOLS:
         branch.put(f"/foo/instances/{pool}/", pool=pool)
@@ -122,7 +122,7 @@ def test_every_pool_requests_urls(branch, target):
     assert [seen.target for seen in target.seen] == [f"/hello?from={pool}" for pool in POOLS]
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_an_application_that_shuts_itself_off_is_managed_all_the_same(branch, tmp_path, target):
     (tmp_path / "hermit.py").write_text(HERMIT)
     branch.put("/foo/instances/hermit/", celery_app="hermit", workdir=str(tmp_path))
@@ -130,7 +130,7 @@ def test_an_application_that_shuts_itself_off_is_managed_all_the_same(branch, tm
     requests(branch, "hermit", f"{target.url}/hello")
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_restart_stops_no_worker_whose_new_code_is_broken(branch, tmp_path):
     code = tmp_path / "deployed.py"
     code.write_text("from celery import Celery\napp = Celery('deployed')\n")

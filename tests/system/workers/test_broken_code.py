@@ -56,7 +56,7 @@ def kinds(branch):
     return [each["kind"] for each in branch.get("/events/?follow=0&app=shop")]
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_the_last_good_release_outlasts_a_crash_a_restart_and_a_takeover(shop):
     with together(branch1=(), branch2=()) as (one, two):
         one.put("/shop/", celery_app="shop", workdir=shop.write("old"))
@@ -96,7 +96,7 @@ def test_the_last_good_release_outlasts_a_crash_a_restart_and_a_takeover(shop):
         eventually(lambda: "app.code-mended" in kinds(other))
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_change_waits_for_code_that_broke_in_place(shop):
     with together(branch1=()) as (branch,):
         branch.put("/shop/", celery_app="shop", workdir=shop.write("only"))

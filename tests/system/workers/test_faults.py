@@ -93,7 +93,7 @@ def test_workers_outlive_their_branch_however_it_ends_and_are_adopted(branch):
     assert not lives(deleted)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_deleting_an_instance_leaves_no_process_of_it_not_even_a_grandchild(branch, tmp_path):
     (tmp_path / "shop.py").write_text(SHOP)
     branch.put("/foo/instances/parent/", celery_app="shop", workdir=str(tmp_path))
@@ -109,7 +109,7 @@ def test_deleting_an_instance_leaves_no_process_of_it_not_even_a_grandchild(bran
     eventually(lambda: not (branch.workers_directory / "parent").exists(), 10)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_worker_that_cannot_start_is_given_up_with_its_last_words(branch, tmp_path):
     (tmp_path / "broken.py").write_text("raise RuntimeError('the shop is closed')\n")
     branch.put("/foo/instances/broken/", celery_app="broken", workdir=str(tmp_path))
@@ -124,7 +124,7 @@ def test_a_worker_that_cannot_start_is_given_up_with_its_last_words(branch, tmp_
     branch.running("foo", "broken")
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_paused_worker_is_replaced(start_branch):
     branch = start_branch(
         *("--unresponsive-after", "4"),

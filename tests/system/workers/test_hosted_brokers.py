@@ -9,7 +9,7 @@ from tests.system.clusters import together
 from tests.system.marks import RABBITMQ, REDIS
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.rare, pytest.mark.slow, pytest.mark.timeout(200)]
+pytestmark = [pytest.mark.soak, pytest.mark.slow, pytest.mark.timeout(200)]
 
 SHOP = """
 import pathlib

@@ -20,7 +20,7 @@ from tests.system.environments import (
 from tests.waiting import eventually
 
 pytestmark = [
-    pytest.mark.rare,
+    pytest.mark.soak,
     pytest.mark.slow,
     pytest.mark.timeout(600),
 ]  # where an environment is made first
@@ -133,7 +133,6 @@ def test_a_branch_runs_on(version, start_branch, monkeypatch):
     run_branch(python, start_branch, monkeypatch)
 
 
-@pytest.mark.soak
 @pytest.mark.redis
 @pytest.mark.skipif(CONDA is None, reason="this machine has neither conda nor mamba")
 def test_a_branch_and_an_application_run_on_a_portable_build(

@@ -12,7 +12,7 @@ from tests.system.environments import DEPENDENCIES, environment
 from tests.waiting import eventually
 
 pytestmark = [
-    pytest.mark.rare,
+    pytest.mark.soak,
     pytest.mark.slow,
     pytest.mark.timeout(600),
 ]  # where the environment is made first

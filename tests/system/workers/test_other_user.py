@@ -14,7 +14,7 @@ import cyme
 from tests.system.post_office import PostOffice
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.slow, pytest.mark.rare, pytest.mark.redis, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.slow, pytest.mark.soak, pytest.mark.redis, pytest.mark.timeout(400)]
 
 WAIT_S = 90
 TASKS = """

@@ -9,7 +9,7 @@ from tests.system.marks import BROKERS
 from tests.system.post_office import PostOffice
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.slow, pytest.mark.rare, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.slow, pytest.mark.soak, pytest.mark.timeout(240)]
 
 SECURE = """
 from celery import Celery

@@ -36,7 +36,7 @@ def as_operator(branch, method, path, **parameters):
     return branch.ask(method, path, body=body, headers=headers)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_an_operator_changes_no_url_of_such_an_application(branch, other_url, tmp_path):
     code = {"workdir": str(tmp_path), "is_enabled": False}
     for name in (*SETTINGS, "broken"):
@@ -66,7 +66,7 @@ def test_an_operator_changes_no_url_of_such_an_application(branch, other_url, tm
     assert as_operator(branch, "POST", "/setting/rollback/").status == 403
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_an_earlier_url_of_an_operator_needs_an_administrator(branch, other_url, tmp_path):
     assert as_operator(branch, "PUT", "/shop/", broker=other_url).status == 201
     with pytest.raises(AssertionError, match="must set broker again"):

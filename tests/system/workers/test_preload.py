@@ -11,7 +11,7 @@ from cyme.client import Client
 from tests.system.branches import lives
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.rare, pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.soak, pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(400)]
 
 PYTHON = os.environ.get("CYME_TEST_WORKER_PYTHON", sys.executable)
 WAIT_S = 90

@@ -126,7 +126,7 @@ def test_good_code_reaches_all_workers_and_bad_code_only_the_first(shop):
     assert shop.places() == ["41"] * 3
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_code_that_is_too_slow_for_the_traffic_goes_back_although_no_task_fails(shop):
     app = shop.start(shop.write("41"), ["w1"])
     slow = app.releases.add(workdir=shop.write("42", charge="time.sleep(4)"), watch=30)
@@ -135,7 +135,7 @@ def test_code_that_is_too_slow_for_the_traffic_goes_back_although_no_task_fails(
     assert (slow.state, app.refresh().workdir) == ("reverted", str(shop.directory / "41"))
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_workers_keep_their_directory_when_a_link_moves_and_the_driver_dies(shop):
     shop.write("41")
     app = shop.start(shop.link("41"))

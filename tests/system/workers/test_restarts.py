@@ -10,7 +10,7 @@ from celery import Celery
 
 from tests.system.branches import free_port, lives
 from tests.system.clusters import together
-from tests.system.marks import rare
+from tests.system.marks import soak
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.rabbitmq, pytest.mark.timeout(300)]
@@ -103,7 +103,7 @@ def listens(port):
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_worker_with_a_port_has_no_twin_at_a_restart_or_a_move(branches, tmp_path, rabbitmq_url):
     port = free_port()
     dam = Dam(branches[0], "port", tmp_path, rabbitmq_url, PORT.format(port=port))
@@ -122,7 +122,7 @@ def test_a_worker_with_a_port_has_no_twin_at_a_restart_or_a_move(branches, tmp_p
         eventually(lambda: listens(port), WAIT_S)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_successor_that_cannot_get_a_lock_is_not_given_up(branches, tmp_path, rabbitmq_url):
     dam = Dam(branches[0], "lock", tmp_path, rabbitmq_url, LOCK, restart_order="start-first")
     dam.hold("gate")
@@ -133,7 +133,7 @@ def test_a_successor_that_cannot_get_a_lock_is_not_given_up(branches, tmp_path, 
     dam.runs_anew()
 
 
-@pytest.mark.parametrize("pool", ["prefork", rare("threads"), rare("gevent")])
+@pytest.mark.parametrize("pool", ["prefork", soak("threads"), soak("gevent")])
 @pytest.mark.long
 def test_an_earlier_worker_shows_its_tasks_and_can_be_ended(branches, tmp_path, rabbitmq_url, pool):
     dam = Dam(branches[1], pool, tmp_path, rabbitmq_url, pool=pool)

@@ -12,7 +12,7 @@ from tests.system.marks import RABBITMQ, REDIS
 from tests.system.tasks.test_sending_hooks import noted, post
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.seldom, pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.soak, pytest.mark.slow, pytest.mark.timeout(300)]
 
 #: The branch sends the runs of ``plain``, and the application those of ``hooked``.
 SHOP = """

@@ -30,7 +30,7 @@ def charge():
 """
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_queue_without_a_worker_fails_a_deploy_and_an_ignored_task_does_not(
     tmp_path, rabbitmq_url
 ):

@@ -60,7 +60,7 @@ def test_an_app_grows_from_zero_and_shrinks_without_ending_a_task(tmp_path, redi
         eventually(lambda: not app.instances.values(), 120)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_group_stops_at_its_maximum_and_a_pause_removes_its_workers(tmp_path, redis_url):
     prefix = os.urandom(4).hex()
     (tmp_path / "shop.py").write_text(SHOP.format(url=redis_url, prefix=prefix))

@@ -17,7 +17,7 @@ from tests.system.shipped import SECRET
 from tests.system.shipped import company as open_company
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.slow, pytest.mark.rare, pytest.mark.redis, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.soak, pytest.mark.redis, pytest.mark.timeout(600)]
 
 LOOK = """\
 import os, sys

@@ -9,7 +9,7 @@ import pytest
 from cyme.brokers.embedded.broker import EmbeddedBroker
 from cyme.brokers.embedded.service import EmbeddedState
 from tests.system.branches import clean_environment
-from tests.system.marks import rare
+from tests.system.marks import soak
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.redis, pytest.mark.timeout(180)]
@@ -39,7 +39,7 @@ def busy(open_post):
     return office
 
 
-@pytest.mark.parametrize("fate", ["runs", rare("is dead"), rare("dies meanwhile")])
+@pytest.mark.parametrize("fate", ["runs", soak("is dead"), soak("dies meanwhile")])
 def test_a_task_finishes_before_the_embedded_broker_stops(busy, room, fate):
     broker = EmbeddedBroker(room / "state", "default")
     if fate == "is dead":
@@ -60,7 +60,7 @@ def test_a_task_finishes_before_the_embedded_broker_stops(busy, room, fate):
     eventually(lambda: not busy.branch.worker_processes())
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_term_makes_the_workers_drop_their_tasks(busy, room):
     with shutting_down(room) as command:
         command.stdout.readline()

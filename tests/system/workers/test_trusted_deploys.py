@@ -232,7 +232,7 @@ def shop(tmp_path):
         yield Shop(tmp_path, stack)
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 @pytest.mark.timeout(600)
 def test_a_fault_of_one_group_is_found_and_a_restart_of_the_broker_is_not_blamed(shop):
     shop.deploy(None, "broker")

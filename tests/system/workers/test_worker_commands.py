@@ -71,7 +71,7 @@ def own_worker(room):
             old.wait()
 
 
-@pytest.mark.parametrize("preload", [False, pytest.param(True, marks=pytest.mark.rare)])
+@pytest.mark.parametrize("preload", [False, pytest.param(True, marks=pytest.mark.soak)])
 @pytest.mark.long
 def test_each_worker_runs_inside_its_command(start_branch, room, redis_url, preload):
     write_server(room, redis_url, "hello")
@@ -94,7 +94,7 @@ def test_each_worker_runs_inside_its_command(start_branch, room, redis_url, prel
     assert greeting(app) == "servus"
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_worker_of_an_own_command_is_adopted(start_branch, room, redis_url):
     write_server(room, redis_url, "hello")
     with own_worker(room) as old:
@@ -109,7 +109,7 @@ def test_a_worker_of_an_own_command_is_adopted(start_branch, room, redis_url):
         assert twin["worker_command"] == "python shop-server celery worker"
 
 
-@pytest.mark.rare
+@pytest.mark.soak
 def test_a_worker_of_an_own_command_is_watched(start_branch, room, redis_url):
     write_server(room, redis_url, "hello")
     with own_worker(room) as own:

@@ -32,7 +32,7 @@ def _still_serves(branch, other):
     eventually(lambda: [b"pong", b"still there"] in other.inlet.messages)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_frame_of_100_mib_is_not_taken(branches, cluster):
     branch, other = branches(), branches()
@@ -50,7 +50,7 @@ def test_a_message_of_very_many_frames_is_thrown_away(branches, cluster, caplog)
     _still_serves(branch, other)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_flood_leaves_the_hub_to_others(branches, cluster):
     branch, other = branches(), branches()
     _endures(branch, cluster, "flood")
@@ -58,7 +58,7 @@ def test_a_flood_leaves_the_hub_to_others(branches, cluster):
     _still_serves(branch, other)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_slow_inlet_leaves_the_hub_to_others(branches, monkeypatch):
     slow, other = branches(), branches()
     taken = 0

@@ -38,7 +38,7 @@ def stalling(cluster):
         process.wait()
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_branch_outlives_a_stall_with_much_to_read_of_others_that_stay_or_die(branches, stalling):
     stays, dies = branches(), branches()
     process = stalling(stays, dies)

@@ -141,7 +141,7 @@ def test_a_forked_worker_is_like_a_cold_one(shop, ground):
     assert ground.multi.observe(workers["w3"]).state is ProcessState.ALIVE
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.parametrize("pool", ["gevent", "eventlet"])
 def test_a_pool_patches_before_the_application_is_imported(shop, pool):
     shop.write("import time; time.sleep(0.01); PRICE = 1" if pool == "gevent" else "PRICE = 1")
@@ -152,7 +152,7 @@ def test_a_pool_patches_before_the_application_is_imported(shop, pool):
         assert (report["is_patched"], [report["loaded_by"]]) == (True, shop.servers())
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_worker_gets_the_code_that_is_on_the_disk_now(shop):
     assert shop.why_cold() == ""
     (shop.directory / "new.log").touch()
@@ -171,7 +171,7 @@ def test_a_worker_gets_the_code_that_is_on_the_disk_now(shop):
     eventually(lambda: [lives(pid) for pid in shop.servers()] == [False] * 3 + [True], WAIT_S)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("code", "why"),
     [
@@ -198,7 +198,7 @@ def test_a_refusal_names_its_cause(shop, code, why):
     assert why.format(directory=shop.directory) in shop.why_cold(env={"PASSWORD": "open sesame"})
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_refusal_is_remembered_until_the_code_changes(shop):
     shop.write("import os; ends = os.pipe()")
     assert "opens a pipe" in shop.why_cold("w1") == shop.why_cold("w2")
@@ -208,7 +208,7 @@ def test_a_refusal_is_remembered_until_the_code_changes(shop):
     assert shop.why_cold("w1", version=CodeVersion(files=(("prices.py", 2),))) == ""
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_server_that_died_or_hangs_is_replaced(shop, monkeypatch):
     worker = shop.start("w")
     os.kill(shop.servers()[0], signal.SIGKILL)
@@ -220,7 +220,7 @@ def test_a_server_that_died_or_hangs_is_replaced(shop, monkeypatch):
     assert is_alive(worker)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_load_that_hangs_has_a_deadline(shop):
     shop.write("import time; time.sleep(999)")
     assert "did not load the application within 1 s" in shop.why_cold(timeout_s=1)
@@ -234,7 +234,7 @@ def test_starts_share_one_server_which_ends_by_itself(shop, monkeypatch):
     eventually(lambda: not lives(server), WAIT_S)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_script_that_stays_the_parent_prevents_a_fork(shop, tmp_path):
     script = tmp_path / "bin" / "python"
     script.parent.mkdir()
@@ -246,7 +246,7 @@ def test_a_script_that_stays_the_parent_prevents_a_fork(shop, tmp_path):
 THREAD = "import threading as t; t.Thread(target=t.Event().wait, name='tick', daemon=True).start()"
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_refusal_names_all_its_causes_with_their_remedies(shop):
     shop.write(f"{THREAD}\nout = open('out', 'w')")
     thread, file = shop.why_cold().split("; ")
@@ -254,7 +254,7 @@ def test_a_refusal_names_all_its_causes_with_their_remedies(shop):
     assert file.endswith("/out for writing: open it on first use")
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_idle_connections_and_the_thread_of_an_allocator_prevent_no_fork(shop):
     shop.write(
         "import _thread, os, redis, time\n"
@@ -268,7 +268,7 @@ def test_idle_connections_and_the_thread_of_an_allocator_prevent_no_fork(shop):
     assert shop.why_cold() == ""
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_server_that_must_not_fork_becomes_the_worker_and_outlives_its_branch(shop, ground):
     shop.write(f"{THREAD}; PRICE = 1")
     assert "tick" in shop.why_cold()  # a start that is called off leaves the server to the next
@@ -283,7 +283,7 @@ def test_a_server_that_must_not_fork_becomes_the_worker_and_outlives_its_branch(
     assert ground.multi.observe(worker).exit_status == 0
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_an_application_with_a_port_gets_no_second_fork_server(shop):
     shop.write("import socket; server = socket.create_server(('127.0.0.1', 9100))")
     for number in range(2):
@@ -299,13 +299,13 @@ def test_an_application_with_a_port_gets_no_second_fork_server(shop):
         pytest.param(
             "import fcntl; f = open('x', 'a+'); fcntl.flock(f, fcntl.LOCK_SH); PRICE = 1",
             1,
-            marks=pytest.mark.rare,
+            marks=pytest.mark.long,
         ),
-        pytest.param("import os; PRICE = len(os.getenv('LATE', ''))", 2, marks=pytest.mark.rare),
+        pytest.param("import os; PRICE = len(os.getenv('LATE', ''))", 2, marks=pytest.mark.long),
         pytest.param(
             "import fcntl; f = open('x', 'a'); fcntl.flock(f, 2); PRICE = 1",
             2,
-            marks=pytest.mark.rare,
+            marks=pytest.mark.long,
         ),
     ],
     ids=["plain", "shared lock", "variable", "lock"],
@@ -324,7 +324,7 @@ def test_a_head_start_counts_unless_the_guess_has_mattered(shop, ground, code, l
     assert "task_time_limit=(int)99" in report["argv"]
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_head_start_that_no_worker_needs_ends(shop, ground):
     source = ApplicationSource(celery_app="sample_app", python=PYTHON)
     with ground.multi.head_start(shop.launch("w"), source):

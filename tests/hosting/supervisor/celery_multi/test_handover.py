@@ -50,7 +50,7 @@ def test_a_worker_finishes_its_task_beside_its_successor(ground, tmp_path):
     assert ground.multi.leaving(instance) == []
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_worker_that_finishes_tasks_can_be_killed_alone(ground, tmp_path):
     included = launch(ground.broker_url, options=(("--include", "cyme.tasks"),))
     instance, old = ground.start_ready(included)
@@ -65,7 +65,7 @@ def test_a_worker_that_finishes_tasks_can_be_killed_alone(ground, tmp_path):
     assert is_alive(new)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_task_that_is_on_its_way_to_a_pool_process_is_acknowledged(ground):
     options = (("--include", "cyme.tasks"), ("--loglevel", "DEBUG"))
     instance, worker = ground.start_ready(launch(ground.broker_url, options=options))

@@ -87,7 +87,7 @@ def test_what_a_dead_worker_left_behind_is_not_taken_for_it_but_killed(ground, t
     assert ground.multi.kill_leftovers(instance) == 0
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_kills_an_unmarked_process_that_it_saw_leave(ground, tmp_path):
     # A worker's descendant without the mark, seen while its parent lived.
     code = f"""
@@ -116,7 +116,7 @@ time.sleep(0.5)
     assert not is_alive(escaped)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_signals_reach_the_worker_behind_a_script(ground, tmp_path):
     script = tmp_path / "python-with-settings"
     script.write_text(f'#!/bin/sh\nexport SOMETHING=1\n{sys.executable} "$@"\n')

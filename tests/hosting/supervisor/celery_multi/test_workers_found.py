@@ -139,7 +139,7 @@ def test_the_log_of_what_moved_away_is_kept_for_a_week_or_until_it_is_back(groun
     assert not directory.exists()
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_observing_costs_next_to_nothing(shared):
     looks = 400
     began = time.process_time()

@@ -87,7 +87,7 @@ def test_runs_the_users_application_where_cyme_is_not_installed(ground, tmp_path
     assert "cyme.tasks.webhook" in ground.log(instance)
 
 
-@pytest.mark.rare
+@pytest.mark.long
 @pytest.mark.rabbitmq
 @pytest.mark.slow
 def test_every_pool_starts_and_stops_on_rabbitmq(tmp_path, rabbitmq_url):

@@ -92,7 +92,7 @@ def test_a_moment_is_found_in_a_log_that_was_rotated(log, form):
     assert since(log, 48 * STEP_S - 5) == [*range(50, 61)], "the file of that moment is gone"
 
 
-@pytest.mark.rare
+@pytest.mark.long
 def test_a_moment_is_found_behind_a_stretch_that_has_no_time(log):
     long = "x" * 100_000 + "\n" + "frame\n" * 30_000
     first, second, third = (FORMS["UTC"](BEGAN + at, "task") for at in (0, 5, 9))
