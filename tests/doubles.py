@@ -83,6 +83,7 @@ class _Recorder(Mock):
         assert callable(real), f"{real!r} is no function"
         vars(self)["_real"] = real
         vars(self)["_signature"] = None
+        vars(self)["__name__"] = getattr(real, "__name__", "")  # remote calls are known by it
         with suppress(ValueError):  # some built-in functions do not tell
             vars(self)["_signature"] = inspect.signature(real)
         super().__init__(spec=_names_of(real) if inspect.isclass(real) else (), **options)

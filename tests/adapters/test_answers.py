@@ -58,10 +58,10 @@ def test_only_marked_queues_are_paused():
 
 
 @pytest.mark.parametrize(
-    ("stats", "disabled"), [({DISABLED_KEY: ["limits"]}, ("limits",)), ({}, ("outbox",))]
+    ("stats", "disabled"), [({DISABLED_KEY: ["limits"]}, ("limits",)), ({}, ())]
 )
 def test_a_missing_addition_is_disabled_only_if_the_worker_says_so(stats, disabled):
-    missing = {"limits": "off", "outbox": "disabled_additions names it", "slots": "it failed"}
+    missing = {"limits": "off", "slots": "it failed"}
     answer = answers.answer_of({"stats": {MISSING_KEY: missing, **stats}})
     assert answer.disabled_additions == disabled
 

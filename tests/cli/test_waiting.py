@@ -19,6 +19,7 @@ from cyme.errors import Conflict
 from cyme.features.releases.rules.verdicts import GroupVerdict, Judgement
 from cyme.models.application import Application, Declaration
 from cyme.models.releases import Verdict
+from cyme.models.status import ChangeState
 from cyme.models.tasks import TaskOutcome, TaskState
 from cyme.values import replace
 from tests.cli.conftest import put_in_state
@@ -59,7 +60,7 @@ def test_waits_until_an_instance_runs(cli, branch, in_next_pause):
 
 def test_an_app_runs_when_all_its_workers_have_taken_up_a_change(cli, branch, in_next_pause):
     changed = "its settings changed; it restarts when w2 runs anew, one after the other"
-    put_in_state(branch, "w1", "running", changed)
+    put_in_state(branch, "w1", "running", changed, change=ChangeState.QUEUED)
     in_next_pause(lambda: branch.supervisor.runs("w1"))
     assert cli("wait app shop").err.splitlines()[-1] == "w1: running: it answers"
 
@@ -67,7 +68,8 @@ def test_an_app_runs_when_all_its_workers_have_taken_up_a_change(cli, branch, in
 def test_a_change_that_no_worker_can_take_up_is_not_waited_for(cli, branch, on_restart):
     why = "it answers; what it was changed to cannot be taken up: No module named 'stripe'"
     branch.supervisor.runs("w1", 1)
-    on_restart["w1"] = lambda: put_in_state(branch, "w1", "running", why, pids=(1,))
+    blocked = {"pids": (1,), "change": ChangeState.BLOCKED}
+    on_restart["w1"] = lambda: put_in_state(branch, "w1", "running", why, **blocked)
     cli("create instance w2 -a shop")
     for command in ("restart w1 w2 --at-a-time 1", "wait app shop"):
         assert f"w1 keeps running unchanged: {why}" in cli(command, code=Exit.FAILED).err
