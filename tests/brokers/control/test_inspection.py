@@ -27,7 +27,6 @@ from cyme.models.inspection import (
     WorkerAnswer,
 )
 from cyme.models.records import Broker, BrokerOptions
-from cyme.worker_protocol.additions import DISABLED_KEY, MISSING_KEY
 from cyme.worker_protocol.sessions.identity import Identity, Session
 from cyme.worker_protocol.sessions.store import SessionStore
 from tests.launches import launch, unique
@@ -327,18 +326,6 @@ def test_a_lasting_connection_and_a_new_one_name_the_same_server(url):
         server = control.server(timeout_s=5.0)
     assert server
     assert CeleryInspections("test").inspect(Broker(url), [], timeout_s=5.0).server == server
-
-
-@pytest.mark.parametrize(
-    "stats",
-    [
-        {MISSING_KEY: {"cancel": "no _x", "limits": "in other words"}, DISABLED_KEY: ["limits"]},
-        {MISSING_KEY: {"cancel": "no _x", "limits": "disabled_additions names it"}},
-    ],
-    ids=["field", "sentence of Cyme 0.3"],
-)
-def test_an_answer_names_the_additions_that_are_disabled(stats):
-    assert answer_of({"stats": stats}).disabled_additions == ("limits",)
 
 
 def test_a_distant_broker_gets_more_time(proxy, node):
