@@ -16,7 +16,7 @@ from tests.waiting import eventually
 EVERY_BUTTON = """async () => {
   const { remedyButton } = await fromPage("diagnosis/remedies");
   const { live } = await fromPage("live");
-  const context = { href: (await fromPage("router")).href, live, session: {} };
+  const context = { href: (await fromPage("router")).href, live, session: { may: () => true } };
   const given = { app: "a", instances: ["w"], queue: "q", task: "t", branch: "b", name: "n" };
   return (actions) => actions.filter((action) => !remedyButton({ ...given, action }, context));
 }"""

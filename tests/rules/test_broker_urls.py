@@ -4,6 +4,7 @@ from ast import literal_eval
 
 import pytest
 
+from cyme.brokers.embedded.directory import PORTS, Rendezvous
 from cyme.brokers.urls import (
     in_directory,
     result_url,
@@ -153,3 +154,8 @@ def test_each_kind_has_its_scheme_for_tls():
 def test_only_an_application_can_write_a_serializer_of_its_own():
     assert BrokerOptions(accepts=("own_json",)).needs_own_serializer
     assert not BrokerOptions(accepts=("own_json", "application/json")).needs_own_serializer
+
+
+def test_only_the_url_that_a_branch_makes_is_that_of_an_embedded_broker():
+    assert Broker(Rendezvous(PORTS[0], "p" * 43, "valkey").url(0)).is_embedded
+    assert not Broker("redis://:hush@127.0.0.1:6379/0").is_embedded

@@ -5,17 +5,17 @@ import pytest
 from tests.browser.conftest import opening
 from tests.browser.everyday.person import Person
 from tests.browser.everyday.shop import KINDS, open_shop
-from tests.plugin import has_story_turn
 
-#: The shop that is not rare. A plain worker can do only some of the jobs.
+#: The shop of every run. A plain worker can do only some of the jobs.
 USUAL = ("attached", "redis")
+#: CI also runs the other broker.
+IN_CI = ("supervised", "rabbitmq")
 
 
 def _set_up(kind, broker):
     marks = [getattr(pytest.mark, broker)]
     if (kind, broker) != USUAL:
-        # All jobs of a shop take their turn together, because its start takes the time.
-        marks.append(pytest.mark.long if has_story_turn(f"{kind}-{broker}") else pytest.mark.soak)
+        marks.append(pytest.mark.long if (kind, broker) == IN_CI else pytest.mark.soak)
     return pytest.param((kind, broker), marks=marks, id=f"{kind}-{broker}")
 
 
