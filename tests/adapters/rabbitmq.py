@@ -1,5 +1,6 @@
 """A RabbitMQ in memory. It answers the methods of the real py-amqp, without a socket."""
 
+from bisect import insort
 from collections import deque
 from contextlib import nullcontext
 from copy import deepcopy
@@ -17,6 +18,7 @@ from cyme.models.records import Broker
 
 RABBITMQ = Broker("amqp://app:hush-hush@127.0.0.1:1//")
 QUORUM = {"x-queue-type": "quorum"}
+REJECTS = {"x-overflow": "reject-publish"}
 
 #: The name of each method of AMQP, such as "queue_declare".
 _NAMES = {
@@ -46,14 +48,15 @@ class Stored:
         return self.properties.get("application_headers") or {}
 
     def as_message(self):
-        message = Message(self.body, **deepcopy(self.properties))
+        # For py-amqp an empty body is a text, and any other is bytes.
+        message = Message(self.body or "", **deepcopy(self.properties))
         message.body_size = len(self.body)
         return message
 
 
 @dataclass(eq=False)
 class Queue:
-    """A queue. Its bounds are those of a policy, which no declaration shows.
+    """A queue. Its bounds come from its arguments, or from a policy that no declaration shows.
 
     Attributes:
         workers: How many other consumers it reports.
@@ -74,6 +77,10 @@ class Queue:
     rejects_overflow: bool = False
     messages: list = field(default_factory=list)
     consumers: list = field(default_factory=list)
+
+    def __post_init__(self):
+        self.length_max = min(self.length_max, self.arguments.get("x-max-length", inf))
+        self.rejects_overflow |= REJECTS.items() <= self.arguments.items()
 
     def add(self, body=b"", key=None, **properties):
         self.messages.append(Stored(body, properties, key=key or self.name))
@@ -117,6 +124,8 @@ class RabbitMQ:
         refusal: The error of each attempt to connect, if any.
     """
 
+    url = RABBITMQ.url
+
     def __init__(self, clock):
         self.queues = {}
         self.exchanges = {"": "direct"}
@@ -146,6 +155,15 @@ class RabbitMQ:
         """Drop all connections, as a network does."""
         for each in list(self.connections):
             each.end()
+
+    def end_alarm(self):
+        """Take the messages that the connections have sent during the alarm."""
+        self.has_alarm = False
+        for each in self.connections:
+            if each.held_up:
+                each.inbox.append((0, spec.Connection.Unblocked, (), None))
+            while each.held_up:
+                each.held_up.pop(0)()
 
     def route(self, message):
         """Return whether any queue is bound to a message's route, and whether all accept it."""
@@ -196,7 +214,8 @@ class _Session:
     def send(self, method, *arguments, content=None):
         self.connection.inbox.append((self.number, method, arguments, content))
 
-    def answer(self, name, arguments):
+    def answer(self, method, arguments):
+        name = _NAMES[method]
         subject = next((each for each in arguments if isinstance(each, str)), None)
         self.server.asked.append((name, subject))
         try:
@@ -205,17 +224,20 @@ class _Session:
             getattr(self, name)(*arguments)
         except Refusal as refusal:
             self.end()
-            self.send(spec.Channel.Close, *refusal.args, 0, 0)
+            self.send(spec.Channel.Close, *refusal.args, *method)
         self.server.deliver()
 
     def end(self):
         self.is_open = False
         self.remove_consumers(lambda each: each.session is self)
-        for queue, message, _ in self.unacknowledged.values():
-            queue.messages.append(message)
-        for queue in {each[0] for each in self.unacknowledged.values()}:
-            queue.messages.sort(key=lambda each: each.position)
-        self.unacknowledged = {}
+        for tag in list(self.unacknowledged):
+            self.basic_reject(tag, requeue=True)
+
+    def settle(self, tag):
+        queue, message, consumer = self.unacknowledged.pop(tag)
+        if consumer:
+            consumer.held -= 1
+        return queue, message
 
     def remove_consumers(self, is_meant):
         for queue in list(self.server.queues.values()):
@@ -224,17 +246,17 @@ class _Session:
                 del self.server.queues[queue.name]
             queue.consumers = left
 
-    def take(self, queue, consumer=None):
+    def take(self, queue, no_ack, consumer=None):
         message = queue.messages.pop(0)
         message.deliveries += 1
         tag = next(self.tags)
-        if not (consumer and consumer.no_ack):
+        if not no_ack:
             self.unacknowledged[tag] = queue, message, consumer
         return (tag, message.deliveries > 1, message.exchange, message.key), message.as_message()
 
     def deliver(self, queue, consumer):
         consumer.held += not consumer.no_ack
-        details, message = self.take(queue, consumer)
+        details, message = self.take(queue, consumer.no_ack, consumer)
         self.send(spec.Basic.Deliver, consumer.tag, *details, content=message)
 
     def queue_named(self, name):
@@ -295,8 +317,9 @@ class _Session:
         messages.clear()
 
     def queue_delete(self, _ticket, name, *_flags):
-        self.server.queues.pop(name, None)
-        self.send(spec.Queue.DeleteOk, 0)
+        self.send(spec.Queue.DeleteOk, 0)  # before its consumers are told
+        if name in self.server.queues:
+            self.server.delete(name)
 
     def basic_qos(self, _size, prefetch, _is_global):
         self.prefetch = prefetch or inf
@@ -312,14 +335,15 @@ class _Session:
         if not no_wait:
             self.send(spec.Basic.ConsumeOk, tag)
 
-    def basic_cancel(self, tag, _no_wait):
+    def basic_cancel(self, tag, no_wait):
         self.remove_consumers(lambda each: each.session is self and each.tag == tag)
-        self.send(spec.Basic.CancelOk, tag)
+        if not no_wait:
+            self.send(spec.Basic.CancelOk, tag)
 
-    def basic_get(self, _ticket, name, _no_ack):
+    def basic_get(self, _ticket, name, no_ack):
         queue = self.queue_named(name)
         if queue.messages:
-            details, message = self.take(queue)
+            details, message = self.take(queue, no_ack)
             self.send(spec.Basic.GetOk, *details, len(queue.messages), content=message)
         else:
             self.send(spec.Basic.GetEmpty, "")
@@ -334,20 +358,32 @@ class _Session:
         if tag not in self.unacknowledged:
             raise Refusal(406, f"PRECONDITION_FAILED - unknown delivery tag {tag}")
         for each in [it for it in self.unacknowledged if it <= tag] if multiple else [tag]:
-            self.unacknowledged.pop(each)[2].held -= 1
+            self.settle(each)
         return True
+
+    def basic_reject(self, tag, requeue):
+        queue, message = self.settle(tag)
+        if requeue:
+            insort(queue.messages, message, key=lambda each: each.position)
 
     def basic_publish(self, _ticket, exchange, key, mandatory, _immediate, content):
         self.require_exchange(exchange)
-        body = content.body.encode() if isinstance(content.body, str) else content.body
+        body = content.body
+        if isinstance(body, str):
+            body = body.encode(content.properties.get("content_encoding", "utf-8"))
         message = Stored(body, deepcopy(content.properties), exchange, key)
         if self.transaction is not None:
             self.transaction.append(lambda: self.publish(message, mandatory))
             return
-        is_accepted = self.publish(message, mandatory)
         if self.server.has_alarm:
             self.connection.inbox.append((0, spec.Connection.Blocked, (), None))
-        elif self.confirms:
+            self.connection.held_up.append(lambda: self.publish_and_confirm(message, mandatory))
+        else:
+            self.publish_and_confirm(message, mandatory)
+
+    def publish_and_confirm(self, message, mandatory):
+        is_accepted = self.publish(message, mandatory)
+        if self.confirms:
             self.confirm(spec.Basic.Ack if is_accepted else spec.Basic.Nack)
 
     def publish(self, message, mandatory):
@@ -390,7 +426,8 @@ def _compare(queue, given):
     flags = {"durable": queue.durable, "auto_delete": queue.auto_delete}
     current = flags | usual | queue.arguments
     given = usual | given
-    for name in current | given:
+    # RabbitMQ names the type only if the other arguments agree.
+    for name in sorted(current | given, key=usual.__contains__):
         if current.get(name) != given.get(name):
             raise Refusal(
                 406,
@@ -415,7 +452,7 @@ class _Channel(pyamqp.Channel):
             sessions[self.channel_id] = _Session(self)
         if sessions[self.channel_id].is_open:
             arguments = args if content is None else (*args, content)
-            sessions[self.channel_id].answer(_NAMES[sig], arguments)
+            sessions[self.channel_id].answer(sig, arguments)
         elif sig == spec.Channel.Close:
             sessions[self.channel_id].send(spec.Channel.CloseOk)
         return self.wait(wait, returns_tuple=returns_tuple) if wait else None
@@ -429,11 +466,13 @@ class _Connection(pyamqp.Connection):
         if self.server.refusal is not None:
             raise self.server.refusal
         self.inbox = deque()
+        self.held_up = []
+        self.frame_writer = pytest.fail  # methods pass no frames, so there are none to write
         self.sessions = {}
         self.server_properties = {"product": "RabbitMQ", "version": "3.10.8", "cluster_name": "c1"}
         sock = SimpleNamespace(settimeout=lambda _seconds: None)
         self.transport = SimpleNamespace(
-            connected=True, having_timeout=nullcontext, close=self.end, sock=sock
+            connected=True, having_timeout=nullcontext, close=self.end, sock=sock, write=len
         )
         self.server.connections.append(self)
 

@@ -1,6 +1,7 @@
 """A Redis in memory, behind the real redis-py. It has no Lua, so a test stands in for a script."""
 
 import json
+import re
 from collections import defaultdict, deque
 from fnmatch import fnmatchcase
 from hashlib import sha1
@@ -14,8 +15,8 @@ REDIS = Broker("redis://127.0.0.1:1/0")
 OK = "OK"
 
 
-def redis_with(**transport_options):
-    return Broker(REDIS.url, BrokerOptions(transport=repr(transport_options)))
+def redis_with(broker=REDIS, /, **transport_options):
+    return Broker(broker.url, BrokerOptions(transport=repr(transport_options)))
 
 
 def envelope(uuid, **headers):
@@ -42,6 +43,8 @@ class Redis:
         scripts: A function of the keys and the arguments for each script.
         writes: How often clients have written to their sockets, each a round trip.
     """
+
+    url = REDIS.url
 
     def __init__(self, clock):
         self.clock = clock
@@ -89,6 +92,7 @@ class _Socket:
     def __init__(self, server, timeout_s):
         self.server = server
         self.commands = deque()
+        self.input = b""
         self.output = b""
         self.is_ended = False
         self.timeout_s = timeout_s
@@ -123,7 +127,11 @@ class _Socket:
 
     def sendall(self, data):
         self.server.writes += 1
-        stream = BytesIO(data)
+        self.input += data
+        if not data.endswith(b"\r\n") or re.search(rb"\$\d+\r\n\Z", data):
+            return  # redis-py writes a large value apart from its length and its end
+        stream = BytesIO(self.input)
+        self.input = b""
         while line := stream.readline():
             if line.startswith(b"*"):
                 sizes = (int(stream.readline()[1:]) for _ in range(int(line[1:])))
@@ -266,11 +274,13 @@ class _Socket:
     def do_lrange(self, key, start, stop):
         return _typed(self.keys, key, list)[int(start) : int(stop) + 1 or None]
 
-    def do_lpush(self, key, value):
-        self.keys[key] = [value, *_typed(self.keys, key, list)]
+    def do_lpush(self, key, *values):
+        self.keys[key] = [*reversed(values), *_typed(self.keys, key, list)]
         return len(self.keys[key])
 
-    def do_rpop(self, key, count):
+    def do_rpop(self, key, count=None):
+        if count is None:
+            return (self.do_rpop(key, 1) or [None])[0]
         elements = _typed(self.keys, key, list)
         popped = [elements.pop() for _ in elements[: int(count)]]
         if not elements:
@@ -280,9 +290,18 @@ class _Socket:
     def do_brpop(self, *arguments):
         return next(([it, *self.do_rpop(it, 1)] for it in arguments[:-1] if it in self.keys), None)
 
-    def do_sadd(self, key, member):
-        self.keys.setdefault(key, set()).add(member)
-        return 1
+    def do_sadd(self, key, *members):
+        self.keys.setdefault(key, set()).update(members)
+        return len(members)
+
+    def do_hset(self, key, *pairs):
+        self.keys.setdefault(key, {}).update(zip(pairs[::2], pairs[1::2], strict=True))
+        return len(pairs) // 2
+
+    def do_zadd(self, key, *pairs):
+        scores = zip(pairs[1::2], map(float, pairs[::2]), strict=True)
+        self.keys.setdefault(key, Scores()).update(scores)
+        return len(pairs) // 2
 
     def do_smembers(self, key, _count=None):
         return sorted(_typed(self.keys, key, set))

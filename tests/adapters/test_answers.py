@@ -4,7 +4,7 @@ import pytest
 
 from cyme.brokers import answers
 from cyme.brokers.interfaces import Control
-from cyme.models.inspection import Holding, OutboxReport
+from cyme.models.inspection import Holding, OutboxReport, OwnCount, WorkerAnswer
 from cyme.worker_protocol.additions import DISABLED_KEY, MISSING_KEY, WORKER_DIRECT
 from cyme.worker_protocol.commands import PAUSED_KEY, ROUTE_KEY
 from cyme.worker_protocol.outbox import OUTBOX_KEY
@@ -15,20 +15,42 @@ REGISTERED = ["", "mail [rate_limit=1/m send_events=True]", "quiet [send_events=
 
 
 def test_only_tasks_with_a_rate_limit_have_one():
-    answer = answers.answer_of({"registered": ["", "mail [rate_limit=1/m]", "pay"]})
-    assert (answer.registered, answer.rate_limits) == (("mail", "pay"), {"mail": "1/m"})
+    answer = answers.answer_of({"registered": [*REGISTERED, "a name with blanks"]})
+    assert (answer.registered[:2], answer.rate_limits) == (("mail", "quiet"), {"mail": "1/m"})
+
+
+def test_what_is_strange_is_not_known():
+    strange = {"active": {"error": "no"}, "stats": "?", "scheduled": [1, {}]}
+    assert answers.answer_of({}) == answers.answer_of(strange) == WorkerAnswer()
+    scheduled = [{"eta": "soon", "request": {"id": "a", "name": "mail"}}]
+    assert answers.answer_of({"scheduled": scheduled}).tasks[0].eta is None
+    assert answers.answer_of({"stats": STATS, "registered": {"error": "no"}}).own_count is None
 
 
 def test_tasks_without_events_are_counted_apart():
-    answer = answers.answer_of({"stats": STATS, "registered": REGISTERED})
-    assert (answer.eventless, answer.own_count.count) == ({"quiet": 5}, 2)
+    stats = {**STATS, "pool": {"processes": [8]}}
+    answer = answers.answer_of({"stats": stats, "registered": REGISTERED})
+    assert (answer.registered, answer.eventless) == (("mail", "quiet"), {"quiet": 5})
+    assert answer.own_count == OwnCount(
+        count=2, pid=7, clock=40, uptime_s=60, has_silent_tasks=True
+    )
 
 
 def test_a_worker_with_an_odd_clock_has_no_count():
     assert answers.own_count({**STATS, "clock": "soon"}, []) is None
 
 
-@pytest.mark.parametrize(("report", "outbox"), [("broken", None), ({}, OutboxReport())])
+@pytest.mark.parametrize(
+    ("report", "outbox"),
+    [
+        ("broken", None),
+        ({}, OutboxReport()),
+        (
+            {"waiting_events": 2, "events_trouble": "refused", "dropped_events": "?", "more": 1},
+            OutboxReport(waiting_events=2, events_trouble="refused"),
+        ),
+    ],
+)
 def test_an_outbox_is_known_only_from_a_report(report, outbox):
     assert answers.own_count({**STATS, OUTBOX_KEY: report}, []).outbox == outbox
 
@@ -58,10 +80,10 @@ def test_only_marked_queues_are_paused():
 
 
 @pytest.mark.parametrize(
-    ("stats", "disabled"), [({DISABLED_KEY: ["limits"]}, ("limits",)), ({}, ("outbox",))]
+    ("stats", "disabled"), [({DISABLED_KEY: ["limits"]}, ("limits",)), ({}, ())]
 )
 def test_a_missing_addition_is_disabled_only_if_the_worker_says_so(stats, disabled):
-    missing = {"limits": "off", "outbox": "disabled_additions names it", "slots": "it failed"}
+    missing = {"limits": "off", "slots": "it failed"}
     answer = answers.answer_of({"stats": {MISSING_KEY: missing, **stats}})
     assert answer.disabled_additions == disabled
 

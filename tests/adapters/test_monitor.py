@@ -5,7 +5,7 @@ import pytest
 from gevent.event import Event
 
 from cyme.brokers import monitors
-from cyme.brokers.monitor import ATTEMPTS, RETRY_S_MAX, BrokerMonitor, PolledNodes
+from cyme.brokers.monitor import ATTEMPTS, FULL_FOR_S, RETRY_S_MAX, BrokerMonitor, PolledNodes
 from cyme.errors import DeadlineExceeded, Overloaded, still_loading
 from cyme.events.log import Journal
 from cyme.models.records import Broker
@@ -59,10 +59,13 @@ def test_a_serializer_that_loads_is_no_outage_and_no_missed_poll(monitor, contro
     assert (poll(monitor).up, monitor.take_answers()) == (True, {})
 
 
-def test_a_broker_that_refuses_connections_while_a_worker_is_silent_is_full(monitor, controls):
+def test_a_broker_is_full_while_it_refuses_connections_and_a_worker_is_silent(monitor, controls):
     controls.is_full = True
     monitor.set_polled(PolledNodes(nodes=("w1@b1",)))
     assert [poll(monitor).is_full for _ in range(2)] == [False, True]
+    controls.is_full = False
+    monitor.clock.advance(FULL_FOR_S)
+    assert not poll(monitor).is_full
 
 
 def test_a_call_whose_turn_does_not_come_is_not_made(monitor, controls):

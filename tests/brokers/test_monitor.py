@@ -291,11 +291,3 @@ def test_a_slow_broker_is_not_down_and_its_workers_get_time_to_return(brokers, c
     clock.advance(7.0)
     ((began_s, ended_s),) = brokers.outages_s(BROKER)
     assert began_s > ended_s >= 7.0
-
-
-def test_a_broker_counts_as_full_while_it_refuses_connections(brokers, controls, clock):
-    monitor, controls.is_full = brokers.monitor_of(BROKER), True
-    monitor.set_polled(module.PolledNodes(nodes=("silent@b",)))
-    after_polls(monitor, clock, lambda view: view.is_full)
-    controls.is_full = False
-    after_polls(monitor, clock, lambda view: not view.is_full)

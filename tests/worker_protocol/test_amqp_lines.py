@@ -11,8 +11,11 @@ from cyme.worker_protocol.limits import amqp, amqp_lines, unserved
 from cyme.worker_protocol.limits.definitions import SHARED, Limit, Line, servers_of
 from cyme.worker_protocol.limits.session import Call, NotParked, Outcome, Waiter, session_on
 from cyme.worker_protocol.limits.usage import usage_of
+from cyme.worker_protocol.queue_arguments import CLASSIC
+from tests.adapters.client import imitated
+from tests.adapters.rabbitmq import REJECTS
 from tests.doubles import stub
-from tests.worker_protocol.rabbit import Connection
+from tests.waiting import eventually
 
 ONE = Limit("shop", "pay", at_once=1)
 EACH = ONE._replace(per="user")
@@ -22,13 +25,8 @@ IDLE_S = amqp.LINE_IDLE_S_MAX + 1
 
 
 @pytest.fixture
-def session(rabbit):
-    return session_on(Connection(rabbit))
-
-
-@pytest.fixture
-def other(rabbit):
-    return session_on(Connection(rabbit))
+def other(connect):
+    return session_on(connect())
 
 
 def waiter(body="t1", limit=ONE, key=SHARED, queue="mail", headers=None, **properties):
@@ -39,17 +37,8 @@ def waiter(body="t1", limit=ONE, key=SHARED, queue="mail", headers=None, **prope
 
 def occupy(rabbit, counter):
     """Join a counter as another worker does."""
-    channel = Connection(rabbit).channel()
-    channel.queue_declare(counter)
-    channel.basic_consume(counter, no_ack=True)
-    return channel
-
-
-def block(session, rabbit):
-    """Let a session meet an alarm."""
-    rabbit.has_alarm = True
-    with pytest.raises(NotParked, match="alarm"):
-        session.store([waiter(queue="sms")])
+    rabbit.declare(counter, {**CLASSIC, "x-expires": amqp.UNUSED_S * 1000})
+    rabbit.default_channel.basic_consume(counter, no_ack=True)
 
 
 def test_a_waiting_task_is_called_once_there_is_room(session, rabbit):
@@ -58,13 +47,13 @@ def test_a_waiting_task_is_called_once_there_is_room(session, rabbit):
     assert session.call(ONE, "mail", 5, ()) == (0, Outcome.FULL)
     session.release(permit)
     assert session.call(ONE._replace(at_once=5), "mail", 5, ()) == (1, Outcome.EMPTY)
-    assert rabbit.bodies("mail") == ["t1"]
+    assert rabbit.take_bodies("mail") == ["t1"]
 
 
 def test_a_called_task_looks_as_before_and_asks_for_its_deliveries(session, rabbit):
     session.store([waiter(headers={"x-delivery-count": 2, "id": "t1"}, user_id="ann")])
     session.call(ONE, "mail", 1, ())
-    message = pyamqp.Message(Connection(rabbit).channel().basic_get("mail"))
+    message = rabbit.take("mail")[0]
     assert session.lacks_deliveries(message)
     message.delivery_info["redelivered"] = True  # by a queue that does not count
     assert not session.lacks_deliveries(message)
@@ -86,7 +75,7 @@ def test_a_blocked_value_is_checked_again_when_one_of_its_tasks_ends(session, ra
     for permit in permits:
         session.release(permit)
     assert session.call(EACH, "mail", 5, ["ann"]) == (1, Outcome.BLOCKED)
-    assert rabbit.bodies("mail") == ["ann"]
+    assert rabbit.take_bodies("mail") == ["ann"]
 
 
 def test_the_tasks_of_a_paused_value_stay_and_count_as_paused(session):
@@ -102,7 +91,7 @@ def test_a_task_with_room_passes_the_others_in_a_shared_line(session, rabbit, mo
     session.acquire(EACH, "ann")
     session.store([waiter(key, EACH, key) for key in ("ann", "bob")])
     assert session.call(EACH, "mail", 5, ()) == (1, Outcome.BLOCKED)
-    assert (rabbit.bodies("mail"), rabbit.bodies(LINE.name)) == (["bob"], ["ann"])
+    assert (rabbit.take_bodies("mail"), rabbit.take_bodies(LINE.name)) == (["bob"], ["ann"])
 
 
 @pytest.mark.parametrize("limit", [ONE, EACH])
@@ -115,40 +104,46 @@ def test_a_line_that_may_be_deleted_is_neither_filled_nor_read(session, other, r
         session.store([waiter()])
 
 
-def test_a_task_is_not_parked_without_a_ticket(session, rabbit):
-    rabbit.full.add(TICKETS)
+@imitated
+def test_a_task_is_not_parked_without_a_ticket(session, rabbit, rabbitmq):
+    rabbitmq.queue(TICKETS, CLASSIC, length_max=0, rejects_overflow=True)
     with pytest.raises(NotParked, match=f"refused a message for the queue {TICKETS}"):
         session.store([waiter()])
-    assert rabbit.bodies(LINE.name) == []
+    assert rabbit.take_bodies(LINE.name) == []
 
 
-def test_during_an_alarm_no_line_is_opened_and_no_task_is_called(session, rabbit):
-    block(session, rabbit)
+@imitated
+def test_during_an_alarm_no_line_is_opened_and_no_task_is_called(session, rabbit, rabbitmq):
+    rabbitmq.has_alarm = True
+    with pytest.raises(NotParked, match="alarm"):
+        session.store([waiter(queue="sms")])
     with pytest.raises(NotParked, match="alarm"):
         session.store([waiter()])
-    assert LINE.name not in rabbit.queues
+    assert rabbit.length(LINE.name) is None
     with pytest.raises(NotParked, match="alarm"):
         session.call(ONE, "mail", 1, ())
 
 
-def test_a_copy_that_an_alarm_holds_up_is_stored_once(session, rabbit):
+@imitated
+def test_a_copy_that_an_alarm_holds_up_is_stored_once(session, rabbit, rabbitmq):
     session.store([waiter("t1")])
     held = [waiter("t2")]
-    rabbit.has_alarm = True
+    rabbitmq.has_alarm = True
     assert session.store(held) == session.store(held) == [None]
-    rabbit.has_alarm = False
+    rabbitmq.end_alarm()
     session.keep_alive()
     assert session.store(held) == [True]
-    assert rabbit.bodies(LINE.name) == ["t1", "t2"]
+    assert rabbit.take_bodies(LINE.name) == ["t1", "t2"]
 
 
-def test_an_alarm_in_the_middle_of_a_call_loses_no_task(session, rabbit, monkeypatch):
+@imitated
+def test_an_alarm_in_the_middle_of_a_call_loses_no_task(session, rabbit, rabbitmq, monkeypatch):
     monkeypatch.setattr(amqp_lines, "LINES_MAX", 0)
     session.acquire(EACH, "ann")
     session.store([waiter(key, EACH, key) for key in ("ann", "bob")])
-    rabbit.has_alarm = True
+    rabbitmq.has_alarm = True
     session.call(EACH, "mail", 1, ())
-    assert rabbit.bodies(LINE.name) == ["bob"]
+    assert rabbit.take_bodies(LINE.name) == ["bob"]
 
 
 def test_only_one_session_reads_the_list_of_lines(session, rabbit):
@@ -158,11 +153,11 @@ def test_only_one_session_reads_the_list_of_lines(session, rabbit):
 
 def test_the_list_has_the_lines_of_the_given_queues_with_tasks(session, rabbit):
     session.store([waiter(key="emptied"), waiter(), waiter(queue="sms")])
-    rabbit.queues[LINE._replace(label="emptied").name].clear()
+    rabbit.take(LINE._replace(label="emptied").name)
     assert session.lines(ONE, ["mail"]) == {LINE: 1}
 
 
-def test_a_ticket_that_expires_while_the_list_is_read_is_left_out(session, rabbit):
+def test_a_ticket_that_expires_while_the_list_is_read_is_left_out(session):
     session.store([waiter()])
     stub(session._messages, "basic_get", return_value=None)
     assert session.lines(ONE, None) == {}
@@ -176,7 +171,7 @@ def test_a_survey_takes_on_only_the_lines_of_its_own_queues(session, other):
 
 def test_new_tasks_stop_yielding_while_their_queue_has_a_backlog(session, rabbit, clock):
     session.store([waiter(), waiter(queue="sms")])
-    rabbit.add("", "mail", Message(b"backlog"))
+    rabbit.add("mail")
     session.survey(ONE, ["mail"])
     assert session.must_yield(waiter(), is_full=True)
     clock.sleep(amqp_lines.BACKLOG_S + 1)
@@ -187,51 +182,59 @@ def test_new_tasks_stop_yielding_while_their_queue_has_a_backlog(session, rabbit
 
 def test_an_empty_line_is_deleted_a_while_after_its_last_user(session, other, rabbit, clock):
     other.store([waiter()])
-    rabbit.queues[LINE.name].clear()
+    rabbit.take(LINE.name)
     session.lines(ONE, None)
     clock.sleep(IDLE_S)
     other.keep_alive()
     session.lines(ONE, None)
-    assert LINE.name in rabbit.queues
+    assert rabbit.length(LINE.name) == 0
     clock.sleep(IDLE_S)
     session.keep_alive()
     session.lines(ONE, None)
-    assert LINE.name not in rabbit.queues
+    assert rabbit.length(LINE.name) is None
 
 
-def test_serving_is_tried_again_after_a_refusal(session, rabbit):
-    rabbit.forbidden.add(servers_of(ONE.name, "mail"))
+@imitated
+def test_serving_is_tried_again_after_a_refusal(session, rabbitmq):
+    rabbitmq.forbidden.add(servers_of(ONE.name, "mail"))
     with pytest.raises(NotParked):
         session.serve([LINE[:2]])
-    rabbit.forbidden.clear()
+    rabbitmq.forbidden.clear()
     session.serve([LINE[:2]])
     assert session.is_served(LINE)
 
 
-def test_tasks_are_not_given_back_to_a_queue_that_is_full(session, rabbit):
-    session.store([waiter()])
-    rabbit.add("", "mail", Message(b"oldest"))
-    with pytest.raises(NotParked, match="the queue mail is full"):
-        session.give_back(LINE, Queue("mail", max_length=1))
+def test_a_bounded_queue_gets_back_only_the_tasks_that_it_has_room_for(session, rabbit):
+    queue = Queue("short", queue_arguments={"x-max-length": 2})
+    queue(rabbit).declare()
+    session.store([waiter(each, queue="short") for each in ("t1", "t2", "t3")])
+    line = LINE._replace(queue="short")
+    assert session.give_back(line, queue) == 2
+    with pytest.raises(NotParked, match="the queue short is full"):
+        session.give_back(line, queue)
+    assert (rabbit.take_bodies("short"), session.lines(ONE, None)) == (["t1", "t2"], {line: 1})
 
 
 def test_a_queue_that_keeps_refusing_its_tasks_is_given_up(session, rabbit):
-    session.store([waiter()])
-    rabbit.full.add("mail")
-    with pytest.raises(NotParked, match="refused a message for the queue mail"):
-        list(unserved.emptying(session, LINE, Queue("mail")))
-    assert rabbit.bodies(LINE.name) == ["t1"]
+    rabbit.declare("full", {"x-max-length": 0, **REJECTS})
+    session.store([waiter(queue="full")])
+    line = LINE._replace(queue="full")
+    with pytest.raises(NotParked, match="refused a message for the queue full"):
+        list(unserved.emptying(session, line, Queue("full")))
+    assert eventually(lambda: rabbit.take_bodies(line.name)) == ["t1"]
 
 
-def test_only_lines_without_a_server_are_given_back(session, rabbit):
+@imitated
+def test_only_lines_without_a_server_are_given_back(session, rabbit, rabbitmq, connect):
     session.store([waiter("t1"), waiter("t2", queue="sms")])
     session.serve([(ONE.name, "sms")])
-    moved = unserved.give_back(Connection(rabbit), ONE, ["sms", "mail"], inf)
+    rabbitmq.asked.clear()
+    moved = unserved.give_back(connect(), ONE, ["sms", "mail"], inf)
     assert moved == {"mail": 1, "sms": 0}
-    assert rabbit.bodies("mail") == ["t1"]
-    assert "sms" not in rabbit.declared
+    assert rabbit.take_bodies("mail") == ["t1"]
+    assert "sms" not in rabbitmq.names_in("queue_declare")
 
 
-def test_nothing_more_is_given_back_after_the_time_is_over(session, rabbit):
+def test_nothing_more_is_given_back_after_the_time_is_over(session, connect):
     session.store([waiter("t1"), waiter("t2", queue="sms")])
-    assert unserved.give_back(Connection(rabbit), ONE, ["mail", "sms"], 0) == {"mail": 1, "sms": 0}
+    assert unserved.give_back(connect(), ONE, ["mail", "sms"], 0) == {"mail": 1, "sms": 0}

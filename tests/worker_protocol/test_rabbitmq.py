@@ -1,34 +1,34 @@
 """What Cyme reads from the refusals of RabbitMQ, and the documents of rules there."""
 
+from contextlib import nullcontext
 from types import SimpleNamespace
 
 import pytest
-from amqp import Message
+from amqp import Channel
 from amqp.exceptions import NotFound, PreconditionFailed
+from kombu import Exchange
 
-from cyme.worker_protocol import rabbitmq
+from cyme.worker_protocol.rabbitmq import differences, is_quorum, version_of
 from cyme.worker_protocol.stored_rules.store import NOTIFICATIONS, store_on
-from tests.doubles import stub
-from tests.worker_protocol.rabbit import Channel, Connection
+from tests.adapters.client import imitated
+from tests.adapters.rabbitmq import QUORUM
+from tests.doubles import double
 
 LENGTH = "inequivalent arg 'x-max-length' but current is the value '5' of type 'long'"
 TEXT = "inequivalent arg 'x-dead-letter-exchange' but current is the value '5' of type 'longstr'"
-QUORUM = "inequivalent arg 'x-queue-type' but current is the value 'quorum' of type 'longstr'"
 
 
-def refusing(rabbit, *texts):
+def refusing(*texts):
     """Return a connection that refuses its next declarations."""
-    connection = Connection(rabbit)
-    channel = connection.channel()
-    stub(channel, "queue_declare", side_effect=[*map(PreconditionFailed, texts), None])
-    stub(connection, "channel", return_value=channel)
-    return connection
+    channel = double(Channel)
+    channel.queue_declare.side_effect = [*map(PreconditionFailed, texts), None]
+    return SimpleNamespace(channel=lambda: nullcontext(channel))
 
 
 @pytest.mark.parametrize(("product", "version"), [("RabbitMQ", (4, 2)), ("LavinMQ", ())])
 def test_only_rabbitmq_has_a_version(product, version):
     properties = {"product": product, "version": "4.2.1"}
-    assert rabbitmq.version_of(SimpleNamespace(server_properties=properties)) == version
+    assert version_of(SimpleNamespace(server_properties=properties)) == version
 
 
 @pytest.mark.parametrize(
@@ -39,52 +39,56 @@ def test_only_rabbitmq_has_a_version(product, version):
         ([LENGTH] * 5, [("x-max-length", 5)] * 2),
     ],
 )
-def test_refusals_are_read_until_one_teaches_nothing(rabbit, texts, found):
-    assert list(rabbitmq.differences(refusing(rabbit, *texts), "mail")) == found
+def test_refusals_are_read_until_one_teaches_nothing(texts, found):
+    assert list(differences(refusing(*texts), "mail")) == found
 
 
 def test_a_quorum_queue_is_recognised_behind_other_differences(rabbit):
-    assert rabbitmq.is_quorum(refusing(rabbit, LENGTH, QUORUM), "mail")
+    rabbit.declare("short", {"x-max-length": 5, **QUORUM})
+    assert (is_quorum(rabbit, "short"), is_quorum(rabbit, "mail")) == (True, False)
 
 
 @pytest.fixture
-def store(rabbit):
-    return store_on(Connection(rabbit))
+def store(connect):
+    return store_on(connect())
 
 
 def test_a_snapshot_is_stored_and_announced(store, rabbit):
-    rabbit.bindings[NOTIFICATIONS] = "mail"
+    rabbit.declare("mail", exchange=Exchange(NOTIFICATIONS, "fanout"))
     assert not store.exists("rules")
     store.replace("rules", [], b"snapshot")
     assert list(store.read("rules").values()) == [b"snapshot"]
-    assert len(rabbit.queues["mail"]) == 1
+    assert rabbit.length("mail") == 1
 
 
-def test_a_document_on_a_node_that_is_down_is_not_taken_for_missing(store, monkeypatch):
-    def declare(*_, **__):
-        raise NotFound("home node of queue 'rules' is down or inaccessible")
-
-    monkeypatch.setattr(Channel, "queue_declare", declare)
+@imitated
+def test_a_document_on_a_node_that_is_down_is_not_taken_for_missing(store, rabbitmq):
+    rabbitmq.queue("rules", is_down=True)
     with pytest.raises(NotFound):
         store.exists("rules")
 
 
-def test_a_read_that_meets_another_reader_is_repeated(store, rabbit, monkeypatch):
-    def consume(channel, name, real=Channel.basic_consume, **options):
-        if not rivals:
-            rivals.append(Connection(rabbit).channel())
-            real(rivals[0], name, callback=lambda _: None)
-            stub(channel, "close", side_effect=lambda: [*map(Channel.close, (channel, *rivals))])
-        return real(channel, name, **options)
+@imitated
+def test_a_read_that_meets_another_reader_is_repeated(store, rabbit, rabbitmq):
+    def let_rival_read_first(name):
+        del rabbitmq.before["basic_consume"]
+        rival.basic_consume(name, callback=lambda _: None)
+        rabbitmq.before["channel_close"] = let_rival_end
 
-    rivals = []
-    rabbit.queues["rules"] = []
-    rabbit.add("", "rules", Message(b"snapshot", message_id="s1"))
-    monkeypatch.setattr(Channel, "basic_consume", consume)
-    assert store.read("rules") == {"s1": b"snapshot"}
+    def let_rival_end(_reason):
+        del rabbitmq.before["channel_close"]
+        rival.close()
+
+    rival = rabbit.channel()
+    store.replace("rules", [], b"snapshot")
+    rabbitmq.before["basic_consume"] = let_rival_read_first
+    assert list(store.read("rules").values()) == [b"snapshot"]
+    assert rabbitmq.names_in("basic_consume") == ["rules"] * 3
 
 
-def test_a_waiting_subscriber_keeps_its_connection_alive(rabbit):
-    connection = Connection(rabbit)
-    store_on(connection).wait(60, iter([False, True]).__next__)
-    assert connection.heartbeats == 1
+@imitated
+def test_a_waiting_subscriber_can_be_interrupted_and_checks_the_heartbeats(store, rabbitmq):
+    rabbitmq.has_heartbeats = False
+    store.wait(60, lambda: True)
+    with pytest.raises(ConnectionError, match="heartbeats"):
+        store.wait(60, lambda: False)

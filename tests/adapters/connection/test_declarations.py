@@ -12,28 +12,17 @@ from tests.adapters.rabbitmq import QUORUM, RABBITMQ, Refusal
 ORDERS = Queue("orders", Exchange("orders"), "orders")
 
 
-def test_a_missing_queue_differs_in_nothing_and_is_not_created(rabbitmq, connected):
-    compare(ORDERS, connected(RABBITMQ))
-    assert (rabbitmq.queues, list(rabbitmq.exchanges)) == ({}, [""])
-
-
 def test_a_broker_that_compares_no_declarations_is_not_asked(connected):
     connection = connected(Broker("memory://"))
     compare(ORDERS, connection)
     assert "orders" not in connection.transport.state.exchanges
 
 
-def test_a_queue_with_other_arguments_is_refused(rabbitmq, connected):
-    rabbitmq.queue("orders", {"x-max-priority": 9})
-    with pytest.raises(BrokerRefused, match=r"queue 'orders'.*x-max-priority"):
-        compare(ORDERS, connected(RABBITMQ))
-
-
-def test_only_a_declaration_without_arguments_fits_a_quorum_queue(rabbitmq, connected):
-    rabbitmq.queue("orders", QUORUM)
-    compare(ORDERS, connected(RABBITMQ))
-    with pytest.raises(BrokerRefused, match="x-queue-type"):
-        compare(Queue("orders", queue_arguments={"x-max-length": 5}), connected(RABBITMQ))
+def test_only_a_declaration_without_arguments_fits_a_quorum_queue(any_rabbitmq):
+    any_rabbitmq.declare("orders", QUORUM)
+    compare(ORDERS, any_rabbitmq)
+    with pytest.raises(BrokerRefused, match="inequivalent arg 'x-max-length'"):
+        compare(Queue("orders", queue_arguments={"x-max-length": 5}), any_rabbitmq)
 
 
 def test_a_queue_whose_node_is_down_is_not_refused_for_good(rabbitmq, connected):

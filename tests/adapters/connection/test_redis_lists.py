@@ -12,6 +12,7 @@ from cyme.brokers.connection.redis_channels import ListReader
 from cyme.brokers.connection.redis_lists import MESSAGE_BYTES_MAX, filled_lists, oldest_messages
 from cyme.brokers.connection.redis_routes import lists_for
 from cyme.models.records import Broker
+from tests.adapters.client import REAL_REDIS
 from tests.adapters.redis import REDIS, Error
 
 
@@ -81,11 +82,19 @@ def test_only_lists_with_messages_are_reported_and_few_keys_are_checked_once(red
     assert redis.arguments_of("EXISTS") == [("a", "b")]
 
 
-@pytest.mark.parametrize("forbidden", [set(), {"EVAL"}])
-def test_the_oldest_message_is_read_with_or_without_scripts(redis, client, forbidden):
+@pytest.mark.parametrize(
+    ("any_redis", "forbidden"),
+    [
+        ("redis", set()),
+        ("redis", {"EVAL"}),
+        pytest.param("real_redis", set(), marks=REAL_REDIS.marks),
+    ],
+    indirect=["any_redis"],
+)
+def test_the_oldest_message_is_read_with_or_without_scripts(redis, any_redis, forbidden):
     redis.forbidden = forbidden
-    redis.keys |= {"q": ["new", "old"], "large": ["x" * (MESSAGE_BYTES_MAX + 1)], "text": "x"}
-    oldest = oldest_messages(client, ["q", "large", "text", "empty"])
+    any_redis.store({"q": ["new", "old"], "large": ["x" * (MESSAGE_BYTES_MAX + 1)], "text": "x"})
+    oldest = oldest_messages(any_redis.default_channel.client, ["q", "large", "text", "empty"])
     assert oldest == {"q": b"old", "large": b""}
 
 
@@ -96,8 +105,9 @@ def test_a_large_message_stays_on_a_server_that_runs_scripts(redis, client):
 
 
 @pytest.mark.parametrize(("kind", "lists"), [("direct", ["orders"]), ("headers", [])])
-def test_a_message_goes_to_the_bound_queues_that_have_a_name(redis, channel, kind, lists):
-    redis.keys["_kombu.binding.shop"] = {"pay\x06\x16\x06\x16orders", "pay\x06\x16\x06\x16"}
+def test_a_message_goes_to_the_bound_queues_that_have_a_name(any_redis, kind, lists):
+    any_redis.store({"_kombu.binding.shop": {"pay\x06\x16\x06\x16orders", "pay\x06\x16\x06\x16"}})
+    channel = any_redis.default_channel
     assert list(lists_for(channel, {"properties": {}}, "shop", "pay", kind)) == lists
 
 

@@ -4,11 +4,13 @@ import gc
 import weakref
 
 import pytest
+from kombu import Exchange
 
 from cyme.brokers.connection.latency import latency_of
 from cyme.brokers.connection.serializers import by_stock_serializer, written
 from cyme.brokers.control.batches import Batches
 from cyme.brokers.control.control import CeleryControl
+from cyme.brokers.control.inspection import CeleryInspections
 from cyme.brokers.control.load import CeleryLoadProbe
 from cyme.brokers.control.mailbox import Mailbox, PendingCommand, ReplyNames
 from cyme.brokers.interfaces import MISSING, QueueProbe, QueueStatus
@@ -20,9 +22,10 @@ from cyme.errors import (
     NotSupported,
     still_loading,
 )
-from cyme.models.records import Broker, BrokerOptions, Queue, Stamp
+from cyme.models.records import Broker, BrokerOptions
 from tests.adapters.rabbitmq import RABBITMQ
 from tests.adapters.redis import REDIS
+from tests.brokers.tasks.ground import queue
 from tests.doubles import double
 
 T = 60.0
@@ -79,8 +82,8 @@ def test_a_question_has_the_exchange_and_the_format_of_the_application(rabbitmq,
 
 def test_answers_come_by_the_name_of_a_queue_that_has_no_binding(rabbitmq, workers, control):
     control.ask(["w1"], "ping", {}, timeout_s=1)
-    [queue] = rabbitmq.queues
-    assert workers.questions[0]["reply_to"] == {"exchange": "", "routing_key": queue}
+    [name] = rabbitmq.queues
+    assert workers.questions[0]["reply_to"] == {"exchange": "", "routing_key": name}
     assert rabbitmq.bindings == set()
 
 
@@ -108,11 +111,10 @@ def test_a_broker_that_does_not_return_the_echo_is_unavailable_and_left(rabbitmq
     assert rabbitmq.connections == []
 
 
-def test_calls_share_one_connection_until_it_fails(rabbitmq, control):
-    for _ in range(2):
-        control.poll([], with_limits=False, timeout_s=T)
-    assert rabbitmq.attempts == 1
-    rabbitmq.cut()
+def test_calls_share_one_connection_until_it_fails(way, control_of):
+    control = control_of(Broker(way.url))
+    control.poll([], with_limits=False, timeout_s=T)
+    way.cut()
     with pytest.raises(BrokerUnavailable):
         control.poll([], with_limits=False, timeout_s=T)
     assert control.poll([], with_limits=False, timeout_s=T) == {}
@@ -125,9 +127,12 @@ def test_questions_about_the_connection_open_none(rabbitmq, control):
     assert rabbitmq.attempts == 0
 
 
-def test_the_server_is_named_once_the_connection_is_open(control):
+def test_a_lasting_connection_and_a_new_one_name_the_same_server(redis, any_broker, control_of):
+    redis.info = {"run_id": "r1"}
+    control = control_of(any_broker.broker)
     control.poll([], with_limits=False, timeout_s=T)
-    assert control.server(timeout_s=T) == "c1"
+    inspection = CeleryInspections("b1").inspect(any_broker.broker, [], timeout_s=T)
+    assert control.server(timeout_s=T) == inspection.server != ""
 
 
 def test_a_command_is_not_sent_while_its_serializer_loads(rabbitmq, control_of):
@@ -198,12 +203,26 @@ def test_fewer_than_two_questions_make_no_batch(count):
     assert [each.also for each in commands] == [None] * count
 
 
+@pytest.mark.parametrize(
+    "declared", [{}, {"exchange": "new"}, {"exchange": "new", "options": {"queue_durable": False}}]
+)
+def test_a_queue_that_exists_with_other_arguments_is_refused(any_rabbitmq, control_of, declared):
+    any_rabbitmq.declare("orders", {"x-max-priority": 9}, exchange=Exchange("orders", "topic"))
+    with pytest.raises(BrokerRefused, match=r"queue 'orders'.*inequivalent arg.*Change its"):
+        control_of(any_rabbitmq.broker).check_queue(queue("orders", **declared), timeout_s=T)
+    assert not any_rabbitmq.has_exchange("new")
+
+
+def test_a_missing_queue_with_a_name_alone_is_left_to_its_worker(any_rabbitmq, control_of):
+    control_of(any_rabbitmq.broker).check_queue(queue("orders"), timeout_s=T)
+    assert (any_rabbitmq.length("orders"), any_rabbitmq.has_exchange("orders")) == (None, False)
+
+
 def test_a_queue_that_has_passed_at_a_distant_broker_is_not_tried_again(rabbitmq, control, clock):
     with latency_of(RABBITMQ).measuring():
         clock.advance(0.1)
-    queue = Queue(app="shop", name="orders", stamp=Stamp(1, 0, "b1"))
     for _ in range(2):
-        control.check_queue(queue, timeout_s=T)
+        control.check_queue(queue("orders"), timeout_s=T)
     assert rabbitmq.names_in("queue_declare") == ["orders"]
 
 

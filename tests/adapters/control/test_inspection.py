@@ -18,6 +18,7 @@ from cyme.worker_protocol.handles import HIDES_KEY
 from tests.adapters.rabbitmq import RABBITMQ
 from tests.adapters.redis import REDIS, Error, Scores, envelope
 from tests.adapters.relay import RELAYED_REDIS, SQS
+from tests.waiting import eventually
 
 T = 60.0
 
@@ -43,18 +44,19 @@ def test_reserved_tasks_are_asked_for_alone(workers, inspections):
     assert (answers["w1"].reserved, len(workers.questions)) == (1, 1)
 
 
-def test_a_large_unacknowledged_message_is_not_read(redis, inspections):
+def test_a_large_unacknowledged_message_is_not_read(any_redis, inspections):
     messages = {"small": envelope("small"), "large": envelope("large", argsrepr="x" * 70_000)}
-    redis.keys["unacked"] = {tag: f'[{each}, "", "orders"]' for tag, each in messages.items()}
-    redis.keys["unacked_index"] = Scores(small=1.0, large=2.0, gone=3.0)
-    taken = inspections.inspect(REDIS, [], timeout_s=T).unacknowledged
+    records = {tag: f'[{each}, "", "orders"]' for tag, each in messages.items()}
+    any_redis.store({"unacked": records, "unacked_index": Scores(small=1.0, large=2.0, gone=3.0)})
+    taken = inspections.inspect(any_redis.broker, [], timeout_s=T).unacknowledged
     assert [(each.uuid, each.queue) for each in taken] == [("small", "orders")]
 
 
-@pytest.mark.parametrize("broker", [RABBITMQ, REDIS], ids=["rabbitmq", "redis"])
-def test_only_the_signs_that_were_left_are_found(inspections, broker):
-    inspections.swap_signs(broker, ["b2"], [], timeout_s=T)
-    assert inspections.swap_signs(broker, ["b1"], ["b2", "b3"], timeout_s=T) == ["b2"]
+def test_only_the_signs_that_another_branch_has_left_are_found(any_broker, inspections):
+    broker = any_broker.broker
+    assert CeleryInspections("b2").swap_signs(broker, ["b2"], ["b3"], timeout_s=T) == []
+    found = eventually(lambda: inspections.swap_signs(broker, ["b1"], ["b3", "b2"], timeout_s=T))
+    assert found == ["b2"]
 
 
 # --- stored results -----------------------------------------------------------------------------

@@ -1,6 +1,7 @@
 """Surveys leave out what workers and brokers refuse, and ask a broker only what it can show."""
 
 import pytest
+from kombu import Connection, Exchange, Queue
 
 from cyme.brokers.control.listening import connected_branches, listening
 from cyme.brokers.control.surveys import CelerySurveys
@@ -97,14 +98,18 @@ def test_other_mailboxes_are_found_in_one_scan_without_those_for_replies(redis, 
     assert len(redis.arguments_of("SCAN")) == 1
 
 
-def test_the_named_queues_are_the_lasting_ones_under_the_own_prefix(redis, surveys):
-    redis.keys |= {
-        "shop:_kombu.binding.orders": binding("orders") | binding("w1.dq2") | binding("bcast.1"),
-        "shop:_kombu.binding.celeryev": binding("monitor"),
-        "shop:_kombu.binding.celery.pidbox": binding("mailbox"),
-        "blog:_kombu.binding.posts": binding("posts"),
-    }
-    assert surveys.named_queues(redis_with(global_keyprefix="shop:")) == {"celery", "orders"}
+@pytest.mark.parametrize("options", [{}, {"global_keyprefix": "shop[1]:", "sep": ":"}])
+def test_the_named_queues_are_the_lasting_ones_under_the_own_prefix(any_redis, surveys, options):
+    passing = {"w1.dq2": "C.dq2", "bcast.1": "shop", "monitor": "celeryev", "w1": "celery.pidbox"}
+    for queue, its_options in (("orders", options), ("posts", {"global_keyprefix": "blog:"})):
+        with Connection(any_redis.broker.url, transport_options=its_options) as connection:
+            for name, exchange in {queue: "shop", **passing}.items():
+                Queue(name, Exchange(exchange), "key")(connection).declare()
+    assert surveys.named_queues(redis_with(any_redis.broker, **options)) == {"celery", "orders"}
+
+
+def test_the_named_queues_are_found_in_one_scan(redis, surveys):
+    surveys.named_queues(REDIS)
     assert len(redis.arguments_of("SCAN")) == 1
 
 
@@ -144,11 +149,12 @@ def test_on_redis_the_subscribers_beyond_the_answering_workers_are_silent_ones(r
     assert surveys.connected(REDIS, ["w1", "w2"], others=2) == {"w1"}
 
 
-def test_on_rabbitmq_a_worker_is_connected_if_its_mailbox_is_in_use(rabbitmq, surveys):
-    rabbitmq.queue("w1.celery.pidbox", workers=1)
-    rabbitmq.queue("w2.celery.pidbox", owner="its worker")
-    rabbitmq.queue("w3.celery.pidbox")
-    assert surveys.connected(RABBITMQ, ["w1", "w2", "w3", "w4"], others=0) == {"w1", "w2"}
+def test_on_rabbitmq_a_worker_is_connected_if_its_mailbox_is_in_use(any_rabbitmq, surveys):
+    for node in ("w1", "w2", "w3"):
+        any_rabbitmq.declare(f"{node}.celery.pidbox", exclusive=node == "w2")
+    any_rabbitmq.default_channel.basic_consume("w1.celery.pidbox")
+    nodes = ["w1", "w2", "w3", "w4"]
+    assert surveys.connected(any_rabbitmq.broker, nodes, others=0) == {"w1", "w2"}
 
 
 def test_a_user_who_may_not_ask_takes_no_worker_for_gone(rabbitmq, surveys):

@@ -195,17 +195,23 @@ def test_a_directory_that_others_may_read_is_made_private(broker, files):
 
 
 def test_a_link_in_place_of_the_directory_is_refused(broker, files, tmp_path):
-    (tmp_path / "elsewhere").mkdir()
-    files.path.symlink_to(tmp_path / "elsewhere")
-    with pytest.raises(EmbeddedBrokerFailed, match="symbolic link"):
-        broker.reserve(T)
+    elsewhere = tmp_path / "elsewhere"
+    elsewhere.mkdir()
+    elsewhere.chmod(0o755)
+    files.path.symlink_to(elsewhere)
+    for call in (broker.reserve, broker.ensure):
+        with pytest.raises(EmbeddedBrokerFailed, match="a symbolic link"):
+            call(T)
+    assert elsewhere.stat().st_mode & 0o777 == 0o755
 
 
-def test_the_directory_of_another_user_is_refused(broker, monkeypatch):
-    other = os.geteuid() + 1
-    monkeypatch.setattr(os, "geteuid", lambda: other)
-    with pytest.raises(EmbeddedBrokerFailed, match="it belongs to uid"):
-        broker.reserve(T)
+def test_the_directory_of_another_user_is_refused(broker, files, monkeypatch):
+    owner = os.geteuid()
+    monkeypatch.setattr(os, "geteuid", lambda: owner + 1)
+    for call in (broker.reserve, broker.ensure):
+        with pytest.raises(EmbeddedBrokerFailed, match=f"it belongs to uid {owner}"):
+            call(T)
+    assert list(files.path.iterdir()) == []
 
 
 def test_a_port_in_use_is_not_chosen(monkeypatch, tmp_path):

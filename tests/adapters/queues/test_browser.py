@@ -3,16 +3,19 @@
 import json
 
 import pytest
+from celery import Celery
+from kombu import Exchange
 
-from cyme.brokers.queues import amqp_pass
+from cyme.brokers.queues import amqp_pass, browser, redis_pass
 from cyme.brokers.queues.amqp_pass import DELAY_LEVELS, DELAY_QUEUES
 from cyme.brokers.queues.browser import KombuBrowser
 from cyme.brokers.queues.copies import KEYS_HEADER
 from cyme.brokers.queues.messages import PAGE, task_in
 from cyme.errors import BrokerUnavailable, NotSupported
-from tests.adapters.rabbitmq import QUORUM, RABBITMQ, Refusal, Stored
+from tests.adapters.rabbitmq import QUORUM, RABBITMQ, Refusal
 from tests.adapters.redis import REDIS, envelope
 from tests.adapters.relay import SQS
+from tests.waiting import eventually
 
 T = 600.0
 BROWSER = KombuBrowser("b1")
@@ -20,17 +23,23 @@ BROWSER = KombuBrowser("b1")
 
 def browse(broker=RABBITMQ, *, may_take=True, timeout_s=T):
     """Return the ids in the queue "orders", and the pass that has read them."""
-    with BROWSER.browse(broker, ["orders"], may_take=may_take, timeout_s=timeout_s) as tasks:
+    queues = ["orders", "missing"]
+    with BROWSER.browse(broker, queues, may_take=may_take, timeout_s=timeout_s) as tasks:
         return [each.uuid for each in tasks], tasks
 
 
-def peek(count, *queues):
-    peeked = BROWSER.peek(RABBITMQ, queues or ["orders"], count, timeout_s=T)
-    return {it: [each.uuid for each in tasks] for it, tasks in peeked.tasks.items()}
+def peek(broker, count):
+    return BROWSER.peek(broker, ["orders", "missing"], count, timeout_s=T)
 
 
-def deliveries_in(queue):
-    return [each.deliveries for each in queue.messages]
+def take_marks(client, queue="orders"):
+    """Empty a queue, and return for each of its tasks whether it is marked as redelivered."""
+    return [(each.headers["id"], each.delivery_info["redelivered"]) for each in client.take(queue)]
+
+
+def set_page(monkeypatch, size):
+    for module in (browser, amqp_pass, redis_pass):
+        monkeypatch.setattr(module, "PAGE", size)
 
 
 def test_a_relayed_broker_cannot_be_browsed():
@@ -38,33 +47,73 @@ def test_a_relayed_broker_cannot_be_browsed():
         browse(SQS)
 
 
-def test_a_classic_queue_gets_its_messages_back_in_their_order(rabbitmq):
-    queue = rabbitmq.queue("orders").add_tasks("a", "b", "c")
-    ids, tasks = browse()
-    assert (ids, tasks.unread, queue.ids()) == (["a", "b", "c"], {}, ["a", "b", "c"])
+def test_all_tasks_are_read_in_their_order_and_stay(any_broker, monkeypatch):
+    monkeypatch.setattr(amqp_pass, "WINDOW", 3)
+    set_page(monkeypatch, 2)
+    ids = list("abcdefg")
+    for uuid, protocol in zip(ids, [2] * 6 + [1], strict=True):
+        app = Celery(set_as_current=False, task_protocol=protocol)
+        app.send_task("mail", task_id=uuid, group_id="g", queue="orders", connection=any_broker)
+    with BROWSER.browse(any_broker.broker, ["orders"], may_take=True, timeout_s=T) as tasks:
+        read = list(tasks)
+    assert ([each.uuid for each in read], tasks.unread) == (ids, {})
+    assert {(each.name, each.queue) for each in read} == {("mail", "orders")}
+    assert [each.groups for each in read[:6]] == [("g",)] * 6
+    assert [each.properties["correlation_id"] for each in any_broker.take("orders")] == ids
 
 
-def test_a_pass_that_may_not_take_counts_the_messages(rabbitmq):
-    queue = rabbitmq.queue("orders").add_tasks("a", "b")
-    ids, tasks = browse(may_take=False)
-    assert (ids, tasks.unread, deliveries_in(queue)) == ([], {"orders": 2}, [0, 0])
+def test_the_tasks_that_a_pass_has_no_time_for_are_counted(any_broker):
+    any_broker.declare("orders")
+    any_broker.add_tasks("orders", "a", "b")
+    ids, tasks = browse(any_broker.broker, timeout_s=0)
+    assert (ids, tasks.unread) == ([], {"orders": 2})
+
+
+def test_a_pass_that_may_not_take_counts_the_messages(any_rabbitmq):
+    any_rabbitmq.declare("orders")
+    any_rabbitmq.add_tasks("orders", "a", "b")
+    ids, tasks = browse(any_rabbitmq.broker, may_take=False)
+    assert (ids, tasks.unread) == ([], {"orders": 2})
+    assert take_marks(any_rabbitmq) == [("a", False), ("b", False)]
 
 
 @pytest.mark.parametrize(
-    ("arguments", "details", "harm"),
+    ("arguments", "flags", "harm"),
     [
-        ({"x-queue-type": "stream"}, {}, "A stream does not show"),
-        ({"x-queue-type": "mqtt"}, {}, "does not report the queue's type"),
         ({}, {"auto_delete": True}, "would delete an auto-delete queue"),
-        ({"x-message-ttl": 1_000}, {"workers": 1}, "so short an x-message-ttl"),
-        ({**QUORUM, "x-delivery-limit": 0}, {}, "With x-delivery-limit=0"),
+        ({**QUORUM, "x-delivery-limit": 0, "x-max-length": 9}, {}, "With x-delivery-limit=0"),
     ],
 )
-def test_a_queue_that_a_read_would_harm_is_not_touched(rabbitmq, arguments, details, harm):
-    queue = rabbitmq.queue("orders", arguments, **details).add_tasks("a")
+def test_a_queue_that_a_read_would_harm_is_not_touched(any_rabbitmq, arguments, flags, harm):
+    any_rabbitmq.declare("orders", arguments, **flags)
+    any_rabbitmq.add_tasks("orders", "a")
+    for may_take in (True, False):
+        ids, tasks = browse(any_rabbitmq.broker, may_take=may_take)
+        assert (ids, tasks.unread) == ([], {"orders": 1})
+        assert harm in tasks.unreadable["orders"]
+    assert take_marks(any_rabbitmq) == [("a", False)]
+
+
+def test_a_stream_is_not_read(any_rabbitmq):
+    any_rabbitmq.declare("orders", {"x-queue-type": "stream"})
+    any_rabbitmq.add_tasks("orders", "a")
+    ids, tasks = browse(any_rabbitmq.broker)
+    assert (ids, tasks.unread) == ([], {"orders": 1})
+    assert "A stream does not show" in tasks.unreadable["orders"]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "harm"),
+    [
+        ({"x-queue-type": "mqtt"}, "does not report the queue's type"),
+        ({"x-message-ttl": 1_000}, "so short an x-message-ttl"),
+    ],
+)
+def test_a_queue_of_unknown_type_or_with_short_lives_is_not_touched(rabbitmq, arguments, harm):
+    queue = rabbitmq.queue("orders", arguments, workers=1).add_tasks("a")
     ids, tasks = browse()
     assert harm in tasks.unreadable["orders"]
-    assert (ids, tasks.unread, deliveries_in(queue)) == ([], {"orders": 1}, [0])
+    assert (ids, tasks.unread, queue.messages[0].deliveries) == ([], {"orders": 1}, 0)
 
 
 def test_a_queue_whose_node_is_down_is_not_taken_for_empty(rabbitmq):
@@ -96,10 +145,24 @@ def test_delayed_tasks_in_a_quorum_queue_are_not_touched(rabbitmq):
 # --- quorum queues ------------------------------------------------------------------------------
 
 
-def test_the_messages_of_a_quorum_queue_are_replaced_by_copies_in_their_order(rabbitmq):
-    queue = rabbitmq.queue("orders", QUORUM).add_tasks("a", "b", "c")
-    assert browse()[0] == ["a", "b", "c"]
-    assert (queue.ids(), deliveries_in(queue)) == (["a", "b", "c"], [0, 0, 0])
+def test_the_messages_of_a_quorum_queue_are_replaced_by_copies_in_their_order(any_rabbitmq):
+    any_rabbitmq.declare("orders", QUORUM)
+    any_rabbitmq.add_tasks("orders", "a", "b", "c")
+    assert browse(any_rabbitmq.broker)[0] == ["a", "b", "c"]
+    assert take_marks(any_rabbitmq) == [("a", False), ("b", False), ("c", False)]
+
+
+@pytest.mark.xfail(
+    strict=True,
+    raises=BrokerUnavailable,
+    reason="py-amqp cannot encode the empty text that it has read",
+)
+def test_an_empty_binary_message_in_a_quorum_queue_is_copied_too(any_rabbitmq):
+    any_rabbitmq.declare("orders", QUORUM)
+    any_rabbitmq.add_tasks("orders", "a")
+    any_rabbitmq.add("orders", b"")
+    eventually(lambda: any_rabbitmq.length("orders") == 2)
+    assert browse(any_rabbitmq.broker)[0] == ["a"]
 
 
 def test_an_original_stays_if_the_queue_refuses_its_copy(rabbitmq):
@@ -118,13 +181,13 @@ def test_a_copy_keeps_the_keys_of_its_original_that_lead_to_no_other_queue(rabbi
     assert rabbitmq.published[-1].headers["BCC"] == ["shop.pay"]
 
 
-def test_a_copy_does_not_reach_the_other_queues_of_its_exchange(rabbitmq):
-    rabbitmq.exchanges["shop"] = "fanout"
-    queues = [rabbitmq.queue(name, QUORUM) for name in ("orders", "audit")]
-    rabbitmq.bindings = {(each.name, "shop", "") for each in queues}
-    rabbitmq.route(Stored(b"", {}, "shop"))
-    browse()
-    assert [deliveries_in(each) for each in queues] == [[0], [0]]
+def test_a_copy_reaches_no_other_queue_by_its_exchange_or_its_key(any_rabbitmq):
+    for name in ("orders", "audit"):
+        any_rabbitmq.declare(name, QUORUM, exchange=Exchange("shop", "fanout"))
+    any_rabbitmq.add("audit", exchange="shop", headers={"id": "a", "task": "mail"})
+    eventually(lambda: any_rabbitmq.length("orders"))
+    assert browse(any_rabbitmq.broker)[0] == ["a"]
+    assert take_marks(any_rabbitmq) == take_marks(any_rabbitmq, "audit") == [("a", False)]
 
 
 def test_a_user_who_may_not_publish_takes_nothing_from_a_quorum_queue(rabbitmq):
@@ -134,14 +197,16 @@ def test_a_user_who_may_not_publish_takes_nothing_from_a_quorum_queue(rabbitmq):
     queue = rabbitmq.queue("orders", QUORUM).add_tasks("a")
     rabbitmq.before["basic_publish"] = refuse
     assert "may not put copies" in browse()[1].unreadable["orders"]
-    assert deliveries_in(queue) == [0]
+    assert queue.messages[0].deliveries == 0
 
 
-def test_a_pass_takes_no_more_than_it_can_keep_for_copies(rabbitmq, monkeypatch):
+def test_a_pass_takes_no_more_than_it_can_keep_for_copies(any_rabbitmq, monkeypatch):
     monkeypatch.setattr(amqp_pass, "COPIED_BYTES_MAX", 7_000)
-    rabbitmq.queue("orders", QUORUM).add_tasks("a", "b", "c")
-    rabbitmq.queue("classic").add_tasks("d", "e", "f")
-    with BROWSER.browse(RABBITMQ, ["orders", "classic"], may_take=True, timeout_s=T) as tasks:
+    queues = {"orders": QUORUM, "classic": {}}
+    for name, arguments in queues.items():
+        any_rabbitmq.declare(name, arguments)
+        any_rabbitmq.add_tasks(name, "a", "b", "c")
+    with BROWSER.browse(any_rabbitmq.broker, list(queues), may_take=True, timeout_s=T) as tasks:
         assert len(list(tasks)) == 5
     assert tasks.unread == {"orders": 1}
 
@@ -155,26 +220,29 @@ def test_a_classic_queue_is_read_in_whole_windows(rabbitmq):
 # --- the first messages -------------------------------------------------------------------------
 
 
-def test_a_peek_delivers_only_the_first_messages_of_a_classic_queue(rabbitmq):
-    queue = rabbitmq.queue("orders").add_tasks("a", "b", "c")
-    assert (peek(2), deliveries_in(queue)) == ({"orders": ["a", "b"]}, [1, 1, 0])
+@pytest.mark.parametrize(("arguments", "is_marked"), [({}, True), (QUORUM, False)])
+def test_a_peek_shows_the_first_tasks_and_keeps_the_order(any_rabbitmq, arguments, is_marked):
+    any_rabbitmq.declare("orders", arguments)
+    for uuid in "abc":
+        any_rabbitmq.add("orders", headers={"id": uuid, "task": "mail", "argsrepr": f"({uuid},)"})
+    eventually(lambda: any_rabbitmq.length("orders") == 3)
+    tasks = peek(any_rabbitmq.broker, 2).tasks["orders"]
+    assert [(each.uuid, each.unmasked.args) for each in tasks] == [("a", "(a,)"), ("b", "(b,)")]
+    assert take_marks(any_rabbitmq) == [("a", is_marked), ("b", is_marked), ("c", False)]
 
 
-def test_a_peek_keeps_the_order_of_a_quorum_queue(rabbitmq):
-    queue = rabbitmq.queue("orders", QUORUM).add_tasks("a", "b", "c")
-    assert (peek(1), queue.ids()) == ({"orders": ["a"]}, ["a", "b", "c"])
-
-
-def test_a_long_quorum_queue_is_not_peeked_at(rabbitmq, monkeypatch):
+def test_a_long_quorum_queue_is_not_peeked_at(any_rabbitmq, monkeypatch):
     monkeypatch.setattr(amqp_pass, "WINDOW", 2)
-    rabbitmq.queue("orders", QUORUM).add_tasks("a", "b", "c")
-    peeked = BROWSER.peek(RABBITMQ, ["orders"], 1, timeout_s=T)
-    assert (peeked.tasks, "more than 2" in peeked.unreadable["orders"]) == ({}, True)
+    any_rabbitmq.declare("orders", QUORUM)
+    any_rabbitmq.add_tasks("orders", "a", "b", "c")
+    peeked = peek(any_rabbitmq.broker, 1)
+    assert peeked.tasks == {"missing": []}
+    assert "more than 2" in peeked.unreadable["orders"]
 
 
 def test_a_queue_that_withholds_its_messages_does_not_look_empty(rabbitmq):
     rabbitmq.queue("orders", withholds=True).add_tasks("a")
-    assert peek(1, "orders", "missing") == {"missing": []}
+    assert peek(RABBITMQ, 1).tasks == {"missing": []}
 
 
 # --- Redis --------------------------------------------------------------------------------------
@@ -184,12 +252,6 @@ def test_the_tasks_of_a_list_are_read_page_by_page_and_the_oldest_comes_first(re
     ids = [f"u{number}" for number in range(PAGE + 1)]
     redis.keys["orders"] = [envelope(each) for each in reversed(ids)]
     assert (browse(REDIS)[0], len(redis.arguments_of("LRANGE"))) == (ids, 2)
-
-
-def test_the_tasks_that_a_pass_has_no_time_for_are_counted(redis):
-    redis.keys["orders"] = [envelope("a"), envelope("b")]
-    ids, tasks = browse(REDIS, timeout_s=0)
-    assert (ids, tasks.unread) == ([], {"orders": 2})
 
 
 # --- foreign messages ---------------------------------------------------------------------------

@@ -90,7 +90,7 @@ def test_after_an_alarm_nothing_is_published_for_a_while(rabbitmq, lines, clock)
     rabbitmq.has_alarm = True
     lines.check(0)
     lines.check(1)
-    rabbitmq.has_alarm = False
+    rabbitmq.end_alarm()
     before = len(rabbitmq.published)
     lines.check(1)
     assert (len(rabbitmq.published), LINES_WITNESS in rabbitmq.exchanges) == (before, False)

@@ -12,7 +12,7 @@ from cyme.errors import BrokerUnavailable, DeadlineExceeded, NotSupported
 from cyme.models.tasks import KeptDetails
 from cyme.worker_protocol.failed_tasks import MESSAGES, MOMENTS, PRESENT_QUEUES, QUEUES
 from cyme.worker_protocol.local_channel import FAILED
-from tests.adapters.rabbitmq import RABBITMQ
+from tests.adapters.rabbitmq import RABBITMQ, REJECTS
 from tests.adapters.redis import REDIS, Scores
 from tests.adapters.relay import SQS
 
@@ -31,8 +31,8 @@ def copy(uuid, **changes):
     return json.dumps(about | changes).encode() + b"\n[[], {}, {}]"
 
 
-def send_all():
-    with failed_tasks(RABBITMQ, "test") as kept:
+def send_all(broker=RABBITMQ):
+    with failed_tasks(broker, "test") as kept:
         for task in list(kept):
             kept.send(task)
         kept.settle()
@@ -40,57 +40,68 @@ def send_all():
 
 
 def test_a_broker_without_copies_is_not_opened():
-    with pytest.raises(NotSupported, match="Retries of failed tasks"), failed_tasks(SQS, "test"):
+    with (
+        pytest.raises(NotSupported, match=r"Retries of failed tasks.*broker is Amazon SQS"),
+        failed_tasks(SQS, "test"),
+    ):
         pass
 
 
 # --- RabbitMQ -----------------------------------------------------------------------------------
 
 
-@pytest.fixture
-def copies(rabbitmq):
-    return rabbitmq.queue(PRESENT_QUEUES.first)
+def keep(client, *bodies):
+    client.declare(PRESENT_QUEUES.first)
+    for body in bodies:
+        client.add(PRESENT_QUEUES.first, body)
 
 
-def test_only_the_copies_that_the_broker_has_confirmed_are_no_longer_kept(rabbitmq, copies):
-    orders = rabbitmq.queue("orders", length_max=2, rejects_overflow=True)
-    for body in (copy("a"), b"a foreign message", copy("b"), copy("c")):
-        copies.add(body)
-    assert send_all() == ({"a", "b"}, {"c"})
-    assert orders.ids() == ["a", "b"]
-    assert [each.body for each in copies.messages] == [b"a foreign message", copy("c")]
+def test_a_queue_that_was_not_made_is_empty(any_rabbitmq):
+    assert send_all(any_rabbitmq.broker) == (set(), set())
 
 
-def test_a_short_queue_is_read_with_one_consumer(rabbitmq, copies):
+def test_only_the_copies_that_the_broker_has_confirmed_are_no_longer_kept(any_rabbitmq):
+    foreign = [b"a foreign message", b"", b"{}\nx", b"null\n"]
+    any_rabbitmq.declare("orders", {"x-max-length": 2, **REJECTS})
+    keep(any_rabbitmq, copy("a"), *foreign, copy("b"), copy("c"))
+    assert send_all(any_rabbitmq.broker) == ({"a", "b"}, {"c"})
+    assert any_rabbitmq.take_ids("orders") == ["a", "b"]
+    left = any_rabbitmq.take(PRESENT_QUEUES.first)
+    assert [each.body or b"" for each in left] == [*foreign, copy("c")]
+
+
+def test_a_short_queue_is_read_with_one_consumer(rabbitmq):
+    copies = rabbitmq.queue(PRESENT_QUEUES.first)
     send_all()
     assert rabbitmq.names_in("basic_consume") == [copies.name]
 
 
-def test_a_long_queue_is_read_window_by_window(copies, monkeypatch):
+def test_a_long_queue_is_read_window_by_window(any_rabbitmq, monkeypatch):
     monkeypatch.setattr(failed_tasks_amqp, "WINDOW", 2)
-    for uuid in "abcde":
-        copies.add(copy(uuid))
-    with failed_tasks(RABBITMQ, "test") as kept:
+    keep(any_rabbitmq, *map(copy, "abcde"))
+    with failed_tasks(any_rabbitmq.broker, "test") as kept:
         assert [each.id for each in kept] == list("abcde")
 
 
-def test_a_task_whose_exchange_is_gone_is_refused_alone(rabbitmq, copies):
-    rabbitmq.queue("orders")
-    copies.add(copy("a", exchange="gone"))
-    copies.add(copy("b"))
-    assert send_all() == ({"b"}, {"a"})
+@pytest.mark.parametrize("gone", ["exchange", "queue"])
+def test_a_task_whose_exchange_or_queue_is_gone_is_refused_alone_and_stays(any_rabbitmq, gone):
+    lost = copy("a", **{gone: "gone"})
+    any_rabbitmq.declare("orders")
+    keep(any_rabbitmq, lost, copy("b"))
+    assert send_all(any_rabbitmq.broker) == ({"b"}, {"a"})
+    assert [each.body for each in any_rabbitmq.take(PRESENT_QUEUES.first)] == [lost]
 
 
-def test_a_task_goes_to_the_queue_where_it_failed_without_its_senders_name(rabbitmq, copies):
-    mails = rabbitmq.queue("mails")
-    copies.add(copy("a", queue="mails", properties={"user_id": "shop", "app_id": "web"}))
-    send_all()
-    properties = mails.messages[0].properties
-    assert (properties.get("user_id"), properties["app_id"]) == (None, "web")
+def test_a_task_goes_to_the_queue_where_it_failed_without_its_senders_name(any_rabbitmq):
+    any_rabbitmq.declare("mails")
+    keep(any_rabbitmq, copy("a", queue="mails", properties={"user_id": "shop", "app_id": "web"}))
+    send_all(any_rabbitmq.broker)
+    [message] = any_rabbitmq.take("mails")
+    assert (message.properties.get("user_id"), message.properties["app_id"]) == (None, "web")
 
 
-def test_a_queue_whose_node_is_down_does_not_look_empty(copies):
-    copies.is_down = True
+def test_a_queue_whose_node_is_down_does_not_look_empty(rabbitmq):
+    rabbitmq.queue(PRESENT_QUEUES.first, is_down=True)
     with pytest.raises(BrokerUnavailable, match="down or inaccessible"):
         send_all()
 

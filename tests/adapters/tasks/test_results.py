@@ -20,14 +20,17 @@ from cyme.models.application import ApplicationSource
 from cyme.models.task_ids import CHANCE_BYTES, task_id
 from cyme.models.tasks import PENDING, SendOptions, WebhookRequest
 from cyme.worker_protocol.local_channel import RESULTS
+from tests.adapters.client import imitated
 from tests.adapters.rabbitmq import RABBITMQ
 from tests.adapters.redis import REDIS, Error, redis_with
 from tests.adapters.relay import SQS
+from tests.waiting import eventually
 
 T = 60.0
 OWN = task_id("b1", bytes(CHANCE_BYTES))
 SUCCESS = json.dumps({"status": "SUCCESS", "result": 3}).encode()
 SOURCE = ApplicationSource(celery_app="shop", python="python")
+REPLIES = replies.reply_queue_of("b1")
 
 
 @pytest.fixture
@@ -48,26 +51,24 @@ def outcome(gateway, broker=RABBITMQ, result_backend=None, uuid=OWN):
 
 
 @pytest.fixture
-def reply(rabbitmq, connected):
+def reply(any_rabbitmq):
     """Return a function that leaves a result in the branch's queue."""
-    declaration = replies.reply_queue_of("b1")
-    declaration(connected(RABBITMQ).default_channel).declare()
-    queue = rabbitmq.queues[declaration.name]
+    REPLIES(any_rabbitmq).declare()
 
-    def reply(uuid=OWN, content_type="application/json", **headers):
-        queue.add(
-            SUCCESS, correlation_id=uuid, content_type=content_type, application_headers=headers
-        )
-        return queue
+    def reply(uuid=OWN, **options):
+        any_rabbitmq.add(REPLIES.name, SUCCESS, correlation_id=uuid, **options)
 
     return reply
 
 
-def test_a_result_that_came_meanwhile_is_stored_and_leaves_the_broker(gateway, reply, kept):
-    queue = reply()
-    assert outcome(gateway).result == 3
+def test_only_the_results_of_the_own_tasks_are_stored_and_all_leave_the_broker(
+    any_rabbitmq, gateway, reply, kept
+):
+    for uuid in (task_id("b2", bytes(CHANCE_BYTES)), "nobody's", "x" * 200, None, OWN):
+        reply(uuid)
+    assert outcome(gateway, any_rabbitmq.broker).result == 3
     gateway.stop(T)
-    assert (kept, queue.messages) == ({OWN: SUCCESS}, [])
+    assert (kept, any_rabbitmq.take(REPLIES.name)) == ({OWN: SUCCESS}, [])
 
 
 def test_the_queue_of_replies_outlives_its_branch_for_a_day(rabbitmq, gateway):
@@ -77,6 +78,7 @@ def test_the_queue_of_replies_outlives_its_branch_for_a_day(rabbitmq, gateway):
     assert (queue.durable, queue.arguments["x-expires"]) == (True, 86_400_000)
 
 
+@imitated
 def test_a_result_is_collected_after_any_number_of_failures(rabbitmq, gateway, reply, monkeypatch):
     monkeypatch.setattr(replies, "RECONNECT_S_MIN", 0)
     reply()
@@ -85,31 +87,31 @@ def test_a_result_is_collected_after_any_number_of_failures(rabbitmq, gateway, r
     assert rabbitmq.attempts == 20
 
 
-def test_a_result_that_cannot_be_stored_stays_at_the_broker(gateway, reply, kept):
-    queue = reply()
+def test_a_result_stays_at_the_broker_until_it_is_stored(any_rabbitmq, gateway, reply, kept):
+    reply()
     kept.failure = StorageUnavailable("The disk is full.")
     with pytest.raises(BrokerUnavailable, match="The disk is full"):
-        outcome(gateway)
-    assert len(queue.messages) == 1
-
-
-def test_a_reply_to_the_task_of_another_branch_is_not_kept(gateway, reply, kept):
-    reply(task_id("b2", bytes(CHANCE_BYTES)))
-    assert (outcome(gateway), kept) == (PENDING, {})
+        outcome(gateway, any_rabbitmq.broker)
+    kept.failure = None
+    assert eventually(lambda: kept) == {OWN: SUCCESS}
 
 
 @pytest.mark.parametrize(
     ("details", "words"),
     [
         ({"content_type": "application/x-yaml"}, "is not stored as JSON"),
-        ({"compression": "application/x-gzip"}, "The result is refused"),
+        ({"headers": {"compression": "application/x-gzip"}}, "The result is refused"),
     ],
 )
-def test_a_reply_that_cannot_be_read_ends_its_task(gateway, reply, details, words):
+def test_a_reply_that_cannot_be_read_ends_its_task(
+    any_rabbitmq, gateway, reply, kept, details, words
+):
     reply(**details)
-    assert words in outcome(gateway).result["exc_message"]
+    assert words in outcome(gateway, any_rabbitmq.broker).result["exc_message"]
+    assert list(kept) == [OWN]
 
 
+@imitated
 def test_a_broker_without_heartbeats_is_left(rabbitmq, gateway, reply):
     reply()
     rabbitmq.has_heartbeats = False
@@ -134,9 +136,9 @@ def test_a_wait_at_a_broker_that_hangs_does_not_call_the_task_pending(rabbitmq, 
 # --- stores -------------------------------------------------------------------------------------
 
 
-def test_on_redis_a_result_lies_under_celerys_key_with_the_applications_prefix(redis, gateway):
-    broker = redis_with(global_keyprefix="shop:")
-    redis.keys[f"shop:celery-task-meta-{OWN}"] = SUCCESS.decode()
+def test_on_redis_a_result_lies_under_celerys_key_with_the_applications_prefix(any_redis, gateway):
+    broker = redis_with(any_redis.broker, global_keyprefix="shop:")
+    any_redis.store({f"shop:celery-task-meta-{OWN}": SUCCESS})
     assert outcome(gateway, broker).result == 3
     assert outcome(gateway, broker, uuid="unknown") == PENDING
 
@@ -150,9 +152,9 @@ def test_the_failure_of_a_store_is_logged_without_its_password(redis, gateway, c
     assert "hush-hush" not in caplog.text
 
 
-@pytest.mark.parametrize("backend", ["db+sqlite://", "cache+memory://"])
+@pytest.mark.parametrize("backend", ["db+sqlite://", "database://x", "cache+memory://"])
 def test_a_backend_that_pickles_is_not_read(gateway, backend):
-    with pytest.raises(NotSupported, match="can run code"):
+    with pytest.raises(NotSupported, match=r"can run code.*result_backend"):
         outcome(gateway, REDIS, backend)
 
 

@@ -11,7 +11,9 @@ from cyme.brokers.tasks.relayed_sender import RelayedSender
 from cyme.brokers.tasks.sender import CHECK_AFTER_IDLE_S, DELAYING, TaskSender
 from cyme.errors import BrokerRefused, BrokerUnavailable, FailureKind
 from cyme.models.prepared_tasks import PreparedTask
-from tests.adapters.rabbitmq import QUORUM, RABBITMQ
+from cyme.models.records import Broker
+from tests.adapters.client import Client, imitated
+from tests.adapters.rabbitmq import QUORUM, REJECTS
 from tests.adapters.relay import SQS
 
 T = 60.0
@@ -31,21 +33,25 @@ def task(uuid="u1", eta=None):
 
 
 @pytest.fixture
-def sender(rabbitmq, clock):
-    sender = TaskSender(RABBITMQ, "test", clock)
+def sender(any_rabbitmq, clock):
+    sender = TaskSender(any_rabbitmq.broker, "test", clock)
     yield sender
     sender.stop()
 
 
-def test_a_missing_queue_is_declared(rabbitmq, sender):
-    sender.send(task(), ORDERS, timeout_s=T)
-    assert rabbitmq.queues["orders"].ids() == ["u1"]
+def test_a_missing_queue_is_declared_also_after_its_deletion(any_rabbitmq, sender):
+    for uuid in ("u1", "u2"):
+        sender.send(task(uuid), ORDERS, timeout_s=T)
+        assert any_rabbitmq.take_ids("orders") == [uuid]
+        any_rabbitmq.default_channel.queue_delete("orders")
 
 
-def test_an_existing_queue_is_not_declared(rabbitmq, sender):
-    queue = rabbitmq.queue("orders", {"x-max-priority": 9})
-    sender.send(task(), ORDERS, timeout_s=T)
-    assert (queue.ids(), list(rabbitmq.exchanges)) == (["u1"], [""])
+@pytest.mark.parametrize("own", [ORDERS, Queue("orders", ORDERS.exchange, max_priority=3)])
+def test_an_existing_queue_is_not_declared(any_rabbitmq, sender, own):
+    any_rabbitmq.declare("orders", {"x-max-priority": 9})
+    sender.send(task(), own, timeout_s=T)
+    assert any_rabbitmq.take_ids("orders") == ["u1"]
+    assert not any_rabbitmq.has_exchange("orders")
 
 
 def test_a_task_that_reaches_no_queue_is_refused(sender):
@@ -53,12 +59,13 @@ def test_a_task_that_reaches_no_queue_is_refused(sender):
         sender.send(task(), timeout_s=T)
 
 
-def test_a_task_that_a_full_queue_rejects_is_refused(rabbitmq, sender):
-    rabbitmq.queue("orders", length_max=0, rejects_overflow=True)
+def test_a_task_that_a_full_queue_rejects_is_refused(any_rabbitmq, sender):
+    any_rabbitmq.declare("orders", {"x-max-length": 0, **REJECTS})
     with pytest.raises(BrokerRefused, match="the queue is full"):
         sender.send(task(), timeout_s=T)
 
 
+@imitated
 def test_a_new_connection_that_fails_is_not_tried_anew(rabbitmq, sender):
     rabbitmq.refusal = ConnectionRefusedError(111, "Connection refused")
     with pytest.raises(BrokerUnavailable, match="Connection refused"):
@@ -66,14 +73,19 @@ def test_a_new_connection_that_fails_is_not_tried_anew(rabbitmq, sender):
     assert rabbitmq.attempts == 2  # as for any single host
 
 
-def test_a_connection_that_has_died_in_a_pause_is_replaced(rabbitmq, sender, clock):
+def test_a_connection_that_has_died_in_a_pause_is_replaced(way, clock):
+    sender = TaskSender(Broker(way.url), "test", clock)
     sender.send(task("u1"), ORDERS, timeout_s=T)
-    rabbitmq.cut()
+    way.cut()
+    gevent.sleep(0.01)  # sockets of gevent are closed in the next turn
     clock.advance(2 * CHECK_AFTER_IDLE_S)
     sender.send(task("u2"), ORDERS, timeout_s=T)
-    assert rabbitmq.queues["orders"].ids() == ["u1", "u2"]
+    sender.stop()
+    with Client(way.url) as client:
+        assert client.take_ids("orders") == ["u1", "u2"]
 
 
+@imitated
 def test_a_task_whose_confirm_is_lost_is_not_sent_again(rabbitmq, sender):
     queue = rabbitmq.queue("orders")
     rabbitmq.on_publish[""] = lambda _message: rabbitmq.cut()
@@ -82,6 +94,7 @@ def test_a_task_whose_confirm_is_lost_is_not_sent_again(rabbitmq, sender):
     assert queue.ids() == ["u1"]
 
 
+@imitated
 def test_during_an_alarm_only_the_first_task_is_sent(rabbitmq, sender):
     queue = rabbitmq.queue("orders")
     rabbitmq.has_alarm = True
@@ -89,9 +102,11 @@ def test_during_an_alarm_only_the_first_task_is_sent(rabbitmq, sender):
         with pytest.raises(BrokerUnavailable, match=fate) as caught:
             sender.send(task(uuid), ORDERS, timeout_s=T)
         assert caught.value.kind is FailureKind.ALARM
+    rabbitmq.end_alarm()
     assert queue.ids() == ["u1"]
 
 
+@imitated
 def test_a_task_does_not_pass_an_earlier_one(rabbitmq, sender):
     has_begun = Event()
     rabbitmq.before["basic_publish"] = lambda _: has_begun.set() or Event().wait()
@@ -104,6 +119,7 @@ def test_a_task_does_not_pass_an_earlier_one(rabbitmq, sender):
         earlier.kill()
 
 
+@imitated
 @pytest.mark.parametrize(
     ("arguments", "kind", "delay_s", "exchange"),
     [

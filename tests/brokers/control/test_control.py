@@ -208,27 +208,6 @@ def test_refuses_what_would_take_a_worker_down(control, bad):
     ping(control)
 
 
-@pytest.mark.rabbitmq
-def test_refuses_a_queue_that_exists_with_other_arguments(rabbitmq_url, control_of):
-    control, name, fresh = control_of(rabbitmq_url), unique("q"), unique("x")
-    with kombu.Connection(rabbitmq_url) as connection:
-        theirs = kombu.Queue(name, kombu.Exchange(name, "topic"), "a", max_priority=3)
-        theirs(connection.channel()).declare()
-        for declared in (
-            {},
-            {"exchange": fresh},
-            {"exchange": fresh, "options": {"queue_durable": False}},
-        ):
-            with pytest.raises(BrokerRefused, match=r"PRECONDITION_FAILED.*Change its"):
-                control.check_queue(queue(name, **declared), timeout_s=5.0)
-        with pytest.raises(kombu.exceptions.ChannelError, match="NOT_FOUND"):
-            connection.channel().exchange_declare(fresh, "direct", passive=True)
-        # One that has a name alone is left to its worker.
-        control.check_queue(queue(fresh), timeout_s=5.0)
-        with pytest.raises(kombu.exceptions.ChannelError, match="NOT_FOUND"):
-            connection.channel().queue_declare(fresh, passive=True)
-
-
 def test_twenty_callers_at_once_all_get_their_answer(control, workers):
     calls = [
         gevent.spawn(control.poll, workers.nodes, with_limits=n % 2 == 0, timeout_s=10.0)
@@ -305,15 +284,6 @@ def test_what_connecting_takes_is_not_taken_from_the_answers(proxy, control_of):
     proxy.freeze()
     gevent.spawn_later(1.4, proxy.thaw)
     assert control.poll([NOBODY], with_limits=False, timeout_s=0.5) == {}
-
-
-def test_a_broken_connection_costs_one_call(proxy, control_of):
-    control = control_of(proxy.url, wait_s=0.2)
-    ping(control)
-    proxy.cut()
-    with pytest.raises(BrokerUnavailable):
-        ping(control)
-    ping(control)
 
 
 def test_hung_calls_leave_no_open_files(proxy, control_of):

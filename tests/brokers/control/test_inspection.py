@@ -2,16 +2,13 @@
 
 import os
 import time
-from contextlib import closing
 from unittest.mock import patch
 
 import kombu
 import pytest
 from celery import Celery
 
-from cyme.brokers.answers import answer_of
 from cyme.brokers.connection.serializers import Serialized, read
-from cyme.brokers.control.control import CeleryControl
 from cyme.brokers.control.inspection import CeleryInspections
 from cyme.brokers.control.mailbox import Mailbox
 from cyme.brokers.control.surveys import CelerySurveys
@@ -21,13 +18,9 @@ from cyme.interpreter.programs import Interpreter
 from cyme.models.inspection import (
     WATCH_SIGN,
     Holding,
-    OutboxReport,
-    OwnCount,
     StraySearch,
-    WorkerAnswer,
 )
 from cyme.models.records import Broker, BrokerOptions
-from cyme.worker_protocol.additions import DISABLED_KEY, MISSING_KEY
 from cyme.worker_protocol.sessions.identity import Identity, Session
 from cyme.worker_protocol.sessions.store import SessionStore
 from tests.launches import launch, unique
@@ -133,25 +126,6 @@ def strays(url, name, **search):
     return [(each.location, each.depth, each.task) for each in found if each.name == name]
 
 
-@pytest.mark.redis
-def test_tasks_are_found_in_other_databases_behind_other_prefixes_and_names(redis_url):
-    queue, own = unique("q"), int(redis_url.rpartition("/")[2])
-    message = '{"headers": {"task": "mail"}, "properties": {}}'
-    client = kombu.Connection(redis_url).default_channel.client
-    client.lpush(f"theirs_{queue}", message, message)
-    client.lpush(f"x{queue}", "a")  # a list of another program
-    assert strays(redis_url, queue, queues=(queue,)) == [
-        ("keys with the prefix 'theirs_'", 2, "mail")
-    ]
-    name = f"theirs_{queue}"
-    assert strays(redis_url, name) == [("", 2, "mail")]
-    assert strays(redis_url, name, known=frozenset({name})) == strays(redis_url, f"x{queue}") == []
-    other = f"{redis_url.rpartition('/')[0]}/{(own + 1) % 16}"
-    assert strays(other, name, queues=(name,)) == [
-        (f"database {own} of the same server", 2, "mail")
-    ]
-
-
 def is_attended(broker, queue):
     found = CeleryInspections("test").strays(broker, StraySearch(queues=(queue,)), timeout_s=5.0)
     [stray] = (each for each in found if each.name == queue and each.location)
@@ -194,20 +168,6 @@ def test_the_tasks_of_a_watch_on_another_virtual_host_are_attended(rabbitmq_url)
     assert (before, after) == (False, True)
 
 
-@pytest.mark.redis
-@pytest.mark.parametrize("options", [{}, {"global_keyprefix": "shop[1]:", "sep": ":"}])
-def test_redis_names_the_default_queue_and_the_bound_ones(tmp_path, options):
-    port = free_port()
-    url = f"redis://127.0.0.1:{port}/0"
-    with redis_server(tmp_path, port=port):
-        for queue, its_options in (("mails", options), ("theirs", {"global_keyprefix": "other:"})):
-            with kombu.Connection(url, transport_options=its_options) as connection:
-                for name, exchange in ((queue, "tasks"), ("x", "celeryev"), ("w@h.dq2", "C.dq2")):
-                    kombu.Queue(name, kombu.Exchange(exchange), "key")(connection).declare()
-        broker = Broker(url, BrokerOptions(transport=repr(options)))
-        assert CelerySurveys("test").named_queues(broker) == {"celery", "mails"}
-
-
 @pytest.mark.rabbitmq
 def test_rabbitmq_names_the_default_queue_if_it_exists(rabbitmq_url):
     with kombu.Connection(rabbitmq_url) as connection:
@@ -224,19 +184,6 @@ def test_a_task_on_its_way_to_a_worker_is_no_stray(redis_url):
     inbox = SessionStore(channel, channel.pool).keys_of(session.id).inbox(queue)
     channel.client.lpush(inbox, '{"headers": {"task": "mail"}, "properties": {}}')
     assert strays(redis_url, queue, queues=(queue,)) == strays(redis_url, inbox) == []
-
-
-@pytest.mark.redis
-@pytest.mark.parametrize(
-    ("suffix", "is_stray"), [(":3", True), ("\x06\x165", True), ("\x06\x163", False)]
-)
-def test_tasks_are_found_in_priority_lists_that_workers_do_not_read(redis_url, suffix, is_stray):
-    queue = unique("q")
-    client = kombu.Connection(redis_url).default_channel.client
-    client.lpush(queue + suffix, '{"headers": {"task": "mail"}, "properties": {}}')
-    found = strays(redis_url, queue, known=frozenset({queue}), queues=(queue,))
-    client.delete(queue + suffix)
-    assert found == [(f"the priority list {queue + suffix!r}", 1, "mail")] * is_stray
 
 
 def test_a_result_backend_that_asks_for_a_password_is_reported(tmp_path):
@@ -268,10 +215,8 @@ def test_tasks_are_found_in_the_default_virtual_host(rabbitmq_url):
         with connection.SimpleQueue(queue) as simple:
             simple.put("a")
         elsewhere = strays(rabbitmq_url, queue, queues=(unique("q"), queue))
-        guessed = strays(default, queue, guesses=(unique("q"), queue))
         connection.default_channel.queue_delete(queue)
     assert elsewhere == [("the virtual host / of the same server", 1, "")]
-    assert guessed == [("", 1, "")]
 
 
 @pytest.mark.redis
@@ -282,21 +227,6 @@ def test_a_result_backend_is_checked_where_its_url_names_one_server(redis_url):
         assert fault(f"{scheme}://127.0.0.1:{port}/0", timeout_s=5.0).reason == "Connection refused"
     for url in ("django-db", "rpc://", "db+sqlite:///results.db", "redis://127.0.0.1:x/0"):
         assert fault(url, timeout_s=5.0) is None
-
-
-def test_what_is_strange_is_not_known():
-    assert answer_of({}) == WorkerAnswer()
-    assert answer_of({"active": {"error": "no"}, "stats": "?", "scheduled": [1, {}]}) == (
-        WorkerAnswer()
-    )
-    answer = answer_of(
-        {
-            "scheduled": [{"eta": "soon", "request": {"id": "a", "name": "mail"}}],
-            "registered": ["mail [rate_limit=10/m]", "a name with blanks"],
-        }
-    )
-    assert answer.tasks[0].eta is None
-    assert answer.rate_limits == {"mail": "10/m"}
 
 
 def test_no_worker_is_asked_while_the_application_with_its_serializer_loads(url):
@@ -313,59 +243,12 @@ def test_no_worker_is_asked_while_the_application_that_reads_replies_loads(url):
     assert (found.failure, found.workers, found.is_loading) == (None, {}, True)
 
 
-def test_a_sign_is_found_by_another_branch(url):
-    left, absent = unique("sign"), unique("sign")
-    assert CeleryInspections("b1").swap_signs(Broker(url), [left], [absent], timeout_s=5.0) == []
-    reader = CeleryInspections("b2")
-    found = eventually(lambda: reader.swap_signs(Broker(url), [], [absent, left], timeout_s=5.0))
-    assert found == [left]
-
-
-def test_a_lasting_connection_and_a_new_one_name_the_same_server(url):
-    with closing(CeleryControl(Broker(url), "test")) as control:
-        control.poll([], with_limits=False, timeout_s=5.0)
-        server = control.server(timeout_s=5.0)
-    assert server
-    assert CeleryInspections("test").inspect(Broker(url), [], timeout_s=5.0).server == server
-
-
-@pytest.mark.parametrize(
-    "stats",
-    [
-        {MISSING_KEY: {"cancel": "no _x", "limits": "in other words"}, DISABLED_KEY: ["limits"]},
-        {MISSING_KEY: {"cancel": "no _x", "limits": "disabled_additions names it"}},
-    ],
-    ids=["field", "sentence of Cyme 0.3"],
-)
-def test_an_answer_names_the_additions_that_are_disabled(stats):
-    assert answer_of({"stats": stats}).disabled_additions == ("limits",)
-
-
 def test_a_distant_broker_gets_more_time(proxy, node):
     proxy.delay_s = 0.1
     broker, inspections = Broker(proxy.url), CeleryInspections("test")
     assert not inspections.inspect(broker, [], timeout_s=30.0).failure
     inspection = inspections.inspect(broker, [node], timeout_s=0.5)
     assert (inspection.failure, list(inspection.workers)) == (None, [node])
-
-
-def test_a_workers_own_count_leaves_out_the_tasks_that_send_no_events():
-    registered = ["mail [rate_limit=9/m send_events=True]", "tick [send_events=False]"]
-    stats = {"total": {"mail": 3, "tick": 50}, "pid": 7, "clock": "12", "uptime": 60}
-    outbox = {"waiting_events": 2, "events_trouble": "refused", "dropped_events": "?", "more": 1}
-    stats |= {"pool": {"processes": [8]}, "cyme_outbox": outbox}
-    answer = answer_of({"stats": stats, "registered": registered})
-    assert (answer.registered, answer.rate_limits) == (("mail", "tick"), {"mail": "9/m"})
-    assert answer.eventless == {"tick": stats["total"]["tick"]}
-    assert answer.own_count == OwnCount(
-        count=3,
-        pid=7,
-        clock=12,
-        uptime_s=60,
-        has_silent_tasks=True,
-        outbox=OutboxReport(waiting_events=2, events_trouble="refused"),
-    )
-    assert answer_of({"stats": stats, "registered": {"error": "no"}}).own_count is None
 
 
 def test_odd_text_in_a_reply_gets_replacement_characters():

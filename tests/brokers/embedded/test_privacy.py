@@ -11,8 +11,6 @@ from redis.retry import Retry
 from cyme.errors import EmbeddedBrokerFailed
 from tests.brokers.embedded.servers import TIMEOUT_S, ensured
 
-STRANGER = 12_345
-
 
 def test_listens_on_loopback_only_and_wants_the_password(make):
     service = ensured(make())
@@ -49,26 +47,6 @@ def test_its_files_are_its_owners_whatever_the_umask(make, tmp_path):
     made = [state, *state.rglob("*")]
     assert any(file.parent.name == "appendonlydir" for file in made)
     assert [file for file in made if file.stat().st_mode & 0o077] == []
-
-
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a directory away")
-def test_the_directory_of_somebody_else_is_not_used(make, tmp_path):
-    directory = tmp_path / "state" / "main"
-    directory.mkdir(parents=True)
-    os.chown(directory, STRANGER, -1)
-    with pytest.raises(EmbeddedBrokerFailed, match=f"uid {STRANGER}"):
-        make().ensure(TIMEOUT_S)
-    assert list(directory.iterdir()) == []
-
-
-def test_a_link_is_not_followed_to_another_directory(make, tmp_path):
-    elsewhere = tmp_path / "elsewhere"
-    elsewhere.mkdir(mode=0o755)
-    (tmp_path / "state").mkdir()
-    (tmp_path / "state" / "main").symlink_to(elsewhere)
-    with pytest.raises(EmbeddedBrokerFailed, match="a symbolic link"):
-        make().ensure(TIMEOUT_S)
-    assert elsewhere.stat().st_mode & 0o777 == 0o755
 
 
 def test_who_knows_the_password_cannot_change_the_server(make):

@@ -79,11 +79,6 @@ def test_stops_and_keeps_its_url_and_its_data(make, program, hangs):
     assert redis.Redis.from_url(after.broker.url).get("key") == b"value"
 
 
-def test_stopping_what_does_not_run_does_nothing(make, tmp_path):
-    assert make().stop(1.0) is False
-    assert not (tmp_path / "state").exists()
-
-
 def test_works_in_a_directory_with_an_odd_name(tmp_path):
     embedded = EmbeddedBroker(tmp_path / 'it\'s "odd" \\ ünd %n lang', "main")
     try:

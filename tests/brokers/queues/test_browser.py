@@ -1,4 +1,4 @@
-"""The tasks in queues are read, and stay there as they are."""
+"""A pass loses no task to the policies, priorities and times to live of a real RabbitMQ."""
 
 import json
 from contextlib import suppress
@@ -8,28 +8,24 @@ import kombu
 import pytest
 from kombu.transport import native_delayed_delivery as delays
 
-from cyme.brokers.queues import amqp_pass, browser, copies, redis_pass
+from cyme.brokers.queues import amqp_pass, browser, copies
 from cyme.errors import BrokerUnavailable
 from cyme.models.records import Broker
+from tests.adapters.queues.test_browser import set_page
 from tests.launches import unique
 from tests.proxy import FreezingProxy
 from tests.servers import rabbitmqctl
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.rabbitmq, pytest.mark.redis]
-
-
-def set_page(monkeypatch, size):
-    for module in (browser, amqp_pass, redis_pass):
-        monkeypatch.setattr(module, "PAGE", size)
+pytestmark = pytest.mark.rabbitmq
 
 
 class Line:
     """A queue on a real broker."""
 
-    def __init__(self, url, *, auto_delete=False, **arguments):
+    def __init__(self, url, **arguments):
         self.broker = Broker(url)
-        self.queue = kombu.Queue(unique("q"), auto_delete=auto_delete, queue_arguments=arguments)
+        self.queue = kombu.Queue(unique("q"), queue_arguments=arguments)
         self.app = celery.Celery(broker=url, set_as_current=False)
         self.app.conf.broker_transport_options = {"confirm_publish": True}
 
@@ -37,13 +33,13 @@ class Line:
         sent = [self.app.send_task("mail", (n,), queue=self.queue, **options) for n in range(count)]
         return [each.id for each in sent]
 
-    def browse(self, *, may_take=True, timeout_s=30.0):
+    def browse(self):
         queues = [self.queue.name, "missing"]
         browsing = browser.KombuBrowser("test").browse
-        return browsing(self.broker, queues, may_take=may_take, timeout_s=timeout_s)
+        return browsing(self.broker, queues, may_take=True, timeout_s=30.0)
 
-    def read(self, **options):
-        with self.browse(**options) as tasks:
+    def read(self):
+        with self.browse() as tasks:
             return list(tasks), dict(tasks.unread)
 
     def waits(self, count):
@@ -55,51 +51,6 @@ class Line:
         with kombu.Connection(self.broker.url) as connection:
             queue = self.queue(connection.default_channel)
             return list(iter(lambda: queue.get(no_ack=True, accept=["application/json"]), None))
-
-
-@pytest.mark.parametrize("broker", ["rabbitmq", "redis"])
-def test_all_tasks_are_read_in_their_order_and_stay(request, broker, monkeypatch):
-    monkeypatch.setattr(amqp_pass, "WINDOW", 7)
-    set_page(monkeypatch, 4)
-    line = Line(request.getfixturevalue(f"{broker}_url"))
-    ids = line.send(20, group_id="g")
-    line.app.conf.task_protocol = 1
-    del line.app.amqp
-    ids += line.send(1)
-    tasks, unread = line.read()
-    assert ([each.uuid for each in tasks if each.queue == line.queue.name], unread) == (ids, {})
-    assert (tasks[-2].name, tasks[-1].name) == ("mail", "mail")
-    assert sum(each.groups == ("g",) for each in tasks) == 20
-    line.waits(21)
-    assert line.read(timeout_s=-1.0)[1][line.queue.name] == 21
-    assert [each.properties["correlation_id"] for each in line.take_all()] == ids
-
-
-def test_a_dry_run_marks_no_message_as_redelivered(rabbitmq_url):
-    line = Line(rabbitmq_url)
-    line.send(3)
-    assert line.read(may_take=False) == ([], {line.queue.name: 3})
-    assert [each.delivery_info["redelivered"] for each in line.take_all()] == [False] * 3
-
-
-@pytest.mark.parametrize(
-    ("arguments", "why"),
-    [
-        ({"x-queue-type": "quorum", "x-delivery-limit": 0, "x-max-length": 9}, "x-delivery-limit"),
-        ({"auto_delete": True}, "auto-delete"),
-    ],
-)
-def test_a_queue_that_could_lose_a_message_is_not_read(rabbitmq_url, arguments, why):
-    line = Line(rabbitmq_url, **arguments)
-    ids = line.send(5)
-    for may_take in (True, False):
-        line.waits(5)
-        with line.browse(may_take=may_take) as tasks:
-            assert (list(tasks), tasks.unread) == ([], {line.queue.name: 5})
-            assert why in tasks.unreadable[line.queue.name]
-    left = line.take_all()
-    assert [each.headers["id"] for each in left] == ids
-    assert not any(each.delivery_info["redelivered"] for each in left)
 
 
 @pytest.fixture
@@ -148,26 +99,6 @@ def test_a_quorum_queue_loses_nothing_when_a_pass_ends_early(strict_line, monkey
     assert (len(tasks), unread) == (4, {line.queue.name: 6})
     line.waits(10)
     assert sorted(each.headers["id"] for each in line.take_all()) == sorted(ids)
-
-
-def test_a_copy_reaches_no_queue_that_is_named_like_its_routing_key(rabbitmq_url):
-    line, other = Line(rabbitmq_url, **{"x-queue-type": "quorum"}), Line(rabbitmq_url)
-    line.queue.exchange = kombu.Exchange(unique("x"), "topic")
-    line.queue.routing_key = other.queue.name
-    ids, own = line.send(2), other.send(1)
-    line.waits(2)
-    assert [each.uuid for each in line.read()[0]] == ids
-    line.waits(2)
-    assert [each.headers["id"] for each in other.take_all()] == own
-
-
-def test_a_stream_is_not_read(rabbitmq_url):
-    line = Line(rabbitmq_url, **{"x-queue-type": "stream"})
-    line.send(2)
-    line.waits(2)
-    with line.browse() as tasks:
-        assert list(tasks) == []
-        assert "stream" in tasks.unreadable[line.queue.name]
 
 
 def test_a_classic_queue_keeps_its_order_however_a_pass_ends(rabbitmq_url, monkeypatch):
@@ -223,33 +154,3 @@ def test_tasks_that_wait_for_their_eta_in_celerys_delay_queues_are_found(rabbitm
         finally:
             for queue in amqp_pass.DELAY_QUEUES:
                 connection.default_channel.queue_delete(queue)
-
-
-def peek(line, count):
-    queues = [line.queue.name, "missing"]
-    return browser.KombuBrowser("test").peek(line.broker, queues, count, timeout_s=30.0)
-
-
-@pytest.mark.parametrize(("kind", "marked"), [("classic", 3), ("quorum", 0)])
-def test_a_peek_shows_the_first_tasks_and_keeps_the_order(rabbitmq_url, kind, marked):
-    line = Line(rabbitmq_url, **{"x-queue-type": kind})
-    ids = line.send(8)
-    line.waits(8)
-    tasks = peek(line, 3).tasks[line.queue.name]
-    assert [(each.uuid, each.unmasked.args) for each in tasks] == [
-        (ids[n], f"({n},)") for n in range(3)
-    ]
-    line.waits(8)
-    left = line.take_all()
-    assert [each.headers["id"] for each in left] == ids
-    assert sum(each.delivery_info["redelivered"] for each in left) == marked
-
-
-def test_a_peek_leaves_a_long_quorum_queue_alone(rabbitmq_url, monkeypatch):
-    monkeypatch.setattr(amqp_pass, "WINDOW", 4)
-    line = Line(rabbitmq_url, **{"x-queue-type": "quorum"})
-    line.send(5)
-    line.waits(5)
-    peeked = peek(line, 3)
-    assert line.queue.name not in peeked.tasks
-    assert "keeps its order only if" in peeked.unreadable[line.queue.name]

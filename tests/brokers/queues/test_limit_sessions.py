@@ -159,16 +159,6 @@ def test_a_line_has_a_server_until_that_leaves_and_its_tasks_go_back_in_order(ur
     assert (returned, worker.lines()) == (["all-1", "all-2", "all-3"], {})
 
 
-def test_a_bounded_queue_gets_back_only_the_tasks_that_it_has_room_for(rabbitmq_url, stack):
-    worker = Worker(rabbitmq_url, stack, {"x-max-length": 2}, at_once=1)
-    worker.park("all-1", "all-2", "all-3")
-    (line,) = worker.lines()
-    assert worker.session.give_back(line, worker.queue) == 2
-    with pytest.raises(NotParked, match="is full"):
-        worker.session.give_back(line, worker.queue)
-    assert (worker.queue.get(no_ack=True).decode(), worker.lines()) == ("all-1", {line: 1})
-
-
 def test_a_rate_counts_the_starts_of_a_worker_that_has_ended(url, stack):
     with ExitStack() as first:
         ended = Worker(url, first, starts=2, period_s=3600.0)

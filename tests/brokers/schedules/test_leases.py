@@ -12,7 +12,7 @@ from redis import Redis
 
 from cyme.brokers.schedules import amqp, leases, redis
 from cyme.brokers.schedules.interfaces import LeaseRequest, Outgoing
-from cyme.errors import BrokerRefused, BrokerUnavailable, NotSupported
+from cyme.errors import BrokerRefused, BrokerUnavailable
 from cyme.models.moments import Moments
 from cyme.models.prepared_tasks import SCHEDULE_HEADER, PreparedTask
 from cyme.models.records import PLAIN, Broker, BrokerOptions
@@ -79,18 +79,6 @@ def at(moment):
     return Moments({"shop@0": moment})
 
 
-def test_the_holder_reads_the_requests_of_others_and_can_give_way(lease_of):
-    one, other = lease_of("one"), lease_of("other")
-    one.take(ASK)
-    request = LeaseRequest("other", frozenset({"blog@0"}))
-    assert other.take(request) is None
-    assert eventually(lambda: one.renew() and one.requests()) == [request]
-    for turn, (holder, following) in enumerate([(one, other), (other, one)] * 2, 1):
-        assert holder.send((), at(turn)) == {}
-        holder.release()
-        assert eventually(partial(following.take, ASK)) == at(turn)
-
-
 def test_the_moment_is_exchanged_with_an_earlier_release(url, lease_of):
     lease = lease_of("one")
     lease.take(ASK)
@@ -105,33 +93,6 @@ def test_the_moment_is_exchanged_with_an_earlier_release(url, lease_of):
             assert json.loads(token.body)["until"] == 5.0
             channel.basic_publish(channel.prepare_message(b'{"until": 9.0}'), "", lease.queue)
     assert lease.take(ASK).of("shop@0") == 9.0
-
-
-def test_a_message_that_cannot_be_encoded_keeps_no_other_back(lease_of, inbox):
-    lease = lease_of("one")
-    lease.take(ASK)
-    modes = [run(mode, properties={"delivery_mode": mode}) for mode in ("transient", "persistent")]
-    odd = run("odd", headers={"id": "odd", SCHEDULE_HEADER: "shop/odd", "odd": object()})
-    refused = lease.send([odd, *modes], at(1.0))
-    assert refused.keys() == {"odd"}
-    assert "cannot be encoded" in refused["odd"]
-    assert inbox() == ["transient", "persistent"]
-
-
-@pytest.mark.parametrize("url", ["rabbitmq"], indirect=True)
-def test_a_run_that_a_full_queue_rejects_is_named_and_the_lease_is_kept(url, lease_of, inbox):
-    lease = lease_of("one")
-    lease.take(ASK)
-    arguments = {"x-max-length": 1, "x-overflow": "reject-publish"}
-    with Connection(url) as connection:
-        Queue("full", Exchange("full"), "runs", queue_arguments=arguments)(connection).declare()
-        assert lease.send([run("fits", "full")], at(1.0)) == {}
-        assert "rejected it" in lease.send([run("over", "full")], at(2.0))["over"]
-        assert "of 2 runs" in lease.send([run("a"), run("more", "full")], at(3.0))["more"]
-        connection.default_channel.queue_delete("full")
-    assert lease_of("other").take(ASK) is None
-    assert lease.send([run("b")], at(4.0)) == {}
-    assert inbox() == ["a", "b"]
 
 
 @pytest.mark.parametrize("url", ["redis"], indirect=True)
@@ -167,18 +128,6 @@ def test_a_missing_permission_on_redis_is_named(tmp_path, options, reason):
             lease.take(ASK)
 
 
-def test_one_has_the_lease_until_it_lets_go_and_the_next_knows_what_was_sent(lease_of, inbox):
-    one, other = lease_of("one"), lease_of("other")
-    assert one.take(ASK).until == 0
-    assert other.take(ASK) is None
-    assert one.renew()
-    assert one.send([run("a"), run("b")], at(7.25)) == {}
-    assert one.send([run("c")], at(8.5)) == {}
-    assert inbox() == ["a", "b", "c"]
-    one.close()
-    assert eventually(lambda: other.take(ASK)).until == 8.5
-
-
 def test_who_is_silent_loses_the_lease_and_sends_nothing_any_more(proxy, lease_of, inbox):
     one, other = lease_of("one", proxy.url), lease_of("other")
     one.take(ASK)
@@ -209,20 +158,6 @@ def test_what_was_on_its_way_when_the_lease_was_taken_again_is_not_sent(
     assert inbox() == ["a", "b"]
 
 
-def test_what_no_queue_takes_is_reported_and_keeps_nothing_back(lease_of, inbox):
-    lease = lease_of("one")
-    lease.take(ASK)
-    runs = [run("a"), run("lost", "no-such-exchange"), run("b")]
-    try:
-        refused = lease.send(runs, at(1.0))
-    except BrokerUnavailable:  # RabbitMQ ends the channel for it, and takes none of them
-        assert lease.take(ASK).until == 0
-        refused = lease.send(runs, at(1.0))
-    assert refused.keys() == {"lost"}
-    assert lease.send([run("lost", "no-such-exchange"), run("c")], at(2.0)).keys() == {"lost"}
-    assert inbox() == ["a", "b", "c"]
-
-
 @pytest.mark.parametrize("url", ["rabbitmq"], indirect=True)
 def test_a_run_that_costs_a_channel_is_found_among_many_by_a_few_tries(
     lease_of, inbox, monkeypatch
@@ -246,23 +181,6 @@ def test_a_run_that_costs_a_channel_is_found_among_many_by_a_few_tries(
     monkeypatch.setattr(amqp, "BARRED_S", 0.0)
     assert lease.send([run("lost"), run("new")], at(2.0)) == {}, "there is an exchange by now"
     assert tried == [1]
-
-
-def test_a_broker_without_a_lease_is_refused():
-    with pytest.raises(NotSupported, match="RabbitMQ, Redis or Valkey"):
-        leases.lease_of("cluster", "one", Broker("sqs://"))
-
-
-@pytest.mark.parametrize("url", ["rabbitmq"], indirect=True)
-def test_who_sees_the_queue_of_the_token_deleted_has_lost_the_lease(url, lease_of, inbox):
-    lease = lease_of("one")
-    lease.take(ASK)
-    with Connection(url) as connection:
-        connection.default_channel.queue_delete(lease.queue)
-    eventually(lambda: not lease.renew())
-    assert lease.send([run("a")], at(1.0)) is None
-    assert lease.take(ASK).until == 0
-    assert lease.send([run("a")], at(1.0)) == {}
 
 
 @pytest.mark.parametrize("url", ["rabbitmq"], indirect=True)

@@ -2,7 +2,6 @@
 
 import gevent
 import pytest
-from kombu import Exchange
 from kombu import Queue as Declaration
 
 from cyme.errors import BrokerRefused
@@ -41,19 +40,6 @@ def test_an_exchange_type_that_the_broker_lacks_is_refused(gateway):
 
 @pytest.mark.parametrize("url", ["rabbitmq"], indirect=True, scope="module")
 class TestOnRabbitMQ:
-    @pytest.mark.parametrize("declared", [{}, {"options": {"max_priority": 3}}])
-    def test_a_queue_of_the_application_is_used_as_it_is(self, gateway, url, declared):
-        name = unique("theirs")
-        exchange = Exchange(name, type="topic")
-        theirs = Declaration(name, exchange, "a.#", queue_arguments={"x-max-priority": 9})
-        with celery_app(url).connection_for_write() as connection:
-            theirs(connection.channel()).declare()
-            task_id = gateway.send(queue(name, **declared))
-            # RabbitMQ ends the channel if the exchange or the queue is another one now.
-            bound = theirs(connection.channel())
-            bound.declare()
-            assert bound.get(no_ack=True).headers["id"] == task_id
-
     @pytest.mark.parametrize(
         "options",
         [{"expires": 1e308}, {"queue_arguments": {"k" * 300: 1}}, {"message_ttl": "soon"}],
@@ -79,22 +65,6 @@ class TestOnRabbitMQ:
             assert gateway.wait(gateway.send(to, target.url)).state is TaskState.SUCCESS
             assert gateway.outcome(later[-1]).state is TaskState.PENDING
             assert gateway.wait(later[-1]).state is TaskState.SUCCESS
-
-    def test_a_queue_that_is_full_refuses(self, gateway):
-        arguments = {"x-max-length": 1, "x-overflow": "reject-publish"}
-        full = queue(unique("full"), options={"queue_arguments": arguments})
-        gateway.send(full)
-        with pytest.raises(BrokerRefused, match="full"):
-            gateway.send(full)
-
-    def test_a_queue_that_was_deleted_is_declared_again(self, gateway, idle, url):
-        gateway.send(idle)
-        with celery_app(url).connection_for_write() as connection:
-            declaration = Declaration(idle.name, channel=connection.default_channel)
-            declaration.delete()
-            task_id = gateway.send(idle)
-            message = declaration.get(no_ack=True)
-        assert message.headers["id"] == task_id
 
     def test_what_no_queue_takes_is_refused(self, gateway):
         lost = queue(unique("lost"), options={"exclusive": True})

@@ -8,25 +8,22 @@ from types import SimpleNamespace
 import celery
 import kombu
 import pytest
-from amqp.exceptions import NotFound
 
 from cyme.brokers.queues.probe import KombuProbe
 from cyme.brokers.tasks import failed_tasks_amqp
 from cyme.brokers.tasks.failed_tasks import failed_tasks
-from cyme.errors import BrokerUnavailable, NotSupported
+from cyme.errors import BrokerUnavailable
 from cyme.inside.worker.failed_tasks import FailedTaskKeeper
 from cyme.inside.worker.life.happenings import Life
 from cyme.inside.worker.storage import amqp_copies
 from cyme.models.records import Broker
-from cyme.worker_protocol.failed_tasks import EARLIER_QUEUES, PRESENT_QUEUES, QUEUES, READER_MARK
+from cyme.worker_protocol.failed_tasks import PRESENT_QUEUES, QUEUES, READER_MARK
 from cyme.worker_protocol.storage.scripts import KEYS
 from tests.brokers.tasks.ground import unique
 from tests.servers import rabbitmqctl
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.rabbitmq, pytest.mark.redis]
-
-QUEUE = EARLIER_QUEUES.first
 
 #: Whoever looks right after a message was sent, over another connection, finds it.
 CONFIRMED = {"confirm_publish": True}
@@ -146,16 +143,6 @@ def test_all_are_sent_however_few_come_at_a_time(shop, monkeypatch):
     assert shop.kept() == []
 
 
-def test_what_no_worker_has_kept_is_passed_over(shop):
-    if shop.broker.scheme == "redis":
-        pytest.skip("there each has a name")
-    uuid = shop.fail()
-    with shop.connection.channel() as channel:
-        for body in (b"", b"{}\nx", b"null\n"):
-            channel.basic_publish(channel.prepare_message(body), exchange="", routing_key=QUEUE)
-    assert shop.kept() == [uuid]
-
-
 def test_a_message_whose_queue_is_not_known_takes_its_first_route(shop):
     shop.failed_in = ""
     uuid = shop.fail(exchange=shop.queue, routing_key=shop.queue)
@@ -163,34 +150,7 @@ def test_a_message_whose_queue_is_not_known_takes_its_first_route(shop):
     assert shop.take().delivery_info["exchange"] == shop.taken[0].delivery_info["exchange"]
 
 
-def test_what_no_queue_takes_stays(shop):
-    if shop.broker.scheme == "redis":
-        pytest.skip("there any queue exists")
-    uuid = shop.fail()
-    with shop.connection.channel() as channel:
-        channel.queue_delete(shop.queue)
-    assert shop.send(uuid).refused == {uuid}
-    with shop.connection.channel() as channel:
-        channel.exchange_delete(shop.queue)
-    assert shop.send(uuid).refused == {uuid}
-    assert shop.kept() == [uuid]
-
-
-def test_a_queue_that_was_not_made_is_empty(shop):
-    if shop.broker.scheme != "redis":
-        with shop.connection.channel() as channel:
-            channel.queue_delete(QUEUE)
-        with pytest.raises(NotFound), shop.connection.channel() as channel:
-            channel.queue_declare(QUEUE, passive=True)
-    assert shop.kept() == []
-
-
-def test_brokers_that_are_away_or_keep_nothing_are_refused():
-    with (
-        pytest.raises(NotSupported, match="broker is Amazon SQS"),
-        failed_tasks(Broker("sqs://"), "x"),
-    ):
-        pass
+def test_a_broker_that_is_away_is_unavailable_in_time():
     began = time.monotonic()
     with pytest.raises(BrokerUnavailable), failed_tasks(Broker("redis://127.0.0.1:1/0"), "x"):
         pass

@@ -147,19 +147,6 @@ def test_a_connection_lost_while_somebody_waits_is_replaced(make_gateway, proxy,
     assert waiter.get(timeout=20).state is TaskState.SUCCESS
 
 
-@pytest.mark.long
-def test_a_send_over_a_connection_that_was_lost_works(
-    make_gateway, proxy, work, target, monkeypatch
-):
-    monkeypatch.setattr("cyme.brokers.tasks.sender.CHECK_AFTER_IDLE_S", 0.0)
-    gateway = make_gateway(proxy.url)
-    for _ in range(2):  # the second one finds the queue known
-        gateway.send(work, target.url)
-    proxy.cut()
-    gevent.sleep(0.01)  # sockets of gevent are closed in the next turn
-    assert gateway.wait(gateway.send(work, target.url)).state is TaskState.SUCCESS
-
-
 def test_a_broker_that_hangs_is_unavailable_at_the_deadline(make_gateway, proxy, work, target):
     gateway, healthy = make_gateway(proxy.url), make_gateway()
     gateway.send(work, target.url)

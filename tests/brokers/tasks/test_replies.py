@@ -5,7 +5,7 @@ import pytest
 from cyme.brokers.connection.connections import connection_to
 from cyme.brokers.tasks.replies import reply_queue_of
 from cyme.models.tasks import SendOptions, TaskState
-from tests.brokers.tasks.ground import Kept, Worker, celery_app, queue, running, unique
+from tests.brokers.tasks.ground import Worker, celery_app, queue, running, unique
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.rabbitmq]
@@ -53,17 +53,6 @@ def test_a_kept_result_is_known_after_a_restart(make_gateway, work, target):
     assert second.wait(task_id) == outcome
 
 
-def test_a_result_stays_with_the_broker_until_it_is_kept(make_gateway, work, target, connection):
-    kept = Kept()
-    kept.failures = 2
-    gateway = make_gateway(kept=kept)
-    task_id = gateway.send(work, target.url)
-    assert gateway.wait(task_id).state is TaskState.SUCCESS
-    eventually(lambda: task_id in kept)
-    assert kept.failures == 0
-    eventually(lambda: waiting_replies(connection, gateway.branch) == 0)
-
-
 @pytest.mark.long
 def test_a_broker_that_hangs_while_results_are_awaited_is_left_at_the_missing_heartbeat(
     make_gateway, proxy, work, target, monkeypatch
@@ -94,34 +83,6 @@ def test_a_connection_that_cannot_even_be_made_is_tried_again(
     gateway = make_gateway()
     assert gateway.wait(gateway.send(work, target.url)).state is TaskState.SUCCESS
     assert failures == []
-
-
-def test_what_is_no_reply_to_us_is_dropped_and_stops_nothing(
-    make_gateway, work, target, connection
-):
-    gateway = make_gateway()
-    gateway.wait(gateway.send(work, target.url))
-    name = reply_queue_of(gateway.branch).name
-    own, unreadable = gateway.gateway.new_id(), gateway.gateway.new_id()
-    damaged = gateway.gateway.new_id()
-    with connection.Producer() as producer:
-        for properties in (
-            {"correlation_id": damaged, "headers": {"compression": "gzip"}},
-            {"correlation_id": "nobody's"},
-            {},
-            {"correlation_id": "x" * 200, "serializer": "pickle"},
-            {"correlation_id": unreadable, "serializer": "pickle"},
-            {"correlation_id": own},
-        ):
-            body = {"status": "SUCCESS", "result": "told", "task_id": own}
-            producer.publish(body, exchange="", routing_key=name, **properties)
-    assert gateway.wait(own).result == "told"
-    assert "The result is refused" in gateway.wait(damaged).result["exc_message"]
-    outcome = gateway.wait(unreadable)
-    assert outcome.result["exc_type"] == "ResultUnreadable"
-    eventually(lambda: {own, unreadable} <= set(gateway.kept))
-    eventually(lambda: waiting_replies(connection, gateway.branch) == 0)
-    assert "nobody's" not in gateway.kept
 
 
 @pytest.mark.long

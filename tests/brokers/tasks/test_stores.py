@@ -10,7 +10,7 @@ import redis
 from cyme.branch.system_clock import SystemClock
 from cyme.brokers.tasks.polling import PolledResults
 from cyme.brokers.tasks.stores import RedisStore
-from cyme.errors import BrokerUnavailable, NotSupported
+from cyme.errors import BrokerUnavailable
 from cyme.models.records import Broker
 from cyme.models.tasks import PENDING, TaskState
 from tests.brokers.tasks.ground import unique
@@ -63,14 +63,6 @@ def store():
 @pytest.fixture
 def results(results_of, store):
     return results_of(store)
-
-
-def test_a_store_that_would_run_code_is_not_asked(make_gateway):
-    gateway = make_gateway("amqp://127.0.0.1:1//")
-    for url in ("db+sqlite:///results.db", "database://x", "cache+memcached://127.0.0.1/"):
-        gateway.result_backend = url
-        with pytest.raises(NotSupported, match="result_backend"):
-            gateway.outcome("a")
 
 
 def test_a_store_of_files_is_read(tmp_path, make_gateway):
