@@ -73,7 +73,7 @@ class Copier:
             headers[KEYS_HEADER] = headers["BCC"] = keys
         properties = {**original.properties, "application_headers": headers}
         properties.pop("user_id", None)  # RabbitMQ accepts a user's name from that user alone
-        return Message(original.body, **properties)
+        return Message(original.body or b"", **properties)  # py-amqp reads an empty body as text
 
     def _publish(self, message: Any, queue: str, original: Any) -> None:
         self._published += 1

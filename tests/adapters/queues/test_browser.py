@@ -152,11 +152,6 @@ def test_the_messages_of_a_quorum_queue_are_replaced_by_copies_in_their_order(an
     assert take_marks(any_rabbitmq) == [("a", False), ("b", False), ("c", False)]
 
 
-@pytest.mark.xfail(
-    strict=True,
-    raises=BrokerUnavailable,
-    reason="py-amqp cannot encode the empty text that it has read",
-)
 def test_an_empty_binary_message_in_a_quorum_queue_is_copied_too(any_rabbitmq):
     any_rabbitmq.declare("orders", QUORUM)
     any_rabbitmq.add_tasks("orders", "a")
