@@ -74,7 +74,7 @@ def moved_in_line(raw: Any) -> Any:
     """Return a copy of a waiting message for the end of its line."""
     past = Past.of(raw.headers)._replace(token=uuid4().hex)
     headers = {**raw.headers, PAST_HEADER: json.dumps(past)}
-    return Message(raw.body, **{**raw.properties, "application_headers": headers})
+    return Message(raw.body or b"", **{**raw.properties, "application_headers": headers})
 
 
 def fingerprint_of(message: Any, queue: str) -> str:
@@ -118,4 +118,4 @@ def called_copy(called: Called, way: tuple[str, str]) -> Any:
     properties["delivery_mode"] = past.delivery_mode
     if past.expires_at is not None:
         properties["expiration"] = str(max(0, round((past.expires_at - time.time()) * 1000)))
-    return Message(called.raw.body, **properties)
+    return Message(called.raw.body or b"", **properties)
