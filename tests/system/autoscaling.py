@@ -97,7 +97,7 @@ class Group:
         for number, app in enumerate(APPS):
             words = self.company.project / "year_app.py", seed + number, self.company.out / "end"
             command = self.laptop.host.command(sys.executable, *map(str, words))
-            env = self.laptop.environment(**self._variables(app))
+            env = self.laptop.environment(**self._variables(app), PYTHONPATH=str(ROOT))
             self._senders.append(subprocess.Popen(command, env=env))
 
     def end_traffic(self):

@@ -22,6 +22,7 @@ import psutil
 import pytest
 
 from cyme.worker_protocol.sessions.returns import DEATHS_MAX
+from tests.house.checkout import ROOT
 from tests.system.branches import clean_environment
 from tests.system.cluster.test_hosts import new_site
 from tests.waiting import eventually
@@ -186,7 +187,8 @@ class Run:
 
     def python(self, code, **options):
         command = self.site.network.hosts[0].command(sys.executable, "-c", code)
-        return subprocess.Popen(command, cwd=self.site.room, **options)
+        env = {**os.environ, "PYTHONPATH": str(ROOT)}  # the sender imports the generator of days
+        return subprocess.Popen(command, cwd=self.site.room, env=env, **options)
 
     def go(self):
         chance = random.Random(SEED)
