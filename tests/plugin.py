@@ -34,6 +34,8 @@ PROCESS_FOLDERS = tuple(
 PROCESS_FIXTURES = {"rabbitmq_url", "redis_url", "postgres_url", "mysql_url", "program", "stage"}
 #: The marker of a server shows the same where a test chooses its fixture by a parameter.
 PROCESS_MARKERS = {"rabbitmq", "redis", "postgres", "mysql"}
+#: Only these tests with processes are quick, unless they have a marker. All others are ``long``.
+SHORT_STORIES = f"{TESTS / 'system'}/", str(TESTS / "house" / "test_readme.py")
 
 #: The wall-clock limit of a test with processes, unless it has a ``timeout`` marker.
 WALL_CLOCK_S = 120
@@ -67,9 +69,11 @@ def wants_gevent(options):
 
 
 def pytest_itemcollected(item):
-    """Give a test with real processes its marker and a wall-clock limit."""
+    """Give a test with real processes its markers and a wall-clock limit."""
     if uses_processes(item):
         item.add_marker(pytest.mark.processes)
+        if not str(item.path).startswith(SHORT_STORIES):
+            item.add_marker(pytest.mark.long)
         if item.get_closest_marker("timeout") is None:
             item.add_marker(pytest.mark.timeout(WALL_CLOCK_S))
 

@@ -215,11 +215,12 @@ def test_a_step_without_a_second_try_runs_once(runner):
 
 
 @pytest.mark.parametrize(
-    ("flags", "title"), [(set(), "all other tests"), ({"--all"}, "tests with processes")]
+    ("flags", "titles"),
+    [(set(), {"all other tests"}), ({"--all"}, {"tests with processes", "tests of the page"})],
 )
-def test_only_the_steps_with_processes_get_a_second_try(bin_test, flags, title):
+def test_only_the_steps_with_processes_get_a_second_try(bin_test, flags, titles):
     repeated = {step.title for stage in bin_test.stages(flags) for step in stage if step.second_try}
-    assert repeated == {title, "tests of the page"}
+    assert repeated == titles
 
 
 @pytest.mark.long

@@ -28,6 +28,7 @@ def test_a_week_has_each_flaw_with_each_strategy_in_each_watched_workload():
     assert any(each.has_new_watch for each in rollouts)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_the_watches_are_right_in_the_first_minutes_of_a_week(caplog):
     week = generate_week(3, length_s=960)
