@@ -51,6 +51,9 @@ _LIBRARY = re.compile(r"/(?:site|dist)-packages/|/lib(?:64)?/python3[^/]*/|^<")
 WAITS: Final = "None"
 
 _NEXT_TRACEBACK: Final = "\nTraceback (most recent call last):"
+_CHAINED: Final = re.compile(
+    r"\n\n(?:During handling of the above exception|The above exception was the direct cause).*\n\n"
+)
 _DEATH: Final = re.compile(r"Worker exited prematurely: (signal \d+(?: \(\w+\))?|exitcode -?\d+)")
 _CLASS_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.]{0,100}")
 
@@ -315,6 +318,11 @@ def call_in(traceback: str) -> tuple[str, str]:
     for path, line, function, statement in (own or calls)[-1:]:
         return f"{path.rpartition('/')[2]}:{line} in {function}"[:NAME_CHARS_MAX], statement
     return "", ""
+
+
+def chain_in(traceback: str) -> list[str]:
+    """Return the part of a traceback for each exception of its chain, the first cause first."""
+    return _CHAINED.split(traceback)
 
 
 def cause_in(traceback: str) -> str:

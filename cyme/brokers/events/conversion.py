@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import re
 from collections.abc import Callable
 from datetime import datetime
 from functools import lru_cache, partial
@@ -11,6 +10,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from cyme.brokers.events.exceptions import exception_of
 from cyme.brokers.events.own_states import own_state
 from cyme.brokers.events.raw_events import RawEvent, RawStatement
 from cyme.models.celery_versions import VERSION_CHARS_MAX
@@ -18,7 +18,6 @@ from cyme.models.names import worker_id_of
 from cyme.models.running_workers import release_name
 from cyme.models.task_events import (
     CONCLUDED,
-    EXPIRED,
     NAME_CHARS_MAX,
     NO_STATEMENT,
     NODE_CHARS_MAX,
@@ -39,7 +38,7 @@ from cyme.models.task_events import (
     url_in,
     why_returned,
 )
-from cyme.text.arguments import EXCEPTION_CHARS_MAX, VALUE_CHARS_MAX, Unmasked
+from cyme.text.arguments import VALUE_CHARS_MAX, Unmasked
 from cyme.text.values import cut
 from cyme.worker_protocol.additions import STATED_QUEUES_MAX
 from cyme.worker_protocol.cancelled_ids import is_tombstone
@@ -58,9 +57,6 @@ from cyme.worker_protocol.commands import (
 
 T = TypeVar("T")
 
-#: The gate reads more of an exception than it keeps, so that it sees a secret whole.
-READ_EXCEPTION_CHARS_MAX: Final = 3 * EXCEPTION_CHARS_MAX
-
 RETRIES_MAX: Final = 1_000_000
 FOLLOWERS_MAX: Final = 50
 IDENTITY_CHARS_MAX: Final = 32
@@ -70,14 +66,6 @@ ETA_MAX: Final = 2**37  # in the year 6325, so that every reply can write it as 
 _KINDS: Final = {f"task-{kind}": kind for kind in TaskEventKind if kind not in CONCLUDED}
 _OWN_TYPES: Final = {at_broker: own for own, at_broker in TYPES_AT_BROKER.items()}
 _WORKER_EVENTS: Final = {"worker-online": True, "worker-heartbeat": True, "worker-offline": False}
-
-#: The exception that Celery reports for a failure that its main process detects.
-_CARRIER: Final = "ExceptionWithTraceback()"
-
-#: Without the prefork pool, Celery reports a retry's exception inside ``Retry``, before its time.
-_RETRY: Final = re.compile(
-    r"Retry\(Retry\(\.\.\.\), (.*), (?:None|[-\d.]+|datetime\.datetime\(.*)\)"
-)
 
 
 def events_of(
@@ -202,7 +190,7 @@ def _unmasked(
     if is_shown and kind is SUCCEEDED:
         texts["result"] = cut(_text(raw.result, text), VALUE_CHARS_MAX)
     if raw.exception or raw.expired:
-        texts["exception"] = cut(_exception(raw), READ_EXCEPTION_CHARS_MAX)
+        texts["exception"] = exception_of(raw)
     if raw.traceback:
         texts["traceback"] = frames_of(raw.traceback)
     return Unmasked(**texts)
@@ -249,23 +237,6 @@ def _usage(
         peak_kib * 1024 if peak_kib is not None and 0 <= peak_kib < USAGE_MAX else None,
         kept_kib * 1024 if kept_kib is not None and abs(kept_kib) < USAGE_MAX else None,
     )
-
-
-def _exception(raw: RawEvent) -> str:
-    """Return a task's exception, as ``repr`` writes it.
-
-    If the task's process was killed, Celery names only a wrapper, so the traceback is used.
-    """
-    if raw.expired:
-        return EXPIRED
-    if not raw.exception:
-        return ""
-    if retry := _RETRY.fullmatch(raw.exception[: 2 * EXCEPTION_CHARS_MAX]):
-        return retry[1]
-    if raw.exception != _CARRIER or not raw.traceback:
-        return raw.exception
-    name, _, text = raw.traceback.rstrip().rpartition("\n")[2].partition(": ")
-    return f"{name.rpartition('.')[2]}({text!r})"
 
 
 def _named(event: TaskEvent, raw: RawEvent, text: Callable[[Any], Any]) -> TaskEvent:

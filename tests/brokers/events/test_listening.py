@@ -11,7 +11,7 @@ from gevent.event import Event
 
 from cyme.brokers.events import amqp, intake, listeners
 from cyme.brokers.events import redis as subscription
-from cyme.brokers.events.conversion import READ_EXCEPTION_CHARS_MAX
+from cyme.brokers.events.exceptions import READ_CHARS_MAX
 from cyme.brokers.events.intake import Intake
 from cyme.brokers.events.listeners import CeleryEventListener
 from cyme.brokers.events.time_slices import TimeSlices
@@ -232,7 +232,7 @@ def test_huge_texts_are_kept_and_do_not_fill_the_backlog(monkeypatch):
     backlog.finish(TimeSlices(), 60.0)
     assert [len(each.unmasked.exception) for each in hearing.events] == [
         1,
-        READ_EXCEPTION_CHARS_MAX,
+        READ_CHARS_MAX,
         1,
     ]
 
