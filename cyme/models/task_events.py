@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 from enum import StrEnum
 from functools import lru_cache
+from itertools import filterfalse
 from typing import Final
 from urllib.parse import urlsplit, urlunsplit
 
@@ -47,6 +48,12 @@ _CALL = re.compile(
     re.MULTILINE,
 )
 _LIBRARY = re.compile(r"/(?:site|dist)-packages/|/lib(?:64)?/python3[^/]*/|^<")
+_INSTALLED: Final = re.compile(r".*/(?:site|dist)-packages/([^/]+)")
+_NO_APPLICATIONS: Final = frozenset({"", "celery", "billiard", "kombu"})
+_PASSING_ON: Final = re.compile(r"\*\w+, \*\*\w+\)")
+#: The characters that a cut traceback has for the application's call.
+_ROOM: Final = 500
+
 #: The exception of a retry that has none. That is how a task waits for something.
 WAITS: Final = "None"
 
@@ -298,26 +305,66 @@ def frames_of(traceback: str) -> str:
     if len(frames) <= TRACEBACK_CHARS_MAX:
         return frames
     # The rest of a line may have a secret without its key.
-    return frames[-TRACEBACK_CHARS_MAX:].partition("\n")[2]
+    latest = frames[-TRACEBACK_CHARS_MAX:].partition("\n")[2]
+    own = _own_calls(frames, "")
+    # A deep library must not push the application's own call out.
+    for call in [each for each in own if each.start() < len(frames) - len(latest) + _ROOM][-1:]:
+        if len(call[0]) < _ROOM:
+            rest = frames[max(call.end(), len(frames) - TRACEBACK_CHARS_MAX + _ROOM) :]
+            return call[0] + "\n" + rest.partition("\n")[2]
+    return latest
 
 
-def location_in(traceback: str) -> str:
+def location_in(traceback: str, task: str = "") -> str:
     """Return the innermost call in the application's code, as ``tasks.py:42 in charge``.
 
     Calls in libraries are skipped unless there are no others. The directory is left out, because it
     differs between machines and releases. A traceback without calls has no location.
+
+    Args:
+        task: The name of the task, which helps to find an application that pip has installed.
     """
-    return call_in(traceback)[0]
+    return call_in(traceback, task)[0]
 
 
 @lru_cache(maxsize=256)
-def call_in(traceback: str) -> tuple[str, str]:
+def call_in(traceback: str, task: str = "") -> tuple[str, str]:
     """Return the location of a traceback, and the first line of the statement there."""
-    calls = _CALL.findall(traceback)
-    own = [call for call in calls if not _LIBRARY.search(call[0])]
-    for path, line, function, statement in (own or calls)[-1:]:
+    for call in (_own_calls(traceback, task) or list(_CALL.finditer(traceback)))[-1:]:
+        path, line, function, statement = call.groups("")
         return f"{path.rpartition('/')[2]}:{line} in {function}"[:NAME_CHARS_MAX], statement
     return "", ""
+
+
+def _own_calls(traceback: str, task: str) -> list[re.Match[str]]:
+    calls = list(_CALL.finditer(traceback))
+    own = [each for each in calls if not _LIBRARY.search(each[1])]
+    if all(map(_passes_on, own)) and (package := _package_of_task(traceback, task)):
+        return [each for each in calls if each in own or _package_of(each) == package]
+    return own
+
+
+def _package_of_task(traceback: str, task: str) -> str:
+    """Return the installed package that has the task's function; empty if there is none.
+
+    That function has the task's name. Otherwise it is the first call after Celery and decorators.
+    """
+    # Only the last exception of a chain has passed through all calls.
+    calls = [call for part in reversed(chain_in(traceback)) for call in _CALL.finditer(part)]
+    installed = [each for each in calls if _package_of(each) not in _NO_APPLICATIONS]
+    named = (each for each in installed if each[3] == task.rpartition(".")[2])
+    first = next(named, None) or next(filterfalse(_passes_on, installed), None)
+    return _package_of(first) if first else ""
+
+
+def _package_of(call: re.Match[str]) -> str:
+    installed = _INSTALLED.match(call[1])
+    return installed[1] if installed else ""
+
+
+def _passes_on(call: re.Match[str]) -> bool:
+    """Return whether a call is that of a decorator, as ``function(*args, **kwargs)`` is."""
+    return _PASSING_ON.search(call[4] or "") is not None
 
 
 def chain_in(traceback: str) -> list[str]:

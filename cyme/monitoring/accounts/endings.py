@@ -33,7 +33,7 @@ def ending_of_event(
         event.node,
         task.queue,
         _exception(state, event.exception),
-        *call_in(cause_in(event.traceback) if state == "RETRY" else event.traceback),
+        *call_in(cause_in(event.traceback) if state == "RETRY" else event.traceback, task.name),
         is_retried=state == "RETRY",
         group=group,
         is_expected=event.is_expected,

@@ -198,7 +198,7 @@ def _take_last(record: TaskRecord, event: TaskEvent) -> None:
     record.exception = event.exception
     if event.traceback:
         record.traceback = event.traceback
-        record.place = location_in(event.traceback)
+        record.place = location_in(event.traceback, record.name)
 
 
 def _take_present(record: TaskRecord, attempt: HeardAttempt) -> None:

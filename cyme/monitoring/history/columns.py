@@ -154,7 +154,7 @@ def sighting(row: Sequence[Any]) -> TaskSighting:
     if values.get("state", TaskState.PENDING) not in UNDER_WAY:
         values["ended_at"] = at
     if "traceback" in values:
-        values["place"] = location_in(values["traceback"]) or None
+        values["place"] = location_in(values["traceback"], values.get("name", "")) or None
     if values.get("parent") == values["uuid"]:  # an earlier release has stored that for a retry
         del values["parent"]
     if len(row) <= len(_READ):

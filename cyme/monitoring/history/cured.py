@@ -61,7 +61,8 @@ def _matching(db: sqlite3.Connection, wanted: TaskFilter) -> Iterator[TaskSighti
     has_text = matcher(replace(wanted, apps=None, instances=None), lambda _node: NOWHERE)
     rows = db.execute(_SELECT.format(fits), {**values, "first": first, "until": until})
     for exception, traceback, *row in rows:
-        place = location_in(cause_in(traceback or "")) or None
-        task = replace(sighting(row), exception=exception, place=place)
+        task = sighting(row)
+        place = location_in(cause_in(traceback or ""), task.name) or None
+        task = replace(task, exception=exception, place=place)
         if has_text(task):
             yield task
