@@ -69,7 +69,7 @@ def answer_of(replies: Mapping[str, object]) -> WorkerAnswer:
         tasks=(*active, *reserved, *scheduled)[:TASKS_MAX],
         reserved=len(reserved),
         scheduled=len(scheduled) + unlisted_tasks(replies.get("scheduled")),
-        slots=number_in(stats, "autoscaler", "max") or number_in(stats, "pool", "max-concurrency"),
+        slots=number_in(stats, "autoscaler", "max") or slots(stats),
         prefetch=number_in(stats, "prefetch_count") or None,
         registered=tuple(limits_by_task),
         rate_limits={name: limit for name, limit in limits_by_task.items() if limit},
@@ -179,7 +179,11 @@ def _disabled_additions(stats: object) -> tuple[str, ...]:
 
 
 def slots(stats: object) -> int | None:
-    """Return the concurrency in an answer to ``stats``; None if it has none."""
+    """Return the present size of the pool in an answer to ``stats``; None if it has none."""
+    match stats:
+        # A pool of processes keeps the ``max-concurrency`` of its start when it grows or shrinks.
+        case {"pool": {"processes": [_, *others]}}:
+            return 1 + len(others)
     return number_in(stats, "pool", "max-concurrency") or None
 
 

@@ -98,3 +98,18 @@ def test_a_worker_that_refuses_is_not_taken_for_idle():
     control.ask.return_value = {"w1": [{"id": "u1"}], "w2": {"error": "no"}}
     active = answers.active_tasks(control, ["w1", "w2"], timeout_s=1)
     assert {node: len(tasks) for node, tasks in active.items()} == {"w1": 1}
+
+
+@pytest.mark.parametrize(
+    ("pool", "size"),
+    [
+        ({"max-concurrency": 1, "processes": [7, 8, 9]}, 3),
+        ({"max-concurrency": 4, "processes": [7]}, 1),
+        ({"max-concurrency": 0, "processes": []}, None),
+        ({"max-concurrency": 100}, 100),
+    ],
+)
+def test_a_pool_has_its_present_size(pool, size):
+    assert answers.slots({"pool": pool}) == size
+    assert answers.answer_of({"stats": {"pool": pool}}).slots == size
+    assert answers.answer_of({"stats": {"pool": pool, "autoscaler": {"max": 8}}}).slots == 8
